@@ -1,4 +1,5 @@
-//! Pending requests of a leader: appends that wait for the high watermark, deletions that wait for the followers.
+//! Pending requests of a leader: appends that wait for the high watermark, deletions that wait for the
+//! followers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -7,7 +8,7 @@ use klamm_types::{Offset, Timestamp};
 
 use crate::event::{AppendId, DeletionId};
 
-/// An append that waits.
+/// An append that waits for the high watermark.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 struct PendingAppend {
     base_offset: Offset,
@@ -20,17 +21,17 @@ struct PendingAppend {
 /// Milliseconds added to an append's deadline until this replica has flushed the records itself.
 const OWN_SYNC_MS_MAX: i64 = 5_000;
 
-/// The `acks=all` appends that wait for the high watermark, ordered by end offset. The caller bounds their number
-/// when it admits requests.
+/// The `acks=all` appends that wait for the high watermark, ordered by end offset. The caller bounds their
+/// number when it admits requests.
 ///
-/// A deadline limits the wait for followers, as in Kafka, where the leader has written the append before the wait
-/// begins. It therefore applies only once this replica has the records itself. If it has passed by then and no other
-/// replica is required, the append still succeeds. Until then the limit is five seconds longer, so that a client gets
-/// an error even when the disk is full or stuck.
+/// A deadline limits the wait for followers, as in Kafka, where the leader has written the append before the
+/// wait begins. It therefore applies only once this replica has the records itself. If it has passed by then
+/// and no other replica is required, the append still succeeds. Until then the limit is five seconds longer,
+/// so that a client gets an error even when the disk is full or stuck.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct PendingAcks {
     by_end: BTreeMap<(Offset, AppendId), PendingAppend>,
-    /// By the deadline that applies now.
+    /// The same appends, ordered by the deadline that applies to each now.
     by_deadline: BTreeSet<(Timestamp, Offset, AppendId)>,
     /// Up to here, the local log is as durable as an acknowledgement requires.
     held_end: Offset,
@@ -57,7 +58,8 @@ impl PendingAcks {
         if end_offset <= self.held_end { pending.deadline } else { pending.own_deadline }
     }
 
-    /// Records that this replica has its log up to `end`. Appends up to there now expire at their own deadline.
+    /// Records that this replica has its log up to `end`. Appends up to there now expire at their own
+    /// deadline.
     pub(crate) fn on_held(&mut self, end: Offset) {
         let before = self.held_end;
         if !self.held_end.advance_to(end) {

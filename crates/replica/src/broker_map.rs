@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use klamm_types::BrokerId;
 
-/// A value for each of a partition's few brokers, ordered by id. A `BTreeMap` would allocate room for eleven, in each of
-/// a hundred thousand replicas.
+/// A value for each of a partition's few brokers, ordered by id. A `BTreeMap` would allocate room for eleven,
+/// in each of a hundred thousand replicas.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct BrokerMap<V>(Vec<(BrokerId, V)>);
 

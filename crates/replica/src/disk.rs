@@ -1,4 +1,5 @@
-//! Decides when a hung or slow disk is *demoted*: its replicas hand over their leaderships and stay out of in-sync sets.
+//! Decides when a hung or slow disk is *demoted*: its replicas hand over their leaderships and stay out of
+//! in-sync sets.
 //!
 //! ```text
 //!            hung or slow, while the disks of the other brokers are ten times as fast
@@ -6,7 +7,7 @@
 //!           ◀─────────────────────────────────────────────────────────────────────────
 //!            a probation in which it is neither, twice as long after each relapse
 //! ```
-//! Time is counted in samples, so a process that was paused does not take its disk for hung.
+//! Time is counted in samples, so a process that was paused does not mistake its disk for a hung one.
 
 mod fetch_gate;
 
@@ -17,19 +18,20 @@ pub use fetch_gate::FetchGate;
 
 /// A disk is hung after this many samples: the hang timeout. The durations below are for its default of 3 s.
 const HANG: u64 = 12;
-/// 0.5 s: the age of a call from which probes show whether the whole disk stands still, or the call is only large.
+/// Probes begin when a call is this old (0.5 s). They show whether the whole disk stands still, or the call
+/// is only large.
 const DOUBT: u64 = 2;
-/// 1 s: the interval of probes on a demoted disk.
+/// A demoted disk is probed at this interval (1 s).
 const PROBE: u64 = 4;
-/// 10 s: for how long syncs count. Slow ones must span half of that.
+/// Syncs count for this long (10 s). Slow ones must span half of that time.
 const WINDOW: u64 = 40;
-/// 15 s: the age at which a call counts as hung although other syncs end.
+/// A call of this age (15 s) counts as hung even if other syncs end.
 const SINGLE_HANG: u64 = 5 * HANG;
-/// 30 s: the disk is not expected to return soon.
+/// A disk that has been hung for this long (30 s) is not expected to return soon.
 const DEAD: u64 = 10 * HANG;
-/// 1 min: the first probation.
+/// The length of the first probation (1 min).
 const PROBATION: u64 = 20 * HANG;
-/// 10 min: a demotion within this time after a return is a relapse.
+/// A demotion within this time after a return (10 min) is a relapse.
 const RELAPSE: u64 = 10 * PROBATION;
 /// The probation doubles at most this often.
 const RELAPSES_MAX: u32 = 5;
@@ -69,7 +71,7 @@ pub struct DiskHealth {
     pub symptom: Option<DiskSymptom>,
     /// What the disk was demoted for, until its probation ends.
     pub demoted_for: Option<DiskSymptom>,
-    /// It has been hung for ten times the timeout.
+    /// Whether the disk has been hung for ten times the timeout.
     pub is_dead: bool,
 }
 
@@ -82,14 +84,14 @@ impl DiskHealth {
         self.demoted_for.is_some()
     }
 
-    /// Whether a replica on this disk should leave an in-sync set of this size. Below the `minimum` producers would be
-    /// rejected instead of delayed, so only a dead disk goes that far.
+    /// Whether a replica on this disk should leave an in-sync set of this size. Below the `minimum` producers
+    /// would be rejected instead of delayed, so only a dead disk goes that far.
     pub fn should_leave(self, in_sync: usize, minimum: usize) -> bool {
         self.is_demoted() && in_sync > if self.is_dead { 1 } else { minimum }
     }
 
-    /// Whether a follower on this disk must not catch up with an in-sync set of this size, which it has left. It may
-    /// if the set is too small without it.
+    /// Whether a follower on this disk must not catch up with an in-sync set of this size, which it has left.
+    /// It may if the set is too small without it.
     pub fn should_stay_out(self, in_sync: usize, minimum: usize) -> bool {
         self.is_demoted() && (self.is_hung() || in_sync >= minimum)
     }
@@ -164,11 +166,12 @@ impl DiskMonitor {
         }
     }
 
-    /// Compares the disk with the [latencies](Self::latency_micros) of all other active brokers; `None` for one that
-    /// did not respond. At least half of all brokers must be much faster, so a load that saturates every disk demotes
-    /// none, and most brokers always stay. For a dead disk, one faster broker is enough.
+    /// Compares the disk with the [latencies](Self::latency_micros) of all other active brokers; `None` for
+    /// one that did not respond. At least half of all brokers must be much faster, so a load that saturates
+    /// every disk demotes none, and most brokers always stay. For a dead disk, one faster broker is enough.
     ///
-    /// For a demoted disk, the same result restarts the probation. So one that is as slow as the others returns.
+    /// For a demoted disk, the same result restarts the probation. A disk that is only as slow as the others
+    /// therefore returns.
     pub fn on_peer_latencies(&mut self, peers: &[Option<u64>]) {
         let own = self.measured_micros();
         let faster = peers.iter().flatten().filter(|peer| peer.saturating_mul(PEER_FACTOR) <= own).count();
@@ -185,8 +188,8 @@ impl DiskMonitor {
         self.demoted_for = self.symptom();
     }
 
-    /// How long a sync takes: the median, or as long as the disk has been standing still. A demoted disk is no
-    /// standard for others, so it has the highest value.
+    /// How long a sync takes: the median, or as long as the disk has been standing still. A demoted disk
+    /// reports the highest value, so that no other disk looks slow beside it.
     pub fn latency_micros(&self) -> u64 {
         if self.demoted_for.is_some() { u64::MAX } else { self.measured_micros() }
     }

@@ -5,8 +5,8 @@ use klamm_types::{BrokerEpoch, BrokerId, EpochEntry, LeaderEpoch, Offset, Partit
 use crate::errors::{Alarm, AppendError, DeletionError, FetchError};
 use crate::event::{AppendId, DeletionId, FetchId, FlushToken, FollowerFetch, FollowerFetchId, ProposalId};
 
-/// What a leader may return for a fetch. All values are of one instant: a reader that looked at the log again for one
-/// of them could return an inconsistent response (KAFKA-9807, KAFKA-9835).
+/// What a leader may return for a fetch. All values are of one instant: a reader that looked at the log again
+/// for one of them could return an inconsistent response (KAFKA-9807, KAFKA-9835).
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct FetchBounds {
     /// First offset to read.
@@ -45,12 +45,13 @@ pub struct Acknowledged {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct IsrMember {
     pub broker: BrokerId,
-    /// The incarnation that holds the records (KIP-903); [`BrokerEpoch::NONE`] if the leader has not seen one.
+    /// The incarnation that holds the records (KIP-903); [`BrokerEpoch::NONE`] if the leader has not seen
+    /// one.
     pub broker_epoch: BrokerEpoch,
 }
 
-/// A change of the in-sync set that the leader proposes to the controller. If the recovery of the leader's log is
-/// still unconfirmed, the proposal confirms it as well.
+/// A change of the in-sync set that the leader proposes to the controller. If the recovery of the leader's
+/// log is still unconfirmed, the proposal confirms it as well.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct IsrProposal {
     /// Identifies the proposal. A resent proposal is identical, including this id (KAFKA-15353).
@@ -79,8 +80,8 @@ pub enum Effect {
         /// The fetch that returned them.
         fetch: FetchId,
     },
-    /// Drop everything from the offset on: records, epochs, producer state and transaction index together. If the
-    /// offset is the log end, only epochs without records are dropped.
+    /// Drop everything from the offset on: records, epochs, producer state and transaction index together. If
+    /// the offset is the log end, only epochs without records are dropped.
     TruncateTo {
         /// The new log end.
         offset: Offset,
@@ -90,9 +91,9 @@ pub enum Effect {
         /// The new log start and end.
         offset: Offset,
     },
-    /// Drop everything, and continue with the epochs and producers of this fetch response. Report `Truncated`: at the
-    /// offset of the response, or at the log start if a full disk has left the log empty there. If the log is unchanged,
-    /// report `FollowerAppendDropped`.
+    /// Drop everything, and continue with the epochs and producers of this fetch response. Report
+    /// `Truncated`: at the offset of the response, or at the log start if a full disk has left the log empty
+    /// there. If the log is unchanged, report `FollowerAppendDropped`.
     RestartWithState {
         /// The fetch that returned the state.
         fetch: FetchId,
@@ -115,7 +116,6 @@ pub enum Effect {
     CompleteAppend { id: AppendId, outcome: Result<Acknowledged, AppendError> },
     /// Send the client the result of its deletion.
     CompleteDeletion {
-        /// Which request.
         id: DeletionId,
         /// The log start offset, once all live replicas have reached it.
         outcome: Result<Offset, DeletionError>,
@@ -127,17 +127,18 @@ pub enum Effect {
         leader: BrokerId,
         fetch: FollowerFetch,
     },
-    /// Send the leader the outstanding fetch again, because its flushed offset has advanced. The fetch keeps its
-    /// place and still gets one response, which may already be on its way.
+    /// Send the leader the outstanding fetch again, because its flushed offset has advanced. The fetch keeps
+    /// its place and still gets one response, which may already be on its way.
     ReportFlushed { leader: BrokerId, fetch: FollowerFetch },
     /// The response to this fetch is no longer needed.
     CancelFetch(FetchId),
-    /// Read within the bounds and respond to the follower. If there is nothing to read, hold the response, and get
-    /// new bounds from [`Replica::check_fetch`](crate::Replica::check_fetch) when that changes.
+    /// Read within the bounds and respond to the follower. If there is nothing to read, hold the response,
+    /// and get new bounds from [`Replica::check_fetch`](crate::Replica::check_fetch) when that changes.
     RespondToFetch { id: FollowerFetchId, bounds: FetchBounds },
     /// Respond to the follower with an error.
     RejectFetch { id: FollowerFetchId, rejection: FetchError },
-    /// Send the proposal to the controller. At most one is in flight, and each attempt is delivered at most once.
+    /// Send the proposal to the controller. At most one is in flight, and each attempt is delivered at most
+    /// once.
     ProposeIsr(IsrProposal),
     /// Log an error for the operator.
     RaiseAlarm(Alarm),

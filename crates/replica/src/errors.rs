@@ -4,8 +4,8 @@ use klamm_types::{BrokerEpoch, BrokerId, LeaderEpoch, Offset};
 
 /// Why an append was not acknowledged.
 ///
-/// After a *definite* error nothing was or will be appended. After an *indefinite* one the records may still become
-/// visible. [`is_definite`](Self::is_definite) distinguishes them.
+/// After a *definite* error nothing was or will be appended. After an *indefinite* one the records may still
+/// become visible. [`is_definite`](Self::is_definite) distinguishes them.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, thiserror::Error)]
 pub enum AppendError {
     /// This replica is not the leader. Kafka: NOT_LEADER_OR_FOLLOWER. Definite.
@@ -41,14 +41,15 @@ pub enum AppendError {
         /// The effective `min.insync.replicas`.
         required: usize,
     },
-    /// The replica's log is out of service. Kafka: KAFKA_STORAGE_ERROR. Definite only if it failed before the append.
+    /// The replica's log is out of service. Kafka: KAFKA_STORAGE_ERROR. Definite only if it failed before the
+    /// append.
     #[error("the log is out of service")]
     LogFailed {
         /// Whether the records may have been written before the log failed.
         appended: bool,
     },
-    /// The append was written, but then too few replicas remained in sync. Kafka: NOT_ENOUGH_REPLICAS_AFTER_APPEND.
-    /// Indefinite.
+    /// The append was written, but then too few replicas remained in sync. Kafka:
+    /// NOT_ENOUGH_REPLICAS_AFTER_APPEND. Indefinite.
     #[error("{in_sync} replicas were left in sync after the append, {required} are required")]
     NotEnoughReplicasAfterAppend {
         /// Size of the in-sync set.
@@ -56,7 +57,8 @@ pub enum AppendError {
         /// The effective `min.insync.replicas`.
         required: usize,
     },
-    /// The append was written, but then another replica became leader. Kafka: NOT_LEADER_OR_FOLLOWER. Indefinite.
+    /// The append was written, but then another replica became leader. Kafka: NOT_LEADER_OR_FOLLOWER.
+    /// Indefinite.
     #[error("leadership was lost after the append")]
     LeadershipLost {
         /// The new leader, as far as this replica knows.
@@ -110,8 +112,8 @@ pub enum FetchError {
         /// The registered broker epoch.
         current: BrokerEpoch,
     },
-    /// The offset is outside the leader's log. Kafka: OFFSET_OUT_OF_RANGE. Includes the leader's bounds, which saves
-    /// the follower a second request.
+    /// The offset is outside the leader's log. Kafka: OFFSET_OUT_OF_RANGE. Includes the leader's bounds,
+    /// which saves the follower a second request.
     #[error("the offset is outside {log_start_offset}..={log_end_offset}")]
     OffsetOutOfRange {
         /// The leader's first offset.
@@ -174,8 +176,8 @@ pub enum ReadDenied {
 /// continues as far as it can.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, thiserror::Error)]
 pub enum Alarm {
-    /// The leader's log requires this replica to truncate committed records, and no unclean election explains that.
-    /// The replica keeps its log and follows again in the next leader epoch.
+    /// The leader's log requires this replica to truncate committed records, and no unclean election explains
+    /// that. The replica keeps its log and follows again in the next leader epoch.
     #[error("truncation to {target} would drop records below the high watermark {high_watermark}")]
     CommittedTruncation {
         /// Where the log would end.
@@ -195,7 +197,8 @@ pub enum Alarm {
     /// The metadata elects this replica in a leader epoch in which it already wrote before it restarted.
     #[error("leader epoch {epoch} was already used before this broker restarted")]
     EpochReused { epoch: LeaderEpoch },
-    /// The controller rejected a proposal as invalid in itself: leader and controller disagree about the rules.
+    /// The controller rejected a proposal as invalid in itself: leader and controller disagree about the
+    /// rules.
     #[error("the controller rejected a proposed in-sync set as invalid")]
     InvalidProposal,
 }

@@ -20,7 +20,8 @@ macro_rules! correlation {
 }
 
 correlation!(
-    /// Identifies an append that a client waits for. Chosen by the caller; unique while the append is pending.
+    /// Identifies an append that a client waits for. Chosen by the caller; unique while the append is
+    /// pending.
     AppendId
 );
 correlation!(
@@ -36,7 +37,8 @@ correlation!(
     FetchId
 );
 correlation!(
-    /// Identifies a proposal of an in-sync set. Chosen by the replica; increases. A resent proposal keeps its id.
+    /// Identifies a proposal of an in-sync set. Chosen by the replica; increases. A resent proposal keeps its
+    /// id.
     ProposalId
 );
 
@@ -67,11 +69,11 @@ pub struct AppendRequest {
     pub acks: Acks,
     /// Append only in this leader epoch. Coordinators set it.
     pub leader_epoch: Option<LeaderEpoch>,
-    /// How long an `acks=all` append may wait for the followers. This replica's own sync may take five seconds
-    /// longer.
+    /// How long an `acks=all` append may wait for the followers. This replica's own sync may take five
+    /// seconds longer.
     pub deadline: Timestamp,
-    /// When the broker's session with the controller expires. Heartbeats extend it; passing it with each request
-    /// avoids waking every partition for every heartbeat.
+    /// When the broker's session with the controller expires. Heartbeats extend it; passing it with each
+    /// request avoids waking every partition for every heartbeat.
     pub lease_until: Timestamp,
 }
 
@@ -96,8 +98,8 @@ pub struct FollowerFetch {
     pub leader_epoch: LeaderEpoch,
     /// The offset to read from: the follower's log end. It acknowledges nothing.
     pub offset: Offset,
-    /// Acknowledges that the follower has everything before it: on disk, or with `write.caching=true` in the page
-    /// cache. At most `offset`.
+    /// Acknowledges that the follower has everything before it: on disk, or with `write.caching=true` in the
+    /// page cache. At most `offset`.
     pub flushed_offset: Offset,
     /// The epoch of its last record before `offset`, or [`LeaderEpoch::NONE`].
     pub last_epoch: LeaderEpoch,
@@ -166,12 +168,14 @@ impl Hash for TieredStart {
 pub enum FetchResponse {
     /// Records; none if there were none in time.
     Records(FetchedRecords),
-    /// The leader's records cannot continue this log: see [`CompactedLog::check`](crate::CompactedLog::check).
+    /// The leader's records cannot continue this log: see
+    /// [`CompactedLog::check`](crate::CompactedLog::check).
     Outdated {
         /// The leader's first offset.
         log_start_offset: Offset,
     },
-    /// The requested records are in the object store. The leader has sent its epochs and producers at a later offset.
+    /// The requested records are in the object store. The leader has sent its epochs and producers at a later
+    /// offset.
     Tiered(TieredStart),
     /// The leader returned an error.
     Rejected(FetchError),
@@ -205,12 +209,14 @@ pub enum IsrResponse {
     /// The registration after the proposal was applied.
     Accepted {
         leader_epoch: LeaderEpoch,
-        /// The new partition epoch. It is higher than the proposal's, since every accepted proposal increases it.
+        /// The new partition epoch. It is higher than the proposal's, since every accepted proposal increases
+        /// it.
         partition_epoch: PartitionEpoch,
         /// The committed in-sync set.
         in_sync_replicas: BTreeSet<BrokerId>,
-        /// The effective `min.insync.replicas` under which the controller chose the eligible replicas. The leader may
-        /// not know yet that it was raised, so this value applies until the metadata of this partition epoch arrives.
+        /// The effective `min.insync.replicas` under which the controller chose the eligible replicas. The
+        /// leader may not know yet that it was raised, so this value applies until the metadata of this
+        /// partition epoch arrives.
         min_in_sync_replicas: usize,
     },
     Rejected(IsrError),
@@ -223,23 +229,24 @@ pub enum IsrResponse {
 /// **Order.** The caller completes each log-writing effect ([`Append`](crate::Effect::Append),
 /// [`AppendAsFollower`](crate::Effect::AppendAsFollower), [`TruncateTo`](crate::Effect::TruncateTo),
 /// [`TruncateFullyAndStartAt`](crate::Effect::TruncateFullyAndStartAt),
-/// [`RestartWithState`](crate::Effect::RestartWithState)) and reports its result (`Appended`, `AppendDropped`,
-/// `AppendedAsFollower`, `FollowerAppendDropped`, `Truncated` or `LogFailed`) before any other
-/// event. Flushes, fetches and proposals may complete at any time, or never.
+/// [`RestartWithState`](crate::Effect::RestartWithState)) and reports its result (`Appended`,
+/// `AppendDropped`, `AppendedAsFollower`, `FollowerAppendDropped`, `Truncated` or `LogFailed`) before any
+/// other event. Flushes, fetches and proposals may complete at any time, or never.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Event {
-    /// A new metadata image in which the partition or one of its brokers changed. Images arrive in order; some may be
-    /// skipped.
+    /// A new metadata image in which the partition or one of its brokers changed. Images arrive in order;
+    /// some may be skipped.
     RegistrationChanged {
-        /// The partition's settings, if they changed since the previous image. They come with the registration
-        /// because both must take effect together: the new minimum must not apply under the old leader or in-sync
-        /// set, nor the old minimum under the new ones.
+        /// The partition's settings, if they changed since the previous image. They come with the
+        /// registration because both must take effect together: the new minimum must not apply under the old
+        /// leader or in-sync set, nor the old minimum under the new ones.
         config: Option<ReplicaConfig>,
         registration: Registration,
         /// The brokers of its replicas, from the same image.
         brokers: BrokerStates,
     },
-    /// From now on this broker cannot reach exactly these brokers, although the metadata shows them as active.
+    /// From now on this broker cannot reach exactly these brokers, although the metadata shows them as
+    /// active.
     ReachabilityChanged { unreachable: BTreeSet<BrokerId> },
     /// A client wants to append.
     AppendRequested(AppendRequest),
@@ -258,8 +265,8 @@ pub enum Event {
         /// The new log end.
         log_end_offset: Offset,
     },
-    /// The log rejected the records of a fetch response and is unchanged, because the disk is full or the records do
-    /// not continue the log. The follower fetches them again later.
+    /// The log rejected the records of a fetch response and is unchanged, because the disk is full or the
+    /// records do not continue the log. The follower fetches them again later.
     FollowerAppendDropped,
     /// The log was truncated.
     Truncated {
@@ -268,12 +275,12 @@ pub enum Event {
     },
     /// The log's stored leader epochs were wrong, and it has taken these from its batches.
     EpochsRebuilt(LeaderEpochCache),
-    /// Whether the log continues the partition's records in the object store; true until the first such event. Send it
-    /// before each registration that may elect this replica. An elected replica whose log does not continue them
-    /// [waits](crate::Replica::awaits_tiered_records) until this is true.
+    /// Whether the log continues the partition's records in the object store; true until the first such
+    /// event. Send it before each registration that may elect this replica. An elected replica whose log does
+    /// not continue them [waits](crate::Replica::awaits_tiered_records) until this is true.
     TieredCompared { continues: bool },
-    /// The caller has changed the log of a replica that waits for tiered records. It may have appended in the epoch in
-    /// which the replica is elected.
+    /// The caller has changed the log of a replica that waits for tiered records. It may have appended in the
+    /// epoch in which the replica is elected.
     LogReplaced(LogPosition),
     /// Everything that the token covers is on disk.
     Flushed(FlushToken),

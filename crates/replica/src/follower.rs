@@ -20,8 +20,8 @@ use crate::partition::{LogOperation, Partition, Step, backoff_ms};
 use crate::registration::{Durability, Registration};
 use crate::truncation::truncation_target;
 
-/// How many responses a follower appends between two completed flushes. It bounds the data that waits for the disk, and
-/// with it the duration of a flush.
+/// How many responses a follower appends between two completed flushes. It bounds the data that waits for the
+/// disk, and with it the duration of a flush.
 const APPENDS_PER_FLUSH_MAX: u8 = 8;
 
 /// A fetch without a result yet.
@@ -33,7 +33,7 @@ pub(crate) struct OutstandingFetch {
     flushed_offset: Offset,
 }
 
-/// The id only matches responses to requests, so it does not affect behaviour.
+/// Leaves out the id, which only matches responses to requests and does not affect behaviour.
 impl Hash for OutstandingFetch {
     fn hash<H: Hasher>(&self, state: &mut H) {
         (self.offset, self.flushed_offset).hash(state);
@@ -43,16 +43,17 @@ impl Hash for OutstandingFetch {
 /// The state of the follower's fetching.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum FetchState {
-    /// Fetches when all written records are flushed, or earlier: see `Follower::may_fetch_ahead`.
+    /// The follower fetches when all written records are flushed, or earlier: see
+    /// `Follower::may_fetch_ahead`.
     Ready,
     /// A fetch is in flight.
     Outstanding(OutstandingFetch),
-    /// Retries at `until`, or when the metadata changes.
+    /// The follower retries at `until`, or when the metadata changes.
     BackingOff { until: Timestamp },
-    /// Its leader epoch is outdated; waits for metadata with the next one.
+    /// The follower's leader epoch is outdated, so it waits for metadata with the next one.
     AwaitingMetadata,
-    /// The leader's log would require truncating committed records. Waits for the next leader epoch, and for an
-    /// operator.
+    /// The leader's log would require truncating committed records. The follower waits for the next leader
+    /// epoch, and for an operator.
     Halted,
 }
 
@@ -65,7 +66,8 @@ pub(crate) struct Follower {
     pub(crate) fetch: FetchState,
     /// The number of consecutive failed fetches.
     failures: u32,
-    /// The leader's high watermark in its last response. Adopted once this log is flushed up to it.
+    /// The leader's high watermark in its last response. The follower adopts it once its log is flushed up to
+    /// it.
     leader_high_watermark: Offset,
     /// The leader's log end in its last response, if it sends one.
     leader_end_offset: Option<Offset>,
@@ -105,7 +107,8 @@ impl Follower {
             appends_since_flush: 0,
         };
         let log = &partition.log;
-        // Drop an epoch that this replica led without writing: the leader may have records of other epochs there.
+        // Drop an epoch that this replica led without writing: the leader may have records of other epochs
+        // there.
         if log.epochs.latest().is_some_and(|latest| latest.start_offset >= log.log_end_offset) {
             follower.truncate(log.log_end_offset, partition, step);
         } else if mutant!("truncate-to-high-watermark") && log.high_watermark < log.log_end_offset {
@@ -176,10 +179,11 @@ impl Follower {
         }
     }
 
-    /// Whether to fetch although records wait for their flush, so that the next flush can begin when this one ends.
+    /// Whether to fetch although records wait for their flush, so that the next flush can begin when this one
+    /// ends.
     ///
-    /// Never with a leader that sends no log end, since it would take the fetched offset as acknowledged. A leader
-    /// epoch belongs to one process, so this cannot change under a fetch.
+    /// A follower never does so if its leader sends no log end, since such a leader would take the fetched
+    /// offset as acknowledged. A leader epoch belongs to one process, so this cannot change under a fetch.
     fn may_fetch_ahead(&self) -> bool {
         self.leader_end_offset.is_some() && self.appends_since_flush < APPENDS_PER_FLUSH_MAX
     }
@@ -300,7 +304,8 @@ impl Follower {
         self.maybe_fetch(partition, step);
     }
 
-    /// Wrong epochs may have made the leader's log look as if it lacked committed records.
+    /// Lets a halted follower try again, since wrong epochs may have made the leader's log look as if it
+    /// lacked committed records.
     pub(crate) fn on_epochs_rebuilt(&mut self, partition: &mut Partition, step: &mut Step<'_>) {
         if self.fetch == FetchState::Halted {
             self.fetch = FetchState::Ready;
@@ -330,7 +335,8 @@ impl Follower {
     fn on_rejected(&mut self, rejection: FetchError, partition: &mut Partition, step: &mut Step<'_>) {
         match rejection {
             FetchError::Diverging { epoch, end_offset, high_watermark } => {
-                // KAFKA-14704: the leader's high watermark does not apply, because the records below it may differ here.
+                // KAFKA-14704: the leader's high watermark does not apply, because the records below it may
+                // differ here.
                 if mutant!("diverged-log-committed") {
                     self.leader_high_watermark.advance_to(high_watermark);
                     self.advance_high_watermark(partition, step);
@@ -363,14 +369,16 @@ impl Follower {
         step: &mut Step<'_>,
     ) {
         let mine = partition.log.log_end_offset;
-        // No leader has had such an epoch. No checksum covers it, and in the last batch nothing contradicts damage to it.
+        // An epoch above the current one can only come from damage, since no leader has had it. No checksum
+        // covers a batch's epoch, and in the last batch nothing else contradicts a wrong one.
         let unknown =
             partition.log.epochs.entries().iter().find(|entry| entry.epoch > partition.leader_epoch());
         let unknown_from = unknown.map(|entry| entry.start_offset).filter(|start| *start < mine);
         if leader_start > leader_end {
             self.on_invalid_response(partition, step);
         } else if mine <= leader_start && partition.log.log_start_offset < leader_start {
-            // The leader has deleted everything that this log contains. Nothing is lost, and the logs do not connect.
+            // The leader has deleted everything that this log contains. Nothing is lost, and the logs do not
+            // connect.
             partition.operation = Some(LogOperation::Restart(leader_start));
             step.push(Effect::TruncateFullyAndStartAt { offset: leader_start });
         } else if mine > leader_end {
@@ -383,8 +391,8 @@ impl Follower {
         }
     }
 
-    /// Truncates to `target`, unless that drops committed records without an unclean election that explains it
-    /// (`committed-never-truncated`).
+    /// Truncates to `target`, unless that drops committed records without an unclean election that explains
+    /// it (`committed-never-truncated`).
     fn truncate(&mut self, target: Offset, partition: &mut Partition, step: &mut Step<'_>) {
         let high_watermark = partition.log.high_watermark;
         if target < high_watermark && !partition.may_lose_committed() {

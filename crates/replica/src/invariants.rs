@@ -1,4 +1,5 @@
-//! Invariants, asserted after every step, also in release builds. `docs/internals/invariants.md` lists the ids.
+//! Invariants, asserted after every step, also in release builds. `docs/internals/invariants.md` lists the
+//! ids.
 
 use klamm_types::Offset;
 
@@ -9,7 +10,8 @@ use crate::registration::Durability;
 use crate::replica::{Replica, Role};
 
 impl Replica {
-    /// Checks the state after a step that began with `old_high_watermark`, or that discards the log down to there.
+    /// Checks the state after a step that began with `old_high_watermark`, or that discards the log down to
+    /// there.
     ///
     /// # Panics
     /// If an invariant is broken.
@@ -58,8 +60,8 @@ impl Replica {
         assert!(entries.windows(2).all(ordered), "epoch-history-in-order: epochs out of order: {entries:?}");
         let past_end = entries.last().is_some_and(|latest| latest.start_offset > log.log_end_offset);
         assert!(!past_end, "epoch-history-in-order: an epoch starts past the log end: {log:?}");
-        // Without an unclean election, the high watermark only falls by a truncation that the registration explains,
-        // and then equals the log end.
+        // Without an unclean election, the high watermark only falls by a truncation that the registration
+        // explains, and then equals the log end.
         let fell = log.high_watermark < old_high_watermark;
         let explained = || partition.registration.as_ref().is_some_and(|r| r.last_unclean_epoch.is_some());
         assert!(
@@ -116,8 +118,8 @@ impl Leader {
         }
     }
 
-    /// Called when the high watermark has moved: every member of the maximal in-sync set must have the records below
-    /// it.
+    /// Called when the high watermark has moved: every member of the maximal in-sync set must have the
+    /// records below it.
     pub(crate) fn check_high_watermark(&self, partition: &Partition) {
         let high_watermark = partition.log.high_watermark;
         let held = match partition.config.durability {

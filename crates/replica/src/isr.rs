@@ -1,8 +1,8 @@
 //! The in-sync set: the committed one, and at most one pending change (KIP-497).
 //!
-//! While a change is pending, the leader does not know whether the controller has applied it. So it waits for all
-//! brokers that are in the set before or after the change: the **maximal** set. This guarantees that every replica
-//! that the controller may elect has all committed records.
+//! While a change is pending, the leader does not know whether the controller has applied it. So it waits for
+//! all brokers that are in the set before or after the change: the **maximal** set. This guarantees that
+//! every replica that the controller may elect has all committed records.
 //!
 //! ```text
 //!              propose                         Accepted, or metadata with a higher partition epoch
@@ -15,9 +15,9 @@
 //!                             └──▶ Pending{Withdraw}: propose the committed set under the same partition epoch
 //! ```
 //!
-//! A lost attempt may still reach the controller, so the rejection of a later attempt does not prove that the change
-//! is never applied: the ineligible replica may be eligible again when the lost attempt arrives. Only another change
-//! under the same partition epoch rules that out. `Withdraw` proposes such a change.
+//! A lost attempt may still reach the controller, so the rejection of a later attempt does not prove that the
+//! change is never applied: the ineligible replica may be eligible again when the lost attempt arrives. Only
+//! another change under the same partition epoch rules that out. `Withdraw` proposes such a change.
 
 use std::collections::BTreeSet;
 use std::hash::{Hash, Hasher};
@@ -42,9 +42,9 @@ pub enum IsrChange {
 /// The state of a proposal's delivery.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Delivery {
-    /// Sent, without a response yet.
+    /// The proposal was sent, and has no response yet.
     Sent,
-    /// Lost, or rejected by a node that could not decide. Send it again at this time.
+    /// The proposal was lost, or rejected by a node that could not decide. It is sent again at this time.
     RetryAt(Timestamp),
     /// The controller has decided. The metadata will show the result.
     AwaitingMetadata,
@@ -128,7 +128,6 @@ impl IsrState {
 }
 
 impl PendingIsr {
-    /// The kind of the change.
     pub fn change(&self) -> IsrChange {
         self.change
     }

@@ -22,7 +22,7 @@ pub use witnesses::{CONFIRMED_LEASE_MS, Confirmation, Witnesses};
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Leader {
     pub(crate) epoch: LeaderEpoch,
-    /// The log end when this epoch began (LESO).
+    /// The log end when this epoch began.
     pub(crate) epoch_start_offset: Offset,
     pub(crate) followers: BrokerMap<FollowerProgress>,
     pub(crate) isr: IsrState,
@@ -31,8 +31,8 @@ pub(crate) struct Leader {
 }
 
 impl Leader {
-    /// Starts a leader epoch. `previous` is this replica's state as leader of an earlier epoch, provided that it
-    /// knows of no other leader since: the appends its clients wait for are then still in its log.
+    /// Starts a leader epoch. `previous` is this replica's state as leader of an earlier epoch, provided that
+    /// it knows of no other leader since: the appends its clients wait for are then still in its log.
     pub(crate) fn elected(
         registration: &Registration,
         previous: Option<Self>,
@@ -43,8 +43,8 @@ impl Leader {
         let begun = partition.log.epochs.latest().filter(|latest| latest.epoch == registration.leader_epoch);
         let epoch_start_offset = begun.map_or(partition.log.log_end_offset, |begun| begun.start_offset);
         let entry = EpochEntry { epoch: registration.leader_epoch, start_offset: epoch_start_offset };
-        // KAFKA-7415: record the epoch even if it never writes, or later leaders would compare logs at the wrong
-        // epoch.
+        // KAFKA-7415: record the epoch even if it never writes, or later leaders would compare logs at the
+        // wrong epoch.
         partition.log.epochs.assign(entry.epoch, entry.start_offset);
         step.push(Effect::RecordEpochStart(entry));
         let (acks, deletions) =
@@ -67,8 +67,8 @@ impl Leader {
         step: &mut Step<'_>,
     ) {
         self.adopt_replicas(registration, partition.broker, step.now);
-        // The metadata of the partition epoch that a proposal is based on does not show the proposal's result. That
-        // of a later epoch does: the proposal has been applied, or can no longer be.
+        // The metadata of the partition epoch that a proposal is based on does not show the proposal's
+        // result. That of a later epoch does: the proposal has been applied, or can no longer be.
         if is_new {
             self.isr = IsrState::Committed(registration.in_sync_replicas.clone());
         }
@@ -150,7 +150,7 @@ impl Leader {
         self.maybe_advance_high_watermark(partition, step);
     }
 
-    /// Records a fetch that passed the checks (`checked`), then responds with bounds that include its effect.
+    /// Records a fetch that passed all checks, so that the bounds of its response include its effect.
     pub(crate) fn on_follower_fetched(
         &mut self,
         fetch: &FollowerFetch,
@@ -212,15 +212,16 @@ impl Leader {
             Delivery::RetryAt(at) => Some(at),
             Delivery::Sent | Delivery::AwaitingMetadata => None,
         });
-        // Members that exceed the lag limit, and other replicas that then stop holding back the high watermark.
+        // Time also matters when a member exceeds the lag limit, and when another replica then stops holding
+        // back the high watermark.
         let log_end_offset = partition.log.log_end_offset;
         let may_propose = self.isr.pending().is_none();
         let lag = self.followers.iter().filter_map(|(broker, progress)| {
             let lag_ms = self.lag_max_ms(*broker, partition).saturating_add(1);
             let ends = progress.caught_up_at()?.plus_millis(lag_ms);
             let is_lagging = !progress.holds_all(log_end_offset);
-            // A tick removes a member from the set only if no change is pending. Other replicas matter only once, at
-            // the moment they exceed the limit.
+            // A tick removes a member from the set only if no change is pending. Other replicas matter only
+            // once, at the moment they exceed the limit.
             let changes = ends > ticked_at || (may_propose && self.isr.committed().contains(broker));
             (is_lagging && changes).then_some(ends)
         });
@@ -228,8 +229,8 @@ impl Leader {
         [retry, lag, self.acks.next_deadline(), self.deletions.next_deadline()].into_iter().flatten().min()
     }
 
-    /// Advances the high watermark to the lowest end offset of all replicas that are, may be, or are about to be in
-    /// sync.
+    /// Advances the high watermark to the lowest end offset of all replicas that are, may be, or are about to
+    /// be in sync.
     pub(crate) fn maybe_advance_high_watermark(&mut self, partition: &mut Partition, step: &mut Step<'_>) {
         let held_end_offset = partition.log.held_end_offset(partition.config.durability);
         self.acks.on_held(held_end_offset);
@@ -266,7 +267,8 @@ impl Leader {
         if members.contains(&broker) {
             return true;
         }
-        // KAFKA-15021: a replica that may not join must not hold back the high watermark, however close it is.
+        // KAFKA-15021: a replica that may not join must not hold back the high watermark, however close it
+        // is.
         let may_join = Self::may_join(broker, progress, partition);
         let lag_max_ms = self.lag_max_ms(broker, partition);
         may_join && progress.is_about_to_join(now, partition.log.log_end_offset, lag_max_ms)
@@ -312,7 +314,7 @@ pub(crate) fn check_offset(fetch: &FollowerFetch, partition: &Partition) -> Resu
     let log = &partition.log;
     let (log_start_offset, log_end_offset) = (log.log_start_offset, log.log_end_offset);
     let out_of_range = FetchError::OffsetOutOfRange { log_start_offset, log_end_offset };
-    // KAFKA-12996: first, because deleted records cannot be compared.
+    // KAFKA-12996: this check comes first, because deleted records cannot be compared.
     if fetch.offset < log_start_offset {
         return Err(out_of_range);
     }
@@ -320,8 +322,8 @@ pub(crate) fn check_offset(fetch: &FollowerFetch, partition: &Partition) -> Resu
         let Some(end) = log.epochs.end_offset_for(fetch.last_epoch, log_end_offset) else {
             return Err(out_of_range);
         };
-        // The follower's last epoch is no longer in the history, so it is unknown whether the logs agree before the
-        // log start. The follower can restart its log here without losing anything.
+        // The follower's last epoch is no longer in the history, so it is unknown whether the logs agree
+        // before the log start. The follower can restart its log here without losing anything.
         if fetch.offset == log_start_offset && log.is_before_history(fetch.last_epoch) {
             return Err(out_of_range);
         }

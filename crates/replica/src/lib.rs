@@ -1,14 +1,18 @@
 //! One replica of one partition as a pure state machine: leader and follower roles, the in-sync set, the high
 //! watermark, and acknowledgements.
 //!
-//! **For:** every decision of replication. **Not for:** record data (only offsets and epochs are handled), files,
-//! sockets, clocks, threads.
+//! **For:** every decision of replication. **Not for:** record data (only offsets and epochs are handled),
+//! files, sockets, clocks, threads.
 //!
-//! **Called by:** the broker's partition actor and the simulation. **Calls:** nothing but `types`.
+//! **Called by:** the broker's partitions and the simulation. **Calls:** nothing but `types`.
 //!
 //! # Contract
-//! [`Replica::step`] handles an [`Event`] at a given time and adds [`Effect`]s. The caller carries them out in order
-//! and reports their results as events. It completes each write to the log before the next event; see [`Event`].
+//! [`Replica::step`] handles an [`Event`] at a given time and adds [`Effect`]s. The caller carries them out
+//! in order and reports their results as events. It completes each write to the log before the next event;
+//! see [`Event`].
+//!
+//! Smaller machines stand beside it: [`Suspension`] for a replica whose step is stuck on a hung disk,
+//! [`DiskMonitor`], which judges a disk, and those of [`tier`].
 //!
 //! # Picture
 //! ```text
@@ -17,8 +21,8 @@
 //! A follower's high watermark never exceeds its own log end. The last stable offset is computed by the log.
 //!
 //! # Invariants
-//! Those of one replica are asserted after each step, in `invariants.rs`. Those that span several replicas, such as
-//! `log-matching` and `no-acknowledged-loss`, are checked by the world and the search in `tests/`.
+//! Those of one replica are asserted after each step, in `invariants.rs`. Those that span several replicas,
+//! such as `log-matching` and `no-acknowledged-loss`, are checked by the world and the search in `tests/`.
 //! `docs/internals/protocols/replication.md` explains the rules.
 
 mod acks;
@@ -35,6 +39,7 @@ mod log_position;
 mod partition;
 mod registration;
 mod replica;
+mod suspension;
 pub mod tier;
 mod truncation;
 
@@ -51,4 +56,5 @@ pub use leader::{CONFIRMED_LEASE_MS, Confirmation, Fetched, FollowerProgress, Wi
 pub use log_position::{LogPosition, LogPositionError};
 pub use registration::{BrokerState, BrokerStates, Durability, LeaderRecovery, Registration, ReplicaConfig};
 pub use replica::Replica;
+pub use suspension::{Input, Suspension, SuspensionEffect, SuspensionEvent};
 pub use truncation::{CompactedLog, RemovalCheck, truncation_target};

@@ -13,8 +13,8 @@ use crate::registration::Durability;
 ///   log_start  <=  high_watermark  <=  log_end          flushed_end  <=  log_end
 /// ```
 ///
-/// All but `log_start` are exclusive ends. The picture is the invariant `offsets-in-order`. No cached epoch starts past
-/// `log_end` (`epoch-history-in-order`).
+/// All but `log_start` are exclusive ends. The picture is the invariant `offsets-in-order`. No cached epoch
+/// starts past `log_end` (`epoch-history-in-order`).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LogPosition {
     pub(crate) log_start_offset: Offset,
@@ -67,8 +67,8 @@ impl LogPosition {
         }
     }
 
-    /// A recovered log. Recovery ends with a flush, so all of it is on disk. The checkpointed `high_watermark` may
-    /// lie outside the log and is clamped to it.
+    /// A recovered log. Recovery ends with a flush, so all of it is on disk. The checkpointed
+    /// `high_watermark` may lie outside the log and is clamped to it.
     pub fn recovered(
         log_start_offset: Offset,
         high_watermark: Offset,
@@ -93,8 +93,8 @@ impl LogPosition {
         })
     }
 
-    /// The same log with only the part before `flushed_end_offset` on disk, for a caller whose recovery does not
-    /// flush (`write.caching=true`).
+    /// The same log with only the part before `flushed_end_offset` on disk, for a caller whose recovery does
+    /// not flush (`write.caching=true`).
     pub fn with_flushed_end(mut self, flushed_end_offset: Offset) -> Result<Self, LogPositionError> {
         let log_end_offset = self.log_end_offset;
         if flushed_end_offset > log_end_offset {

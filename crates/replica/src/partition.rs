@@ -1,4 +1,4 @@
-//! What all roles of a replica share.
+//! The state that all roles of a replica share: its log position, its registration and its settings.
 
 use std::collections::BTreeSet;
 use std::hash::{Hash, Hasher};
@@ -70,7 +70,8 @@ pub(crate) struct Partition {
     pub(crate) accepted_minimum: Option<(PartitionEpoch, usize)>,
     /// Whether the log continues the records in the object store.
     pub(crate) continues_tiered: bool,
-    /// The leader epoch in which this replica was elected although its log does not.
+    /// The leader epoch in which this replica was elected although its log does not continue the tiered
+    /// records.
     pub(crate) awaited_epoch: Option<LeaderEpoch>,
     pub(crate) sequence: Sequence,
 }

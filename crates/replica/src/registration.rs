@@ -8,7 +8,7 @@ use klamm_types::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch};
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum LeaderRecovery {
     Recovered,
-    /// Elected uncleanly. Until the leader confirms its log, it is the only in-sync replica.
+    /// The leader was elected uncleanly. Until it confirms its log, it is the only in-sync replica.
     Recovering,
 }
 
@@ -26,9 +26,9 @@ pub struct Registration {
     /// Increases with every change of this registration.
     pub partition_epoch: PartitionEpoch,
     pub recovery: LeaderRecovery,
-    /// The newest leader epoch that began with an unclean election. Records of older epochs may be lost even below a
-    /// high watermark; those of this epoch and later may not. Kept after the recovery, so that a replica that was
-    /// down during the election may still truncate.
+    /// The newest leader epoch that began with an unclean election. Records of older epochs may be lost even
+    /// below a high watermark; those of this epoch and later may not. Kept after the recovery, so that a
+    /// replica that was down during the election may still truncate.
     pub last_unclean_epoch: Option<LeaderEpoch>,
 }
 
@@ -48,10 +48,11 @@ pub type BrokerStates = BTreeMap<BrokerId, BrokerState>;
 /// When a replica counts as having a record.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Durability {
-    /// Once it is flushed: acknowledged records survive a power cut of all brokers. The default.
+    /// A record counts once it is flushed, so acknowledged records survive a power cut of all brokers. This
+    /// is the default.
     Flushed,
-    /// Once it is written (`write.caching=true`, as in Kafka): records survive a crash of the process, but not of the
-    /// machine.
+    /// A record counts once it is written (`write.caching=true`, as in Kafka). It survives a crash of the
+    /// process, but not of the machine.
     PageCache,
 }
 
@@ -72,8 +73,8 @@ impl Default for ReplicaConfig {
 }
 
 impl Registration {
-    /// The number of in-sync replicas that the high watermark needs to advance: `min.insync.replicas`, but at most
-    /// the number of replicas, and at least one.
+    /// The number of in-sync replicas that the high watermark needs to advance: `min.insync.replicas`, but at
+    /// most the number of replicas, and at least one.
     pub fn effective_min_in_sync_replicas(&self, config: &ReplicaConfig) -> usize {
         config.min_in_sync_replicas.min(self.replicas.len()).max(1)
     }

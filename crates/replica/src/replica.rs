@@ -45,8 +45,8 @@ pub(crate) enum Role {
 /// | `Tick` | - | asks again | expires, resends, shrinks | - |
 /// | `LogFailed` | failed | failed | answers `LogFailed`, failed | - |
 ///
-/// The hash leaves out ids of fetches and proposals and the back-off, which affect only the timing of retries. This
-/// makes the number of states finite for the exhaustive search in the tests.
+/// The hash leaves out ids of fetches and proposals and the back-off, which affect only the timing of
+/// retries. This makes the number of states finite for the exhaustive search in the tests.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Replica {
     pub(crate) partition: Partition,
@@ -54,7 +54,6 @@ pub struct Replica {
 }
 
 impl Replica {
-    /// The broker that it is on.
     pub const fn broker(&self) -> BrokerId {
         self.partition.broker
     }
@@ -79,8 +78,8 @@ impl Replica {
         Self { partition, role: Role::Unassigned }
     }
 
-    /// Handles `event` at `now` (milliseconds of a monotonic clock) and adds the resulting effects to `effects`, in
-    /// order.
+    /// Handles `event` at `now` (milliseconds of a monotonic clock) and adds the resulting effects to
+    /// `effects`, in order.
     ///
     /// # Panics
     /// If an invariant of the protocol is violated, or the caller violates the order that [`Event`] requires.
@@ -138,7 +137,8 @@ impl Replica {
         self.check_invariants(high_watermark_min);
     }
 
-    /// How far the high watermark may fall in a step without an unclean election: only if the log is replaced.
+    /// How far the high watermark may fall in a step without an unclean election: only if the log is
+    /// replaced.
     fn high_watermark_min(&self, event: &Event) -> Offset {
         let high_watermark = self.partition.log.high_watermark;
         match (&self.partition.operation, event) {
@@ -176,8 +176,8 @@ impl Replica {
         if matches!(self.role, Role::Failed) {
             return;
         }
-        // Images arrive in order, so the brokers are always newer, even if a response of the controller was ahead of
-        // the rest.
+        // Images arrive in order, so the brokers are always newer, even if a response of the controller was
+        // ahead of the rest.
         self.partition.brokers = brokers.into();
         let known = self.partition.registration.as_ref();
         let (mut epoch_is_new, mut is_new) = (true, true);
@@ -248,8 +248,8 @@ impl Replica {
         self.role = Role::Leader(Box::new(leader));
     }
 
-    /// Whether the metadata elects this process. An image from before its registration may still name the broker as
-    /// leader of an epoch in which its log may have lost records that followers already have.
+    /// Whether the metadata elects this process. An image from before its registration may still name the
+    /// broker as leader of an epoch in which its log may have lost records that followers already have.
     fn may_lead(&self, registration: &Registration, step: &mut Step<'_>) -> bool {
         let partition = &self.partition;
         let me = partition.broker;
@@ -428,8 +428,8 @@ impl Replica {
         }
     }
 
-    /// Checks a follower's fetch again without recording it, for a response that was held until there is something to
-    /// read.
+    /// Checks a follower's fetch again without recording it, for a response that was held until there is
+    /// something to read.
     ///
     /// # Errors
     /// The first check that fails.
@@ -450,8 +450,8 @@ impl Replica {
             }
             Role::Leader(_) => {}
         }
-        // `stale-fetch-ignored`: a broker epoch newer than the known metadata may read, but may not join the in-sync
-        // set yet.
+        // `stale-fetch-ignored`: a broker epoch newer than the known metadata may read, but may not join the
+        // in-sync set yet.
         if let Some(state) = partition.brokers.get(fetch.broker)
             && fetch.broker_epoch < state.epoch
         {

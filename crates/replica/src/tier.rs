@@ -1,12 +1,15 @@
 //! The decisions of tiered storage: when to upload, commit, expire, trim and delete.
 //!
-//! Each replica of a tiered partition has a [`Tiering`], and each broker has one [`TopicSweeper`] for deleted topics.
-//! `docs/internals/protocols/tiering.md` explains the rules.
+//! Each replica of a tiered partition has a [`Tiering`], and each broker has one [`TopicSweeper`] for deleted
+//! topics. `docs/internals/protocols/tiering.md` explains the rules.
+//!
+//! A partition's *pointer*, which is in the metadata, says which of its records the store has. Each change of
+//! the pointer increases its *sequence*. An object is *dead* once no current or later pointer needs it.
 //!
 //! # Contract
-//! The caller polls a machine with a view of the present: at every task interval, after every outcome, and at
-//! [`Tiering::retry_at`]. It carries out the effects in order. A task takes any time, and ends with exactly one
-//! outcome. A failed task may have had its effect, or have it later.
+//! The caller polls a machine with a view of the current state: at every task interval, after every outcome,
+//! and at [`Tiering::retry_at`]. It carries out the effects in order. A task may take any time, and ends with
+//! exactly one outcome. A failed task may have had its effect, or have it later.
 //!
 //! ```text
 //!   Upload ──▶ Uploaded ──┐
@@ -32,6 +35,7 @@ pub use machine::{TierStatus, Tiering};
 pub use sweeper::{SweepEffect, SweepOutcome, SweepView, TopicSweeper};
 pub use view::{TierLog, TierMode, TierSegment, TierSettings, TierView};
 
-/// How many garbage intervals pass before a quiet partition is listed again, and for how many the prefix of a deleted
-/// topic must stay empty. Both find objects whose call timed out and arrived later.
+/// After this many garbage intervals, a partition is listed even if no garbage is expected. The prefix of a
+/// deleted topic must stay empty for as long. Both rules find objects whose upload timed out but took effect
+/// later.
 const QUIET_INTERVALS: i64 = 24;

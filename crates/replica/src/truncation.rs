@@ -1,14 +1,14 @@
-//! Finds what a follower must drop: the end of its log where that diverges from its leader's, or all of it if it has
-//! missed a tombstone or a marker.
+//! Finds what a follower must drop: the end of its log where that diverges from its leader's, or all of it if
+//! it has missed a tombstone or a marker.
 
 use klamm_types::{EpochEndOffset, LeaderEpochCache, Offset, mutant};
 
-/// The offset to which a log with this history must be truncated. On the leader, `leader.epoch` is the largest epoch
-/// that is not newer than our last one, and it ends at `leader.end_offset` (KIP-101, KIP-279).
+/// The offset to which a log with this history must be truncated. On the leader, `leader.epoch` is the
+/// largest epoch that is not newer than our last one, and it ends at `leader.end_offset` (KIP-101, KIP-279).
 ///
 /// - We have that epoch too: both logs agree in it up to the smaller of its two ends.
-/// - We do not: the leader has nothing that we have after our largest epoch before it. The rest must be compared
-///   again, which takes at most one round per epoch.
+/// - We do not: the leader has nothing that we have after our largest epoch before it. The rest must be
+///   compared again, which takes at most one round per epoch.
 /// - It is newer than all of ours: the response is invalid, `None`.
 ///
 /// ```text
@@ -31,7 +31,8 @@ pub fn truncation_target(
 /// The offsets of a follower's log that show whether it has missed what compaction has removed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CompactedLog {
-    /// Records in the object store do not count: the leader serves the same ones.
+    /// The first offset on the local disk. Records in the object store do not count, since the leader serves
+    /// the same ones.
     pub local_start_offset: Offset,
     pub log_end_offset: Offset,
     /// Below this offset, the log has no record that awaits a removed tombstone or marker.
@@ -43,16 +44,16 @@ pub struct CompactedLog {
 pub enum RemovalCheck {
     /// The log may take the leader's records, and then has at least this `removed_end`.
     Continue { removed_end: Offset },
-    /// It must start anew: [`FetchResponse::Outdated`](crate::FetchResponse::Outdated).
+    /// The follower must copy the log again: see [`FetchResponse::Outdated`](crate::FetchResponse::Outdated).
     Outdated,
 }
 
 impl CompactedLog {
     /// Compares the log with a leader that has removed tombstones or markers up to `removed_end`.
     ///
-    /// Compaction waits for the replicas that it knows of. A log that was restored from an old copy, or was not assigned
-    /// for a while, may end before such a tombstone and have the value that it has deleted. A new copy ends before it
-    /// too, but has taken over the leader's `removed_end` with its first records.
+    /// Compaction waits for the replicas that it knows of. A log that was restored from an old copy, or was
+    /// not assigned for a while, may end before such a tombstone and have the value that it has deleted. A
+    /// new copy ends before it too, but has taken over the leader's `removed_end` with its first records.
     pub fn check(self, removed_end: Offset, high_watermark: Offset) -> RemovalCheck {
         let is_empty = self.local_start_offset == self.log_end_offset;
         if is_empty || removed_end <= self.log_end_offset.max(self.removed_end) {
@@ -60,7 +61,7 @@ impl CompactedLog {
         } else if self.log_end_offset < high_watermark {
             RemovalCheck::Outdated
         } else {
-            // It may be in sync, so it keeps its log. The next response is checked again.
+            // The follower may be in sync, so it keeps its log. The next response is checked again.
             RemovalCheck::Continue { removed_end: self.removed_end }
         }
     }

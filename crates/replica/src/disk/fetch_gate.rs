@@ -5,7 +5,7 @@ use crate::effect::Effect;
 /// Holds back what a follower sends to its leader.
 #[derive(Clone, Debug, Default)]
 pub struct FetchGate {
-    /// At most one fetch, and one report after it.
+    /// The held effects: at most one fetch, and one report after it.
     held: Vec<Effect>,
 }
 

@@ -15,7 +15,8 @@ fn healthy() -> DiskMonitor {
     monitor
 }
 
-/// The milliseconds until the disk is demoted, if that happens within two minutes. Samples are numbered from 1.
+/// The milliseconds until the disk is demoted, if that happens within two minutes. Samples are numbered from
+/// 1.
 fn until_demoted(
     monitor: &mut DiskMonitor,
     sample: impl Fn(u64) -> DiskSample,

@@ -14,8 +14,8 @@ use crate::registration::LeaderRecovery;
 const UNREACHABLE_LAG_MAX_MS: i64 = 500;
 
 impl Leader {
-    /// How long the follower may go without catching up. Waiting for an unreachable one only stalls producers, unless
-    /// the set is too small without it: then its removal would help no producer.
+    /// How long the follower may go without catching up. Waiting for an unreachable one only stalls
+    /// producers, unless the set is too small without it: then its removal would help no producer.
     pub(super) fn lag_max_ms(&self, broker: BrokerId, partition: &Partition) -> i64 {
         let configured = partition.config.replica_lag_time_max_ms;
         let reachable = || self.isr.committed().difference(&partition.unreachable).count();
@@ -26,8 +26,8 @@ impl Leader {
         }
     }
 
-    /// Whether the follower may be in the set: its fetches come from the registered broker epoch, and it is neither
-    /// fenced nor shutting down.
+    /// Whether the follower may be in the set: its fetches come from the registered broker epoch, and it is
+    /// neither fenced nor shutting down.
     pub(super) fn may_join(broker: BrokerId, progress: &FollowerProgress, partition: &Partition) -> bool {
         let Some(fetched) = progress.fetched() else { return false };
         partition
@@ -43,14 +43,14 @@ impl Leader {
         partition: &Partition,
         now: Timestamp,
     ) -> bool {
-        // KAFKA-7128: a new leader's high watermark may be too low, so followers must also reach the start of its
-        // epoch.
+        // KAFKA-7128: a new leader's high watermark may be too low, so followers must also reach the start of
+        // its epoch.
         let mut needed = partition.log.high_watermark;
         if !mutant!("join-before-epoch-start") {
             needed = needed.max(self.epoch_start_offset);
         }
-        // With too few replicas in sync the high watermark does not move. A follower that has exceeded the lag limit
-        // since would still reach it, and would join and leave repeatedly.
+        // With too few replicas in sync the high watermark does not move. A follower that has exceeded the
+        // lag limit since would still reach it, and would join and leave repeatedly.
         Self::may_join(broker, progress, partition)
             && progress.fetched().is_some_and(|fetched| fetched.end_offset >= needed)
             && !self.has_to_leave(broker, partition, now)
@@ -154,7 +154,8 @@ impl Leader {
                 min_in_sync_replicas,
             } => {
                 let known = partition.registration.as_ref().map(|known| known.partition_epoch);
-                // A withdrawal works only by making a change. If it made none, the old proposal may still be applied.
+                // A withdrawal works only by making a change. If it made none, the old proposal may still be
+                // applied.
                 let proves = pending.change != IsrChange::Withdraw
                     || partition_epoch > pending.proposal.partition_epoch;
                 if !proves {

@@ -26,8 +26,8 @@ pub struct Fetched {
     pub broker_epoch: BrokerEpoch,
     /// When the leader received the fetch.
     pub at: Timestamp,
-    /// A time, and the leader's log end offset at that time. Once the follower reaches the offset, it counts as caught
-    /// up at that time.
+    /// A time, and the leader's log end offset at that time. Once the follower reaches the offset, it counts
+    /// as caught up at that time.
     target: (Timestamp, Offset),
 }
 
@@ -47,8 +47,9 @@ impl FollowerProgress {
         self.caught_up_at
     }
 
-    /// Records a fetch that passed all checks. A follower is caught up *now* if it has flushed up to the leader's
-    /// end, and was caught up at an earlier fetch if it has now flushed up to the end that the leader had then.
+    /// Records a fetch that passed all checks. A follower is caught up *now* if it has flushed up to the
+    /// leader's end, and was caught up at an earlier fetch if it has now flushed up to the end that the
+    /// leader had then.
     pub(crate) fn record(&mut self, now: Timestamp, fetch: &FollowerFetch, leader_end_offset: Offset) {
         // Only flushed records count: a power cut can still take the others.
         let mut end_offset = fetch.flushed_offset;
@@ -63,8 +64,8 @@ impl FollowerProgress {
                 self.caught_up_at = self.caught_up_at.max(Some(at));
             } else if fetch.offset >= offset || self.out_since.is_none() {
                 // Under steady load a follower is always several fetches behind, so its target must not move.
-                // An out-of-sync follower with a backlog gets a new target: the high watermark must not wait for it
-                // yet.
+                // An out-of-sync follower with a backlog gets a new target: the high watermark must not wait
+                // for it yet.
                 target = (at, offset);
             }
         }
@@ -80,16 +81,17 @@ impl FollowerProgress {
         self.fetched.is_some_and(is_behind)
     }
 
-    /// Called before the leader's log grows beyond `end_offset`. A follower that is at this end is caught up *now*,
-    /// although its last fetch, which still waits for records, may be as old as the partition was idle.
+    /// Called before the leader's log grows beyond `end_offset`. A follower that is at this end is caught up
+    /// *now*, although its last fetch, which still waits for records, may be as old as the partition was
+    /// idle.
     pub(crate) fn before_append(&mut self, now: Timestamp, end_offset: Offset) {
         if self.holds_all(end_offset) && self.fetched.is_some_and(|fetched| self.counts(fetched.at)) {
             self.caught_up_at = self.caught_up_at.max(Some(now));
         }
     }
 
-    /// Whether the follower has everything, or had it at most `lag_max_ms` ago. A follower that has everything of an
-    /// idle partition never lags, so idle partitions need no timer.
+    /// Whether the follower has everything, or had it at most `lag_max_ms` ago. A follower that has
+    /// everything of an idle partition never lags, so idle partitions need no timer.
     pub fn is_caught_up(&self, now: Timestamp, leader_end_offset: Offset, lag_max_ms: i64) -> bool {
         self.holds_all(leader_end_offset)
             || self.caught_up_at.is_some_and(|at| now.millis_since(at) <= lag_max_ms)
@@ -103,8 +105,8 @@ impl FollowerProgress {
         }
     }
 
-    /// Whether the follower is not in the set but close enough to join soon. Progress from before it left the set does
-    /// not count: its node may have been down since, or its disk may be empty.
+    /// Whether the follower is not in the set but close enough to join soon. Progress from before it left the
+    /// set does not count: its node may have been down since, or its disk may be empty.
     pub(crate) fn is_about_to_join(
         &self,
         now: Timestamp,

@@ -1,9 +1,10 @@
-//! How a leader that has no session with the controller knows that it has not been replaced.
+//! Lets a leader without a controller session prove that it has not been replaced. The followers that must
+//! confirm this are its *witnesses*.
 //!
-//! While the committed in-sync set is at its minimum, the controller can elect only members of the maximal set
-//! (`maximal-isr-has-candidates`), and the set grows only by a leader's proposals. So the first replica that takes over
-//! is one of them, and it knows a newer leader epoch from then on. If all of them confirm the leader's epoch, none has
-//! taken over (`confirmed-leader-is-current`).
+//! While the committed in-sync set is at its minimum, the controller can elect only members of the maximal
+//! set (`maximal-isr-has-candidates`), and the set grows only by a leader's proposals. So the first replica
+//! that takes over is one of them, and it knows a newer leader epoch from then on. If all of them confirm the
+//! leader's epoch, none has taken over (`confirmed-leader-is-current`).
 
 use klamm_types::{BrokerEpoch, BrokerId, LeaderEpoch, Timestamp};
 
@@ -20,7 +21,7 @@ pub struct Confirmation {
     pub asked_at: Timestamp,
     /// The epoch of the process that has answered. A later process may have older metadata.
     pub broker_epoch: BrokerEpoch,
-    /// The newest leader epoch that it knew.
+    /// The newest leader epoch that the replica knew.
     pub leader_epoch: LeaderEpoch,
 }
 
@@ -35,7 +36,8 @@ pub struct Witnesses {
 impl Witnesses {
     /// The latest time at which no other replica had taken over; `None` if the answers do not show one.
     ///
-    /// A replica outside the set need not answer. But if it knows a newer epoch, there was an unclean election.
+    /// A replica outside the set need not answer. But if it knows a newer epoch, there was an unclean
+    /// election.
     pub fn confirmed_at(
         &self,
         now: Timestamp,
@@ -59,7 +61,8 @@ impl Witnesses {
 }
 
 impl Leader {
-    /// `None` while the in-sync set is below its minimum: then replicas outside it may be elected too.
+    /// Returns `None` while the in-sync set is below its minimum, since replicas outside it may then be
+    /// elected too.
     pub(crate) fn witnesses(&self, partition: &Partition) -> Option<Witnesses> {
         if self.isr.committed().len() < partition.required_in_sync() {
             return None;

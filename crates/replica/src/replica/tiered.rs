@@ -1,6 +1,8 @@
-//! Tiered is final: an elected replica leads only with a log that continues the records in the object store.
+//! Makes an elected replica wait until its log continues the records in the object store. These records are
+//! final, so no leader may write others at their offsets.
 //!
-//! Until then it is a follower without a leader, so it neither serves nor fetches, and the caller may change its log.
+//! Until then it is a follower without a leader, so it neither serves nor fetches, and the caller may change
+//! its log.
 
 use super::{Replica, Role};
 use crate::log_position::LogPosition;

@@ -1,4 +1,4 @@
-//! Read access to a replica.
+//! The methods that show a replica's state to its caller, and change nothing.
 
 use std::collections::BTreeSet;
 
@@ -15,9 +15,10 @@ use crate::registration::{BrokerState, Registration};
 use crate::replica::{Replica, Role};
 
 impl Replica {
-    /// When the next [`Event::Tick`](crate::Event::Tick) is due if nothing else happens; `None` if time alone changes
-    /// nothing. A late tick only delays, an early one does nothing. `ticked_at` is the time of the last tick: what it
-    /// could not change is not due again. A result in the past means that the tick is due at once.
+    /// When the next [`Event::Tick`](crate::Event::Tick) is due if nothing else happens; `None` if time alone
+    /// changes nothing. A late tick only delays, an early one does nothing. `ticked_at` is the time of the
+    /// last tick: what it could not change is not due again. A result in the past means that the tick is due
+    /// at once.
     pub fn next_wakeup(&self, ticked_at: Timestamp) -> Option<Timestamp> {
         match &self.role {
             Role::Leader(leader) => leader.next_wakeup(&self.partition, ticked_at),
@@ -26,7 +27,8 @@ impl Replica {
         }
     }
 
-    /// What a consumer may read here at `now`. The broker's session with the controller expires at `lease_until`.
+    /// What a consumer may read here at `now`. The broker's session with the controller expires at
+    /// `lease_until`.
     pub fn read_bounds(&self, now: Timestamp, lease_until: Timestamp) -> Result<ReadBounds, ReadDenied> {
         let log = &self.partition.log;
         let is_latest_known = match &self.role {
@@ -43,7 +45,8 @@ impl Replica {
         Ok(ReadBounds { log_start_offset, high_watermark, is_latest_known })
     }
 
-    /// A token for a flush that begins now, for a caller that flushes on its own schedule (`write.caching=true`).
+    /// A token for a flush that begins now, for a caller that flushes on its own schedule
+    /// (`write.caching=true`).
     pub fn flush_token(&self) -> FlushToken {
         self.partition.flush_token()
     }

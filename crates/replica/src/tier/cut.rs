@@ -1,4 +1,4 @@
-//! Chooses the range of the next upload.
+//! Chooses the range of offsets for a leader's next upload. Such a range is called a cut.
 
 use std::ops::Range;
 
@@ -6,7 +6,8 @@ use klamm_types::{LeaderEpoch, Offset, TierPointer};
 
 use super::{TierSegment, TierView, Upload};
 
-/// The upload that is due after `pointer`, whose oldest pending record has waited for `waited_ms`.
+/// Returns the upload that is due after `pointer`, if any. The oldest pending record has waited for
+/// `waited_ms`.
 pub(super) fn next_upload(
     view: &TierView<'_>,
     pointer: &TierPointer,
@@ -20,7 +21,8 @@ pub(super) fn next_upload(
     Some(Upload { sequence: pointer.next().sequence, leader_epoch, offsets, previous })
 }
 
-/// Never more than one local segment, so that retention deletes no larger steps than it does without tiering.
+/// Chooses the range for a tiered topic. It never spans local segments, so that retention deletes in steps
+/// that are no larger than without tiering.
 fn cut_tiered(view: &TierView<'_>, waited_ms: i64) -> Option<Range<Offset>> {
     let start = view.pending_start();
     let (segment, is_rolled) = view.log.segment_from(start)?;
@@ -31,7 +33,7 @@ fn cut_tiered(view: &TierView<'_>, waited_ms: i64) -> Option<Range<Offset>> {
 }
 
 fn has_reached_lag(view: &TierView<'_>, segment: &TierSegment, waited_ms: i64) -> bool {
-    // A timestamp in the future, or none, must not hold back this segment and all later ones.
+    // A missing timestamp, or one in the future, must not hold back this segment and all later ones.
     let is_dated = (0..=view.wall.0).contains(&segment.max_timestamp.0);
     let age_ms = if is_dated { view.wall.millis_since(segment.max_timestamp) } else { waited_ms };
     let by_age = view.settings.copy_lag_ms.map(|lag| age_ms >= lag);
@@ -39,7 +41,8 @@ fn has_reached_lag(view: &TierView<'_>, segment: &TierSegment, waited_ms: i64) -
     matches!((by_age, by_size), (None, None) | (Some(true), _) | (_, Some(true)))
 }
 
-/// Adds to the copy, or replaces it by the whole log.
+/// Chooses the range for a compacted topic. The upload either extends the copy in the store, or replaces it
+/// with the whole log.
 fn cut_copy(view: &TierView<'_>, pointer: &TierPointer, waited_ms: i64) -> Option<Range<Offset>> {
     let log = &view.log;
     let whole = log.log_start_offset..log.last_stable_offset;
@@ -52,7 +55,7 @@ fn cut_copy(view: &TierView<'_>, pointer: &TierPointer, waited_ms: i64) -> Optio
     if start >= log.last_stable_offset || !(is_complete || waited_ms >= view.settings.upload_interval_ms) {
         return None;
     }
-    // Otherwise the copy would keep a value whose tombstone it never gets.
+    // If compaction may have removed a tombstone that the copy lacks, the copy would keep the deleted value.
     let may_lack_tombstone = log.compacted_end > pointer.end;
     let starts_over = may_lack_tombstone || log.size() <= view.settings.whole_copy_bytes_max;
     Some(if starts_over { whole } else { start..log.last_stable_offset })

@@ -1,4 +1,5 @@
-//! What the machine of a tiered partition asks for, and what it learns in return.
+//! The effects and tasks that [`Tiering`](super::Tiering) asks its caller for, and the outcomes of these
+//! tasks.
 
 use std::ops::Range;
 
@@ -8,23 +9,25 @@ use klamm_types::{LeaderEpoch, Offset, TierPointer, Timestamp};
 pub enum TierEffect {
     /// Raise the log start, if this replica still leads in this epoch. Followers learn it by fetching.
     AdvanceLogStart { leader_epoch: LeaderEpoch, offset: Offset },
-    /// Apply local retention to what this pointer covers.
+    /// Apply local retention to the segments that this pointer covers.
     Trim(TierPointer),
     /// Look up the newest backup and then the owner of the bucket, for the `backup_offset` of later views.
     FindBackup,
-    /// At most one task runs at a time.
+    /// Start a task. At most one runs at a time.
     Start(TierTask),
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum TierTask {
-    /// Ends with [`TierOutcome::Uploaded`].
+    /// Upload a range. The task ends with [`TierOutcome::Uploaded`].
     Upload(Upload),
-    /// Compute from the manifest of `pointer` what retention leaves. Ends with [`TierOutcome::Retained`].
+    /// Compute from the manifest of `pointer` what retention leaves. The task ends with
+    /// [`TierOutcome::Retained`].
     Retain { pointer: TierPointer, log_start: Offset, expired_before: Option<Timestamp>, excess_bytes: u64 },
-    /// Send it to the controller. Ends with [`TierOutcome::Accepted`] or [`TierOutcome::Rejected`].
+    /// Send a new pointer to the controller. The task ends with [`TierOutcome::Accepted`] or
+    /// [`TierOutcome::Rejected`].
     Propose(PointerProposal),
-    /// List the partition's objects, and delete those that are dead for `pointer`. Ends with
+    /// List the partition's objects, and delete those that are dead for `pointer`. The task ends with
     /// [`TierOutcome::Collected`].
     Collect { pointer: TierPointer },
 }
@@ -32,13 +35,14 @@ pub enum TierTask {
 /// Store a range of the log as one remote segment, if the bucket belongs to this cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Upload {
-    /// With a new random number, these two name the segment.
+    /// The sequence, the leader epoch and a random number form the name of the segment.
     pub sequence: u64,
     pub leader_epoch: LeaderEpoch,
-    /// The upload of a compacted log may end later.
+    /// The range to upload. In a compacted log, the upload may continue past its end.
     pub offsets: Range<Offset>,
-    /// The pointer whose manifest the segment continues; `None` if it begins a new one. If it is a copy, the upload
-    /// must fail when compaction has removed a tombstone or a marker above its end.
+    /// The pointer whose manifest the segment continues; `None` if the segment begins a new manifest. If this
+    /// pointer is a copy, the upload must fail when compaction has removed a tombstone or a marker above its
+    /// end.
     pub previous: Option<TierPointer>,
 }
 
@@ -46,23 +50,23 @@ pub struct Upload {
 pub struct PointerProposal {
     pub leader_epoch: LeaderEpoch,
     pub pointer: TierPointer,
-    /// If the pointer has a new segment: the offset from which it was uploaded.
+    /// The first offset of the pointer's new segment; `None` if it has no new one.
     pub uploaded_from: Option<Offset>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum TierOutcome {
-    /// All objects are stored. The pointer is that of the segment's writer.
+    /// All objects are stored, and the segment's writer has computed this pointer.
     Uploaded(TierPointer),
-    /// The next pointer; `None` if its start stays.
+    /// Retention has computed the next pointer; `None` if nothing can be dropped.
     Retained(Option<TierPointer>),
     Accepted,
     Rejected,
-    /// The dead objects are gone.
+    /// The dead objects are deleted.
     Collected {
         /// The highest sequence in the listing; 0 if it was empty.
         highest_sequence: u64,
     },
-    /// An error or a timeout.
+    /// The task failed or timed out.
     Failed,
 }

@@ -1,16 +1,17 @@
-//! Decides when a leader looks for dead objects.
+//! Decides when a leader lists its partition and deletes dead objects.
 //!
-//! What is dead for one pointer is dead for all later ones. So a round fixes a pointer, waits until a backup has it
-//! and reads have ended, and then deletes what that pointer does not need. Clocks only say when; they never say what.
+//! An object that is dead for one pointer is dead for all later ones. So a round picks a pointer, waits until
+//! a backup has it and running reads have ended, and then deletes what that pointer does not need. Clocks
+//! only decide when objects are deleted, never which.
 
 use klamm_types::{Offset, TierPointer, Timestamp};
 
 use super::{QUIET_INTERVALS, TierEffect, TierView};
 
-/// The most sequences that one round skips to make stray objects dead. Each takes a commit.
+/// The maximum number of sequences that one round skips to make stray objects dead. Each skip takes a commit.
 const SKIPS_MAX: u64 = 64;
 
-/// A pointer, and when it was first seen.
+/// A pointer, with the metadata offset and the time at which this replica first saw it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Seen {
     pub(super) pointer: TierPointer,
@@ -18,19 +19,20 @@ pub(super) struct Seen {
     pub(super) at: Timestamp,
 }
 
-/// The garbage of a partition during one leader epoch.
+/// The state of a partition's garbage collection during one leader epoch.
 #[derive(Clone, Debug)]
 pub(super) struct Garbage {
     listed_at: Timestamp,
-    /// Objects may have died since the last round began.
+    /// Whether objects may have died since the last round began.
     is_suspected: bool,
     round: Option<Seen>,
-    /// Objects that no pointer has committed stay alive until the sequence has reached theirs.
+    /// The highest sequence of stray objects, which were uploaded but never committed. They are dead only
+    /// once the pointer's sequence has reached theirs.
     stray_sequence: u64,
 }
 
 impl Garbage {
-    /// The previous leader may have left an upload unfinished.
+    /// A new leader expects garbage, since the previous one may have left an upload unfinished.
     pub(super) const fn new(now: Timestamp) -> Self {
         Self { listed_at: now, is_suspected: true, round: None, stray_sequence: 0 }
     }
@@ -39,7 +41,7 @@ impl Garbage {
         self.is_suspected = true;
     }
 
-    /// The pointer for which dead objects may be deleted now.
+    /// Returns the pointer whose dead objects may be deleted now, if a round is ready.
     pub(super) fn poll(
         &mut self,
         view: &TierView<'_>,
@@ -68,13 +70,14 @@ impl Garbage {
         self.stray_sequence = highest_sequence.min(current.sequence.saturating_add(SKIPS_MAX));
     }
 
-    /// The next attempt takes the newest pointer, since another leader may have deleted the manifest of this one.
+    /// Ends a failed round. The next one takes the newest pointer, since another leader may have deleted the
+    /// manifest of this round's.
     pub(super) const fn on_failed(&mut self) {
         self.round = None;
         self.is_suspected = true;
     }
 
-    /// Whether objects wait for the sequence to pass `pointer`.
+    /// Whether there are stray objects with a higher sequence than `pointer`.
     pub(super) const fn has_strays_above(&self, pointer: &TierPointer) -> bool {
         self.stray_sequence > pointer.sequence
     }

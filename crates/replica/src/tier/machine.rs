@@ -1,4 +1,4 @@
-//! The machine of one replica of a tiered partition.
+//! The state machine that decides, for one replica of a tiered partition, what to upload, trim and delete.
 
 use std::ops::Range;
 
@@ -8,18 +8,20 @@ use super::garbage::{Garbage, Seen};
 use super::pending::Pending;
 use super::{PointerProposal, TierEffect, TierMode, TierOutcome, TierSettings, TierTask, TierView, cut};
 
-/// How long trimming waits for the broker to store the image. A full disk cannot store it, and needs the trimming.
+/// How long trimming waits for the broker to store the image. The wait must end, because a full disk cannot
+/// store the image and needs the trimming.
 const STORE_WAIT_MS: i64 = 10_000;
 
-/// Tiered storage for one replica. Every replica trims its log. The leader also does the first of these that is due:
+/// Tiered storage for one replica. Every replica trims its log. The leader also does the first of these that
+/// is due:
 ///
 /// | when | task |
 /// | --- | --- |
 /// | a proposal has no answer | sends it again |
-/// | there is no pointer, or the store needs no records of it | proposes an empty one |
+/// | there is no pointer, or none of its records are needed | proposes an empty one |
 /// | the log start or a retention limit has passed the pointer's start | computes the next pointer |
 /// | a backup has the pointer of a round of garbage collection | deletes dead objects |
-/// | a cut is due | uploads |
+/// | a range is due for upload | uploads it |
 /// | stray objects have a higher sequence | proposes the same pointer with the next sequence |
 ///
 /// Each kind of task has its own backoff, so that one which keeps failing does not stop the others.
@@ -29,7 +31,7 @@ pub struct Tiering {
     pending: Pending,
     trim_waits_since: Option<Timestamp>,
     leadership: Option<Leadership>,
-    /// With the leader epoch in which it began.
+    /// The running task, with the leader epoch in which it began.
     running: Option<(LeaderEpoch, TierTask)>,
     status: TierStatus,
 }
@@ -37,7 +39,7 @@ pub struct Tiering {
 #[derive(Clone, Debug)]
 struct Leadership {
     epoch: LeaderEpoch,
-    /// It stays until the image has its sequence, or it is rejected.
+    /// The proposed pointer. It is kept until the image has its sequence, or the controller rejects it.
     proposal: Option<PointerProposal>,
     is_accepted: bool,
     /// The sequence and the excess for which retention has found nothing to drop.
@@ -49,15 +51,16 @@ struct Leadership {
     uploading: Retry,
 }
 
-/// For metrics and alarms, as of the last poll. The default unless the replica leads.
+/// The state of a leader's uploads as of the last poll, for metrics and alarms. A follower has the default.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct TierStatus {
     /// When the oldest committed record that the store lacks was first seen.
     pub pending_since: Option<Timestamp>,
-    /// When that record should be uploaded at the latest; `None` also if the topic has a copy lag.
+    /// When that record should be uploaded at the latest; `None` if there is none, or if the topic has a copy
+    /// lag.
     pub due_at: Option<Timestamp>,
-    /// The offsets that neither this replica nor the store has. Until the log start passes them, nothing is uploaded
-    /// or deleted.
+    /// The offsets that neither this replica nor the store has. Until the log start passes them, nothing is
+    /// uploaded or deleted.
     pub gap: Option<Range<Offset>>,
 }
 
@@ -87,10 +90,10 @@ impl Tiering {
         }
     }
 
-    /// The running task has ended. Poll again afterwards.
+    /// Handles the end of the running task. The caller polls again afterwards.
     ///
     /// # Panics
-    /// If no task runs, or the outcome belongs to another kind of task.
+    /// Panics if no task runs, or if the outcome belongs to another kind of task.
     pub fn on_outcome(&mut self, now: Timestamp, settings: &TierSettings, outcome: TierOutcome) {
         let (epoch, task) = self.running.take().expect("an outcome follows its task");
         let current = self.seen.map_or(TierPointer::EMPTY, |seen| seen.pointer);
@@ -100,7 +103,8 @@ impl Tiering {
         let retry = leadership.retry_of(&task);
         match outcome {
             TierOutcome::Failed | TierOutcome::Rejected => retry.fail(now, settings),
-            // While producers write, the excess differs at every poll, and retention would keep the other tasks waiting.
+            // Retention pauses although it has not failed. While producers write, the excess differs at every
+            // poll, so it would be due again at once and keep the other tasks waiting.
             TierOutcome::Retained(None) => {
                 *retry = Retry {
                     failures: 0,
@@ -152,7 +156,8 @@ impl Tiering {
         self.status = TierStatus { pending_since, due_at, gap: None };
     }
 
-    /// Returns whether this replica leads, and every offset from its log start on is local or in the store.
+    /// Raises a leader's log start to the pointer's start. Returns whether this replica leads, and every
+    /// offset from its log start on is local or in the store.
     fn align_log_start(&mut self, view: &TierView<'_>, effects: &mut Vec<TierEffect>) -> bool {
         let Some(leader_epoch) = view.leader_epoch else { return false };
         let pointer = view.pointer.unwrap_or(TierPointer::EMPTY);
@@ -161,7 +166,8 @@ impl Tiering {
         if !missing.is_empty() && missing.end <= pointer.discarded_end {
             offset = missing.end;
         } else if !missing.is_empty() {
-            // The metadata has lost commits. Skipping the gap would delete all older records, so an operator decides.
+            // The metadata has lost commits. Skipping the gap would delete all older records, so an operator
+            // decides.
             self.status.gap = Some(missing);
         }
         // A new leader's high watermark may still be lower.
@@ -172,7 +178,9 @@ impl Tiering {
         offset <= view.log.log_start_offset && self.status.gap.is_none()
     }
 
-    /// If all controllers are lost, the metadata returns from the brokers' disks. Their pointers must cover the trim.
+    /// Asks for local retention once the broker has stored an image with the pointer. If all controllers are
+    /// lost, the metadata is restored from the brokers' disks, and its pointers must cover all trimmed
+    /// records.
     fn maybe_trim(&mut self, view: &TierView<'_>, effects: &mut Vec<TierEffect>) {
         if view.settings.mode != TierMode::Tiered {
             return;
@@ -250,12 +258,14 @@ impl Leadership {
         self.send_proposal(view.now)
     }
 
-    /// These changes need no manifest, so they also get past one that is lost.
+    /// Prepares a pointer without records if one is needed. That takes no manifest, so it also works if the
+    /// manifest is lost.
     fn prepare_empty_pointer(&mut self, view: &TierView<'_>) {
         let mode = view.settings.mode;
         let is_copy = mode == TierMode::Copy;
         let is_needed = match view.pointer {
-            // Before the first object, so that a deleted topic with objects always leaves a tombstone.
+            // The first pointer is committed before the first upload, so that a deleted topic with objects
+            // always leaves a tombstone.
             None => view.settings.uploads(),
             Some(pointer) if pointer.is_empty() => mode != TierMode::Off && pointer.is_copy != is_copy,
             // A copy has records that compaction has removed here, and they must not return as tiered ones.
@@ -276,8 +286,8 @@ impl Leadership {
             Some(&view.settings).filter(|settings| settings.mode != TierMode::Off && !pointer.is_copy);
         let expired_before = settings.and_then(|settings| settings.retention_ms);
         let expired_before = expired_before.map(|retention_ms| view.wall.plus_millis(-retention_ms));
-        // A segment that is partly uploaded counts only with that part: too little delays a deletion, too much loses
-        // records.
+        // A partly uploaded segment counts only with its uploaded part. Counting too little delays a
+        // deletion, while counting too much would lose records.
         let bytes = pointer.bytes.saturating_add(view.log.size_from(pointer.end));
         let excess_bytes = settings.and_then(|settings| settings.retention_bytes);
         let excess_bytes = excess_bytes.map_or(0, |keep| bytes.saturating_sub(keep));
@@ -351,7 +361,7 @@ impl Retry {
     }
 }
 
-/// How long the settings let a record wait for its upload.
+/// How long the settings let a record wait for its upload; `None` if they set no bound.
 fn longest_wait_ms(view: &TierView<'_>) -> Option<i64> {
     let TierSettings { mode, copy_lag_ms, copy_lag_bytes, upload_interval_ms, .. } = view.settings;
     // A lag counts from the newest record of a segment, which may still be growing.

@@ -1,7 +1,7 @@
-//! Since when committed records have been waiting for their upload.
+//! Tracks how long committed records have been waiting for their upload.
 //!
-//! Producers choose timestamps freely, so the machine notes itself when it first saw each high watermark. Followers do
-//! too, so an election does not restart the wait.
+//! Producers choose timestamps freely, so the machine itself records when it first saw each high watermark.
+//! Followers do so too, so that an election does not restart the wait.
 
 use klamm_types::{Offset, Timestamp};
 
@@ -11,7 +11,8 @@ const MARKS_MAX: usize = 16;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Pending {
-    /// Ascending. The records below an offset, and above the one before it, were first seen at that time or later.
+    /// High watermarks in ascending order, each with a time. The records between the previous mark and this
+    /// one were first seen at that time or later.
     marks: Vec<(Offset, Timestamp)>,
     has_observed: bool,
 }
@@ -25,7 +26,8 @@ impl Pending {
         if end <= start || !view.settings.uploads() {
             return self.marks.clear();
         }
-        // A truncation has removed what the later marks stood for.
+        // The high watermark has not risen. If it has fallen, a truncation has removed the records of the
+        // later marks.
         if let Some(last) = self.marks.iter().position(|(offset, _)| *offset >= end) {
             self.marks.truncate(last + 1);
             self.marks[last].0 = end;
@@ -38,13 +40,14 @@ impl Pending {
         self.marks.push((end, view.now.plus_millis(-waited_ms)));
     }
 
-    /// When the oldest waiting record was first seen, or earlier.
+    /// The time at which the oldest waiting record was first seen, or an earlier time.
     pub(super) fn since(&self) -> Option<Timestamp> {
         self.marks.first().map(|(_, since)| *since)
     }
 }
 
-/// An estimate from timestamps. Without it, a broker that restarts often would never reach the upload interval.
+/// Estimates from timestamps how long records waited before this broker started. Without that, a broker that
+/// restarts often would never reach the upload interval.
 fn waited_before_start(view: &TierView<'_>) -> i64 {
     let Some(pointer) = view.pointer else { return 0 };
     let pending = view.log.segment_from(view.pending_start()).map(|(segment, _)| segment.max_timestamp);

@@ -1,4 +1,7 @@
-//! Deletes the objects of deleted topics, and then their tombstones.
+//! Decides when a broker deletes the objects of deleted topics.
+//!
+//! A deleted topic with a pointer leaves a tombstone in the metadata. One broker sweeps the topic's prefix
+//! until it has stayed empty for long enough, and then has the tombstone removed.
 
 use std::collections::BTreeMap;
 
@@ -6,18 +9,19 @@ use klamm_types::{BrokerId, Offset, Timestamp, TopicId};
 
 use super::QUIET_INTERVALS;
 
-/// The present, for one broker.
+/// The current state that a [`TopicSweeper`] is polled with.
 #[derive(Clone, Copy, Debug)]
 pub struct SweepView<'a> {
     pub now: Timestamp,
     pub node: BrokerId,
-    /// In order. They share the tombstones; if two of them sweep the same topic, no harm is done.
+    /// The active brokers, sorted. They divide the tombstones among them, but it does no harm if two sweep
+    /// the same topic.
     pub active_brokers: &'a [BrokerId],
-    /// In order.
+    /// The deleted topics that may still have objects, sorted.
     pub tombstones: &'a [TopicId],
     /// The last offset of the image that has these tombstones.
     pub metadata_offset: Offset,
-    /// As in [`TierView`](super::TierView).
+    /// The offset of the newest backup, as in [`TierView`](super::TierView).
     pub backup_offset: Option<Offset>,
     pub garbage_interval_ms: i64,
     pub retry_backoff_ms: i64,
@@ -25,11 +29,12 @@ pub struct SweepView<'a> {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SweepEffect {
-    /// As [`TierEffect::FindBackup`](super::TierEffect::FindBackup).
+    /// Look up the newest backup, as for [`TierEffect::FindBackup`](super::TierEffect::FindBackup).
     FindBackup,
-    /// List the topic's objects and delete them. Ends with an outcome.
+    /// List the topic's objects and delete them, and then report a [`SweepOutcome`].
     Sweep(TopicId),
-    /// Ask the controller to remove the tombstone. It is repeated until the image lacks the tombstone.
+    /// Ask the controller to remove the tombstone. This effect is repeated until the image lacks the
+    /// tombstone.
     Clear(TopicId),
 }
 
@@ -40,7 +45,7 @@ pub enum SweepOutcome {
     Failed,
 }
 
-/// The tombstones that one broker works on.
+/// One broker's progress with each tombstone.
 #[derive(Clone, Debug, Default)]
 pub struct TopicSweeper {
     topics: BTreeMap<TopicId, Tombstone>,
@@ -48,12 +53,13 @@ pub struct TopicSweeper {
 
 #[derive(Clone, Copy, Debug)]
 struct Tombstone {
-    /// A backup before this offset may have the topic.
+    /// The metadata offset at which the tombstone was first seen. An older backup may still need the topic's
+    /// objects.
     seen_in: Offset,
     /// When the last sweep ended, and how; `None` before the first.
     swept: Option<(Timestamp, SweepOutcome)>,
     is_sweeping: bool,
-    /// The first of the sweeps since which all have found nothing.
+    /// The end of the first sweep in the current series of sweeps that found nothing.
     empty_since: Option<Timestamp>,
 }
 
@@ -73,7 +79,7 @@ impl TopicSweeper {
                 empty_since: None,
             };
             let tombstone = self.topics.entry(topic).or_insert(new);
-            // The metadata was restored with lower offsets.
+            // The offset falls if the metadata was restored from an older copy.
             tombstone.seen_in = tombstone.seen_in.min(view.metadata_offset);
             if tombstone.is_sweeping || sweeper_of(topic, view.active_brokers) != Some(view.node) {
                 continue;
@@ -97,7 +103,8 @@ impl TopicSweeper {
         tombstone.empty_since = match outcome {
             SweepOutcome::FoundNone => tombstone.empty_since.or(Some(now)),
             SweepOutcome::Deleted => None,
-            // An object that has arrived meanwhile is found later, unless this sweep has deleted it.
+            // A failure does not restart the series. An object that has arrived meanwhile is found by a later
+            // sweep, unless this one has deleted it.
             SweepOutcome::Failed => tombstone.empty_since,
         };
     }

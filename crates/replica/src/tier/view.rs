@@ -1,19 +1,19 @@
-//! What the machine of a tiered partition looks at.
+//! The settings, the log and the metadata with which a [`Tiering`](super::Tiering) machine is polled.
 
 use klamm_types::{LeaderEpoch, Offset, TierPointer, Timestamp};
 
-/// What the object store is for.
+/// How a partition uses the object store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum TierMode {
     /// Nothing is uploaded. What was uploaded earlier is still deleted.
     Off,
-    /// It has the older records, and replicas may delete theirs.
+    /// The store has the older records, and replicas may delete their local copies of these.
     Tiered,
-    /// It has a copy of a compacted log, for a restore.
+    /// The store has a copy of a compacted log, which only a restore reads.
     Copy,
 }
 
-/// The settings of the topic and the broker. `None` is no limit.
+/// The settings of the topic and the broker. `None` means no limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TierSettings {
     pub mode: TierMode,
@@ -28,13 +28,14 @@ pub struct TierSettings {
     pub copy_lag_bytes: Option<u64>,
     /// After this time records are uploaded although their segment is not rolled.
     pub upload_interval_ms: i64,
-    /// The least time between two listings of the partition.
+    /// The minimum time between two listings of the partition.
     pub garbage_interval_ms: i64,
-    /// `file.delete.delay.ms`: how long reads of dead objects can go on.
+    /// `file.delete.delay.ms`: how long dead objects are kept for reads that have already begun.
     pub delete_delay_ms: i64,
     /// The first and the longest pause after a failed task.
     pub retry_backoff_ms: (i64, i64),
-    /// A compacted log up to this size is always uploaded whole, which takes no more calls than adding to its copy.
+    /// A compacted log up to this size is always uploaded whole, which takes no more calls than adding to its
+    /// copy.
     pub whole_copy_bytes_max: u64,
 }
 
@@ -79,7 +80,7 @@ pub struct TierLog<'a> {
     pub high_watermark: Offset,
     /// Below this offset compaction may have removed tombstones and markers.
     pub compacted_end: Offset,
-    /// Oldest first. The last one is active.
+    /// The local segments, oldest first. The last one is the active segment.
     pub segments: &'a [TierSegment],
 }
 
@@ -101,29 +102,30 @@ impl TierLog<'_> {
     }
 }
 
-/// The present, for one replica. The caller reads its role first, then its log, then the pointer, then
-/// `metadata_offset`.
+/// The current state of one replica. The caller must read it in this order: the role, the log, the pointer,
+/// and then `metadata_offset`.
 #[derive(Clone, Copy, Debug)]
 pub struct TierView<'a> {
-    /// On a clock that never goes back.
+    /// The time on a monotonic clock.
     pub now: Timestamp,
-    /// On the clock of records' timestamps.
+    /// The wall-clock time, for comparisons with the timestamps of records.
     pub wall: Timestamp,
     pub settings: TierSettings,
-    /// `Some` while this replica leads. Its log then continues the records in the store.
+    /// The leader epoch, while this replica leads. Its log then continues the records in the store.
     pub leader_epoch: Option<LeaderEpoch>,
     pub log: TierLog<'a>,
     pub pointer: Option<TierPointer>,
-    /// The last offset of an image that has `pointer`, or a later one.
+    /// The last offset of the image that `pointer` is from, or of a later image.
     pub metadata_offset: Offset,
     /// The last offset of the image on this broker's disk.
     pub stored_metadata_offset: Offset,
-    /// The offset of a backup that was the newest while this cluster owned the bucket; `None` if none is known.
+    /// The offset of a backup that was the newest while this cluster owned the bucket; `None` if none is
+    /// known.
     pub backup_offset: Option<Offset>,
 }
 
 impl TierView<'_> {
-    /// The first offset that is kept and not in the store.
+    /// The first offset that is neither deleted nor in the store.
     pub fn pending_start(&self) -> Offset {
         self.pointer.map_or(Offset::ZERO, |pointer| pointer.end).max(self.log.log_start_offset)
     }

@@ -1,4 +1,4 @@
-//! A broker's process: its state, and its replicas.
+//! A simulated broker: its disk, its process, and the replicas to which it applies the metadata.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -10,18 +10,18 @@ use klamm_metadata::{
     ConfigResource, Endpoint, IncarnationId, MetadataImage, PartitionRegistration, SecurityProtocol,
 };
 use klamm_replica::{
-    BrokerState, BrokerStates, Confirmation, Durability, Event, LeaderRecovery, Registration, ReplicaConfig,
+    BrokerState, BrokerStates, Confirmation, Durability, Input, LeaderRecovery, Registration, ReplicaConfig,
 };
 use klamm_types::{BrokerEpoch, BrokerId, Offset, PartitionId, Timestamp, TopicId};
 
 use crate::chance::Chance;
 use crate::disk::{Disk, topic_partition};
 use crate::hosted::{Hosted, Request, new_replica};
-use crate::message::{Life, Post};
+use crate::message::{Instance, Life};
 use crate::scenario::Scenario;
 use crate::world::Syncs;
 
-/// A broker: a disk, and perhaps a process.
+/// A broker, which has a disk and, unless it is down, a process.
 pub(crate) struct Broker {
     pub(crate) id: BrokerId,
     pub(crate) life: Life,
@@ -29,7 +29,7 @@ pub(crate) struct Broker {
     pub(crate) syncs: Syncs,
     /// The epoch in the mark of a clean shutdown, until the next start takes it.
     pub(crate) clean_mark: Option<BrokerEpoch>,
-    /// The newest image that it has applied, which is on its disk.
+    /// The newest image that the broker has applied, which is stored on its disk.
     pub(crate) stored: MetadataImage,
     pub(crate) process: Option<Process>,
     /// The time until which the process is paused.
@@ -41,9 +41,9 @@ pub(crate) struct Process {
     incarnation: IncarnationId,
     marker: Option<BrokerEpoch>,
     pub(crate) epoch: Option<BrokerEpoch>,
-    /// The time of that registration.
+    /// The time at which the process got its broker epoch.
     pub(crate) registered_us: u64,
-    /// How many entries of the metadata log it has applied.
+    /// How many entries of the metadata log the process has applied.
     pub(crate) applied: usize,
     pub(crate) lease_until: Timestamp,
     /// The last answers of other brokers about their leader epochs.
@@ -51,7 +51,7 @@ pub(crate) struct Process {
     pub(crate) wants_shutdown: bool,
     pub(crate) disk_failed: bool,
     pub(crate) replicas: BTreeMap<PartitionId, Hosted>,
-    /// How many replicas it has had.
+    /// How many replicas the process has opened so far.
     hosted: u32,
 }
 
@@ -85,7 +85,6 @@ impl Broker {
         all
     }
 
-    /// Starts the process.
     pub(crate) fn start(&mut self) {
         assert!(self.process.is_none(), "broker {} is started while it runs", self.id);
         self.life.0 += 1;
@@ -110,7 +109,7 @@ impl Broker {
         });
     }
 
-    /// The request with which the process asks to take part.
+    /// The request with which the process registers with the controller.
     pub(crate) fn register_request(&self) -> Option<RegisterRequest> {
         let process = self.process.as_ref()?;
         let endpoint = Endpoint {
@@ -136,8 +135,8 @@ impl Broker {
         })
     }
 
-    /// Handles the rejection of a heartbeat because the controller does not know its registration: the process
-    /// registers again, and its replicas restart under the new epoch.
+    /// Handles the rejection of a heartbeat because the controller does not know its registration: the
+    /// process registers again, and its replicas restart under the new epoch.
     pub(crate) fn lose_registration(&mut self, sent_us: u64) {
         if let Some(process) = &mut self.process
             && process.epoch.is_some()
@@ -197,12 +196,12 @@ impl Broker {
                     hosted.tiered.pointer = image.tiers.pointer(topic.id, partition).copied();
                     hosted.may_lose_records = scenario.has_unclean_elections();
                     hosted.on_image(now, config, known, out);
-                    hosted.respond_to_held(now, out);
                 } else if let Some(mut hosted) = process.replicas.remove(&partition) {
-                    let brokers = brokers_of(image, registration);
-                    let registration = registration_of(registration);
-                    hosted.feed(now, Event::RegistrationChanged { config: None, registration, brokers }, out);
-                    // The replica was moved away: its records go, also for a later life of it.
+                    // Deleting the log would wait for the disk, so the stuck write ends first.
+                    hosted.end_hang(now, out);
+                    hosted.submit(now, Input::Closed(Some(registration_of(registration))), out);
+                    // The replica was moved away. Its records are deleted, so that it starts empty if it is
+                    // moved back.
                     if hosted.log.truncate_fully_and_start_at(Offset::ZERO, now).is_err() {
                         out.push(Request::DiskFailed);
                     }
@@ -225,8 +224,8 @@ impl Broker {
         }
     }
 
-    /// Ends the process after the controller has allowed it: everything is on disk, and the directory is marked as
-    /// cleanly closed.
+    /// Ends the process after the controller has allowed it: everything is on disk, and the directory is
+    /// marked as cleanly closed.
     pub(crate) fn shut_down(&mut self, chance: &mut Chance, out: &mut Vec<Request>) {
         let partitions: Vec<_> =
             self.process.iter().flat_map(|process| process.replicas.keys().copied()).collect();
@@ -243,7 +242,7 @@ impl Broker {
     }
 }
 
-/// Where a replica is to live.
+/// What a broker needs to open a replica.
 struct Home<'a> {
     disk: &'a Disk,
     scenario: &'a Scenario,
@@ -269,9 +268,9 @@ impl Process {
                     home.disk.open_log(&self.dir, home.topic, partition, home.scenario.log_config(), now);
                 assert!(opened.is_ok() || home.disk.is_failing(), "a log does not open: {opened:?}");
                 self.hosted += 1;
-                let post = Post { life: home.life, number: self.hosted };
+                let instance = Instance { life: home.life, number: self.hosted };
                 let replica = new_replica(home.broker, home.epoch, opened.as_ref().ok()?, config);
-                Some(place.insert(Hosted::new(post, partition, opened.ok()?, replica, config)))
+                Some(place.insert(Hosted::new(instance, partition, opened.ok()?, replica, config)))
             }
         }
     }

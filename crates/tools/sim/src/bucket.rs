@@ -1,4 +1,4 @@
-//! The object store as a map, and the segments in it.
+//! The simulated object store, which is a map, and the lookups of segments in it.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -10,7 +10,7 @@ use klamm_tier::segment::{
 };
 use klamm_types::{SegmentName, SegmentRef, TierPointer};
 
-/// The key of an object that a read needs.
+/// The key of an object that a read needs but the store lacks.
 #[derive(Debug)]
 pub(crate) struct Missing(pub(crate) String);
 

@@ -1,9 +1,9 @@
-//! Everything that is left to chance, from one seed.
+//! Derives all random decisions of a run from its seed.
 
 use klamm_control::Randomness;
 use klamm_types::SplitMix64;
 
-/// The dice of one run.
+/// The random numbers of one run.
 #[derive(Clone, Debug)]
 pub(crate) struct Chance(SplitMix64);
 
@@ -12,7 +12,7 @@ impl Chance {
         Self(SplitMix64::new(seed ^ 0x6b6c_616d_6d00_0000))
     }
 
-    /// Whether something of a probability in thousandths comes true.
+    /// Returns true with a probability that is given in thousandths.
     pub(crate) fn per_mille(&mut self, probability: u32) -> bool {
         self.0.scaled_below(1_000) < probability as usize
     }
@@ -23,12 +23,12 @@ impl Chance {
         low + self.0.scaled_below(width + 1) as u64
     }
 
-    /// 64 bits.
+    /// Returns 64 random bits.
     pub(crate) fn bits(&mut self) -> u64 {
         self.0.next_u64()
     }
 
-    /// The source itself, for decisions that need one.
+    /// The generator itself, for the controller's random decisions.
     pub(crate) fn source(&mut self) -> &mut dyn Randomness {
         &mut self.0
     }

@@ -1,4 +1,4 @@
-//! A broker's disk, and the logs on it.
+//! A broker's disk in memory, which can crash, fail and be damaged, and on which the real logs are opened.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -25,7 +25,7 @@ pub(crate) struct Disk {
     fs: MemoryFs,
     failing: bool,
     was_damaged: bool,
-    /// Changes when the disk is lost.
+    /// The id of the log directory, which changes when the disk is lost.
     pub(crate) directory: DirectoryId,
 }
 
@@ -40,8 +40,8 @@ impl Disk {
         Self { fs, failing: false, was_damaged: false, directory: DirectoryId(id) }
     }
 
-    /// The process ended; the page cache stays. A disk that failed is only trusted again after the machine was booted:
-    /// what a failed sync has lost still looks fine in the page cache.
+    /// The process ended; the page cache stays. A disk that failed is only trusted again after the machine
+    /// was booted: what a failed sync has lost still looks fine in the page cache.
     pub(crate) fn kill_process(&mut self, chance: &mut Chance) {
         if self.failing {
             self.cut_power(chance);
@@ -50,7 +50,7 @@ impl Disk {
         }
     }
 
-    /// The power failed: what no barrier covers survives at random.
+    /// Cuts the power. Writes that no sync covers survive at random.
     pub(crate) fn cut_power(&mut self, chance: &mut Chance) {
         self.failing = false;
         let point = self.fs.crash_point();
@@ -92,8 +92,8 @@ impl Disk {
         Some(format!("{} {how} at byte {position}", path.display()))
     }
 
-    /// Cuts the last segment of a stopped broker's log short, above its stored recovery point and high watermark, where
-    /// recovery cannot tell that from a torn write. Returns what it did.
+    /// Cuts the last segment of a stopped broker's log short, above its stored recovery point and high
+    /// watermark, where recovery cannot tell that from a torn write. Returns what it did.
     pub(crate) fn shorten_tail(&self, partition: PartitionId, chance: &mut Chance) -> Option<String> {
         let name = topic_partition(partition);
         let dir = Path::new(DIR).join(name.to_string());

@@ -1,5 +1,6 @@
 //! Runs one replica: the real log, driven by the real `Replica` state machine.
 
+mod lock;
 mod tiered;
 
 use std::collections::BTreeMap;
@@ -10,12 +11,12 @@ use klamm_log::{AppendError, AppendOrigin, Duplicate, FetchIsolation, Log, LogEr
 use klamm_record::{BatchHeader, Batches};
 use klamm_replica::{
     Acks, AppendId, AppendRequest, BrokerStates, DiskHealth, Effect, Effects, Event, FetchBounds, FetchError,
-    FetchGate, FetchId, FetchResponse, FetchedRecords, FollowerFetch, FollowerFetchId, IsrProposal,
+    FetchGate, FetchId, FetchResponse, FetchedRecords, FollowerFetch, FollowerFetchId, Input, IsrProposal,
     LogPosition, Registration, Replica, ReplicaConfig,
 };
 use klamm_types::{BrokerEpoch, BrokerId, EpochEntry, LeaderEpoch, Offset, PartitionId, Timestamp};
 
-use crate::message::{Address, Message, Post, ProduceOutcome};
+use crate::message::{Address, Instance, Message, ProduceOutcome};
 
 /// The maximum size of records in a response; small, so that catching up takes several.
 /// Brokers with even ids use the first, which is one batch, so that their followers fetch while they flush.
@@ -27,10 +28,16 @@ const APPEND_WAIT_MS: i64 = 1_500;
 #[derive(Debug)]
 pub(crate) enum Request {
     Send(Address, Message),
-    /// The controller is to decide on this.
-    Propose(PartitionId, Post, IsrProposal),
+    /// Send this proposal to the controller.
+    Propose(PartitionId, Instance, IsrProposal),
     /// Flush the log at some later time.
-    Flush(PartitionId, Post, klamm_replica::FlushToken),
+    Flush(PartitionId, Instance, klamm_replica::FlushToken),
+    /// A write is stuck. End the hang when the disk responds again.
+    AwaitDisk(PartitionId, Instance),
+    /// A suspended replica serves again, after it has handled this many deferred inputs.
+    Resumed {
+        inputs: u64,
+    },
     DiskFailed,
 }
 
@@ -38,7 +45,7 @@ pub(crate) enum Request {
 #[derive(Clone, Debug)]
 struct Held {
     from: BrokerId,
-    post: Post,
+    instance: Instance,
     id: FetchId,
     fetch: FollowerFetch,
     until: Timestamp,
@@ -46,7 +53,7 @@ struct Held {
 
 pub(crate) struct Hosted {
     broker: BrokerId,
-    pub(crate) post: Post,
+    pub(crate) instance: Instance,
     partition: PartitionId,
     pub(crate) log: Arc<Log>,
     pub(crate) replica: Replica,
@@ -64,6 +71,9 @@ pub(crate) struct Hosted {
     ticked_at: Timestamp,
     pub(crate) disk_health: DiskHealth,
     fetch_gate: FetchGate,
+    lock: lock::Lock,
+    /// The leader epoch of the newest image, which a suspended replica has not handled yet.
+    submitted_epoch: LeaderEpoch,
     pub(crate) tiered: tiered::TierState,
     /// Whether the topic allows unclean elections.
     pub(crate) may_lose_records: bool,
@@ -94,14 +104,14 @@ pub(crate) struct ProducedBatch<'a> {
 /// A fetch as it arrives from a follower.
 pub(crate) struct ReceivedFetch {
     pub(crate) from: BrokerId,
-    pub(crate) post: Post,
+    pub(crate) instance: Instance,
     pub(crate) id: FetchId,
     pub(crate) fetch: FollowerFetch,
 }
 
 impl Hosted {
     pub(crate) fn new(
-        post: Post,
+        instance: Instance,
         partition: PartitionId,
         log: Arc<Log>,
         replica: Replica,
@@ -109,7 +119,7 @@ impl Hosted {
     ) -> Self {
         Self {
             broker: replica.broker(),
-            post,
+            instance,
             partition,
             log,
             replica,
@@ -124,6 +134,8 @@ impl Hosted {
             ticked_at: Timestamp(0),
             disk_health: DiskHealth::default(),
             fetch_gate: FetchGate::default(),
+            lock: lock::Lock::default(),
+            submitted_epoch: LeaderEpoch::NONE,
             tiered: tiered::TierState::default(),
             may_lose_records: false,
         }
@@ -131,6 +143,18 @@ impl Hosted {
 
     /// Applies the newest metadata.
     pub(crate) fn on_image(
+        &mut self,
+        now: Timestamp,
+        config: ReplicaConfig,
+        (registration, brokers): (Registration, BrokerStates),
+        out: &mut Vec<Request>,
+    ) {
+        let leader_epoch = registration.leader_epoch;
+        self.submit(now, Input::ImageApplied { config, registration, brokers }, out);
+        self.submitted_epoch = leader_epoch;
+    }
+
+    fn apply_image(
         &mut self,
         now: Timestamp,
         config: ReplicaConfig,
@@ -147,14 +171,20 @@ impl Hosted {
             events.reverse();
         }
         events.into_iter().for_each(|event| self.feed(now, event, out));
+        self.respond_to_held(now, out);
     }
 
-    /// Gives the replica an event, and carries out what follows.
-    pub(crate) fn feed(&mut self, now: Timestamp, event: Event, out: &mut Vec<Request>) {
+    /// Gives the replica an event, and carries out its effects.
+    fn feed(&mut self, now: Timestamp, event: Event, out: &mut Vec<Request>) {
+        assert!(!self.lock.is_held(), "{} gets {event:?} during a stuck write", self.name());
         let mut effects = Effects::new();
         self.replica.step(now, event, &mut effects);
-        let queue: Vec<Effect> = effects.drain().collect();
-        for effect in queue {
+        self.carry_out(now, effects.drain().collect(), out);
+    }
+
+    fn carry_out(&mut self, now: Timestamp, effects: Vec<Effect>, out: &mut Vec<Request>) {
+        for effect in effects {
+            let Some(effect) = self.unless_stuck(now, effect, out) else { continue };
             let is_closed = self.must_stay_out();
             if let Some(effect) = self.fetch_gate.pass(effect, || is_closed) {
                 self.execute(now, effect, out);
@@ -165,6 +195,9 @@ impl Hosted {
     /// Sends the fetch that was held back, if the follower may catch up again.
     pub(crate) fn on_disk_health(&mut self, now: Timestamp, health: DiskHealth, out: &mut Vec<Request>) {
         self.disk_health = health;
+        if !self.enter(now, out) {
+            return;
+        }
         let is_closed = self.must_stay_out();
         self.fetch_gate.release(|| is_closed).into_iter().for_each(|effect| self.execute(now, effect, out));
     }
@@ -180,10 +213,13 @@ impl Hosted {
         !is_member && self.disk_health.should_stay_out(size, self.config.min_in_sync_replicas)
     }
 
-    /// Whether producers wait for this replica, and it is to be reported on a disk with this health.
+    /// Whether producers wait for this replica, and a disk with this health must take it out of the in-sync
+    /// set.
     pub(crate) fn should_leave(&self, health: DiskHealth) -> bool {
-        let ((is_member, size), log) = (self.in_sync(), self.replica.log());
-        let is_awaited = self.replica.is_leader() || log.flushed_end_offset() < log.log_end_offset();
+        let (is_member, size) = self.in_sync();
+        let log = self.replica.log();
+        let awaits_disk = self.lock.is_held() || log.flushed_end_offset() < log.log_end_offset();
+        let is_awaited = self.replica.is_leader() || awaits_disk;
         is_member && is_awaited && health.should_leave(size, self.config.min_in_sync_replicas)
     }
 
@@ -205,7 +241,7 @@ impl Hosted {
             Effect::RecordEpochStart(epoch) => {
                 self.log.assign_epoch_start(epoch.epoch);
             }
-            Effect::Flush(token) => out.push(Request::Flush(self.partition, self.post, token)),
+            Effect::Flush(token) => out.push(Request::Flush(self.partition, self.instance, token)),
             Effect::AdvanceLogStart(offset) => {
                 if self.log.advance_log_start(offset).is_err() {
                     self.fail(now, out);
@@ -228,7 +264,8 @@ impl Hosted {
             }
             Effect::CompleteDeletion { .. } | Effect::CancelFetch(_) => {}
             Effect::Fetch { id, leader, fetch } => {
-                let message = Message::Fetch { post: self.post, partition: self.partition, id, fetch };
+                let message =
+                    Message::Fetch { instance: self.instance, partition: self.partition, id, fetch };
                 out.push(Request::Send(Address::Broker(leader), message));
             }
             Effect::ReportFlushed { leader, fetch } => {
@@ -237,13 +274,15 @@ impl Hosted {
             }
             Effect::RespondToFetch { id, bounds } => self.answer_fetch(now, id, bounds, out),
             Effect::RejectFetch { id, rejection } => self.reject_fetch(id, rejection, out),
-            Effect::ProposeIsr(proposal) => out.push(Request::Propose(self.partition, self.post, proposal)),
+            Effect::ProposeIsr(proposal) => {
+                out.push(Request::Propose(self.partition, self.instance, proposal));
+            }
             Effect::RaiseAlarm(alarm) => panic!("{} raises an alarm: {alarm}", self.name()),
         }
     }
 
     /// Runs the replica's timers.
-    pub(crate) fn tick(&mut self, now: Timestamp, out: &mut Vec<Request>) {
+    fn tick(&mut self, now: Timestamp, out: &mut Vec<Request>) {
         self.wakes_at = None;
         self.ticked_at = now;
         self.feed(now, Event::Tick, out);
@@ -265,7 +304,7 @@ impl Hosted {
         self.feed(now, Event::LogFailed, out);
     }
 
-    /// A producer's batch arrives.
+    /// Handles a producer's batch.
     pub(crate) fn produce(
         &mut self,
         now: Timestamp,
@@ -273,6 +312,10 @@ impl Hosted {
         ProducedBatch { producer, attempt, records }: ProducedBatch<'_>,
         out: &mut Vec<Request>,
     ) {
+        if !self.enter(now, out) {
+            let answer = Message::ProduceResponse { attempt, outcome: ProduceOutcome::Retriable };
+            return out.push(Request::Send(Address::Producer(producer), answer));
+        }
         self.last_id += 1;
         let id = AppendId(self.last_id);
         self.appends.insert(id, (producer, attempt));
@@ -286,8 +329,8 @@ impl Hosted {
         let records = std::mem::take(&mut self.appending);
         let origin = origin_of(&self.log, &records).map_err(AppendError::Producer);
         match origin.and_then(|origin| self.log.append_as_leader(&records, epoch, origin, now)) {
-            // A delayed duplicate. Each producer waits for one batch before it sends the next, so if this happened to
-            // its newest batch it would be wrong, and the producer would notice.
+            // A delayed duplicate. Each producer waits for one batch before it sends the next, so if this
+            // happened to its newest batch it would be wrong, and the producer would notice.
             Ok(info) if info.duplicate == Some(Duplicate::Forgotten) => {
                 self.answer_append(id, ProduceOutcome::OutOfOrder(epoch), out);
                 self.feed(now, Event::AppendDropped { id }, out);
@@ -300,8 +343,8 @@ impl Hosted {
                 self.answer_append(id, ProduceOutcome::Retriable, out);
                 self.fail(now, out);
             }
-            // A delayed batch or marker of an earlier transaction. If it were the newest, its producer would never finish.
-            // Or a batch that must wait for a repair.
+            // A delayed batch or marker of an earlier transaction. If it were the newest, its producer would
+            // never finish. Or a batch that must wait for a repair.
             Err(AppendError::Producer(
                 ProducerError::Fenced { .. } | ProducerError::HiddenByDamage { .. },
             )) => {
@@ -323,19 +366,6 @@ impl Hosted {
             let answer = Message::ProduceResponse { attempt, outcome };
             out.push(Request::Send(Address::Producer(producer), answer));
         }
-    }
-
-    /// Handles the leader's response to a fetch.
-    pub(crate) fn fetch_answered(
-        &mut self,
-        now: Timestamp,
-        (fetch, answer): (FetchId, FetchResponse),
-        records: Bytes,
-        out: &mut Vec<Request>,
-    ) {
-        self.arriving = records;
-        self.feed(now, Event::FetchCompleted { fetch, answer }, out);
-        self.arriving = Bytes::new();
     }
 
     fn append_as_follower(&mut self, now: Timestamp, out: &mut Vec<Request>) {
@@ -373,32 +403,39 @@ impl Hosted {
     /// Completes a requested flush.
     pub(crate) fn flush(&mut self, now: Timestamp, token: klamm_replica::FlushToken, out: &mut Vec<Request>) {
         match self.log.flush() {
+            Ok(_) if self.lock.is_held() || self.is_suspended() => self.submit(now, Input::Flushed, out),
+            // The token of the request covers less than the broker's, and may be from before a truncation.
             Ok(_) => self.feed(now, Event::Flushed(token), out),
-            Err(_) => self.fail(now, out),
+            Err(_) => self.submit(now, Input::LogFailed, out),
         }
     }
 
-    /// A follower asks.
+    /// Handles a follower's fetch.
     pub(crate) fn follower_fetched(
         &mut self,
         now: Timestamp,
-        ReceivedFetch { from, post, id, fetch }: ReceivedFetch,
+        ReceivedFetch { from, instance, id, fetch }: ReceivedFetch,
         out: &mut Vec<Request>,
     ) {
+        let has_lock = self.enter(now, out);
         // A real stream keeps its order, so a report that has overtaken its fetch is not lost.
         let fetch =
             self.reports.remove(&fetch.broker).filter(|report| report.updates(&fetch)).unwrap_or(fetch);
-        // A follower has one question at a time: a new one replaces the old.
+        // A follower has one fetch at a time, so a new one replaces the old.
         self.held.retain(|_, held| held.from != from);
         self.last_id += 1;
         let held_id = FollowerFetchId(self.last_id);
         let until = now.plus_millis(500);
-        self.held.insert(held_id, Held { from, post, id, fetch, until });
-        self.feed(now, Event::FollowerFetched { id: held_id, fetch }, out);
+        self.held.insert(held_id, Held { from, instance, id, fetch, until });
+        if has_lock {
+            self.feed(now, Event::FollowerFetched { id: held_id, fetch }, out);
+        } else {
+            self.reject_fetch(held_id, FetchError::LogFailed, out);
+        }
     }
 
-    /// A follower reports that it has flushed more.
-    pub(crate) fn follower_flushed(&mut self, now: Timestamp, fetch: FollowerFetch, out: &mut Vec<Request>) {
+    /// Handles a follower's report that it has flushed more.
+    fn follower_flushed(&mut self, now: Timestamp, fetch: FollowerFetch, out: &mut Vec<Request>) {
         self.reports.insert(fetch.broker, fetch);
         for held in self.held.values_mut().filter(|held| fetch.updates(&held.fetch)) {
             held.fetch = fetch;
@@ -418,10 +455,10 @@ impl Hosted {
             return;
         }
         let Some(held) = self.held.get(&id) else { return };
-        let news = bounds.offset < bounds.log_end_offset
+        let has_update = bounds.offset < bounds.log_end_offset
             || bounds.high_watermark.min(held.fetch.flushed_offset) > held.fetch.high_watermark
             || bounds.log_start_offset > held.fetch.log_start_offset;
-        if !news && now < held.until {
+        if !has_update && now < held.until {
             return;
         }
         let Some(records) = self.read(now, bounds, out) else { return };
@@ -473,13 +510,13 @@ impl Hosted {
         records: Bytes,
         out: &mut Vec<Request>,
     ) {
-        let Some(Held { from, post, id, .. }) = self.held.remove(&id) else { return };
-        let message = Message::FetchResponse { post, partition: self.partition, id, answer, records };
+        let Some(Held { from, instance, id, .. }) = self.held.remove(&id) else { return };
+        let message = Message::FetchResponse { instance, partition: self.partition, id, answer, records };
         out.push(Request::Send(Address::Broker(from), message));
     }
 
     /// Responds to waiting fetches that now have new data.
-    pub(crate) fn respond_to_held(&mut self, now: Timestamp, out: &mut Vec<Request>) {
+    fn respond_to_held(&mut self, now: Timestamp, out: &mut Vec<Request>) {
         let waiting: Vec<_> = self.held.iter().map(|(id, held)| (*id, held.fetch)).collect();
         for (id, fetch) in waiting {
             match self.replica.check_fetch(&fetch) {
@@ -490,7 +527,8 @@ impl Hosted {
     }
 }
 
-/// How a producer's batch is appended. Producers are their own coordinators, so each transaction counts as verified.
+/// How a producer's batch is appended. Producers are their own coordinators, so each transaction counts as
+/// verified.
 fn origin_of(log: &Log, records: &[u8]) -> Result<AppendOrigin, ProducerError> {
     let batch = Batches::new(records).next().and_then(Result::ok).expect("a producer sends a batch");
     if batch.attributes().is_control() {

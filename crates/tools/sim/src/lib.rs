@@ -1,16 +1,17 @@
 //! A deterministic simulation that runs the real replica, control and log code under a seed.
 //!
 //! **For:** finding, in virtual time, orders of events in which replication loses, duplicates or reorders
-//! acknowledged records, or never recovers: brokers that crash, pause, lose disks or links, controllers that fail
-//! over, partitions that move.
+//! acknowledged records, or never recovers: brokers that crash, pause, lose disks or links, controllers that
+//! fail over, partitions that move.
 //!
 //! **Not for:** sockets, Raft and async runtimes, which have their own tests.
 //!
-//! **Called by:** its own binary and the test command. **Calls:** `replica`, `control`, `metadata`, `log`, `record`, `tier`.
+//! **Called by:** its own binary and the test command. **Calls:** `replica`, `control`, `metadata`, `log`,
+//! `record`, `tier`.
 //!
-//! A run depends only on its seed: the same seed gives the same trace, byte for byte. In the first phase faults
-//! happen (safety). In the second there are none, and within two minutes of virtual time all replicas must be in sync
-//! and equal (liveness).
+//! A run depends only on its seed: the same seed gives the same trace, byte for byte. In the first phase
+//! faults happen (safety). In the second there are none, and within two minutes of virtual time all replicas
+//! must be in sync and equal (liveness).
 
 mod broker;
 mod bucket;
@@ -20,6 +21,7 @@ mod hosted;
 mod message;
 mod network;
 mod oracle;
+mod outcome;
 mod producer;
 mod quorum;
 mod runner;
@@ -28,4 +30,5 @@ mod scheduler;
 mod transactions;
 mod world;
 
-pub use runner::{Outcome, Totals, Violation, run_seed, run_seeds, trace_of};
+pub use outcome::Outcome;
+pub use runner::{Totals, Violation, run_seed, run_seeds, trace_of};

@@ -15,15 +15,15 @@ pub(crate) enum Address {
     Producer(usize),
 }
 
-/// Identifies a start of a broker's process. Responses to an earlier one are dropped, since its connections are
-/// closed.
+/// Identifies a start of a broker's process. Responses to an earlier one are dropped, since its connections
+/// are closed.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Life(pub u32);
 
-/// Identifies a replica of a broker's process. A replica that was removed and added again is a new one, which does
-/// not get responses to the old one.
+/// Identifies a replica of a broker's process. A replica that was removed and added again is a new one, which
+/// does not get responses to the old one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Post {
+pub(crate) struct Instance {
     pub(crate) life: Life,
     pub(crate) number: u32,
 }
@@ -36,7 +36,7 @@ pub(crate) enum Message {
     },
     Registered {
         life: Life,
-        /// `None`: rejected, to be retried.
+        /// The new broker epoch; `None` if the registration was rejected and must be retried.
         epoch: Option<BrokerEpoch>,
     },
     Heartbeat {
@@ -48,7 +48,7 @@ pub(crate) enum Message {
         life: Life,
         /// When the heartbeat of this response was sent. The lease starts then.
         sent_us: u64,
-        /// `None`: the registration is not the current one.
+        /// The response; `None` if the broker's registration is not the current one.
         response: Option<HeartbeatResponse>,
         /// How many entries of the metadata log are committed.
         committed: usize,
@@ -60,19 +60,19 @@ pub(crate) enum Message {
     /// The ends of logs of partitions without a possible leader.
     Logs(LostLogs),
     Propose {
-        post: Post,
+        instance: Instance,
         partition: PartitionId,
         proposal: ProposalId,
         request: AlterPartitionRequest,
     },
     ProposalResponse {
-        post: Post,
+        instance: Instance,
         partition: PartitionId,
         proposal: ProposalId,
         answer: IsrResponse,
     },
     Fetch {
-        post: Post,
+        instance: Instance,
         partition: PartitionId,
         id: FetchId,
         fetch: FollowerFetch,
@@ -83,7 +83,7 @@ pub(crate) enum Message {
         fetch: FollowerFetch,
     },
     FetchResponse {
-        post: Post,
+        instance: Instance,
         partition: PartitionId,
         id: FetchId,
         answer: FetchResponse,
@@ -113,9 +113,9 @@ pub(crate) enum Message {
 /// A broker's response to a producer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum ProduceOutcome {
-    /// Acknowledged at this offset by the leader of this epoch.
+    /// The batch was acknowledged at this offset by the leader of this epoch.
     Acknowledged(Offset, LeaderEpoch),
-    /// To be sent again.
+    /// The producer must send the batch again.
     Retriable,
     /// The leader of this epoch found that the producer's sequence does not continue its log.
     OutOfOrder(LeaderEpoch),

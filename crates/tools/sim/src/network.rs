@@ -1,4 +1,5 @@
-//! Delay, loss, duplication, and links that carry nothing for a while.
+//! The simulated network, which delays, loses and duplicates messages, and whose links can be cut for a
+//! while.
 
 use std::collections::BTreeMap;
 
@@ -19,12 +20,12 @@ impl Network {
         *until = until_us.max(*until);
     }
 
-    /// Whether any link carries nothing.
+    /// Whether any link is cut.
     pub(crate) fn is_cut(&self, now_us: u64) -> bool {
         self.cuts.values().any(|until| *until > now_us)
     }
 
-    /// No more faults.
+    /// Ends all faults of the network.
     pub(crate) fn heal(&mut self) {
         self.healed = true;
         self.cuts.clear();
@@ -50,7 +51,7 @@ impl Network {
         if is_cut || chance.per_mille(scenario.loss) {
             return Vec::new();
         }
-        // The transport delivers a proposal at most once; its resends are the replica's own (replication.md, 8).
+        // The transport delivers a proposal at most once. Only the replica itself sends one again.
         let once = matches!(message, Message::Propose { .. });
         if !once && chance.per_mille(scenario.duplication) {
             return vec![delay, delay + chance.range(0, 50 * high)];

@@ -3,7 +3,8 @@
 //! - An acknowledged record stays at the acknowledged offset forever (`acknowledged-is-committed`).
 //! - All readers see the same record at an offset (`visible-never-changes`, `committed-never-truncated`).
 //! - A value is in the log at most once, and a producer's values are in the order in which they were sent.
-//! - A leader is confirmed only for a time at which no other replica had taken over (`confirmed-leader-is-current`).
+//! - A leader is confirmed only for a time at which no other replica had taken over
+//!   (`confirmed-leader-is-current`).
 
 use std::collections::BTreeMap;
 
@@ -29,7 +30,7 @@ pub(crate) struct Oracle {
     seen: BTreeMap<(PartitionId, Offset), Value>,
     /// The leader of each epoch, and when it began to lead.
     leaders: BTreeMap<(PartitionId, LeaderEpoch), (BrokerId, Timestamp)>,
-    /// In place of the acknowledged records, if the topic is compacted.
+    /// The committed records of a compacted topic, which are checked in place of the acknowledged ones.
     pub(crate) committed: BTreeMap<PartitionId, Committed>,
 }
 
@@ -56,7 +57,8 @@ impl Oracle {
         self.leaders.entry((partition, epoch)).or_insert((id, now));
     }
 
-    /// A leader takes its followers' answers to show that it had not been replaced `at` this time.
+    /// Checks that a leader whose followers have confirmed it for the time `at` had not been replaced by
+    /// then.
     pub(crate) fn check_confirmed(
         &self,
         partition: PartitionId,
@@ -71,7 +73,7 @@ impl Oracle {
         );
     }
 
-    /// A reader sees a value.
+    /// Records that a reader saw a value, and checks that no other value was seen at its offset.
     pub(crate) fn observe(&mut self, partition: PartitionId, offset: Offset, value: Value) {
         let place = (partition, offset);
         if let Some(before) = self.seen.insert(place, value) {
@@ -82,7 +84,7 @@ impl Oracle {
         }
     }
 
-    /// Judges a partition from `start` on, once everything has healed.
+    /// Checks a partition's log from `start` on, after all faults have healed.
     pub(crate) fn check_log(&self, partition: PartitionId, start: Offset, log: &[(Offset, Value)]) {
         let by_offset: BTreeMap<Offset, Value> = log.iter().copied().collect();
         let here = |places: &BTreeMap<(PartitionId, Offset), Value>| {

@@ -1,4 +1,5 @@
-//! An idempotent producer with `acks=all`. It has one batch in flight, which it resends until it is acknowledged.
+//! An idempotent producer with `acks=all`. It has one batch in flight, which it resends until it is
+//! acknowledged.
 
 use bytes::Bytes;
 use klamm_record::{BatchBuilder, Compression, NewRecord};
@@ -19,7 +20,7 @@ pub(crate) struct Producer {
     /// The epoch of the newest leader that has acknowledged a batch. Clients do not return to an older leader
     /// (KIP-320).
     pub(crate) acknowledged_by: LeaderEpoch,
-    /// Its transactions, if the topic has any.
+    /// The producer's transactions, if the topic has any.
     pub(crate) transactions: Option<Transactions>,
 }
 
@@ -43,7 +44,7 @@ impl Producer {
         }
     }
 
-    /// Whether it has neither a batch in flight nor an open transaction.
+    /// Whether the producer has neither a batch in flight nor an open transaction.
     pub(crate) fn is_idle(&self) -> bool {
         self.in_flight.is_none() && !self.transactions.as_ref().is_some_and(Transactions::is_open)
     }

@@ -1,5 +1,6 @@
-//! The metadata quorum, modelled as one ordered log to which the real `klamm-control` appends. Raft is not simulated:
-//! an entry is committed some time after it was appended, and a failover loses a suffix of the uncommitted entries.
+//! The metadata quorum, modelled as one ordered log to which the real `klamm-control` appends. Raft is not
+//! simulated: an entry is committed some time after it was appended, and a failover loses a suffix of the
+//! uncommitted entries.
 
 mod restore;
 
@@ -45,14 +46,14 @@ pub(crate) struct Quorum {
     liveness: Liveness,
     balancer: LeaderBalancer,
     log_reports: LogReports,
-    /// For the ids of timelines.
+    /// The source of the ids of timelines.
     randomness: SplitMix64,
     term: u64,
-    /// False while a new controller is elected.
+    /// Whether there is an active controller, which is false during an election.
     active: bool,
 }
 
-/// Accepts every setting.
+/// A schema that accepts every setting.
 struct AnySetting;
 
 impl ConfigSchema for AnySetting {
@@ -69,7 +70,8 @@ impl ConfigSchema for AnySetting {
     }
 }
 
-/// Far shorter than a lease, so that a broker that is fenced for its silence still considers itself the leader.
+/// This timeout is far shorter than a lease, so that a broker that is fenced for its silence still considers
+/// itself the leader.
 pub(crate) const SILENCE_TIMEOUT_MS: u32 = 300;
 
 impl Quorum {
@@ -174,7 +176,8 @@ impl Quorum {
         self.waiting.push(WaitingMessage { until: self.images.len(), to, message });
     }
 
-    /// Commits this many entries of a term. Returns the responses that waited for them; none if the term is over.
+    /// Commits this many entries of a term. Returns the responses that waited for them; none if the term is
+    /// over.
     pub(crate) fn commit(&mut self, term: u64, entries: usize) -> Vec<(Address, Message)> {
         if term != self.term || !self.active {
             return Vec::new();
@@ -188,7 +191,8 @@ impl Quorum {
         ready.into_iter().map(|waiting| (waiting.to, waiting.message)).collect()
     }
 
-    /// The active controller dies. A prefix of the uncommitted entries may survive, and the next leader commits it.
+    /// Kills the active controller. A prefix of the uncommitted entries may survive, and the next leader
+    /// commits it.
     pub(crate) fn fail_over(&mut self, chance: &mut Chance) {
         let survivors = chance.range(self.committed as u64, self.images.len() as u64) as usize;
         self.images.truncate(survivors);
@@ -253,7 +257,8 @@ impl Quorum {
         }
     }
 
-    /// Takes the replicas of a demoted disk out of their in-sync sets. A report of an earlier process is ignored.
+    /// Takes the replicas of a demoted disk out of their in-sync sets. A report of an earlier process is
+    /// ignored.
     pub(crate) fn on_report(&mut self, report: &OfflineReport) {
         let image = self.latest();
         if let Ok(result) = ReplicationControl::new(&image, &self.config).replicas_offline(report, &[]) {

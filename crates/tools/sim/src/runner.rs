@@ -1,63 +1,39 @@
-//! Runs of many seeds, and what they came to.
+//! Runs one seed or many, and turns the panics of failed checks into violations.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
+use crate::outcome::Outcome;
 use crate::world::World;
 
-/// A promise that was not kept.
+/// A guarantee that a run has broken.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Violation {
-    /// The seed of the run.
     pub seed: u64,
-    /// The violated guarantee.
+    /// The message of the failed check.
     pub what: String,
 }
 
-/// The result of a run without violations.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Outcome {
-    /// How many things happened.
-    pub steps: u64,
-    /// How many records were acknowledged.
-    pub acknowledged: u64,
-    /// Appends and reads that a leader took on the word of its followers.
-    pub served_without_session: u64,
-    /// Microseconds of virtual time.
-    pub virtual_us: u64,
-}
-
-/// The sums over many runs.
+/// The sums of the [`Outcome`]s of many runs.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Totals {
-    /// Runs that were made.
     pub runs: u64,
-    /// Things that happened.
     pub steps: u64,
-    /// Records that were acknowledged.
     pub acknowledged: u64,
-    /// Appends and reads that a leader took on the word of its followers.
     pub served_without_session: u64,
-    /// Microseconds of virtual time.
+    pub resumptions: u64,
+    pub deferred_inputs: u64,
     pub virtual_us: u64,
-    /// By seed.
+    /// The violations, ordered by seed.
     pub violations: Vec<Violation>,
 }
 
-/// Runs one seed.
-///
-/// # Errors
-/// What did not hold.
+/// Runs one seed, and returns its counters or the first violation.
 pub fn run_seed(seed: u64) -> Result<Outcome, Violation> {
     let report = catch_unwind(AssertUnwindSafe(|| World::new(seed, false).run()));
-    report.map_err(|panic| violation(seed, &*panic)).map(|report| Outcome {
-        steps: report.steps,
-        acknowledged: report.acknowledged as u64,
-        served_without_session: report.served_without_session,
-        virtual_us: report.virtual_us,
-    })
+    report.map_err(|panic| violation(seed, &*panic))
 }
 
 /// Everything that happens under a seed, line by line, up to the violation if there is one.
@@ -78,8 +54,8 @@ fn violation(seed: u64, panic: &(dyn std::any::Any + Send)) -> Violation {
     Violation { seed, what: what.unwrap_or_else(|| "a panic without a message".to_owned()) }
 }
 
-/// Runs `count` seeds from `first` on, on this many threads; stops after `violations_max` violations. Periodically
-/// calls `progress` with the number of completed runs.
+/// Runs `count` seeds from `first` on, on this many threads; stops after `violations_max` violations.
+/// Periodically calls `progress` with the number of completed runs.
 pub fn run_seeds(
     first: u64,
     count: u64,
@@ -121,6 +97,8 @@ impl Totals {
                 self.steps += outcome.steps;
                 self.acknowledged += outcome.acknowledged;
                 self.served_without_session += outcome.served_without_session;
+                self.resumptions += outcome.resumptions;
+                self.deferred_inputs += outcome.deferred_inputs;
                 self.virtual_us += outcome.virtual_us;
             }
             Err(violation) => self.violations.push(violation),

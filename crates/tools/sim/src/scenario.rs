@@ -1,11 +1,11 @@
-//! The parameters of the simulation for a seed. Each run has its own mix of faults ("swarm testing", Groce et al.
-//! 2012), because a run with all faults at once rarely reaches deep states.
+//! The parameters of the simulation for a seed. Each run has its own mix of faults ("swarm testing", Groce et
+//! al. 2012), because a run with all faults at once rarely reaches deep states.
 
 use klamm_log::{CleanupPolicy, LogConfig, RemoteConfig};
 
 use crate::chance::Chance;
 
-/// The shape of one run.
+/// The size of the cluster, its timing and its faults in one run.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Scenario {
     pub(crate) brokers: i32,
@@ -23,7 +23,8 @@ pub(crate) struct Scenario {
     pub(crate) flush_us: (u64, u64),
     /// Messages lost, in thousandths.
     pub(crate) loss: u32,
-    /// How many of a thousand messages are delivered twice (except proposals, which the transport delivers once).
+    /// How many of a thousand messages are delivered twice (except proposals, which the transport delivers
+    /// once).
     pub(crate) duplication: u32,
     pub(crate) replica_lag_time_max_ms: i64,
     /// Whether the topic is compacted, and written in transactions.
@@ -41,7 +42,7 @@ pub(crate) struct Tiering {
     pub(crate) retention_bytes: Option<u64>,
     local_retention_ms: i64,
     has_transactions: bool,
-    /// Only with transactions, whose producers can begin anew after a loss.
+    /// Unclean elections occur only with transactions, whose producers can begin anew after a loss.
     has_unclean_elections: bool,
 }
 
@@ -69,7 +70,7 @@ pub(crate) struct FaultWeights {
 }
 
 impl Scenario {
-    /// The world of a seed.
+    /// Draws a scenario at random.
     pub(crate) fn draw(chance: &mut Chance) -> Self {
         let brokers = chance.range(3, 5) as i32;
         let replication_factor = if chance.per_mille(800) { 3 } else { 2 };
@@ -95,13 +96,15 @@ impl Scenario {
         }
     }
 
-    /// The same with a compacted topic. Its partitions do not move: a replica that is removed and added again while it is
-    /// away must start anew, and simulated fetches lack the `removed_end` from which it finds that out.
+    /// Returns this scenario with a compacted topic. Its partitions do not move: a replica that is removed
+    /// and added again while it is away must start anew, and simulated fetches lack the `removed_end` from
+    /// which it finds that out.
     pub(crate) fn compacted(self) -> Self {
         Self { is_compacted: true, weights: FaultWeights { reassign: 0, ..self.weights }, ..self }
     }
 
-    /// The same with a tiered topic. Its quorum is never restored: backups have no lineage here.
+    /// Returns this scenario with a tiered topic. Its quorum is never restored, since simulated backups do
+    /// not record which history of the metadata they belong to.
     pub(crate) fn tiered(self, chance: &mut Chance) -> Self {
         let has_transactions = chance.per_mille(700);
         let tiering = Tiering {
@@ -123,7 +126,8 @@ impl Scenario {
         self.tiering.is_some_and(|tiering| tiering.has_unclean_elections)
     }
 
-    /// The settings of the topic's logs. If they are compacted, most faults last much longer than tombstones are retained.
+    /// The settings of the topic's logs. If they are compacted, most faults last much longer than tombstones
+    /// are retained.
     pub(crate) fn log_config(&self) -> LogConfig {
         if let Some(Tiering { local_retention_ms, .. }) = self.tiering {
             let remote = RemoteConfig { storage_enable: true, local_retention_ms, ..RemoteConfig::default() };
@@ -216,7 +220,7 @@ pub(crate) enum Fault {
     ControllerRestore,
     /// A broker's disk begins to fail; the broker is restarted with it mended after a while.
     DiskFailure,
-    /// No sync of a broker ends for a while.
+    /// No sync of a broker ends for a while. Mostly its appends get stuck too, which suspends their replicas.
     HungDisk,
     /// The syncs of a broker take much longer for a while.
     SlowDisk,

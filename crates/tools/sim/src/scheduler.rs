@@ -1,12 +1,12 @@
-//! Virtual time: what happens next, and when.
+//! Keeps the virtual time of a run, and the queue of what happens next.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use klamm_types::Timestamp;
 
-/// A queue of future events. Two events at the same instant happen in the order in which they were scheduled, so that
-/// a run depends only on its seed.
+/// A queue of future events. Two events at the same instant happen in the order in which they were scheduled,
+/// so that a run depends only on its seed.
 #[derive(Debug)]
 pub(crate) struct Scheduler<T> {
     now_us: u64,
@@ -51,23 +51,23 @@ impl<T> Scheduler<T> {
         self.now_us
     }
 
-    /// The instant as the brains see it. It does not start at zero: no real clock does.
+    /// The current time for the state machines. It does not start at zero, since no real clock does.
     pub(crate) fn now(&self) -> Timestamp {
         Timestamp(1_000_000 + i64::try_from(self.now_us / 1_000).unwrap_or(i64::MAX))
     }
 
-    /// Has `what` happen in `delay_us` microseconds.
+    /// Schedules `what` in `delay_us` microseconds.
     pub(crate) fn after(&mut self, delay_us: u64, what: T) {
         self.at(self.now_us.saturating_add(delay_us), what);
     }
 
-    /// Has `what` happen at an instant, or now if that is over.
+    /// Schedules `what` at an instant, or now if that has passed.
     pub(crate) fn at(&mut self, at_us: u64, what: T) {
         self.scheduled += 1;
         self.queue.push(Reverse(Scheduled { at_us: at_us.max(self.now_us), number: self.scheduled, what }));
     }
 
-    /// Moves time to the next thing, and hands it out.
+    /// Advances the time to the next scheduled event, and returns the event.
     pub(crate) fn next(&mut self) -> Option<T> {
         let Reverse(Scheduled { at_us, what, .. }) = self.queue.pop()?;
         self.now_us = at_us;

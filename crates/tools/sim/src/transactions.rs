@@ -1,7 +1,9 @@
-//! Transactions in a compacted or tiered topic: what a producer writes, and what `read_committed` consumers must find.
+//! Transactions in a compacted or tiered topic: what a producer writes, and what `read_committed` consumers
+//! must find.
 //!
-//! A producer is its own coordinator. It takes a new epoch with each transaction (KIP-890), and sends the marker when all
-//! batches are acknowledged. So the result of a transaction is known before any replica can serve it.
+//! A producer is its own coordinator. It takes a new epoch with each transaction (KIP-890), and sends the
+//! marker when all batches are acknowledged. So the result of a transaction is known before any replica can
+//! serve it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -16,8 +18,8 @@ use klamm_types::{CoordinatorEpoch, LeaderEpoch, Offset, ProducerEpoch, Producer
 use crate::chance::Chance;
 use crate::oracle::{Value, value};
 
-/// A producer writes to a few keys at a time, and moves on by one key after this many records. So later records do not
-/// hide a missed tombstone.
+/// A producer writes to a few keys at a time, and moves on by one key after this many records. So later
+/// records do not hide a missed tombstone.
 const RECORDS_PER_KEY: u64 = 8;
 const KEYS_IN_USE: u64 = 6;
 
@@ -32,7 +34,7 @@ pub(crate) struct Write {
 #[derive(Debug, Default)]
 pub(crate) struct Transactions {
     epoch: i16,
-    /// How many records it has sent in all transactions.
+    /// How many records the producer has sent in all transactions.
     count: u64,
     /// The records of the batch in flight.
     sent: Vec<Write>,
@@ -120,8 +122,9 @@ impl Committed {
         self.records.len()
     }
 
-    /// Checks what a `read_committed` consumer gets from `log`: only committed records at their acknowledged offsets, and
-    /// the newest value of each key. Keys that are written again past the last stable offset may have any older value.
+    /// Checks what a `read_committed` consumer gets from `log`: only committed records at their acknowledged
+    /// offsets, and the newest value of each key. Keys that are written again past the last stable offset may
+    /// have any older value.
     pub(crate) fn check(&self, log: &Log, replica: &str) -> Result<(), ReadError> {
         let mut table = BTreeMap::new();
         for (offset, write) in read_committed(log)? {
@@ -150,8 +153,8 @@ fn read_committed(log: &Log) -> Result<Vec<(Offset, Write)>, ReadError> {
     }
 }
 
-/// Reads a response as Kafka's consumer does: it skips a producer's batches from the first offset of an aborted transaction
-/// to the next abort marker. Returns the end of the last batch.
+/// Reads a response as Kafka's consumer does: it skips a producer's batches from the first offset of an
+/// aborted transaction to the next abort marker. Returns the end of the last batch.
 pub(crate) fn add_committed(
     bytes: &[u8],
     mut aborted: Vec<AbortedTxn>,

@@ -1,4 +1,5 @@
-//! The world: every node, what is on its way between them, and the passing of time.
+//! The whole simulated cluster. It takes the next scheduled event, and passes it to the node that it
+//! concerns.
 
 mod clients;
 mod compaction;
@@ -7,6 +8,7 @@ mod durability;
 mod faults;
 mod finale;
 mod peers;
+mod replicas;
 mod restore;
 mod slow_disks;
 mod tails;
@@ -14,17 +16,18 @@ mod tiers;
 
 use std::fmt::Write as _;
 
-use klamm_control::{AlterPartitionRequest, OfflineReport};
-use klamm_replica::{Event, FetchResponse, FlushToken, IsrError, IsrProposal, IsrResponse};
+use klamm_control::OfflineReport;
+use klamm_replica::{FetchResponse, FlushToken, Input, IsrError, IsrResponse};
 use klamm_types::{BrokerId, Offset, PartitionId, Timestamp};
 
 use crate::broker::Broker;
 use crate::chance::Chance;
 use crate::disk::Disk;
-use crate::hosted::{ReceivedFetch, Request};
-use crate::message::{Address, Life, Message, Post};
+use crate::hosted::ReceivedFetch;
+use crate::message::{Address, Instance, Life, Message};
 use crate::network::Network;
 use crate::oracle::Oracle;
+use crate::outcome::Outcome;
 use crate::producer::Producer;
 use crate::quorum::Quorum;
 use crate::scenario::Scenario;
@@ -38,25 +41,81 @@ const CONTROL_TICK_US: u64 = 100_000;
 /// Something that happens at an instant.
 #[derive(Clone, Debug)]
 pub(crate) enum Happening {
-    Deliver { from: Address, to: Address, message: Message },
-    Start { broker: BrokerId },
-    Beat { broker: BrokerId, life: Life },
-    Flushed { broker: BrokerId, post: Post, partition: PartitionId, token: FlushToken },
-    Wake { broker: BrokerId, post: Post, partition: PartitionId, at: Timestamp },
-    Unreachable { broker: BrokerId, post: Post, partition: PartitionId, id: klamm_replica::FetchId },
-    ProposalLost { broker: BrokerId, post: Post, partition: PartitionId, id: klamm_replica::ProposalId },
-    Died { broker: BrokerId, epoch: klamm_types::BrokerEpoch },
-    Unresponsive { broker: BrokerId, reporter: BrokerId },
-    Stop { broker: BrokerId, life: Life },
-    Commit { term: u64, entries: usize },
-    TakeOver { term: u64 },
+    Deliver {
+        from: Address,
+        to: Address,
+        message: Message,
+    },
+    Start {
+        broker: BrokerId,
+    },
+    Beat {
+        broker: BrokerId,
+        life: Life,
+    },
+    Flushed {
+        broker: BrokerId,
+        instance: Instance,
+        partition: PartitionId,
+        token: FlushToken,
+    },
+    Wake {
+        broker: BrokerId,
+        instance: Instance,
+        partition: PartitionId,
+        at: Timestamp,
+    },
+    Unreachable {
+        broker: BrokerId,
+        instance: Instance,
+        partition: PartitionId,
+        id: klamm_replica::FetchId,
+    },
+    ProposalLost {
+        broker: BrokerId,
+        instance: Instance,
+        partition: PartitionId,
+        id: klamm_replica::ProposalId,
+    },
+    WriteEnded {
+        broker: BrokerId,
+        instance: Instance,
+        partition: PartitionId,
+    },
+    Maintain {
+        broker: BrokerId,
+        instance: Instance,
+        partition: PartitionId,
+    },
+    Died {
+        broker: BrokerId,
+        epoch: klamm_types::BrokerEpoch,
+    },
+    Unresponsive {
+        broker: BrokerId,
+        reporter: BrokerId,
+    },
+    Stop {
+        broker: BrokerId,
+        life: Life,
+    },
+    Commit {
+        term: u64,
+        entries: usize,
+    },
+    TakeOver {
+        term: u64,
+    },
     ControlTick,
     DamageTick,
     CompactionTick,
     Tier(Box<tiers::Step>),
     SampleDisks,
     Demoted(OfflineReport),
-    Produce { producer: usize, attempt: u64 },
+    Produce {
+        producer: usize,
+        attempt: u64,
+    },
     Read,
     Fault,
 }
@@ -72,26 +131,19 @@ pub(crate) struct World {
     oracle: Oracle,
     /// The next offset to read, by partition.
     read_to: Vec<Offset>,
-    /// A disk was lost, or the ends of its logs, and it is not full again.
+    /// Whether a disk, or the ends of its logs, was lost and replication has not refilled it yet.
     replacing_disk: bool,
     damage: damage::Damage,
     compaction: compaction::Compaction,
     tails: tails::Tails,
     tiers: tiers::Tiers,
-    /// No more faults, no new batches.
+    /// Whether the run is in its second phase, which has no faults and no new batches.
     healing: bool,
     steps: u64,
     served_without_session: u64,
+    resumptions: u64,
+    deferred_inputs: u64,
     trace: Option<String>,
-}
-
-/// The result of a run.
-#[derive(Clone, Debug)]
-pub(crate) struct Report {
-    pub(crate) steps: u64,
-    pub(crate) acknowledged: usize,
-    pub(crate) served_without_session: u64,
-    pub(crate) virtual_us: u64,
 }
 
 impl World {
@@ -138,6 +190,8 @@ impl World {
             healing: false,
             steps: 0,
             served_without_session: 0,
+            resumptions: 0,
+            deferred_inputs: 0,
             trace: with_trace.then(String::new),
         };
         world.note(|world| format!("{:?}", world.scenario));
@@ -172,8 +226,8 @@ impl World {
             Happening::Deliver { from, to, message } => self.deliver(from, to, message),
             Happening::Start { broker } => self.start(broker),
             Happening::Beat { broker, life } => self.beat(broker, life),
-            Happening::Flushed { broker, post, partition, token } => {
-                self.with_replica(broker, Some(post), partition, |hosted, now, out| {
+            Happening::Flushed { broker, instance, partition, token } => {
+                self.with_replica(broker, Some(instance), partition, |hosted, now, out| {
                     hosted.flush(now, token, out);
                 });
                 if self.chance.per_mille(50) {
@@ -182,17 +236,22 @@ impl World {
                     self.carry_out(broker, out);
                 }
             }
-            Happening::Wake { broker, post, partition, at } => self.wake(broker, post, partition, at),
-            Happening::Unreachable { broker, post, partition, id } => {
-                self.with_replica(broker, Some(post), partition, |hosted, now, out| {
-                    let answer = (id, FetchResponse::Unreachable);
-                    hosted.fetch_answered(now, answer, bytes::Bytes::new(), out);
-                });
+            Happening::Wake { broker, instance, partition, at } => self.wake(broker, instance, partition, at),
+            Happening::Unreachable { broker, instance, partition, id: fetch } => {
+                let records = bytes::Bytes::new();
+                let input = Input::FetchCompleted { fetch, answer: FetchResponse::Unreachable, records };
+                self.submit(broker, Some(instance), partition, input);
             }
-            Happening::ProposalLost { broker, post, partition, id } => {
-                let event = Event::IsrProposalCompleted { proposal: id, answer: IsrResponse::Lost };
-                self.with_replica(broker, Some(post), partition, |hosted, now, out| {
-                    hosted.feed(now, event, out);
+            Happening::ProposalLost { broker, instance, partition, id } => {
+                let input = Input::IsrProposalCompleted { proposal: id, answer: IsrResponse::Lost };
+                self.submit(broker, Some(instance), partition, input);
+            }
+            Happening::WriteEnded { broker, instance, partition } => {
+                slow_disks::end_write(self, broker, instance, partition);
+            }
+            Happening::Maintain { broker, instance, partition } => {
+                self.with_replica(broker, Some(instance), partition, |hosted, now, out| {
+                    _ = hosted.enter(now, out);
                 });
             }
             Happening::Died { broker, epoch } => {
@@ -234,6 +293,8 @@ impl World {
             | Happening::Wake { broker, .. }
             | Happening::Unreachable { broker, .. }
             | Happening::ProposalLost { broker, .. }
+            | Happening::WriteEnded { broker, .. }
+            | Happening::Maintain { broker, .. }
             | Happening::Flushed { broker, .. } => *broker,
             _ => return None,
         };
@@ -261,7 +322,8 @@ impl World {
         }
     }
 
-    /// Has the controller decide something, and what it decided be committed some time later.
+    /// Runs a decision of the active controller, and schedules its commit. Returns `None` if no controller is
+    /// active.
     fn decide<T>(&mut self, decide: impl FnOnce(&mut Quorum) -> T) -> Option<T> {
         if !self.quorum.is_active() {
             return None;
@@ -331,107 +393,6 @@ impl World {
         peers::watch_peers(self, id);
     }
 
-    /// Calls a function on a broker's replica, if it exists and is the one at `post`, if given.
-    fn with_replica(
-        &mut self,
-        id: BrokerId,
-        post: Option<Post>,
-        partition: PartitionId,
-        act: impl FnOnce(&mut crate::hosted::Hosted, Timestamp, &mut Vec<Request>),
-    ) {
-        let now = self.scheduler.now();
-        let broker = self.broker_mut(id);
-        let Some(process) = &mut broker.process else { return };
-        let Some(hosted) = process.replicas.get_mut(&partition) else { return };
-        if post.is_some_and(|post| post != hosted.post) {
-            return;
-        }
-        let mut out = Vec::new();
-        act(hosted, now, &mut out);
-        durability::check(&self.brokers, self.broker(id), partition);
-        self.carry_out(id, out);
-        self.schedule_wake(id, partition);
-    }
-
-    fn schedule_wake(&mut self, id: BrokerId, partition: PartitionId) {
-        let Some(process) = &mut self.broker_mut(id).process else { return };
-        let Some(hosted) = process.replicas.get_mut(&partition) else { return };
-        let post = hosted.post;
-        let wanted = hosted.next_wakeup();
-        if hosted.wakes_at == wanted {
-            return;
-        }
-        hosted.wakes_at = wanted;
-        let Some(at) = wanted else { return };
-        let wait_ms = at.millis_since(self.scheduler.now()).max(1).unsigned_abs();
-        let wake = Happening::Wake { broker: id, post, partition, at };
-        self.scheduler.after(wait_ms * 1_000, wake);
-    }
-
-    fn wake(&mut self, id: BrokerId, post: Post, partition: PartitionId, at: Timestamp) {
-        self.with_replica(id, Some(post), partition, |hosted, now, out| {
-            // A wake-up that something else has overtaken is not needed any more.
-            if hosted.wakes_at == Some(at) {
-                hosted.tick(now, out);
-            }
-        });
-    }
-
-    fn carry_out(&mut self, id: BrokerId, requests: Vec<Request>) {
-        let life = self.broker(id).life;
-        for request in requests {
-            match request {
-                Request::Send(to, message) => {
-                    if let Message::Fetch { post, partition, id: fetch, .. } = &message {
-                        let (post, partition, fetch) = (*post, *partition, *fetch);
-                        let lost = Happening::Unreachable { broker: id, post, partition, id: fetch };
-                        self.scheduler.after(1_200_000, lost);
-                    }
-                    self.send(Address::Broker(id), to, message);
-                }
-                Request::Propose(partition, post, proposal) => self.propose((id, post), partition, &proposal),
-                Request::Flush(partition, post, token) => {
-                    let delay = slow_disks::begin_sync(self, id);
-                    let flushed = Happening::Flushed { broker: id, post, partition, token };
-                    self.scheduler.after(delay, flushed);
-                }
-                Request::DiskFailed => {
-                    if let Some(process) = &mut self.broker_mut(id).process
-                        && !process.disk_failed
-                    {
-                        process.disk_failed = true;
-                        self.scheduler.after(300_000, Happening::Stop { broker: id, life });
-                    }
-                }
-            }
-        }
-    }
-
-    fn propose(&mut self, (id, post): (BrokerId, Post), partition: PartitionId, proposal: &IsrProposal) {
-        let latest = self.quorum.image(self.quorum.committed());
-        let Some(topic) = latest.topics.topics().next().map(|topic| topic.id) else { return };
-        let isr = proposal
-            .members
-            .iter()
-            .map(|member| klamm_control::IsrMember { broker: member.broker, epoch: member.broker_epoch });
-        let request = AlterPartitionRequest {
-            broker: id,
-            broker_epoch: proposal.broker_epoch,
-            proposals: vec![klamm_control::IsrProposal {
-                topic,
-                partition,
-                leader_epoch: proposal.leader_epoch,
-                partition_epoch: proposal.partition_epoch,
-                isr: isr.collect(),
-                recovery: klamm_metadata::LeaderRecovery::Recovered,
-            }],
-        };
-        let message = Message::Propose { post, partition, proposal: proposal.id, request };
-        self.send(Address::Broker(id), Address::Quorum, message);
-        let lost = Happening::ProposalLost { broker: id, post, partition, id: proposal.id };
-        self.scheduler.after(700_000, lost);
-    }
-
     fn deliver(&mut self, from: Address, to: Address, message: Message) {
         match to {
             Address::Quorum => self.deliver_to_quorum(from, message),
@@ -464,11 +425,11 @@ impl World {
             }
             Message::Logs(logs) => _ = self.decide(|quorum| quorum.logs_reported(&logs, now)),
             // A proposal that was on its way may arrive after its sender's death.
-            Message::Propose { post, partition, proposal, request } => {
+            Message::Propose { instance, partition, proposal, request } => {
                 self.decide(|quorum| {
                     let answer = quorum.alter_partition(&request);
                     let not_applied = matches!(answer, IsrResponse::Rejected(IsrError::StaleBrokerEpoch));
-                    let message = Message::ProposalResponse { post, partition, proposal, answer };
+                    let message = Message::ProposalResponse { instance, partition, proposal, answer };
                     if not_applied {
                         return;
                     }
@@ -494,34 +455,29 @@ impl World {
             }
             Message::HeartbeatResponse { life, sent_us, response, committed } => {
                 if self.broker(id).life == life {
-                    self.stand(id, sent_us, response);
+                    self.on_heartbeat_response(id, sent_us, response);
                     self.apply(id, committed);
                 }
             }
             Message::Feed { committed } => self.apply(id, committed),
-            Message::ProposalResponse { post, partition, proposal, answer } => {
-                let event = Event::IsrProposalCompleted { proposal, answer };
-                self.with_replica(id, Some(post), partition, |hosted, now, out| hosted.feed(now, event, out));
+            Message::ProposalResponse { instance, partition, proposal, answer } => {
+                self.submit(id, Some(instance), partition, Input::IsrProposalCompleted { proposal, answer });
             }
-            Message::Fetch { post, partition, id: fetch_id, fetch } => {
+            Message::Fetch { instance, partition, id: fetch_id, fetch } => {
                 let Address::Broker(follower) = from else { return };
                 self.with_replica(id, None, partition, |hosted, now, out| {
                     hosted.follower_fetched(
                         now,
-                        ReceivedFetch { from: follower, post, id: fetch_id, fetch },
+                        ReceivedFetch { from: follower, instance, id: fetch_id, fetch },
                         out,
                     );
                 });
             }
             Message::Flushed { partition, fetch } => {
-                self.with_replica(id, None, partition, |hosted, now, out| {
-                    hosted.follower_flushed(now, fetch, out);
-                });
+                self.submit(id, None, partition, Input::FollowerFlushed(fetch));
             }
-            Message::FetchResponse { post, partition, id: fetch_id, answer, records } => {
-                self.with_replica(id, Some(post), partition, |hosted, now, out| {
-                    hosted.fetch_answered(now, (fetch_id, answer), records, out);
-                });
+            Message::FetchResponse { instance, partition, id: fetch, answer, records } => {
+                self.submit(id, Some(instance), partition, Input::FetchCompleted { fetch, answer, records });
             }
             Message::ListEpochs { life, asked_at } => peers::list_epochs(self, id, from, life, asked_at),
             Message::Epochs { life, answers } => peers::on_epochs(self, id, from, life, answers),
@@ -536,7 +492,12 @@ impl World {
         }
     }
 
-    fn stand(&mut self, id: BrokerId, sent_us: u64, response: Option<klamm_control::HeartbeatResponse>) {
+    fn on_heartbeat_response(
+        &mut self,
+        id: BrokerId,
+        sent_us: u64,
+        response: Option<klamm_control::HeartbeatResponse>,
+    ) {
         let Some(response) = response else { return self.broker_mut(id).lose_registration(sent_us) };
         let sent_ms = 1_000_000 + i64::try_from(sent_us / 1_000).unwrap_or(i64::MAX);
         let World { brokers, chance, .. } = self;
@@ -569,11 +530,13 @@ impl World {
         hosted.into_iter().for_each(|partition| self.schedule_wake(id, partition));
     }
 
-    fn report(&self) -> Report {
-        Report {
+    fn report(&self) -> Outcome {
+        Outcome {
             steps: self.steps,
-            acknowledged: self.oracle.acknowledged_count(),
+            acknowledged: self.oracle.acknowledged_count() as u64,
             served_without_session: self.served_without_session,
+            resumptions: self.resumptions,
+            deferred_inputs: self.deferred_inputs,
             virtual_us: self.scheduler.now_us(),
         }
     }

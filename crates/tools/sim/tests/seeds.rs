@@ -19,6 +19,8 @@ fn no_seed_breaks_a_promise() {
     assert_eq!(totals.runs, 150);
     assert!(totals.acknowledged > 10_000, "the runs get somewhere: {totals:?}");
     assert!(totals.served_without_session > 1_000, "leaders outlive their sessions: {totals:?}");
+    assert!(totals.resumptions >= 5, "hung disks suspend replicas: {totals:?}");
+    assert!(totals.deferred_inputs > totals.resumptions, "inputs arrive meanwhile: {totals:?}");
 }
 
 #[test]

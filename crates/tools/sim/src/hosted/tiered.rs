@@ -1,9 +1,10 @@
-//! What a replica of a tiered topic does with its log: it trims, restarts with a state, and takes over tiered records.
+//! What a replica of a tiered topic does with its log: it trims, restarts with a state, and takes over tiered
+//! records.
 
 use klamm_log::{Agreement, CutState, TakeoverError, Tiered};
 use klamm_replica::tier::{TierEffect, TierLog, TierSegment, TierSettings, TierView, Tiering};
 use klamm_replica::{
-    DeletionRequest, Event, FetchBounds, FetchResponse, FollowerFetchId, Registration, TieredStart,
+    DeletionRequest, Event, FetchBounds, FetchResponse, FollowerFetchId, Input, Registration, TieredStart,
 };
 use klamm_tier::segment::Trailer;
 use klamm_types::{Offset, TierPointer, Timestamp};
@@ -14,7 +15,7 @@ use super::{Hosted, Request, position_of};
 #[derive(Debug, Default)]
 pub(crate) struct TierState {
     pub(crate) machine: Tiering,
-    /// From the newest image that the broker has applied.
+    /// The tier pointer in the newest image that the broker has applied.
     pub(crate) pointer: Option<TierPointer>,
     /// The number of the task that runs.
     pub(crate) task: Option<u64>,
@@ -22,7 +23,7 @@ pub(crate) struct TierState {
 }
 
 impl Hosted {
-    /// Polls the machine, and carries out its effects on the log. Returns the others.
+    /// Polls the machine, and carries out its effects on the log. Returns the effects that concern the store.
     pub(crate) fn poll_tiering(
         &mut self,
         now: Timestamp,
@@ -41,7 +42,8 @@ impl Hosted {
             now,
             wall: now,
             settings,
-            leader_epoch: self.replica.is_leader().then(|| self.replica.leader_epoch()),
+            leader_epoch: (self.replica.is_leader() && !self.is_suspended())
+                .then(|| self.replica.leader_epoch()),
             log: TierLog {
                 log_start_offset: self.log.log_start_offset(),
                 local_start_offset: self.log.local_start_offset(),
@@ -60,13 +62,17 @@ impl Hosted {
         let gap = &self.tiered.machine.status().gap;
         assert!(gap.is_none(), "TIER-1: neither {} nor the store has {gap:?}", self.name());
         effects.retain(|effect| match effect {
-            TierEffect::AdvanceLogStart { offset, .. } => {
-                self.delete_records(now, *offset, out);
+            TierEffect::AdvanceLogStart { leader_epoch, offset } => {
+                self.submit(
+                    now,
+                    Input::RemoteRecordsExpired { leader_epoch: *leader_epoch, offset: *offset },
+                    out,
+                );
                 false
             }
             TierEffect::Trim(pointer) => {
                 if Tiered(&self.log).trim_local(pointer, now).is_err() {
-                    self.fail(now, out);
+                    self.submit(now, Input::LogFailed, out);
                 }
                 false
             }
@@ -79,7 +85,8 @@ impl Hosted {
         self.feed(now, Event::DeletionRequested(DeletionRequest { id: None, offset, deadline: now }), out);
     }
 
-    /// If `registration` elects this replica, and its machine does not know yet how its log compares with the store.
+    /// Returns the comparison of the log with the store, if `registration` elects this replica and the state
+    /// machine does not know the result yet.
     pub(super) fn comparison(&self, registration: &Registration) -> Option<Event> {
         let may_elect = registration.leader == Some(self.broker)
             && (!self.replica.is_leader() || registration.leader_epoch > self.replica.leader_epoch());
@@ -89,8 +96,12 @@ impl Hosted {
             .then_some(Event::TieredCompared { continues })
     }
 
-    /// Lets an elected replica lead after the records in the store. `trailer` is that of the pointer's newest segment.
+    /// Lets an elected replica lead after the records in the store. `trailer` is that of the pointer's newest
+    /// segment.
     pub(crate) fn take_over(&mut self, now: Timestamp, trailer: Option<&Trailer>, out: &mut Vec<Request>) {
+        if !self.enter(now, out) || !self.replica.awaits_tiered_records() {
+            return;
+        }
         if self.continue_tiered(now, trailer).is_err() {
             return self.fail(now, out);
         }
@@ -118,8 +129,8 @@ impl Hosted {
         Ok(())
     }
 
-    /// Responds with a state if the follower is not to copy the records at its offset. Returns whether it did. Empty
-    /// followers with even ids skip all that is tiered (KIP-1023).
+    /// Responds with a state if the follower is not to copy the records at its offset. Returns whether it
+    /// did. Empty followers with even ids skip all that is tiered (KIP-1023).
     pub(super) fn answer_with_state(
         &mut self,
         id: FollowerFetchId,

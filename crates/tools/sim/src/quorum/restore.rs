@@ -1,4 +1,4 @@
-//! A quorum that goes back to an older copy, and takes the lost metadata back from brokers.
+//! Takes the quorum back to an older copy, and lets it recover the lost metadata from the brokers.
 
 use klamm_control::{Adoption, ControlResult, LostLogs, ReplicationControl, RestoreControl};
 use klamm_metadata::{MetadataImage, MetadataRecord};
@@ -22,8 +22,8 @@ impl Quorum {
         self.image(self.committed).history.includes(image.history.position())
     }
 
-    /// All controllers are lost. They start again from a copy with this many entries, or, if `is_replaced`, as the new
-    /// quorum that `klamm quorum recover` builds from it.
+    /// All controllers are lost. They start again from a copy with this many entries, or, if `is_replaced`,
+    /// as the new quorum that `klamm quorum recover` builds from it.
     pub(crate) fn go_back(&mut self, entries: usize, is_replaced: bool) {
         self.images.truncate(entries);
         if is_replaced {
@@ -37,7 +37,7 @@ impl Quorum {
         self.term += 1;
     }
 
-    /// A broker sends its newest image.
+    /// Handles the newest image of a broker, which may be ahead of the restored metadata.
     pub(crate) fn adopt(&mut self, offered: &MetadataImage, now: Timestamp) {
         loop {
             let image = self.latest();
@@ -52,7 +52,8 @@ impl Quorum {
         }
     }
 
-    /// A broker reports its logs of partitions without a possible leader. Errors are ignored: it reports again.
+    /// Handles a broker's report of its logs of partitions without a possible leader. Errors are ignored,
+    /// since the broker reports again.
     pub(crate) fn logs_reported(&mut self, logs: &LostLogs, now: Timestamp) {
         let image = self.latest();
         let control = ReplicationControl::new(&image, &self.config);

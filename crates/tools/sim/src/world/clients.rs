@@ -1,4 +1,4 @@
-//! Producers and readers.
+//! Runs the simulated producers and consumers, and reports what they see to the oracle.
 
 use klamm_log::FetchIsolation;
 use klamm_record::TransactionResult;
@@ -79,7 +79,8 @@ impl World {
                 self.chance.range(500, 60_000)
             }
             ProduceOutcome::Retriable => self.chance.range(10_000, 150_000),
-            // This leader has been replaced but does not know it yet. A real client would not have sent it a request.
+            // This leader has been replaced but does not know it yet. A real client would not have sent it a
+            // request.
             ProduceOutcome::OutOfOrder(epoch) if epoch < producer.acknowledged_by => {
                 self.chance.range(10_000, 150_000)
             }
@@ -97,11 +98,11 @@ impl World {
                 )
             }
         };
-        // A timer of the attempt is pending too: whichever comes first moves the attempt on.
+        // The timeout of this attempt is pending too. The timer that expires first starts the next attempt.
         self.scheduler.after(wait, Happening::Produce { producer: number, attempt });
     }
 
-    /// A reader reads on, at some replica that serves.
+    /// Lets a consumer continue to read at a random replica, if that replica serves.
     pub(super) fn read(&mut self) {
         self.scheduler.after(40_000, Happening::Read);
         let now = self.scheduler.now();
@@ -112,7 +113,9 @@ impl World {
         }
         let Some(lease_until) = super::peers::lease_of(self, id, partition) else { return };
         let Some(process) = &self.brokers[Self::index(id)].process else { return };
-        let Some(hosted) = process.replicas.get(&partition) else { return };
+        let Some(hosted) = process.replicas.get(&partition).filter(|hosted| !hosted.is_suspended()) else {
+            return;
+        };
         let Ok(bounds) = hosted.replica.read_bounds(now, lease_until) else { return };
         if self.scenario.tiering.is_some() {
             if self.chance.per_mille(200) {

@@ -10,7 +10,8 @@ const TICK_US: u64 = 250_000;
 
 pub(super) struct Compaction {
     cleaner: Cleaner,
-    /// Off only in the test of the checker.
+    /// Whether a cleaner waits for replicas that it cannot reach. Only the test of the checker turns this
+    /// off.
     waits_for_absent_replicas: bool,
 }
 

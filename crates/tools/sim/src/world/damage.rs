@@ -10,7 +10,7 @@ use crate::chance::Chance;
 use crate::message::Address;
 
 const TICK_US: u64 = 300_000;
-/// Small, so that a run has sealed segments.
+/// Segments are small, so that a run has sealed ones.
 const SEGMENT_BYTES: u32 = 1_500;
 
 /// The damage of one run. It has its own random numbers, so that it changes no run without damage.
@@ -18,7 +18,7 @@ pub(super) struct Damage {
     chance: Chance,
     /// The only broker whose files are damaged; `None` in three of four runs.
     victim: Option<BrokerId>,
-    /// There was damage since the last scrub that found none.
+    /// Whether there was damage since the last scrub that found none.
     pub(super) is_outstanding: bool,
 }
 

@@ -1,12 +1,12 @@
-//! Compares what a leader counts as replicated with its followers' disks. Power cuts alone rarely show a difference,
-//! since they must hit all replicas within one flush.
+//! Compares what a leader counts as replicated with its followers' disks. Power cuts alone rarely show a
+//! difference, since they must hit all replicas within one flush.
 
 use klamm_types::PartitionId;
 
 use crate::broker::Broker;
 
-/// Asserts `high-watermark-is-replicated` across brokers: if `leader` leads the partition, each in-sync follower has
-/// flushed what it counts with.
+/// Asserts `high-watermark-is-replicated` across brokers: if `leader` leads the partition, each in-sync
+/// follower has flushed what it counts with.
 pub(super) fn check(brokers: &[Broker], leader: &Broker, partition: PartitionId) {
     let Some(hosted) = leader.process.as_ref().and_then(|process| process.replicas.get(&partition)) else {
         return;

@@ -11,7 +11,7 @@ use crate::quorum::SILENCE_TIMEOUT_MS;
 use crate::scenario::{Fault, Scenario};
 
 impl World {
-    /// The next fault, and the one after it.
+    /// Injects a random fault, and schedules the next one.
     pub(super) fn fault(&mut self) {
         if self.healing {
             return;
@@ -56,6 +56,9 @@ impl World {
             Fault::HungDisk => {
                 let for_us = self.chance.range(100_000, 8_000_000);
                 slow_disks::hang_disk(self, id, for_us);
+                if self.chance.per_mille(700) {
+                    slow_disks::hang_writes(self, id, for_us);
+                }
             }
             Fault::SlowDisk => {
                 let (for_us, by_us) =
@@ -94,14 +97,15 @@ impl World {
         self.scheduler.after(down, Happening::Start { broker: id });
     }
 
-    /// Whether replication has not refilled a lost disk yet. Until then its records have one copy fewer, and another
-    /// loss could lose acknowledged ones.
+    /// Whether replication has not refilled a lost disk yet. Until then its records have one copy fewer, and
+    /// another loss could lose acknowledged ones.
     fn is_replacing_a_disk(&mut self) -> bool {
         self.replacing_disk = self.replacing_disk && !self.is_whole_in_metadata();
         self.replacing_disk
     }
 
-    /// All brokers serve under the registration that the metadata shows, and all partitions have all their replicas in sync.
+    /// Whether all brokers serve under the registration that the metadata shows, and all partitions have all
+    /// their replicas in sync.
     pub(super) fn is_whole_in_metadata(&self) -> bool {
         let image = self.quorum.latest();
         let whole = |partition: &klamm_metadata::PartitionRegistration| {
@@ -111,7 +115,8 @@ impl World {
         };
         let committed = self.quorum.committed() == self.quorum.entries();
         let now_us = self.scheduler.now_us();
-        // A process that is not registered yet may have come with an empty disk while its predecessor still counts.
+        // A process that is not registered yet may have come with an empty disk while its predecessor still
+        // counts.
         let registered = |id| image.cluster.broker(id).map(|registration| registration.epoch);
         let up = |broker: &crate::broker::Broker| {
             let epoch = broker.process.as_ref().and_then(|process| process.epoch);
@@ -175,8 +180,8 @@ impl World {
         self.scheduler.after(leaderless, Happening::TakeOver { term });
     }
 
-    /// Makes the next sync or write of a broker's disk fail. Soon afterwards the machine restarts with a working disk
-    /// and an empty cache.
+    /// Makes the next sync or write of a broker's disk fail. Soon afterwards the machine restarts with a
+    /// working disk and an empty cache.
     fn fail_disk(&mut self, id: BrokerId) {
         let operation = if self.chance.per_mille(500) { Operation::SyncData } else { Operation::Write };
         let broker = self.broker_mut(id);

@@ -1,20 +1,18 @@
-//! A whole run: build up, faults, healing, the final check.
+//! The phases of a run: the start of the cluster, the faults, the healing, and the final checks.
 
 use klamm_types::{BrokerId, Offset, PartitionId};
 
-use super::{CONTROL_TICK_US, Happening, Report, World};
+use super::{CONTROL_TICK_US, Happening, World};
 use crate::oracle::values;
+use crate::outcome::Outcome;
 use crate::producer::Producer;
 
 /// How long a healed cluster may take until everything is as it should be.
 const HEALING_US: u64 = 120_000_000;
 
 impl World {
-    /// Runs from the first start to the last check.
-    ///
-    /// # Panics
-    /// If anything that was promised does not hold.
-    pub(crate) fn run(&mut self) -> Report {
+    /// Runs from the first start to the last check. Panics if a guarantee is broken.
+    pub(crate) fn run(&mut self) -> Outcome {
         self.begin();
         let end = self.scheduler.now_us() + self.scenario.safety_us;
         while self.scheduler.now_us() < end && self.step() {}
@@ -42,7 +40,7 @@ impl World {
     }
 
     /// Ends the faults, waits until the cluster is whole, and checks the logs.
-    pub(super) fn finish(&mut self) -> Report {
+    pub(super) fn finish(&mut self) -> Outcome {
         self.heal();
         self.step_until(HEALING_US, "everything is as it should be", Self::can_serve_all);
         check_logs(self);
@@ -106,7 +104,8 @@ fn logs_are_alike(world: &World) -> bool {
             .replicas(partition)
             .into_iter()
             .map(|id| {
-                let hosted = world.broker(id).process.as_ref()?.replicas.get(&partition)?;
+                let hosted = world.broker(id).process.as_ref()?.replicas.get(&partition);
+                let hosted = hosted.filter(|hosted| !hosted.is_suspended())?;
                 let log = hosted.replica.log();
                 Some((log.log_end_offset(), log.high_watermark(), log.flushed_end_offset()))
             })

@@ -1,8 +1,9 @@
-//! What brokers learn from each other: dead links, and the leader epochs that confirm a leader without a session.
+//! What brokers learn from each other: dead links, and the leader epochs that confirm a leader without a
+//! session.
 
 use std::collections::BTreeSet;
 
-use klamm_replica::{CONFIRMED_LEASE_MS, Confirmation, Event};
+use klamm_replica::{CONFIRMED_LEASE_MS, Confirmation, Input};
 use klamm_types::{BrokerId, PartitionId, Timestamp};
 
 use super::World;
@@ -25,8 +26,8 @@ pub(super) fn watch_peers(world: &mut World, id: BrokerId) {
     let is_expiring = process.lease_until < now.plus_millis(HEAD_START_MS);
     let outdated = process.replicas.iter().filter(|(_, hosted)| *hosted.replica.unreachable() != unreachable);
     for partition in outdated.map(|(partition, _)| *partition).collect::<Vec<_>>() {
-        let event = Event::ReachabilityChanged { unreachable: unreachable.clone() };
-        world.with_replica(id, None, partition, |hosted, now, out| hosted.feed(now, event, out));
+        let input = Input::ReachabilityChanged(unreachable.clone());
+        world.with_replica(id, None, partition, |hosted, now, out| hosted.submit(now, input, out));
     }
     for other in others.filter(|_| is_expiring) {
         world.send(Address::Broker(id), Address::Broker(other), Message::ListEpochs { life, asked_at: now });
@@ -61,13 +62,14 @@ pub(super) fn on_epochs(
     }
 }
 
-/// Until when the replica may serve; `None` if there is none.
+/// Until when the broker's replica may serve; `None` if the broker has no such replica.
 pub(super) fn lease_of(world: &mut World, id: BrokerId, partition: PartitionId) -> Option<Timestamp> {
     let now = world.scheduler.now();
     let process = world.brokers[World::index(id)].process.as_ref()?;
-    let replica = &process.replicas.get(&partition)?.replica;
+    let hosted = process.replicas.get(&partition)?;
+    let replica = &hosted.replica;
     let answer_of = |broker| process.confirmations.get(&(broker, partition)).copied();
-    let witnesses = replica.witnesses().filter(|_| process.lease_until <= now);
+    let witnesses = replica.witnesses().filter(|_| process.lease_until <= now && !hosted.is_suspended());
     let Some(at) = witnesses.and_then(|witnesses| witnesses.confirmed_at(now, answer_of)) else {
         return Some(process.lease_until);
     };

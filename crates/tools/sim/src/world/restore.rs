@@ -1,4 +1,4 @@
-//! Lost and restored controllers, and what brokers do about them.
+//! Injects the loss of all controllers, and simulates how brokers deal with a restored quorum.
 
 use klamm_control::{LostLog, LostLogs};
 use klamm_types::{BrokerId, LeaderEpoch};
@@ -6,8 +6,8 @@ use klamm_types::{BrokerId, LeaderEpoch};
 use super::{Happening, World};
 use crate::message::{Address, Message};
 
-/// Takes the quorum back to a copy that lacks something of every broker. A broker that is not ahead of the copy
-/// cannot tell that it is old, and may acknowledge records that are truncated later.
+/// Takes the quorum back to a copy that is behind the metadata of every broker. A broker that is not ahead of
+/// the copy could not tell that it is old, and might acknowledge records that are truncated later.
 pub(super) fn restore_controllers(world: &mut World) {
     let is_copy = |entries: &usize| {
         let copy = world.quorum.image(*entries);

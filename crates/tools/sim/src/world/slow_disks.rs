@@ -1,13 +1,13 @@
-//! Disks whose syncs hang or are slow, judged by the real `DiskMonitor`.
+//! Simulates disks that hang or are slow, and lets the real `DiskMonitor` judge them.
 
 use klamm_control::{OfflineReplica, OfflineReport};
 use klamm_replica::{DiskHealth, DiskMonitor, DiskSample};
-use klamm_types::BrokerId;
+use klamm_types::{BrokerId, PartitionId};
 
 use super::{Happening, World};
-use crate::message::{Address, Life};
+use crate::message::{Address, Instance, Life};
 
-/// Short, so that probations end within a run.
+/// The timeout is short, so that probations end within a run.
 const HANG_TIMEOUT_MS: u32 = 600;
 
 /// The timing of one broker's syncs.
@@ -15,11 +15,12 @@ const HANG_TIMEOUT_MS: u32 = 600;
 pub(crate) struct Syncs {
     /// No sync ends before this time.
     hung_until_us: u64,
-    /// Until the first time, each sync takes longer by the second.
+    /// The time until which syncs are slow, and how much longer each takes.
     slow_us: (u64, u64),
     /// The beginning and the end of the syncs that no sample has seen ended.
     pending: Vec<(u64, u64)>,
-    /// `None` until the first such fault of a run, so that other runs need no samples.
+    /// The monitor of the current process; `None` until the first such fault of a run, so that other runs
+    /// need no samples.
     monitor: Option<(Life, DiskMonitor)>,
     probe_ends_us: u64,
     hang_timeout_ms: u32,
@@ -74,6 +75,20 @@ pub(super) fn begin_sync(world: &mut World, id: BrokerId) -> u64 {
 pub(super) fn hang_disk(world: &mut World, id: BrokerId, for_us: u64) {
     world.broker_mut(id).syncs.hung_until_us = world.scheduler.now_us() + for_us;
     start_sampling(world);
+}
+
+/// Makes the appends of a broker's replicas get stuck, while [`hang_disk`] holds up its syncs.
+pub(super) fn hang_writes(world: &mut World, id: BrokerId, for_us: u64) {
+    let until = world.scheduler.now().plus_millis((for_us / 1_000).cast_signed());
+    let Some(process) = &mut world.broker_mut(id).process else { return };
+    process.replicas.values_mut().for_each(|hosted| hosted.hang_writes(until));
+}
+
+/// Completes a stuck write. The broker's maintenance resumes the replica soon, unless another caller does.
+pub(super) fn end_write(world: &mut World, broker: BrokerId, instance: Instance, partition: PartitionId) {
+    world.with_replica(broker, Some(instance), partition, |hosted, now, out| hosted.end_hang(now, out));
+    let delay_us = world.chance.range(0, 200_000);
+    world.scheduler.after(delay_us, Happening::Maintain { broker, instance, partition });
 }
 
 pub(super) fn slow_down_disk(world: &mut World, id: BrokerId, for_us: u64, by_us: u64) {
@@ -233,6 +248,27 @@ mod tests {
         assert_eq!((demoted(&world), in_sync(&world)), (vec![id], vec![2; 3]));
         run(&mut world, 20 * SECOND_US);
         assert_eq!((demoted(&world), in_sync(&world)), (vec![], vec![3; 3]));
+        world.finish();
+    }
+
+    #[test]
+    fn replicas_with_stuck_writes_are_suspended_and_resume_with_the_leaders_elected_meanwhile() {
+        let id = BrokerId(1);
+        let mut world = calm_world(0);
+        // Counts the broker's replicas that are suspended, and those whose state machine leads.
+        let count = |world: &World| {
+            let replicas = || world.broker(id).process.iter().flat_map(|process| process.replicas.values());
+            let suspended = replicas().filter(|hosted| hosted.is_suspended()).count();
+            (suspended, replicas().filter(|hosted| hosted.replica.is_leader()).count())
+        };
+        hang_disk(&mut world, id, 10 * SECOND_US);
+        hang_writes(&mut world, id, 10 * SECOND_US);
+        let stalled_us = run(&mut world, 9 * SECOND_US);
+        assert!(stalled_us < 6 * SECOND_US, "{stalled_us} us");
+        assert_eq!((count(&world), in_sync(&world), world.resumptions), ((3, 1), vec![2; 3], 0));
+        run(&mut world, 2 * SECOND_US);
+        assert_eq!((count(&world), world.resumptions), ((0, 0), 3));
+        assert!(world.deferred_inputs >= 3, "each replica has missed an image");
         world.finish();
     }
 

@@ -5,10 +5,12 @@ use klamm_types::{BrokerId, PartitionId};
 use super::World;
 use crate::chance::Chance;
 
-/// The lost log ends of one run. They have their own random numbers, so that they do not change the other faults.
+/// The lost log ends of one run. They have their own random numbers, so that they do not change the other
+/// faults.
 pub(super) struct Tails {
     chance: Chance,
-    /// False only in a test: the broker then claims an orderly stop, so that its logs are not compared.
+    /// Whether the broker reports its crash. One test makes it claim an orderly stop, so that its logs are
+    /// not compared.
     reports_crash: bool,
 }
 
@@ -18,8 +20,9 @@ impl Tails {
     }
 }
 
-/// The logs of `victim` are shortened only if all other replicas have their committed records. Those must return before
-/// the controller stops waiting for them, so no other broker fails until all are in sync again.
+/// Cuts the power of all brokers. The logs of `victim` are shortened only if all other replicas have their
+/// committed records. Those must return before the controller stops waiting for them, so no other broker
+/// fails until all are in sync again.
 pub(super) fn cut_power_of_all(world: &mut World, victim: BrokerId) {
     let may_shorten = world.is_whole_in_metadata() && !world.damage.is_outstanding;
     let epoch = world.broker(victim).process.as_ref().and_then(|process| process.epoch);

@@ -1,5 +1,5 @@
-//! Runs tiered storage: polls the machine of each replica, and lets its calls be slow, lost, late, or fail although
-//! they take effect.
+//! Runs tiered storage: polls the machine of each replica, and lets its calls be slow, lost, late, or fail
+//! although they take effect.
 
 mod checks;
 mod tasks;
@@ -16,13 +16,13 @@ use klamm_types::{BrokerId, Offset, PartitionId};
 use super::damage::running_log;
 use super::{Happening, World};
 use crate::bucket::Bucket;
-use crate::message::Post;
+use crate::message::Instance;
 
 pub(super) use checks::{check_end, check_reader, is_settled};
 
 const TICK_US: u64 = 100_000;
 
-/// The store, and what the checks remember.
+/// The object store, and what the checks must remember about it.
 #[derive(Default)]
 pub(super) struct Tiers {
     bucket: Bucket,
@@ -31,7 +31,7 @@ pub(super) struct Tiers {
     /// No call that has begun takes effect after this time.
     busy_until_us: u64,
     newest_backup: Option<MetadataImage>,
-    /// The backup from which another cluster was restored. The bucket belongs to that one.
+    /// The backup from which another cluster was restored, which now owns the bucket.
     restored_from: Option<MetadataImage>,
     tasks: u64,
     /// How many entries of the metadata log are checked.
@@ -40,15 +40,15 @@ pub(super) struct Tiers {
     batches: BTreeMap<(PartitionId, Offset), Bytes>,
     /// The highest offset that an administrator has asked for as the log start.
     deleted_below: BTreeMap<PartitionId, Offset>,
-    /// Set only in the test of the checker.
+    /// Whether deletions skip the wait for a backup. Only the test of the checker sets this.
     ignores_backups: bool,
 }
 
-/// A replica of one process.
+/// The replica that has started a task.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Caller {
     broker: BrokerId,
-    post: Post,
+    instance: Instance,
     partition: PartitionId,
 }
 
@@ -63,7 +63,7 @@ pub(crate) enum Step {
         keys: Vec<String>,
     },
     Backup(Box<MetadataImage>),
-    /// The owner is read after the backups were listed.
+    /// A broker reads the owner of the bucket, after it has listed the backups.
     OwnerRead {
         caller: Caller,
         backup_offset: Offset,
@@ -81,7 +81,7 @@ pub(crate) enum Step {
         term: u64,
         entries: usize,
     },
-    /// Only the first one of a task counts.
+    /// A task ends. Only the first outcome of each task counts.
     Outcome {
         caller: Caller,
         task: u64,
@@ -108,7 +108,7 @@ pub(super) fn happen(world: &mut World, step: Step) {
         }
         Step::OwnerRead { caller, backup_offset } => {
             if world.tiers.restored_from.is_none() {
-                world.with_replica(caller.broker, Some(caller.post), caller.partition, |hosted, _, _| {
+                world.with_replica(caller.broker, Some(caller.instance), caller.partition, |hosted, _, _| {
                     hosted.tiered.backup_offset = Some(backup_offset);
                 });
             }
@@ -150,7 +150,8 @@ fn key_of(world: &World, partition: PartitionId) -> PartitionKey {
     PartitionKey::new(topic.expect("a replica has a topic"), partition)
 }
 
-/// Retention ends with the faults, so that the last checks have records to look at.
+/// The settings of the topic. Retention ends with the faults, so that the last checks have records to look
+/// at.
 fn settings(world: &World) -> TierSettings {
     let tiering = world.scenario.tiering.filter(|_| !world.healing);
     TierSettings {
@@ -164,7 +165,7 @@ fn settings(world: &World) -> TierSettings {
     }
 }
 
-/// Outages of the store, DeleteRecords, and the restore of another cluster.
+/// Injects outages of the store, DeleteRecords requests, and the restore of another cluster.
 fn disturb(world: &mut World) {
     if world.chance.per_mille(5) {
         world.tiers.gone_until_us = world.scheduler.now_us() + world.chance.range(100_000, 6_000_000);
@@ -178,18 +179,19 @@ fn disturb(world: &mut World) {
         return;
     };
     let offset = Offset(world.chance.range(0, log.high_watermark().0.unsigned_abs()).cast_signed());
-    // Only where a batch begins: simulated followers cannot start within one.
+    // The offset is moved to the start of a batch, so that the checks can compare whole batches.
     let tiered = world.tiers.batches.range((partition, offset)..(partition, log.high_watermark())).next();
     let offset = tiered.map_or(log.high_watermark(), |((_, base), _)| *base);
     world.tiers.deleted_below.entry(partition).or_insert(Offset::ZERO).advance_to(offset);
     world.with_replica(broker, None, partition, |hosted, now, out| {
-        if hosted.replica.is_leader() {
+        if hosted.enter(now, out) && hosted.replica.is_leader() {
             hosted.delete_records(now, offset, out);
         }
     });
 }
 
-/// Kills the in-sync set of a partition while another replica lacks tiered records. By chance that is rare.
+/// Kills the in-sync set of a partition while another replica lacks tiered records. Random faults rarely do
+/// that.
 fn provoke_unclean_election(world: &mut World) {
     if !world.scenario.has_unclean_elections() || !world.chance.per_mille(200) {
         return;
@@ -231,7 +233,7 @@ fn poll(world: &mut World, broker: BrokerId, partition: PartitionId) {
             hosted.tiered.backup_offset = Some(metadata_offset);
         }
         let effects = hosted.poll_tiering(now, settings, metadata_offset, out);
-        polled = Some((Caller { broker, post: hosted.post, partition }, effects));
+        polled = Some((Caller { broker, instance: hosted.instance, partition }, effects));
     });
     let Some((caller, effects)) = polled else { return };
     for effect in effects {
@@ -245,7 +247,7 @@ fn poll(world: &mut World, broker: BrokerId, partition: PartitionId) {
 fn end_task(world: &mut World, caller: Caller, task: u64, outcome: TierOutcome) {
     let settings = settings(world);
     let mut has_ended = false;
-    world.with_replica(caller.broker, Some(caller.post), caller.partition, |hosted, now, _| {
+    world.with_replica(caller.broker, Some(caller.instance), caller.partition, |hosted, now, _| {
         has_ended = hosted.tiered.task.take_if(|running| *running == task).is_some();
         if has_ended {
             hosted.tiered.machine.on_outcome(now, &settings, outcome);
@@ -277,7 +279,7 @@ mod tests {
         }));
     }
 
-    /// TIER-7, and then TIER-6.
+    /// Checks TIER-7 during the outage, and TIER-6 after it.
     #[test]
     fn records_are_acknowledged_while_the_store_is_gone() {
         for mut world in tiered_worlds().filter(|world| !world.scenario.has_unclean_elections()).take(3) {

@@ -1,4 +1,4 @@
-//! TIER-1 to TIER-6 of `docs/internals/invariants.md`.
+//! Checks the invariants TIER-1 to TIER-6 of `docs/internals/invariants.md`.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -19,7 +19,7 @@ use crate::world::damage::running_log;
 #[derive(PartialEq, Eq, Debug, Default)]
 struct Content {
     batches: Vec<u8>,
-    /// With `read_committed`; empty if the topic has no transactions.
+    /// The records that a `read_committed` consumer gets; empty if the topic has no transactions.
     committed: Vec<(Offset, Write)>,
 }
 
@@ -76,7 +76,7 @@ fn read_remote(
     content
 }
 
-/// `offsets` must end at or below the last stable offset.
+/// Reads from the local log. `offsets` must end at or below the last stable offset.
 fn read_local(world: &World, log: &Log, offsets: &Range<Offset>) -> Result<Content, ReadError> {
     let mut content = Content::default();
     let mut next = offsets.start;
@@ -129,7 +129,8 @@ fn check_pointer(world: &mut World, partition: PartitionId, old: &TierPointer, n
     check_retention(world, partition, old, new);
 }
 
-/// Compares records with what their producers were told. After an unclean election only the store is final.
+/// Compares records with the acknowledgements that their producers got. After an unclean election, only the
+/// records in the store are final.
 fn check_records(world: &mut World, partition: PartitionId, offsets: &Range<Offset>, content: &Content) {
     if world.scenario.has_unclean_elections() {
         return;
@@ -144,7 +145,7 @@ fn check_records(world: &mut World, partition: PartitionId, offsets: &Range<Offs
     }
 }
 
-/// Only DeleteRecords, or a limit of the topic, lets the start pass a record.
+/// Checks that only DeleteRecords, or a limit of the topic, has moved the start past a record.
 fn check_retention(world: &World, partition: PartitionId, old: &TierPointer, new: &TierPointer) {
     let Some(tiering) = world.scenario.tiering.filter(|tiering| tiering.retention_bytes.is_none()) else {
         return;
@@ -165,7 +166,7 @@ fn check_retention(world: &World, partition: PartitionId, old: &TierPointer, new
     }
 }
 
-/// Called after each deletion.
+/// Checks, after each deletion, that every object that is still needed exists (TIER-3).
 pub(super) fn check_needed_objects(world: &World) {
     let committed = world.quorum.image(world.quorum.committed());
     let tiers = &world.tiers;
@@ -182,7 +183,7 @@ pub(super) fn check_needed_objects(world: &World) {
     }
 }
 
-/// A reader at a replica that serves gets the same from both tiers.
+/// Checks that a reader at a serving replica gets the same records from both tiers.
 pub(in crate::world) fn check_reader(world: &World, id: BrokerId, partition: PartitionId, log: &Log) {
     let pointer = committed_pointer(world, partition);
     let hosted = &world.broker(id).process.as_ref().expect("it serves").replicas[&partition];
@@ -213,8 +214,9 @@ pub(in crate::world) fn check_reader(world: &World, id: BrokerId, partition: Par
     check_epochs(world, partition, log, start..pointer.end);
 }
 
-/// Whether `log` has a marker for the transaction at `offset` that the uploader of this offset never had: an unclean election
-/// made that one end the transaction again, and another one has brought this log back.
+/// Whether `log` has a marker for the transaction at `offset` that the uploader of this offset never had.
+/// That happens if an unclean election made the uploader end the transaction again, and a second one brought
+/// this log back.
 fn has_two_outcomes(world: &World, partition: PartitionId, log: &Log, offset: Offset) -> bool {
     let pointer = committed_pointer(world, partition);
     let segments = world.tiers.bucket.segments(key_of(world, partition), &pointer).unwrap_or_default();
@@ -243,7 +245,8 @@ fn check_epochs(world: &World, partition: PartitionId, log: &Log, offsets: Range
     }
 }
 
-/// TIER-6: everything is uploaded, and the bucket has nothing else, unless it belongs to another cluster.
+/// Whether everything is uploaded and the bucket has nothing else, unless it belongs to another cluster
+/// (TIER-6).
 pub(in crate::world) fn is_settled(world: &World) -> bool {
     let is_tidy = |partition| {
         let key = key_of(world, partition);
@@ -258,7 +261,8 @@ pub(in crate::world) fn is_settled(world: &World) -> bool {
         || (world.scheduler.now_us() > world.tiers.busy_until_us && partitions(world).all(is_tidy))
 }
 
-/// The store has all records that are kept, and the replicas agree with it and with each other.
+/// Checks that the store has all records that are kept, and that the replicas agree with it and with each
+/// other.
 pub(in crate::world) fn check_end(world: &mut World, partition: PartitionId) {
     check_commits(world);
     let pointer = committed_pointer(world, partition);

@@ -12,7 +12,7 @@ use super::{Caller, Step, World, key_of, later};
 
 /// After this time a task has failed. Its calls may still take effect.
 const TIMEOUT_US: u64 = 600_000;
-/// Small, so that segments have several chunks and manifests several pages.
+/// Chunks and pages are small, so that segments have several chunks and manifests several pages.
 const CHUNK_BYTES: usize = 300;
 const PAGE_SEGMENTS: usize = 4;
 
@@ -23,7 +23,8 @@ fn read(world: &mut World) -> Option<u64> {
     (!fails).then(|| world.chance.range(1_000, 60_000))
 }
 
-/// Begins a call that changes the store, `after_us` from now. Returns when the caller learns that it has succeeded.
+/// Begins a call that changes the store, `after_us` from now. Returns when the caller learns that it has
+/// succeeded.
 pub(super) fn write(world: &mut World, after_us: u64, step: Step) -> Option<u64> {
     let mut delay_us = after_us + read(world)?;
     if !world.healing && world.chance.per_mille(30) {
@@ -46,7 +47,7 @@ pub(super) fn start(world: &mut World, caller: Caller, wanted: TierTask) {
     world.tiers.tasks += 1;
     let task = world.tiers.tasks;
     let mut log = None;
-    world.with_replica(caller.broker, Some(caller.post), caller.partition, |hosted, _, _| {
+    world.with_replica(caller.broker, Some(caller.instance), caller.partition, |hosted, _, _| {
         hosted.tiered.task = Some(task);
         log = Some(Arc::clone(&hosted.log));
     });
@@ -81,7 +82,7 @@ fn upload(
     Some((delay_us, TierOutcome::Uploaded(written.pointer)))
 }
 
-/// `None` if the disk fails, or a later leader has deleted the previous manifest.
+/// Returns `None` if the disk fails, or if a later leader has deleted the previous manifest.
 fn write_segment(
     world: &mut World,
     key: PartitionKey,
