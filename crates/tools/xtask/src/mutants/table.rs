@@ -73,7 +73,7 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         name: "truncate-to-high-watermark",
         package: REPLICA,
         bug: "KIP-101: a follower falls back to its high watermark instead of comparing epochs",
-        tests: Tests { programs: &["world"], names: &["no_seed_breaks_a_promise"] },
+        tests: Tests { programs: &["replica"], names: &["world::no_seed_breaks_a_promise"] },
     },
     Mutant {
         name: "unknown-epoch-trusted",
@@ -85,37 +85,37 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         name: "diverged-log-committed",
         package: REPLICA,
         bug: "KAFKA-14704: a diverging follower takes over the leader's high watermark",
-        tests: Tests { programs: &["follower_table"], names: &["a_diverging_log_is_cut"] },
+        tests: Tests { programs: &["replica"], names: &["a_diverging_log_is_cut"] },
     },
     Mutant {
         name: "join-before-epoch-start",
         package: REPLICA,
         bug: "KAFKA-7128: a follower joins the ISR at the high watermark, before the start of the epoch",
-        tests: Tests { programs: &["isr_table"], names: &["a_follower_joins_no_sooner"] },
+        tests: Tests { programs: &["replica"], names: &["a_follower_joins_no_sooner"] },
     },
     Mutant {
         name: "commit-without-proposed-member",
         package: REPLICA,
         bug: "the high watermark waits only for the committed ISR while a larger one is proposed",
-        tests: Tests { programs: &["isr_table"], names: &["a_follower_that_has_caught_up_is_proposed"] },
+        tests: Tests { programs: &["replica"], names: &["a_follower_that_has_caught_up_is_proposed"] },
     },
     Mutant {
         name: "lost-proposal-rolled-back",
         package: REPLICA,
         bug: "a proposed ISR is rolled back although only the response was lost",
-        tests: Tests { programs: &["isr_table"], names: &["a_lost_proposal_is_sent_again"] },
+        tests: Tests { programs: &["replica"], names: &["a_lost_proposal_is_sent_again"] },
     },
     Mutant {
         name: "unflushed-counts-as-held",
         package: REPLICA,
         bug: "KAFKA-10533: records that a replica has not flushed count as held",
-        tests: Tests { programs: &["follower_table"], names: &["a_flush_from_before_a_truncation"] },
+        tests: Tests { programs: &["replica"], names: &["a_flush_from_before_a_truncation"] },
     },
     Mutant {
         name: "fetched-counts-as-flushed",
         package: REPLICA,
         bug: "the high watermark counts what a follower has fetched instead of what it has flushed",
-        tests: Tests { programs: &["leader_table"], names: &["only_the_flushed_offset_of_a_follower"] },
+        tests: Tests { programs: &["replica"], names: &["only_the_flushed_offset_of_a_follower"] },
     },
     // Elections
     Mutant {

@@ -61,7 +61,7 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         name: "model",
         what: "the states of the replication model, and many seeds of it",
         minutes: 30,
-        work: tests("klamm-replica", &["search", "world"], &[]),
+        work: tests("klamm-replica", &["replica"], &["search::", "world::"]),
     },
     Campaign {
         name: "share-seeds",

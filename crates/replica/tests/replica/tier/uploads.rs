@@ -3,7 +3,7 @@
 use klamm_replica::tier::*;
 use klamm_types::*;
 
-use crate::replica::{HOUR, RECORD_BYTES, Replica};
+use super::replica::{HOUR, RECORD_BYTES, Replica};
 
 #[test]
 fn rolled_segments_are_uploaded_one_by_one_and_the_active_one_after_the_interval() {

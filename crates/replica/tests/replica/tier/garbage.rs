@@ -3,7 +3,7 @@
 use klamm_replica::tier::*;
 use klamm_types::*;
 
-use crate::replica::{HOUR, Replica};
+use super::replica::{HOUR, Replica};
 
 /// A leader whose first round, an hour after its election, has found nothing.
 fn collected() -> Replica {

@@ -3,7 +3,7 @@
 use klamm_replica::tier::*;
 use klamm_types::*;
 
-use crate::replica::HOUR;
+use super::replica::HOUR;
 
 const TOPIC: TopicId = TopicId([4; 16]);
 

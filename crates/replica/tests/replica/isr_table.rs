@@ -1,14 +1,15 @@
-//! The in-sync set: which members are proposed, the reaction to every response, and how the metadata settles a
-//! proposal.
-
-mod solo;
+//! The in-sync set: which members are proposed, the reaction to every response, and how the metadata settles
+//! a proposal.
 
 use klamm_replica::{
     Acks, Alarm, BrokerStates, Delivery, Effect, Event, FollowerFetchId, IsrChange, IsrError, IsrResponse,
     LeaderRecovery, ProposalId,
 };
 use klamm_types::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionEpoch, Timestamp};
-use solo::{Solo, acknowledged, advances, brokers, config, image, log, members, proposal, registration, set};
+
+use crate::solo::{
+    Solo, acknowledged, advances, brokers, config, image, log, members, proposal, registration, set,
+};
 
 /// Leads epoch 1 with 1 and 2 in sync; broker 3 has caught up and is proposed.
 fn expanding() -> (Solo, klamm_replica::IsrProposal) {
@@ -297,8 +298,8 @@ fn proposes(effects: &[Effect]) -> bool {
     effects.iter().any(|effect| matches!(effect, Effect::ProposeIsr(_)))
 }
 
-/// KAFKA-7128: a new leader's high watermark may be lower than what is committed, which reaches at most to the start
-/// of its epoch.
+/// KAFKA-7128: a new leader's high watermark may be lower than what is committed, which reaches at most to
+/// the start of its epoch.
 #[test]
 fn a_follower_joins_no_sooner_than_where_the_epoch_began() {
     let mut solo = Solo::new(config(), log(0, 2, 5, &[(1, 0)]));
@@ -309,7 +310,8 @@ fn a_follower_joins_no_sooner_than_where_the_epoch_began() {
     assert_eq!(members(&proposal(&solo.fetch(2, 5, 1))), [(1, 11), (2, 12)]);
 }
 
-/// With too few replicas in sync the high watermark does not move, so a lagging replica never falls behind it.
+/// With too few replicas in sync the high watermark does not move, so a lagging replica never falls behind
+/// it.
 #[test]
 fn who_lags_does_not_come_back_before_it_has_caught_up() {
     let mut solo = Solo::leading(&[1, 2]);

@@ -1,13 +1,12 @@
 //! Replicas of a partition with records in an object store.
 
-mod solo;
-
 use klamm_replica::{
     Acks, Alarm, AppendError, Effect, Event, FetchError, FetchId, FetchResponse, FollowerFetch, ReadDenied,
     Registration, TieredStart,
 };
 use klamm_types::{LeaderEpoch, Offset, Timestamp};
-use solo::{FOREVER, Solo, advances, config, entry, image, log, registration};
+
+use crate::solo::{FOREVER, Solo, advances, config, entry, image, log, registration};
 
 fn tiered(id: u64, log_start: i64, offset: i64, epochs: &[(i32, i64)]) -> Event {
     let epochs = log(0, 0, i64::MAX, epochs).epochs().clone();

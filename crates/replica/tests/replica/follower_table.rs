@@ -1,13 +1,12 @@
 //! The follower: fetching, appending, truncating, and its reaction to every error.
 
-mod solo;
-
 use klamm_replica::{
     Alarm, Durability, Effect, Event, FetchError, FetchId, FetchResponse, FetchedRecords, FlushToken,
     FollowerFetch, LogPosition, Registration, ReplicaConfig,
 };
 use klamm_types::{BrokerEpoch, BrokerId, EpochEntry, LeaderEpoch, Offset, Timestamp};
-use solo::{Solo, advances, brokers, config, configured, entry, image, log, registration};
+
+use crate::solo::{Solo, advances, brokers, config, configured, entry, image, log, registration};
 
 /// The fetch that broker 1 sends as follower of epoch `epoch`.
 fn fetch(epoch: i32, offset: i64, last_epoch: i32, log_start: i64, high_watermark: i64) -> FollowerFetch {
@@ -101,7 +100,8 @@ fn it_acknowledges_records_only_after_their_flush() {
     );
 }
 
-/// Appends the record at `offset`, which the fetch `id` has returned from a leader whose log ends at `leader_end`.
+/// Appends the record at `offset`, which the fetch `id` has returned from a leader whose log ends at
+/// `leader_end`.
 fn copy_one(solo: &mut Solo, id: u64, offset: i64, leader_end: Option<i64>) -> Vec<Effect> {
     let leader_end_offset = leader_end.map(Offset);
     let one = FetchedRecords { leader_end_offset, ..records(offset + 1, &[(5, offset)], 0, 0) };

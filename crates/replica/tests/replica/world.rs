@@ -1,12 +1,12 @@
-//! A simulation with random faults under a seed, followed by healing. All guarantees are checked at every step.
-
-mod model;
+//! A simulation with random faults under a seed, followed by healing. All guarantees are checked at every
+//! step.
 
 use std::collections::BTreeMap;
 
 use klamm_replica::{Durability, Event};
 use klamm_types::{BrokerId, SplitMix64, Timestamp};
-use model::{Action, Cluster, Limits, Message, Setup};
+
+use crate::model::{Action, Cluster, Limits, Message, Node, Setup};
 
 /// One run.
 struct World {
@@ -74,8 +74,7 @@ impl World {
     }
 
     fn leaders(&self) -> Vec<BrokerId> {
-        let leads =
-            |node: &&model::Node| node.replica.as_ref().is_some_and(klamm_replica::Replica::is_leader);
+        let leads = |node: &&Node| node.replica.as_ref().is_some_and(klamm_replica::Replica::is_leader);
         self.cluster.nodes.values().filter(leads).map(|node| node.id).collect()
     }
 
@@ -235,7 +234,8 @@ impl World {
         }
     }
 
-    /// One leader with all others following, all in sync, equal logs, everything committed, no pending requests.
+    /// One leader with all others following, all in sync, equal logs, everything committed, no pending
+    /// requests.
     fn has_converged(&self) -> bool {
         let Some(leader) = self.cluster.active_leader() else { return false };
         let log = &self.cluster.node(leader).log;

@@ -3,7 +3,7 @@
 use klamm_replica::tier::*;
 use klamm_types::*;
 
-use crate::replica::{HOUR, RECORD_BYTES, Replica};
+use super::replica::{HOUR, RECORD_BYTES, Replica};
 
 fn excess(task: Option<TierTask>) -> Option<u64> {
     match task? {

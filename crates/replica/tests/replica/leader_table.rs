@@ -1,13 +1,12 @@
 //! The leader: appends, acknowledgements, followers' fetches, the high watermark, deletions.
 
-mod solo;
-
 use klamm_replica::{
     Acks, AppendError, AppendId, BrokerState, DeletionError, DeletionId, DeletionRequest, Durability, Effect,
     Event, FetchBounds, FetchError, FlushToken, FollowerFetchId, LogPosition, ReadDenied, ReplicaConfig,
 };
 use klamm_types::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, Timestamp};
-use solo::{
+
+use crate::solo::{
     FOREVER, Solo, acknowledged, advances, brokers, config, configured, entry, image, log, registration, set,
 };
 
@@ -142,8 +141,8 @@ fn too_few_left_in_sync_ends_the_wait() {
     assert_eq!(effects, rejected(2, AppendError::NotEnoughReplicasAfterAppend { in_sync: 2, required: 3 }));
 }
 
-/// The minimum may have been lowered long after another leader was elected. A replica that learns both from one image
-/// must not commit by the new minimum.
+/// The minimum may have been lowered long after another leader was elected. A replica that learns both from
+/// one image must not commit by the new minimum.
 #[test]
 fn a_deposed_leader_does_not_count_by_the_minimum_of_its_successor() {
     let mut solo = Solo::leading(&[1, 2]);
@@ -418,7 +417,7 @@ fn a_follower_about_to_join_is_waited_for() {
     let mut states = brokers();
     states.insert(BrokerId(4), BrokerState { epoch: BrokerEpoch(14), fenced: false, shutting_down: false });
     solo.step(Event::RegistrationChanged { config: None, registration: of_four, brokers: states });
-    solo::proposal(&solo.fetch(3, 0, -1));
+    crate::solo::proposal(&solo.fetch(3, 0, -1));
     solo.fetch(4, 0, -1);
     assert_eq!(solo.maximal_isr(), set(&[1, 2, 3]), "one change at a time");
     solo.append(1, 1);

@@ -1,7 +1,5 @@
 //! One replica on broker 1, with events written by hand: the table tests assert its effects and its state.
 
-#![allow(dead_code, reason = "each test file that includes this uses its own part of it")]
-
 use std::collections::BTreeSet;
 
 use klamm_replica::{

@@ -1,7 +1,5 @@
-//! A partition's replicas, their disks, the network and the controller, moved by one action at a time. The random
-//! world and the exhaustive search use this same model; its oracle checks the guarantees.
-
-#![allow(dead_code, reason = "each test file that includes the model uses its own part of it")]
+//! A partition's replicas, their disks, the network and the controller, moved by one action at a time. The
+//! random world and the exhaustive search use this same model; its oracle checks the guarantees.
 
 mod actions;
 mod controller;

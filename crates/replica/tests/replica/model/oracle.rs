@@ -51,11 +51,6 @@ impl Oracle {
     pub(crate) fn acknowledged(&self) -> usize {
         self.acknowledged.len()
     }
-
-    /// Offsets that were committed so far.
-    pub(crate) fn committed(&self) -> usize {
-        self.committed.len()
-    }
 }
 
 impl Cluster {
@@ -157,8 +152,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// `confirmed-leader-is-current`: from the moment when a successor leads, its answer alone keeps the old leader
-    /// from being confirmed, even if all other answers are from before.
+    /// `confirmed-leader-is-current`: from the moment when a successor leads, its answer alone keeps the old
+    /// leader from being confirmed, even if all other answers are from before.
     fn check_witnesses(&self, node: &Node) -> Result<(), String> {
         let Some(replica) = &node.replica else { return Ok(()) };
         let Some(witnesses) = replica.witnesses() else { return Ok(()) };
@@ -186,8 +181,8 @@ impl Cluster {
         }
     }
 
-    /// `candidates-complete` and `no-acknowledged-loss`: every replica that may be elected has all records that were
-    /// ever committed, now and after a crash.
+    /// `candidates-complete` and `no-acknowledged-loss`: every replica that may be elected has all records
+    /// that were ever committed, now and after a crash.
     fn check_candidates(&self) -> Result<(), String> {
         let candidates = self.controller.isr.union(&self.controller.elr);
         for node in candidates.map(|id| self.node(*id)).filter(|node| !node.disk_lost) {

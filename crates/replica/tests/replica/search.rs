@@ -1,13 +1,12 @@
 //! A bounded exhaustive search: every order of all possible actions on a few replicas, within limits.
 
-mod model;
-
 use std::collections::HashMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use klamm_replica::Durability;
 use klamm_types::XorShift64;
-use model::{Action, Cluster, Limits, Setup};
+
+use crate::model::{Action, Cluster, Limits, Setup};
 
 /// What a search has seen.
 #[derive(Debug)]
@@ -127,8 +126,8 @@ fn sample(setup: Setup, states_max: usize) {
     assert!(explored.acknowledged > 0, "no order acknowledges anything: {explored:?}");
 }
 
-/// Visits states that are too deep for a search from the start: takes random actions under each seed, then visits
-/// `states_max` states from there, breadth first.
+/// Visits states that are too deep for a search from the start: takes random actions under each seed, then
+/// visits `states_max` states from there, breadth first.
 fn sample_deep(setup: &Setup, seeds: std::ops::Range<u64>, states_max: usize) {
     let mut acknowledged = 0;
     for seed in seeds {

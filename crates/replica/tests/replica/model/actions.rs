@@ -174,8 +174,8 @@ impl Cluster {
         self.apply_metadata(id, false);
     }
 
-    /// A response that no replica waits for changes nothing, so it is dropped. A stale request may have an effect, so
-    /// a limited number of them is kept.
+    /// A response that no replica waits for changes nothing, so it is dropped. A stale request may have an
+    /// effect, so a limited number of them is kept.
     fn drop_stale(&mut self) {
         let nodes = &self.nodes;
         let mut stale_fetches_left = self.setup.stale_fetches_max;

@@ -1,5 +1,5 @@
-//! The controller as one ordered log of metadata images for one partition: in-sync sets, eligible replicas and
-//! elections as in `docs/internals/protocols/replication.md`.
+//! The controller as one ordered log of metadata images for one partition: in-sync sets, eligible replicas
+//! and elections as in `docs/internals/protocols/replication.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{Hash, Hasher};
@@ -120,8 +120,8 @@ impl Controller {
         self.change(isr, None, false);
     }
 
-    /// Changes the in-sync set to `isr`, updates the eligible leaders, elects a leader if necessary, and publishes an
-    /// image.
+    /// Changes the in-sync set to `isr`, updates the eligible leaders, elects a leader if necessary, and
+    /// publishes an image.
     fn change(&mut self, isr: BTreeSet<BrokerId>, lossy: Option<BrokerId>, accepted: bool) {
         let before = (self.leader, self.isr.clone(), self.elr.clone());
         let mut elr: BTreeSet<BrokerId> = self.isr.union(&self.elr).copied().collect();
@@ -135,8 +135,8 @@ impl Controller {
         if self.leader != before.0 {
             self.leader_epoch.0 += 1;
         }
-        // An accepted proposal counts as a change even if it proposes the current set: its epoch must not be used
-        // again.
+        // An accepted proposal counts as a change even if it proposes the current set: its epoch must not be
+        // used again.
         if accepted || before != (self.leader, self.isr.clone(), self.elr.clone()) {
             self.partition_epoch.0 += 1;
         }
