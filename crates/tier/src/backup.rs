@@ -1,4 +1,7 @@
-//! Backups of the metadata in the bucket: `cluster/<generation>-<quorum id>/<offset>`. The greatest is the newest.
+//! Stores and lists the backups of the metadata, from which `klamm restore` rebuilds a cluster.
+//!
+//! A backup has the key `cluster/<generation>-<quorum id>/<offset>`, and the greatest key is the newest.
+//! `envelope.rs` has the format, and `schedule.rs` decides which broker makes a backup.
 
 mod envelope;
 mod schedule;
@@ -11,14 +14,15 @@ use crate::ownership::Owner;
 use crate::store::{Store, StoreError};
 
 const PREFIX: &str = "cluster/";
-/// Only the newest is sure to have all its objects. The others are for the case that it is damaged.
+/// How many backups are kept. Only the newest is sure to find all its segments in the store. The others are
+/// kept in case it is damaged.
 const BACKUPS_KEPT: usize = 3;
 
 /// Identifies a backup. Newer ones are greater.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct BackupName {
     pub owner: Owner,
-    /// That of the last record in the image.
+    /// The metadata offset of the last record in the image.
     pub offset: Offset,
 }
 
@@ -42,7 +46,7 @@ pub async fn list(store: &Store) -> Result<Vec<BackupName>, StoreError> {
     Ok(names)
 }
 
-/// Stores `backup`, and deletes the oldest of it and `listed`.
+/// Stores `backup`, and deletes the oldest of the `listed` backups so that three remain.
 pub async fn put(
     store: &Store,
     name: BackupName,

@@ -1,4 +1,5 @@
-//! Decides what is loaded from the store, and what is evicted for it. No I/O and no clock.
+//! Decides what is loaded from the store, and what is evicted to make room for it. The cache does no I/O and
+//! has no clock; `remote/parts.rs` runs it.
 //!
 //! ```text
 //! Queued --room, a slot, the quota--> Loading --> Ready --neither pinned nor lent--> evicted, oldest first
@@ -6,8 +7,9 @@
 //!    +------- asked for again ------- Failed
 //! ```
 //!
-//! Room is reserved before a load starts. What is loaded stays pinned until its reader is done with it, and other
-//! readers queue meanwhile. So more readers than the cache has room for take turns, and nothing is fetched twice.
+//! Room is reserved before a load starts. A loaded value stays pinned until its reader is done with it, and
+//! other readers queue meanwhile. If the cache is too small for all readers, they therefore take turns, and
+//! no value is evicted before it was read.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -20,32 +22,33 @@ const QUEUED_MAX: Duration = Duration::from_secs(3);
 /// How long a failure, and with it the backoff, is remembered.
 const FAILED_MAX: Duration = Duration::from_secs(30);
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
-/// As many as the store runs at once. More would wait where they cannot be cancelled.
+/// The maximum number of running loads, which is the store's own limit. Further loads would wait inside the
+/// store, where the cache cannot cancel them.
 const LOADS_MAX: usize = 32;
-/// The other slots are kept for readers that wait.
+/// Prefetches start only while fewer loads than this are running, so that slots remain for waiting readers.
 const PREFETCHES_MAX: usize = 24;
 /// How much of an unused quota may be spent at once.
 const QUOTA_BURST: Duration = Duration::from_secs(1);
-/// What an entry costs besides its value.
+/// The memory that an entry is assumed to take besides its value.
 const ENTRY_BYTES: usize = 512;
 
-/// The description of a load.
+/// Describes a value to load from the store.
 pub(crate) trait Load: Clone {
     type Key: Copy + Ord;
     type Value: Clone;
     type Error: Clone;
 
     fn key(&self) -> Self::Key;
-    /// The memory to reserve for its value.
+    /// The memory to reserve for the value.
     fn weight(&self) -> usize;
 }
 
-/// Why there is no value yet.
+/// Why the cache has no value yet.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum NotReady<E> {
-    /// It is queued or being loaded; with the error of the attempt before, if there was one.
+    /// The value is queued or being loaded. The error is that of the previous attempt, if there was one.
     Loading(Option<E>),
-    /// The last attempt has failed, and the next is not due.
+    /// The last attempt has failed, and the next one is not due yet.
     Failed(E),
 }
 
@@ -62,30 +65,30 @@ impl<E> NotReady<E> {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CacheLimits {
     pub(crate) bytes: usize,
-    /// This many values are held whatever their size, since a reader needs them together.
+    /// The cache holds this many values whatever their size, since one reader needs them at the same time.
     pub(crate) values_min: usize,
-    /// How long a loaded value waits for its reader.
+    /// How long a loaded value is kept from eviction while it waits for its reader.
     pub(crate) pin: Duration,
 }
 
 pub(crate) struct Cache<L: Load> {
     limits: CacheLimits,
     entries: BTreeMap<L::Key, Entry<L>>,
-    /// Queued entries by ticket: first come, first loaded.
+    /// The queued entries by ticket, which is the order in which they were asked for.
     queue: BTreeMap<u64, L::Key>,
-    /// Entries that may be evicted, by ticket: least recently used first.
+    /// The entries that may be evicted by ticket, so that the least recently used one is first.
     idle: BTreeMap<u64, L::Key>,
     deadlines: BTreeSet<(Instant, L::Key)>,
     next_ticket: u64,
     totals: Totals,
     bytes_per_second: Option<u64>,
-    /// When the loads so far are paid for.
+    /// The time at which the quota will have covered all loads so far.
     quota_spent_until: Option<Instant>,
     /// Loads that the caller has yet to start.
     starts: Vec<L>,
 }
 
-/// Of the entries that are being loaded or are ready.
+/// Sums over the entries that are being loaded or are ready.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Totals {
     pub(crate) bytes: usize,
@@ -176,7 +179,7 @@ impl<L: Load> Cache<L> {
         self.entries.get(&key).is_some_and(|entry| matches!(entry.state, State::Ready { .. }))
     }
 
-    /// The value for a reader that waits for it. Queues its load if there is none.
+    /// Returns the value for a reader that waits for it. If the cache has none, it queues the load.
     pub(crate) fn get(&mut self, load: &L, now: Instant) -> Result<L::Value, NotReady<L::Error>> {
         let mut entry = self.take(load.key()).unwrap_or_else(|| Entry::new(State::Failed { retry_at: now }));
         let error = entry.error.clone();
@@ -200,8 +203,8 @@ impl<L: Load> Cache<L> {
         result
     }
 
-    /// Starts a load for a reader that will need it soon, or renews the pin, if no other reader is held up by that.
-    /// Returns the value if it is there.
+    /// Starts a load, or renews the pin of its value, for a reader that will need it soon. Does neither if
+    /// that could delay another reader. Returns the value if the cache has it.
     pub(crate) fn prefetch(&mut self, load: &L, now: Instant) -> Option<L::Value> {
         let key = load.key();
         let has_room = self.queue.is_empty()
@@ -231,7 +234,7 @@ impl<L: Load> Cache<L> {
         }
     }
 
-    /// Ends a load, with the value and its weight.
+    /// Completes a load with its error, or with the value and its weight.
     pub(crate) fn on_loaded(
         &mut self,
         key: L::Key,
@@ -253,12 +256,13 @@ impl<L: Load> Cache<L> {
         self.put(key, entry);
     }
 
-    /// Sets or ends the pin of a ready value.
+    /// Keeps a ready value from eviction until the given time. `None` ends the pin.
     pub(crate) fn pin(&mut self, key: L::Key, until: Option<Instant>) {
         self.change_ready(key, |deadline, _| *deadline = until);
     }
 
-    /// Keeps a ready value, and its memory in the account, until [`on_returned`](Self::on_returned).
+    /// Keeps a ready value from eviction until [`on_returned`](Self::on_returned), since its memory is in
+    /// use.
     pub(crate) fn lend(&mut self, key: L::Key) {
         self.change_ready(key, |_, leases| *leases += 1);
     }
@@ -267,7 +271,8 @@ impl<L: Load> Cache<L> {
         self.change_ready(key, |_, leases| *leases -= 1);
     }
 
-    /// The loads to start now. Call it after every other call, and from time to time while loads are queued.
+    /// Returns the loads to start now. Call this after every other method, and periodically while loads are
+    /// queued.
     #[must_use]
     pub(crate) fn take_starts(&mut self, now: Instant) -> Vec<L> {
         while let Some(&(_, key)) = self.deadlines.first().filter(|(deadline, _)| *deadline <= now) {
@@ -338,7 +343,8 @@ impl<L: Load> Cache<L> {
         self.next_ticket
     }
 
-    /// Every change of an entry takes it out and puts it back, so the orders and totals cannot miss one.
+    /// Removes an entry. Every change takes the entry out and puts it back, so that the queues and the totals
+    /// cannot miss a change.
     fn take(&mut self, key: L::Key) -> Option<Entry<L>> {
         let entry = self.entries.remove(&key)?;
         self.totals.combine(entry.totals(), |total, part| total - part);

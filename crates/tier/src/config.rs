@@ -10,18 +10,18 @@ use klamm_types::Backoff;
 use crate::backup::BackupKey;
 use crate::store::Store;
 
-/// What a broker with tiered storage has.
+/// The store and the settings of a broker with tiered storage.
 #[derive(Clone, Debug)]
 pub struct TierConfig {
     pub store: Store,
-    /// As the broker was started.
+    /// The limits with which the broker was started.
     pub limits: TierLimits,
-    /// Encrypts the backups of the metadata.
+    /// The key that encrypts the backups of the metadata.
     pub backup_key: Option<BackupKey>,
 }
 
 impl TierConfig {
-    /// With the default limits.
+    /// Returns a configuration with the default limits and no key.
     pub fn new(store: Store) -> Self {
         Self { store, limits: TierLimits::default(), backup_key: None }
     }
@@ -32,12 +32,15 @@ impl TierConfig {
 pub struct TierLimits {
     /// `klamm.remote.cache.bytes`: the memory for remote records and trailers.
     pub cache_bytes: u64,
-    /// `klamm.remote.upload.interval.ms`: after how long records are uploaded although their segment is not rolled.
+    /// `klamm.remote.upload.interval.ms`: after how long records are uploaded although their segment is not
+    /// rolled.
     pub upload_interval_ms: i64,
-    /// `klamm.remote.backup.interval.ms`: between backups of the metadata, and between copies of internal topics.
+    /// `klamm.remote.backup.interval.ms`: the time between two backups of the metadata, and between two
+    /// copies of an internal topic.
     pub backup_interval_ms: i64,
-    /// `klamm.remote.garbage.interval.ms`: the least time between two listings of a partition. One whose start has not
-    /// moved is listed after 24 times this, which is also how long the prefix of a deleted topic must stay empty.
+    /// `klamm.remote.garbage.interval.ms`: the minimum time between two listings of a partition. A partition
+    /// in which no garbage is expected is listed after 24 intervals. The prefix of a deleted topic must stay
+    /// empty for as long.
     pub garbage_interval_ms: i64,
     /// `remote.log.manager.task.interval.ms`: how often a leader looks for work.
     pub task_interval_ms: i64,
@@ -77,7 +80,8 @@ impl Default for TierLimits {
 }
 
 impl TierLimits {
-    /// These limits, replaced by those in a broker's `properties`. The values were validated when they were set.
+    /// Returns these limits, overridden by a broker's `properties`. The values were validated when they were
+    /// set.
     pub fn with_properties(&self, properties: &BTreeMap<String, String>) -> Self {
         let text = |name: &str| properties.get(name).map(|value| value.trim());
         let signed = |name| text(name)?.parse::<i64>().ok().filter(|number| *number > 0);

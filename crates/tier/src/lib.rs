@@ -1,11 +1,13 @@
 //! Tiered storage: the object store, and the records in it.
 //!
-//! **For:** storing immutable objects, the format of remote segments, and reading them through a bounded cache.
+//! **For:** storing immutable objects, the format of remote segments, and reading them through a bounded
+//! cache.
 //!
-//! **Not for:** deciding what is uploaded or deleted, which `klamm-replica` does, or which upload counts, which the
-//! metadata log says.
+//! **Not for:** deciding what is uploaded or deleted, which `klamm-replica` does, or which upload counts,
+//! which the metadata log says.
 //!
-//! **Called by:** the broker, the node, the tools. **Calls:** `klamm-log`, `klamm-record`, and `object_store`.
+//! **Called by:** the broker, the node, the tools. **Calls:** `klamm-log`, `klamm-record`, and
+//! `object_store`.
 
 pub mod backup;
 mod cache;
@@ -15,6 +17,7 @@ mod remote;
 mod retry;
 pub mod segment;
 pub mod store;
+mod tier;
 
 pub use config::location::{Location, SettingProblem};
 pub use config::{TierConfig, TierLimits};
@@ -22,3 +25,4 @@ pub use ownership::{Claimant, Ownership, OwnershipError};
 pub use remote::{LoadWaiter, NotReady, Remote, RemoteError, RemoteRange, RemoteRead, RemoteStats, Verified};
 pub use retry::with_retries;
 pub use store::{Call, Fault, MemoryStore, Object, Store, StoreError};
+pub use tier::Tier;

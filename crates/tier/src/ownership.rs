@@ -1,8 +1,9 @@
-//! Which cluster may write to a bucket and delete from it.
+//! Decides which cluster may write to a bucket and delete from it.
 //!
-//! Each claim is an immutable object `owner/<generation>-<quorum id>`, and the greatest wins. A restore claims the
-//! bucket and *then* reads the newest backup. A broker reads the newest backup and *then* the owner, and deletes only
-//! what that backup does not need. So a replaced cluster that still runs deletes nothing that the new one needs.
+//! Each claim is an immutable object `owner/<generation>-<quorum id>`, and the greatest wins. A restore
+//! claims the bucket and *then* reads the newest backup. A broker reads the newest backup and *then* the
+//! owner, and deletes only what that backup does not need. So a replaced cluster that still runs deletes
+//! nothing that the new one needs.
 
 use std::fmt;
 
@@ -17,7 +18,7 @@ const PREFIX: &str = "owner/";
 /// A claim to a bucket.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Owner {
-    /// From 1.
+    /// The number of this claim among those to the bucket, starting at 1.
     pub generation: u32,
     pub quorum: QuorumId,
 }
@@ -26,7 +27,7 @@ pub struct Owner {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Verdict {
     Owned(Owner),
-    /// It writes this claim, and looks again.
+    /// The cluster may write this claim, and must then check that it is the greatest.
     Claim(Owner),
     Foreign(Owner),
 }
@@ -37,7 +38,8 @@ impl Owner {
         Self { generation: current.map_or(1, |owner| owner.generation.saturating_add(1)), quorum }
     }
 
-    /// A cluster claims a bucket without an owner, and that of a lost quorum which it has `replaced`.
+    /// Decides whether `quorum` owns the bucket or may claim it. It may claim a bucket without an owner, and
+    /// the bucket of a lost quorum that it has `replaced`.
     pub fn judge(current: Option<Self>, quorum: QuorumId, replaced: &[QuorumId]) -> Verdict {
         match current {
             Some(owner) if owner.quorum == quorum => Verdict::Owned(owner),
@@ -87,11 +89,13 @@ pub struct Claimant {
     pub quorum: QuorumId,
     /// The lost quorums that this one has replaced.
     pub replaced: Vec<QuorumId>,
-    /// Whether it has committed an upload. Its bucket then has an owner, so one without is another place.
+    /// Whether the cluster has committed an upload. Its bucket then has an owner, so a bucket without one
+    /// must be the wrong bucket.
     pub has_objects: bool,
 }
 
-/// The claims to one bucket. Nothing is cached: each answer is from calls that began after the question.
+/// Reads and writes the claims to one bucket. Nothing is cached, so each result is from calls to the store
+/// that began after the method was called.
 #[derive(Clone, Debug)]
 pub struct Ownership {
     store: Store,
@@ -135,8 +139,8 @@ impl Ownership {
         }
     }
 
-    /// The offset of the metadata in the newest backup of the claimant; `None` if it has made none. What was dead in the
-    /// image at this offset, or in an earlier one, may be deleted at any later time.
+    /// Returns the metadata offset of the claimant's newest backup, or `None` if it has made none. An object
+    /// that was dead in the image at this offset, or in an earlier image, may be deleted at any later time.
     pub async fn deletion_horizon(&self, claimant: &Claimant) -> Result<Option<Offset>, OwnershipError> {
         let newest = backup::list(&self.store).await?.pop();
         let owner = self.confirm(claimant).await?;
@@ -223,7 +227,7 @@ mod tests {
         assert_eq!(ownership.deletion_horizon(&claimant(NEW, &[])).await, Ok(Some(Offset(10))));
     }
 
-    /// A restore and a late backup of the old cluster happen between its two calls.
+    /// A restore and a late backup of the old cluster happen between the two calls of `deletion_horizon`.
     #[tokio::test(start_paused = true)]
     async fn a_backup_that_a_restore_has_not_seen_permits_no_deletion() {
         let memory = MemoryStore::new();

@@ -1,8 +1,9 @@
 //! Reads the records of partitions from the store, through a cache of fixed size.
 //!
-//! A cold read takes at most four calls, one after another: the newest manifest, a page, an index, a chunk. Everything
-//! is checked against its checksum when it arrives. A missing or altered object is an error for the offsets in it, and
-//! never makes a reader skip them.
+//! A read that finds nothing in the cache takes at most four calls, one after another: for the newest
+//! manifest, a page, an index and a chunk (see [`segment`](crate::segment) for these terms). Everything is
+//! checked against its checksum when it arrives. A missing or altered object is an error for the offsets in
+//! it, and never makes a reader skip them.
 
 mod load;
 mod parts;
@@ -37,8 +38,8 @@ use crate::segment::{
 };
 use crate::store::{Store, StoreError};
 
-/// How many chunks are searched by time at once. Each search takes a blocking thread, which replication needs too, and
-/// memory for decompression.
+/// How many chunks are searched by time at once. Each search takes a blocking thread, which replication needs
+/// too, and memory for decompression.
 const SEARCHES_MAX: usize = 8;
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -72,12 +73,12 @@ impl RemoteError {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct RemoteStats {
-    /// With the room that is reserved for loads, and the chunks that responses hold.
+    /// The bytes in the cache, including the room reserved for loads and the chunks that responses hold.
     pub cached_bytes: u64,
-    /// Loads that wait for room or for the quota.
+    /// The number of loads that wait for room or for the quota.
     pub queued_loads: u64,
     pub failed_loads: u64,
-    /// Of the batches that reads have returned.
+    /// The total size of the batches that reads have returned.
     pub served_bytes: u64,
 }
 
@@ -108,7 +109,7 @@ impl Remote {
         }))
     }
 
-    /// Limits how fast chunks are fetched. What is cached is served regardless.
+    /// Limits how fast chunks are fetched from the store. Cached chunks are served without a limit.
     pub fn set_quota(&self, bytes_per_second: Option<u64>) {
         self.0.parts.set_quota(bytes_per_second);
     }
@@ -117,7 +118,8 @@ impl Remote {
         RemoteStats { served_bytes: self.0.served_bytes.load(Relaxed), ..self.0.parts.stats() }
     }
 
-    /// The whole trailer. It is not cached, since the state of many producers is large and seldom needed.
+    /// Fetches the whole trailer of a segment. It is not cached, since the state of many producers is large
+    /// and seldom needed.
     pub async fn trailer(
         &self,
         partition: PartitionKey,
@@ -134,7 +136,8 @@ impl Remote {
         until_ready(|waiter| self.0.parts.manifest(partition, segment, waiter)).await
     }
 
-    /// Caches the manifest of a segment that this broker has uploaded. Its readers and its next upload need it.
+    /// Caches the manifest of a segment that this broker has uploaded, since readers and the next upload need
+    /// it.
     pub fn remember(&self, partition: PartitionKey, trailer: &Trailer) {
         if let Some(own) = trailer.manifest.recent.last() {
             let key = PartLoad::Manifest(partition, own.segment).key();
@@ -142,7 +145,7 @@ impl Remote {
         }
     }
 
-    /// [`Manifest::retain`], with the manifests that it needs.
+    /// Runs [`Manifest::retain`], and loads the manifests that it needs.
     pub async fn retain(
         &self,
         partition: PartitionKey,
@@ -165,7 +168,7 @@ impl Remote {
         self.with_pages(partition, pointer, |manifest, pages| manifest.segments(pointer.start, pages)).await
     }
 
-    /// Those of `keys` that are pieces of this partition's [dead](Manifest::is_dead) segments.
+    /// Returns those `keys` that are pieces of this partition's [dead](Manifest::is_dead) segments.
     pub async fn dead_keys(
         &self,
         partition: PartitionKey,
@@ -177,7 +180,8 @@ impl Remote {
         let mut pages = Pages::new();
         let mut dead = Vec::new();
         for key in keys {
-            // A partition may have a million objects, and requests share this thread.
+            // A partition may have a million objects, so this loop must let the other tasks of its thread
+            // run.
             tokio::task::coop::consume_budget().await;
             let Some((_, name, _)) = PartitionKey::parse(&key).filter(|parsed| parsed.0 == partition) else {
                 continue;

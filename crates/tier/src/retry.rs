@@ -7,10 +7,11 @@ use klamm_types::Backoff;
 use crate::RemoteError;
 
 const ATTEMPTS: usize = 6;
-/// Longer than the pauses during which the cache repeats a failure without a call.
+/// These pauses are longer than the cache's own, during which it repeats a failure without calling the store.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(5));
 
-/// Repeats `call` for about six seconds while the store fails. A missing or altered object is an error at once.
+/// Repeats `call` for about six seconds while the store fails. A missing or altered object is an error at
+/// once.
 pub async fn with_retries<T, F>(mut call: impl FnMut() -> F) -> Result<T, RemoteError>
 where
     F: Future<Output = Result<T, RemoteError>>,

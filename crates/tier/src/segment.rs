@@ -7,12 +7,13 @@
 //! |<---- batches ------>|<------ trailer --------->|
 //! ```
 //!
-//! The batches are the log's, unchanged. A *chunk* is a run of whole batches: the unit that is fetched, checked and
-//! cached. These bytes are cut into objects of [`PIECE_BYTES`], the *pieces*, without regard to their content.
+//! The batches are the log's, unchanged. A *chunk* is a run of whole batches: the unit that is fetched,
+//! checked and cached. These bytes are cut into objects of [`PIECE_BYTES`], the *pieces*, without regard to
+//! their content.
 //!
-//! Each section of the trailer has its own checksum, so a reader fetches only the one that it needs. The index follows
-//! the batches, so one call gets both of a small segment. The manifest comes last, where a reader finds it with only
-//! the pointer.
+//! Each section of the trailer has its own checksum, so a reader fetches only the one that it needs. The
+//! index follows the batches, so one call gets both of a small segment. The manifest comes last, where a
+//! reader finds it with only the pointer.
 
 mod chunk;
 mod encoding;

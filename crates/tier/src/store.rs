@@ -1,7 +1,9 @@
-//! An object store: immutable objects by key, with deadlines and a limit on concurrent calls.
+//! One interface to all object stores: it has immutable objects by key, deadlines, and limits on concurrent
+//! calls.
 //!
-//! A key is a path of ASCII letters, digits, `-`, `_` and `.`, with `/` between its parts. No key may be a directory of
-//! another. A call is made once: callers retry, with a backoff. A call that fails may still take effect, even later.
+//! A key is a path of ASCII letters, digits, `-`, `_` and `.`, with `/` between its parts. No key may be a
+//! directory of another. A call is made once: callers retry, with a backoff. A call that fails may still take
+//! effect, even later.
 
 mod cloud;
 pub mod conformance;
@@ -31,33 +33,34 @@ use self::threads::Threads;
 
 const PUTS_MAX: usize = 4;
 const GETS_MAX: usize = 32;
-/// Listings and deletions together.
+/// The limit on concurrent listings and deletions together.
 const OTHER_CALLS_MAX: usize = 8;
 
 const RANGE_DEADLINE: Duration = Duration::from_secs(10);
 const DEADLINE: Duration = Duration::from_secs(60);
-/// Keys in one call of the backend. GCS deletes them one by one, and all must fit the deadline.
+/// The maximum number of keys that one call of the backend deletes. GCS deletes them one by one, and all must
+/// fit into the deadline.
 const DELETE_KEYS_MAX: usize = 256;
 
 /// An entry of a listing.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Object {
-    /// The whole key, with the prefix that was listed.
+    /// The whole key, including the prefix that was listed.
     pub key: String,
     pub len: u64,
 }
 
-/// What differs between kinds of stores. Keys are valid, and ranges are not empty.
+/// The calls that each kind of store implements. [`Store`] passes only valid keys, and no empty ranges.
 #[async_trait]
 trait Backend: Send + Sync + 'static {
     async fn put(&self, key: &str, bytes: Bytes) -> Result<(), StoreError>;
     /// Returns fewer bytes if the object ends before the range does.
     async fn get(&self, key: &str, range: Option<Range<u64>>) -> Result<Bytes, StoreError>;
-    /// In any order. `dir` is empty or ends with `/`.
+    /// Lists the objects below `dir`, which is empty or ends with `/`, in any order.
     async fn list(&self, dir: &str) -> Result<Vec<Object>, StoreError>;
     async fn delete(&self, keys: &[String]) -> Result<(), StoreError>;
 
-    /// For a whole listing.
+    /// The deadline of a whole listing.
     fn list_deadline(&self) -> Duration {
         DEADLINE
     }
@@ -70,7 +73,8 @@ pub struct Store(Arc<Shared>);
 struct Shared {
     name: String,
     backend: Arc<dyn Backend>,
-    /// `None` for a store in memory, which runs on the caller's runtime and by its clock.
+    /// The threads that run the calls; `None` for a store in memory, which uses the caller's runtime and its
+    /// clock.
     threads: Option<Threads>,
     puts: Semaphore,
     gets: Semaphore,
@@ -103,8 +107,8 @@ impl Store {
     /// Reads exactly `range` of an object.
     ///
     /// # Errors
-    /// [`StoreError::Missing`] only if the store says that there is no such object, and [`StoreError::TooShort`] if
-    /// the object ends before the range does.
+    /// [`StoreError::Missing`] only if the store says that there is no such object, and
+    /// [`StoreError::TooShort`] if the object ends before the range does.
     pub async fn get(&self, key: &str, range: Range<u64>) -> Result<Bytes, StoreError> {
         if range.is_empty() {
             return Ok(Bytes::new());
@@ -134,8 +138,8 @@ impl Store {
         Ok(bytes)
     }
 
-    /// All objects below the directory `prefix`, at any depth, sorted by key. `a/1` and `a/1/` mean the same, and do
-    /// not include `a/10/x`. The empty prefix lists everything.
+    /// All objects below the directory `prefix`, at any depth, sorted by key. `a/1` and `a/1/` mean the same,
+    /// and do not include `a/10/x`. The empty prefix lists everything.
     pub async fn list(&self, prefix: &str) -> Result<Vec<Object>, StoreError> {
         let dir = match prefix {
             "" => String::new(),
@@ -143,7 +147,7 @@ impl Store {
         };
         let list = |backend: Arc<dyn Backend>| async move {
             let mut objects = backend.list(&dir).await?;
-            // Other programs' objects, which no call could name.
+            // Objects with invalid keys belong to other programs, and no call could name them.
             objects.retain(|object| is_valid_key(&object.key));
             objects.sort_unstable();
             Ok(objects)
@@ -151,7 +155,7 @@ impl Store {
         self.call(Call::List, self.0.backend.list_deadline(), list).await
     }
 
-    /// Deletes objects; those that do not exist are no error. After an error, any of them may be left.
+    /// Deletes objects. A missing object is not an error. After an error, any of them may still exist.
     pub async fn delete(&self, keys: &[String]) -> Result<(), StoreError> {
         keys.iter().try_for_each(|key| valid_key(key).map(drop))?;
         for keys in keys.chunks(DELETE_KEYS_MAX).map(<[String]>::to_vec) {
@@ -160,7 +164,7 @@ impl Store {
         Ok(())
     }
 
-    /// What calls of this kind have done since the store was opened.
+    /// The counters of this kind of call since the store was opened.
     pub fn stats(&self, call: Call) -> CallStats {
         self.0.counters.read(call)
     }
@@ -196,7 +200,7 @@ impl Store {
     }
 }
 
-/// The location, without secrets.
+/// Shows the location of the store, without secrets.
 impl fmt::Display for Store {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0.name)

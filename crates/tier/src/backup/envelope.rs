@@ -1,8 +1,9 @@
 //! The bytes of a backup: a header, the image, and a CRC-32C of both.
 //!
-//! The header is a line that names the format, the time, and a byte that says whether the image is encrypted. If it
-//! is, the id of the key and a random salt follow. Each backup has its own AES-256-GCM key, derived by HKDF from the
-//! secret and the salt. The tag also covers the header and the name, so an old backup cannot pass for a newer one.
+//! The header has a line that names the format, then the time, and then a byte that says whether the image is
+//! encrypted. If it is, the id of the key and a random salt follow. Each backup has its own AES-256-GCM key,
+//! derived by HKDF from the secret and the salt. The tag also covers the header and the name, so an old
+//! backup cannot pass for a newer one.
 
 use std::fmt;
 use std::sync::Arc;
@@ -34,7 +35,8 @@ pub enum BackupError {
     NoKey,
     #[error("it is encrypted with a key that klamm.remote.backup.key.file does not have")]
     WrongKey,
-    /// Otherwise write access to the bucket would be enough to add a user to a restored cluster.
+    /// A node with a key refuses plain backups. Otherwise write access to the bucket would be enough to add a
+    /// user to a restored cluster.
     #[error("it is not encrypted, although klamm.remote.backup.key.file is set")]
     NotEncrypted,
     #[error("each line must have at least {SECRET_LEN_MIN} characters; `openssl rand -base64 32` makes one")]
@@ -43,7 +45,8 @@ pub enum BackupError {
     Encryption,
 }
 
-/// The secrets of a key file, one a line. The first encrypts, and all decrypt.
+/// The secrets of a key file, which has one on each line. The first encrypts new backups, and any can
+/// decrypt.
 #[derive(Clone)]
 pub struct BackupKey(Arc<[String]>);
 
@@ -67,7 +70,7 @@ impl fmt::Debug for BackupKey {
 /// The content of a backup.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Backup {
-    /// By the clock of the broker that made it. It informs people and decides nothing.
+    /// The time on the broker that made the backup. It is only shown to operators, and decides nothing.
     pub made_at: Timestamp,
     pub image: Bytes,
 }
@@ -139,7 +142,7 @@ fn cipher(secret: &str, salt: &[u8; SALT_LEN]) -> Result<LessSafeKey, BackupErro
     Ok(LessSafeKey::new(UnboundKey::from(expanded)))
 }
 
-/// Constant, since each derived key encrypts once.
+/// A constant nonce is safe, since each derived key encrypts only once.
 fn nonce() -> Nonce {
     Nonce::assume_unique_for_key([0; 12])
 }

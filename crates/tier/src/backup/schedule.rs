@@ -1,7 +1,8 @@
-//! When a broker makes a backup.
+//! Decides when a broker makes a backup of the metadata, without I/O.
 //!
-//! In each round every broker compares its metadata with the newest backup. The first active broker makes one if it is
-//! behind. The others step in, one after the other, if no newer backup appears: the first may lack access to the store.
+//! In each round every broker compares its metadata with the newest backup. The first active broker makes a
+//! new one if the backup is behind. If no newer backup appears, the other brokers step in one after the
+//! other, since the first may lack access to the store.
 
 use klamm_types::{Offset, Timestamp};
 
@@ -13,28 +14,29 @@ const RANK_MAX: usize = 3;
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct BackupSchedule {
     newest: Option<Offset>,
-    /// The oldest image that no backup is known to include, and when it was seen.
+    /// The offset of the oldest image that no backup is known to include, and when that image was seen.
     pending: Option<(Offset, Timestamp)>,
-    /// In a row, while the backup was behind and stayed the same.
+    /// The number of consecutive rounds in which the newest backup was behind and did not change.
     stalled_rounds: usize,
 }
 
 impl BackupSchedule {
-    /// The newest backup, if it was found in an earlier round and the metadata at `offset` has still not reached it.
-    /// The metadata has then been set back, and none of its backups would count as the newest.
+    /// Returns the offset of the newest backup, if an earlier round found the same one and the metadata at
+    /// `offset` has still not reached it. The metadata has then been set back, and none of its own backups
+    /// would count as the newest.
     pub fn ahead_of(&self, listed: Option<Offset>, offset: Offset) -> Option<Offset> {
         listed.filter(|newest| self.newest == listed && *newest > offset)
     }
 
-    /// A round begins with the metadata at `offset`.
+    /// Begins a round, in which the broker's metadata is at `offset`.
     pub fn on_round(&mut self, now: Timestamp, offset: Offset) {
         if Some(offset) > self.newest {
             self.pending.get_or_insert((offset, now));
         }
     }
 
-    /// The store has this backup of the cluster as its newest. Returns whether to make one of the metadata at `offset`.
-    /// `rank` is the number of active brokers with a lower id.
+    /// Records the cluster's `newest` backup in the store, and returns whether this broker should back up its
+    /// metadata at `offset`. `rank` is the number of active brokers with a lower id.
     pub fn on_listed(&mut self, newest: Option<Offset>, offset: Offset, rank: usize) -> bool {
         if newest != self.newest || newest >= Some(offset) {
             self.on_backup(newest);
@@ -57,7 +59,7 @@ impl BackupSchedule {
         self.newest
     }
 
-    /// Since when a change of the metadata is known that no backup has.
+    /// The time at which this broker first saw a change of the metadata that no backup has yet.
     pub fn pending_since(&self) -> Option<Timestamp> {
         self.pending.map(|(_, since)| since)
     }

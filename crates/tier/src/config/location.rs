@@ -1,4 +1,4 @@
-//! Where a store is and how a node logs in to it, from the settings `klamm.remote.*`.
+//! Parses the settings `klamm.remote.*` that say where the store is, and how a node logs in to it.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -24,7 +24,7 @@ const IN_QUERY: [(&str, &str); 3] = [("credentials", SOURCE), ("endpoint", ENDPO
 const URL_FORMS: &str =
     "s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://ACCOUNT/CONTAINER/PREFIX or file:///DIRECTORY";
 
-/// A setting that cannot be used. The text has no secret.
+/// A setting that cannot be used. The message never contains a secret.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{name} {problem}")]
 pub struct SettingProblem {
@@ -39,7 +39,7 @@ impl SettingProblem {
     }
 }
 
-/// A store.
+/// The place of an object store.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Location {
     Directory(PathBuf),
@@ -51,7 +51,7 @@ pub enum Location {
 pub struct Bucket {
     pub(crate) cloud: Cloud,
     pub(crate) name: String,
-    /// Empty, or ends with `/`.
+    /// The prefix of all keys, which is empty or ends with `/`.
     pub(crate) prefix: String,
     pub(crate) endpoint: Option<String>,
     pub(crate) source: Source,
@@ -64,10 +64,10 @@ pub(crate) enum Cloud {
     Azure { account: String },
 }
 
-/// The only place where a node looks for credentials.
+/// The source of the credentials. A node never looks for them anywhere else.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Source {
-    /// `id` is empty for Azure.
+    /// Keys from the settings. Azure has no `id`, so it is empty there.
     Keys {
         id: String,
         secret: Hidden,
@@ -94,7 +94,8 @@ impl fmt::Debug for Hidden {
 }
 
 impl Location {
-    /// `None` without `klamm.remote.url`. A setting that this kind of store or source does not use is an error.
+    /// Returns `None` if `klamm.remote.url` is not set. A setting that this kind of store or source of
+    /// credentials does not use is an error.
     pub fn from_properties(properties: &BTreeMap<String, String>) -> Result<Option<Self>, SettingProblem> {
         let value =
             |name: &str| properties.get(name).map(|value| value.trim()).filter(|value| !value.is_empty());
@@ -194,7 +195,7 @@ impl<'a> Given<'a> {
         let is_usable = address.parse::<Uri>().is_ok_and(|uri| {
             matches!(uri.scheme_str(), Some("http" | "https"))
                 && uri.host().is_some_and(|host| !host.is_empty())
-                // A port that is not a valid number would count as none.
+                // `Uri` treats a port that is not a valid number as absent, so that case is rejected here.
                 && (uri.port().is_some() || uri.authority().map(Authority::as_str) == uri.host())
         });
         if !is_usable || address.contains(['@', '?', '#']) {
@@ -272,7 +273,7 @@ pub(crate) fn is_loopback(uri: &Uri) -> bool {
 
 #[cfg(test)]
 impl Location {
-    /// From settings without their prefix `klamm.remote.`, separated by spaces.
+    /// Parses settings that are separated by spaces and lack their prefix `klamm.remote.`.
     pub(crate) fn from_text(settings: &str) -> Result<Option<Self>, SettingProblem> {
         let pairs = settings.split_whitespace().filter_map(|setting| setting.split_once('='));
         Self::from_properties(

@@ -1,4 +1,4 @@
-//! The calls of the store that fetch a part of a segment, and the check of what they return.
+//! Fetches one part of a segment from the store, and checks it. A part is a manifest, an index or a chunk.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -12,10 +12,11 @@ use crate::cache::Load;
 use crate::segment::{Chunk, FormatError, Manifest, PartitionKey, SegmentEntry, SegmentIndex, Trailer};
 use crate::store::{Store, StoreError};
 
-/// How much of a trailer's end is fetched for its manifest. That of 50,000 segments fits; a larger one takes two calls.
+/// How many of a trailer's last bytes are fetched to get its manifest. This is enough for 50,000 segments; a
+/// larger manifest takes a second call.
 const TAIL_BYTES: u64 = 32 << 10;
 
-/// A part of a segment.
+/// Identifies a part of a segment in the cache.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct PartKey {
     partition: PartitionKey,
@@ -35,7 +36,7 @@ pub(super) enum PartLoad {
     Manifest(PartitionKey, SegmentRef),
     Index(PartitionKey, SegmentEntry),
     Chunk(PartitionKey, SegmentName, Arc<SegmentIndex>, usize),
-    /// The chunk of a segment that has just one. One call fetches it with the index.
+    /// The chunk of a segment that has only one. A single call fetches it together with the index.
     OnlyChunk(PartitionKey, SegmentEntry),
 }
 
@@ -145,7 +146,7 @@ pub(super) async fn fetch_trailer(
     decoded.map_err(|source| RemoteError::damaged(partition, segment.name, segment.batches_len, source))
 }
 
-/// Bytes of a segment, from all their pieces at once.
+/// Fetches a range of a segment's bytes, from all pieces that it spans at once.
 async fn fetch(
     store: &Store,
     partition: PartitionKey,
@@ -160,7 +161,8 @@ async fn fetch(
     }
 }
 
-/// Copying, checking or decompressing megabytes would delay the requests that share the caller's thread.
+/// Runs `work` on a blocking thread. Copying, checking or decompressing megabytes would delay the requests
+/// that share the caller's thread.
 pub(super) async fn off_thread<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, StoreError> {

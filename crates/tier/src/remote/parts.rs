@@ -1,4 +1,5 @@
-//! Runs the caches: starts their loads, wakes readers, and counts chunks for as long as they are in use.
+//! Runs the two caches of segment parts, one for chunks and one for manifests and indexes. It starts their
+//! loads, wakes the readers, and keeps a chunk in the cache for as long as it is in use.
 
 use std::collections::BTreeMap;
 use std::ops::{Deref, Range};
@@ -18,15 +19,16 @@ use crate::cache::{Cache, CacheLimits, Load as _, NotReady};
 use crate::segment::{Chunk, Manifest, PartitionKey, SegmentEntry, SegmentIndex};
 use crate::store::{Store, StoreError};
 
-/// How long a chunk waits for its reader.
+/// How long a loaded chunk is kept from eviction while it waits for its reader.
 pub(super) const CHUNK_PIN: Duration = Duration::from_secs(10);
-/// How long a chunk waits for a client to read its response.
+/// How long a chunk is kept from eviction while a client has not read its response.
 const LOAN_MAX: Duration = Duration::from_secs(5);
-/// How long a manifest or index waits: enough for the loads that follow from it.
+/// How long a loaded manifest or index is kept from eviction, which is enough for the loads that depend on
+/// it.
 const TRAILER_PIN: Duration = Duration::from_secs(1);
-/// The manifest, a page and an index, and one to spare.
+/// One read needs a manifest, a page and an index at the same time. The fourth is spare.
 const TRAILER_PARTS_MIN: usize = 4;
-/// Quotas, pins and backoffs end without an event, so readers look again this often.
+/// Quotas, pins and backoffs end without an event, so waiting readers try again this often.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -35,7 +37,7 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 pub struct LoadWaiter(Arc<Notify>);
 
 impl LoadWaiter {
-    /// Returns when it is worth asking again.
+    /// Waits until a load has ended, or until it is time to try again anyway.
     pub async fn woken(&self) {
         let _ = timeout(LOOK_INTERVAL, self.0.notified()).await;
     }
@@ -49,9 +51,9 @@ pub(super) struct Parts {
 struct State {
     trailers: Cache<PartLoad>,
     chunks: Cache<PartLoad>,
-    /// Only of loads that have started, so that every entry is removed again.
+    /// The readers that wait for each load. Only started loads have an entry, since their end removes it.
     waiters: BTreeMap<PartKey, Vec<Weak<Notify>>>,
-    /// The chunks of [`Loan`]s and when they are taken back, by ticket: oldest first.
+    /// The chunk of each [`Loan`] and the time at which the loan expires, oldest first.
     loans: BTreeMap<u64, (Instant, PartKey)>,
     next_loan: u64,
     failed_loads: u64,
@@ -141,7 +143,8 @@ impl Parts {
         }
     }
 
-    /// A chunk is lent to the caller.
+    /// Returns a part, or queues its load. A returned chunk is lent, so the caller must wrap it in a
+    /// [`Lease`].
     fn get(
         self: &Arc<Self>,
         load: &PartLoad,
@@ -180,7 +183,8 @@ impl Parts {
         self.state.lock().cache(key).insert(key, value, weight);
     }
 
-    /// Changes the caches, and starts the loads that have become possible. Outside of a runtime they stay queued.
+    /// Changes the caches, and starts the loads that have become possible. Outside of a runtime they stay
+    /// queued.
     fn change<T>(self: &Arc<Self>, change: impl FnOnce(&mut State, Instant) -> T) -> T {
         let now = Instant::now();
         let mut state = self.state.lock();
@@ -197,9 +201,9 @@ impl Parts {
     }
 }
 
-/// A load in its own task, which outlives the request that has asked for it.
+/// A load that runs in its own task, so that it outlives the request that asked for it.
 struct Running {
-    /// `None` once the cache has the result.
+    /// The part being loaded; `None` once the cache has the result.
     key: Option<PartKey>,
     parts: Arc<Parts>,
 }
@@ -240,7 +244,7 @@ fn on_loaded(state: &mut State, key: PartKey, result: Result<PartValue, RemoteEr
     waiters.iter().filter_map(Weak::upgrade).for_each(|waiter| waiter.notify_one());
 }
 
-/// A chunk that is not evicted, and so counts against the cache, until this is dropped.
+/// Keeps a chunk from eviction, and counted against the size of the cache, until this is dropped.
 pub(super) struct Lease {
     chunk: Arc<Chunk>,
     load: PartLoad,
@@ -248,7 +252,8 @@ pub(super) struct Lease {
 }
 
 impl Lease {
-    /// Keeps the chunk for this long, for a reader that comes back for more of it. `None` if the reader is done.
+    /// Keeps the chunk from eviction for this long, for a reader that will come back for more of it. `None`
+    /// means that the reader is done.
     pub(super) fn pin(&self, duration: Option<Duration>) {
         let key = self.load.key();
         self.parts.change(|state, now| state.chunks.pin(key, duration.map(|duration| now + duration)));
@@ -270,7 +275,7 @@ impl Lease {
         }
     }
 
-    /// Bytes of the chunk, which hold the lease.
+    /// Returns a range of the chunk. The lease ends when these bytes are dropped.
     pub(super) fn into_bytes(self, bytes: Range<usize>) -> Bytes {
         Bytes::from_owner(self).slice(bytes)
     }
@@ -296,7 +301,7 @@ impl Drop for Lease {
     }
 }
 
-/// Like a [`Lease`], but for [`LOAN_MAX`] at most.
+/// Keeps a chunk from eviction like a [`Lease`], but for [`LOAN_MAX`] at most.
 pub(super) struct Loan {
     pub(super) chunk: Weak<Chunk>,
     pub(super) load: PartLoad,

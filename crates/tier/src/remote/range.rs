@@ -1,4 +1,4 @@
-//! Records that wait in a response for their client.
+//! Refers to the remote records of a response that its client has not read yet.
 
 use std::fmt;
 use std::ops::Range;
@@ -10,8 +10,9 @@ use super::parts::{Lease, Loan};
 use super::{RemoteError, until_ready};
 use crate::segment::Chunk;
 
-/// Bytes of a chunk that keep it in the cache for a few seconds only. If it is evicted after that, they can be fetched
-/// again. So clients that do not read their responses cannot block other readers.
+/// A range of a chunk's bytes. It keeps the chunk in the cache for a few seconds only, so that clients that
+/// do not read their responses cannot block other readers. If the chunk is evicted later, it can be fetched
+/// again.
 #[derive(Clone)]
 pub struct RemoteRange {
     loan: Arc<Loan>,
@@ -28,7 +29,7 @@ impl RemoteRange {
         self.bytes.len()
     }
 
-    /// The bytes at these positions within it, as far as it has them.
+    /// Returns a part of this range. `range` counts from its start, and is cut off at its end.
     #[must_use]
     pub fn part(&self, range: Range<usize>) -> Self {
         let end = range.end.min(self.size());
@@ -41,12 +42,13 @@ impl RemoteRange {
         self.bytes.start += count.min(self.size());
     }
 
-    /// `None` if the chunk was evicted. The result does not count against the cache, so drop it soon.
+    /// Returns the bytes, or `None` if the chunk was evicted. They do not count against the cache, so drop
+    /// them soon.
     pub fn cached(&self) -> Option<Bytes> {
         Some(Bytes::from_owner(Uncounted(self.loan.chunk.upgrade()?)).slice(self.bytes.clone()))
     }
 
-    /// The same bytes, in the cache again.
+    /// Loads the chunk into the cache again, and returns the same range of it.
     pub async fn reload(self) -> Result<Self, RemoteError> {
         let chunk = until_ready(|waiter| self.loan.parts.chunk(&self.loan.load, waiter)).await?;
         Ok(Self::new(&chunk, self.bytes))

@@ -1,4 +1,4 @@
-//! Reads by offset, and prefetches for readers that continue where they stopped.
+//! Reads remote records by offset, and prefetches chunks for readers that continue where they stopped.
 
 use std::collections::HashMap;
 use std::mem;
@@ -17,34 +17,38 @@ use super::{LoadWaiter, NotReady, Remote, RemoteError, RemoteRange};
 use crate::cache::Load as _;
 use crate::segment::{CHUNK_BYTES, ChunkSlice, PartitionKey, SegmentEntry, Selection};
 
-/// How far ahead of a reader chunks are loaded. In between it is a quarter of what the reader has read, which bounds
-/// the waste if it stops.
+/// The bounds of how far ahead of a reader chunks are loaded. Within them, the distance is a quarter of what
+/// the reader has read so far, which limits the waste if it stops.
 const PREFETCH_BYTES: Range<u64> = 2 * CHUNK_BYTES as u64..8 * CHUNK_BYTES as u64;
-/// The same in calls, for small segments.
+/// The maximum number of parts that are prefetched, which matters if segments are small.
 const PREFETCH_PARTS_MAX: usize = 16;
-/// How long a chunk waits after a reader's first read. Many readers only look at one record.
+/// How long a chunk is kept from eviction after a reader's first read. It is short, since many readers only
+/// look at one record.
 const FIRST_READ_PIN: Duration = Duration::from_secs(3);
 /// At least this many readers are remembered, and at most twice as many.
 const RUNS_MIN: usize = 8192;
 
-/// Whole batches of one chunk.
+/// The result of a read: whole batches of one chunk.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RemoteRead {
-    /// They count against the cache until they are dropped. Empty if the first batch is too large, or there is none.
+    /// The batches, which count against the cache until they are dropped. They are empty if the first batch
+    /// is too large, or if there is none.
     pub records: Bytes,
     /// The same bytes, for a client that may be slow to read them. `None` if there are none.
     pub range: Option<RemoteRange>,
-    /// The size of their chunk, all of which they keep in the cache.
+    /// The size of the whole chunk, which the records keep in the cache.
     pub held_bytes: usize,
-    /// The aborted transactions that overlap them, by first offset.
+    /// The aborted transactions that overlap the records, ordered by first offset.
     pub aborted: Vec<AbortedTxn>,
-    /// Where the next read begins.
+    /// The offset at which the next read begins.
     pub end: Offset,
-    /// If there are only hidden batches up to `end`: an offset of the last of them.
+    /// If all batches up to `end` were hidden because they have no records, this is an offset in the last of
+    /// them.
     pub last_empty: Option<Offset>,
 }
 
-/// How many bytes readers have read in a row, by the offset that each will ask for next.
+/// Recognises sequential readers: it maps the offset that each will ask for next to the bytes that it has
+/// read in a row.
 #[derive(Default)]
 pub(super) struct Runs {
     newer: HashMap<(PartitionKey, Offset), u64>,
@@ -68,7 +72,8 @@ impl Runs {
 }
 
 impl Remote {
-    /// Reads from the batch that contains the start of the selection, or from the next one that compaction has left.
+    /// Reads from the batch that contains the start of the selection, or from the next one that compaction
+    /// has left.
     pub async fn read(
         &self,
         partition: PartitionKey,
@@ -78,8 +83,8 @@ impl Remote {
         super::until_ready(|waiter| self.try_read(partition, pointer, &selection, waiter)).await
     }
 
-    /// Like [`read`](Self::read), but only from the cache. Starts the loads that are missing; `waiter` tells when to
-    /// ask again.
+    /// Reads like [`read`](Self::read), but only from the cache. It starts the loads that are missing, and
+    /// `waiter` wakes the caller when it should try again.
     pub fn try_read(
         &self,
         partition: PartitionKey,
@@ -114,7 +119,7 @@ impl Remote {
     }
 }
 
-/// Finds the parts of one pointer in the cache.
+/// Finds the segments and chunks of one tier pointer through the cache.
 pub(super) struct Walk<'a> {
     pub(super) remote: &'a Remote,
     pub(super) partition: PartitionKey,
@@ -151,7 +156,8 @@ impl Walk<'_> {
                     });
                 }
                 ChunkSlice::Nothing { end, last_empty } => {
-                    // A reader that has to wait for the next chunk comes through this one again.
+                    // A reader that has to wait for the next chunk starts over, and then needs this chunk
+                    // again.
                     chunk.pin(Some(FIRST_READ_PIN).filter(|_| last_empty.is_some()));
                     hidden = last_empty.map(|base| base.max(start)).or(hidden);
                     // Only the last chunk of a segment can end at or below the offset that it was chosen for.
@@ -185,7 +191,8 @@ impl Walk<'_> {
         manifest.recent_for(offset).copied().ok_or_else(missing)
     }
 
-    /// The chunk of a segment in which to look for `offset`; `None` if the segment has no batch from there on.
+    /// The chunk of a segment in which to look for `offset`; `None` if the segment has no batch from there
+    /// on.
     pub(super) fn chunk_at(
         &self,
         entry: SegmentEntry,
@@ -205,7 +212,7 @@ impl Walk<'_> {
         parts.chunk(&load, waiter).map(Some)
     }
 
-    /// Asks for the chunk that has the start of `offsets`, and for `window` bytes after it. Waits for nothing.
+    /// Prefetches the chunk that has the start of `offsets`, and `window` bytes after it. Does not wait.
     fn prefetch(&self, mut offsets: Range<Offset>, window: u64) {
         let parts = &self.remote.0.parts;
         let mut bytes_left = window + CHUNK_BYTES as u64;
@@ -214,7 +221,8 @@ impl Walk<'_> {
                 return;
             }
             let Some(entry) = self.prefetch_segment_at(offsets.start) else { return };
-            // Without its index the whole segment counts, and the window reaches the next one if this is small.
+            // Until its index is loaded, the whole segment counts against the window. If the segment is
+            // small, the window then reaches the next one.
             let mut step = (entry.end, entry.segment.batches_len);
             if entry.chunk_count == 1 {
                 parts.prefetch(&PartLoad::OnlyChunk(self.partition, entry));

@@ -1,4 +1,5 @@
-//! The clock is paused, so times count only the store's delay.
+//! Tests of reads through the cache. The clock is paused, so measured times consist only of the store's
+//! delay.
 
 use std::ops::Range;
 use std::time::Duration;

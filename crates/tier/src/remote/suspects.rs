@@ -1,4 +1,5 @@
-//! Remembers where reads and checks have met a missing or altered object, until the object is intact or unused.
+//! Remembers the offsets at which a read or a check found a missing or altered object, until the object is
+//! intact again or no longer needed. The broker rechecks them, and raises its alarms from the result.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -10,7 +11,7 @@ use tokio::sync::Notify;
 use super::{Remote, RemoteError};
 use crate::segment::PartitionKey;
 
-/// Further ones are noted when a read meets them again.
+/// The maximum number of remembered offsets. Further damage is noted when a later read finds it again.
 const SUSPECTS_MAX: usize = 1_000;
 
 #[derive(Default)]
@@ -38,7 +39,8 @@ impl Remote {
         }
     }
 
-    /// The partitions that may have damage. A read may also have missed an object that retention had just deleted.
+    /// The partitions that may have damage. A read may also have missed an object that retention had just
+    /// deleted.
     pub fn suspected_partitions(&self) -> BTreeSet<PartitionKey> {
         self.0.suspects.offsets.lock().iter().map(|(partition, _)| *partition).collect()
     }
@@ -48,7 +50,8 @@ impl Remote {
         self.0.suspects.added.notified().await;
     }
 
-    /// The first damage of a partition that the store confirms now. Suspicions before it are dropped.
+    /// Checks the suspected offsets of a partition in order, and returns the first damage that is still
+    /// there. The offsets that turn out to be intact are forgotten.
     pub async fn recheck(
         &self,
         partition: PartitionKey,

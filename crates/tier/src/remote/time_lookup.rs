@@ -1,4 +1,4 @@
-//! Finds records by their timestamps. Manifests and indexes say which chunks can have them.
+//! Finds remote records by their timestamps. Manifests and indexes show which chunks can contain them.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -44,7 +44,8 @@ impl Remote {
         Ok(None)
     }
 
-    /// The record from `start` on with the largest timestamp; of several, the first. `None` if no record has one.
+    /// Finds the first record from `start` on that has the largest timestamp. Returns `None` if no record has
+    /// one.
     pub async fn max_timestamp_offset(
         &self,
         partition: PartitionKey,
@@ -55,7 +56,8 @@ impl Remote {
         let Some(newest) = pointer.newest.filter(|_| start < pointer.end) else { return Ok(None) };
         let walk = Walk { remote: self, partition, newest };
 
-        // Totals include deleted records, so only those of what lies wholly above `start` count.
+        // The largest timestamp of a segment or page may be that of a deleted record, so only those count
+        // that lie wholly above `start`.
         let manifest = self.manifest(partition, newest).await?;
         let first_page = match manifest.page_for(start) {
             Some(page) => Some(self.manifest(partition, page.segment).await?),
@@ -82,7 +84,8 @@ impl Remote {
         self.offset_for_timestamp(partition, pointer, start..pointer.end, max).await
     }
 
-    /// An offset of each chunk of a segment that may have a record in `offsets` as late as `target`.
+    /// Returns an offset in each chunk of a segment that may have a record in `offsets` from `target` or
+    /// later.
     async fn chunk_starts(
         &self,
         partition: PartitionKey,
@@ -110,7 +113,8 @@ impl Remote {
 }
 
 impl Walk<'_> {
-    /// Applies `search` to the chunk of a segment for `offset`, if it has one.
+    /// Runs `search` on the chunk of this segment that has `offset`. Returns `None` if there is no such
+    /// chunk.
     async fn search<T: Send + 'static>(
         &self,
         entry: SegmentEntry,

@@ -1,4 +1,5 @@
-//! Checks a partition's objects against their checksums, a part at a time and past the cache.
+//! Checks a partition's objects against their checksums, for `klamm tier verify` and for the broker's alarms.
+//! It works in bounded steps, and reads from the store and not from the cache.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -10,25 +11,26 @@ use super::load::{PartLoad, PartValue, fetch_trailer};
 use super::{Remote, RemoteError};
 use crate::segment::{Manifest, PartitionKey, SegmentEntry};
 
-/// How many chunks one step checks, and of how many segments.
+/// One step checks at most this many chunks, in at most [`STEP_SEGMENTS`] segments.
 const STEP_CHUNKS: usize = 32;
 const STEP_SEGMENTS: usize = 16;
-/// The chunks in memory at a time.
+/// How many chunks are in memory at a time.
 const CONCURRENT_CHUNKS: usize = 4;
 
 /// The result of one step.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Verified {
-    /// Where the next step begins. The pointer's end after the last one.
+    /// The offset at which the next step begins. After the last step, this is the pointer's end.
     pub end: Offset,
-    /// Of the batches that are intact.
+    /// The size of the intact batches.
     pub bytes: u64,
     /// Offsets whose objects are missing or altered, in order.
     pub damage: Vec<(Range<Offset>, RemoteError)>,
 }
 
 impl Verified {
-    /// Advances to `end`. Fails if the store has failed, which says nothing about the objects.
+    /// Records the offsets up to `end` as damaged if `result` shows that. Any other error is returned, since
+    /// it says nothing about the objects.
     fn add<T>(&mut self, end: Offset, result: Result<T, RemoteError>) -> Result<Option<T>, RemoteError> {
         match result {
             Ok(value) => Ok(Some(value)),
@@ -85,7 +87,7 @@ impl Remote {
         Ok(verified)
     }
 
-    /// Returns how many chunks it has read.
+    /// Checks up to `chunks_max` chunks of a segment, and returns how many it has read.
     async fn verify_segment(
         &self,
         partition: PartitionKey,

@@ -10,7 +10,7 @@ use klamm_types::{Offset, Timestamp};
 use super::index::overlapping;
 use super::{FormatError, SegmentIndex};
 
-/// The distance between the batches at which a search may begin.
+/// The number of bytes between two marks. A search starts at a mark, so it need not parse the whole chunk.
 const MARK_INTERVAL: usize = 16 << 10;
 /// The maximum decompressed size of a batch whose timestamps are read, as in the local log.
 const DECOMPRESSED_BYTES_MAX: u64 = 1 << 31;
@@ -19,7 +19,7 @@ const DECOMPRESSED_BYTES_MAX: u64 = 1 << 31;
 #[derive(Debug)]
 pub struct Chunk {
     bytes: Bytes,
-    /// The base offsets and positions of some batches.
+    /// The base offset and the byte position of one batch in every [`MARK_INTERVAL`] bytes.
     marks: Vec<(Offset, usize)>,
     end: Offset,
     aborted: Vec<AbortedTxn>,
@@ -28,7 +28,8 @@ pub struct Chunk {
 /// Which batches a read wants.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Selection {
-    /// From the batch that contains the start, and no batch that begins at or after the end.
+    /// The read starts with the batch that contains the start, and includes no batch that begins at or after
+    /// the end.
     pub offsets: Range<Offset>,
     pub bytes_max: usize,
     /// Whether the first batch is returned even if it exceeds `bytes_max`.
@@ -37,17 +38,19 @@ pub struct Selection {
     pub for_consumer: bool,
 }
 
-/// What a chunk has for a [`Selection`].
+/// The result of a [`Selection`] in one chunk.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ChunkSlice {
-    /// These bytes, after which the next read begins at `end`. They are empty if the first batch is too large.
+    /// The selected batches are at `bytes`, and the next read begins at `end`. The range is empty if the
+    /// first batch is too large.
     Batches { bytes: Range<usize>, end: Offset },
-    /// Nothing to return below `end`, except perhaps batches without records. The last of those begins at `last_empty`.
+    /// There is nothing to return below `end`. If batches without records were skipped, the last of them
+    /// begins at `last_empty`.
     Nothing { end: Offset, last_empty: Option<Offset> },
 }
 
 impl Selection {
-    /// Batches as they are stored, and at least one.
+    /// Selects the batches as they are stored, without hiding any, and at least one.
     pub fn all(offsets: Range<Offset>, bytes_max: usize) -> Self {
         Self { offsets, bytes_max, at_least_one: true, for_consumer: false }
     }
@@ -81,12 +84,12 @@ impl Chunk {
         &self.bytes
     }
 
-    /// The offset after its last batch.
+    /// The offset after the last batch.
     pub fn end(&self) -> Offset {
         self.end
     }
 
-    /// The memory that it takes.
+    /// The memory that the chunk takes.
     pub fn weight(&self) -> usize {
         self.bytes.len() + size_of_val(self.marks.as_slice()) + size_of_val(self.aborted.as_slice())
     }
@@ -165,7 +168,7 @@ impl Chunk {
     fn batches(&self, offsets: Range<Offset>) -> impl Iterator<Item = (usize, RecordBatch<'_>)> {
         let marked = self.marks.partition_point(|(base, _)| *base <= offsets.start);
         let mut position = self.marks[marked.saturating_sub(1)].1;
-        // `decode` has parsed them all.
+        // No batch can fail to parse, since `decode` has parsed them all.
         let batches = Batches::new(&self.bytes[position..]).map_while(Result::ok);
         let placed = batches.map(move |batch| {
             position += batch.size();

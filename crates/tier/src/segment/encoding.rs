@@ -1,7 +1,8 @@
 //! The frame of a trailer's sections, and the fields that they share. Numbers are big-endian.
 //!
-//! A section is its payload, then the payload's length (u32), the version (u16) and a CRC-32C (u32). The checksum also
-//! covers the partition and the segment's name, so an intact object under the wrong key is rejected.
+//! A section is its payload, then the payload's length (u32), the version (u16) and a CRC-32C (u32). The
+//! checksum also covers the partition and the segment's name, so an intact object under the wrong key is
+//! rejected.
 
 use bytes::{Buf as _, BufMut as _, TryGetError};
 use klamm_record::BatchError;
@@ -12,7 +13,7 @@ use super::PartitionKey;
 const VERSION: u16 = 1;
 pub(super) const FOOTER_LEN: usize = 10;
 
-/// Bytes that are not a remote segment, or cannot become one.
+/// Why bytes are not a valid remote segment, or cannot be written as one.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum FormatError {
     #[error("{part}: crc mismatch")]

@@ -11,26 +11,27 @@ use super::{FormatError, PartitionKey, SegmentEntry};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ChunkEntry {
-    /// Of its first byte in the segment.
+    /// The position of the chunk's first byte in the segment.
     pub position: u64,
     pub len: u32,
-    /// The CRC-32C of all its bytes. That of a batch leaves out its offset and leader epoch.
+    /// The CRC-32C of the whole chunk. A batch's own checksum leaves out its offset and its leader epoch.
     pub crc: u32,
-    /// The offset after its last batch.
+    /// The offset after the chunk's last batch.
     pub end: Offset,
-    /// [`Timestamp::NONE`] if no record has one.
+    /// The largest timestamp; [`Timestamp::NONE`] if no record has one.
     pub max_timestamp: Timestamp,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct SegmentIndex {
     pub chunks: Vec<ChunkEntry>,
-    /// By first offset. Their markers may be in later segments, so a reader never needs another index.
+    /// The aborted transactions that overlap the segment, ordered by first offset. They include those whose
+    /// markers are in later segments, so a reader never needs another index.
     pub aborted: Vec<AbortedTxn>,
 }
 
 impl ChunkEntry {
-    /// Its bytes in the segment.
+    /// The range of the chunk's bytes in the segment.
     pub fn bytes(&self) -> Range<u64> {
         self.position..self.position + u64::from(self.len)
     }
@@ -96,7 +97,8 @@ impl SegmentIndex {
     }
 }
 
-/// Those of `aborted`, which is sorted by first offset, that have records or their marker in `offsets`.
+/// Returns the transactions that have records or their marker in `offsets`. `aborted` must be sorted by first
+/// offset.
 pub(super) fn overlapping(aborted: &[AbortedTxn], offsets: Range<Offset>) -> Vec<AbortedTxn> {
     let begun = aborted.iter().take_while(|txn| txn.first_offset < offsets.end);
     begun.filter(|txn| txn.last_offset >= offsets.start).copied().collect()

@@ -5,17 +5,17 @@ use std::ops::Range;
 
 use klamm_types::{LeaderEpoch, PartitionId, SegmentName, TopicId};
 
-/// The size of every object of a segment but its last.
+/// The size of every object of a segment except the last.
 pub const PIECE_BYTES: u64 = 16 << 20;
 
-/// A partition in the store.
+/// Identifies a partition in the store.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct PartitionKey {
     pub topic: TopicId,
     pub partition: PartitionId,
 }
 
-/// Bytes of one object.
+/// A range of bytes in one object.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PieceRange {
     pub key: String,
@@ -27,12 +27,12 @@ impl PartitionKey {
         Self { topic, partition }
     }
 
-    /// What the keys of all partitions of `topic` begin with.
+    /// The common prefix of the keys of all partitions of `topic`.
     pub fn topic_prefix(topic: TopicId) -> String {
         format!("{topic}/")
     }
 
-    /// What the keys of this partition begin with.
+    /// The common prefix of this partition's keys.
     pub fn prefix(&self) -> String {
         format!("{self}/")
     }
@@ -43,7 +43,7 @@ impl PartitionKey {
         format!("{self}/{sequence:012}-{leader_epoch}-{nonce:016x}.{piece}")
     }
 
-    /// The inverse of [`key`](Self::key). `None` for any key that it does not produce.
+    /// Reverses [`key`](Self::key). Returns `None` for any key that it cannot have produced.
     pub fn parse(key: &str) -> Option<(Self, SegmentName, u64)> {
         let (topic, rest) = key.split_once('/')?;
         let (partition, rest) = rest.split_once('/')?;
@@ -60,7 +60,7 @@ impl PartitionKey {
         (partition.key(name, piece) == key).then_some((partition, name, piece))
     }
 
-    /// Where the `bytes` of a segment are, in order.
+    /// Returns the objects and ranges that hold these `bytes` of a segment, in order.
     pub fn locate(&self, name: SegmentName, bytes: Range<u64>) -> Vec<PieceRange> {
         let mut ranges = Vec::new();
         let mut position = bytes.start;

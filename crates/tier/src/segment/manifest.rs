@@ -1,10 +1,12 @@
-//! The list of a partition's segments, which each trailer has as of its upload.
+//! The manifest: a list of the partition's remote segments. Each segment's trailer has the manifest as of its
+//! upload.
 //!
-//! A manifest names up to [`PAGE_SEGMENTS`] recent segments. When that list is full, the next manifest refers to it as a
-//! *page* and begins a new list. A page is thus the recent list of an earlier trailer. That trailer belongs to the
-//! page's last segment, so it exists as long as any segment of the page is kept.
+//! A manifest names up to [`PAGE_SEGMENTS`] recent segments. When that list is full, the next manifest refers
+//! to it as a *page* and begins a new list. A page is thus the recent list of an earlier trailer. That
+//! trailer belongs to the page's last segment, so it exists as long as any segment of the page is kept.
 //!
-//! Retention only raises the pointer's start and writes no manifest. Entries that end at or below it do not count.
+//! Retention only raises the pointer's start and writes no manifest. Entries that end at or below it do not
+//! count.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -22,20 +24,20 @@ pub const PAGE_SEGMENTS: usize = 256;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SegmentEntry {
     pub segment: SegmentRef,
-    /// The size of the first section of its trailer.
+    /// The size of the index, which is the first section of the trailer.
     pub index_len: u32,
     pub chunk_count: u32,
     pub start: Offset,
     pub end: Offset,
-    /// [`Timestamp::NONE`] if no record has one.
+    /// The largest timestamp; [`Timestamp::NONE`] if no record has one.
     pub max_timestamp: Timestamp,
     pub written_at: Timestamp,
 }
 
-/// The totals of the recent segments of an earlier manifest.
+/// A summary of a page, which is the list of recent segments in an earlier manifest.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PageEntry {
-    /// Its last segment, whose trailer has that manifest.
+    /// The page's last segment, whose trailer has that manifest.
     pub segment: SegmentRef,
     pub start: Offset,
     pub end: Offset,
@@ -45,18 +47,18 @@ pub struct PageEntry {
     pub retention_timestamp: Timestamp,
 }
 
-/// Segments without gap or overlap, oldest first: those of the pages, then the recent ones.
+/// A partition's segments without gap or overlap, oldest first: those in the pages, and then the recent ones.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Manifest {
     pub pages: Vec<PageEntry>,
-    /// The last is the segment whose trailer has this manifest.
+    /// The segments after the last page. The last of them is the one whose trailer has this manifest.
     pub recent: Vec<SegmentEntry>,
 }
 
 /// The manifests that the caller has loaded for a [`PageNeeded`].
 pub type Pages = BTreeMap<SegmentName, Arc<Manifest>>;
 
-/// Add the manifest of this segment to the [`Pages`] and ask again.
+/// A lookup needs a page. The caller adds the manifest of this segment to its [`Pages`], and calls again.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PageNeeded(pub SegmentRef);
 
@@ -66,7 +68,8 @@ impl SegmentEntry {
         self.segment.batches_len..self.segment.batches_len + u64::from(self.index_len)
     }
 
-    /// The time from which its age counts. As in Kafka, that is when it was written if no record has a timestamp.
+    /// The time from which retention counts the segment's age. As in Kafka, this is the time at which it was
+    /// written if no record has a timestamp.
     pub fn retention_timestamp(&self) -> Timestamp {
         if self.max_timestamp.0 >= 0 { self.max_timestamp } else { self.written_at }
     }
@@ -80,7 +83,8 @@ impl PageEntry {
 }
 
 impl Manifest {
-    /// How many of a trailer's last bytes [`decode`](Self::decode) needs, given at least the last ten.
+    /// Returns how many of a trailer's last bytes [`decode`](Self::decode) needs. `tail` must have at least
+    /// the last ten.
     pub fn encoded_len(tail: &[u8]) -> Result<usize, FormatError> {
         last_section_len(tail)
     }
@@ -146,12 +150,13 @@ impl Manifest {
             .all(|(start, end)| start < end && expected.replace(end).is_none_or(|expected| expected == start))
     }
 
-    /// The memory that it takes.
+    /// The memory that the manifest takes.
     pub fn weight(&self) -> usize {
         size_of_val(self.pages.as_slice()) + size_of_val(self.recent.as_slice())
     }
 
-    /// What the next manifest begins with: the entries that end above `start`, with room for one more.
+    /// Returns the beginning of the next manifest: the entries that end above `start`, with room for one more
+    /// segment.
     pub(super) fn continued(&self, start: Offset, page_segments: usize) -> Self {
         let mut pages: Vec<_> = self.pages.iter().filter(|page| page.end > start).copied().collect();
         let mut recent: Vec<_> = self.recent.iter().filter(|entry| entry.end > start).copied().collect();
@@ -202,8 +207,8 @@ impl Manifest {
         Ok(segments)
     }
 
-    /// Whether neither `pointer` nor any later pointer needs the objects of `name`. This must be the manifest of the
-    /// pointer's newest segment, or the default if it has none.
+    /// Whether neither `pointer` nor any later pointer needs the objects of `name`. `self` must be the
+    /// manifest of the pointer's newest segment, or the default if the pointer has none.
     pub fn is_dead(
         &self,
         pointer: &TierPointer,

@@ -1,18 +1,18 @@
-//! Raises the start of a pointer, and recomputes its totals.
+//! Applies retention to a tier pointer: it raises the pointer's start, and recomputes its totals.
 
 use klamm_types::{Offset, TierPointer, Timestamp};
 
 use super::{Manifest, PageNeeded, Pages};
 
-/// What may be dropped. As in Kafka, time and size drop whole segments, and only from the front.
+/// The limits of one run of retention. As in Kafka, time and size drop only whole segments, oldest first.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Retention {
     /// The start of the partition's log, which DeleteRecords may have moved into a segment.
     pub log_start: Offset,
-    /// A segment goes if all its records are older than this.
+    /// A segment is dropped if all its records are older than this.
     pub expired_before: Option<Timestamp>,
-    /// By how much both tiers together, with each record counted once, exceed `retention.bytes`. Segments go as long as
-    /// they fit into this.
+    /// By how much both tiers together, with each record counted once, exceed `retention.bytes`. Segments are
+    /// dropped as long as they fit into this excess.
     pub excess_bytes: u64,
 }
 
@@ -25,7 +25,8 @@ impl Retention {
                 || self.expired_before.is_some_and(|limit| pointer.oldest_timestamp < limit))
     }
 
-    /// Whether the next segments go, which have these totals. If so, they count against the excess.
+    /// Whether the next segment or page, which has these totals, is dropped. If so, it counts against the
+    /// excess.
     fn try_drop(&mut self, end: Offset, bytes: u64, timestamp: Timestamp) -> bool {
         let goes = end <= self.log_start
             || (self.excess_bytes > 0 && bytes <= self.excess_bytes)
@@ -38,8 +39,9 @@ impl Retention {
 }
 
 impl Manifest {
-    /// The pointer that follows `pointer` once `retention` is applied; `None` if its start stays. This must be the
-    /// manifest of the pointer's newest segment. The start does not pass the pointer's end.
+    /// Returns the pointer that follows `pointer` once `retention` is applied, or `None` if its start does
+    /// not move. The start never passes the pointer's end. `self` must be the manifest of the pointer's
+    /// newest segment.
     pub fn retain(
         &self,
         pointer: &TierPointer,
@@ -73,7 +75,7 @@ impl Manifest {
         Ok(Some(next))
     }
 
-    /// The start of the first segment that stays.
+    /// The start of the first segment that is kept.
     fn first_kept(
         &self,
         pointer: &TierPointer,

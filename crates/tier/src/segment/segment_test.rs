@@ -1,3 +1,5 @@
+//! Tests of the format of remote segments, and the fixtures that the tests of reads share.
+
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;

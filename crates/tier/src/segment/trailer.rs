@@ -1,4 +1,4 @@
-//! The three sections that follow a segment's batches.
+//! The trailer of a segment: the index, the state and the manifest, which follow its batches.
 
 use std::ops::Range;
 
@@ -30,7 +30,8 @@ impl Trailer {
         Ok(Self { index: SegmentIndex::decode(partition, own, rest)?, state, manifest })
     }
 
-    /// The encoded trailer, and the length of its index. Neither length depends on the values in the manifest.
+    /// Returns the encoded trailer, and the length of its index. Neither length depends on the values in the
+    /// manifest.
     pub(super) fn encode(&self, owner: Owner) -> (Vec<u8>, usize) {
         let mut out = Vec::new();
         owner.put_section(&mut out, |out| self.index.put(out));

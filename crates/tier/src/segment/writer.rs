@@ -14,7 +14,7 @@ use super::{
     Trailer,
 };
 
-/// The most bytes of a chunk, unless it is a single batch.
+/// The maximum size of a chunk, unless it consists of a single larger batch.
 pub const CHUNK_BYTES: usize = 2 << 20;
 
 /// An object to store.
@@ -42,19 +42,19 @@ pub struct SegmentEnd {
 pub struct WrittenSegment {
     /// The objects that [`SegmentWriter::push`] has not returned.
     pub pieces: Vec<Piece>,
-    /// To be proposed once all objects are stored.
+    /// The pointer to propose once all objects are stored.
     pub pointer: TierPointer,
     pub trailer: Trailer,
 }
 
-/// Holds at most one piece, however large the segment is.
+/// Builds one segment. It holds at most one piece in memory, however large the segment is.
 #[derive(Debug)]
 pub struct SegmentWriter {
     partition: PartitionKey,
     name: SegmentName,
     start: Offset,
     chunks: Vec<ChunkEntry>,
-    /// The piece that is not full yet, and its number.
+    /// The bytes of the piece that is not full yet.
     piece: Vec<u8>,
     piece_number: u64,
     chunk_bytes: usize,
@@ -62,8 +62,8 @@ pub struct SegmentWriter {
 }
 
 impl SegmentWriter {
-    /// Begins a segment at `start`, which may lie inside its first batch. The sequence of `name` is that of the next
-    /// pointer.
+    /// Begins a segment at `start`, which may lie inside its first batch. The sequence of `name` is that of
+    /// the next pointer.
     pub fn new(partition: PartitionKey, name: SegmentName, start: Offset) -> Self {
         Self {
             partition,
@@ -77,7 +77,8 @@ impl SegmentWriter {
         }
     }
 
-    /// Smaller chunks and pages than usual, so that little data has many of them. Readers need not know.
+    /// Sets smaller chunks and pages than usual, so that tests get many of them from little data. Readers do
+    /// not depend on the sizes.
     #[must_use]
     pub fn with_sizes(self, chunk_bytes: usize, page_segments: usize) -> Self {
         Self { chunk_bytes, page_segments, ..self }
@@ -86,7 +87,7 @@ impl SegmentWriter {
     /// Adds whole batches, whose CRCs the caller has checked. Returns the objects that they complete.
     ///
     /// # Errors
-    /// If a batch is incomplete or out of order. The writer must be dropped then.
+    /// Fails if a batch is incomplete or out of order. The writer must be dropped then.
     pub fn push(&mut self, batches: &[u8]) -> Result<Vec<Piece>, FormatError> {
         for batch in Batches::new(batches) {
             let batch = batch?;
@@ -124,12 +125,14 @@ impl SegmentWriter {
         self.chunks.last().map_or(0, |last| last.bytes().end)
     }
 
-    /// Adds the trailer. `previous` is the committed pointer with the manifest of its newest segment. Without it, or if
-    /// this segment begins above its end, the new pointer has only this segment. Fields that do not describe
-    /// segments are those of `previous`.
+    /// Adds the trailer, and computes the new pointer.
+    ///
+    /// `previous` is the committed pointer with the manifest of its newest segment. Without it, or if this
+    /// segment begins above its end, the new pointer has only this segment. The fields that do not describe
+    /// segments are copied from `previous`.
     ///
     /// # Errors
-    /// If the range is empty, does not contain its batches, or overlaps `previous`.
+    /// Fails if the range is empty, does not contain its batches, or overlaps `previous`.
     pub fn finish(
         mut self,
         mut end: SegmentEnd,
@@ -183,7 +186,7 @@ impl SegmentWriter {
         Ok(WrittenSegment { pieces, pointer, trailer })
     }
 
-    /// `previous`, if this segment continues its records.
+    /// Returns `previous` if this segment continues its records.
     fn predecessor<'a>(
         &self,
         previous: Option<(&'a TierPointer, &'a Manifest)>,
@@ -205,7 +208,7 @@ impl SegmentWriter {
         let mut pieces = Vec::new();
         while !bytes.is_empty() {
             let (now, later) = bytes.split_at(bytes.len().min(FULL - self.piece.len()));
-            // Powers of two never exceed a piece, as the doubling of another size would.
+            // The capacity grows in powers of two, which never exceed a piece. Doubling another size could.
             let capacity = (self.piece.len() + now.len()).next_power_of_two();
             self.piece.reserve_exact(capacity - self.piece.len());
             self.piece.extend_from_slice(now);

@@ -1,4 +1,4 @@
-//! S3, Google Cloud Storage and Azure Blob Storage, through `object_store`.
+//! The backend for S3, Google Cloud Storage and Azure Blob Storage, which uses the crate `object_store`.
 
 mod credentials;
 mod google;
@@ -26,8 +26,8 @@ use self::transport::{Failure, Transport};
 use super::{Backend, Call, DEADLINE, Object, StoreError};
 use crate::config::location::{Bucket, Cloud, SettingProblem, URL};
 
-/// A listing takes a request for every 1,000 objects, so minutes for a topic of some terabytes. Each request has the
-/// usual deadline.
+/// The deadline of a whole listing. It takes a request for every 1,000 objects, and so minutes for a topic of
+/// some terabytes. Each request has the usual deadline.
 const LIST_DEADLINE: Duration = Duration::from_secs(3_600);
 
 pub(super) struct CloudBackend {
@@ -37,7 +37,8 @@ pub(super) struct CloudBackend {
 }
 
 impl CloudBackend {
-    /// Makes no call. Every builder gets its credentials from here, so that none searches for others.
+    /// Builds the client without calling the store. Every builder is given its credentials explicitly, so
+    /// that none searches for others.
     pub(super) fn new(bucket: &Bucket, tls: Option<Arc<ClientConfig>>) -> Result<Self, SettingProblem> {
         let transport = Transport::new(tls);
         let endpoint = bucket.endpoint.as_deref();
@@ -79,7 +80,8 @@ impl CloudBackend {
         Path::from(format!("{}{key}", self.prefix))
     }
 
-    /// An object is missing only if the store says so by its error code: a wrong endpoint or a proxy also answers 404.
+    /// Converts an error of `object_store`. An object counts as missing only if the store's error code says
+    /// so, since a wrong endpoint or a proxy also answers 404.
     fn classify(&self, key: &str, error: &object_store::Error) -> StoreError {
         if let Some(NoCredentials(reason)) = cause(error) {
             return StoreError::NoCredentials { reason: reason.clone() };
@@ -118,13 +120,14 @@ impl Backend for CloudBackend {
         let end = range.as_ref().map_or(0, |range| range.end);
         let options = GetOptions { range: range.map(Into::into), ..GetOptions::default() };
         let error = match async { self.objects.get_opts(&path, options).await?.bytes().await }.await {
-            // A short body is a slice of the connection's buffer, all of which it would keep in the cache.
+            // The body is copied. A short one is a slice of the connection's buffer, and would keep all of
+            // that buffer alive in the cache.
             Ok(bytes) => return Ok(Vec::from(bytes).into_boxed_slice().into()),
             Err(error) => error,
         };
         let is_past_end = match cause(&error) {
             Some(Failure::Refused { status, .. }) => *status == StatusCode::RANGE_NOT_SATISFIABLE,
-            // Some servers answer such a range with success and impossible bounds.
+            // Some servers answer a range past the end with success and impossible bounds.
             None if cause::<NoCredentials>(&error).is_none() => {
                 let head =
                     self.objects.get_opts(&path, GetOptions { head: true, ..GetOptions::default() }).await;
@@ -148,7 +151,8 @@ impl Backend for CloudBackend {
         let mut results = self.objects.delete_stream(stream::iter(paths).boxed());
         while let Some(result) = results.next().await {
             match result {
-                // An entry of a batch. The status of a whole response is a `Failure`.
+                // `NotFound` is about one key of a batch. An error status of the whole response is a
+                // `Failure`.
                 Ok(_) | Err(object_store::Error::NotFound { .. }) => {}
                 Err(error) => match self.classify("", &error) {
                     StoreError::Missing { .. } => {}
@@ -195,7 +199,7 @@ fn google_builder(transport: &Transport, bucket: &str) -> GoogleCloudStorageBuil
         .with_http_connector(transport.clone())
         .with_retry(without_retries())
         .with_bucket_name(bucket)
-        // Batches go to another API, which private endpoints may not serve.
+        // Bulk deletions use another API, which private endpoints may not serve.
         .with_disable_bulk_delete(true)
 }
 

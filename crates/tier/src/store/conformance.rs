@@ -1,13 +1,10 @@
-//! The contract of a store, as assertions for the tests of each kind.
+//! The contract of a store as assertions, which the tests of each backend run.
 
 use bytes::Bytes;
 
 use super::{DELETE_KEYS_MAX, Object, Store, StoreError};
 
-/// Checks a store that is empty, and leaves it empty.
-///
-/// # Panics
-/// If it breaks the contract.
+/// Checks a store that is empty, and leaves it empty. Panics if the store breaks the contract.
 pub async fn check(store: &Store) {
     assert_eq!(store.probe().await, Ok(()));
     assert_eq!(store.list("").await, Ok(Vec::new()));

@@ -14,15 +14,16 @@ use tokio::sync::Semaphore;
 use super::threads::Threads;
 use super::{Backend, GETS_MAX, OTHER_CALLS_MAX, Object, PUTS_MAX, Store, StoreError};
 
-/// Holds files until they are complete.
+/// The subdirectory in which files are written until they are complete.
 const INCOMING: &str = ".incoming";
 /// A temporary file that is this much older than the one being written was left by a crash.
 const ABANDONED_AFTER_MS: i64 = 3_600_000;
-/// A deletion removes directories that it has emptied, also one that a put has just created.
+/// A rename is repeated because a concurrent deletion removes empty directories, including one that a put has
+/// just created.
 const RENAME_ATTEMPTS: usize = 8;
 
 impl Store {
-    /// The store in `root`. As with a bucket, calls fail while the directory does not exist.
+    /// Opens the store in `root`. As with a bucket, calls fail while the directory does not exist.
     pub fn directory(root: &Path) -> io::Result<Self> {
         let files = Files { fs: Arc::new(RealFs), root: root.to_owned() };
         let threads = Semaphore::new(PUTS_MAX + GETS_MAX + OTHER_CALLS_MAX);
@@ -33,7 +34,8 @@ impl Store {
 
 struct Directory {
     files: Arc<Files>,
-    /// A call that hangs in the file system keeps its thread and its bytes after its deadline.
+    /// Limits the blocking threads. A call that hangs in the file system keeps its thread and its bytes even
+    /// after its deadline.
     threads: Arc<Semaphore>,
 }
 
@@ -114,12 +116,13 @@ impl Files {
         let file = self.fs.open(temporary, OpenMode::Truncate)?;
         write_all_at(&*file, bytes, 0)?;
         file.sync_data()?;
-        // The next put tries again.
+        // If this cleanup fails, the next put tries it again.
         let _ = self.remove_abandoned(temporary);
         Ok(())
     }
 
-    /// Compares times of the same file system, so the clocks of nodes do not matter.
+    /// Removes the temporary files that crashes have left. It compares times from the same file system, so
+    /// the clocks of the nodes do not matter.
     fn remove_abandoned(&self, newest: &Path) -> io::Result<()> {
         let Some(now) = self.fs.modified(newest)? else { return Ok(()) };
         let incoming = self.root.join(INCOMING);
@@ -182,7 +185,7 @@ impl Files {
         matches!(self.fs.stat(path), Ok(Some(stat)) if stat.is_dir)
     }
 
-    /// Syncs nothing: an object that returns after a power cut is garbage again.
+    /// Deletes an object without a sync. If it returns after a power cut, it is garbage and is deleted again.
     fn delete(&self, key: &str) -> io::Result<()> {
         let path = self.root.join(key);
         match self.fs.remove_file(&path) {

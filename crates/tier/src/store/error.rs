@@ -1,10 +1,11 @@
-//! Why a call of the store failed.
+//! The errors of all kinds of stores.
 
 use std::time::Duration;
 
 use super::Call;
 
-/// A failed call. Only [`Missing`](Self::Missing) and [`TooShort`](Self::TooShort) say something about an object.
+/// A failed call. Only [`Missing`](Self::Missing) and [`TooShort`](Self::TooShort) say something about an
+/// object.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum StoreError {
     /// The store works and has no such object.
@@ -17,7 +18,7 @@ pub enum StoreError {
     /// The bucket, container or directory does not exist.
     #[error("{name} does not exist")]
     NoBucket { name: String },
-    /// The source of credentials has given none.
+    /// The source of credentials has not provided any.
     #[error("no credentials for the object store: {reason}")]
     NoCredentials { reason: String },
     /// The store rejects the credentials, or they do not permit the call.

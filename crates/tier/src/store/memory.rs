@@ -14,11 +14,11 @@ use super::{Backend, Call, Object, Store, StoreError};
 /// What goes wrong with a call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Fault {
-    /// It fails without effect.
+    /// The call fails without effect.
     Refused,
-    /// It takes effect, and fails.
+    /// The call takes effect, but returns an error.
     AppliedButFailed,
-    /// It has no effect and never ends, so its deadline passes.
+    /// The call has no effect and never ends, so its deadline passes.
     Hangs,
 }
 
@@ -39,17 +39,18 @@ impl MemoryStore {
         Self::default()
     }
 
-    /// A handle with its own [statistics](Store::stats). It runs on the caller's runtime, whose clock may be paused.
+    /// Returns a handle with its own [statistics](Store::stats). It runs on the caller's runtime, whose clock
+    /// may be paused.
     pub fn store(&self) -> Store {
         Store::new("memory".to_owned(), Arc::new(self.clone()), None)
     }
 
-    /// Each call waits for this long before it takes effect.
+    /// Makes each call wait for this long before it takes effect.
     pub fn set_delay(&self, delay: Duration) {
         self.0.lock().delay = delay;
     }
 
-    /// The fault of all calls from now on.
+    /// Sets the fault that all calls have from now on.
     pub fn set_fault(&self, fault: Option<Fault>) {
         self.0.lock().of_all_calls = fault;
     }

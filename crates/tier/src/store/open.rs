@@ -14,8 +14,8 @@ use crate::config::location::{ENDPOINT, Location, SOURCE, SettingProblem, URL};
 const PROBE_PREFIX: &str = "probe/";
 
 impl Store {
-    /// Reads files with credentials, but calls neither the store nor a token service. `tls` is needed if the location
-    /// [says so](Location::needs_tls).
+    /// Reads files with credentials, but calls neither the store nor a token service. `tls` is needed if the
+    /// location [says so](Location::needs_tls).
     pub fn open(location: &Location, tls: Option<Arc<ClientConfig>>) -> Result<Self, SettingProblem> {
         let no_threads =
             |error| SettingProblem::new(URL, format!("needs threads, which do not start: {error}"));
@@ -28,10 +28,8 @@ impl Store {
         }
     }
 
-    /// Writes, reads, lists and deletes a small object.
-    ///
-    /// # Errors
-    /// The first failure, with the setting that most likely causes it.
+    /// Writes, reads, lists and deletes a small object. The error names the setting that most likely causes
+    /// the first failure.
     pub async fn probe(&self) -> Result<(), SettingProblem> {
         let random = ring::rand::generate(&SystemRandom::new()).map(|random| random.expose());
         let key = format!("{PROBE_PREFIX}{:016x}", u64::from_be_bytes(random.unwrap_or_default()));
@@ -63,7 +61,7 @@ impl Store {
             StoreError::Unreachable { .. } | StoreError::Failed { .. } | StoreError::TimedOut { .. } => {
                 ENDPOINT
             }
-            // As when the path of the endpoint has the bucket's name.
+            // This happens, for example, if the path of the endpoint includes the bucket's name.
             StoreError::Missing { .. } if call == Call::List => ENDPOINT,
             _ => URL,
         };

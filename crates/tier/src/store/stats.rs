@@ -32,13 +32,13 @@ impl fmt::Display for Call {
     }
 }
 
-/// The calls of one kind that have ended.
+/// The counters of the completed calls of one kind.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct CallStats {
-    /// The failed ones too.
+    /// The number of calls, including failed ones.
     pub calls: u64,
     pub failures: u64,
-    /// Of the objects that were written or read.
+    /// The bytes that were written or read.
     pub bytes: u64,
 }
 

@@ -1,3 +1,5 @@
+//! Tests of the store in memory and in a directory, and of the deadlines of calls.
+
 use std::path::Path;
 
 use super::*;

@@ -1,4 +1,5 @@
-//! The threads of a store. TLS, signatures and copies of large bodies would delay requests on the node's workers.
+//! Gives a store its own runtime, since TLS, signatures and copies of large bodies would delay the requests
+//! on the node's workers.
 
 use std::future::Future;
 use std::io;
@@ -8,7 +9,7 @@ use tokio::task::AbortHandle;
 
 use super::StoreError;
 
-/// A panic on these threads fails one call.
+/// The name of the store's threads. A panic on one of them fails only one call.
 pub const THREAD_NAME: &str = "klamm-store";
 const WORKERS: usize = 2;
 
@@ -39,7 +40,8 @@ impl Threads {
     }
 }
 
-/// Does not wait: the last handle may be dropped in a task, and a call may hang in a file system.
+/// Shuts the runtime down without waiting. The last handle may be dropped in a task, and a call may hang in a
+/// file system.
 impl Drop for Threads {
     fn drop(&mut self) {
         if let Some(runtime) = self.0.take() {

@@ -1,4 +1,4 @@
-//! Each store and each source of credentials is a mock on loopback, named by an endpoint.
+//! Tests of the cloud backends. Each store and each source of credentials is a mock on loopback.
 
 use parking_lot::Mutex;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
@@ -151,7 +151,8 @@ async fn a_credentials_file_is_read_again() {
     assert!(problem.ends_with("has no aws_access_key_id in the profile default"), "{problem}");
 }
 
-/// The settings of a source, the responses of its service, what it must be sent, and what the store must be sent.
+/// The settings of a source, the responses of its service, what it must be sent, and what the store must be
+/// sent.
 fn sources(token_file: &str) -> Vec<(String, Vec<Rule>, &'static str, &'static str)> {
     let web = format!("credentials=web-identity {token_file} credentials.role=tenant/role");
     let keys =

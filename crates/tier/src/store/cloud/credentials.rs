@@ -1,7 +1,7 @@
 //! The credentials of S3 and Azure, each from the one source that the settings name.
 //!
-//! `object_store` makes its providers of tokens only as parts of a store. So a store is built for the source, and only
-//! its provider is kept.
+//! `object_store` makes its providers of tokens only as parts of a store. So a store is built for the source,
+//! and only its provider is kept.
 
 use std::fmt;
 use std::io::Read as _;
@@ -22,14 +22,15 @@ use crate::config::location::{FILE, SECRET_KEY, SOURCE, SettingProblem, Source};
 
 const FILE_BYTES_MAX: u64 = 64 << 10;
 const REREAD_AFTER: Duration = Duration::from_secs(1);
-/// Within the deadline of any call, so that the error names the source and not the store.
+/// This timeout is shorter than the deadline of any call, so that the error names the source and not the
+/// store.
 const SOURCE_TIMEOUT: Duration = Duration::from_secs(8);
 /// The name of a bucket or account that is never called.
 pub(super) const UNUSED: &str = "unused";
 
 pub(super) type Provider<T> = Arc<dyn CredentialProvider<Credential = T>>;
 
-/// The source has failed, and the store was not called.
+/// The source of credentials has failed, so the store was not called.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(super) struct NoCredentials(pub(super) String);
@@ -100,7 +101,8 @@ pub(super) fn for_azure(
     Ok(from_service(Arc::clone(builder.build().map_err(unusable)?.credentials())))
 }
 
-/// The profile `default`, or the keys before any profile. Amazon's tools read it with Python's `configparser`.
+/// Parses the profile `default`, or the keys before any profile. The syntax is that of Python's
+/// `configparser`, with which Amazon's tools read the file.
 fn parse_aws_file(text: &str) -> Result<Provider<AwsCredential>, String> {
     let value = |name: &str| {
         let mut is_default = true;
@@ -148,13 +150,14 @@ pub(super) fn read_secret(path: &Path) -> Result<String, String> {
     read.map(|_| text).map_err(|error| format!("{} cannot be read: {error}", path.display()))
 }
 
-/// The path as text, if the file can be read now.
+/// Returns the path as text, after checking that the file can be read now.
 pub(super) fn readable(path: &Path) -> Result<String, SettingProblem> {
     read_secret(path).map_err(|problem| SettingProblem::new(FILE, problem))?;
     Ok(path.display().to_string())
 }
 
-/// Credentials from a file, which may be replaced while the node runs. `parse` returns the end of a sentence about it.
+/// Provides credentials from a file, which may be replaced while the node runs. An error of `parse` is the
+/// end of a sentence about the file.
 pub(super) fn from_file<T: Send + Sync + 'static>(
     path: &Path,
     parse: impl Fn(&str) -> Result<Provider<T>, String> + Send + Sync + 'static,
@@ -179,7 +182,8 @@ struct Loaded<T> {
 }
 
 impl<T> FromFile<T> {
-    /// Blocks for a small file once a second, on the store's own threads.
+    /// Returns the provider, and reads the file again if a second has passed. That blocks briefly, but only
+    /// one of the store's own threads.
     fn provider(&self) -> Result<Provider<T>, String> {
         let mut loaded = self.loaded.lock();
         if let Some(recent) = loaded.as_ref().filter(|loaded| loaded.read_at.elapsed() < REREAD_AFTER) {

@@ -1,7 +1,7 @@
 //! The credentials of Google Cloud Storage.
 //!
-//! `object_store` has no workload identity federation, and asks the instance only after it has searched the home
-//! directory. So these two tokens are fetched here.
+//! `object_store` has no workload identity federation, and asks the instance's metadata service only after it
+//! has searched the home directory. This file therefore fetches these two kinds of tokens itself.
 
 use std::fmt::{self, Write as _};
 use std::path::PathBuf;
@@ -36,7 +36,7 @@ pub(super) fn credentials(
         Source::Keys { .. } => return Err(SettingProblem::new(SOURCE, "cannot be keys for gs://")),
         Source::File(path) => {
             return from_file(path, move |key| {
-                // The parser's message may quote the key.
+                // The parser's error is dropped, since its message may quote the key.
                 let built = google_builder(&transport, UNUSED).with_service_account_key(key).build();
                 let store = built.map_err(|_| "is not the JSON key of a service account")?;
                 Ok(Arc::clone(store.credentials()))
@@ -62,7 +62,7 @@ enum Grant {
     Instance {
         url: String,
     },
-    /// RFC 8693.
+    /// A token exchange as in RFC 8693.
     Exchange {
         url: String,
         token_file: PathBuf,
@@ -110,7 +110,8 @@ fn escaped(value: &str) -> String {
 struct Tokens {
     grant: Grant,
     transport: Transport,
-    /// With the time at which it is renewed. Locked while it is, so that one call fetches for all.
+    /// The token, and the time at which it must be renewed. The lock is held during a renewal, so that one
+    /// call fetches the token for all.
     current: Mutex<Option<(Arc<GcpCredential>, Instant)>>,
 }
 

@@ -27,9 +27,10 @@ use tower_service::Service;
 
 use crate::config::location::{host_of, is_loopback};
 
-/// For the name, TCP and TLS together.
+/// The time limit for the name lookup, TCP and TLS together.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// Shorter than the 20 s after which S3 closes a connection, which would fail a request that is just being sent.
+/// Idle connections are closed before the 20 s after which S3 closes them. Otherwise a request that is just
+/// being sent could fail.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 const ERROR_BODY_BYTES_MAX: usize = 16 << 10;
 const MESSAGE_CHARS_MAX: usize = 300;
@@ -57,7 +58,7 @@ fn describe(status: StatusCode, code: &str, message: &str) -> String {
 pub(super) struct Transport(Client<Connector, HttpRequestBody>);
 
 impl Transport {
-    /// Without `tls`, only `http://` works.
+    /// Creates an empty pool. Without `tls`, only `http://` works.
     pub(super) fn new(tls: Option<Arc<ClientConfig>>) -> Self {
         let mut tcp = TcpConnector::new();
         tcp.enforce_http(false);
@@ -74,7 +75,7 @@ impl HttpConnector for Transport {
     }
 }
 
-/// Every status but success is a [`Failure`], so that errors have one form in all clouds.
+/// Turns every status except success into a [`Failure`], so that errors have one form in all clouds.
 #[async_trait]
 impl HttpService for Transport {
     async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
@@ -114,7 +115,8 @@ fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
     Some(xml.split_once(&format!("<{name}>"))?.1.split_once('<')?.0)
 }
 
-/// The start of a server's text. Later lines have ids and times, which would make each error look new.
+/// Returns the first line of a server's text. Later lines have ids and times, which would make each error
+/// look new.
 fn shown(text: Option<&str>) -> String {
     text.unwrap_or_default().trim().chars().take_while(|c| !c.is_control()).take(MESSAGE_CHARS_MAX).collect()
 }
