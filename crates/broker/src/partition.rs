@@ -1,9 +1,9 @@
 //! Runs one replica of one partition.
 //!
-//! A [`PartitionHandle`] is a lock around the [`Replica`] state machine, its log and its pending requests. Callers
-//! run it inline: they hold the lock during a step and its writes to the log, never while waiting for a sync or
-//! another node. Syncs are requested from the log's flusher and return as events. Fetches and proposals are sent
-//! through the [`ports`](FollowerFetches).
+//! A [`PartitionHandle`] is a lock around the [`Replica`] state machine, its log and its pending requests.
+//! Callers run it inline: they hold the lock during a step and its writes to the log, never while waiting for
+//! a sync or another node. Syncs are requested from the log's flusher and return as events. Fetches and
+//! proposals are sent through the [`ports`](FollowerFetches).
 //!
 //! Readers take no lock: they use the published [`Role`] and the log's published offsets.
 //!
@@ -11,7 +11,7 @@
 //! - Each write to the log completes and is reported to the state machine before the next event, as `replica`
 //!   requires.
 //! - Every accepted append gets one response, at the latest when the partition is closed.
-//! - No caller waits for a hung disk: see [`lock`].
+//! - No caller waits for a hung disk: see `lock.rs`.
 //! - After a panic in a step, the partition rejects all requests, since its state may be inconsistent.
 
 mod append;
@@ -21,6 +21,8 @@ mod disks;
 mod effects;
 mod errors;
 mod follower_selection;
+mod inputs;
+mod isolation;
 mod isr_log;
 mod lag;
 mod lease;
@@ -31,9 +33,11 @@ mod read;
 mod reader;
 mod replication;
 mod role;
+mod step_io;
 mod takeover;
 mod timers;
 mod waiters;
+mod waiting_appends;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -45,8 +49,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use klamm_log::{FlushListener, FlushQueue, Log};
 use klamm_replica::{
-    BrokerStates, DeletionId, Durability, Event, FetchGate, LogPosition, LogPositionError, Registration,
-    Replica, ReplicaConfig,
+    DeletionId, Durability, Event, FetchGate, Input, LogPosition, LogPositionError, Replica, ReplicaConfig,
 };
 use klamm_types::{BrokerEpoch, BrokerId, Offset, Timestamp, TopicId};
 
@@ -59,6 +62,7 @@ pub use deletion::PendingDeletion;
 pub use describe::PartitionDescription;
 pub(crate) use disks::switch_log;
 pub use errors::{AppendFailure, DeletionFailure, NotServing, ReadFailure};
+pub use isolation::ReadIsolation;
 pub use klamm_log::{AppendOrigin, TransactionGuard};
 pub use klamm_replica::{
     Acks, AppendError, DeletionError, FetchBounds, FetchError, FetchId, FollowerFetch, IsrProposal,
@@ -69,17 +73,17 @@ pub use lease::SessionLease;
 pub(crate) use lock::{awaits_disk, is_on};
 pub use offsets::{ListedOffset, OffsetQuery};
 pub use ports::{FetchOutcome, FollowerFetches, IsrProposals};
-pub use read::{PartitionRead, ReadFrom, ReadIsolation, ReadRequest, RecordSlice, RemoteReader};
+pub use read::{PartitionRead, ReadRequest, RecordSlice, RemoteReader};
 pub use reader::{PartitionReader, PartitionTraffic};
 pub(crate) use replication::set_unreachable;
-pub use role::Role;
+pub use role::{ReadFrom, Role};
 pub(crate) use takeover::{Progress, Takeover};
 pub(crate) use timers::PartitionTimers;
 pub use waiters::{Interest, PartitionWakeUp, WakeTarget, Watch};
 
 use disks::PartitionDisks;
-use effects::StepIo;
-use lock::{Entered, News, PartitionLock, WaitingAppends};
+use lock::{Entered, PartitionLock};
+use waiting_appends::WaitingAppends;
 
 /// The environment shared by all partitions of a broker.
 #[derive(Clone, Debug)]
@@ -95,8 +99,8 @@ pub struct PartitionContext {
     pub metrics: Arc<BrokerMetrics>,
 }
 
-/// One replica of one partition on this broker. Cheap to clone; it stays usable, though useless, after the partition
-/// was taken away. It dereferences to its [`PartitionReader`], which has everything that changes nothing.
+/// One replica of one partition on this broker. A handle is cheap to clone, and rejects requests after the
+/// partition was closed. It dereferences to its [`PartitionReader`], which has the methods that need no lock.
 #[derive(Clone)]
 pub struct PartitionHandle {
     shared: Arc<Shared>,
@@ -135,7 +139,7 @@ struct State {
     ticked_at: Timestamp,
     /// The settings last passed to the replica.
     config: ReplicaConfig,
-    /// The partition is no longer this broker's.
+    /// Whether the partition is no longer assigned to this broker.
     closed: bool,
 }
 
@@ -162,7 +166,7 @@ impl fmt::Debug for PartitionHandle {
 }
 
 impl PartitionHandle {
-    /// The replica with this log in the current broker epoch. It has no role before its first registration.
+    /// Opens the replica with this log in the current broker epoch. It has no role before its first image.
     pub(crate) fn open(
         topic: TopicId,
         log: Arc<Log>,
@@ -204,9 +208,9 @@ impl PartitionHandle {
         let listener = move |_: Offset| {
             if let Some(shared) = weak.upgrade() {
                 let partition = Self { shared };
-                // The thread also flushes other partitions, which a panic in this step does not concern.
-                if catch_unwind(AssertUnwindSafe(|| partition.on_flushed())).is_err() {
-                    // Finds the lock poisoned, and fails the waiting requests.
+                // A panic in this step must not end the thread, which also flushes other partitions.
+                if catch_unwind(AssertUnwindSafe(|| partition.submit(Input::Flushed))).is_err() {
+                    // This finds the lock poisoned, and fails the waiting requests.
                     drop(partition.enter());
                 }
             }
@@ -215,7 +219,8 @@ impl PartitionHandle {
         Ok(Self { shared })
     }
 
-    /// Whether both are handles of one replica, not of a later one of the same partition.
+    /// Whether both handles refer to the same replica. A partition that was removed and added again has a new
+    /// one.
     pub fn is_same(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.shared, &other.shared)
     }
@@ -224,39 +229,14 @@ impl PartitionHandle {
         WeakPartition(Arc::downgrade(&self.shared))
     }
 
-    /// The log, for what changes nothing.
+    /// The replica's log. Appends and truncations must go through the partition, whose state machine tracks
+    /// them.
     pub fn log(&self) -> &Arc<Log> {
         &self.shared.log
     }
 
-    /// Applies a new image in which the partition or one of its brokers changed. `config` is from the same image.
-    pub(crate) fn on_image(&self, config: ReplicaConfig, registration: Registration, brokers: BrokerStates) {
-        lock::on_news(self, News::Image, move |this, state| {
-            if state.closed {
-                return;
-            }
-            let config = (state.config != config).then_some(config);
-            state.config = config.unwrap_or(state.config);
-            let event = Event::RegistrationChanged { config, registration, brokers };
-            takeover::apply_registration(this, state, event);
-            this.shared.log.set_retention(state.replica.is_leader());
-            this.adopt_log_start(state);
-        });
-    }
-
-    /// The timer went off.
-    pub(crate) fn on_wakeup(&self, at: Timestamp) {
-        self.step(move |this, state| {
-            if state.wakeup == Some(at) {
-                state.wakeup = None;
-            }
-            state.ticked_at = this.now();
-            this.run(state, Event::Tick, &mut StepIo::default());
-        });
-    }
-
-    /// Called periodically: updates the log start after retention, and requests a flush again that may have failed
-    /// because of a full disk.
+    /// Does the periodic work: it resumes a suspended partition, adopts the log start after retention, and
+    /// repeats a flush that may have failed because of a full disk.
     pub(crate) fn run_maintenance(&self) {
         let Ok(mut state) = self.enter() else { return };
         let log = &self.shared.log;
@@ -265,101 +245,33 @@ impl PartitionHandle {
             self.shared.flush_queue.request(log);
         }
         if log.take_rebuilt_epochs() {
-            self.run(&mut state, Event::EpochsRebuilt(log.leader_epochs()), &mut StepIo::default());
+            self.run_event(&mut state, Event::EpochsRebuilt(log.leader_epochs()));
         }
         self.adopt_log_start(&mut state);
         self.leave(state);
     }
 
-    /// Records that the disk is full or demoted, to be reported. Returns whether this was known.
+    /// Marks the replica for a report that its disk is full or demoted. Returns whether it was marked
+    /// already.
     pub(crate) fn lack_room(&self) -> bool {
         let was_known = self.shared.lacks_room.swap(true, Ordering::Relaxed);
         self.context.metrics.replica_faults.add(u64::from(!was_known));
         was_known
     }
 
-    /// Whether an append has failed because of a full disk since the last [`Self::take_lack_of_room`].
+    /// Whether the replica is marked for a report that its disk is full or demoted.
     pub(crate) fn lacks_room(&self) -> bool {
         self.shared.lacks_room.load(Ordering::Relaxed)
     }
 
-    /// The same, and resets it: the next failed append sets it again.
+    /// Returns that mark and clears it. The next failed append sets it again.
     pub(crate) fn take_lack_of_room(&self) -> bool {
         self.shared.lacks_room.swap(false, Ordering::Relaxed)
     }
 
-    /// Called when the broker has registered again under `epoch`. The replica's old role is void, and waiting
-    /// requests fail because the leadership is lost.
-    pub(crate) fn reset_for_epoch(&self, epoch: BrokerEpoch) {
-        lock::on_news(self, News::BrokerEpoch, move |this, state| {
-            if state.replica.is_failed() || state.replica.broker_epoch() == epoch {
-                return;
-            }
-            this.give_up_role(state, None);
-            match position_of(&this.shared.log) {
-                Ok(position) => {
-                    state.replica = Replica::new(this.context.node, epoch, state.config, position);
-                    this.publish_role(state);
-                }
-                Err(error) => {
-                    tracing::error!(
-                        partition = %this.partition, %error,
-                        "log offsets are inconsistent; the replica goes offline"
-                    );
-                    this.run(state, Event::LogFailed, &mut StepIo::default());
-                }
-            }
-        });
-    }
-
-    /// Closes the partition, which is no longer assigned to this broker. `registration` is its current one, if it
-    /// still exists.
-    pub(crate) fn close(&self, registration: Option<Registration>) {
-        self.step(move |this, state| {
-            state.closed = true;
-            this.give_up_role(state, registration);
-        });
-    }
-
-    /// Ends the replica's role, and responds to all waiting requests.
-    fn give_up_role(&self, state: &mut State, registration: Option<Registration>) {
-        let Some(known) = state.replica.registration() else { return };
-        let node = self.context.node;
-        let registration = registration.filter(|new| !new.replicas.contains(&node)).unwrap_or_else(|| {
-            let mut gone = known.clone();
-            gone.replicas.retain(|replica| *replica != node);
-            gone.in_sync_replicas.remove(&node);
-            gone.leader = None;
-            gone
-        });
-        let brokers = BrokerStates::new();
-        let event = Event::RegistrationChanged { config: None, registration, brokers };
-        self.run(state, event, &mut StepIo::default());
-    }
-
-    /// Called when the log's directory has failed: waiting requests fail, and the replica is out of service until the
-    /// broker restarts.
-    pub(crate) fn on_log_failed(&self) {
-        lock::on_news(self, News::LogFailed, move |this, state| {
-            this.run(state, Event::LogFailed, &mut StepIo::default());
-        });
-    }
-
-    /// More of the log is on disk.
-    fn on_flushed(&self) {
-        lock::on_news(self, News::Flushed, move |this, state| {
-            // Get the token under the lock, since truncations need it too. The end that the flusher saw may have been
-            // truncated.
-            let mut token = state.replica.flush_token();
-            token.end_offset = this.shared.log.flushed_end_offset();
-            this.run(state, Event::Flushed(token), &mut StepIo::default());
-            this.adopt_log_start(state);
-        });
-    }
-
-    /// Sets the timer, and lets go of the lock.
+    /// Sends the fetches that may go now, sets the timer, and releases the lock.
     fn leave(&self, mut state: Entered<'_>) {
-        effects::release_fetches(self, &mut state);
+        self.release_fetches(&mut state);
         if let Some(at) = state.replica.next_wakeup(state.ticked_at)
             && state.wakeup.is_none_or(|set| at < set)
             && !state.closed

@@ -8,6 +8,7 @@ mod offline;
 mod removed;
 mod scan_pause;
 mod settings;
+mod tier_host;
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,10 +1,19 @@
-//! Tiered storage on a broker: the object store, and the tasks that write to it.
+//! Runs tiered storage on a broker: it uploads records, applies retention and deletes unused objects.
+//!
+//! The state machines of [`klamm_replica::tier`] decide, and `klamm-tier` has the formats and the store.
+//! Reads of remote records are in `partition/read/remote.rs`.
+//!
+//! [`TierService`] runs a `replica_task` for each tiered replica, and one task each for deleted topics, for
+//! damaged objects, for the bucket's backups and for proposals to the controller.
 
 mod backup_age;
 mod bucket;
+mod context;
 mod damage;
 mod deleted_topics;
+mod disk_work;
 mod error;
+mod host;
 mod proposer;
 mod replica_task;
 mod report;
@@ -12,50 +21,14 @@ mod service;
 mod upload;
 mod view;
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
-use arc_swap::ArcSwap;
-use klamm_tier::{Remote, Store, TierConfig, TierLimits};
-
 pub(crate) use bucket::claimant;
+pub(crate) use host::TierHost;
+pub use klamm_tier::Tier;
 pub use report::TierGauges;
 pub use service::TierService;
-
-/// What the parts of a broker share of tiered storage.
-#[derive(Debug)]
-pub struct Tier {
-    config: TierConfig,
-    limits: ArcSwap<TierLimits>,
-    remote: Remote,
-}
-
-impl Tier {
-    pub(crate) fn new(config: TierConfig) -> Self {
-        let remote = Remote::new(config.store.clone(), &config.limits);
-        Self { limits: ArcSwap::from_pointee(config.limits.clone()), config, remote }
-    }
-
-    pub fn store(&self) -> &Store {
-        &self.config.store
-    }
-
-    pub fn remote(&self) -> &Remote {
-        &self.remote
-    }
-
-    /// With the dynamic settings of the last image.
-    pub fn limits(&self) -> Arc<TierLimits> {
-        self.limits.load_full()
-    }
-
-    pub(crate) fn apply_properties(&self, properties: &BTreeMap<String, String>) {
-        let limits = self.config.limits.with_properties(properties);
-        self.remote.set_quota(limits.fetch_bytes_per_second);
-        self.limits.store(Arc::new(limits));
-    }
-}
+pub(crate) use service::TierSetup;
 
 fn millis(millis: i64) -> Duration {
     Duration::from_millis(millis.max(1).unsigned_abs())

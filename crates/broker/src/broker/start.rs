@@ -34,7 +34,7 @@ use crate::replication::service::ReplicaService;
 use crate::storage::log_dirs::LogDirs;
 use crate::storage::repair::Repairs;
 use crate::supervision::essential;
-use crate::tier::TierService;
+use crate::tier::{TierService, TierSetup};
 
 /// A broker whose logs are open. It neither follows the metadata nor registers before [`start`](Self::start).
 pub struct StartingBroker {
@@ -161,7 +161,16 @@ impl StartingBroker {
         let Links { identity, clock, controller, metadata, replicas, peer_links } = links;
         let service = ReplicaService::new(identity, Arc::clone(&replicas) as _, options.silence_timeout_ms);
         let repairs = Repairs::start(Arc::clone(&replicas), peers, clock);
-        let tiering = TierService::new(&replicas, &metadata, &store, &controller);
+        let tiering = replicas.tier().map(|tier| {
+            TierService::new(TierSetup {
+                tier: Arc::clone(tier),
+                host: Arc::clone(&replicas) as _,
+                metadata: Arc::clone(&metadata),
+                image_store: Arc::clone(&store),
+                controller: controller.clone(),
+                clock,
+            })
+        });
         if let Some(tiering) = &tiering {
             tasks.spawn(essential("the uploads to the object store", Arc::clone(tiering).run()));
         }

@@ -1,4 +1,4 @@
-//! Appending records of clients and coordinators.
+//! Appends the records of producers and coordinators on the leader, and waits for their acknowledgement.
 
 use std::time::Duration;
 
@@ -8,37 +8,40 @@ use klamm_replica::{Acknowledged, Acks, AppendError, AppendId, AppendRequest, Ev
 use klamm_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 use tokio::sync::oneshot;
 
-use super::effects::{Records, StepIo};
-use super::lock::{self, Unavailable};
+use super::lock::Unavailable;
+use super::step_io::{Records, StepIo};
+use super::waiting_appends::AppendOutcome;
 use super::{AppendFailure, PartitionHandle, State};
 
-/// How long after an election a gap in a producer's sequence numbers counts as temporary, in milliseconds. librdkafka
-/// needs only one more round trip, since it waits for its in-flight requests after an error. Java's client may wait
-/// longer for a leader that does not respond. It then gets the same error as from Kafka, and retries.
+/// How long after an election a gap in a producer's sequence numbers counts as temporary, in milliseconds.
+/// librdkafka needs only one more round trip, since it waits for its in-flight requests after an error.
+/// Java's client may wait longer for a leader that does not respond. It then gets the same error as from
+/// Kafka, and retries.
 const TEMPORARY_GAP_MS: i64 = 3_000;
 
 #[derive(Clone, Copy, Debug)]
 pub struct AppendOptions {
     /// When the append counts as acknowledged.
     pub acks: Acks,
-    /// How long an append with [`Acks::All`] may wait for the followers. It may wait up to five seconds longer for this
-    /// replica's own disk.
+    /// How long an append with [`Acks::All`] may wait for the followers. It may wait up to five seconds
+    /// longer for this replica's own disk.
     pub timeout: Duration,
-    /// Append only in this leader epoch. Coordinators set it.
+    /// If set, the append fails in any other leader epoch. Coordinators set it.
     pub leader_epoch: Option<LeaderEpoch>,
     /// The sender of the records. For clients, sequences are checked and control records rejected.
     pub origin: AppendOrigin,
-    /// Set if the caller has rejected an earlier batch of the same producer, which must be appended before this one.
+    /// Set if the caller has rejected an earlier batch of the same producer, which must be appended before
+    /// this one.
     pub first_sequence: Option<FirstSequence>,
 }
 
 /// The rejected batch that a producer must send again before later ones.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FirstSequence {
-    /// Its sequence number. If the log has no state of the producer, only a batch with this number is accepted; without
-    /// it, any number would be (KIP-360).
+    /// The sequence number of the rejected batch. If the log has no state of the producer, it accepts only
+    /// this number, where it would otherwise accept any (KIP-360).
     pub sequence: i32,
-    /// Whether it was rejected so recently that the producer is probably sending it again.
+    /// Whether the batch was rejected so recently that the producer is probably sending it again.
     pub is_expected: bool,
 }
 
@@ -47,7 +50,8 @@ pub struct FirstSequence {
 pub struct Appended {
     /// The offset of the first record. For a duplicate, the offset at which the batch was first appended.
     pub base_offset: Offset,
-    /// The timestamp of the records if `message.timestamp.type` is `LogAppendTime`; otherwise [`Timestamp::NONE`].
+    /// The timestamp of the records if `message.timestamp.type` is `LogAppendTime`; otherwise
+    /// [`Timestamp::NONE`].
     pub append_time: Timestamp,
     pub log_start_offset: Offset,
 }
@@ -60,7 +64,7 @@ pub struct PendingAppend(Outcome);
 #[derive(Debug)]
 enum Outcome {
     Known(Result<Appended, AppendFailure>),
-    Awaited { answer: oneshot::Receiver<Result<Acknowledged, AppendError>>, written: Written },
+    Awaited { answer: oneshot::Receiver<AppendOutcome>, written: Written },
 }
 
 /// What the log returned for records that it has written or already had.
@@ -70,19 +74,9 @@ struct Written {
     duplicate: Option<Duplicate>,
 }
 
-/// Notifies the request that waits until an append is committed.
-#[derive(Debug)]
-pub(super) struct Waiting(oneshot::Sender<Result<Acknowledged, AppendError>>);
-
-impl Waiting {
-    pub(super) fn answer(self, outcome: Result<Acknowledged, AppendError>) {
-        // The client may have disconnected.
-        let _ = self.0.send(outcome);
-    }
-}
-
 impl PendingAppend {
-    /// The result, if it is already known: after a rejection, with [`Acks::None`], and usually with [`Acks::Leader`].
+    /// The result, if it is already known: after a rejection, with [`Acks::None`], and usually with
+    /// [`Acks::Leader`].
     pub fn known(&self) -> Option<&Result<Appended, AppendFailure>> {
         match &self.0 {
             Outcome::Known(outcome) => Some(outcome),
@@ -90,10 +84,9 @@ impl PendingAppend {
         }
     }
 
-    /// Waits until the append is acknowledged or has failed, at most for [`AppendOptions::timeout`].
-    ///
-    /// # Errors
-    /// [`AppendFailure`]; after some errors it is unknown whether the records were appended.
+    /// Waits until the append is acknowledged or has failed, at most for [`AppendOptions::timeout`]. The
+    /// records may have been appended in spite of an error, unless it [is
+    /// definite](AppendFailure::is_definite).
     pub async fn done(self) -> Result<Appended, AppendFailure> {
         match self.0 {
             Outcome::Known(outcome) => outcome,
@@ -113,7 +106,7 @@ impl Written {
         }
     }
 
-    fn acknowledged(self, outcome: Result<Acknowledged, AppendError>) -> Result<Appended, AppendFailure> {
+    fn acknowledged(self, outcome: AppendOutcome) -> Result<Appended, AppendFailure> {
         let Acknowledged { base_offset, log_start_offset } = outcome?;
         match self.duplicate {
             Some(Duplicate::Forgotten) => Err(AppendFailure::Forgotten),
@@ -125,8 +118,8 @@ impl Written {
 }
 
 impl PartitionHandle {
-    /// Checks `records`, assigns their offsets and writes them to the log, in the order of the calls. Returns without
-    /// waiting for followers or for a sync of the disk: [`PendingAppend::done`] waits for these.
+    /// Checks `records`, assigns their offsets and writes them to the log, in the order of the calls. Returns
+    /// without waiting for followers or for a sync of the disk: [`PendingAppend::done`] waits for these.
     pub fn append(&self, records: Bytes, options: &AppendOptions) -> PendingAppend {
         let bytes = records.len() as u64;
         let outcome = self.try_append(records, options);
@@ -142,8 +135,9 @@ impl PartitionHandle {
     }
 
     /// Must be called before a producer appends to this partition within a transaction. Returns `None` if the
-    /// transaction already has records here. Otherwise the caller must verify with the transaction coordinator that the
-    /// partition belongs to the transaction, and then pass the guard to the append in [`AppendOrigin::Transaction`].
+    /// transaction already has records here. Otherwise the caller must verify with the transaction
+    /// coordinator that the partition belongs to the transaction, and then pass the guard to the append in
+    /// [`AppendOrigin::Transaction`].
     pub fn begin_transaction(
         &self,
         producer: ProducerId,
@@ -158,29 +152,56 @@ impl PartitionHandle {
     }
 
     fn try_append(&self, records: Bytes, options: &AppendOptions) -> Outcome {
-        // Check the records before taking the lock, so that other appends do not wait for the decompression. A replica
-        // that is not leader will reject the append anyway.
+        // Check the records before taking the lock, so that other appends do not wait for the decompression.
+        // A replica that is not leader will reject the append anyway.
         let is_leader = self.role.load().is_leader;
         let prepared = is_leader.then(|| self.shared.log.prepare(&records, options.origin, self.wall()));
         let options = *options;
         let AppendOptions { origin, first_sequence, .. } = options;
         let first = first_sequence.map(|first| first.sequence);
         let records = Records { bytes: records, origin, first_sequence: first, prepared };
-        lock::write(self, move |this, state| append_locked(this, state, records, &options)).unwrap_or_else(
-            |error| {
-                Outcome::Known(Err(
-                    AppendError::LogFailed { appended: error == Unavailable::Interrupted }.into()
-                ))
-            },
-        )
+        self.write(move |this, state| this.append_locked(state, records, &options)).unwrap_or_else(|error| {
+            let appended = error == Unavailable::Interrupted;
+            Outcome::Known(Err(AppendError::LogFailed { appended }.into()))
+        })
+    }
+
+    fn append_locked(&self, state: &mut State, records: Records, options: &AppendOptions) -> Outcome {
+        let first_sequence = options.first_sequence;
+        state.last_id += 1;
+        let id = AppendId(state.last_id);
+        let (acks, lease_until) = self.lease_for(options.acks);
+        let request = AppendRequest {
+            id,
+            acks,
+            leader_epoch: options.leader_epoch,
+            deadline: self.context.clock.after(options.timeout),
+            lease_until,
+        };
+        let mut io = StepIo::appending(id, acks, records);
+        self.run(state, Event::AppendRequested(request), &mut io);
+        let written = Written::of(io.appended);
+        let outcome = match (io.rejected, io.completed) {
+            (Some(rejection), _) => Outcome::Known(Err(
+                self.rejected(rejection, first_sequence.is_some_and(|first| first.is_expected))
+            )),
+            (None, Some(outcome)) => Outcome::Known(written.acknowledged(outcome)),
+            (None, None) => Outcome::Awaited { answer: self.shared.appends.add(id), written },
+        };
+        if let Some(info) = io.appended.filter(|info| info.duplicate.is_none()) {
+            let records = info.first_offset.distance_to(info.last_offset) + 1;
+            self.context.metrics.records_in.add(records);
+        }
+        outcome
     }
 
     /// The error to return for a batch that the log has rejected.
     ///
-    /// Producers have several batches in flight. If the previous leader or this one rejected a batch with a temporary
-    /// error, the producer sends it again, and the gap before the later batches closes. The producer must not get
-    /// `OUT_OF_ORDER_SEQUENCE_NUMBER` for these: librdkafka takes this error as permanent. In a new epoch, it resends
-    /// all batches that are not acknowledged, and those that had been appended would be duplicated.
+    /// Producers have several batches in flight. If the previous leader or this one rejected a batch with a
+    /// temporary error, the producer sends it again, and the gap before the later batches closes. The
+    /// producer must not get `OUT_OF_ORDER_SEQUENCE_NUMBER` for these: librdkafka takes this error as
+    /// permanent. In a new epoch, it resends all batches that are not acknowledged, and those that had been
+    /// appended would be duplicated.
     fn rejected(&self, rejection: LogAppendError, first_is_expected: bool) -> AppendFailure {
         match rejection {
             LogAppendError::Producer(gap) if gap.is_gap() && (first_is_expected || self.is_new_leader()) => {
@@ -195,42 +216,4 @@ impl PartitionHandle {
         let role = self.role.load();
         role.leader_epoch > LeaderEpoch(0) && self.now().millis_since(role.since) < TEMPORARY_GAP_MS
     }
-}
-
-fn append_locked(
-    partition: &PartitionHandle,
-    state: &mut State,
-    records: Records,
-    options: &AppendOptions,
-) -> Outcome {
-    let first_sequence = options.first_sequence;
-    state.last_id += 1;
-    let id = AppendId(state.last_id);
-    let (acks, lease_until) = partition.lease_for(options.acks);
-    let request = AppendRequest {
-        id,
-        acks,
-        leader_epoch: options.leader_epoch,
-        deadline: partition.context.clock.after(options.timeout),
-        lease_until,
-    };
-    let mut io = StepIo::appending(id, acks, records);
-    partition.run(state, Event::AppendRequested(request), &mut io);
-    let written = Written::of(io.appended);
-    let outcome = match (io.rejected, io.completed) {
-        (Some(rejection), _) => Outcome::Known(Err(
-            partition.rejected(rejection, first_sequence.is_some_and(|first| first.is_expected))
-        )),
-        (None, Some(outcome)) => Outcome::Known(written.acknowledged(outcome)),
-        (None, None) => {
-            let (sender, answer) = oneshot::channel();
-            partition.shared.appends.lock().insert(id, Waiting(sender));
-            Outcome::Awaited { answer, written }
-        }
-    };
-    if let Some(info) = io.appended.filter(|info| info.duplicate.is_none()) {
-        let records = info.first_offset.distance_to(info.last_offset) + 1;
-        partition.context.metrics.records_in.add(records);
-    }
-    outcome
 }

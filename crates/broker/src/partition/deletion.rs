@@ -1,13 +1,13 @@
-//! Deleting records before an offset (KIP-107).
+//! Deletes the records before an offset on request (KIP-107), and keeps the replica's log start up to date.
 
 use std::time::Duration;
 
 use klamm_replica::{DeletionError, DeletionId, DeletionRequest, Event};
-use klamm_types::{LeaderEpoch, Offset};
+use klamm_types::Offset;
 use tokio::sync::oneshot;
 
-use super::effects::StepIo;
-use super::{DeletionFailure, PartitionHandle, State, lock};
+use super::step_io::StepIo;
+use super::{DeletionFailure, PartitionHandle, State};
 
 /// A deletion that has started or was rejected.
 #[derive(Debug)]
@@ -32,8 +32,8 @@ impl Waiting {
 }
 
 impl PendingDeletion {
-    /// Waits until the logs of all live replicas start at the offset or later; the new log start. No longer than the
-    /// deletion's timeout.
+    /// Waits until the logs of all live replicas start at the offset or later, at most for the deletion's
+    /// timeout. Returns the new log start.
     pub async fn done(self) -> Result<Offset, DeletionFailure> {
         match self.0 {
             Outcome::Known(outcome) => outcome,
@@ -50,18 +50,32 @@ impl PartitionHandle {
         if policy.compact && !policy.delete {
             return known(Err(DeletionFailure::NotDeletable));
         }
-        let begun = lock::write(self, move |this, state| begin_deletion(this, state, before, timeout));
+        let begun = self.write(move |this, state| this.begin_deletion(state, before, timeout));
         begun.unwrap_or_else(|_| known(Err(DeletionError::LogFailed.into())))
     }
 
-    /// Raises the log start after remote records have expired, if this replica still leads in `epoch`.
-    pub(crate) fn advance_log_start(&self, epoch: LeaderEpoch, offset: Offset) {
-        self.step(move |this, state| {
-            if state.replica.is_leader() && state.replica.leader_epoch() == epoch {
-                let request = DeletionRequest { id: None, offset, deadline: this.now() };
-                this.run(state, Event::DeletionRequested(request), &mut StepIo::default());
+    fn begin_deletion(
+        &self,
+        state: &mut State,
+        before: Option<Offset>,
+        timeout: Duration,
+    ) -> PendingDeletion {
+        state.last_id += 1;
+        let id = DeletionId(state.last_id);
+        let offset = before.unwrap_or_else(|| state.replica.log().high_watermark());
+        let deadline = self.context.clock.after(timeout);
+        let mut io = StepIo::deleting(id);
+        let request = DeletionRequest { id: Some(id), offset, deadline };
+        self.run(state, Event::DeletionRequested(request), &mut io);
+        let outcome = match io.deleted {
+            Some(outcome) => Outcome::Known(outcome.map_err(Into::into)),
+            None => {
+                let (sender, answer) = oneshot::channel();
+                state.deletions.insert(id, Waiting(sender));
+                Outcome::Awaited(answer)
             }
-        });
+        };
+        PendingDeletion(outcome)
     }
 
     /// Updates the replica's log start after retention has removed segments.
@@ -72,30 +86,6 @@ impl PartitionHandle {
         }
         let deadline = self.now();
         let request = DeletionRequest { id: None, offset, deadline };
-        self.run(state, Event::DeletionRequested(request), &mut StepIo::default());
+        self.run_event(state, Event::DeletionRequested(request));
     }
-}
-
-fn begin_deletion(
-    partition: &PartitionHandle,
-    state: &mut State,
-    before: Option<Offset>,
-    timeout: Duration,
-) -> PendingDeletion {
-    state.last_id += 1;
-    let id = DeletionId(state.last_id);
-    let offset = before.unwrap_or_else(|| state.replica.log().high_watermark());
-    let deadline = partition.context.clock.after(timeout);
-    let mut io = StepIo::deleting(id);
-    let request = DeletionRequest { id: Some(id), offset, deadline };
-    partition.run(state, Event::DeletionRequested(request), &mut io);
-    let outcome = match io.deleted {
-        Some(outcome) => Outcome::Known(outcome.map_err(Into::into)),
-        None => {
-            let (sender, answer) = oneshot::channel();
-            state.deletions.insert(id, Waiting(sender));
-            Outcome::Awaited(answer)
-        }
-    };
-    PendingDeletion(outcome)
 }

@@ -1,4 +1,4 @@
-//! Information about a partition for administrators.
+//! Describes a partition's log, producers and settings for the handlers of administrative requests.
 
 use std::path::PathBuf;
 
@@ -14,15 +14,15 @@ pub struct PartitionDescription {
     pub log_dir: PathBuf,
     /// The size of all segments.
     pub size_bytes: u64,
-    /// How many offsets the log end is behind the high watermark. Normally 0: Kafka has this for future replicas, which
-    /// Klamm does not support.
+    /// How many offsets the log end is behind the high watermark. Normally 0: Kafka has this for future
+    /// replicas, which Klamm does not support.
     pub offset_lag: u64,
     pub log_end_offset: Offset,
 }
 
 impl PartitionHandle {
-    /// The state of each producer in this replica's log (DescribeProducers, KIP-664). Followers respond too, since
-    /// comparing the replicas helps to find a transaction that hangs on one of them.
+    /// The state of each producer in this replica's log (DescribeProducers, KIP-664). Followers respond too,
+    /// since comparing the replicas helps to find a transaction that hangs on one of them.
     pub fn describe_producers(&self) -> Result<Vec<(ProducerId, ProducerEntry)>, NotServing> {
         let role = self.role.load();
         if role.is_failed {
@@ -53,7 +53,7 @@ impl PartitionReader {
         self.log.config().compression().is_some_and(|target| target.codec() != Codec::None)
     }
 
-    /// `max.message.bytes` of the topic.
+    /// The topic's `max.message.bytes`.
     pub fn max_message_bytes(&self) -> u32 {
         self.log.config().max_message_bytes
     }

@@ -1,4 +1,5 @@
-//! The disk of a partition, which changes when its log moves to another directory.
+//! Tracks the disk of a partition, so that callers can tell whether it hangs. The disk changes when the log
+//! moves to another directory.
 
 use std::sync::Arc;
 
@@ -10,7 +11,7 @@ use crate::storage::disks::Disk;
 
 pub(super) struct PartitionDisks {
     current: ArcSwap<Disk>,
-    /// The new disk during a switch, in which the partition waits for both.
+    /// The new disk during a switch, in which the partition may wait for either disk.
     next: ArcSwapOption<Disk>,
 }
 
@@ -33,8 +34,8 @@ impl PartitionDisks {
     }
 }
 
-/// Runs [`LogManager::switch`] to the directory on `disk`. It holds the partition's lock, since callers give up
-/// waiting for that one if a disk hangs, and since no file may change after the partition was closed.
+/// Runs [`LogManager::switch`] to the directory on `disk`, under the partition's lock. Callers can give up
+/// waiting for that lock if a disk hangs, and it keeps files from changing after the partition was closed.
 pub(crate) fn switch_log(
     handle: &PartitionHandle,
     logs: &LogManager,

@@ -1,90 +1,30 @@
-//! Carrying out what the replica decided.
+//! Runs the replica's state machine, and carries out its effects on the log, the waiters and the network.
+//!
+//! Everything here runs under the partition's lock. The result of each write is the replica's next event.
 
 use std::cell::Cell;
 use std::collections::VecDeque;
 
-use bytes::Bytes;
-use klamm_log::{
-    AppendError as LogAppendError, AppendInfo, AppendOrigin, CutState, Freshness, LogError, PreparedAppend,
-};
-use klamm_replica::{
-    Acknowledged, Acks, Alarm, AppendError, AppendId, DeletionError, DeletionId, Effect, Effects, Event,
-    FetchBounds, FetchError,
-};
+use klamm_log::{AppendError as LogAppendError, Freshness, LogError};
+use klamm_replica::{Alarm, AppendId, DeletionError, DeletionId, Effect, Effects, Event};
 use klamm_types::{LeaderEpoch, Offset, Timestamp};
 
 use super::isr_log::IsrBefore;
-use super::{Interest, PartitionHandle, State, WaitingAppends, append, takeover};
+use super::step_io::{Records, StepIo};
+use super::{Interest, PartitionHandle, State};
 
 thread_local! {
-    /// Buffers for the new and the remaining effects of a step; empty between steps. With one pair for each partition,
-    /// they would be a tenth of a large broker's memory.
+    /// Buffers for the new and the remaining effects of a step, which are empty between steps. One pair for
+    /// each partition would take a tenth of a large broker's memory.
     static BUFFERS: Cell<(Effects, VecDeque<Effect>)> = Cell::default();
 }
 
-/// The input of a step, and its immediate results for the caller.
-#[derive(Debug, Default)]
-pub(super) struct StepIo {
-    /// The records to append.
-    append: Option<Records>,
-    /// The caller's append.
-    id: Option<AppendId>,
-    /// Whether the caller's append is acknowledged before it is on disk.
-    nobody_waits: bool,
-    /// The result of the log.
-    pub(super) appended: Option<AppendInfo>,
-    /// The error of the log.
-    pub(super) rejected: Option<LogAppendError>,
-    /// The replica's immediate response to it, if any.
-    pub(super) completed: Option<Result<Acknowledged, AppendError>>,
-    /// The caller's deletion.
-    deletion: Option<DeletionId>,
-    /// The replica's immediate response to it, if any.
-    pub(super) deleted: Option<Result<Offset, DeletionError>>,
-    /// The records of the fetch response.
-    fetched: Bytes,
-    /// The offset of their first batch.
-    fetched_base: Option<Offset>,
-    /// The end of the removed tombstones and markers, which the log takes over with these records.
-    removed_end: Offset,
-    /// The state in the fetch response, if it has one in place of records.
-    pub(super) state: Option<CutState>,
-    /// The response to a follower's fetch.
-    pub(super) follower: Option<Result<FetchBounds, FetchError>>,
-}
-
-/// Records to be appended.
-#[derive(Debug)]
-pub(super) struct Records {
-    pub(super) bytes: Bytes,
-    pub(super) origin: AppendOrigin,
-    /// With which sequence an unknown producer must begin, if not with any.
-    pub(super) first_sequence: Option<i32>,
-    /// The result of the checks, if they have been done.
-    pub(super) prepared: Option<Result<PreparedAppend, LogAppendError>>,
-}
-
-impl StepIo {
-    pub(super) fn appending(id: AppendId, acks: Acks, records: Records) -> Self {
-        let nobody_waits = acks != Acks::All;
-        Self { append: Some(records), id: Some(id), nobody_waits, ..Self::default() }
-    }
-
-    pub(super) fn deleting(id: DeletionId) -> Self {
-        Self { deletion: Some(id), ..Self::default() }
-    }
-
-    pub(super) fn restarting(state: CutState) -> Self {
-        Self { state: Some(state), ..Self::default() }
-    }
-
-    /// Records of a leader, and where the first batch of them starts.
-    pub(super) fn following(fetched: Bytes, fetched_base: Option<Offset>, removed_end: Offset) -> Self {
-        Self { fetched, fetched_base, removed_end, ..Self::default() }
-    }
-}
-
 impl PartitionHandle {
+    /// Runs a step that carries no records and has no result for the caller.
+    pub(super) fn run_event(&self, state: &mut State, event: Event) {
+        self.run(state, event, &mut StepIo::default());
+    }
+
     /// Runs one step and carries out all its effects.
     pub(super) fn run(&self, state: &mut State, event: Event, io: &mut StepIo) {
         let now = self.now();
@@ -116,13 +56,13 @@ impl PartitionHandle {
                 }
             }
             let Some(effect) = queue.pop_front() else { break };
-            let effect = state.fetch_gate.pass(effect, || must_stay_out(self));
+            let effect = state.fetch_gate.pass(effect, || self.must_stay_out());
             next = effect.and_then(|effect| self.carry_out(state, effect, io));
         }
         BUFFERS.set((effects, queue));
     }
 
-    /// Carries out one effect; the event that it must be followed by, if any.
+    /// Carries out one effect, and returns the event that reports its result, if it has one.
     fn carry_out(&self, state: &mut State, effect: Effect, io: &mut StepIo) -> Option<Event> {
         let waiters = &self.waiters;
         let context = &self.context;
@@ -134,12 +74,12 @@ impl PartitionHandle {
             Effect::TruncateTo { offset } => return Some(self.truncate_to(offset)),
             Effect::TruncateFullyAndStartAt { offset } => return Some(self.restart_at(offset)),
             Effect::RestartWithState { log_start_offset, .. } => {
-                return Some(takeover::restart_with_state(self, log_start_offset, io));
+                return Some(self.restart_with_state(log_start_offset, io));
             }
             Effect::RecordEpochStart(entry) => {
                 self.shared.log.assign_epoch_start(entry.epoch);
             }
-            Effect::Flush(_) if io.nobody_waits && self.shared.appends.lock().is_empty() => {
+            Effect::Flush(_) if io.is_acknowledged_unflushed && self.shared.appends.is_empty() => {
                 self.shared.flush_queue.request_soon(&self.shared.log);
             }
             Effect::Flush(_) => self.shared.flush_queue.request(&self.shared.log),
@@ -154,9 +94,10 @@ impl PartitionHandle {
                 self.shared.log.advance_high_watermark(offset);
                 waiters.wake(Interest::Committed);
             }
-            // The log lowered its own with the truncation.
+            // The log has already lowered its high watermark when it was truncated.
             Effect::LowerHighWatermark(_) => waiters.wake(Interest::Committed),
-            Effect::CompleteAppend { id, outcome } => complete_append(&self.shared.appends, id, outcome, io),
+            Effect::CompleteAppend { id, outcome } if io.id == Some(id) => io.completed = Some(outcome),
+            Effect::CompleteAppend { id, outcome } => self.shared.appends.complete(id, outcome),
             Effect::CompleteDeletion { id, outcome } => complete_deletion(state, id, outcome, io),
             Effect::Fetch { id, leader, fetch } => context.fetches.send(self, id, leader, fetch),
             Effect::ReportFlushed { leader, fetch } => context.fetches.report_flushed(self, leader, fetch),
@@ -164,7 +105,7 @@ impl PartitionHandle {
             Effect::RespondToFetch { bounds, .. } => io.follower = Some(Ok(bounds)),
             Effect::RejectFetch { rejection, .. } => io.follower = Some(Err(rejection)),
             Effect::ProposeIsr(proposal) => {
-                // The proposed members are witnesses from now on.
+                // From now on, the proposed members too must confirm a leader that has no session.
                 self.publish_role(state);
                 context.proposals.propose(self, proposal);
             }
@@ -205,7 +146,7 @@ impl PartitionHandle {
         let log = &self.shared.log;
         let (start, end) = (log.log_start_offset(), log.log_end_offset());
         let within = io.fetched_base.filter(|base| *base < end && start == end);
-        // A log that starts within a batch has all of it, as its leader's has.
+        // A log that starts within a batch must store the whole batch, as the leader's log does.
         if let Some(base) = within
             && let Err(error) = log.truncate_fully_and_start_at(base, self.wall())
         {
@@ -305,36 +246,23 @@ impl PartitionHandle {
         self.context.metrics.alarms.add(1);
         tracing::error!(partition = %self.partition, %alarm, "replication alarm");
     }
-}
 
-/// Sends the fetch that was held back, if the follower may catch up again.
-pub(super) fn release_fetches(partition: &PartitionHandle, state: &mut State) {
-    for effect in state.fetch_gate.release(|| must_stay_out(partition)) {
-        partition.carry_out(state, effect, &mut StepIo::default());
+    /// Sends the fetch that was held back, if the follower may catch up again.
+    pub(super) fn release_fetches(&self, state: &mut State) {
+        for effect in state.fetch_gate.release(|| self.must_stay_out()) {
+            self.carry_out(state, effect, &mut StepIo::default());
+        }
     }
-}
 
-fn complete_append(
-    appends: &WaitingAppends,
-    id: AppendId,
-    outcome: Result<Acknowledged, AppendError>,
-    io: &mut StepIo,
-) {
-    if io.id == Some(id) {
-        io.completed = Some(outcome);
-    } else if let Some(waiting) = take_waiting(appends, id) {
-        waiting.answer(outcome);
+    /// Whether this follower must not catch up, because its disk is demoted.
+    fn must_stay_out(&self) -> bool {
+        let health = self.shared.disks.current().health();
+        health.is_demoted() && {
+            let role = self.role.load();
+            !role.in_sync_replicas.contains(&self.context.node)
+                && health.should_stay_out(role.in_sync_replicas.len(), role.min_in_sync_replicas)
+        }
     }
-}
-
-/// Also frees the table once it is empty, since most partitions of a large broker are idle.
-fn take_waiting(appends: &WaitingAppends, id: AppendId) -> Option<append::Waiting> {
-    let mut appends = appends.lock();
-    let waiting = appends.remove(&id);
-    if appends.is_empty() {
-        appends.shrink_to_fit();
-    }
-    waiting
 }
 
 fn complete_deletion(
@@ -347,15 +275,5 @@ fn complete_deletion(
         io.deleted = Some(outcome);
     } else if let Some(waiting) = state.deletions.remove(&id) {
         waiting.answer(outcome);
-    }
-}
-
-/// Whether this follower must not catch up, because its disk is demoted.
-fn must_stay_out(partition: &PartitionHandle) -> bool {
-    let health = partition.shared.disks.current().health();
-    health.is_demoted() && {
-        let role = partition.role.load();
-        !role.in_sync_replicas.contains(&partition.context.node)
-            && health.should_stay_out(role.in_sync_replicas.len(), role.min_in_sync_replicas)
     }
 }

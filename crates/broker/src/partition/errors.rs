@@ -8,19 +8,19 @@ use klamm_types::{BrokerId, LeaderEpoch, Offset};
 /// Why an append was not acknowledged.
 #[derive(Debug, thiserror::Error)]
 pub enum AppendFailure {
-    /// The replica rejected it, or it was not committed. [`AppendError::is_definite`] returns whether records may have
-    /// been written.
+    /// The replica rejected the append, or could not commit it. Unless the error [is
+    /// definite](AppendError::is_definite), the records may have been written.
     #[error(transparent)]
     Replica(#[from] AppendError),
     /// The log rejected the records without writing any of them.
     #[error(transparent)]
     Log(#[from] klamm_log::AppendError),
-    /// An earlier batch is missing but will probably arrive, because this leader is new or has rejected that batch
-    /// with a temporary error. The producer should retry in order. Kafka: NOT_ENOUGH_REPLICAS.
+    /// An earlier batch is missing but will probably arrive, because this leader is new or has rejected that
+    /// batch with a temporary error. The producer should retry in order. Kafka: NOT_ENOUGH_REPLICAS.
     #[error("{0}, which may be on its way")]
     Early(ProducerError),
-    /// The records were appended before and are committed, but so long ago that their offsets are no longer known.
-    /// Kafka would respond with OUT_OF_ORDER_SEQUENCE_NUMBER.
+    /// The records were appended before and are committed, but so long ago that their offsets are no longer
+    /// known. Kafka would respond with OUT_OF_ORDER_SEQUENCE_NUMBER.
     #[error("the records were appended before; their offsets are not remembered")]
     Forgotten,
 }
@@ -70,19 +70,19 @@ pub enum NotServing {
     LogFailed,
 }
 
-/// Why a read gave nothing.
+/// Why a read returned no result.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadFailure {
     /// This replica may not respond.
     #[error(transparent)]
     NotServing(#[from] NotServing),
-    /// The log could not.
+    /// The local log could not be read, or does not have the offset.
     #[error(transparent)]
     Log(#[from] ReadError),
     /// The records are on their way from the object store.
     #[error("the records are being fetched from the object store")]
     Loading,
-    /// The last attempt to fetch them has failed.
+    /// The last attempt to load the records from the object store has failed.
     #[error(transparent)]
     Store(#[from] RemoteError),
     /// A new leader does not know yet up to where the partition is committed. Kafka: OFFSET_NOT_AVAILABLE.
@@ -90,7 +90,7 @@ pub enum ReadFailure {
         "the latest offset is not known yet: committed is {high_watermark}, the epoch began at {epoch_start}"
     )]
     OffsetNotAvailable {
-        /// The high watermark that it knows.
+        /// The high watermark that the leader knows.
         high_watermark: Offset,
         /// The offset that must be committed first.
         epoch_start: Offset,
@@ -100,7 +100,7 @@ pub enum ReadFailure {
 /// Why records were not deleted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum DeletionFailure {
-    /// The replica rejected it, or the others did not follow in time.
+    /// The replica rejected the deletion, or its followers did not carry it out in time.
     #[error(transparent)]
     Replica(#[from] DeletionError),
     /// The topic does not delete records: its `cleanup.policy` lacks `delete`. Kafka: POLICY_VIOLATION.

@@ -5,11 +5,12 @@ use klamm_types::{BrokerId, Offset};
 use super::PartitionHandle;
 
 impl PartitionHandle {
-    /// The most advanced follower among the `candidates` that are in sync and have `offset`: by its log end, then by
-    /// when it was last caught up, then by its id. `None` if there is none, or if this replica is not leader.
+    /// The most advanced follower among the `candidates` that are in sync and have `offset`: by its log end,
+    /// then by when it was last caught up, then by its id. `None` if there is none, or if this replica is not
+    /// leader.
     ///
-    /// A follower that is in sync keeps receiving the high watermark, so that its consumers make progress. One that
-    /// is not may never advance.
+    /// A follower that is in sync keeps receiving the high watermark, so that its consumers make progress.
+    /// One that is not may never advance.
     pub fn furthest_follower(&self, offset: Offset, candidates: &[BrokerId]) -> Option<BrokerId> {
         // Followers serve no consumer without a session, and theirs has probably expired too.
         if self.now() >= self.context.lease.until() {

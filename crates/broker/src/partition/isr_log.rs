@@ -20,7 +20,8 @@ impl IsrBefore {
         Some(Self { members: replica.registration()?.in_sync_replicas.clone(), proposed })
     }
 
-    /// The leader logs the change; without one, every replica does.
+    /// Logs a change of the set, if this replica leads. If the partition has no leader, every replica logs
+    /// it.
     pub(super) fn log_change(&self, partition: &TopicPartition, replica: &Replica) {
         let Some(after) = replica.registration().filter(|after| after.in_sync_replicas != self.members)
         else {

@@ -1,4 +1,4 @@
-//! How far the followers of a partition are behind, according to its leader.
+//! Reports how far the followers of a partition are behind their leader, for metrics and administrators.
 
 use klamm_types::{BrokerId, LeaderEpoch, Offset, Timestamp};
 
@@ -24,29 +24,30 @@ pub struct LeaderView {
 pub struct FollowerView {
     pub broker: BrokerId,
     pub is_in_sync: bool,
-    /// The follower had all records before this offset at its last fetch; `None` before its first fetch in this leader
-    /// epoch.
+    /// The follower had all records before this offset at its last fetch; `None` before its first fetch in
+    /// this leader epoch.
     pub end_offset: Option<Offset>,
-    /// The time since its last fetch, in milliseconds; `None` before its first fetch in this leader epoch. If
-    /// the partition is idle, this can be hours, since a fetch waits for new records.
+    /// The time since the follower's last fetch, in milliseconds; `None` before its first fetch in this
+    /// leader epoch. If the partition is idle, this can be hours, since a fetch waits for new records.
     pub fetched_ms_ago: Option<u64>,
-    /// The time since it was last caught up with the leader, in milliseconds: 0 if it is now, `None` if it never was in
-    /// this leader epoch. After `replica.lag.time.max.ms`, it is removed from the in-sync set.
+    /// The time since the follower was last caught up, in milliseconds: 0 if it is now, `None` if it never
+    /// was in this leader epoch. After `replica.lag.time.max.ms`, it is removed from the in-sync set.
     pub behind_ms: Option<u64>,
 }
 
 /// How far a follower is behind its leader.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct ReplicaLag {
-    /// The time since it was last caught up, in milliseconds. If it never was, the time since the leader was elected.
+    /// The time since the follower was last caught up, in milliseconds. If it never was, this is the time
+    /// since the leader was elected.
     pub millis: u64,
-    /// The number of offsets that it lacks. In a compacted log, these may be fewer records.
+    /// The number of offsets that the follower lacks. In a compacted log, these may be fewer records.
     pub records: u64,
 }
 
 impl LeaderView {
-    /// The lag of a follower. Until its first fetch, an in-sync follower is assumed to have only the committed records,
-    /// and any other follower to have none.
+    /// The lag of a follower. Until its first fetch, an in-sync follower is assumed to have only the
+    /// committed records, and any other follower to have none.
     pub fn lag_of(&self, follower: &FollowerView) -> ReplicaLag {
         let assumed_end = if follower.is_in_sync { self.high_watermark } else { self.log_start_offset };
         let end_offset = follower.end_offset.unwrap_or(assumed_end);
@@ -67,7 +68,7 @@ impl PartitionHandle {
         })
     }
 
-    /// `None` if the replica is not leader any more.
+    /// Returns `None` if the replica is not leader any more.
     fn view_of(&self, state: &State) -> Option<LeaderView> {
         let (replica, now) = (&state.replica, self.now());
         let in_sync = replica.isr()?.committed();

@@ -10,9 +10,9 @@ use klamm_replica::{CONFIRMED_LEASE_MS, Confirmation, Witnesses};
 use klamm_types::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionId, Timestamp, TopicId};
 use parking_lot::Mutex;
 
-/// Until when this broker may assume that no other broker has taken over its leaderships. Every successful heartbeat
-/// extends it, and partitions check it for every append. Clones share it. All times are of the broker's
-/// [`Clock`](crate::Clock).
+/// Until when this broker may assume that no other broker has taken over its leaderships. Every successful
+/// heartbeat extends it, and partitions check it for every append. Clones share it. All times are of the
+/// broker's [`Clock`](crate::Clock).
 #[derive(Clone, Debug)]
 pub struct SessionLease(Arc<Shared>);
 
@@ -25,7 +25,8 @@ struct Shared {
     interrupted_at: Mutex<Timestamp>,
     /// See [`SessionLease::renewed_at`].
     renewed_at: AtomicI64,
-    /// The last answers of the other brokers; `None` unless leaders may serve on their word.
+    /// The last answers of the other brokers; `None` unless leaders may serve when their followers confirm
+    /// them.
     confirmations: ArcSwapOption<BTreeMap<BrokerId, PeerEpochs>>,
 }
 
@@ -46,7 +47,7 @@ impl Default for SessionLease {
 }
 
 impl SessionLease {
-    /// No session: nothing is appended or served.
+    /// Returns a lease without a session, under which nothing is appended or served.
     pub fn expired() -> Self {
         Self(Arc::new(Shared {
             session_until: AtomicI64::new(i64::MIN),
@@ -57,7 +58,7 @@ impl SessionLease {
         }))
     }
 
-    /// The session lasts until `until`. It never gets shorter by this.
+    /// Extends the session to `until`, unless it lasts longer already.
     pub fn extend(&self, until: Timestamp) {
         self.0.session_until.fetch_max(until.0, Ordering::AcqRel);
     }
@@ -71,7 +72,7 @@ impl SessionLease {
         }
     }
 
-    /// When the last heartbeat was sent that extended the session.
+    /// The time at which the last heartbeat that extended the session was sent.
     pub(crate) fn renewed_at(&self) -> Timestamp {
         Timestamp(self.0.renewed_at.load(Ordering::Acquire))
     }
@@ -85,7 +86,8 @@ impl SessionLease {
         self.0.confirmations.store(answers.map(Arc::new));
     }
 
-    /// Until when the leader of a partition may serve without a session, because its followers have confirmed it.
+    /// Until when the leader of a partition may serve without a session, because its followers have confirmed
+    /// it.
     pub(super) fn confirmed_until(
         &self,
         partition: (TopicId, PartitionId),
@@ -102,28 +104,30 @@ impl SessionLease {
         Some(witnesses.confirmed_at(now, answer_of)?.plus_millis(CONFIRMED_LEASE_MS).min(limit))
     }
 
-    /// The session is known to have ended before its timeout.
+    /// Ends the session, which is known to have ended before its timeout.
     pub fn end(&self) {
         self.0.session_until.store(i64::MIN, Ordering::Release);
         self.set_confirmations(None);
     }
 
-    /// The broker may have been fenced at `at`. Ends the session until a later heartbeat has its response.
+    /// Ends the session because the broker may have been fenced at `at`. Only a later heartbeat renews it.
     pub(crate) fn interrupt(&self, at: Timestamp) {
         let mut interrupted_at = self.0.interrupted_at.lock();
         *interrupted_at = at.max(*interrupted_at);
         self.end();
     }
 
-    /// Lets the lease expire at `limit` at the latest, unless this is called again. A broker that other brokers may
-    /// report as unresponsive calls it regularly, so that it accepts nothing when it continues after a pause.
+    /// Lets the lease expire at `limit` at the latest, unless this is called again. A broker that other
+    /// brokers may report as unresponsive calls it regularly, so that it accepts nothing when it continues
+    /// after a pause.
     pub(crate) fn limit(&self, limit: Option<Timestamp>) {
         self.0.limit.store(limit.map_or(i64::MAX, |limit| limit.0), Ordering::Release);
     }
 
     /// When the lease expires.
     pub fn until(&self) -> Timestamp {
-        // In this order: after a pause, the session is interrupted before the limit is raised.
+        // The limit is read first, because after a pause the session is interrupted before the limit is
+        // raised.
         let limit = self.0.limit.load(Ordering::Acquire);
         Timestamp(limit.min(self.0.session_until.load(Ordering::Acquire)))
     }

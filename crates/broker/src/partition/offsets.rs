@@ -1,4 +1,4 @@
-//! Questions about offsets: by time, by name, by leader epoch.
+//! Looks up offsets in the local log for ListOffsets and OffsetForLeaderEpoch, without the partition's lock.
 
 use klamm_log::TimestampedOffset;
 use klamm_types::{EpochEndOffset, LeaderEpoch, Offset, Timestamp};
@@ -42,13 +42,14 @@ impl From<TimestampedOffset> for ListedOffset {
 }
 
 impl PartitionReader {
-    /// Looks up an offset for a consumer; `None` if no record matches. May read the disk, and decompress a batch, for
-    /// [`OffsetQuery::At`] and [`OffsetQuery::MaxTimestamp`].
+    /// Looks up an offset for a consumer; `None` if no record matches. May read the disk, and decompress a
+    /// batch, for [`OffsetQuery::At`] and [`OffsetQuery::MaxTimestamp`].
     ///
     /// # Errors
-    /// [`ReadFailure`]; [`ReadFailure::OffsetNotAvailable`] for all queries except the earliest offsets, if a new
-    /// leader does not know yet what is committed. [`ReadError::Remote`](klamm_log::ReadError::Remote) if a
-    /// [`RemoteReader`](super::RemoteReader) must search.
+    /// [`ReadFailure::OffsetNotAvailable`] means that a new leader does not know yet what is committed;
+    /// queries for the earliest and the tiered offsets never get it.
+    /// [`ReadError::Remote`](klamm_log::ReadError::Remote) means that a [`RemoteReader`](super::RemoteReader)
+    /// must search.
     pub fn list_offset(
         &self,
         query: OffsetQuery,
@@ -99,7 +100,8 @@ impl PartitionReader {
         ListedOffset { timestamp: Timestamp::NONE, offset, leader_epoch }
     }
 
-    /// The offset before or after the end of the uploads. A compacted topic has neither: clients never read its copy.
+    /// The last uploaded offset, or the first one that is not uploaded. A compacted topic has neither, since
+    /// clients never read its copy in the store.
     fn upload_offset(&self, query: OffsetQuery, log_start: Offset) -> Option<Offset> {
         if !self.log.config().trims_locally() {
             return None;

@@ -10,26 +10,27 @@ use crate::partition::PartitionHandle;
 
 /// Sends the fetches of followers to their leaders.
 ///
-/// Every call is made with the partition's lock held, so an implementation must not block or call into a partition.
-/// The result of each fetch is reported by [`PartitionHandle::on_fetch_answer`], with [`FetchOutcome::Unreachable`]
-/// if the leader did not respond, unless the fetch was replaced or cancelled.
+/// Every call is made with the partition's lock held, so an implementation must not block or call into a
+/// partition. The result of each fetch is reported by [`PartitionHandle::on_fetch_answer`], with
+/// [`FetchOutcome::Unreachable`] if the leader did not respond, unless the fetch was replaced or cancelled.
 pub trait FollowerFetches: Send + Sync + fmt::Debug {
-    /// Asks `leader` for the records that follow `fetch.offset`. It replaces any earlier fetch of the partition.
+    /// Asks `leader` for the records that follow `fetch.offset`. It replaces any earlier fetch of the
+    /// partition.
     fn send(&self, partition: &PartitionHandle, id: FetchId, leader: BrokerId, fetch: FollowerFetch);
 
     /// Sends `leader` the outstanding fetch with a higher flushed offset, for
     /// [`PartitionHandle::on_follower_flushed`].
     fn report_flushed(&self, partition: &PartitionHandle, leader: BrokerId, fetch: FollowerFetch);
 
-    /// The response to the fetch is no longer needed.
+    /// Cancels a fetch whose response is no longer needed.
     fn cancel(&self, partition: &PartitionHandle, id: FetchId);
 }
 
 /// Sends proposals of in-sync sets to the controller.
 ///
 /// The same rules as for [`FollowerFetches`] apply. The result of each proposal is reported by
-/// [`PartitionHandle::on_isr_answer`], with [`IsrResponse::Lost`](klamm_replica::IsrResponse::Lost) if it is unknown, and
-/// each attempt is delivered to the controller at most once.
+/// [`PartitionHandle::on_isr_answer`], with [`IsrResponse::Lost`](klamm_replica::IsrResponse::Lost) if it is
+/// unknown, and each attempt is delivered to the controller at most once.
 pub trait IsrProposals: Send + Sync + fmt::Debug {
     fn propose(&self, partition: &PartitionHandle, proposal: IsrProposal);
 }
@@ -37,10 +38,10 @@ pub trait IsrProposals: Send + Sync + fmt::Debug {
 /// The result of a fetch.
 #[derive(Clone, Debug)]
 pub enum FetchOutcome {
-    /// The leader answered.
+    /// The leader sent records, or at least its offsets.
     Records {
-        /// Batches from the one that contains the requested offset; empty if there were none in time. The last one
-        /// may be cut off.
+        /// Batches from the one that contains the requested offset; empty if there were none in time. The
+        /// last one may be cut off.
         records: Bytes,
         /// The leader's high watermark.
         high_watermark: Offset,
@@ -53,13 +54,14 @@ pub enum FetchOutcome {
     },
     /// The requested records are in the object store.
     Tiered {
-        /// A [`CutState`](klamm_log::CutState): where the follower continues, with which epochs and producers.
+        /// The bytes of a [`CutState`](klamm_log::CutState): the offset at which the follower continues, with
+        /// the epochs and the producers at that offset.
         state: Bytes,
         /// The leader's first offset.
         log_start_offset: Offset,
     },
     /// The leader returned an error.
     Rejected(FetchError),
-    /// No response: the connection was lost, it did not arrive in time, or it is invalid.
+    /// There is no response: the connection was lost, or the response was late or invalid.
     Unreachable,
 }

@@ -1,42 +1,23 @@
-//! Reading for consumers. No lock is taken.
+//! Reads the local log for consumers, without the partition's lock. `read/remote.rs` continues a read in the
+//! object store.
 
 mod remote;
 mod slice;
 
-use klamm_log::{FetchIsolation, ReadError, ReadOutcome};
+use klamm_log::{ReadError, ReadOutcome};
 use klamm_types::{EpochEndOffset, LeaderEpoch, Offset};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 pub use self::remote::RemoteReader;
 pub use self::slice::RecordSlice;
-use super::{PartitionReader, ReadFailure};
-
-/// How far a consumer may see.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ReadIsolation {
-    /// To the high watermark.
-    ReadUncommitted,
-    /// To the last stable offset; aborted transactions come along.
-    ReadCommitted,
-}
-
-/// Which replica may respond.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ReadFrom {
-    /// Only the leader.
-    Leader,
-    /// A follower, too (KIP-392).
-    AnyReplica,
-}
+use super::{PartitionReader, ReadFailure, ReadFrom, ReadIsolation};
 
 #[derive(Clone, Copy, Debug)]
 pub struct ReadRequest {
     pub offset: Offset,
-    /// The most bytes, but at least one whole batch if there is one.
+    /// The maximum size of the result. The first batch is returned whole even if it is larger.
     pub bytes_max: usize,
-    /// How far it may see.
     pub isolation: ReadIsolation,
-    /// Which replica may respond.
     pub from: ReadFrom,
     /// The leader epoch that the consumer knows, if sent.
     pub leader_epoch: Option<LeaderEpoch>,
@@ -49,30 +30,14 @@ pub struct PartitionRead {
     /// The records and the bounds at the time of the read. The records are read from the file by
     /// [`LogSlice::read_into`](klamm_log::LogSlice::read_into).
     pub outcome: ReadOutcome,
-    /// Set if the consumer's history diverges from this log: the end of the newest epoch that both have. There are no
-    /// records then.
+    /// Set if the consumer's history diverges from this log: the end of the newest epoch that both have.
+    /// There are no records then.
     pub diverging: Option<EpochEndOffset>,
 }
 
-impl ReadIsolation {
-    fn bound(self) -> FetchIsolation {
-        match self {
-            Self::ReadUncommitted => FetchIsolation::HighWatermark,
-            Self::ReadCommitted => FetchIsolation::LastStable,
-        }
-    }
-
-    /// The end of what a consumer may see.
-    pub(super) fn end_of(self, bounds: &ReadOutcome) -> Offset {
-        match self {
-            Self::ReadUncommitted => bounds.high_watermark,
-            Self::ReadCommitted => bounds.last_stable_offset,
-        }
-    }
-}
-
 impl ReadRequest {
-    /// The same read after a gap that ends at `offset`. The consumer's epoch says nothing about the gap.
+    /// Returns the same request for the records after a gap that ends at `offset`. It drops the consumer's
+    /// epoch, which says nothing about the gap.
     fn continued_at(&self, offset: Offset) -> Self {
         let last_fetched_epoch = self.last_fetched_epoch.filter(|_| offset == self.offset);
         Self { offset, last_fetched_epoch, ..*self }
@@ -80,12 +45,11 @@ impl ReadRequest {
 }
 
 impl PartitionReader {
-    /// Reads for a consumer. May read the disk.
+    /// Reads records for a consumer. May read the disk.
     ///
     /// # Errors
-    /// [`ReadFailure::NotServing`]; [`ReadFailure::Log`], with
-    /// [`ReadError::OutOfRange`](klamm_log::ReadError::OutOfRange) for an offset outside of the log, and with
-    /// [`ReadError::Remote`] for one that a [`RemoteReader`] must read.
+    /// [`ReadError::OutOfRange`] means that the offset is outside of the log, and [`ReadError::Remote`] that
+    /// a [`RemoteReader`] must read it.
     pub fn read(&self, request: &ReadRequest) -> Result<PartitionRead, ReadFailure> {
         let read = self.read_ahead(request)?;
         self.count_bytes_out(read.outcome.slice.as_ref().map_or(0, klamm_log::LogSlice::len));
@@ -148,7 +112,8 @@ impl PartitionReader {
         }
     }
 
-    /// The published bounds of the log, without records. Each is true, and they are in order.
+    /// The published offsets of the log, without records. They are read one by one, and then capped so that
+    /// they are in order.
     pub fn bounds(&self) -> ReadOutcome {
         let log = &self.log;
         let log_end_offset = log.log_end_offset();
@@ -163,7 +128,8 @@ impl PartitionReader {
         }
     }
 
-    /// The log's start follows the pointer's a moment later. Remote records below the pointer's are gone already.
+    /// The first offset that can be read. The log's own start follows the tier pointer's a moment later, but
+    /// remote records below the pointer's start may be gone already.
     fn log_start_offset(&self) -> Offset {
         let Some(remote) = self.log.remote_offsets() else { return self.log.log_start_offset() };
         self.tier_pointer().map_or(remote.start, |pointer| pointer.start.clamp(remote.start, remote.end))

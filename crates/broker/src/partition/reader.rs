@@ -1,4 +1,4 @@
-//! The part of a partition that is readable without its lock.
+//! The part of a partition that is readable without its lock, and the checks whether it may serve a client.
 
 use std::sync::Arc;
 
@@ -11,7 +11,8 @@ use super::waiters::{Interest, PartitionWakeUp, Waiters, WakeTarget, Watch};
 use super::{NotServing, PartitionContext, ReadFrom, Role};
 use crate::metrics::Counter;
 
-/// The published state of one replica: its role and the log as far as it is written. Nothing here changes the replica.
+/// The published state of one replica: its role and the log as far as it is written. Nothing here changes the
+/// replica.
 pub struct PartitionReader {
     pub(super) topic: TopicId,
     pub(super) partition: TopicPartition,
@@ -49,7 +50,8 @@ impl PartitionReader {
         self.role.load_full()
     }
 
-    /// What the object store has of the partition, according to the last image; `None` if it was never tiered.
+    /// The partition's records in the object store, according to the last image; `None` if it was never
+    /// tiered.
     pub fn tier_pointer(&self) -> Option<TierPointer> {
         self.tier_pointer.load().as_deref().copied()
     }
@@ -60,30 +62,32 @@ impl PartitionReader {
         }
     }
 
-    /// Has `wake_up` woken whenever something happens that `interest` names, until the returned [`Watch`] is dropped.
+    /// Wakes `wake_up` at each change that `interest` names, until the returned [`Watch`] is dropped.
     /// Register before checking the condition, or a wake-up may be missed.
     pub fn watch(&self, interest: Interest, wake_up: &PartitionWakeUp) -> Watch {
         self.watch_with(interest, wake_up.as_target())
     }
 
-    /// Like [`watch`](Self::watch), for a caller that waits for many partitions and must know which one changed.
+    /// Like [`watch`](Self::watch), for a caller that waits for many partitions and must know which one
+    /// changed.
     pub fn watch_with(&self, interest: Interest, target: Arc<dyn WakeTarget>) -> Watch {
         self.waiters.watch(interest, target)
     }
 
-    /// Whether this replica may serve a consumer, with the same checks as [`read`](Self::read).
+    /// Fails unless this replica may serve a consumer, with the same checks as [`read`](Self::read).
     pub fn check_serving(&self, leader_epoch: Option<LeaderEpoch>, from: ReadFrom) -> Result<(), NotServing> {
         self.role.load().check(leader_epoch, from)?;
         self.check_lease(self.now())
     }
 
-    /// Whether this replica is still leader in `epoch`, and no other one can have taken over.
+    /// Fails unless this replica is still leader in `epoch`, and no other one can have taken over.
     pub fn check_leads(&self, epoch: LeaderEpoch) -> Result<(), NotServing> {
         self.role.load().check(Some(epoch), ReadFrom::Leader)?;
         self.check_lease(self.now())
     }
 
-    /// Fails if the broker's session with the controller has expired, unless this is a leader that its followers confirm.
+    /// Fails if the broker's session with the controller has expired, unless this is a leader that its
+    /// followers confirm.
     pub(super) fn check_lease(&self, now: Timestamp) -> Result<(), NotServing> {
         match now < self.context.lease.until() || self.confirmed_until(now).is_some_and(|until| now < until) {
             true => Ok(()),
@@ -91,8 +95,10 @@ impl PartitionReader {
         }
     }
 
-    /// The lease for an append, and when to acknowledge it. A confirmation is about the past, so without a session a
-    /// successor may lead already. Then `acks=1` waits for the followers too, and loses nothing.
+    /// Returns when an append is acknowledged, and until when it may be accepted.
+    ///
+    /// The followers' confirmation is about the past, so without a session a successor may lead already. An
+    /// append with `acks=1` then waits for the followers too, so that it cannot be lost.
     pub(super) fn lease_for(&self, acks: Acks) -> (Acks, Timestamp) {
         let now = self.now();
         let session = self.context.lease.until();
@@ -109,8 +115,8 @@ impl PartitionReader {
         self.context.lease.confirmed_until(partition, self.role.load().witnesses.as_ref()?, now)
     }
 
-    /// Whether a follower may lag, as far as can be checked without the partition's lock: not if all replicas are in
-    /// sync and the whole log is committed.
+    /// Whether a follower may lag, as far as can be checked without the partition's lock. None does if all
+    /// replicas are in sync and the whole log is committed.
     pub(crate) fn may_have_lag(&self) -> bool {
         let role = self.role.load();
         let log = &self.log;

@@ -1,4 +1,6 @@
-//! Handles fetch requests, fetch responses and ISR responses.
+//! Both sides of replication in a partition: a leader's handling of fetches and of the controller's ISR
+//! responses, and a follower's handling of fetch responses. `replication/` has the network code that calls
+//! these.
 
 use std::collections::BTreeSet;
 
@@ -6,19 +8,18 @@ use klamm_log::{FetchIsolation, Freshness, LogSlice, ReadError};
 use klamm_record::{BatchError, Batches};
 use klamm_replica::{
     CompactedLog, Event, FetchBounds, FetchError, FetchId, FetchResponse, FetchedRecords, FollowerFetch,
-    FollowerFetchId, IsrResponse, ProposalId, RemovalCheck,
+    FollowerFetchId, Input, IsrResponse, ProposalId, RemovalCheck,
 };
 use klamm_types::{BrokerId, EpochEntry, Offset};
 
-use super::effects::StepIo;
-use super::lock::{self, News};
-use super::{FetchOutcome, PartitionHandle, takeover};
+use super::step_io::StepIo;
+use super::{FetchOutcome, PartitionHandle};
 
 impl PartitionHandle {
     /// Handles a follower's fetch: records its position, and returns the bounds for
-    /// [`read_for_follower`](Self::read_for_follower). If there is nothing to read, hold the response, and get new
-    /// bounds from [`check_follower_fetch`](Self::check_follower_fetch) when the partition has changed
-    /// ([`watch`](Self::watch) with [`Interest::Anything`](super::Interest::Anything)).
+    /// [`read_for_follower`](Self::read_for_follower). If there is nothing to read, hold the response, and
+    /// get new bounds from [`check_follower_fetch`](Self::check_follower_fetch) when the partition has
+    /// changed ([`watch`](Self::watch) with [`Interest::Anything`](super::Interest::Anything)).
     pub fn on_follower_fetch(&self, fetch: &FollowerFetch) -> Result<FetchBounds, FetchError> {
         let Ok(mut state) = self.enter() else { return Err(FetchError::LogFailed) };
         state.last_id += 1;
@@ -31,13 +32,10 @@ impl PartitionHandle {
 
     /// Records that a follower has flushed more since it sent this fetch.
     pub fn on_follower_flushed(&self, fetch: &FollowerFetch) {
-        let fetch = *fetch;
-        lock::on_news(self, News::FollowerFlushed(fetch.broker), move |this, state| {
-            this.run(state, Event::FollowerFlushed(fetch), &mut StepIo::default());
-        });
+        self.submit(Input::FollowerFlushed(*fetch));
     }
 
-    /// New bounds for a fetch whose response was held, without recording the fetch again.
+    /// Returns new bounds for a fetch whose response was held, without recording the fetch again.
     pub fn check_follower_fetch(&self, fetch: &FollowerFetch) -> Result<FetchBounds, FetchError> {
         match self.enter() {
             Ok(state) => state.replica.check_fetch(fetch),
@@ -45,11 +43,11 @@ impl PartitionHandle {
         }
     }
 
-    /// The records for a follower within `bounds`: at least one complete batch if there is one. Takes no lock; may
-    /// read the disk.
+    /// Reads the records for a follower within `bounds`: at least one complete batch if there is one. Takes
+    /// no lock, and may read the disk.
     ///
     /// # Errors
-    /// [`ReadError`]; [`ReadError::OutOfRange`] if the log has changed since the bounds were computed: get new ones
+    /// [`ReadError::OutOfRange`] means that the log has changed since the bounds were computed. Get new ones
     /// from [`check_follower_fetch`](Self::check_follower_fetch).
     pub fn read_for_follower(
         &self,
@@ -62,24 +60,29 @@ impl PartitionHandle {
         Ok(slice)
     }
 
-    /// Handles the result of this follower's fetch. With one log directory, records are checked and written before
-    /// this returns. After an error the log may be truncated, which waits for the disk, so pass errors on a blocking
-    /// thread.
+    /// Handles the result of this follower's fetch. With one log directory, records are checked and written
+    /// before this returns. After an error the log may be truncated, which waits for the disk, so pass errors
+    /// on a blocking thread.
     pub fn on_fetch_answer(&self, id: FetchId, outcome: FetchOutcome) {
         match &outcome {
-            FetchOutcome::Records { records, .. } if records.is_empty() => complete_fetch(self, id, outcome),
+            FetchOutcome::Records { records, .. } if records.is_empty() => self.complete_fetch(id, outcome),
             FetchOutcome::Records { removed_end, high_watermark, .. }
-                if compacted(self).check(*removed_end, *high_watermark) == RemovalCheck::Outdated =>
+                if self.compacted().check(*removed_end, *high_watermark) == RemovalCheck::Outdated =>
             {
-                // Emptying the log waits for the disk. Its result is a new fetch.
+                // Emptying the log waits for the disk. The replica sends its next fetch only afterwards.
                 let partition = self.clone();
                 drop(tokio::task::spawn_blocking(move || {
-                    lock::write_fetched(&partition, move |this| complete_fetch(this, id, outcome));
+                    partition.write_fetched(move |this| this.complete_fetch(id, outcome));
                 }));
             }
-            FetchOutcome::Unreachable => complete_fetch(self, id, outcome),
-            _ => lock::write_fetched(self, move |this| complete_fetch(this, id, outcome)),
+            FetchOutcome::Unreachable => self.complete_fetch(id, outcome),
+            _ => self.write_fetched(move |this| this.complete_fetch(id, outcome)),
         }
+    }
+
+    fn complete_fetch(&self, fetch: FetchId, outcome: FetchOutcome) {
+        let (answer, records) = self.fetch_answer(outcome);
+        self.submit(Input::FetchCompleted { fetch, answer, records });
     }
 
     /// Checks a response before the lock is taken. Damaged records count as a missing response.
@@ -89,7 +92,7 @@ impl PartitionHandle {
                 return (FetchResponse::Rejected(rejection), StepIo::default());
             }
             FetchOutcome::Tiered { state, log_start_offset } => {
-                return takeover::tiered_answer(self, &state, log_start_offset);
+                return self.tiered_answer(&state, log_start_offset);
             }
             FetchOutcome::Unreachable => return (FetchResponse::Unreachable, StepIo::default()),
             FetchOutcome::Records {
@@ -100,7 +103,7 @@ impl PartitionHandle {
                 removed_end,
             } => (records, high_watermark, log_start_offset, log_end_offset, removed_end),
         };
-        let RemovalCheck::Continue { removed_end } = compacted(self).check(removed_end, high_watermark)
+        let RemovalCheck::Continue { removed_end } = self.compacted().check(removed_end, high_watermark)
         else {
             tracing::warn!(
                 partition = %self.partition, %removed_end,
@@ -122,7 +125,8 @@ impl PartitionHandle {
         let (start, end) = (log.log_start_offset(), log.log_end_offset());
         let fetched_base = surveyed.epoch_starts.first().map(|first| first.start_offset);
         if let Some(first) = surveyed.epoch_starts.first_mut().filter(|_| start == end) {
-            // A log that was restarted may begin within a batch. Only the part from there on concerns the replica.
+            // A log that was restarted may begin within a batch. Only the part from there on concerns the
+            // replica.
             first.start_offset = first.start_offset.max(end);
         }
         let described = FetchedRecords {
@@ -135,36 +139,29 @@ impl PartitionHandle {
         (FetchResponse::Records(described), StepIo::following(records, fetched_base, removed_end))
     }
 
-    /// A proposal of this leader was answered.
+    /// Handles the controller's response to this leader's proposal of an in-sync set.
     pub fn on_isr_answer(&self, proposal: ProposalId, answer: IsrResponse) {
-        self.step(move |this, state| {
-            this.run(state, Event::IsrProposalCompleted { proposal, answer }, &mut StepIo::default());
-        });
+        self.submit(Input::IsrProposalCompleted { proposal, answer });
+    }
+
+    fn compacted(&self) -> CompactedLog {
+        let log = self.log();
+        CompactedLog {
+            local_start_offset: log.local_start_offset(),
+            log_end_offset: log.log_end_offset(),
+            removed_end: Freshness(log).removed_end(),
+        }
     }
 }
 
 /// Sets the active brokers that this one cannot reach.
 pub(crate) fn set_unreachable(partition: &PartitionHandle, unreachable: &BTreeSet<BrokerId>) {
-    let unreachable = unreachable.clone();
-    lock::on_news(partition, News::Unreachable, move |this, state| {
-        if *state.replica.unreachable() != unreachable {
-            this.run(state, Event::ReachabilityChanged { unreachable }, &mut StepIo::default());
-        }
-    });
-}
-
-fn compacted(partition: &PartitionHandle) -> CompactedLog {
-    let log = partition.log();
-    CompactedLog {
-        local_start_offset: log.local_start_offset(),
-        log_end_offset: log.log_end_offset(),
-        removed_end: Freshness(log).removed_end(),
-    }
+    partition.submit(Input::ReachabilityChanged(unreachable.clone()));
 }
 
 /// A summary of a leader's records.
 struct Surveyed {
-    /// Bytes of the whole batches.
+    /// The size of the complete batches.
     bytes: usize,
     end_offset: Option<Offset>,
     epoch_starts: Vec<EpochEntry>,
@@ -188,11 +185,4 @@ fn survey(records: &[u8]) -> Result<Surveyed, BatchError> {
         surveyed.bytes += header.size();
     }
     Ok(surveyed)
-}
-
-fn complete_fetch(partition: &PartitionHandle, id: FetchId, outcome: FetchOutcome) {
-    let (answer, mut io) = partition.fetch_answer(outcome);
-    partition.step(move |this, state| {
-        this.run(state, Event::FetchCompleted { fetch: id, answer }, &mut io);
-    });
 }

@@ -1,11 +1,20 @@
-//! The state of a replica that is visible without its lock.
+//! The role of a replica, which the partition publishes after a step so that readers need no lock.
 
 use klamm_replica::{IsrState, Registration, Replica, Witnesses};
 use klamm_types::{BrokerId, LeaderEpoch, Offset, PartitionEpoch, Timestamp};
 
-use super::{NotServing, PartitionHandle, ReadFrom, State};
+use super::{NotServing, PartitionHandle, State};
 
-/// The part that a replica plays, as of its last step.
+/// Which replicas may serve a read.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ReadFrom {
+    /// Only the leader may.
+    Leader,
+    /// A follower may too (KIP-392).
+    AnyReplica,
+}
+
+/// The role of a replica as of its last step. While the partition is suspended, it shows no leader.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Role {
     /// The leader, as far as this replica knows; `None` if there is none.
@@ -20,9 +29,10 @@ pub struct Role {
     pub epoch_start_offset: Offset,
     /// Whether the log is out of service.
     pub is_failed: bool,
-    /// Whether it refuses to follow a leader that lacks committed records.
+    /// Whether this replica refuses to follow a leader that lacks committed records.
     pub is_halted: bool,
-    /// Whether it is elected, but must first take over the records in the object store. `leader` is `None` meanwhile.
+    /// Whether this replica is elected, but must first take over the records in the object store. `leader` is
+    /// `None` meanwhile.
     pub awaits_tiered_records: bool,
     /// Whether this broker has a replica at all.
     pub is_assigned: bool,
@@ -34,7 +44,7 @@ pub struct Role {
     pub min_in_sync_replicas: usize,
     /// The followers that can confirm this leader while the broker has no session.
     pub witnesses: Option<Witnesses>,
-    /// When this replica took its part in this leader epoch, on the broker's clock.
+    /// When this replica took its role in this leader epoch, on the broker's clock.
     pub since: Timestamp,
 }
 
@@ -126,14 +136,14 @@ impl PartitionHandle {
         let node = self.context.node;
         let mut new = Role::of(&state.replica, node, config_minimum);
         let old = self.role.load();
-        let target = !new.continues(&old);
-        new.since = if target { self.now() } else { old.since };
+        let is_new_role = !new.continues(&old);
+        new.since = if is_new_role { self.now() } else { old.since };
         if **old == new {
             return;
         }
         self.count_isr_change(&old, &new);
         self.role.store(std::sync::Arc::new(new));
-        if target {
+        if is_new_role {
             self.waiters.wake(super::Interest::Committed);
         }
     }

@@ -1,9 +1,10 @@
-//! One timer for all partitions.
+//! Ticks all partitions of a broker from one task, so that idle partitions cost no timer of the runtime.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::sync::Arc;
 
+use klamm_replica::Input;
 use klamm_types::Timestamp;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -11,8 +12,8 @@ use tokio::sync::Notify;
 use super::{PartitionHandle, WeakPartition};
 use crate::clock::Clock;
 
-/// When each partition needs its next tick. Partitions for which time alone changes nothing are not included. Clones
-/// share it.
+/// The times at which partitions need their next tick. A partition in which time alone changes nothing has no
+/// entry. Clones share the entries.
 #[derive(Clone, Debug)]
 pub(crate) struct PartitionTimers(Arc<Shared>);
 
@@ -23,7 +24,7 @@ struct Shared {
     earlier: Notify,
 }
 
-/// Ordered by time alone.
+/// A timer. Entries are compared by their time alone.
 #[derive(Debug)]
 struct Entry {
     at: Timestamp,
@@ -55,7 +56,7 @@ impl PartitionTimers {
         Self(Arc::new(Shared { clock, heap: Mutex::default(), earlier: Notify::new() }))
     }
 
-    /// Has `partition` ticked at `at` or soon after. Called with its lock held.
+    /// Schedules a tick of `partition` at `at` or soon after. The caller holds the partition's lock.
     pub(crate) fn set(&self, at: Timestamp, partition: &PartitionHandle) {
         let mut heap = self.0.heap.lock();
         let is_earliest = heap.peek().is_none_or(|Reverse(first)| at < first.at);
@@ -71,9 +72,10 @@ impl PartitionTimers {
         loop {
             while let Some(entry) = self.take_due() {
                 if let Some(partition) = entry.partition.upgrade() {
-                    partition.on_wakeup(entry.at);
+                    partition.submit(Input::TimerExpired(entry.at));
                 }
-                // The timers of all partitions may be due at once, and the thread also serves clients and pings.
+                // The timers of all partitions may be due at once, and the thread also serves clients and
+                // pings.
                 tokio::task::coop::consume_budget().await;
             }
             let earlier = self.0.earlier.notified();

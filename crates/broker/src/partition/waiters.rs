@@ -9,14 +9,15 @@ use tokio::sync::Notify;
 /// The kind of change to wait for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Interest {
-    /// Something new to see for a consumer: the high watermark or the last stable offset has moved, or who leads.
+    /// A change that concerns consumers: the high watermark, the last stable offset or the leader has
+    /// changed.
     Committed,
-    /// Something new to see for a follower: the log end, the log start or the high watermark has moved, or who leads.
+    /// A change that concerns followers: any of those, or the log end or the log start has moved.
     Anything,
 }
 
-/// Wakes a task that waits for any number of partitions. A wake-up while the task is not waiting is kept: check the
-/// condition, wait, then check again. Clones share it.
+/// Wakes a task that waits for any number of partitions. A wake-up while the task is not waiting is kept:
+/// check the condition, wait, then check again. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub struct PartitionWakeUp(Arc<Notify>);
 
@@ -29,20 +30,19 @@ impl PartitionWakeUp {
         self.0.notify_one();
     }
 
-    /// The sleeper, for partitions to wake.
     pub(crate) fn as_target(&self) -> Arc<dyn WakeTarget> {
         Arc::clone(&self.0) as Arc<dyn WakeTarget>
     }
 
-    /// Returns once it has been woken since this last returned. Of several that wait, one returns.
+    /// Waits for a wake-up since the last return of this method. If several tasks wait, only one returns.
     pub async fn woken(&self) {
         self.0.notified().await;
     }
 }
 
-/// Something that a partition can wake: by itself, or as one of many that share a sleeper.
+/// Something that a partition can wake, such as a request or one partition's entry in a fetch session.
 pub trait WakeTarget: Send + Sync + fmt::Debug {
-    /// Called with the partition's lock held, so it must not block.
+    /// This is called with the partition's lock held, so it must not block.
     fn wake(&self);
 }
 
@@ -60,7 +60,7 @@ pub(crate) struct Waiters {
     slots: Mutex<Slots>,
 }
 
-/// Stops waiting when it is dropped.
+/// The registration of a waiter, which ends when this is dropped.
 #[derive(Debug)]
 #[must_use = "the waiting ends when this is dropped"]
 pub struct Watch {
@@ -85,7 +85,7 @@ impl Waiters {
         Watch { waiters: Arc::clone(self), slot }
     }
 
-    /// Wakes who waits for `what`; a change for consumers is one for followers, too.
+    /// Wakes the waiters for `what`. A change for consumers also wakes followers.
     pub(crate) fn wake(&self, what: Interest) {
         for (interest, target) in self.lock().iter().flatten() {
             if what == Interest::Committed || *interest == Interest::Anything {

@@ -1,4 +1,7 @@
-//! What this broker knows about the bucket's owner and its newest backup.
+//! Caches whether this cluster owns the bucket, and how new the bucket's newest backup of the metadata is.
+//!
+//! Uploads need the ownership, so that two clusters never write to one bucket. Deletions need the backup, so
+//! that a restore never refers to a deleted object.
 
 use std::sync::Arc;
 
@@ -9,17 +12,20 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::error::BucketError;
+use super::host::TierHost;
 use super::{Tier, millis};
-use crate::replica_manager::ReplicaManager;
+use crate::clock::Clock;
 
-/// Offsets of the metadata log are comparable only within one of these.
+/// One history of the metadata log: the quorum's id, and the offset of its last restore. Metadata offsets are
+/// comparable only within one lineage.
 type Lineage = (Option<QuorumId>, Option<Offset>);
 
 pub(super) struct Bucket {
     tier: Arc<Tier>,
-    replicas: Arc<ReplicaManager>,
+    host: Arc<dyn TierHost>,
+    clock: Clock,
     ownership: Ownership,
-    /// Held during a check, so that all uploads share it.
+    /// This lock is held during a check, so that concurrent uploads share one.
     checking: tokio::sync::Mutex<()>,
     checked: Mutex<Option<Check>>,
     backup: Mutex<Option<(Lineage, Offset)>>,
@@ -34,11 +40,12 @@ struct Check {
 }
 
 impl Bucket {
-    pub(super) fn new(tier: Arc<Tier>, replicas: Arc<ReplicaManager>) -> Self {
+    pub(super) fn new(tier: Arc<Tier>, host: Arc<dyn TierHost>, clock: Clock) -> Self {
         Self {
             ownership: Ownership::new(tier.store().clone()),
             tier,
-            replicas,
+            host,
+            clock,
             checking: tokio::sync::Mutex::new(()),
             checked: Mutex::default(),
             backup: Mutex::default(),
@@ -46,11 +53,12 @@ impl Bucket {
         }
     }
 
-    /// Whether this cluster has owned the bucket recently. An upload that comes too late only leaves garbage.
+    /// Fails unless this cluster has owned the bucket recently. A cached answer is enough, since an upload
+    /// after a change of the owner only leaves unused objects.
     pub(super) async fn confirm(&self) -> Result<(), BucketError> {
         let _checking = self.checking.lock().await;
-        let clock = self.replicas.context.clock;
-        let image = self.replicas.image();
+        let clock = self.clock;
+        let image = self.host.image();
         let lineage = lineage(&image);
         let known = self.checked.lock().clone();
         if let Some(known) = known.filter(|known| known.lineage == lineage && clock.now() < known.valid_until)
@@ -68,12 +76,13 @@ impl Bucket {
         result
     }
 
-    /// A call has failed. Until the store responds again, uploads fail before they have read their records.
+    /// Forgets a successful check after a call to the store has failed. Until the store responds again,
+    /// uploads then fail before they have read their records.
     pub(super) fn doubt(&self) {
         self.checked.lock().take_if(|known| known.result.is_ok());
     }
 
-    /// The offset of a backup that was the newest while this cluster owned the bucket.
+    /// The metadata offset of the newest backup that was found while this cluster owned the bucket.
     pub(super) fn backup_offset(&self, image: &MetadataImage) -> Option<Offset> {
         let (of, offset) = (*self.backup.lock())?;
         // A backup from before a loss of metadata may have a higher offset than all that follows it.
@@ -85,11 +94,12 @@ impl Bucket {
         self.backup_wanted.notify_one();
     }
 
-    /// Looks for the newest backup when it is wanted, at most once in a task interval. Never returns.
+    /// Looks for the newest backup after [`Self::find_backup`], at most once in a task interval. Never
+    /// returns.
     pub(super) async fn run(&self) {
         loop {
             self.backup_wanted.notified().await;
-            let image = self.replicas.image();
+            let image = self.host.image();
             if let Some(quorum) = image.quorum_id {
                 match self.ownership.deletion_horizon(&claimant(&image, quorum)).await {
                     Ok(offset) => *self.backup.lock() = offset.map(|offset| (lineage(&image), offset)),

@@ -8,49 +8,50 @@ use klamm_tier::segment::PartitionKey;
 use klamm_types::TopicId;
 use tokio::time::{Instant, sleep_until};
 
-use super::{TierService, millis};
+use super::context::TierContext;
+use super::millis;
 
-/// Never returns.
-pub(super) async fn run(service: &TierService) {
+/// Polls the sweeper in every task interval, and runs the sweeps that it asks for. Never returns.
+pub(super) async fn run(context: &TierContext) {
     let mut sweeper = TopicSweeper::new();
     let mut sweeps = FuturesUnordered::new();
     loop {
         let mut cleared = Vec::new();
-        for effect in poll(service, &mut sweeper) {
+        for effect in poll(context, &mut sweeper) {
             match effect {
-                SweepEffect::FindBackup => service.bucket.find_backup(),
-                SweepEffect::Sweep(topic) => sweeps.push(sweep(service, topic)),
+                SweepEffect::FindBackup => context.bucket.find_backup(),
+                SweepEffect::Sweep(topic) => sweeps.push(sweep(context, topic)),
                 SweepEffect::Clear(topic) => cleared.push(topic),
             }
         }
         if !cleared.is_empty()
-            && let Err(error) = service.proposer.clear(&cleared).await
+            && let Err(error) = context.proposer.clear(&cleared).await
         {
             tracing::debug!(%error, "cannot remove the tombstones of deleted topics");
         }
-        let next_poll = Instant::now() + millis(service.tier.limits().task_interval_ms);
+        let next_poll = Instant::now() + millis(context.tier.limits().task_interval_ms);
         loop {
             tokio::select! {
-                Some((topic, outcome)) = sweeps.next() => sweeper.on_outcome(service.clock.now(), topic, outcome),
+                Some((topic, outcome)) = sweeps.next() => sweeper.on_outcome(context.clock.now(), topic, outcome),
                 () = sleep_until(next_poll) => break,
             }
         }
     }
 }
 
-fn poll(service: &TierService, sweeper: &mut TopicSweeper) -> Vec<SweepEffect> {
-    let image = service.replicas.image();
-    let limits = service.tier.limits();
+fn poll(context: &TierContext, sweeper: &mut TopicSweeper) -> Vec<SweepEffect> {
+    let image = context.host.image();
+    let limits = context.tier.limits();
     let brokers = image.cluster.brokers().map(|broker| broker.id);
     let active_brokers: Vec<_> = brokers.filter(|broker| image.cluster.is_active(*broker)).collect();
     let tombstones: Vec<_> = image.tiers.tombstones().collect();
     let view = SweepView {
-        now: service.clock.now(),
-        node: service.replicas.node_id(),
+        now: context.clock.now(),
+        node: context.host.node_id(),
         active_brokers: &active_brokers,
         tombstones: &tombstones,
         metadata_offset: image.provenance.last_offset,
-        backup_offset: service.bucket.backup_offset(&image),
+        backup_offset: context.bucket.backup_offset(&image),
         garbage_interval_ms: limits.garbage_interval_ms,
         retry_backoff_ms: limits.retry_backoff_max_ms.cast_signed(),
     };
@@ -59,9 +60,9 @@ fn poll(service: &TierService, sweeper: &mut TopicSweeper) -> Vec<SweepEffect> {
     effects
 }
 
-async fn sweep(service: &TierService, topic: TopicId) -> (TopicId, SweepOutcome) {
-    let outcome = delete_objects(service, topic).await.unwrap_or_else(|error| {
-        if let Some(held_back) = service.failure_log.take() {
+async fn sweep(context: &TierContext, topic: TopicId) -> (TopicId, SweepOutcome) {
+    let outcome = delete_objects(context, topic).await.unwrap_or_else(|error| {
+        if let Some(held_back) = context.failure_log.take() {
             tracing::warn!(%topic, %error, held_back, "cannot delete the objects of a deleted topic; it is tried again");
         }
         SweepOutcome::Failed
@@ -69,17 +70,17 @@ async fn sweep(service: &TierService, topic: TopicId) -> (TopicId, SweepOutcome)
     (topic, outcome)
 }
 
-/// Objects with other keys than ours stay.
-async fn delete_objects(service: &TierService, topic: TopicId) -> Result<SweepOutcome, StoreError> {
-    let _slot = service.housekeeping.acquire().await;
-    let store = service.tier.store();
+/// Deletes the segments of `topic`. Objects whose keys Klamm would not have written are left alone.
+async fn delete_objects(context: &TierContext, topic: TopicId) -> Result<SweepOutcome, StoreError> {
+    let _slot = context.housekeeping.acquire().await;
+    let store = context.tier.store();
     let keys = store.list(&PartitionKey::topic_prefix(topic)).await?.into_iter().map(|object| object.key);
     let keys: Vec<_> = keys.filter(|key| PartitionKey::parse(key).is_some()).collect();
     if keys.is_empty() {
         return Ok(SweepOutcome::FoundNone);
     }
     store.delete(&keys).await?;
-    service.reports.deleted_objects.add(keys.len() as u64);
+    context.reports.deleted_objects.add(keys.len() as u64);
     tracing::info!(%topic, objects = keys.len(), "deleted the objects of a deleted topic");
     Ok(SweepOutcome::Deleted)
 }

@@ -1,4 +1,4 @@
-//! Why a task of tiered storage failed.
+//! The errors of tiering tasks. They are logged and shown in alarms, and the task is tried again.
 
 use klamm_log::{ExportError, LogError};
 use klamm_tier::segment::FormatError;

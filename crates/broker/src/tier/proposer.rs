@@ -1,4 +1,4 @@
-//! Sends pointers to the active controller, many in one request.
+//! Proposes new tier pointers to the active controller, those of many partitions in one request.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,31 +13,32 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
 use super::error::TaskError;
+use super::host::TierHost;
 use crate::controller::client::{ControllerClient, ControllerError};
-use crate::replica_manager::ReplicaManager;
 
-/// The most proposals, or cleared topics, in one request.
+/// The maximum number of proposals, or of cleared topics, in one request.
 const ITEMS_MAX: usize = 1_000;
-/// Including the search for a controller.
+/// The time limit of a request, including the search for the active controller.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The outer error leaves the outcome open; the inner one is the controller's rejection.
+/// The result of a proposal. After the outer error the outcome is unknown; the inner one is a rejection.
 type Answer = Result<Result<(), ControllerError>, ControllerError>;
 
-/// One request is in flight at a time. The queue has at most one proposal of each partition that waits for it.
+/// Sends one request at a time, and queues proposals meanwhile: at most one for each partition.
 pub(super) struct PointerProposer {
     controller: ControllerClient,
-    replicas: Arc<ReplicaManager>,
+    host: Arc<dyn TierHost>,
     queue: Mutex<Vec<(pb::TierProposal, oneshot::Sender<Answer>)>>,
     proposed: Notify,
 }
 
 impl PointerProposer {
-    pub(super) fn new(controller: ControllerClient, replicas: Arc<ReplicaManager>) -> Self {
-        Self { controller, replicas, queue: Mutex::default(), proposed: Notify::new() }
+    pub(super) fn new(controller: ControllerClient, host: Arc<dyn TierHost>) -> Self {
+        Self { controller, host, queue: Mutex::default(), proposed: Notify::new() }
     }
 
-    /// The inner error is the controller's rejection. After any other, the pointer may be committed or not.
+    /// Proposes a pointer, and waits for the result. The inner error is the controller's rejection. After the
+    /// outer one, the pointer may or may not be committed.
     pub(super) async fn propose(
         &self,
         key: PartitionKey,
@@ -56,13 +57,13 @@ impl PointerProposer {
         Ok(answer.await.map_err(|_| TaskError::Stopped)??)
     }
 
-    /// Asks for the tombstones of the first of `topics` to be removed.
+    /// Asks the controller to remove the tombstones of up to [`ITEMS_MAX`] of these deleted topics.
     pub(super) async fn clear(&self, topics: &[TopicId]) -> Result<(), ControllerError> {
         let ids = topics.iter().take(ITEMS_MAX).map(|topic| Bytes::copy_from_slice(&topic.0));
         self.send(Vec::new(), ids.collect()).await.map(drop)
     }
 
-    /// Never returns.
+    /// Sends the queued proposals. Never returns.
     pub(super) async fn run(&self) {
         loop {
             let (proposals, senders) = self.take_batch();
@@ -76,7 +77,7 @@ impl PointerProposer {
                     Ok(answers) => answers.next().ok_or(ControllerError::MissingField("answer")),
                     Err(error) => Err(error.clone()),
                 };
-                // The replica may have lost its leadership.
+                // The proposer may have stopped waiting, because its replica has lost the leadership.
                 let _ = sender.send(answer);
             }
         }
@@ -94,7 +95,7 @@ impl PointerProposer {
         proposals: Vec<pb::TierProposal>,
         cleared_topic_ids: Vec<Bytes>,
     ) -> Result<Vec<Result<(), ControllerError>>, ControllerError> {
-        let broker_epoch = self.replicas.broker_epoch().0;
+        let broker_epoch = self.host.broker_epoch().0;
         let request = pb::CommitTiersRequest { caller: None, broker_epoch, proposals, cleared_topic_ids };
         self.controller.call(request, REQUEST_TIMEOUT).await
     }

@@ -1,70 +1,78 @@
-//! The task of one replica: polls its state machine, and runs the machine's tasks.
+//! The task of one tiered replica. It polls the replica's [`Tiering`] machine, runs the upload, retention,
+//! proposal or collection that the machine starts, and reports failures.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, OptionFuture};
 use klamm_metadata::MetadataImage;
-use klamm_replica::tier::{PointerProposal, TierOutcome, TierTask, Tiering};
+use klamm_replica::tier::{PointerProposal, TierMode, TierOutcome, TierTask, Tiering};
 use klamm_rpc::Deadline;
 use klamm_tier::segment::{PartitionKey, Retention};
 use klamm_types::TierPointer;
 
+use super::context::TierContext;
 use super::error::TaskError;
 use super::report::{Activity, Failure, Report};
-use super::service::key_of;
-use super::{TierService, millis, random, upload, view};
+use super::{millis, random, view};
 use crate::partition::PartitionHandle;
 
-/// How long a commit is waited for in this broker's image, so that the next task can follow at once.
+/// How long a proposal waits until this broker's image has the commit, so that the next task can follow at
+/// once.
 const IMAGE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// An outcome, and the error if it is a failure or a rejection.
+/// The outcome of a task, with the error if it failed or was rejected.
 type Ended = (TierOutcome, Option<TaskError>);
 
 struct ReplicaTask {
-    service: Arc<TierService>,
+    context: Arc<TierContext>,
     partition: PartitionHandle,
     machine: Tiering,
     running: Option<(Activity, BoxFuture<'static, Ended>)>,
     failure: Option<Failure>,
 }
 
-/// Returns when the replica is no longer this broker's.
-pub(super) async fn run(service: Arc<TierService>, partition: PartitionHandle) {
-    // Spreads the polls and the uploads of many partitions over the interval.
-    let interval_ms = service.tier.limits().task_interval_ms.max(1);
+/// Whether `partition` is still this broker's replica, and is tiered or has been.
+pub(super) fn is_needed(context: &TierContext, partition: &PartitionHandle) -> bool {
+    let is_tiered = partition.tier_pointer().is_some() || view::mode(partition) != TierMode::Off;
+    is_tiered && !partition.role().is_failed && context.host.hosts(partition)
+}
+
+/// Runs until the replica needs no task any more, or the broker shuts down.
+pub(super) async fn run(context: Arc<TierContext>, partition: PartitionHandle) {
+    // A random delay spreads the polls and the uploads of many partitions over the interval.
+    let interval_ms = context.tier.limits().task_interval_ms.max(1);
     tokio::time::sleep(Duration::from_millis(random() % interval_ms.unsigned_abs())).await;
-    let mut task = ReplicaTask { service, partition, machine: Tiering::new(), running: None, failure: None };
-    while task.service.needs_task(&task.partition) && task.poll().await.is_some() {
+    let mut task = ReplicaTask { context, partition, machine: Tiering::new(), running: None, failure: None };
+    while is_needed(&task.context, &task.partition) && task.poll().await.is_some() {
         task.wait().await;
     }
 }
 
 impl ReplicaTask {
-    /// `None` during a shutdown.
+    /// Polls the machine, starts its next task, and updates the report. Returns `None` during a shutdown.
     async fn poll(&mut self) -> Option<()> {
-        let service = Arc::clone(&self.service);
+        let context = Arc::clone(&self.context);
         let partition = self.partition.clone();
         let mut machine = std::mem::take(&mut self.machine);
-        let polling = move || (view::poll(&service, &partition, &mut machine), machine);
-        let (polled, machine) = self.service.on_disk(&self.partition, polling).await?;
+        let polling = move || (view::poll(&context, &partition, &mut machine), machine);
+        let (polled, machine) = self.context.disk_work.run(self.partition.log(), polling).await?;
         self.machine = machine;
         self.note(Activity::Trim, polled.log_error.map(TaskError::from));
         if let Some(task) = polled.task {
             let activity = Activity::of(&task);
             self.running =
-                Some((activity, Box::pin(execute(Arc::clone(&self.service), self.partition.clone(), task))));
+                Some((activity, Box::pin(execute(Arc::clone(&self.context), self.partition.clone(), task))));
         } else if self.machine.is_task_obsolete() {
             self.running = None;
             self.end_task(TierOutcome::Failed);
         }
-        let now = self.service.clock.now();
+        let now = self.context.clock.now();
         if self.running.is_none() {
             let is_deposed =
                 |failure: &Failure| polled.backlog.is_none() && failure.activity != Activity::Trim;
             self.failure
-                .take_if(|failure| is_deposed(failure) || failure.is_over(now, &self.service.tier.limits()));
+                .take_if(|failure| is_deposed(failure) || failure.is_over(now, &self.context.tier.limits()));
         }
         let is_notable = polled.backlog.is_some() || self.failure.is_some();
         let report = is_notable.then(|| Report {
@@ -72,14 +80,14 @@ impl ReplicaTask {
             backlog: polled.backlog,
             failure: self.failure.clone(),
         });
-        self.service.reports.set(key_of(&self.partition), report);
+        self.context.reports.set(self.partition.tier_key(), report);
         Some(())
     }
 
-    /// Until the running task ends, or the next poll is due.
+    /// Waits until the running task ends, or the next poll is due.
     async fn wait(&mut self) {
-        let clock = self.service.clock;
-        let next_poll = clock.after(millis(self.service.tier.limits().task_interval_ms));
+        let clock = self.context.clock;
+        let next_poll = clock.after(millis(self.context.tier.limits().task_interval_ms));
         let retry_at = self.machine.retry_at(clock.now()).filter(|_| self.running.is_none());
         let wakeup = clock.instant(retry_at.map_or(next_poll, |at| at.min(next_poll)));
         let running = OptionFuture::from(self.running.as_mut().map(|(_, running)| running));
@@ -94,22 +102,23 @@ impl ReplicaTask {
     }
 
     fn end_task(&mut self, outcome: TierOutcome) {
-        let settings = view::settings(&self.partition, &self.service.tier.limits());
-        self.machine.on_outcome(self.service.clock.now(), &settings, outcome);
+        let settings = view::settings(&self.partition, &self.context.tier.limits());
+        self.machine.on_outcome(self.context.clock.now(), &settings, outcome);
     }
 
-    /// Remembers since when the replica has been failing, until the most important activity that fails succeeds.
+    /// Records the result of `activity`. The replica counts as failing until the most important activity that
+    /// has failed succeeds.
     fn note(&mut self, activity: Activity, error: Option<TaskError>) {
         let Some(error) = error else {
             self.failure.take_if(|failure| failure.activity == activity);
             return;
         };
-        if let Some(held_back) = self.service.failure_log.take() {
+        if let Some(held_back) = self.context.failure_log.take() {
             let partition = self.partition.partition();
             tracing::warn!(%partition, %error, held_back, "cannot {}; it is tried again", activity.text());
         }
-        let now = self.service.clock.now();
-        let limits = self.service.tier.limits();
+        let now = self.context.clock.now();
+        let limits = self.context.tier.limits();
         if self
             .failure
             .as_ref()
@@ -122,17 +131,17 @@ impl ReplicaTask {
     }
 }
 
-async fn execute(service: Arc<TierService>, partition: PartitionHandle, task: TierTask) -> Ended {
-    let key = key_of(&partition);
+async fn execute(context: Arc<TierContext>, partition: PartitionHandle, task: TierTask) -> Ended {
+    let key = partition.tier_key();
     let result = match task {
         TierTask::Upload(wanted) => {
-            upload::run(&service, &partition, wanted).await.map(TierOutcome::Uploaded)
+            context.uploader.upload(&partition, wanted).await.map(TierOutcome::Uploaded)
         }
         TierTask::Retain { pointer, log_start, expired_before, excess_bytes } => {
-            retain(&service, key, &pointer, Retention { log_start, expired_before, excess_bytes }).await
+            retain(&context, key, &pointer, Retention { log_start, expired_before, excess_bytes }).await
         }
-        TierTask::Propose(proposal) => return propose(&service, key, &proposal).await,
-        TierTask::Collect { pointer } => collect(&service, key, &pointer).await,
+        TierTask::Propose(proposal) => return propose(&context, key, &proposal).await,
+        TierTask::Collect { pointer } => collect(&context, key, &pointer).await,
     };
     match result {
         Ok(outcome) => (outcome, None),
@@ -141,45 +150,45 @@ async fn execute(service: Arc<TierService>, partition: PartitionHandle, task: Ti
 }
 
 async fn retain(
-    service: &TierService,
+    context: &TierContext,
     key: PartitionKey,
     pointer: &TierPointer,
     retention: Retention,
 ) -> Result<TierOutcome, TaskError> {
-    let _slot = service.housekeeping.acquire().await;
-    Ok(TierOutcome::Retained(service.tier.remote().retain(key, pointer, retention).await?))
+    let _slot = context.housekeeping.acquire().await;
+    Ok(TierOutcome::Retained(context.tier.remote().retain(key, pointer, retention).await?))
 }
 
-async fn propose(service: &TierService, key: PartitionKey, proposal: &PointerProposal) -> Ended {
-    match service.proposer.propose(key, proposal).await {
+async fn propose(context: &TierContext, key: PartitionKey, proposal: &PointerProposal) -> Ended {
+    match context.proposer.propose(key, proposal).await {
         Ok(Ok(())) => {}
         Ok(Err(rejection)) => return (TierOutcome::Rejected, Some(rejection.into())),
         Err(error) => return (TierOutcome::Failed, Some(error)),
     }
-    service.reports.uploaded_segments.add(u64::from(proposal.uploaded_from.is_some()));
+    context.reports.uploaded_segments.add(u64::from(proposal.uploaded_from.is_some()));
     let has_commit = |image: &MetadataImage| {
         let pointer = image.tiers.pointer(key.topic, key.partition);
         pointer.is_some_and(|pointer| pointer.sequence >= proposal.pointer.sequence)
     };
-    // After a timeout a later poll finds it.
-    let _ = service.metadata.wait_until(has_commit, Deadline::after(IMAGE_TIMEOUT)).await;
+    // If the wait times out, a later poll finds the new pointer.
+    let _ = context.metadata.wait_until(has_commit, Deadline::after(IMAGE_TIMEOUT)).await;
     (TierOutcome::Accepted, None)
 }
 
 async fn collect(
-    service: &TierService,
+    context: &TierContext,
     key: PartitionKey,
     pointer: &TierPointer,
 ) -> Result<TierOutcome, TaskError> {
-    let _slot = service.housekeeping.acquire().await;
-    let store = service.tier.store();
+    let _slot = context.housekeeping.acquire().await;
+    let store = context.tier.store();
     let keys: Vec<_> = store.list(&key.prefix()).await?.into_iter().map(|object| object.key).collect();
     let sequences = keys.iter().filter_map(|key| PartitionKey::parse(key)).map(|(_, name, _)| name.sequence);
     let highest_sequence = sequences.max().unwrap_or(0);
-    let dead = service.tier.remote().dead_keys(key, pointer, keys).await?;
+    let dead = context.tier.remote().dead_keys(key, pointer, keys).await?;
     if !dead.is_empty() {
         store.delete(&dead).await?;
-        service.reports.deleted_objects.add(dead.len() as u64);
+        context.reports.deleted_objects.add(dead.len() as u64);
     }
     Ok(TierOutcome::Collected { highest_sequence })
 }

@@ -1,4 +1,4 @@
-//! What the replicas' tasks report, as gauges and alarms.
+//! Collects the backlog and the failures that each replica's task reports, and derives gauges and alarms.
 
 use std::collections::BTreeMap;
 
@@ -8,30 +8,29 @@ use klamm_tier::segment::PartitionKey;
 use klamm_types::{Offset, Timestamp, TopicPartition};
 use parking_lot::Mutex;
 
-use super::TierService;
 use crate::alarms::{Alarm, AlarmCode};
 use crate::metrics::Counter;
 
-/// For how many task intervals a replica must fail before the alarm.
+/// For how many task intervals a replica must keep failing before an alarm is raised.
 const FAILING_INTERVALS: i64 = 2;
-/// How long an upload may be overdue before the alarm.
+/// How long an upload may be overdue before an alarm is raised.
 const OVERDUE_MS_MAX: i64 = 15 * 60_000;
 
-/// Of the partitions that a broker leads, as of their last poll.
+/// The state of tiering in the partitions that a broker leads, as of their last poll.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct TierGauges {
-    /// Those that are tiered or have been.
+    /// The number of led partitions that are tiered or have been.
     pub partitions: usize,
     pub stored_bytes: u64,
-    /// An estimate of the committed records that the store lacks.
+    /// The estimated size of the committed records that are not uploaded yet.
     pub pending_bytes: u64,
-    /// How long the oldest of them has waited.
+    /// How long the oldest record that is not uploaded has waited.
     pub pending_ms: i64,
-    /// The same beyond the upload interval, without topics that have a copy lag.
+    /// The longest wait beyond the upload interval. Topics with a copy lag do not count.
     pub overdue_ms: i64,
-    /// Replicas, also followers, whose last task failed.
+    /// The number of replicas, including followers, whose last task failed.
     pub failing_replicas: usize,
-    /// Since the start of the broker.
+    /// This counter and the next one start with the broker.
     pub uploaded_segments: u64,
     pub deleted_objects: u64,
 }
@@ -50,7 +49,7 @@ pub(super) struct Report {
     pub(super) failure: Option<Failure>,
 }
 
-/// What a leader has uploaded, and what not.
+/// How much a leader has uploaded, and how much is pending.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Backlog {
     status: TierStatus,
@@ -68,7 +67,8 @@ pub(super) struct Failure {
     pub(super) reason: String,
 }
 
-/// Ordered by how much a failure matters. A store that is down makes several fail, and the first is reported.
+/// What a replica's task was doing, from the most important to the least. A store that is down makes several
+/// fail, and the most important one is reported.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Activity {
     Upload,
@@ -100,7 +100,7 @@ impl Activity {
 }
 
 impl Failure {
-    /// Whether the task would have been tried again by now, if it were still needed.
+    /// Whether this failure is outdated: a task that was still needed would have been tried again by now.
     pub(super) fn is_over(&self, now: Timestamp, limits: &TierLimits) -> bool {
         let retry_ms = limits.retry_backoff_max_ms.cast_signed().saturating_add(limits.task_interval_ms);
         now.millis_since(self.last) > retry_ms.saturating_mul(2)
@@ -111,7 +111,7 @@ impl Backlog {
     pub(super) fn new(view: &TierView<'_>, status: &TierStatus) -> Self {
         let log = &view.log;
         let start = view.pending_start();
-        // Within a segment, every offset counts the same.
+        // The estimate assumes that all offsets of a segment have the same size.
         let pending_part = |segment: &TierSegment| {
             let pending =
                 start.max(segment.base_offset).distance_to(segment.end_offset.min(log.high_watermark));
@@ -145,7 +145,7 @@ impl Reports {
         };
     }
 
-    fn gauges(&self, now: Timestamp) -> TierGauges {
+    pub(super) fn gauges(&self, now: Timestamp) -> TierGauges {
         let mut gauges = TierGauges {
             uploaded_segments: self.uploaded_segments.get(),
             deleted_objects: self.deleted_objects.get(),
@@ -163,8 +163,9 @@ impl Reports {
         gauges
     }
 
-    /// One alarm of each kind names the worst replica: a store that is down affects them all.
-    fn alarms(&self, now: Timestamp, limits: &TierLimits) -> Vec<Alarm> {
+    /// Returns an alarm for each gap, and one each for failures and for late uploads. These two name only the
+    /// worst replica, since a store that is down affects them all.
+    pub(super) fn alarms(&self, now: Timestamp, limits: &TierLimits) -> Vec<Alarm> {
         let by_replica = self.by_replica.lock();
         let failing_ms_max = limits.task_interval_ms.saturating_mul(FAILING_INTERVALS);
         let failures =
@@ -200,18 +201,6 @@ impl Reports {
             );
             alarms.push(Alarm { code: AlarmCode::UploadsLate, message });
         }
-        alarms
-    }
-}
-
-impl TierService {
-    pub fn gauges(&self) -> TierGauges {
-        self.reports.gauges(self.clock.now())
-    }
-
-    pub(crate) fn alarms(&self) -> Vec<Alarm> {
-        let mut alarms = self.reports.alarms(self.clock.now(), &self.tier.limits());
-        alarms.extend(self.damage.lock().values().cloned());
         alarms
     }
 }

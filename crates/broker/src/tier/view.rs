@@ -1,4 +1,5 @@
-//! Shows a replica to its state machine, and carries out the effects on its log.
+//! Builds the [`TierView`] of a replica, polls the state machine with it, and carries out the effects on the
+//! log. `replica_task.rs` runs this on a blocking thread.
 
 use klamm_log::{Freshness, Log, LogError, Tiered};
 use klamm_metadata::{METADATA_VERSION, TIER_LEVEL, is_always_copied};
@@ -8,7 +9,7 @@ use klamm_replica::tier::{
 use klamm_tier::TierLimits;
 use klamm_types::{Offset, Timestamp};
 
-use super::TierService;
+use super::context::TierContext;
 use super::report::Backlog;
 use crate::partition::PartitionHandle;
 
@@ -16,7 +17,7 @@ use crate::partition::PartitionHandle;
 #[derive(Default)]
 pub(super) struct Polled {
     pub(super) task: Option<TierTask>,
-    /// `None` unless the replica leads.
+    /// What remains to be uploaded; `None` unless the replica leads.
     pub(super) backlog: Option<Backlog>,
     pub(super) log_error: Option<LogError>,
 }
@@ -51,18 +52,18 @@ pub(super) fn settings(partition: &PartitionHandle, limits: &TierLimits) -> Tier
     }
 }
 
-/// Polls `machine`, and again if that has moved the log start. May wait for the disk.
-pub(super) fn poll(service: &TierService, partition: &PartitionHandle, machine: &mut Tiering) -> Polled {
+/// Polls `machine`, and polls it again if the first poll has moved the log start. May wait for the disk.
+pub(super) fn poll(context: &TierContext, partition: &PartitionHandle, machine: &mut Tiering) -> Polled {
     let mut polled = Polled::default();
     // Until the cluster is upgraded, the controller would reject the pointers of internal topics.
-    if service.replicas.image().features.level(METADATA_VERSION) < TIER_LEVEL {
+    if context.host.image().features.level(METADATA_VERSION) < TIER_LEVEL {
         return polled;
     }
     let log = partition.log();
     let mut effects = Vec::new();
     for _ in 0..2 {
         let log_start = log.log_start_offset();
-        match show(service, partition, machine, &mut effects) {
+        match show(context, partition, machine, &mut effects) {
             Ok(backlog) => polled.backlog = backlog,
             Err(error) => polled.log_error = Some(error),
         }
@@ -72,9 +73,9 @@ pub(super) fn poll(service: &TierService, partition: &PartitionHandle, machine: 
                     partition.advance_log_start(leader_epoch, offset);
                 }
                 TierEffect::Trim(pointer) => {
-                    polled.log_error = Tiered(log).trim_local(&pointer, service.clock.wall()).err();
+                    polled.log_error = Tiered(log).trim_local(&pointer, context.clock.wall()).err();
                 }
-                TierEffect::FindBackup => service.bucket.find_backup(),
+                TierEffect::FindBackup => context.bucket.find_backup(),
                 TierEffect::Start(task) => polled.task = Some(task),
             }
         }
@@ -86,19 +87,20 @@ pub(super) fn poll(service: &TierService, partition: &PartitionHandle, machine: 
 }
 
 fn show(
-    service: &TierService,
+    context: &TierContext,
     partition: &PartitionHandle,
     machine: &mut Tiering,
     effects: &mut Vec<TierEffect>,
 ) -> Result<Option<Backlog>, LogError> {
-    let wall = service.clock.wall();
+    let wall = context.clock.wall();
     let role = partition.role();
     let log = partition.log();
     let last_stable_offset = log.last_stable_offset();
     let high_watermark = log.high_watermark();
     let segments = segments(log)?;
     let log = TierLog {
-        // In this order, a log start that moves meanwhile does not look like a gap.
+        // These two are read in this order, so that a log start that moves meanwhile does not look like a
+        // gap.
         local_start_offset: log.local_start_offset(),
         log_start_offset: log.log_start_offset(),
         last_stable_offset,
@@ -107,17 +109,17 @@ fn show(
         segments: &segments,
     };
     let pointer = partition.tier_pointer();
-    let image = service.replicas.image();
+    let image = context.host.image();
     let view = TierView {
-        now: service.clock.now(),
+        now: context.clock.now(),
         wall,
-        settings: settings(partition, &service.tier.limits()),
+        settings: settings(partition, &context.tier.limits()),
         leader_epoch: role.is_leader.then_some(role.leader_epoch),
         log,
         pointer,
         metadata_offset: image.provenance.last_offset,
-        stored_metadata_offset: service.image_store.written_offset(),
-        backup_offset: service.bucket.backup_offset(&image),
+        stored_metadata_offset: context.image_store.written_offset(),
+        backup_offset: context.bucket.backup_offset(&image),
     };
     machine.poll(&view, effects);
     Ok(role.is_leader.then(|| Backlog::new(&view, machine.status())))
@@ -133,7 +135,8 @@ fn segments(log: &Log) -> Result<Vec<TierSegment>, LogError> {
     Ok(segments.collect())
 }
 
-/// The log knows what it has removed only since its start. Before that, it may have been anything that is cleaned.
+/// The offset below which compaction may have removed records. The log tracks its removals only since it was
+/// opened, so the whole cleaned range counts too.
 fn compacted_end(log: &Log, wall: Timestamp) -> Result<Offset, LogError> {
     let cleaned = log.cleanable_range(wall)?.map_or(Offset::ZERO, |range| range.first_dirty_offset);
     Ok(cleaned.max(Freshness(log).removed_end()))

@@ -1,4 +1,5 @@
-//! Continues a consumer's read or lookup in the object store, where the log has answered [`ReadError::Remote`].
+//! Continues a consumer's read or lookup in the object store, where the log has answered
+//! [`ReadError::Remote`].
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -8,7 +9,7 @@ use std::time::Duration;
 
 use klamm_log::{LogReader, ReadError, ReadOutcome, TimestampedOffset};
 use klamm_tier::segment::{PartitionKey, Selection};
-use klamm_tier::{LoadWaiter, RemoteRead, TierLimits};
+use klamm_tier::{LoadWaiter, RemoteRead, Tier, TierLimits};
 use klamm_types::{Backoff, LeaderEpoch, Offset, TierPointer, Timestamp};
 use tokio::sync::Semaphore;
 
@@ -16,16 +17,16 @@ use super::{PartitionRead, ReadIsolation, ReadRequest, RecordSlice};
 use crate::partition::{
     ListedOffset, NotServing, OffsetQuery, PartitionHandle, PartitionReader, ReadFailure,
 };
-use crate::tier::Tier;
 
 /// The pauses of a lookup while the store fails.
 const LOOKUP_PAUSES: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
 
-/// A response takes no further records once it holds this fraction of the cache. Otherwise one slow client could make
-/// all other readers wait.
+/// A response takes no further records once it holds this fraction of the cache. Otherwise one slow client
+/// could make all other readers wait.
 const RESPONSE_SHARE: u64 = 8;
 
-/// The blocking threads that search local logs for these lookups. Replication needs such threads too.
+/// Limits the blocking threads that search local logs for these lookups, since replication needs such threads
+/// too.
 static LOOKUP_THREADS: Semaphore = Semaphore::const_new(8);
 
 /// Reads the remote records of any number of partitions for one request.
@@ -33,7 +34,7 @@ static LOOKUP_THREADS: Semaphore = Semaphore::const_new(8);
 pub struct RemoteReader {
     tier: Arc<Tier>,
     waiter: LoadWaiter,
-    /// How much of the cache the records hold that it has returned.
+    /// The bytes of the cache that the records returned so far keep in use.
     held_bytes: AtomicUsize,
 }
 
@@ -51,8 +52,9 @@ impl RemoteReader {
         self.waiter.woken().await;
     }
 
-    /// Reads what the cache has, and starts the loads that are missing. Never waits for the store. As from the log, no
-    /// records mean that the consumer may see none, or, without `at_least_one`, that the response has no room for them.
+    /// Reads what the cache has, and starts the loads that are missing. Never waits for the store. As in a
+    /// local read, an empty result means that the consumer may see no records or, without `at_least_one`,
+    /// that the response has no room for them.
     pub fn try_read(
         &self,
         partition: &PartitionReader,
@@ -111,7 +113,8 @@ impl RemoteReader {
         Ok(read)
     }
 
-    /// Waits for batches as they are stored, from the one that contains the start of `offsets`.
+    /// Reads whole batches, unfiltered, from the one that contains the start of `offsets`. Waits for the
+    /// store.
     pub async fn read(
         &self,
         partition: &PartitionReader,
@@ -126,8 +129,8 @@ impl RemoteReader {
             .await?)
     }
 
-    /// [`PartitionReader::list_offset`] over both tiers. It keeps trying while the store fails, so the caller needs a
-    /// time limit. A missing or altered object is an error at once.
+    /// Runs [`PartitionReader::list_offset`] over both tiers. It keeps trying while the store fails, so the
+    /// caller needs a time limit. A missing or altered object is an error at once.
     pub async fn list_offset(
         &self,
         partition: &PartitionHandle,
@@ -210,17 +213,18 @@ impl RemoteReader {
 }
 
 impl PartitionReader {
-    fn tier_key(&self) -> PartitionKey {
+    /// The key under which the object store has this partition.
+    pub(crate) fn tier_key(&self) -> PartitionKey {
         PartitionKey::new(self.topic, self.partition.partition)
     }
 
-    /// The pointer, which must have `offset`.
+    /// Returns the tier pointer if its range contains `offset`.
     fn pointer_with(&self, offset: Offset) -> Result<TierPointer, ReadFailure> {
         let ReadOutcome { log_start_offset, log_end_offset, .. } = self.bounds();
         if offset < log_start_offset {
             return Err(ReadError::OutOfRange { offset, log_start_offset, log_end_offset }.into());
         }
-        // A follower may have its leader's local start before it has the metadata that goes with it.
+        // A follower may learn its leader's local start before it gets the image with the matching pointer.
         self.tier_pointer()
             .filter(|pointer| (pointer.start..pointer.end).contains(&offset))
             .ok_or(ReadFailure::Loading)

@@ -10,10 +10,10 @@ use klamm_tier::RemoteRange;
 /// Consecutive batches.
 #[derive(Clone, Debug)]
 pub enum RecordSlice {
-    /// In a file of the log.
+    /// The batches are in a file of the log.
     Local(LogSlice),
-    /// Whole and checked, in the cache of the object store. The bytes keep their room there until they are dropped, so
-    /// a response holds only the range.
+    /// The batches are in the cache of the object store, and are complete and checked. The bytes occupy the
+    /// cache until they are dropped, so a response keeps only the range.
     Remote(Bytes, RemoteRange),
 }
 
@@ -26,7 +26,7 @@ impl RecordSlice {
         }
     }
 
-    /// As [`LogSlice::part`].
+    /// Returns a range of the bytes, like [`LogSlice::part`].
     #[must_use]
     pub fn part(&self, range: Range<usize>) -> Self {
         match self {
@@ -38,7 +38,7 @@ impl RecordSlice {
         }
     }
 
-    /// As [`LogSlice::batch_headers`].
+    /// Returns the headers of the batches, like [`LogSlice::batch_headers`].
     pub fn batch_headers(&self) -> Result<Vec<BatchHeader>, ReadError> {
         match self {
             Self::Local(slice) => slice.batch_headers(),

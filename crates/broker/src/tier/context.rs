@@ -1,0 +1,32 @@
+//! What the tasks of a broker's replicas share with the task that sweeps deleted topics.
+
+use std::sync::Arc;
+
+use klamm_rpc::LogLimiter;
+use tokio::sync::Semaphore;
+
+use super::Tier;
+use super::bucket::Bucket;
+use super::disk_work::DiskWork;
+use super::host::TierHost;
+use super::proposer::PointerProposer;
+use super::report::Reports;
+use super::upload::Uploader;
+use crate::clock::Clock;
+use crate::metadata::{ImageStore, MetadataCache};
+
+pub(super) struct TierContext {
+    pub(super) tier: Arc<Tier>,
+    pub(super) host: Arc<dyn TierHost>,
+    pub(super) metadata: Arc<MetadataCache>,
+    pub(super) image_store: Arc<ImageStore>,
+    pub(super) clock: Clock,
+    pub(super) bucket: Arc<Bucket>,
+    pub(super) proposer: PointerProposer,
+    pub(super) uploader: Uploader,
+    pub(super) disk_work: DiskWork,
+    /// Limits how many listings and reads of manifests run at once.
+    pub(super) housekeeping: Semaphore,
+    pub(super) reports: Reports,
+    pub(super) failure_log: LogLimiter,
+}
