@@ -5,7 +5,7 @@
 use std::cell::Cell;
 use std::collections::VecDeque;
 
-use klamm_log::{AppendError as LogAppendError, Freshness, LogError};
+use klamm_log::{AppendError as LogAppendError, LogError};
 use klamm_replica::{Alarm, AppendId, DeletionError, DeletionId, Effect, Effects, Event};
 use klamm_types::{LeaderEpoch, Offset, Timestamp};
 
@@ -168,7 +168,7 @@ impl PartitionHandle {
         }
         match appended {
             Ok(info) => {
-                Freshness(log).note_removed(io.removed_end);
+                log.note_removed(io.removed_end);
                 self.context.metrics.replication_bytes_in.add(records.len() as u64);
                 Event::AppendedAsFollower { log_end_offset: info.last_offset.next() }
             }

@@ -3,7 +3,7 @@
 //! A follower restarts its log with the epochs and producers that its leader sends. An elected replica that
 //! lacks tiered records waits until `storage/repair/takeover.rs` has changed its log through a [`Takeover`].
 
-use klamm_log::{CutState, Log, LogError, TakeoverError, Tiered};
+use klamm_log::{CutState, Log, LogError, TakeoverError};
 use klamm_replica::{Event, FetchResponse, TieredStart};
 use klamm_types::{LeaderEpoch, Offset, TierPointer, Timestamp};
 
@@ -83,7 +83,7 @@ impl PartitionHandle {
         let Some(state) = io.state.take() else { return Event::FollowerAppendDropped };
         let log = &self.shared.log;
         let before = (log.log_start_offset(), log.log_end_offset());
-        match Tiered(log).restart_with_state(log_start, &state, self.wall()) {
+        match log.restart_with_state(log_start, &state, self.wall()) {
             Ok(()) => {
                 tracing::info!(
                     partition = %self.partition, offset = %state.offset(), %log_start,
@@ -111,10 +111,9 @@ impl PartitionHandle {
         let replica = &state.replica;
         let awaits = replica.awaits_tiered_records();
         let may_elect = matches!(&event, Event::RegistrationChanged { registration, .. }
-        if registration.leader == Some(self.context.node)
-            && (!replica.is_leader() || registration.leader_epoch > replica.leader_epoch()));
-        let continues =
-            || self.tier_pointer().is_none_or(|tiered| Tiered(&self.shared.log).continues_tiered(&tiered));
+            if registration.leader == Some(self.context.node)
+                && (!replica.is_leader() || registration.leader_epoch > replica.leader_epoch()));
+        let continues = || self.tier_pointer().is_none_or(|tiered| self.shared.log.continues_tiered(&tiered));
         let Some(continues) =
             may_elect.then(continues).filter(|continues| *continues != replica.continues_tiered())
         else {

@@ -1,7 +1,7 @@
 //! Builds the [`TierView`] of a replica, polls the state machine with it, and carries out the effects on the
 //! log. `replica_task.rs` runs this on a blocking thread.
 
-use klamm_log::{Freshness, Log, LogError, Tiered};
+use klamm_log::{Log, LogError};
 use klamm_metadata::{METADATA_VERSION, TIER_LEVEL, is_always_copied};
 use klamm_replica::tier::{
     TierEffect, TierLog, TierMode, TierSegment, TierSettings, TierTask, TierView, Tiering,
@@ -73,7 +73,7 @@ pub(super) fn poll(context: &TierContext, partition: &PartitionHandle, machine: 
                     partition.advance_log_start(leader_epoch, offset);
                 }
                 TierEffect::Trim(pointer) => {
-                    polled.log_error = Tiered(log).trim_local(&pointer, context.clock.wall()).err();
+                    polled.log_error = log.trim_local(&pointer, context.clock.wall()).err();
                 }
                 TierEffect::FindBackup => context.bucket.find_backup(),
                 TierEffect::Start(task) => polled.task = Some(task),
@@ -139,5 +139,5 @@ fn segments(log: &Log) -> Result<Vec<TierSegment>, LogError> {
 /// opened, so the whole cleaned range counts too.
 fn compacted_end(log: &Log, wall: Timestamp) -> Result<Offset, LogError> {
     let cleaned = log.cleanable_range(wall)?.map_or(Offset::ZERO, |range| range.first_dirty_offset);
-    Ok(cleaned.max(Freshness(log).removed_end()))
+    Ok(cleaned.max(log.removed_end()))
 }
