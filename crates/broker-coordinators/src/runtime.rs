@@ -7,13 +7,13 @@
 //!              committed copy ◀──────────────────────────────────────┘ responses, once committed
 //! ```
 //!
-//! Every replica of the topic has a task, also on followers. They replay committed records, so that a new leader only
-//! has to replay the last few. A leader serves once its whole log is replayed and committed.
+//! Every replica of the topic has a task, also on followers. They replay committed records, so that a new
+//! leader only has to replay the last few. A leader serves once its whole log is replayed and committed.
 //!
 //! # Invariants
 //! - A response is sent only after everything appended before it is committed.
-//! - If an append is rejected, the shard is restored from its copy from before the append, and the requests handled
-//!   in it fail.
+//! - If an append is rejected, the shard is restored from its copy from before the append, and the requests
+//!   handled in it fail.
 //! - Queries see committed state only, and only of the leader in its own epoch.
 
 mod active;
@@ -34,7 +34,7 @@ use klamm_broker::partition::{PartitionHandle, PartitionWakeUp};
 use klamm_broker::replica_manager::ReplicaManager;
 use klamm_coordinator::{Context, Shard, TopicChanges};
 use klamm_metadata::{MetadataDelta, MetadataImage, TopicImage};
-use klamm_types::{LeaderEpoch, Offset, PartitionId};
+use klamm_types::{BrokerId, LeaderEpoch, Offset, PartitionId};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore, mpsc, oneshot};
@@ -44,11 +44,19 @@ use tokio_util::sync::CancellationToken;
 use self::host::{RandomNumbers, ShardEvent, ShardHost};
 use self::shard_task::ShardTask;
 use crate::error::CoordinatorError;
-use crate::finding::Leadership;
 use crate::metrics::CoordinatorMetrics;
 use crate::partitioning::partition_for_key;
+use crate::tasks::spawn;
 
 pub use host::{CoordinatorConfig, RequestGuard, TransactionEnd};
+
+/// The leader of a partition of a coordinator's topic.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Leadership {
+    pub(crate) partition: PartitionId,
+    pub(crate) leader: BrokerId,
+    pub(crate) epoch: LeaderEpoch,
+}
 
 /// The handle of a partition's task. The task ends when this is dropped.
 struct ShardHandle<S: Shard> {
@@ -92,23 +100,23 @@ impl<S: Shard> fmt::Debug for CoordinatorRuntime<S> {
 pub struct PendingReply<R>(Result<oneshot::Receiver<Result<R, CoordinatorError>>, CoordinatorError>);
 
 impl<R> PendingReply<R> {
-    /// A response that is there already.
+    /// A response that needs no waiting.
     pub fn ready(response: Result<R, CoordinatorError>) -> Self {
         Self(response.map(|response| {
             let (responder, received) = oneshot::channel();
-            // The receiver is there.
+            // The send cannot fail, since the receiver is still in scope.
             let _ = responder.send(Ok(response));
             received
         }))
     }
 
-    /// The response that a new task produces. The task also runs to its end if this is dropped.
+    /// Starts a task that produces the response. The task runs to its end even if the reply is dropped.
     pub(crate) fn spawn(task: impl Future<Output = Result<R, CoordinatorError>> + Send + 'static) -> Self
     where
         R: Send + 'static,
     {
         let (responder, received) = oneshot::channel();
-        tokio::spawn(async move { drop(responder.send(task.await)) });
+        spawn(Box::pin(async move { drop(responder.send(task.await)) }));
         Self(Ok(received))
     }
 
@@ -120,8 +128,8 @@ impl<R> PendingReply<R> {
 }
 
 impl<S: Shard> CoordinatorRuntime<S> {
-    /// A coordinator whose shards start as `empty`, for the partitions in `replicas`. Its tasks run on the caller's
-    /// runtime.
+    /// A coordinator whose shards start as `empty`, for the partitions in `replicas`. Its tasks run on the
+    /// caller's runtime.
     pub fn new(config: CoordinatorConfig, empty: S, replicas: Arc<ReplicaManager>, clock: Clock) -> Self {
         Self(Arc::new(Shared {
             loads: Arc::new(Semaphore::new(config.loads_max.max(1))),
@@ -155,8 +163,8 @@ impl<S: Shard> CoordinatorRuntime<S> {
         partition.ok_or(CoordinatorError::NotCoordinator)
     }
 
-    /// Hands a request to the shard of `key`. Requests for the same key are handled in the order of these calls.
-    /// `guard` is dropped as soon as the request has been handled.
+    /// Hands a request to the shard of `key`. Requests for the same key are handled in the order of these
+    /// calls. `guard` is dropped as soon as the request has been handled.
     pub fn request(
         &self,
         key: &str,
@@ -225,17 +233,20 @@ impl<S: Shard> CoordinatorRuntime<S> {
         shards
     }
 
-    /// Like [`committed_shards`](Self::committed_shards), for those that [have pending work](Shard::has_pending_work). The tasks of the others are not woken.
+    /// Like [`committed_shards`](Self::committed_shards), for the shards that [have pending
+    /// work](Shard::has_pending_work). The tasks of the others are not woken.
     pub(crate) async fn shards_with_pending_work(&self) -> Vec<(LeaderEpoch, S)> {
         self.committed_shards_where(|host| host.has_pending_work.load(Ordering::Acquire)).await
     }
 
-    /// Waits until a shard has a new committed state with pending work. Returns at once if one had since the last wait.
+    /// Waits until a shard has a new committed state with pending work. Returns at once if that has happened
+    /// since the last wait.
     pub(crate) async fn work_committed(&self) {
         self.0.work_committed.notified().await;
     }
 
-    /// Waits for room in full mailboxes: the marker sender treats a transaction that is missing here as complete.
+    /// This waits for room in full mailboxes, because the marker sender treats a transaction that is missing
+    /// here as complete.
     async fn committed_shards_where(&self, is_wanted: fn(&ShardHost<S>) -> bool) -> Vec<(LeaderEpoch, S)> {
         let mailbox = |shard: &ShardHandle<S>| is_wanted(&shard.host).then(|| shard.mailbox.clone());
         let mailboxes: Vec<_> = self.shards().values().filter_map(mailbox).collect();
@@ -316,11 +327,7 @@ impl<S: Shard> CoordinatorRuntime<S> {
 
     /// Starts and stops tasks so that each local replica of the topic has exactly one.
     fn host_partitions(&self, topic: Option<&Arc<TopicImage>>) {
-        let replicas = topic.into_iter().flat_map(|topic| {
-            let hosted = |(id, _)| Some((id, self.0.replicas.partition(topic.id, id).ok()?));
-            topic.partitions().filter_map(hosted)
-        });
-        let mut replicas: HashMap<PartitionId, PartitionHandle> = replicas.collect();
+        let mut replicas = local_replicas(&self.0.replicas, topic);
         let is_same = |id: &PartitionId, shard: &mut ShardHandle<S>| {
             replicas.get(id).is_some_and(|replica| replica.is_same(&shard.host.partition))
         };
@@ -349,7 +356,8 @@ impl<S: Shard> CoordinatorRuntime<S> {
         let (mailbox, events) = mpsc::channel(shared.config.queued_requests_max.max(1));
         let mut tasks = shared.tasks.lock();
         while tasks.try_join_next().is_some() {}
-        tasks.spawn_on(ShardTask::supervise(Arc::clone(&host), events), &shared.runtime);
+        let task: BoxFuture<'static, ()> = Box::pin(ShardTask::supervise(Arc::clone(&host), events));
+        tasks.spawn_on(task, &shared.runtime);
         ShardHandle { host, mailbox }
     }
 
@@ -369,6 +377,15 @@ impl<S: Shard> CoordinatorRuntime<S> {
         let Ok(pending) = self.snapshot(partition) else { return false };
         pending.done().await.is_ok_and(|(serving_in, _)| serving_in >= epoch)
     }
+}
+
+/// The replicas of `topic` that this broker has.
+fn local_replicas(
+    replicas: &ReplicaManager,
+    topic: Option<&Arc<TopicImage>>,
+) -> HashMap<PartitionId, PartitionHandle> {
+    let Some(topic) = topic else { return HashMap::new() };
+    topic.partitions().filter_map(|(id, _)| Some((id, replicas.partition(topic.id, id).ok()?))).collect()
 }
 
 /// Topics whose partitions or replicas have changed.

@@ -1,4 +1,5 @@
-//! StreamsGroupHeartbeat: a member joins with its topology, reports its tasks, gets its assignment, and leaves.
+//! StreamsGroupHeartbeat: a member joins with its topology, reports its tasks, gets its assignment, and
+//! leaves.
 
 mod checks;
 mod response;
@@ -7,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use klamm_protocol::ErrorCode;
-use klamm_protocol::messages::create_topics_request::CreatableTopic;
+
 use klamm_protocol::messages::streams_group_heartbeat_request::TaskOffset;
 use klamm_protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 use klamm_protocol::records::StreamsGroupMemberMetadataValue;
@@ -15,32 +16,21 @@ use klamm_protocol::records::streams_group_member_metadata_value::{Endpoint, Key
 
 use super::reconciliation::Owned;
 use super::record::{Role, StreamsRecord, Task, listed_tasks};
-use super::step::{StreamsStep, StreamsTimer};
+use super::step::StreamsStep;
 use super::topology::Topology;
 use super::topology::layout::Layout;
 use crate::RequestId;
-use crate::group::ApiError;
+use crate::collect::CollectSmall as _;
+
 use crate::group::shard::Membership;
-use crate::group::{Caller, GroupResponse, MemberId};
+use crate::group::timer::StreamsTimer;
+use crate::group::{ApiError, Caller, GroupResponse, MemberId, StreamsHeartbeatOutcome};
 
 /// The epoch with which a member joins, or rejoins after it was fenced.
 const JOIN_EPOCH: i32 = 0;
 const LEAVE_EPOCH: i32 = -1;
 /// The epoch of a static member that left temporarily and keeps its tasks.
 const AWAY_EPOCH: i32 = -2;
-
-/// The response to a heartbeat, and the internal topics that the broker has to create for the group.
-#[derive(Clone, PartialEq, Debug)]
-pub struct StreamsHeartbeatOutcome {
-    pub response: StreamsGroupHeartbeatResponse,
-    pub missing_topics: Arc<[CreatableTopic]>,
-}
-
-impl From<StreamsGroupHeartbeatResponse> for StreamsHeartbeatOutcome {
-    fn from(response: StreamsGroupHeartbeatResponse) -> Self {
-        Self { response, missing_topics: Arc::default() }
-    }
-}
 
 impl StreamsStep<'_, '_> {
     /// Handles StreamsGroupHeartbeat for any type of group.
@@ -145,7 +135,7 @@ impl StreamsStep<'_, '_> {
         changed
     }
 
-    /// Stores what the request says about its member. Returns whether the change from `old` needs a new target.
+    /// Stores the member's data from the request. Returns whether the change from `old` needs a new target.
     fn write_member(
         &mut self,
         caller: &Caller,
@@ -167,7 +157,7 @@ impl StreamsStep<'_, '_> {
         changed
     }
 
-    /// Keeps the member's request for a shutdown, and its offsets of tasks that exist.
+    /// Remembers whether the member asks for a shutdown, and the offsets that it reports for existing tasks.
     fn note_reports(&mut self, member: &MemberId, request: &StreamsGroupHeartbeatRequest, layout: &Layout) {
         self.note_shutdown(request);
         if request.task_offsets.is_none() && request.task_end_offsets.is_none() {
@@ -179,7 +169,7 @@ impl StreamsStep<'_, '_> {
                 let task = Task { subtopology: Arc::clone(id), partition: offset.partition };
                 layout.has(&task).then_some((task, offset.offset))
             });
-            Arc::new(known.collect::<BTreeMap<_, _>>())
+            Arc::new(known.collect_small::<BTreeMap<_, _>>())
         };
         self.change_soft_state(|soft| {
             let mut offsets = soft.offsets.get(member).cloned().unwrap_or_default();
@@ -197,8 +187,8 @@ impl StreamsStep<'_, '_> {
         }
     }
 
-    /// Kafka sends an assignment once, so a lost response leaves the member without it. Here a member gets its tasks
-    /// until it reports exactly these as owned (`members-learn-their-tasks`).
+    /// Kafka sends an assignment once, so a lost response leaves the member without it. Here a member gets
+    /// its tasks until it reports exactly these as owned (`members-learn-their-tasks`).
     fn note_confirmation(&mut self, member: &MemberId, owned: &Owned) {
         let assignment = self.group().assignment(member);
         let is_confirmed = owned.iter().map(|(task, role)| (task, role)).eq(&assignment.assigned);
@@ -268,14 +258,14 @@ fn updated_member(
         member.user_endpoint = Some(Endpoint { host: endpoint.host.clone(), port: endpoint.port });
     }
     if let Some(tags) = &request.client_tags {
-        let tags: BTreeMap<&String, &String> = tags.iter().map(|tag| (&tag.key, &tag.value)).collect();
+        let tags: BTreeMap<&String, &String> = tags.iter().map(|tag| (&tag.key, &tag.value)).collect_small();
         let tag = |(key, value): (&String, &String)| KeyValue { key: key.clone(), value: value.clone() };
         member.client_tags = tags.into_iter().map(tag).collect();
     }
     member
 }
 
-/// The tasks that the client reports as owned, if it does.
+/// The tasks that the client reports as owned, or `None` if the request has no such lists.
 fn owned_tasks(request: &StreamsGroupHeartbeatRequest) -> Option<Owned> {
     let lists = [&request.active_tasks, &request.standby_tasks, &request.warmup_tasks];
     let mut owned = Owned::new();

@@ -1,4 +1,5 @@
-//! The response to a member's heartbeat: its tasks, the statuses of the group, and the endpoints of all processes.
+//! The response to a member's heartbeat: its tasks, the statuses of the group, and the endpoints of all
+//! processes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,8 +24,6 @@ const MISSING_CLIENT_TAGS: i8 = 6;
 
 /// Clients of older versions fail on the status [`MISSING_CLIENT_TAGS`].
 const VERSION_WITH_TAG_STATUS: i16 = 1;
-/// The minimum heartbeat interval for a member that waits for its tasks.
-const WAITING_INTERVAL_MIN_MS: i32 = 1_000;
 /// The maximum length of a text that a status quotes from a request or a setting.
 const QUOTE_LEN_MAX: usize = 1_000;
 
@@ -54,7 +53,7 @@ impl StreamsStep<'_, '_> {
             heartbeat_interval_ms: self.heartbeat_interval(&group, assignment.state, layout),
             task_offset_interval_ms: self.settings.task_offset_interval_ms,
             acceptable_recovery_lag: if caller.version >= 1 { lag } else { -1 },
-            // Never null: the client would keep the statuses of an earlier response.
+            // The list is never null, or the client would keep the statuses of an earlier response.
             status: Some(self.statuses(&group, member, caller.version, layout)),
             active_tasks,
             standby_tasks,
@@ -65,17 +64,16 @@ impl StreamsStep<'_, '_> {
         }
     }
 
-    /// Members that wait for tasks get a short interval, unless the group is so large that this would cause too much
-    /// load.
+    /// Members that wait for tasks get a short interval, unless the group is so large that this would cause
+    /// too much load.
     fn heartbeat_interval(&self, group: &StreamsGroup, state: MemberState, layout: &Layout) -> i32 {
         let usual = self.settings.heartbeat_interval_ms;
         let waits = match &layout.problem {
             // The Java client gives up on missing source topics after two intervals.
             Some(problem) => problem.status_code != MISSING_SOURCE_TOPICS,
-            None => state == MemberState::Unreleased || group.epoch() > group.assignment_epoch(),
+            None => state == MemberState::Unreleased || group.needs_target(),
         };
-        let soon = i32::try_from(group.members.len()).unwrap_or(i32::MAX).max(WAITING_INTERVAL_MIN_MS);
-        if waits { soon.min(usual) } else { usual }
+        if waits { group.waiting_interval_ms(usual) } else { usual }
     }
 
     fn statuses(&self, group: &StreamsGroup, member: &str, version: i16, layout: &Layout) -> Vec<Status> {
@@ -91,7 +89,7 @@ impl StreamsStep<'_, '_> {
             );
             add(STALE_TOPOLOGY, detail);
         }
-        if group.epoch() > group.assignment_epoch() {
+        if group.needs_target() {
             let cause =
                 if self.is_in_initial_delay() { "initial rebalance delay" } else { "assignment interval" };
             add(ASSIGNMENT_DELAYED, format!("Assignment delayed due to the configured {cause}."));
@@ -126,8 +124,8 @@ fn quote(text: &str) -> &str {
 }
 
 impl StreamsGroup {
-    /// The input partitions of the tasks behind each endpoint, which interactive queries use to find a key. The threads
-    /// of a process share an endpoint, and the client keeps one entry for it.
+    /// The input partitions of the tasks behind each endpoint, which interactive queries use to find a key.
+    /// The threads of a process share an endpoint, and the client keeps one entry for it.
     fn endpoints(&self, layout: &Layout) -> Vec<EndpointToPartitions> {
         let mut endpoints: BTreeMap<(&str, u16), [PartitionsByName<'_>; 2]> = BTreeMap::new();
         for (id, member) in self.members.iter() {
