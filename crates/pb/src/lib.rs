@@ -1,10 +1,10 @@
-//! The protobuf messages of Klamm, generated from `proto/` at build time.
+//! The protobuf messages of Klamm, generated from `proto/` by `cargo xtask codegen` and committed.
 //!
 //! **For:** the durable records of the metadata log and what nodes say to one another. `bytes` fields are
 //! [`bytes::Bytes`], so that decoding shares the buffer.
 //!
 //! **Not for:** decisions (each crate converts at its own border into types that hold their invariants), and
-//! service stubs: `rpc` generates those and takes the messages from here.
+//! service stubs: `rpc` has those and takes the messages from here.
 //!
 //! **Called by:** `metadata`, `rpc`, `controller`, `broker`. **Calls:** nothing.
 
@@ -18,7 +18,7 @@
 pub mod metadata {
     /// Version 1.
     pub mod v1 {
-        include!(concat!(env!("OUT_DIR"), "/klamm.metadata.v1.rs"));
+        include!("generated/klamm.metadata.v1.rs");
     }
 }
 
@@ -26,7 +26,7 @@ pub mod metadata {
 pub mod raft {
     /// Version 1.
     pub mod v1 {
-        include!(concat!(env!("OUT_DIR"), "/klamm.raft.v1.rs"));
+        include!("generated/klamm.raft.v1.rs");
     }
 }
 
@@ -34,7 +34,7 @@ pub mod raft {
 pub mod controller {
     /// Version 1.
     pub mod v1 {
-        include!(concat!(env!("OUT_DIR"), "/klamm.controller.v1.rs"));
+        include!("generated/klamm.controller.v1.rs");
     }
 }
 
@@ -42,7 +42,7 @@ pub mod controller {
 pub mod replication {
     /// Version 1.
     pub mod v1 {
-        include!(concat!(env!("OUT_DIR"), "/klamm.replication.v1.rs"));
+        include!("generated/klamm.replication.v1.rs");
     }
 }
 
@@ -50,7 +50,7 @@ pub mod replication {
 pub mod share {
     /// Version 1.
     pub mod v1 {
-        include!(concat!(env!("OUT_DIR"), "/klamm.share.v1.rs"));
+        include!("generated/klamm.share.v1.rs");
     }
 }
 
@@ -58,6 +58,6 @@ pub mod share {
 pub mod transaction {
     /// Version 1.
     pub mod v1 {
-        include!(concat!(env!("OUT_DIR"), "/klamm.transaction.v1.rs"));
+        include!("generated/klamm.transaction.v1.rs");
     }
 }

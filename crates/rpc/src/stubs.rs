@@ -1,4 +1,6 @@
 //! The generated clients and servers of every service between nodes. Their messages are those of `klamm-pb`.
+//!
+//! `cargo xtask codegen` writes them from `proto/`.
 
 #![allow(
     unreachable_pub,
@@ -12,7 +14,7 @@
 pub mod raft {
     /// Version 1.
     pub mod v1 {
-        tonic::include_proto!("klamm.raft.v1");
+        include!("generated/klamm.raft.v1.rs");
     }
 }
 
@@ -20,7 +22,7 @@ pub mod raft {
 pub mod controller {
     /// Version 1.
     pub mod v1 {
-        tonic::include_proto!("klamm.controller.v1");
+        include!("generated/klamm.controller.v1.rs");
     }
 }
 
@@ -28,7 +30,7 @@ pub mod controller {
 pub mod metadata {
     /// Version 1.
     pub mod v1 {
-        tonic::include_proto!("klamm.metadata.v1");
+        include!("generated/klamm.metadata.v1.rs");
     }
 }
 
@@ -36,7 +38,7 @@ pub mod metadata {
 pub mod replication {
     /// Version 1.
     pub mod v1 {
-        tonic::include_proto!("klamm.replication.v1");
+        include!("generated/klamm.replication.v1.rs");
     }
 }
 
@@ -44,7 +46,7 @@ pub mod replication {
 pub mod share {
     /// Version 1.
     pub mod v1 {
-        tonic::include_proto!("klamm.share.v1");
+        include!("generated/klamm.share.v1.rs");
     }
 }
 
@@ -52,6 +54,6 @@ pub mod share {
 pub mod transaction {
     /// Version 1.
     pub mod v1 {
-        tonic::include_proto!("klamm.transaction.v1");
+        include!("generated/klamm.transaction.v1.rs");
     }
 }

@@ -1,10 +1,12 @@
-//! `cargo xtask codegen`: the wire protocol's message code from its listing, or the listing from an archive.
+//! `cargo xtask codegen`: writes the committed code that is generated: Kafka's messages from their listing, and the
+//! messages and stubs of gRPC from `proto/`. It can also rewrite the listing from an archive of Kafka.
 
 use std::path::PathBuf;
 
 use clap::Args;
 use klamm_codegen::Paths;
 
+use crate::command;
 use crate::workspace::Workspace;
 
 #[derive(Args)]
@@ -21,5 +23,5 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> anyhow::Result<()
         println!("{} messages imported", klamm_codegen::import(archive, &paths)?);
     }
     println!("{} files generated", klamm_codegen::generate(&paths)?);
-    Ok(())
+    command::run(command::cargo(&workspace.root).args(["run", "--quiet", "--package", "klamm-protogen"]))
 }

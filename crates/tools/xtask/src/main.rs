@@ -62,7 +62,7 @@ enum Verb {
     Cross(cross::Options),
     /// Tests the files of `deploy/`, the packages, the dashboard and the image
     DeployTest(deploy_test::Options),
-    /// Regenerates the code of the wire protocol's messages from its listing
+    /// Regenerates the code of Kafka's messages from their listing, and of gRPC from `proto/`
     Codegen(codegen::Options),
     /// Checks layers, purity, sizes, names, texts and manifests
     Tidy,

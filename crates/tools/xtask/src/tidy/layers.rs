@@ -48,10 +48,11 @@ const TESTS: &str = "klamm-tests";
 const BENCH: &str = "klamm-bench";
 const KLAMM: &str = "klamm";
 const CODEGEN: &str = "klamm-codegen";
+const PROTOGEN: &str = "klamm-protogen";
 const XTASK: &str = "xtask";
 
 /// All crates of the workspace.
-const TABLE: [Row; 33] = [
+const TABLE: [Row; 34] = [
     row(TYPES, 0, &[]),
     row(RECORD, 0, &[TYPES]),
     row(PB, 0, &[]),
@@ -141,6 +142,7 @@ const TABLE: [Row; 33] = [
     row(KLAMM, 9, &[OS, NODE, CLI, CONSOLE, REGISTRY]),
     // A tool: it sees no product crate but the basic types, and of those only tests see it.
     row(CODEGEN, 0, &[TYPES]),
+    row(PROTOGEN, 0, &[]),
     row(XTASK, 9, &[CODEGEN]),
 ];
 
