@@ -4,6 +4,7 @@ use std::cell::Cell;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
+use klamm_tests::rounds;
 use klamm_types::SplitMix64;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -69,12 +70,11 @@ pub(crate) async fn run(server: Server, tools: &Tools, plan: Plan) -> (Server, F
         accounts = Some(Accounts::create(rig.server.client(), chance.next_u64()).await);
     }
     let mut campaign = Campaign { rig, producers, chance, report, last_strike: Instant::now() };
-    for (number, kind) in faults.into_iter().enumerate() {
-        match &mut accounts {
-            Some(accounts) => campaign.fault_with_accounts(number, kind, accounts).await,
-            None => campaign.fault(number, kind).await,
-        }
-    }
+    let round = async |number, kind| match &mut accounts {
+        Some(accounts) => campaign.fault_with_accounts(number, kind, accounts).await,
+        None => campaign.fault(number, kind).await,
+    };
+    rounds::run(&faults, round).await;
     let Campaign { mut rig, producers, report, .. } = campaign;
     let final_check = run_final_check(&mut rig, producers).await;
     println!("{report}");
@@ -87,7 +87,6 @@ pub(crate) async fn run(server: Server, tools: &Tools, plan: Plan) -> (Server, F
 
 impl Campaign {
     async fn fault_with_accounts(&mut self, number: usize, kind: Kind, accounts: &mut Accounts) {
-        eprintln!("fault {number}: {kind}");
         let is_over = Cell::new(false);
         let fault = async {
             self.fault(number, kind).await;

@@ -13,6 +13,7 @@ use klamm_tests::cluster::wait_for;
 use klamm_tests::containers::{self, Builder, Deployment, WORKBENCH};
 use klamm_tests::node_process::binary;
 use klamm_tests::requests::admin_page;
+use klamm_tests::setup;
 use klamm_tests::skip;
 use klamm_tests::tools::{debian_tree, workspace};
 use klamm_tests::workload::read_all;
@@ -253,10 +254,7 @@ async fn write_between_containers(deployment: &Deployment, clients: &Tools) -> u
     let admin: Admin = deployment.admin();
     let count = i32::try_from(PARTITIONS).unwrap();
     let topic = NewTopic { partitions: Some(count), replication_factor: Some(3), ..NewTopic::named(BETWEEN) };
-    for (name, result) in admin.create_topics(&[topic], false).await.unwrap() {
-        result.unwrap_or_else(|error| panic!("{name}: {error}"));
-    }
-    admin.wait_for_leaders(BETWEEN).await.unwrap();
+    setup::create_topic(&admin, topic).await;
     let partitions = PARTITIONS.to_string();
     let arguments =
         ["/clients/verifiable_producer.py", "kafka-python", INSIDE, BETWEEN, &partitions, "0", "300"];

@@ -9,7 +9,7 @@ use super::producers::Producers;
 use super::replicas;
 use super::rig::Rig;
 use super::server::Server;
-use super::verification::{Logs, Verification};
+use super::verification::{Logs, verify};
 
 /// How long a node may take to end in order.
 const END_TIME_MAX: Duration = Duration::from_secs(60);
@@ -27,7 +27,7 @@ pub(crate) struct FinalCheck {
 pub(crate) async fn run_final_check(rig: &mut Rig, producers: Producers) -> FinalCheck {
     let results = producers.stop().await;
     let logs = Logs::read(&rig.server, Isolation::ReadUncommitted).await;
-    let verification = Verification::of(&results, &logs);
+    let verification = verify(&results, &logs);
     assert_eq!(verification.finding_count, 0, "{}", verification.findings.join("\n"));
     compare_leaders(rig, &logs).await;
     let server = &mut rig.server;

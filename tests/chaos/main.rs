@@ -32,6 +32,7 @@ use std::path::PathBuf;
 
 use klamm_tests::cluster::Cluster;
 use klamm_tests::kafka::{Kafka, KafkaSpec};
+use klamm_tests::rounds;
 use klamm_tests::{node_process, skip};
 use klamm_types::{PartitionId, TopicName, TopicPartition};
 
@@ -182,16 +183,6 @@ async fn the_same_of_apache_kafka() {
     run(Server::Kafka(kafka), &tools, plan).await;
 }
 
-/// `KLAMM_CHAOS_SEED`, or a new one.
-#[expect(clippy::disallowed_methods, reason = "a seed repeats a run; otherwise each run is different")]
-fn seed() -> u64 {
-    let said = env::var("KLAMM_CHAOS_SEED").ok().filter(|text| !text.is_empty());
-    said.map(|text| text.parse().expect("KLAMM_CHAOS_SEED is a number")).unwrap_or_else(|| {
-        let now = std::time::SystemTime::now().duration_since(std::time::SystemTime::UNIX_EPOCH).unwrap();
-        now.as_micros() as u64
-    })
-}
-
 /// The plan with these counts, as far as the environment does not say otherwise: `KLAMM_CHAOS_SEED` (a number; otherwise each
 /// run has its own), `KLAMM_CHAOS_FAULTS` (such as `leader=20,pause=3`), `KLAMM_CHAOS_LINES` (a file for the faults' lines).
 #[expect(clippy::disallowed_methods, reason = "a long run that is started by hand has parameters")]
@@ -200,5 +191,5 @@ fn plan(counts: Counts) -> Plan {
     let counts = said("KLAMM_CHAOS_FAULTS").map_or(counts, |text| text.parse().unwrap());
     let lines =
         said("KLAMM_CHAOS_LINES").map_or_else(|| env::temp_dir().join("klamm-chaos.jsonl"), PathBuf::from);
-    Plan { seed: seed(), has_accounts: counts.has_any(&[Kind::Absence]), counts, lines }
+    Plan { seed: rounds::seed(), has_accounts: counts.has_any(&[Kind::Absence]), counts, lines }
 }

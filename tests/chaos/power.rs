@@ -11,17 +11,18 @@ use std::time::Duration;
 use klamm_client::{Admin, Isolation, NewTopic, OffsetSpec, ProducerOptions};
 use klamm_tests::cluster::{Cluster, wait_for};
 use klamm_tests::distribution::Distribution;
+use klamm_tests::setup;
 use klamm_tests::workload::{Verification, Writers, verify};
 use klamm_tests::{disk, skip};
 use klamm_types::{PartitionId, SplitMix64, TopicName, TopicPartition};
 use tokio::time::sleep;
 
+use super::PARTITIONS;
 use super::campaign::now;
 use super::final_check::run_final_check;
 use super::producers::{CLIENTS, Producers, Tools};
 use super::rig::{Rig, three};
 use super::server::Server;
-use super::{PARTITIONS, seed};
 
 /// The power fails within so long after everything is well.
 const MOMENT_MAX: Duration = Duration::from_secs(1);
@@ -191,10 +192,7 @@ async fn topic(admin: &Admin, name: &str, write_caching: &str) -> Vec<TopicParti
         configs: vec![("write.caching".to_owned(), write_caching.to_owned())],
         ..NewTopic::named(name)
     };
-    for (name, result) in admin.create_topics(&[topic], false).await.unwrap() {
-        result.unwrap_or_else(|error| panic!("{name}: {error}"));
-    }
-    admin.wait_for_leaders(name).await.unwrap();
+    setup::create_topic(admin, topic).await;
     let name = TopicName::new(name).unwrap();
     (0..).take(PARTITIONS).map(|place| TopicPartition::new(name.clone(), PartitionId(place))).collect()
 }
@@ -212,7 +210,7 @@ struct Blackouts {
 async fn run(test: &str, counts_otherwise: &[(Outage, usize)]) {
     let Some(()) = skip::unless(test, disk::available()) else { return };
     let Some(tools) = skip::unless(test, Tools::install().await) else { return };
-    let (seed, counts) = (seed(), counts(counts_otherwise));
+    let (seed, counts) = (klamm_tests::rounds::seed(), counts(counts_otherwise));
     eprintln!("seed {seed}: {counts:?}");
     let cluster = Cluster::start(&three().on_disks()).await.unwrap();
     let rig = Rig::new(Server::Klamm(cluster)).await;

@@ -11,6 +11,7 @@ use klamm_protocol::messages::{MetadataRequest, MetadataResponse};
 use klamm_tests::cluster::{ClusterSpec, wait_for};
 use klamm_tests::disk::Frozen;
 use klamm_tests::node_process::binary;
+use klamm_tests::setup;
 use klamm_types::{BrokerId, SplitMix64};
 use tokio::process::Command;
 use tokio::time::{Instant, sleep_until};
@@ -67,10 +68,7 @@ impl Rig {
         let count = i32::try_from(PARTITIONS).unwrap();
         let topic =
             NewTopic { partitions: Some(count), replication_factor: Some(3), ..NewTopic::named(TOPIC) };
-        for (name, result) in server.admin().create_topics(&[topic], false).await.unwrap() {
-            result.unwrap_or_else(|error| panic!("{name}: {error}"));
-        }
-        server.admin().wait_for_leaders(TOPIC).await.unwrap();
+        setup::create_topic(&server.admin(), topic).await;
         Self { frozen: None, server, settled: BTreeMap::new() }
     }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
+use klamm_tests::rounds;
 use klamm_types::SplitMix64;
 
 /// A kind of fault.
@@ -141,8 +142,7 @@ impl FromStr for Counts {
 impl Counts {
     /// All faults, in an order of chance.
     pub(crate) fn in_order_of(&self, chance: &mut SplitMix64) -> Vec<Kind> {
-        let faults = self.0.iter().flat_map(|(kind, count)| std::iter::repeat_n(*kind, *count));
-        chance.shuffled(faults.collect())
+        rounds::shuffled(self.0.clone(), chance)
     }
 }
 

@@ -1,24 +1,23 @@
 //! Compares the logs with the producers' acknowledgements.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::Duration;
 
 use klamm_client::{Consumer, ConsumerOptions, Isolation, OffsetSpec, Position};
+use klamm_tests::workload::Verification;
 use klamm_types::{Offset, TopicPartition};
 use tokio::time::Instant;
 
-use super::producers::{Ack, CLIENTS, ProducerResults};
+use super::producers::{CLIENTS, ProducerResults};
 use super::server::Server;
 use super::{PARTITIONS, partitions};
 
 /// How long the reader may see nothing new.
 const STANDSTILL_MAX: Duration = Duration::from_secs(60);
-/// The maximum number of findings to print.
-const FINDINGS_MAX: usize = 12;
 
-/// A record in a log: its producer's number for it, and its offset.
-type Found = (u64, i64);
+/// A record in a log: its offset, and its producer's number for it.
+type Found = (Offset, u64);
 
 /// The content of each log, by partition and client, in log order.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -69,7 +68,7 @@ impl Logs {
             Some((client, number.parse().ok()?))
         };
         match known() {
-            Some((client, number)) => self.found[partition][client].push((number, offset)),
+            Some((client, number)) => self.found[partition][client].push((Offset(offset), number)),
             None => self.strange.push((partition, format!("{text} at {offset}"))),
         }
     }
@@ -84,99 +83,56 @@ fn place(at: &TopicPartition) -> usize {
     usize::try_from(at.partition.0).unwrap()
 }
 
-/// A short description of each problem.
-#[derive(Debug, Default)]
-pub(crate) struct Verification {
-    pub(crate) acknowledged: usize,
-    pub(crate) findings: Vec<String>,
-    pub(crate) finding_count: usize,
+/// Compares the results of all producers with the logs.
+pub(crate) fn verify(results: &[ProducerResults], logs: &Logs) -> Verification {
+    let mut verification = Verification::default();
+    for (partition, strange) in &logs.strange {
+        verification.find(|| format!("{partition}: {strange} was not written by any producer"));
+    }
+    for (client, results) in results.iter().enumerate() {
+        check_results(&mut verification, CLIENTS[client], results);
+        for partition in 0..PARTITIONS {
+            let writer = format!("{}, partition {partition}", CLIENTS[client]);
+            let log = &logs.found[partition][client];
+            let acks = results.acked[partition].iter();
+            let acks = acks.map(|ack| (ack.number, (ack.offset >= 0).then_some(Offset(ack.offset))));
+            verification.check_acknowledged(&writer, acks, log);
+            verification.check_sent(&writer, results.sent.unwrap_or(u64::MAX), log);
+        }
+    }
+    verification
 }
 
-impl Verification {
-    fn find(&mut self, finding: impl FnOnce() -> String) {
-        self.finding_count += 1;
-        if self.findings.len() < FINDINGS_MAX {
-            self.findings.push(finding());
-        }
+/// Every sent number must have one result.
+fn check_results(verification: &mut Verification, client: &str, results: &ProducerResults) {
+    for line in &results.strange {
+        verification.find(|| format!("{client}: unexpected output: {line}"));
     }
-
-    /// Compares the results of all producers with the logs.
-    pub(crate) fn of(results: &[ProducerResults], logs: &Logs) -> Self {
-        let mut verification = Self::default();
-        for (partition, strange) in &logs.strange {
-            verification.find(|| format!("{partition}: {strange} was not written by any producer"));
-        }
-        for (client, results) in results.iter().enumerate() {
-            verification.check_results(CLIENTS[client], results);
-            for partition in 0..PARTITIONS {
-                let what = format!("{}, partition {partition}", CLIENTS[client]);
-                let found = &logs.found[partition][client];
-                verification.check_log(&what, &results.acked[partition], found);
-                if let Some((number, offset)) =
-                    found.iter().find(|(number, _)| results.sent.is_some_and(|sent| *number >= sent))
-                {
-                    verification.find(|| format!("{what}: number {number} at {offset} was never sent"));
-                }
-            }
-        }
+    for (number, reason) in &results.rejected {
+        verification.find(|| format!("{client}: number {number} was refused: {reason}"));
+    }
+    let answered: Vec<u64> = results.acked.iter().flatten().map(|ack| ack.number).collect();
+    let distinct: BTreeSet<u64> = answered.iter().copied().collect();
+    if distinct.len() < answered.len() {
         verification
+            .find(|| format!("{client}: {} numbers have two results", answered.len() - distinct.len()));
     }
-
-    /// Every sent number must have one result.
-    fn check_results(&mut self, client: &str, results: &ProducerResults) {
-        for line in &results.strange {
-            self.find(|| format!("{client}: unexpected output: {line}"));
-        }
-        for (number, reason) in &results.rejected {
-            self.find(|| format!("{client}: number {number} was refused: {reason}"));
-        }
-        let answered: Vec<u64> = results.acked.iter().flatten().map(|ack| ack.number).collect();
-        let distinct: BTreeSet<u64> = answered.iter().copied().collect();
-        if distinct.len() < answered.len() {
-            self.find(|| format!("{client}: {} numbers have two results", answered.len() - distinct.len()));
-        }
-        let Some(sent) = results.sent else {
-            return self.find(|| format!("{client} did not report how many records it sent"));
-        };
-        let rejected: BTreeSet<u64> = results.rejected.iter().map(|(number, _)| *number).collect();
-        let silent = (0..sent).filter(|number| !distinct.contains(number) && !rejected.contains(number));
-        for number in silent {
-            self.find(|| format!("{client}: number {number} of {sent} was never answered"));
-        }
-    }
-
-    /// Every acknowledged record must be at its acknowledged offset exactly once, and the records in the order in
-    /// which they were sent.
-    fn check_log(&mut self, what: &str, acked: &[Ack], log: &[Found]) {
-        self.acknowledged += acked.len();
-        for pair in log.windows(2) {
-            let [(first, before), (second, after)] = pair else { continue };
-            if first >= second {
-                self.find(|| {
-                    format!("{what}: number {second} at {after} comes after number {first} at {before}")
-                });
-            }
-        }
-        let places: HashMap<u64, i64> = log.iter().copied().collect();
-        for ack in acked {
-            match places.get(&ack.number) {
-                None => self.find(|| {
-                    format!("{what}: number {}, acknowledged at {}, is lost", ack.number, ack.offset)
-                }),
-                Some(found) if ack.offset >= 0 && *found != ack.offset => self.find(|| {
-                    format!("{what}: number {}, acknowledged at {}, is at {found}", ack.number, ack.offset)
-                }),
-                Some(_) => {}
-            }
-        }
+    let Some(sent) = results.sent else {
+        return verification.find(|| format!("{client} did not report how many records it sent"));
+    };
+    let rejected: BTreeSet<u64> = results.rejected.iter().map(|(number, _)| *number).collect();
+    let silent = (0..sent).filter(|number| !distinct.contains(number) && !rejected.contains(number));
+    for number in silent {
+        verification.find(|| format!("{client}: number {number} of {sent} was never answered"));
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::producers::Ack;
 
-    fn results_of(acked: &[Found], rejected: &[u64], sent: u64) -> ProducerResults {
+    fn results_of(acked: &[(u64, i64)], rejected: &[u64], sent: u64) -> ProducerResults {
         let mut results = ProducerResults { sent: Some(sent), ..ProducerResults::default() };
         results.acked[0] =
             acked.iter().map(|(number, offset)| Ack { number: *number, offset: *offset, at: 0.0 }).collect();
@@ -192,7 +148,7 @@ mod tests {
         let rest =
             (1..CLIENTS.len()).map(|_| ProducerResults { sent: Some(0), ..ProducerResults::default() });
         let results: Vec<_> = std::iter::once(results).chain(rest).collect();
-        let verification = Verification::of(&results, &logs);
+        let verification = verify(&results, &logs);
         assert_eq!(verification.findings.len(), verification.finding_count);
         verification.findings.join("\n")
     }

@@ -1,7 +1,9 @@
 //! Producers and members of groups that a test drives.
 
 pub mod group_load;
+pub mod http;
 pub mod light_group;
+pub mod setup;
 pub mod share_member;
 pub mod streams_requests;
 pub mod transactional;

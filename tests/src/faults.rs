@@ -1,5 +1,6 @@
-//! Disks that lose power, and networks that are cut or slow.
+//! Nodes that fail, disks that lose power, and networks that are cut or slow.
 
 pub mod disk;
 pub mod hosts;
 pub mod network;
+pub mod rounds;

@@ -33,6 +33,8 @@ pub mod skip;
 pub mod stores;
 pub mod tools;
 
-pub use clients::{group_load, light_group, share_member, streams_requests, transactional, workload};
-pub use faults::{disk, hosts, network};
+pub use clients::{
+    group_load, http, light_group, setup, share_member, streams_requests, transactional, workload,
+};
+pub use faults::{disk, hosts, network, rounds};
 pub use nodes::{cluster, kafka, node_process, ports, process, single_node};

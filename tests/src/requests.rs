@@ -1,4 +1,5 @@
-//! Counts the requests that the nodes of a cluster received, and compares them with a record for each client.
+//! Reads the metrics of nodes. From them it counts the requests that a cluster received, and compares those with a
+//! record for each client.
 //!
 //! The record, `tests/requests.txt`, has a line for each client and API with the versions that the client used: `java
 //! Produce 13`. A test that runs a client calls [`Record::check`]: all requests in the client's record must occur in
@@ -14,10 +15,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use klamm_client::NodeAddress;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 
 use crate::cluster::{Cluster, HarnessError, wait_for};
+use crate::http::Http;
 use crate::tools::workspace;
 
 /// When set to `1`, what is seen is recorded and not compared.
@@ -90,14 +90,16 @@ async fn metrics(cluster: &Cluster, id: u16) -> Result<String, HarnessError> {
     page.map_err(HarnessError::io(format!("read the metrics of node {id}")))
 }
 
-/// The response of a node's admin listener for `path`, including the HTTP header.
+/// Returns the body with which a node's admin listener responds to `path`.
 pub async fn admin_page(at: &NodeAddress, path: &str) -> std::io::Result<String> {
-    let mut socket = TcpStream::connect((at.host.as_str(), at.port)).await?;
-    let request = format!("GET {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n");
-    socket.write_all(request.as_bytes()).await?;
-    let mut response = String::new();
-    socket.read_to_string(&mut response).await?;
-    Ok(response)
+    Ok(Http::at(at).get(path).await?.body)
+}
+
+/// Returns the value of one sample at an admin listener. `name` includes the labels, if the metric has any.
+pub async fn metric(at: &NodeAddress, name: &str) -> Result<u64, String> {
+    let page = admin_page(at, "/metrics").await.map_err(|error| error.to_string())?;
+    let value = page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok());
+    value.ok_or_else(|| format!("{at} has no {name}"))
 }
 
 /// The labels and the value of a line, if it is a sample of `name`.

@@ -4,6 +4,7 @@
 //! then has strictly ascending numbers, and every acknowledged number at its acknowledged offset.
 
 use std::collections::{BTreeMap, HashMap};
+use std::fmt::Display;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -165,62 +166,76 @@ pub struct Verification {
 }
 
 impl Verification {
-    fn find(&mut self, finding: impl FnOnce() -> String) {
+    /// Counts a problem, and keeps its description if it is one of the first.
+    pub fn find(&mut self, finding: impl FnOnce() -> String) {
         self.finding_count += 1;
         if self.findings.len() < FINDINGS_MAX {
             self.findings.push(finding());
         }
     }
 
-    /// Compares the fates of one partition's records with the records of its log, in order of offsets.
-    fn check(&mut self, at: &TopicPartition, fates: &[Fate], log: &[(Offset, u64)]) {
+    /// Checks the log of one writer, given as offsets and numbers: the numbers must ascend, and each acknowledged
+    /// number must be there, at its offset if the broker reported one.
+    pub fn check_acknowledged(
+        &mut self,
+        writer: impl Display,
+        acknowledged: impl Iterator<Item = (u64, Option<Offset>)>,
+        log: &[(Offset, u64)],
+    ) {
         self.read += log.len();
         for pair in log.windows(2) {
             let [(before, first), (after, second)] = pair else { continue };
             if first >= second {
-                self.find(|| format!("{at}: number {second} at {after} comes after {first} at {before}"));
+                self.find(|| {
+                    format!("{writer}: number {second} at {after} comes after number {first} at {before}")
+                });
             }
         }
         let places: HashMap<u64, Offset> = log.iter().map(|(offset, number)| (*number, *offset)).collect();
-        for (number, fate) in (0_u64..).zip(fates) {
-            let place = places.get(&number);
-            match (fate, place) {
-                (Fate::Acknowledged { offset, .. }, place) => {
-                    self.acknowledged += 1;
-                    match (offset, place) {
-                        (_, None) => {
-                            self.find(|| {
-                                format!("{at}: number {number}, acknowledged at {offset:?}, is lost")
-                            });
-                        }
-                        (Some(offset), Some(found)) if offset != found => {
-                            self.find(|| {
-                                format!("{at}: number {number}, acknowledged at {offset}, is at {found}")
-                            });
-                        }
-                        (_, Some(_)) => {}
-                    }
+        for (number, offset) in acknowledged {
+            self.acknowledged += 1;
+            let record =
+                || format!("{writer}: number {number}, acknowledged at {}", offset.map_or(-1, |at| at.0));
+            match places.get(&number) {
+                None => self.find(|| format!("{}, is lost", record())),
+                Some(found) if offset.is_some_and(|offset| offset != *found) => {
+                    self.find(|| format!("{}, is at {found}", record()));
                 }
-                (Fate::Rejected(error), place) => {
-                    self.rejected += 1;
-                    if let Some(found) = place {
-                        self.find(|| format!("{at}: number {number}, refused ({error}), is at {found}"));
-                    }
-                }
-                (Fate::Unknown(_), _) => self.unknown += 1,
+                Some(_) => {}
             }
         }
-        let sent = fates.len() as u64;
+    }
+
+    /// Checks that a writer's log has no number beyond the count of records that the writer has sent.
+    pub fn check_sent(&mut self, writer: impl Display, sent: u64, log: &[(Offset, u64)]) {
         if let Some((offset, number)) = log.iter().find(|(_, number)| *number >= sent) {
-            self.find(|| format!("{at}: number {number} at {offset} was never sent"));
+            self.find(|| format!("{writer}: number {number} at {offset} was never sent"));
+        }
+    }
+
+    /// Compares the fates of one partition's records with the records of its log, in order of offsets.
+    fn check(&mut self, at: &TopicPartition, fates: &[Fate], log: &[(Offset, u64)]) {
+        let mut acknowledged = Vec::new();
+        let mut rejected = HashMap::new();
+        for (number, fate) in (0_u64..).zip(fates) {
+            match fate {
+                Fate::Acknowledged { offset, .. } => acknowledged.push((number, *offset)),
+                Fate::Rejected(error) => drop(rejected.insert(number, error)),
+                Fate::Unknown(_) => self.unknown += 1,
+            }
+        }
+        self.check_acknowledged(at, acknowledged.into_iter(), log);
+        self.check_sent(at, fates.len() as u64, log);
+        self.rejected += rejected.len();
+        for (offset, number) in log {
+            if let Some(error) = rejected.get(number) {
+                self.find(|| format!("{at}: number {number}, refused ({error}), is at {offset}"));
+            }
         }
     }
 }
 
 /// Reads all partitions of `ledger` from the beginning, and compares.
-///
-/// # Errors
-/// As those of [`read_all`].
 pub async fn verify(cluster: &Cluster, ledger: &Ledger) -> Result<Verification, HarnessError> {
     let mut verification = Verification::default();
     for (at, log) in read_all(cluster, ledger.keys().cloned()).await? {
@@ -229,6 +244,13 @@ pub async fn verify(cluster: &Cluster, ledger: &Ledger) -> Result<Verification, 
         verification.check(&at, fates, &numbered.collect::<Vec<_>>());
     }
     Ok(verification)
+}
+
+/// Fails the test unless [`verify`] finds no problem and some record was acknowledged.
+pub async fn assert_nothing_lost(cluster: &Cluster, ledger: &Ledger) -> Verification {
+    let found = verify(cluster, ledger).await.unwrap_or_else(|error| panic!("{error}"));
+    assert!(found.finding_count == 0 && found.acknowledged > 0, "{found:#?}");
+    found
 }
 
 /// All records of the partitions, up to the ends that they have now.

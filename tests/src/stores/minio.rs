@@ -1,12 +1,11 @@
 //! MinIO, an S3 server, with one empty bucket.
 
 use std::fs::{self, File};
-use std::io::{Read, Write};
-use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use crate::cluster::HarnessError;
+use crate::http::Http;
 use crate::ports;
 use crate::process::Process;
 use crate::single_node::{PATIENCE, poll};
@@ -43,7 +42,7 @@ impl Minio {
         command.envs(["MINIO_UPDATE", "MINIO_BROWSER", "MINIO_CALLHOME_ENABLE"].map(|name| (name, "off")));
         let started = File::create(&log).and_then(|log| Process::spawn_logged(&mut command, log));
         let process = started.map_err(HarnessError::io("start MinIO"))?;
-        if !poll(|| is_serving(port).unwrap_or(false)) {
+        if !poll(|| is_serving(port)) {
             let last = fs::read_to_string(log).unwrap_or_default();
             return Err(HarnessError::Late { what: "the start of MinIO".to_owned(), limit: PATIENCE, last });
         }
@@ -55,11 +54,7 @@ impl Minio {
     }
 }
 
-fn is_serving(port: u16) -> std::io::Result<bool> {
-    let mut stream = TcpStream::connect(("127.0.0.1", port))?;
-    stream.set_read_timeout(Some(PATIENCE))?;
-    stream.write_all(b"GET /minio/health/cluster HTTP/1.0\r\nHost: 127.0.0.1\r\n\r\n")?;
-    let mut response = String::new();
-    stream.read_to_string(&mut response)?;
-    Ok(response.split(' ').nth(1) == Some("200"))
+fn is_serving(port: u16) -> bool {
+    let response = Http::at(format!("127.0.0.1:{port}")).send_blocking("GET", "/minio/health/cluster", "");
+    response.is_ok_and(|response| response.status == 200)
 }

@@ -7,6 +7,8 @@ use bytes::Bytes;
 use klamm_client::{NewTopic, OwnedRecord, Producer, ProducerOptions};
 use klamm_protocol::messages::{FindCoordinatorRequest, InitProducerIdRequest};
 use klamm_tests::cluster::{Cluster, ClusterSpec};
+use klamm_tests::setup;
+use klamm_tests::setup::bootstrap;
 use klamm_tests::skip;
 use klamm_tests::tools::{
     GoProgram, Jars, JavaProgram, NodePackages, PythonEnvironment, ToolError, workspace,
@@ -16,9 +18,9 @@ use serde::Deserialize;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
+use super::DRIVER_TIME_MAX;
 use super::client::parse;
 use super::every_client::for_each;
-use super::{DRIVER_TIME_MAX, bootstrap};
 
 const TEST: &str = "every_admin_function_of_every_client_works";
 /// kcat has no admin interface.
@@ -96,13 +98,10 @@ fn driver(client: &str) -> Result<Command, ToolError> {
 /// Creates what a driver expects under its name: a topic with ten records, two groups at offset 3, a transactional id.
 async fn prepare(cluster: &Cluster, name: &str) {
     let admin = cluster.admin();
-    for (_, created) in admin.create_topics(&[NewTopic::named(name)], false).await.unwrap() {
-        created.unwrap();
-    }
-    admin.wait_for_leaders(name).await.unwrap();
+    setup::create_topic(&admin, NewTopic::named(name)).await;
     let at = TopicPartition::new(TopicName::new(name).unwrap(), PartitionId(0));
     let producer = Producer::new(cluster.client(), ProducerOptions::default());
-    let now = i64::try_from(std::time::UNIX_EPOCH.elapsed().unwrap().as_millis()).unwrap();
+    let now = setup::now().0;
     for number in 0..10 {
         let record = OwnedRecord::of_value(Timestamp(now + number), Bytes::from_static(b"v"));
         producer.send(&at, record).await.unwrap().wait().await.unwrap();

@@ -2,6 +2,8 @@
 
 use klamm_client::{Isolation, NewTopic};
 use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
+use klamm_tests::setup;
+use klamm_tests::setup::bootstrap;
 use klamm_tests::tools::{GoProgram, workspace};
 use klamm_tests::transactional::{Generation, TransactionalProducer};
 use klamm_tests::{skip, workload};
@@ -10,8 +12,8 @@ use tokio::process::Command;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
+use super::DRIVER_TIME_MAX;
 use super::work::at;
-use super::{DRIVER_TIME_MAX, bootstrap};
 
 /// The key of the records that are written until the others are compacted.
 const FILLER: &str = "filler";
@@ -32,8 +34,7 @@ async fn kafka_go_and_sarama_read_compacted_and_transactional_topics() {
     for policy in ["compact", "delete"] {
         let configs = vec![("cleanup.policy".to_owned(), policy.to_owned())];
         let topic = NewTopic { partitions: Some(1), configs, ..NewTopic::named(policy) };
-        admin.create_topics(&[topic], false).await.unwrap().remove(0).1.unwrap();
-        admin.wait_for_leaders(policy).await.unwrap();
+        setup::create_topic(&admin, topic).await;
         let at = at(policy, 0);
         let last = write(&cluster, &at).await;
         // kafka-go does not skip aborted records, nor markers.

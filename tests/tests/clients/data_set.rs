@@ -11,6 +11,7 @@ use std::process::Command;
 
 use klamm_record::Codec;
 use klamm_tests::cluster::Cluster;
+use klamm_tests::setup::bootstrap;
 use klamm_tests::skip;
 use klamm_tests::tools::{self, ToolError};
 use serde::{Deserialize, Serialize};
@@ -20,8 +21,8 @@ use tokio::time::Instant;
 
 use super::batches::{on_disk, verify_batches};
 use super::client::{Driver, JAVA, LIBRDKAFKA};
+use super::three;
 use super::work::{CreateWork, From, ReadWork};
-use super::{bootstrap, three};
 
 const TOPIC: &str = "sources";
 const PARTITIONS: u16 = 6;

@@ -7,6 +7,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use klamm_tests::cluster::Cluster;
 use klamm_tests::requests::{self, Record, Requests, Versions};
+use klamm_tests::setup::bootstrap;
 use klamm_tests::{skip, workload};
 use klamm_types::TopicPartition;
 use tokio::task::{JoinError, JoinSet, spawn_blocking};
@@ -17,7 +18,7 @@ use super::client::{CLIENTS, Driver};
 use super::records::{few_records, records, to_file};
 use super::verify::{Contents, by_read, expected, seen, verify_read, verify_written};
 use super::work::{CreateWork, From, PARTITIONS, ProduceWork, ReadLine, ReadWork, TAIL, Written, at, ways};
-use super::{bootstrap, tail, three};
+use super::{tail, three};
 
 const TEST: &str = "every_client_reads_what_every_client_wrote";
 

@@ -24,7 +24,7 @@ mod work;
 
 use std::time::Duration;
 
-use klamm_tests::cluster::{Cluster, ClusterSpec};
+use klamm_tests::cluster::ClusterSpec;
 
 /// Three nodes that replicate everything three times; a topic that is created by its name gets as many partitions as
 /// every client's topic.
@@ -33,12 +33,6 @@ fn three() -> ClusterSpec {
         .with("default.replication.factor", "3")
         .with("min.insync.replicas", "2")
         .with("num.partitions", &work::PARTITIONS.to_string())
-}
-
-/// The addresses of all nodes, as clients take them.
-fn bootstrap(cluster: &Cluster) -> String {
-    let addresses = cluster.bootstrap().into_iter().map(|at| format!("{}:{}", at.host, at.port));
-    addresses.collect::<Vec<_>>().join(",")
 }
 
 /// How long one run of a driver may take.

@@ -1,13 +1,14 @@
 //! Old releases of Kafka's Java client, each as the first client of a new cluster.
 
 use klamm_tests::cluster::{Cluster, ClusterSpec};
+use klamm_tests::setup::bootstrap;
 use klamm_tests::skip;
 use klamm_tests::tools::{Jars, JavaProgram, workspace};
 use tokio::process::Command;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use super::{DRIVER_TIME_MAX, bootstrap};
+use super::DRIVER_TIME_MAX;
 
 /// The oldest release that Kafka 4 serves, and one that adds offsets to a transaction before it looks up their group.
 const RELEASES: [&str; 2] = ["2.1.1", "3.4.1"];

@@ -1,8 +1,8 @@
 //! Java's consumer in another rack than the leader reads from the replica in its own (KIP-392).
 
-use std::time::Duration;
-
-use klamm_tests::cluster::{Cluster, wait_for};
+use klamm_tests::cluster::Cluster;
+use klamm_tests::setup;
+use klamm_tests::setup::bootstrap;
 use klamm_tests::skip;
 use serde::Deserialize;
 use tempfile::NamedTempFile;
@@ -10,9 +10,9 @@ use tokio::task::spawn_blocking;
 
 use super::client::{Client, Driver, JAVA};
 use super::records::{few_records, to_file};
+use super::three;
 use super::verify::{by_read, verify_read};
 use super::work::{CreateWork, From, ProduceWork, ReadLine, ReadWork, Seen, Written};
-use super::{bootstrap, three};
 
 const TEST: &str = "java_reads_from_the_replica_in_its_rack";
 
@@ -49,16 +49,8 @@ async fn java_reads_from_the_replica_in_its_rack() {
 
 /// The leader, once all replicas are in sync: the others are passed over.
 async fn in_sync(cluster: &Cluster) -> u16 {
-    let admin = cluster.admin();
-    let leader = wait_for("all replicas are in sync", Duration::from_secs(60), async || {
-        let topic = admin.wait_for_leaders("orders").await.map_err(|error| error.to_string())?;
-        let partition = &topic.partitions[0];
-        match partition.leader {
-            Some(leader) if partition.in_sync_replicas.len() == 3 => Ok(leader.0),
-            _ => Err(format!("{partition:?}")),
-        }
-    });
-    u16::try_from(leader.await.unwrap()).unwrap()
+    let topic = setup::until_in_sync(&cluster.admin(), "orders").await;
+    u16::try_from(topic.partitions[0].leader.unwrap().0).unwrap()
 }
 
 fn few() -> (ProduceWork, NamedTempFile) {

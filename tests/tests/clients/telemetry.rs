@@ -6,11 +6,11 @@ use std::time::Duration;
 use klamm_client::{ConfigOperation, ConfigResource, NewTopic};
 use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
 use klamm_tests::process::Process;
+use klamm_tests::requests::admin_page;
+use klamm_tests::setup::bootstrap;
+use klamm_tests::skip;
 use klamm_tests::tools::{Jars, JavaProgram, PythonEnvironment, workspace};
-use klamm_tests::{single_node, skip};
 use tokio::task::spawn_blocking;
-
-use super::bootstrap;
 
 const TEST: &str = "clients_push_the_metrics_of_their_subscription";
 const JAVA: &str = r#"client_software_name="apache-kafka-java""#;
@@ -79,9 +79,8 @@ async fn subscribe(cluster: &Cluster, metrics: &str) {
 }
 
 async fn wait_for_page(cluster: &Cluster, is_complete: impl Fn(&str) -> bool) -> String {
-    let port = cluster.admin_endpoint(1).port;
     let complete = wait_for("the metrics of all clients", Duration::from_secs(90), async || {
-        let page = spawn_blocking(move || single_node::get(port, "/metrics/clients")).await.unwrap();
+        let page = admin_page(&cluster.admin_endpoint(1), "/metrics/clients").await.unwrap();
         if is_complete(&page) { Ok(page) } else { Err(page) }
     });
     complete.await.unwrap()

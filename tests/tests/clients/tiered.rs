@@ -4,6 +4,8 @@ use klamm_client::{
     ConfigOperation, ConfigResource, Isolation, NewTopic, OffsetSpec, OwnedRecord, Producer, ProducerOptions,
 };
 use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
+use klamm_tests::setup;
+use klamm_tests::setup::bootstrap;
 use klamm_tests::stores::TestStore;
 use klamm_tests::transactional::{Generation, TransactionalProducer};
 use klamm_tests::{skip, workload};
@@ -11,10 +13,10 @@ use klamm_types::{Offset, Timestamp, TopicPartition};
 use serde_json::{Value, json};
 use tokio::task::spawn_blocking;
 
+use super::DRIVER_TIME_MAX;
 use super::client::{CLIENTS, Driver};
 use super::verify::{by_read, expected, seen, verify_read};
 use super::work::{From, ReadLine, ReadWork, at};
-use super::{DRIVER_TIME_MAX, bootstrap};
 
 const TEST: &str = "clients_read_records_that_only_s3_has";
 /// In the topic `plain`, of 100 KB each.
@@ -64,8 +66,7 @@ async fn create(cluster: &Cluster, name: &str) -> TopicPartition {
     let settings = [("remote.storage.enable", "true"), ("retention.ms", "-1")];
     let configs = settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
     let topic = NewTopic { partitions: Some(1), configs, ..NewTopic::named(name) };
-    cluster.admin().create_topics(&[topic], false).await.unwrap().remove(0).1.unwrap();
-    cluster.admin().wait_for_leaders(name).await.unwrap();
+    setup::create_topic(&cluster.admin(), topic).await;
     at(name, 0)
 }
 

@@ -8,6 +8,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use klamm_client::{Isolation, NewTopic, OwnedRecord, Producer, ProducerOptions};
 use klamm_tests::cluster::{Cluster, wait_for};
+use klamm_tests::setup;
+use klamm_tests::setup::bootstrap;
 use klamm_tests::{skip, workload};
 use klamm_types::Timestamp;
 use serde::Serialize;
@@ -15,8 +17,8 @@ use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
 use super::client::{CLIENTS, Client, JAVA, LIBRDKAFKA};
+use super::three;
 use super::work::at;
-use super::{bootstrap, three};
 
 const TEST: &str = "every_client_copies_by_transactions";
 const PARTITIONS: i32 = 2;
@@ -77,10 +79,7 @@ async fn create(cluster: &Cluster, topic: &str) {
     let new =
         NewTopic { partitions: Some(PARTITIONS), replication_factor: Some(3), ..NewTopic::named(topic) };
     let admin = cluster.admin();
-    for (name, created) in admin.create_topics(&[new], false).await.unwrap() {
-        created.unwrap_or_else(|error| panic!("{name}: {error}"));
-    }
-    admin.wait_for_leaders(topic).await.unwrap();
+    setup::create_topic(&admin, new).await;
 }
 
 async fn write_first(cluster: &Cluster, topic: &str) {

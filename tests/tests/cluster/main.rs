@@ -22,7 +22,8 @@ use std::time::Duration;
 
 use klamm_client::{Admin, NewTopic};
 use klamm_tests::cluster::{Cluster, ClusterSpec};
-use klamm_types::{BrokerId, PartitionId, TopicName, TopicPartition};
+use klamm_tests::setup;
+use klamm_types::{BrokerId, TopicPartition};
 
 /// Three nodes that replicate everything three times.
 fn three() -> ClusterSpec {
@@ -41,12 +42,7 @@ async fn create_with(admin: &Admin, name: &str, partitions: i32, replicas: i16) 
         replication_factor: Some(replicas),
         ..NewTopic::named(name)
     };
-    for (name, result) in admin.create_topics(&[topic], false).await.unwrap() {
-        result.unwrap_or_else(|error| panic!("{name}: {error}"));
-    }
-    admin.wait_for_leaders(name).await.unwrap();
-    let name = TopicName::new(name).unwrap();
-    (0..partitions).map(|partition| TopicPartition::new(name.clone(), PartitionId(partition))).collect()
+    setup::create_topic(admin, topic).await
 }
 
 fn broker(id: u16) -> BrokerId {

@@ -6,9 +6,9 @@ pub(crate) mod why;
 mod wishes;
 
 use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
-use klamm_tests::workload::{Ledger, verify};
+use klamm_tests::http::Http;
+use klamm_tests::requests::admin_page;
 use serde_json::Value;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::admin::verbs::Verbs;
 use crate::{SECOND, three};
@@ -42,35 +42,20 @@ async fn until_status(verbs: &Verbs, what: &str, condition: impl Fn(&Value) -> b
     reached.await.unwrap();
 }
 
-/// The response of a node's admin listener, with its head.
-async fn get(cluster: &Cluster, id: u16, path: &str) -> Result<String, String> {
-    let request = async {
-        let mut stream = tokio::net::TcpStream::connect(cluster.admin_endpoint(id).to_string()).await?;
-        stream
-            .write_all(format!("GET {path} HTTP/1.1\r\nHost: node\r\nConnection: close\r\n\r\n").as_bytes())
-            .await?;
-        let mut response = String::new();
-        stream.read_to_string(&mut response).await.map(|_| response)
-    };
-    request.await.map_err(|error| error.to_string())
-}
-
-async fn until_readyz(cluster: &Cluster, id: u16, text: &str) {
-    let reached = wait_for(text, 60 * SECOND, async || {
-        let response = get(cluster, id, "/readyz").await?;
-        if response.contains(text) { Ok(()) } else { Err(response) }
+/// Waits until a node responds to `/readyz` with this status, and with a body that contains `text`.
+async fn until_readyz(cluster: &Cluster, id: u16, status: u16, text: &str) {
+    let node = Http::at(cluster.admin_endpoint(id));
+    let what = format!("/readyz with {status} {text}");
+    let reached = wait_for(&what, 60 * SECOND, async || match node.get("/readyz").await {
+        Ok(response) if response.status == status && response.body.contains(text) => Ok(()),
+        other => Err(format!("{other:?}")),
     });
     reached.await.unwrap();
 }
 
 /// The sum of a node's samples whose lines contain `text`.
 async fn total(cluster: &Cluster, id: u16, text: &str) -> f64 {
-    let page = get(cluster, id, "/metrics").await.unwrap();
+    let page = admin_page(&cluster.admin_endpoint(id), "/metrics").await.unwrap();
     let samples = page.lines().filter(|line| !line.starts_with('#') && line.contains(text));
     samples.map(|line| line.rsplit(' ').next().unwrap().parse::<f64>().unwrap()).sum()
-}
-
-async fn assert_nothing_lost(cluster: &Cluster, ledger: &Ledger) {
-    let found = verify(&cluster.client(), ledger).await.unwrap();
-    assert!(found.findings.is_empty() && found.acknowledged > 0, "{found:?}");
 }

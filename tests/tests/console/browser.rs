@@ -2,25 +2,14 @@
 
 use klamm_console::{Console, ConsoleOptions, NodeAddress};
 use klamm_tests::cluster::wait_for;
+use klamm_tests::http::{Http, Response};
 use std::net::SocketAddr;
 use std::time::Duration;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 
-/// A response of the console.
-#[derive(Debug)]
-pub(crate) struct Response {
-    pub(crate) status: u16,
-    /// The header lines, in lower case as far as their names go.
-    pub(crate) head: String,
-    pub(crate) body: String,
-}
-
-impl Response {
-    pub(crate) fn is_loading(&self) -> bool {
-        self.body.contains(" data-loading>")
-    }
+/// Returns whether parts of a page are still being loaded.
+pub(crate) fn is_loading(page: &Response) -> bool {
+    page.body.contains(" data-loading>")
 }
 
 /// A console of the test's own, and who looks at it.
@@ -85,7 +74,7 @@ impl Browser {
 
     /// Like [`Self::get`], as the owner of a session.
     pub(crate) async fn get_as(&self, cookie: &str, path: &str) -> Response {
-        self.poll(cookie, path, |page| !page.is_loading()).await
+        self.poll(cookie, path, |page| !is_loading(page)).await
     }
 
     /// The first response, in which parts may be loading.
@@ -99,12 +88,8 @@ impl Browser {
     }
 
     async fn poll(&self, cookie: &str, path: &str, is_done: impl Fn(&Response) -> bool) -> Response {
-        let request = format!(
-            "GET {path} HTTP/1.1\r\nHost: {}\r\nCookie: {cookie}\r\nConnection: close\r\n\r\n",
-            self.host
-        );
         let attempt = async || {
-            let page = self.send(&request).await;
+            let page = self.client(&self.host, cookie).get(path).await.unwrap();
             if is_done(&page) {
                 return Ok(page);
             }
@@ -123,8 +108,7 @@ impl Browser {
         path: &str,
         fields: &[(&str, &str)],
     ) -> Response {
-        let host = format!("{}\r\nCookie: {cookie}", self.host);
-        self.post_as((&host, &self.origin, token), path, fields).await
+        submit(self.client(&self.host, cookie).with_header("Origin", &self.origin), token, path, fields).await
     }
 
     /// Sends a form as the console's own pages do.
@@ -139,28 +123,22 @@ impl Browser {
         path: &str,
         fields: &[(&str, &str)],
     ) -> Response {
-        let mut form = format!("token={token}");
-        for (name, value) in fields {
-            form.push_str(&format!("&{name}={}", encoded(value)));
-        }
-        let head = format!(
-            "POST {path} HTTP/1.1\r\nHost: {host}\r\nOrigin: {origin}\r\nConnection: close\r\n\
-             Content-Type: application/x-www-form-urlencoded\r\nContent-Length: {}\r\n\r\n",
-            form.len()
-        );
-        self.send(&format!("{head}{form}")).await
+        submit(self.client(host, "").with_header("Origin", origin), token, path, fields).await
     }
 
-    async fn send(&self, request: &str) -> Response {
-        let mut stream = TcpStream::connect(self.address).await.unwrap();
-        stream.write_all(request.as_bytes()).await.unwrap();
-        let mut bytes = Vec::new();
-        stream.read_to_end(&mut bytes).await.unwrap();
-        let text = String::from_utf8_lossy(&bytes);
-        let (head, body) = text.split_once("\r\n\r\n").unwrap();
-        let status = head.split(' ').nth(1).unwrap().parse().unwrap();
-        Response { status, head: head.to_owned(), body: body.to_owned() }
+    fn client(&self, host: &str, cookie: &str) -> Http {
+        let client = Http::at(self.address).with_header("Host", host);
+        if cookie.is_empty() { client } else { client.with_header("Cookie", cookie) }
     }
+}
+
+async fn submit(client: Http, token: &str, path: &str, fields: &[(&str, &str)]) -> Response {
+    let mut form = format!("token={token}");
+    for (name, value) in fields {
+        form.push_str(&format!("&{name}={}", encoded(value)));
+    }
+    let client = client.with_header("Content-Type", "application/x-www-form-urlencoded");
+    client.send("POST", path, &form).await.unwrap()
 }
 
 /// Every byte that is no letter or digit as `%XX`.

@@ -9,9 +9,10 @@ use klamm_client::{
 };
 use klamm_console::ConsoleOptions;
 use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
+use klamm_tests::http::Response;
 use klamm_tests::ports;
 
-use super::browser::{Browser, Response, encoded};
+use super::browser::{Browser, encoded};
 
 /// With characters that a form has to encode.
 const PASSWORD: &str = "geheimß &1";

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use klamm_client::{Admin, ClientOptions, NewTopic, OwnedRecord, Producer, ProducerOptions};
 use klamm_tests::cluster::{Cluster, ClusterSpec};
+use klamm_tests::http::Response;
 use klamm_tests::node_process::binary;
 use klamm_types::{Offset, PartitionId, Timestamp, TopicName, TopicPartition};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
@@ -12,7 +13,9 @@ use tokio::process::{Child, Command};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use super::browser::{Browser, Response};
+use crate::browser::is_loading;
+
+use super::browser::Browser;
 use super::scale::{PAGES, groups, partition_count, topics, topics_of_group, value};
 
 /// The pages that stay open beside the producer.
@@ -117,7 +120,7 @@ async fn measure_pages(cluster: &Cluster) {
         let start = Instant::now();
         let (first, mut page) = console.time(path).await;
         let (mut slowest, mut bytes) = (first, page.body.len());
-        while page.is_loading() {
+        while is_loading(&page) {
             assert!(start.elapsed() < Duration::from_secs(180), "{path}: {page:?}");
             sleep(Duration::from_millis(300)).await;
             let time;

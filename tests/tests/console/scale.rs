@@ -6,6 +6,8 @@ use bytes::Bytes;
 use klamm_protocol::Request;
 use tokio::time::Instant;
 
+use crate::browser::is_loading;
+
 use super::browser::Browser;
 use super::large_broker::LargeBroker;
 
@@ -101,7 +103,7 @@ async fn no_page_waits_for_the_whole_cluster(broker: &LargeBroker, browser: &Bro
     assert!(topics.contains("Still loading: the rest of the topics") && topics.contains(">200<"), "{topics}");
     for (path, text) in PAGES {
         let page = browser.get_once(path).await;
-        assert!(page.is_loading() || page.body.contains(text), "{path}: {page:?}");
+        assert!(is_loading(&page) || page.body.contains(text), "{path}: {page:?}");
         for claim in ["All is well", "No group has", "No topic has", "Nothing has this"] {
             assert!(!page.body.contains(claim), "{path}: {page:?}");
         }

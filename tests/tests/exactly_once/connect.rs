@@ -5,15 +5,15 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use klamm_tests::cluster::{Cluster, wait_for};
+use klamm_tests::http::Http;
+use klamm_tests::setup::bootstrap;
 use klamm_tests::tools::Jars;
 use klamm_tests::{ports, skip};
 use serde_json::{Value, json};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 
 use super::application::{Application, jars};
 use super::committed::Committed;
-use super::{PATIENCE, bootstrap, create, three};
+use super::{PATIENCE, create, three};
 
 const TOPIC: &str = "lines";
 /// How many lines the file gets at once. The source reads them by one transaction.
@@ -146,17 +146,8 @@ impl Worker {
     }
 }
 
-/// One request to the worker: the status and the body of its answer.
+/// Sends one request to the worker, and returns the status and the body of its response.
 async fn request(port: u16, method: &str, path: &str, body: &str) -> std::io::Result<(u16, String)> {
-    let mut stream = TcpStream::connect(("127.0.0.1", port)).await?;
-    let head = format!(
-        "{method} {path} HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\nConnection: close\r\n\
-         Content-Type: application/json\r\nContent-Length: {}\r\n\r\n",
-        body.len()
-    );
-    stream.write_all(format!("{head}{body}").as_bytes()).await?;
-    let mut text = String::new();
-    stream.read_to_string(&mut text).await?;
-    let status = text.split(' ').nth(1).and_then(|status| status.parse().ok());
-    Ok((status.unwrap_or(0), text))
+    let worker = Http::at(format!("127.0.0.1:{port}")).with_header("Content-Type", "application/json");
+    worker.send(method, path, body).await.map(|response| (response.status, response.body))
 }

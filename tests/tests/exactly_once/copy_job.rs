@@ -4,21 +4,23 @@
 mod quorum;
 
 use std::collections::BTreeMap;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use klamm_client::{
     Admin, ClientError, ConsumedRecord, Isolation, OffsetSpec, PartitionOffset, ProducerOptions,
 };
 use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
+use klamm_tests::rounds::{self, Outage};
+use klamm_tests::setup::bootstrap;
 use klamm_tests::skip;
-use klamm_tests::workload::{Writers, read_logs, verify};
+use klamm_tests::workload::{Writers, assert_nothing_lost, read_logs};
 use klamm_types::{Offset, PartitionId, SplitMix64, TopicName, TopicPartition};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::checker::{CheckResult, Copied, Evidence, check};
 use super::committed::{Committed, Follower};
 use super::copier::{Copier, Instance, Job};
-use super::{PATIENCE, bootstrap, create, three};
+use super::{PATIENCE, create, three};
 
 const SOURCE: &str = "orders";
 pub(super) const PARTITIONS: i32 = 6;
@@ -49,22 +51,18 @@ enum Fault {
     QuorumLoss,
 }
 
-fn faults(counts: &[(Fault, usize)]) -> Vec<Fault> {
-    counts.iter().flat_map(|(fault, count)| std::iter::repeat_n(*fault, *count)).collect()
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn copy_jobs_copy_each_record_once_whatever_is_killed() {
     let test = "copy_jobs_copy_each_record_once_whatever_is_killed";
     let Some(copiers) = skip::unless(test, Copier::both().await) else { return };
-    let faults = faults(&[
+    let faults = [
         (Fault::Leader, 1),
         (Fault::TransactionCoordinator, 1),
         (Fault::GroupCoordinator, 1),
         (Fault::Instance, 1),
         (Fault::Pause, 1),
-    ]);
-    assert_kept(&run(&three(), copiers, faults).await);
+    ];
+    assert_kept(&run(&three(), copiers, &faults).await);
 }
 
 /// Kills 150 nodes and 130 instances, and pauses 20 instances.
@@ -73,14 +71,14 @@ async fn copy_jobs_copy_each_record_once_whatever_is_killed() {
 async fn copy_jobs_copy_each_record_once_in_three_hundred_faults() {
     let test = "copy_jobs_copy_each_record_once_in_three_hundred_faults";
     let Some(copiers) = skip::unless(test, Copier::both().await) else { return };
-    let faults = faults(&[
+    let faults = [
         (Fault::Leader, 50),
         (Fault::TransactionCoordinator, 50),
         (Fault::GroupCoordinator, 50),
         (Fault::Instance, 65),
         (Fault::Pause, 10),
-    ]);
-    assert_kept(&run(&three(), copiers, faults).await);
+    ];
+    assert_kept(&run(&three(), copiers, &faults).await);
 }
 
 #[ignore = "takes two minutes"]
@@ -88,13 +86,9 @@ async fn copy_jobs_copy_each_record_once_in_three_hundred_faults() {
 async fn copy_jobs_copy_each_record_once_when_the_quorum_is_lost() {
     let test = "copy_jobs_copy_each_record_once_when_the_quorum_is_lost";
     let Some(copiers) = skip::unless(test, Copier::both().await) else { return };
-    let faults = faults(&[
-        (Fault::QuorumRestore, 2),
-        (Fault::QuorumLoss, 2),
-        (Fault::Leader, 1),
-        (Fault::Instance, 1),
-    ]);
-    assert_kept(&run(&three(), copiers, faults).await);
+    let faults =
+        [(Fault::QuorumRestore, 2), (Fault::QuorumLoss, 2), (Fault::Leader, 1), (Fault::Instance, 1)];
+    assert_kept(&run(&three(), copiers, &faults).await);
 }
 
 /// A checker that has never found anything proves little. With this bug the last stable offset ignores open transactions.
@@ -107,7 +101,7 @@ async fn the_checker_sees_records_of_aborted_transactions() {
         .with("default.replication.factor", "1")
         .with("min.insync.replicas", "1")
         .with_mutant("open-transaction-is-stable");
-    let results = run(&spec, [franz_go], Vec::new()).await;
+    let results = run(&spec, [franz_go], &[]).await;
     let findings: String = results.iter().map(|(_, result)| result.findings.join("\n")).collect();
     assert!(findings.contains("was copied 2 times"), "{findings}");
     assert!(results.iter().all(|(_, result)| result.read_finding_count > 0), "{results:#?}");
@@ -145,29 +139,12 @@ struct Campaign {
     chance: SplitMix64,
 }
 
-/// `KLAMM_CHAOS_SEED`, or a new one.
-#[expect(clippy::disallowed_methods, reason = "a seed repeats a run; otherwise each run is different")]
-fn seed() -> u64 {
-    let said = std::env::var("KLAMM_CHAOS_SEED").ok().filter(|text| !text.is_empty());
-    said.map(|text| text.parse().expect("KLAMM_CHAOS_SEED is a number"))
-        .unwrap_or_else(|| SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs())
-}
-
-/// `KLAMM_COPY_SECONDS`: no fault comes after this time.
-#[expect(clippy::disallowed_methods, reason = "a long run that is started by hand has parameters")]
-fn time_max() -> Option<Duration> {
-    let said = std::env::var("KLAMM_COPY_SECONDS").ok().filter(|text| !text.is_empty());
-    said.map(|text| Duration::from_secs(text.parse().expect("KLAMM_COPY_SECONDS is a number")))
-}
-
 /// Runs the jobs under these faults, in random order, and checks their results.
 async fn run(
     spec: &ClusterSpec,
     copiers: impl IntoIterator<Item = Copier>,
-    faults: Vec<Fault>,
+    counts: &[(Fault, usize)],
 ) -> Vec<(&'static str, CheckResult)> {
-    let seed = seed();
-    eprintln!("seed {seed}: {} rounds of faults", faults.len());
     let cluster = Cluster::start(spec).await.unwrap();
     create(&cluster, &[SOURCE], PARTITIONS, spec.nodes).await;
     let mut jobs = Vec::new();
@@ -187,23 +164,13 @@ async fn run(
     }
     let client = cluster.client();
     let writers = Writers::start(&client, &ProducerOptions::default(), &partitions(SOURCE), WRITE_PAUSE);
-    let mut chance = SplitMix64::new(seed);
-    let faults = chance.shuffled(faults);
+    let mut chance = SplitMix64::new(rounds::seed());
+    let faults = rounds::shuffled(counts.iter().copied(), &mut chance);
     let mut campaign = Campaign { admin: cluster.admin(), cluster, jobs, chance };
     campaign.all_partitions_go_on().await;
-    let end = time_max().map(|limit| Instant::now() + limit);
-    for (number, fault) in faults.into_iter().enumerate() {
-        let begun = Instant::now();
-        if end.is_some_and(|end| begun >= end) {
-            println!("ended after {number} rounds");
-            break;
-        }
-        campaign.strike(fault).await;
-        eprintln!("{number} {fault:?}: {:.1} s", begun.elapsed().as_secs_f64());
-    }
+    rounds::run(&faults, async |_, fault| campaign.strike(fault).await).await;
     campaign.all_partitions_go_on().await;
-    let written = verify(&client, &writers.stop().await).await.unwrap();
-    assert_eq!(written.finding_count, 0, "the source itself: {written:#?}");
+    assert_nothing_lost(&client, &writers.stop().await).await;
     campaign.finish().await
 }
 
@@ -234,10 +201,8 @@ impl Campaign {
             }
         };
         let victim = self.leader_in(&topic).await;
-        self.cluster.node(victim).kill().unwrap();
-        sleep(self.chance.duration_below(RETURN_MAX)).await;
-        self.cluster.node(victim).restart().unwrap();
-        self.cluster.wait_ready().await.unwrap();
+        let absence = self.chance.duration_below(RETURN_MAX);
+        Outage::Kill.during(&mut self.cluster, victim, async { sleep(absence).await }).await.unwrap();
         self.jobs_go_on().await;
     }
 

@@ -8,16 +8,18 @@ use std::time::Duration;
 use bytes::Bytes;
 use klamm_client::{OwnedRecord, Producer, ProducerOptions};
 use klamm_tests::cluster::{Cluster, wait_for};
+use klamm_tests::setup;
+use klamm_tests::setup::bootstrap;
 use klamm_tests::skip;
 use klamm_tests::tools::JavaProgram;
-use klamm_types::{PartitionId, Timestamp, TopicName, TopicPartition};
+use klamm_types::{PartitionId, TopicName, TopicPartition};
 use serde_json::Value;
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::application::{Application, jars, sources};
 use super::committed::Committed;
-use super::{PATIENCE, bootstrap, create, three};
+use super::{PATIENCE, create, three};
 
 const PARTITIONS: i32 = 3;
 /// The nodes that are killed, in this order, before the job is killed and again after it.
@@ -162,14 +164,7 @@ impl Run {
 
     async fn all_in_sync(&mut self) {
         self.cluster.wait_ready().await.unwrap();
-        let client = self.cluster.client();
-        let in_sync = wait_for("all replicas are in sync", PATIENCE, async || {
-            let topics = client.metadata(None).await.map_err(|error| error.to_string())?.topics;
-            let behind =
-                topics.iter().find(|topic| topic.partitions.iter().any(|one| one.isr_nodes.len() < 3));
-            behind.map_or(Ok(()), |topic| Err(format!("{topic:?}")))
-        });
-        in_sync.await.unwrap();
+        setup::until_all_in_sync(&self.cluster).await;
     }
 }
 
@@ -188,7 +183,7 @@ impl Writer {
             while sender.send(count).is_ok() {
                 let partition = PartitionId(i32::try_from(count).unwrap() % PARTITIONS);
                 let at = TopicPartition::new(TopicName::new("source").unwrap(), partition);
-                let now = Timestamp(std::time::UNIX_EPOCH.elapsed().unwrap().as_millis().try_into().unwrap());
+                let now = setup::now();
                 let record = OwnedRecord::of_value(now, Bytes::from(count.to_string()));
                 producer.send(&at, record).await.unwrap().wait().await.unwrap();
                 count += 1;

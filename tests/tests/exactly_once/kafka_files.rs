@@ -11,13 +11,14 @@ use klamm_client::Isolation;
 use klamm_record::Batches;
 use klamm_tests::cluster::{Cluster, ClusterSpec};
 use klamm_tests::node_process::binary;
+use klamm_tests::setup::bootstrap;
 use klamm_tests::tools::workspace;
 use klamm_tests::workload::read_logs;
 use klamm_types::{LeaderEpoch, TopicPartition};
 use tokio::process::Command;
 
 use super::timeout::{init_producer, until_count, until_state};
-use super::{PATIENCE, bootstrap, create};
+use super::{PATIENCE, create};
 
 /// The topic and the transactional id.
 const OPEN: &str = "open";

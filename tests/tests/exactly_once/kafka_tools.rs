@@ -7,6 +7,7 @@ use klamm_protocol::messages::ProduceRequest;
 use klamm_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use klamm_record::{BatchBuilder, Compression, NewRecord};
 use klamm_tests::cluster::{Cluster, ClusterSpec};
+use klamm_tests::setup::bootstrap;
 use klamm_tests::skip;
 use klamm_tests::tools::{Jars, workspace};
 use klamm_types::{BrokerId, ProducerEpoch, ProducerId, Timestamp, TopicPartition};
@@ -16,7 +17,7 @@ use tokio::time::timeout;
 
 use super::kafka_files::{assert_ended, node_with_a_hanging_transaction};
 use super::timeout::init_producer;
-use super::{PATIENCE, bootstrap, create, three};
+use super::{PATIENCE, create, three};
 
 const ID: &str = "copier";
 const TOPIC: &str = "orders";

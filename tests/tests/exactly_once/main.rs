@@ -38,12 +38,6 @@ fn three() -> ClusterSpec {
         .with("transaction.state.log.num.partitions", "3")
 }
 
-/// The addresses of all nodes, as clients take them.
-fn bootstrap(cluster: &Cluster) -> String {
-    let addresses = cluster.bootstrap().into_iter().map(|at| format!("{}:{}", at.host, at.port));
-    addresses.collect::<Vec<_>>().join(",")
-}
-
 /// Creates topics with a replica on each of the `nodes`, and waits for their leaders.
 async fn create(cluster: &Cluster, names: &[&str], partitions: i32, nodes: u16) {
     let admin = cluster.admin();

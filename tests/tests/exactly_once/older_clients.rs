@@ -3,6 +3,7 @@
 use klamm_client::{ConfigResource, Isolation};
 use klamm_protocol::ErrorCode;
 use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
+use klamm_tests::setup::bootstrap;
 use klamm_tests::tools::{PythonEnvironment, workspace};
 use klamm_tests::transactional::{Generation, TransactionalProducer};
 use klamm_tests::{skip, workload};
@@ -12,7 +13,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::timeout::until_state;
-use super::{PATIENCE, bootstrap, create, three};
+use super::{PATIENCE, create, three};
 
 fn one() -> ClusterSpec {
     ClusterSpec { nodes: 1, ..ClusterSpec::default() }.with("transaction.state.log.num.partitions", "1")

@@ -9,6 +9,7 @@ use klamm_client::{ClientOptions, Connection, OwnedRecord, Producer, ProducerOpt
 use klamm_protocol::messages::StreamsGroupDescribeRequest;
 use klamm_protocol::messages::streams_group_describe_response::{DescribedGroup, TaskIds};
 use klamm_tests::cluster::{Cluster, wait_for};
+use klamm_tests::setup::bootstrap;
 use klamm_tests::skip;
 use klamm_tests::tools::JavaProgram;
 use klamm_types::{PartitionId, Timestamp, TopicName, TopicPartition};
@@ -16,7 +17,7 @@ use tokio::task::spawn_blocking;
 
 use super::application::{Application, jars, sources};
 use super::committed::Committed;
-use super::{PATIENCE, bootstrap, create, three};
+use super::{PATIENCE, create, three};
 
 const GROUP: &str = "orders-by-region";
 /// `orders` has fewer, so that its repartition topic only fits `customers` if the two are co-partitioned.

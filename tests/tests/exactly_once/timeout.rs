@@ -7,7 +7,8 @@ use klamm_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnT
 use klamm_protocol::messages::{AddPartitionsToTxnRequest, InitProducerIdRequest, InitProducerIdResponse};
 use klamm_tests::cluster::{Cluster, wait_for};
 use klamm_tests::distribution::Distribution;
-use klamm_tests::requests::admin_page;
+use klamm_tests::requests;
+use klamm_tests::setup;
 use klamm_tests::transactional::coordinator;
 use klamm_types::BrokerId;
 use tokio::time::Instant;
@@ -24,8 +25,7 @@ async fn a_transaction_is_overdue_until_its_partition_has_a_leader_again() {
     let mut cluster = Cluster::start(&three()).await.unwrap();
     let (admin, client) = (cluster.admin(), cluster.client());
     let topic = NewTopic { assignment: vec![vec![BrokerId(3)]], ..NewTopic::named(TOPIC) };
-    admin.create_topics(&[topic], false).await.unwrap().remove(0).1.unwrap();
-    admin.wait_for_leaders(TOPIC).await.unwrap();
+    setup::create_topic(&admin, topic).await;
     let producer = init_producer(&client, ID, 1).await;
     cluster.node(3).terminate(PATIENCE).await.unwrap();
     until_overdue(&cluster, 0).await;
@@ -80,10 +80,7 @@ pub(super) async fn until_count(cluster: &Cluster, nodes: &[u16], metric: &str, 
         tokio::time::sleep(Duration::from_millis(100)).await;
         let mut count = 0;
         for &node in nodes {
-            let page = admin_page(&cluster.admin_endpoint(node), "/metrics").await;
-            let page = page.map_err(|error| error.to_string())?;
-            let value = page.lines().find_map(|line| line.strip_prefix(metric)?.strip_prefix(' '));
-            count += value.ok_or("no such metric")?.parse::<u64>().unwrap();
+            count += requests::metric(&cluster.admin_endpoint(node), metric).await?;
         }
         if count == expected { Ok(()) } else { Err(format!("{count}, not {expected}")) }
     });

@@ -6,6 +6,7 @@ use std::path::Path;
 use bytes::Bytes;
 use klamm_client::{OwnedRecord, Producer, ProducerOptions};
 use klamm_tests::cluster::Cluster;
+use klamm_tests::setup::bootstrap;
 use klamm_tests::skip;
 use klamm_tests::tools::JavaProgram;
 use klamm_types::{PartitionId, Timestamp, TopicName, TopicPartition};
@@ -13,7 +14,7 @@ use tokio::task::spawn_blocking;
 
 use super::application::{Application, jars, sources};
 use super::committed::Committed;
-use super::{bootstrap, create, three};
+use super::{create, three};
 
 const PARTITIONS: i32 = 4;
 const WORDS: [&str; 8] = ["a", "river", "of", "records", "flows", "to", "the", "sea"];

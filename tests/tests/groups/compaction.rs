@@ -9,6 +9,7 @@ use klamm_client::{
     OwnedRecord, Position, Producer, ProducerOptions,
 };
 use klamm_tests::cluster::{Cluster, wait_for};
+use klamm_tests::setup;
 use klamm_tests::workload::read_logs;
 use klamm_types::{BrokerId, Offset, Timestamp, TopicPartition};
 
@@ -102,8 +103,7 @@ async fn create_topics(admin: &Admin) {
             configs: configs.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),
             ..NewTopic::named(topic)
         };
-        admin.create_topics(&[new], false).await.unwrap().remove(0).1.unwrap();
-        admin.wait_for_leaders(topic).await.unwrap();
+        setup::create_topic(admin, new).await;
     }
 }
 

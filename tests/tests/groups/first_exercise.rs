@@ -5,12 +5,13 @@ use std::collections::BTreeSet;
 
 use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
 use klamm_tests::node_process::binary;
+use klamm_tests::setup::bootstrap;
 use klamm_tests::{skip, tools};
 use serde_json::{Value, json};
 use tokio::process::Command;
 
 use super::program::{Event, PATIENCE, Program, python};
-use super::{bootstrap, create, three};
+use super::{create, three};
 
 const TOPIC: &str = "demo_1";
 

@@ -13,6 +13,7 @@ mod storm;
 
 use klamm_client::NewTopic;
 use klamm_tests::cluster::{Cluster, ClusterSpec};
+use klamm_tests::setup;
 
 /// Three nodes that keep everything three times.
 fn three() -> ClusterSpec {
@@ -20,12 +21,6 @@ fn three() -> ClusterSpec {
         .with("default.replication.factor", "3")
         .with("min.insync.replicas", "2")
         .with("offsets.topic.num.partitions", "6")
-}
-
-/// The addresses of all nodes, as clients take them.
-fn bootstrap(cluster: &Cluster) -> String {
-    let addresses = cluster.bootstrap().into_iter().map(|at| format!("{}:{}", at.host, at.port));
-    addresses.collect::<Vec<_>>().join(",")
 }
 
 /// Creates a topic, and waits for its leaders.
@@ -36,8 +31,5 @@ async fn create(cluster: &Cluster, name: &str, partitions: i32, replication_fact
         replication_factor: Some(replication_factor),
         ..NewTopic::named(name)
     };
-    for (_, created) in admin.create_topics(&[topic], false).await.unwrap() {
-        created.unwrap();
-    }
-    admin.wait_for_leaders(name).await.unwrap();
+    setup::create_topic(&admin, topic).await;
 }

@@ -13,11 +13,11 @@ use std::sync::Arc;
 
 use klamm_client::{Producer, ProducerOptions};
 use klamm_tests::cluster::{Cluster, ClusterSpec};
+use klamm_tests::setup::bootstrap;
 use klamm_tests::skip;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::bootstrap;
 use group::{Bench, HEARTBEAT_MS, SESSION_MS};
 use variant::{Client, Program, VARIANTS, Variant};
 

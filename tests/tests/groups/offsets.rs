@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use bytes::Bytes;
 use klamm_client::{Admin, OwnedRecord, Producer, ProducerOptions};
 use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
 use klamm_tests::group_load::{GroupLoad, SAMPLED_GROUPS};
-use klamm_tests::requests::admin_page;
+use klamm_tests::requests;
+use klamm_tests::setup;
 use klamm_types::{BrokerId, Offset, PartitionId, Timestamp, TopicName, TopicPartition};
 use tokio::time::Instant;
 
@@ -28,7 +29,7 @@ async fn the_lag_of_a_group_is_a_metric_in_records_and_in_time() {
     let cluster = Cluster::start(&spec.with("offsets.topic.num.partitions", "1")).await.unwrap();
     create(&cluster, TOPIC, 3, 1).await;
     let (admin, producer) = (cluster.admin(), Producer::new(cluster.client(), ProducerOptions::default()));
-    let now = i64::try_from(UNIX_EPOCH.elapsed().unwrap().as_millis()).unwrap();
+    let now = setup::now().0;
     for at in offsets(3, 0).keys() {
         for hours in [30, 20, 10] {
             let record =
@@ -199,13 +200,12 @@ fn offsets(partitions: i32, offset: i64) -> BTreeMap<TopicPartition, Offset> {
 }
 
 async fn commit(admin: &Admin, group: &str, offsets: &BTreeMap<TopicPartition, Offset>) {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        match admin.alter_committed_offsets(group, offsets).await {
-            Ok(outcomes) if outcomes.iter().all(|(_, outcome)| outcome.is_ok()) => return,
-            other => assert!(Instant::now() < deadline, "{other:?}"),
-        }
-    }
+    let committed =
+        wait_for("a commit", PATIENCE, async || match admin.alter_committed_offsets(group, offsets).await {
+            Ok(outcomes) if outcomes.iter().all(|(_, outcome)| outcome.is_ok()) => Ok(()),
+            other => Err(format!("{other:?}")),
+        });
+    committed.await.unwrap();
 }
 
 async fn committed(admin: &Admin, group: &str) -> BTreeMap<TopicPartition, Offset> {
@@ -216,14 +216,8 @@ async fn committed(admin: &Admin, group: &str) -> BTreeMap<TopicPartition, Offse
 
 /// Waits until all partitions of `__consumer_offsets` have three replicas in sync. Returns those of the first.
 pub(super) async fn until_in_sync(admin: &Admin) -> Vec<u16> {
-    let in_sync = wait_for("all replicas are in sync", PATIENCE, async || {
-        let view = admin.wait_for_leaders(OFFSETS_TOPIC).await.map_err(|error| error.to_string())?;
-        match view.partitions.iter().find(|partition| partition.in_sync_replicas.len() < 3) {
-            Some(partition) => Err(format!("{partition:?}")),
-            None => Ok(view.partitions[0].replicas.iter().copied().map(node).collect()),
-        }
-    });
-    in_sync.await.unwrap()
+    let view = setup::until_in_sync(admin, OFFSETS_TOPIC).await;
+    view.partitions[0].replicas.iter().copied().map(node).collect()
 }
 
 async fn until_compacted(cluster: &Cluster, node: u16) {
@@ -237,9 +231,5 @@ async fn until_compacted(cluster: &Cluster, node: u16) {
 }
 
 pub(super) async fn metric(cluster: &Cluster, node: u16, name: &str) -> Result<i64, String> {
-    let page =
-        admin_page(&cluster.admin_endpoint(node), "/metrics").await.map_err(|error| error.to_string())?;
-    let start = format!("klamm_{name} ");
-    let value = page.lines().find_map(|line| line.strip_prefix(&start)?.parse().ok());
-    value.ok_or_else(|| format!("node {node} has no {name}"))
+    requests::metric(&cluster.admin_endpoint(node), &format!("klamm_{name}")).await.map(u64::cast_signed)
 }

@@ -10,6 +10,7 @@ use klamm_protocol::messages::streams_group_heartbeat_response::TaskIds as Assig
 use klamm_protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
 use klamm_tests::kafka::{Kafka, KafkaSpec};
+use klamm_tests::setup;
 use klamm_tests::skip;
 use klamm_tests::streams_requests::{heartbeat, join, subtopology};
 use klamm_tests::tools::Jars;
@@ -65,8 +66,7 @@ async fn transcript(jars: &Jars, nodes: Vec<NodeAddress>, names: BTreeMap<String
     let admin = Admin::new(Client::new(nodes.clone(), ClientOptions::default()));
     for (name, partitions) in [("in", 2), ("other", 3)] {
         let topic = NewTopic { partitions: Some(partitions), ..NewTopic::named(name) };
-        admin.create_topics(&[topic], false).await.unwrap().remove(0).1.unwrap();
-        admin.wait_for_leaders(name).await.unwrap();
+        setup::create_topic(&admin, topic).await;
     }
     let listed = wait_for("the coordinator", PATIENCE, async || {
         admin.committed_offsets("app").await.map_err(|error| error.to_string())

@@ -14,8 +14,9 @@ use klamm_protocol::messages::{
 };
 use klamm_tests::cluster::{Cluster, wait_for};
 use klamm_tests::requests::admin_page;
+use klamm_tests::setup;
 use klamm_tests::share_member::ShareMember;
-use klamm_types::{PartitionId, Timestamp, TopicName, TopicPartition};
+use klamm_types::{PartitionId, TopicName, TopicPartition};
 
 use crate::{PATIENCE, create_queue, nodes};
 
@@ -25,7 +26,7 @@ const ACCEPT: &[i8] = &[1];
 async fn produce(cluster: &Cluster) {
     let producer = Producer::new(cluster.client(), ProducerOptions::default());
     let at = TopicPartition::new(TopicName::new(QUEUE).unwrap(), PartitionId(0));
-    let now = Timestamp(std::time::UNIX_EPOCH.elapsed().unwrap().as_millis().try_into().unwrap());
+    let now = setup::now();
     let record = OwnedRecord::of_value(now, Bytes::from_static(b"job"));
     producer.send(&at, record).await.unwrap().wait().await.unwrap();
 }

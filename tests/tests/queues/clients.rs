@@ -9,16 +9,18 @@ use klamm_client::{ConfigOperation, ConfigResource, OwnedRecord, Producer, Produ
 use klamm_protocol::messages::DescribeShareGroupOffsetsRequest;
 use klamm_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use klamm_tests::cluster::{Cluster, wait_for};
+use klamm_tests::setup;
+use klamm_tests::setup::bootstrap;
 use klamm_tests::skip;
 use klamm_tests::tools::{GoProgram, PythonEnvironment, workspace};
-use klamm_types::{PartitionId, Timestamp, TopicName, TopicPartition};
+use klamm_types::{PartitionId, TopicName, TopicPartition};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 
-use crate::dead_letters::{LIMIT_MESSAGE, REJECTED_MESSAGE, create_topic, read_letters, wall};
-use crate::{PATIENCE, bootstrap, create_queue, nodes};
+use crate::dead_letters::{LIMIT_MESSAGE, REJECTED_MESSAGE, create_topic, read_letters};
+use crate::{PATIENCE, create_queue, nodes};
 
 const LOCK: &str = "share.record.lock.duration.ms";
 
@@ -169,7 +171,7 @@ async fn crowd(queue: Queue<'_>) {
 async fn scattered(queue: Queue<'_>) {
     queue.create(1, &[("klamm.share.delivery.delay.max.ms", "3600000")]).await;
     let is_due = |value: &i32| value % 7 == 3;
-    let later = (wall() + 3_600_000).to_string();
+    let later = (setup::now().0 + 3_600_000).to_string();
     for first in [0, 20, 40] {
         let records = (first..first + 20).map(|value| {
             let mut record = job(value);
@@ -190,7 +192,7 @@ async fn scattered(queue: Queue<'_>) {
 }
 
 fn job(value: i32) -> OwnedRecord {
-    OwnedRecord::of_value(Timestamp(wall()), value.to_string().into())
+    OwnedRecord::of_value(setup::now(), value.to_string().into())
 }
 
 enum Client {

@@ -1,7 +1,7 @@
 //! Dead letters on one node: their contents, their size, and what happens while they cannot be written.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use bytes::Bytes;
 use klamm_client::{
@@ -10,7 +10,8 @@ use klamm_client::{
 };
 use klamm_protocol::ErrorCode;
 use klamm_tests::cluster::{Cluster, wait_for};
-use klamm_types::{PartitionId, Timestamp, TopicName, TopicPartition};
+use klamm_tests::setup;
+use klamm_types::{PartitionId, TopicName, TopicPartition};
 
 use crate::session::{Member, Place, Verdict};
 use crate::{PATIENCE, nodes};
@@ -78,18 +79,9 @@ pub(crate) async fn read_letters(client: &Client, topic: &str) -> Vec<Letter> {
 }
 
 pub(crate) async fn create_topic(admin: &Admin, name: &str, partitions: i32, settings: &[(&str, &str)]) {
-    let configs = settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+    let configs = setup::configs(settings);
     let topic = NewTopic { partitions: Some(partitions), configs, ..NewTopic::named(name) };
-    for (_, created) in admin.create_topics(&[topic], false).await.unwrap() {
-        created.unwrap();
-    }
-    admin.wait_for_leaders(name).await.unwrap();
-}
-
-/// Milliseconds since 1970.
-#[expect(clippy::disallowed_methods, reason = "due times are compared with the brokers' clock")]
-pub(crate) fn wall() -> i64 {
-    i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis()).unwrap()
+    setup::create_topic(admin, topic).await;
 }
 
 /// A node whose topic has records with these values.
@@ -98,7 +90,7 @@ async fn start(node_count: u16, values: &[Bytes]) -> Cluster {
     create_topic(&cluster.admin(), TOPIC, 1, &[]).await;
     let producer = Producer::new(cluster.client(), ProducerOptions::default());
     for value in values {
-        let record = OwnedRecord::of_value(Timestamp(wall()), value.clone());
+        let record = OwnedRecord::of_value(setup::now(), value.clone());
         producer.send(&source(), record).await.unwrap().wait().await.unwrap();
     }
     cluster

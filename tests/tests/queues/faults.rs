@@ -14,6 +14,8 @@ use klamm_protocol::messages::DescribeShareGroupOffsetsRequest;
 use klamm_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
 use klamm_tests::distribution::Distribution;
+use klamm_tests::rounds::{self, Outage};
+use klamm_tests::setup;
 use klamm_types::{BrokerId, Offset, PartitionId, SplitMix64, TopicId, TopicName, TopicPartition};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -21,7 +23,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::history::{BACKOFF_MS, DELIVERY_LIMIT, History, LOCK_MS};
 use self::load::{Observed, Worker};
-use crate::dead_letters::{create_topic, read_letters, wall};
+use crate::dead_letters::{create_topic, read_letters};
 use crate::session::{GROUP_KEY, SHARE_KEY, find_coordinator};
 use crate::{PATIENCE, nodes};
 
@@ -42,8 +44,7 @@ enum Role {
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Fault {
-    Kill(Role),
-    Pause(Role),
+    Node(Outage, Role),
     /// Nothing passes between the two nodes that are not the active controller.
     CutLink,
     KillMember,
@@ -52,7 +53,12 @@ enum Fault {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_record_is_lost_when_a_leader_a_coordinator_and_a_member_are_killed() {
-    run(&[Fault::KillMember, Fault::Kill(Role::Leader), Fault::Kill(Role::ShareCoordinator)]).await;
+    run(&[
+        Fault::KillMember,
+        Fault::Node(Outage::Kill, Role::Leader),
+        Fault::Node(Outage::Kill, Role::ShareCoordinator),
+    ])
+    .await;
 }
 
 #[ignore = "takes half an hour"]
@@ -67,22 +73,22 @@ async fn thirty_faults() {
     run(&shuffled_faults(2)).await;
 }
 
-/// Fifteen faults for each round.
-fn shuffled_faults(rounds: usize) -> Vec<Fault> {
+/// Returns fifteen faults, each as many `times`.
+fn shuffled_faults(times: usize) -> Vec<Fault> {
     let counts = [
-        (Fault::Kill(Role::Leader), 3),
-        (Fault::Kill(Role::ShareCoordinator), 2),
-        (Fault::Kill(Role::GroupCoordinator), 1),
-        (Fault::Kill(Role::LeaderOfLetters), 1),
-        (Fault::Pause(Role::Leader), 2),
-        (Fault::Pause(Role::ShareCoordinator), 2),
-        (Fault::Pause(Role::GroupCoordinator), 1),
+        (Fault::Node(Outage::Kill, Role::Leader), 3),
+        (Fault::Node(Outage::Kill, Role::ShareCoordinator), 2),
+        (Fault::Node(Outage::Kill, Role::GroupCoordinator), 1),
+        (Fault::Node(Outage::Kill, Role::LeaderOfLetters), 1),
+        (Fault::Node(Outage::Pause, Role::Leader), 2),
+        (Fault::Node(Outage::Pause, Role::ShareCoordinator), 2),
+        (Fault::Node(Outage::Pause, Role::GroupCoordinator), 1),
         (Fault::CutLink, 1),
         (Fault::KillMember, 1),
         (Fault::PauseMember, 1),
     ];
-    let faults = counts.into_iter().flat_map(|(fault, count)| std::iter::repeat_n(fault, count * rounds));
-    SplitMix64::new(wall().unsigned_abs()).shuffled(faults.collect())
+    let counts = counts.map(|(fault, count)| (fault, count * times));
+    rounds::shuffled(counts, &mut SplitMix64::new(rounds::seed()))
 }
 
 async fn run(faults: &[Fault]) {
@@ -101,14 +107,15 @@ async fn run(faults: &[Fault]) {
     let mut campaign = Campaign { cluster, observed, random: SplitMix64::new(1) };
     let mut stalls: BTreeMap<Fault, Distribution> = BTreeMap::new();
     let injecting = async {
-        campaign.until_progress().await;
-        for fault in faults {
-            stalls.entry(*fault).or_default().add(campaign.inject(*fault).await);
+        campaign.observed.until_progress().await;
+        let round = async |_, fault| {
+            stalls.entry(fault).or_default().add(campaign.inject(fault).await);
             assert!(
                 producers.try_join_next().is_none() && workers.try_join_next().is_none(),
                 "a client has failed"
             );
-        }
+        };
+        rounds::run(faults, round).await;
         stop.cancel();
     };
     tokio::join!(Box::pin(aborting), Box::pin(injecting));
@@ -189,6 +196,21 @@ async fn start(has_network: bool) -> Cluster {
     cluster
 }
 
+impl Observed {
+    /// Waits until each partition has a confirmed accept of a record that is fetched from now on.
+    async fn until_progress(&self) -> Duration {
+        let start = Instant::now();
+        let since = setup::now().0;
+        let progress = wait_for("an accept in each partition", PATIENCE, async || {
+            let progress = self.progress.lock();
+            let stalled = (0..PARTITIONS).find(|index| progress.get(index).is_none_or(|last| *last <= since));
+            stalled.map_or(Ok(()), |index| Err(format!("partition {index} has none")))
+        });
+        progress.await.unwrap();
+        start.elapsed()
+    }
+}
+
 struct Campaign {
     cluster: Cluster,
     observed: Arc<Observed>,
@@ -199,26 +221,16 @@ impl Campaign {
     /// Keeps up the fault until each partition has a new accept, and returns how long that took. Then it heals.
     async fn inject(&mut self, fault: Fault) -> Duration {
         let stall = match fault {
-            Fault::Kill(role) => {
+            Fault::Node(outage, role) => {
                 let node = self.node_with(role).await;
-                self.cluster.node(node).kill().unwrap();
-                let stall = self.until_progress().await;
-                self.cluster.node(node).restart().unwrap();
-                stall
-            }
-            Fault::Pause(role) => {
-                let node = self.node_with(role).await;
-                self.cluster.node(node).pause().unwrap();
-                let stall = self.until_progress().await;
-                self.cluster.node(node).resume().unwrap();
-                stall
+                outage.during(&mut self.cluster, node, self.observed.until_progress()).await.unwrap()
             }
             Fault::CutLink => {
                 let controller = self.cluster.active_controller().await.unwrap();
                 let others: Vec<_> = self.cluster.ids().filter(|id| *id != controller).collect();
                 self.cluster.network().cut(others[0], others[1]);
                 self.cluster.network().cut(others[1], others[0]);
-                let stall = self.until_progress().await;
+                let stall = self.observed.until_progress().await;
                 self.cluster.network().heal();
                 stall
             }
@@ -226,8 +238,8 @@ impl Campaign {
             Fault::PauseMember => self.strike_member(&self.observed.pauses_member).await,
         };
         self.cluster.wait_ready().await.unwrap();
-        self.until_in_sync().await;
-        self.until_progress().await;
+        setup::until_all_in_sync(&self.cluster).await;
+        self.observed.until_progress().await;
         stall
     }
 
@@ -236,7 +248,7 @@ impl Campaign {
         let is_taken =
             async || if order.load(Ordering::Relaxed) { Err("none has records".to_owned()) } else { Ok(()) };
         wait_for("the fault of a member", PATIENCE, is_taken).await.unwrap();
-        self.until_progress().await
+        self.observed.until_progress().await
     }
 
     /// The node that has `role` for a random partition.
@@ -257,31 +269,6 @@ impl Campaign {
         });
         let BrokerId(id) = found.await.unwrap();
         u16::try_from(id).unwrap()
-    }
-
-    /// Waits until each partition has a confirmed accept of a record that is fetched from now on.
-    async fn until_progress(&self) -> Duration {
-        let start = Instant::now();
-        let since = wall();
-        let progress = wait_for("an accept in each partition", PATIENCE, async || {
-            let progress = self.observed.progress.lock();
-            let stalled = (0..PARTITIONS).find(|index| progress.get(index).is_none_or(|last| *last <= since));
-            stalled.map_or(Ok(()), |index| Err(format!("partition {index} has none")))
-        });
-        progress.await.unwrap();
-        start.elapsed()
-    }
-
-    async fn until_in_sync(&self) {
-        let client = self.cluster.client();
-        let in_sync = wait_for("all replicas in sync", PATIENCE, async || {
-            let metadata = client.metadata(None).await.map_err(|error| error.to_string())?;
-            let mut partitions = metadata.topics.iter().flat_map(|topic| &topic.partitions);
-            partitions
-                .find(|found| found.isr_nodes.len() < 3)
-                .map_or(Ok(()), |found| Err(format!("{found:?}")))
-        });
-        in_sync.await.unwrap();
     }
 
     /// Waits until the stored start offsets have passed all records, and the group has no lag.

@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use klamm_tests::cluster::{Cluster, wait_for};
 use klamm_tests::distribution::Distribution;
+use klamm_tests::setup::bootstrap;
 use klamm_tests::skip;
 use klamm_tests::tools::{Jars, JavaProgram, workspace};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::Command;
 
-use crate::{PATIENCE, bootstrap, create_queue, nodes};
+use crate::{PATIENCE, create_queue, nodes};
 
 /// A command that runs a program of `tests/clients/java`.
 async fn java(test: &str, class: &str) -> Option<Command> {

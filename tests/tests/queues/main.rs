@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use klamm_client::{ConfigOperation, ConfigResource, NewTopic};
 use klamm_tests::cluster::{Cluster, ClusterSpec};
+use klamm_tests::setup;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -30,19 +31,11 @@ fn nodes(count: u16) -> ClusterSpec {
         .with("share.coordinator.state.topic.min.isr", &min_in_sync)
 }
 
-/// The addresses of all nodes, as clients take them.
-fn bootstrap(cluster: &Cluster) -> String {
-    cluster.bootstrap().iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
-}
-
 /// Creates a topic, and lets the group of the same name begin at its first record.
 async fn create_queue(cluster: &Cluster, name: &str, partitions: i32) {
     let admin = cluster.admin();
     let topic = NewTopic { partitions: Some(partitions), ..NewTopic::named(name) };
-    for (_, created) in admin.create_topics(&[topic], false).await.unwrap() {
-        created.unwrap();
-    }
-    admin.wait_for_leaders(name).await.unwrap();
+    setup::create_topic(&admin, topic).await;
     let earliest = ("share.auto.offset.reset".to_owned(), ConfigOperation::Set("earliest".to_owned()));
     admin.alter_configs(&ConfigResource::Group(name.to_owned()), &[earliest]).await.unwrap();
 }

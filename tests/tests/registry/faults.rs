@@ -8,6 +8,8 @@ use std::time::Duration;
 use klamm_client::NodeAddress;
 use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
 use klamm_tests::kafka::{Kafka, KafkaSpec};
+use klamm_tests::rounds::{self, Outage};
+use klamm_tests::setup;
 use klamm_tests::skip;
 use klamm_tests::tools::{Jars, workspace};
 use parking_lot::Mutex;
@@ -87,7 +89,7 @@ impl Load {
         }
         assert_eq!(stored.len(), answers.len(), "each schema was registered until it was answered");
         for api in &self.apis {
-            let mut connection = api.connect().await.unwrap();
+            let connection = api.connect();
             for Answer { number, id, .. } in &answers {
                 let schema = &numbered_schema(*number)["schema"];
                 assert_eq!(stored.get(id), Some(schema), "id {id} in the topic");
@@ -139,42 +141,30 @@ async fn assert_found(api: Api, Answer { number, id, .. }: Answer) {
 }
 
 /// Kills and pauses the leader of the topic in turns. Returns the gaps after the kills, in ascending order.
-async fn registrations_survive_faults(rounds: usize, per_step: usize) -> Vec<Duration> {
+async fn registrations_survive_faults(times: usize, per_step: usize) -> Vec<Duration> {
     let mut cluster = start(ClusterSpec::default()).await;
     let mut load = Load::start(cluster.ids().map(|id| Api::of(&cluster, id)).collect());
     let mut gaps = Vec::new();
     load.wait_for_answers(Instant::now(), per_step).await;
-    for _ in 0..rounds {
+    let round = async |_, outage: Outage| {
         let victim = leader(&cluster).await;
-        let killed = Instant::now();
-        cluster.node(victim).kill().unwrap();
-        let gap = killed.elapsed() + load.wait_for_answers(Instant::now(), per_step).await;
-        cluster.node(victim).restart().unwrap();
-        recover(&mut cluster, &mut load, per_step).await;
-
-        let victim = leader(&cluster).await;
-        cluster.node(victim).pause().unwrap();
-        let paused = load.wait_for_answers(Instant::now(), per_step).await;
-        cluster.node(victim).resume().unwrap();
-        recover(&mut cluster, &mut load, per_step).await;
-        println!("no registration for {gap:.0?} after a kill, and for {paused:.0?} after a pause");
-        gaps.push(gap);
-    }
+        let struck = Instant::now();
+        let answered = async { struck.elapsed() + load.wait_for_answers(Instant::now(), per_step).await };
+        let gap = outage.during(&mut cluster, victim, answered).await.unwrap();
+        recover(&cluster, &mut load, per_step).await;
+        println!("no registration for {gap:.0?} after a {outage:?}");
+        gaps.extend((outage == Outage::Kill).then_some(gap));
+    };
+    rounds::run(&[Outage::Kill, Outage::Pause].repeat(times), round).await;
     let count = load.finish(&cluster.client()).await;
     println!("{count} registrations");
     gaps.sort_unstable();
     gaps
 }
 
-async fn recover(cluster: &mut Cluster, load: &mut Load, count: usize) {
+async fn recover(cluster: &Cluster, load: &mut Load, count: usize) {
     let since = Instant::now();
-    cluster.wait_ready().await.unwrap();
-    let in_sync = wait_for("all replicas are in sync", PATIENCE, async || {
-        let topic = cluster.client().topic(crate::harness::TOPIC).await.map_err(|error| error.to_string())?;
-        let in_sync = &topic.partitions[0].in_sync_replicas;
-        if in_sync.len() == 3 { Ok(()) } else { Err(format!("{in_sync:?}")) }
-    });
-    in_sync.await.unwrap();
+    setup::until_in_sync(&cluster.admin(), crate::harness::TOPIC).await;
     for api in &load.apis {
         api.wait_ready().await;
     }

@@ -10,20 +10,18 @@ use base64::engine::general_purpose::STANDARD;
 use klamm_client::{
     Admin, ClientSecurity, ConsumedRecord, NewTopic, NodeAddress, OwnedRecord, Producer, ProducerOptions,
 };
+use klamm_security::tls::HttpsTrust;
 use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
+use klamm_tests::http::{Http, Response};
 use klamm_tests::node_process::binary;
 use klamm_tests::ports;
 use klamm_tests::process::Process;
-use klamm_tests::requests::admin_page;
+use klamm_tests::requests;
+use klamm_tests::setup;
 use klamm_tests::workload::read_all;
 use klamm_types::{Timestamp, TopicPartition};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tokio::io::{
-    AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader,
-};
-use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
 
 pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
 pub(crate) const TOPIC: &str = "_schemas";
@@ -55,10 +53,9 @@ pub(crate) async fn leader(cluster: &Cluster) -> u16 {
 
 /// Creates the topic as another registry would, with these settings.
 pub(crate) async fn create_topic(admin: &Admin, settings: &[(&str, &str)]) {
-    let configs = settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+    let configs = setup::configs(settings);
     let topic = NewTopic { partitions: Some(1), configs, ..NewTopic::named(TOPIC) };
-    admin.create_topics(&[topic], false).await.unwrap().remove(0).1.unwrap();
-    admin.wait_for_leaders(TOPIC).await.unwrap();
+    setup::create_topic(admin, topic).await;
 }
 
 /// Appends keys and values to the topic, as another registry would.
@@ -90,11 +87,7 @@ pub(crate) async fn records(client: &klamm_client::Cluster) -> Vec<ConsumedRecor
 
 /// The value of `klamm_registry_NAME` at an admin listener.
 pub(crate) async fn metric(admin: &NodeAddress, name: &str) -> u64 {
-    let page = admin_page(admin, "/metrics").await.unwrap();
-    let sample = format!("klamm_registry_{name} ");
-    page.lines()
-        .find_map(|line| line.strip_prefix(&sample)?.parse().ok())
-        .unwrap_or_else(|| panic!("{sample}\n{page}"))
+    requests::metric(admin, &format!("klamm_registry_{name}")).await.unwrap()
 }
 
 /// The body that registers an Avro schema. Different numbers give different schemas, all compatible with each other.
@@ -162,12 +155,12 @@ impl Reply {
 pub(crate) struct Api {
     pub address: NodeAddress,
     security: ClientSecurity,
-    headers: String,
+    headers: Vec<(String, String)>,
 }
 
 impl Api {
     pub(crate) fn at(address: NodeAddress) -> Self {
-        Self { address, security: ClientSecurity::default(), headers: String::new() }
+        Self { address, security: ClientSecurity::default(), headers: Vec::new() }
     }
 
     pub(crate) fn of(cluster: &Cluster, node: u16) -> Self {
@@ -179,7 +172,9 @@ impl Api {
     }
 
     pub(crate) fn with_header(&self, name: &str, value: &str) -> Self {
-        Self { headers: format!("{}{name}: {value}\r\n", self.headers), ..self.clone() }
+        let mut api = self.clone();
+        api.headers.push((name.to_owned(), value.to_owned()));
+        api
     }
 
     pub(crate) fn with_login(&self, user: &str, password: &str) -> Self {
@@ -217,57 +212,26 @@ impl Api {
     }
 
     pub(crate) async fn call(&self, method: &str, path: &str, body: Option<&Value>) -> io::Result<Reply> {
-        self.connect().await?.call(method, path, body).await
+        self.connect().call(method, path, body).await
     }
 
-    pub(crate) async fn connect(&self) -> io::Result<Connection> {
-        let socket = TcpStream::connect((self.address.host.as_str(), self.address.port)).await?;
-        socket.set_nodelay(true)?;
-        let stream: Box<dyn Stream> = match self.security.tls.clone() {
-            Some(config) => {
-                let name = self.address.host.clone().try_into().unwrap();
-                Box::new(TlsConnector::from(config).connect(name, socket).await?)
-            }
-            None => Box::new(socket),
+    pub(crate) fn connect(&self) -> Connection {
+        let client = match self.security.tls.clone().map(HttpsTrust::from_client_config) {
+            Some(trust) => Http::with_tls(&self.address, |config| trust.agent(config)),
+            None => Http::at(&self.address),
         };
-        Ok(Connection {
-            stream: BufReader::new(stream),
-            headers: format!("Host: {}\r\n{}", self.address, self.headers),
-        })
+        let client = client.with_header("Content-Type", "application/json");
+        Connection(self.headers.iter().fold(client, |client, (name, value)| client.with_header(name, value)))
     }
 }
 
-trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
-
-/// A connection for many requests.
-pub(crate) struct Connection {
-    stream: BufReader<Box<dyn Stream>>,
-    headers: String,
-}
+/// A connection for many requests. The first one opens it.
+pub(crate) struct Connection(pub Http);
 
 impl Connection {
-    pub(crate) async fn call(&mut self, method: &str, path: &str, body: Option<&Value>) -> io::Result<Reply> {
+    pub(crate) async fn call(&self, method: &str, path: &str, body: Option<&Value>) -> io::Result<Reply> {
         let body = body.map(Value::to_string).unwrap_or_default();
-        let request = format!(
-            "{method} {path} HTTP/1.1\r\n{}Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
-            self.headers,
-            body.len()
-        );
-        self.stream.write_all(request.as_bytes()).await?;
-        self.stream.flush().await?;
-        let mut head = String::new();
-        while !head.ends_with("\r\n\r\n") {
-            if self.stream.read_line(&mut head).await? == 0 {
-                return Err(io::ErrorKind::UnexpectedEof.into());
-            }
-        }
-        head.make_ascii_lowercase();
-        let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
-        let mut body = vec![0; length.map_or(0, |length| length.parse().unwrap())];
-        self.stream.read_exact(&mut body).await?;
-        let status = head.split(' ').nth(1).unwrap().parse().unwrap();
-        Ok(Reply { status, head, body: serde_json::from_slice(&body).unwrap_or_default() })
+        let Response { status, head, body } = self.0.send(method, path, &body).await?;
+        Ok(Reply { status, head: head.to_lowercase(), body: serde_json::from_str(&body).unwrap_or_default() })
     }
 }

@@ -218,7 +218,7 @@ async fn a_node_applies_its_users_and_acls() {
     let guesser = api.with_header("Authorization", "Bearer guess");
     let mut guesses = tokio::task::JoinSet::new();
     for _ in 0..40 {
-        let mut connection = guesser.connect().await.unwrap();
+        let connection = guesser.connect();
         guesses.spawn(async move {
             loop {
                 let status = connection.call("GET", "/", None).await.unwrap().status;

@@ -54,12 +54,12 @@ fn path(index: usize) -> String {
 }
 
 /// Looks up ids one after the other. Returns the time of each.
-async fn look_up(api: &Api, count: usize) -> Vec<Duration> {
-    let mut connection = api.connect().await.unwrap();
+fn look_up(api: &Api, count: usize) -> Vec<Duration> {
+    let connection = api.connect();
     let mut times = Vec::with_capacity(count);
     for path in (0..count).map(path) {
         let sent = Instant::now();
-        connection.call("GET", &path, None).await.unwrap().ok();
+        assert_eq!(connection.0.send_blocking("GET", &path, "").unwrap().status, 200);
         times.push(sent.elapsed());
     }
     times
@@ -98,7 +98,7 @@ async fn a_hundred_thousand_schemas_start_quickly_and_are_looked_up_fast() {
     let start = spawned.elapsed();
     println!("start: {start:.2?}, with {:.2?} of processor time", processor_time(&registry));
 
-    let mut times = look_up(&registry.api, LOOK_UPS / 5).await;
+    let mut times = look_up(&registry.api, LOOK_UPS / 5);
     times.sort_unstable();
     let p99 = times[times.len() * 99 / 100];
     println!("a look-up by id: median {:.0?}, p99 {p99:.0?}", times[times.len() / 2]);

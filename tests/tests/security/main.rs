@@ -19,6 +19,7 @@ use std::time::Duration;
 use klamm_client::{Admin, ClientOptions, ClientSecurity, NewTopic, OwnedRecord, Producer, ProducerOptions};
 use klamm_tests::cluster::{Cluster, wait_for};
 use klamm_tests::requests::admin_page;
+use klamm_tests::setup;
 use klamm_tests::tools::{Jars, ToolError, workspace};
 use klamm_tests::workload::read_all;
 use klamm_types::{Timestamp, TopicPartition};
@@ -55,11 +56,7 @@ async fn create_topic(client: &klamm_client::Cluster, name: &str, replicas: i16)
         ..NewTopic::named(name)
     };
     let admin = Admin::new(client.clone());
-    for (_, result) in admin.create_topics(&[topic], false).await.unwrap() {
-        result.unwrap();
-    }
-    admin.wait_for_leaders(name).await.unwrap();
-    (0..replicas).map(|index| TopicPartition::parse_dir_name(&format!("{name}-{index}")).unwrap()).collect()
+    setup::create_topic(&admin, topic).await
 }
 
 /// Writes to each partition of a new topic, and reads it back.

@@ -1,17 +1,18 @@
 //! Faults of nodes and of the store under load: no record is lost, and no object is left over.
 
-use std::fs;
 use std::time::Duration;
 
 use klamm_client::{OffsetSpec, ProducerOptions};
-use klamm_tests::cluster::{Cluster, wait_for};
+use klamm_tests::cluster::Cluster;
+use klamm_tests::rounds::{self, Outage};
+use klamm_tests::setup;
 use klamm_tests::stores::{StoreFault, TestStore};
-use klamm_tests::workload::{Writers, verify};
+use klamm_tests::workload::{Writers, assert_nothing_lost};
 use klamm_types::SplitMix64;
 use tokio::time::sleep;
 
+use crate::nodes;
 use crate::topic::Topic;
-use crate::{PATIENCE, nodes};
 
 const TOPICS: [&str; 3] = ["orders", "payments", "refunds"];
 /// The writers' timestamps are old, so segments roll and leave the local disks all the time.
@@ -24,19 +25,16 @@ const SETTINGS: [(&str, &str); 4] = [
 
 #[derive(Clone, Copy, Debug)]
 enum Fault {
-    Kill,
-    Stop,
-    Pause,
-    Wipe,
+    Node(Outage),
     SlowStore,
     Store(StoreFault),
 }
 
 const KINDS: [Fault; 8] = [
-    Fault::Kill,
-    Fault::Stop,
-    Fault::Pause,
-    Fault::Wipe,
+    Fault::Node(Outage::Kill),
+    Fault::Node(Outage::Stop),
+    Fault::Node(Outage::Pause),
+    Fault::Node(Outage::Wipe),
     Fault::SlowStore,
     Fault::Store(StoreFault::Unavailable),
     Fault::Store(StoreFault::Gone),
@@ -74,16 +72,17 @@ async fn campaign(count: usize, outage: Duration) {
     );
     let mut chance = SplitMix64::new(count as u64);
     let faults = chance.shuffled(KINDS.into_iter().cycle().take(count).collect());
-    for (number, fault) in faults.into_iter().enumerate() {
+    let round = async |number, fault| {
         let victim = 1 + chance.below(3) as u16;
-        println!("fault {number}: {fault:?}, node {victim}");
+        eprintln!("the victim is node {victim}");
         if number == count / 2 {
             store.proxy().set_fault(Some(StoreFault::Gone));
             sleep(outage).await;
         }
         inject(&mut cluster, &store, fault, victim).await;
         sleep(chance.duration_below(Duration::from_secs(2))).await;
-    }
+    };
+    rounds::run(&faults, round).await;
     heal(&store);
     let ledger = writers.stop().await;
     for topic in &topics {
@@ -91,52 +90,26 @@ async fn campaign(count: usize, outage: Duration) {
         topic.until_offset(OffsetSpec::EarliestLocal, end).await;
         topic.until_only_live_objects(&cluster, 0..end).await;
     }
-    let found = verify(&cluster.client(), &ledger).await.unwrap();
+    let found = assert_nothing_lost(&cluster.client(), &ledger).await;
     println!("{} acknowledged records were read from the store", found.acknowledged);
-    assert!(found.findings.is_empty() && found.acknowledged > 0, "{found:?}");
 }
 
 async fn inject(cluster: &mut Cluster, store: &TestStore, fault: Fault, victim: u16) {
-    let node = cluster.node(victim);
-    match fault {
+    let outage = match fault {
         Fault::SlowStore => return store.proxy().set_delay(Duration::from_secs(2)),
         Fault::Store(fault) => return store.proxy().set_fault(Some(fault)),
-        Fault::Pause => {
-            node.pause().unwrap();
-            sleep(Duration::from_millis(1_500)).await;
-            node.resume().unwrap();
-        }
-        Fault::Stop => node.terminate(PATIENCE).await.unwrap(),
-        Fault::Kill => node.kill().unwrap(),
-        Fault::Wipe => {
-            node.kill().unwrap();
-            let data = node.home().join("data");
-            fs::remove_dir_all(&data).unwrap();
-            fs::create_dir(data).unwrap();
-        }
-    }
-    if !matches!(fault, Fault::Pause) {
-        node.restart().unwrap();
-    }
+        Fault::Node(outage) => outage,
+    };
+    let absence = Duration::from_millis(if outage == Outage::Pause { 1_500 } else { 0 });
+    outage.during(cluster, victim, sleep(absence)).await.unwrap();
     // Replicas return without the store.
-    cluster.wait_ready().await.unwrap();
-    until_all_are_in_sync(cluster).await;
+    for name in TOPICS {
+        setup::until_in_sync(&cluster.admin(), name).await;
+    }
     heal(store);
 }
 
 fn heal(store: &TestStore) {
     store.proxy().set_fault(None);
     store.proxy().set_delay(Duration::ZERO);
-}
-
-async fn until_all_are_in_sync(cluster: &Cluster) {
-    let admin = cluster.admin();
-    for name in TOPICS {
-        let in_sync = wait_for("three replicas in sync", PATIENCE, async || {
-            let topic = admin.wait_for_leaders(name).await.map_err(|error| error.to_string())?;
-            let lacking = topic.partitions.iter().find(|partition| partition.in_sync_replicas.len() < 3);
-            lacking.map_or(Ok(()), |partition| Err(format!("{partition:?}")))
-        });
-        in_sync.await.unwrap();
-    }
 }

@@ -19,6 +19,7 @@ use klamm_protocol::messages::{FetchRequest, OffsetForLeaderEpochRequest};
 use klamm_protocol::{ErrorCode, Uuid};
 use klamm_record::Batches;
 use klamm_tests::cluster::{Cluster, wait_for};
+use klamm_tests::setup;
 use klamm_tests::share_member::ShareMember;
 use klamm_tests::stores::{StoreFault, TestStore};
 use klamm_tests::transactional::{Generation, TransactionalProducer};
@@ -34,10 +35,9 @@ const TIERED: [(&str, &str); 2] = [("remote.storage.enable", "true"), ("retentio
 
 /// Creates a topic with one partition.
 pub(crate) async fn create(admin: &Admin, name: &str, settings: &[(&str, &str)]) -> TopicPartition {
-    let configs = settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+    let configs = setup::configs(settings);
     let topic = NewTopic { partitions: Some(1), configs, ..NewTopic::named(name) };
-    admin.create_topics(&[topic], false).await.unwrap().remove(0).1.unwrap();
-    admin.wait_for_leaders(name).await.unwrap();
+    setup::create_topic(admin, topic).await;
     TopicPartition::new(TopicName::new(name).unwrap(), PartitionId(0))
 }
 

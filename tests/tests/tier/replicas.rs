@@ -12,12 +12,13 @@ use klamm_log::FileKind;
 use klamm_record::{BatchBuilder, Compression, NewRecord};
 use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
 use klamm_tests::replicas::compare;
+use klamm_tests::setup;
 use klamm_tests::stores::{StoreFault, TestStore};
 use klamm_tests::transactional::{Generation, TransactionalProducer};
 use klamm_types::{BrokerId, LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 
 use crate::reads::klamm_tier;
-use crate::topic::{Topic, metric, until, wall};
+use crate::topic::{Topic, metric, until};
 use crate::{PATIENCE, nodes};
 
 const TIERED: (&str, &str) = ("remote.storage.enable", "true");
@@ -175,7 +176,7 @@ async fn a_new_replica_gets_more_producers_than_fit_into_one_message() {
             .base_offset(Offset(offset))
             .leader_epoch(LeaderEpoch(0))
             .producer(ProducerId(1_000_000 + offset), ProducerEpoch(0), 0);
-        batch.append(&NewRecord::new(wall(), None, None)).unwrap();
+        batch.append(&NewRecord::new(setup::now(), None, None)).unwrap();
         bytes.extend(batch.build().unwrap());
     }
     fs::write(&path, bytes).unwrap();

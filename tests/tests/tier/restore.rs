@@ -13,10 +13,11 @@ use klamm_client::{
 };
 use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
 use klamm_tests::node_process::{CLUSTER_ID, binary};
+use klamm_tests::setup;
 use klamm_tests::stores::TestStore;
 use klamm_tests::transactional::{Generation, TransactionalProducer};
 use klamm_tests::workload::read_logs;
-use klamm_types::{Offset, PartitionId, Timestamp, TopicId, TopicName, TopicPartition};
+use klamm_types::{Offset, PartitionId, TopicId, TopicName, TopicPartition};
 
 use crate::{PATIENCE, nodes};
 
@@ -27,14 +28,13 @@ pub(crate) async fn create(cluster: &Cluster, name: &str, settings: &str) -> Top
     let pairs = settings.split(' ').filter_map(|setting| setting.split_once('='));
     let configs = pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
     let topic = NewTopic { partitions: Some(1), configs, ..NewTopic::named(name) };
-    cluster.admin().create_topics(&[topic], false).await.unwrap().remove(0).1.unwrap();
-    cluster.admin().wait_for_leaders(name).await.unwrap();
+    setup::create_topic(&cluster.admin(), topic).await;
     TopicPartition::new(TopicName::new(name).unwrap(), PartitionId(0))
 }
 
 /// A record whose key and value are this number.
 fn record(number: i64) -> OwnedRecord {
-    let now = Timestamp(i64::try_from(std::time::UNIX_EPOCH.elapsed().unwrap().as_millis()).unwrap());
+    let now = setup::now();
     let text = Bytes::from(number.to_string());
     OwnedRecord { key: Some(text.clone()), ..OwnedRecord::of_value(now, text) }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::ops::Range;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use bytes::Bytes;
 use klamm_broker::metadata::ImageFile;
@@ -12,13 +12,12 @@ use klamm_client::{
 };
 use klamm_log::fs::RealFs;
 use klamm_tests::cluster::{Cluster, wait_for};
-use klamm_tests::requests::admin_page;
+use klamm_tests::requests;
+use klamm_tests::setup;
 use klamm_tests::stores::TestStore;
 use klamm_tier::segment::PartitionKey;
 use klamm_tier::{Remote, Store, TierLimits};
-use klamm_types::{
-    Offset, PartitionId, SplitMix64, TierPointer, Timestamp, TopicId, TopicName, TopicPartition,
-};
+use klamm_types::{Offset, PartitionId, SplitMix64, TierPointer, TopicId, TopicName, TopicPartition};
 
 use crate::PATIENCE;
 
@@ -40,8 +39,7 @@ impl Topic {
         name: &str,
         settings: &[(&str, &str)],
     ) -> Self {
-        let mut configs: Vec<_> =
-            settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+        let mut configs: Vec<_> = setup::configs(settings);
         if configs.iter().all(|(name, _)| name != "segment.bytes") {
             configs.push(("segment.bytes".to_owned(), "1048576".to_owned()));
         }
@@ -91,7 +89,7 @@ impl Topic {
         let producer = Producer::new(self.client.clone(), ProducerOptions::default());
         for (key, value) in records {
             let record = OwnedRecord {
-                timestamp: wall(),
+                timestamp: setup::now(),
                 key: Some(key.to_string().into()),
                 value,
                 headers: Vec::new(),
@@ -194,8 +192,7 @@ pub(crate) async fn until_metric(cluster: &Cluster, name: &str, condition: fn(u6
 }
 
 pub(crate) async fn metric(cluster: &Cluster, node: u16, name: &str) -> u64 {
-    let response = admin_page(&cluster.admin_endpoint(node), "/metrics").await.unwrap();
-    response.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok()).unwrap()
+    requests::metric(&cluster.admin_endpoint(node), name).await.unwrap()
 }
 
 /// Fails an attempt, and keeps the attempts from taking the processor from the nodes.
@@ -207,9 +204,4 @@ async fn pause<T>(state: String) -> Result<T, String> {
 fn value(offset: i64) -> Bytes {
     let pattern = SplitMix64::new(offset.unsigned_abs()).bytes(1_000);
     pattern.repeat(RECORD_BYTES as usize / pattern.len()).into()
-}
-
-#[expect(clippy::disallowed_methods, reason = "retention compares timestamps with the brokers' clock")]
-pub(crate) fn wall() -> Timestamp {
-    Timestamp(i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis()).unwrap())
 }

@@ -4,6 +4,8 @@ use std::process::Stdio;
 
 use klamm_client::{Admin, Isolation, NewTopic};
 use klamm_tests::cluster::{Cluster, wait_for};
+use klamm_tests::setup;
+use klamm_tests::setup::bootstrap;
 use klamm_tests::{skip, workload};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
@@ -13,7 +15,7 @@ use tokio::time::timeout;
 
 use crate::client::{CLIENTS, Driver, parse};
 use crate::work::at;
-use crate::{DRIVER_TIME_MAX, bootstrap, three};
+use crate::{DRIVER_TIME_MAX, three};
 
 const TEST: &str = "every_client_is_fenced_times_out_and_recovers";
 const MESSAGE_BYTES_MAX: usize = 1_000;
@@ -32,8 +34,7 @@ async fn every_client_is_fenced_times_out_and_recovers() {
         let (admin, name) = (cluster.admin(), driver.client.name);
         let configs = vec![("max.message.bytes".to_owned(), MESSAGE_BYTES_MAX.to_string())];
         let topic = NewTopic { partitions: Some(1), configs, ..NewTopic::named(name) };
-        admin.create_topics(&[topic], false).await.unwrap().remove(0).1.unwrap();
-        admin.wait_for_leaders(name).await.unwrap();
+        setup::create_topic(&admin, topic).await;
         running.spawn_local_on(run(driver, admin, bootstrap(&cluster)), &local);
     }
     let mut failures = 0;

@@ -8,7 +8,8 @@ use klamm_client::{
 };
 use klamm_tests::cluster::{Cluster, wait_for};
 use klamm_tests::node_process::binary;
-use klamm_tests::requests::admin_page;
+use klamm_tests::requests::{admin_page, metric};
+use klamm_tests::setup;
 use klamm_types::{Timestamp, TopicPartition};
 use serde_json::{Value, json};
 use tokio::process::Command;
@@ -16,23 +17,6 @@ use tokio::process::Command;
 use crate::{SECOND, broker, create, create_with, three};
 
 const RECORDS: u64 = 12;
-
-/// The samples of a node by name, from `/metrics`.
-async fn metrics(at: &NodeAddress) -> Result<Vec<(String, u64)>, String> {
-    let text = admin_page(at, "/metrics").await.map_err(|error| error.to_string())?;
-    let samples = text.lines().filter(|line| !line.starts_with('#'));
-    let sample = |line: &str| {
-        let (name, value) = line.rsplit_once(' ')?;
-        Some((name.to_owned(), value.parse().ok()?))
-    };
-    Ok(samples.filter_map(sample).collect())
-}
-
-/// The value of one metric of a node.
-pub(crate) async fn metric(at: &NodeAddress, name: &str) -> Result<u64, String> {
-    let found = metrics(at).await?.into_iter().find(|(known, _)| known == name);
-    found.map(|(_, value)| value).ok_or_else(|| format!("no {name}"))
-}
 
 /// The output of `klamm topic describe` with one node as bootstrap server.
 async fn describe(at: &NodeAddress, args: &[&str]) -> Result<String, String> {
@@ -82,9 +66,10 @@ async fn a_follower_that_is_held_lags_until_it_goes_on() {
                 return Err(format!("{name} is {value}"));
             }
         }
-        let samples = metrics(&admin_at).await?;
-        let named: Vec<_> =
-            samples.iter().filter(|(name, _)| name.contains("lag") && name.contains('{')).collect();
+        let page = admin_page(&admin_at, "/metrics").await.map_err(|error| error.to_string())?;
+        let names =
+            page.lines().filter(|line| !line.starts_with('#')).filter_map(|line| line.rsplit_once(' '));
+        let named: Vec<_> = names.filter(|(name, _)| name.contains("lag") && name.contains('{')).collect();
         let lag = described_lag(&at, "orders").await?;
         let all_there = lag.len() == 2 && lag.iter().all(|row| row["records"] == 0 && row["ms"] == 0);
         if named.is_empty() && all_there { Ok(()) } else { Err(format!("{named:?}, {lag:?}")) }
@@ -198,10 +183,7 @@ async fn what_is_short_of_replicas_is_counted_where_it_is_led() {
     let admin = cluster.admin();
     let assignment = [[1, 2, 3], [1, 3, 2]].map(|replicas| replicas.map(broker).to_vec()).to_vec();
     let topic = NewTopic { assignment, ..NewTopic::named("orders") };
-    for (name, result) in admin.create_topics(&[topic], false).await.unwrap() {
-        result.unwrap_or_else(|error| panic!("{name}: {error}"));
-    }
-    admin.wait_for_leaders("orders").await.unwrap();
+    setup::create_topic(&admin, topic).await;
     until_short(&cluster, [0, 0, 0, 0, 0]).await;
     cluster.node(3).kill().unwrap();
     until_short(&cluster, [2, 2, 0, 2, 0]).await;

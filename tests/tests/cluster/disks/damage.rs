@@ -11,11 +11,12 @@ use klamm_client::{Admin, NewTopic, OwnedRecord, Producer, ProducerOptions};
 use klamm_record::Batches;
 use klamm_tests::cluster::{Cluster, ClusterSpec, HarnessError, wait_for};
 use klamm_tests::node_process::binary;
+use klamm_tests::requests::metric;
+use klamm_tests::setup;
 use klamm_tests::transactional::{Generation, TransactionalProducer};
 use klamm_types::{Offset, PartitionId, Timestamp, TopicName, TopicPartition};
 use tokio::process::Command;
 
-use crate::admin::lag::metric;
 use crate::admin::verbs::Verbs;
 use crate::{SECOND, broker, three};
 
@@ -46,10 +47,7 @@ async fn fill(cluster: &Cluster, replicas: &[u16]) {
         ],
         ..NewTopic::named("orders")
     };
-    for (name, result) in admin.create_topics(&[topic], false).await.unwrap() {
-        result.unwrap_or_else(|error| panic!("{name}: {error}"));
-    }
-    admin.wait_for_leaders("orders").await.unwrap();
+    setup::create_topic(&admin, topic).await;
     let at = orders();
     let producer = Producer::new(cluster.client(), ProducerOptions::default());
     for offset in 0..RECORDS {

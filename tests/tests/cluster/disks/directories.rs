@@ -12,10 +12,12 @@ use klamm_client::{
     Admin, Cluster as Client, Isolation, NewTopic, OffsetSpec, PartitionView, ProducerOptions,
 };
 use klamm_tests::cluster::{Cluster, wait_for};
-use klamm_tests::workload::{Writers, verify};
-use klamm_types::{BrokerId, PartitionId, TopicName, TopicPartition};
+use klamm_tests::requests::metric;
+use klamm_tests::setup;
+use klamm_tests::workload::Writers;
+use klamm_tests::workload::assert_nothing_lost;
+use klamm_types::{BrokerId, TopicPartition};
 
-use crate::admin::lag::metric;
 use crate::admin::verbs::Verbs;
 use crate::planner::why;
 use crate::{SECOND, broker, follower, three};
@@ -37,12 +39,7 @@ async fn create(admin: &Admin) -> Vec<TopicPartition> {
         configs: vec![("internal.segment.bytes".to_owned(), "16384".to_owned())],
         ..NewTopic::named("orders")
     };
-    for (name, result) in admin.create_topics(&[topic], false).await.unwrap() {
-        result.unwrap_or_else(|error| panic!("{name}: {error}"));
-    }
-    admin.wait_for_leaders("orders").await.unwrap();
-    let name = TopicName::new("orders").unwrap();
-    (0..PARTITIONS).map(|partition| TopicPartition::new(name.clone(), PartitionId(partition))).collect()
+    setup::create_topic(admin, topic).await
 }
 
 /// The lowest and the highest end that consumers see of the partitions.
@@ -145,9 +142,7 @@ async fn a_directory_that_goes_away_takes_its_replicas_along_and_no_others() {
     let (_, written) = ends_of(&client, &partitions).await.unwrap();
     until_written(&client, &partitions, written + 100).await;
     let ledger = writers.stop().await;
-    let verification = verify(&client, &ledger).await.unwrap();
-    assert_eq!((verification.finding_count, verification.rejected), (0, 0), "{verification:?}");
-    assert!(verification.acknowledged > 0, "{verification:?}");
+    assert_eq!(assert_nothing_lost(&client, &ledger).await.rejected, 0);
 
     // The directory is still missing when the node restarts.
     cluster.node(hurt).kill().unwrap();
@@ -169,6 +164,5 @@ async fn a_directory_that_goes_away_takes_its_replicas_along_and_no_others() {
     until_lost(&cluster, broker(hurt), &BTreeSet::new()).await;
     let shown = metric(&cluster.admin_endpoint(hurt), "klamm_controller_offline_replicas").await;
     assert_eq!(shown, Ok(0));
-    let verification = verify(&client, &ledger).await.unwrap();
-    assert_eq!(verification.finding_count, 0, "{verification:?}");
+    assert_nothing_lost(&client, &ledger).await;
 }

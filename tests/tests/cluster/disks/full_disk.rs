@@ -13,12 +13,14 @@ use klamm_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
 use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
-use klamm_tests::workload::{Writers, verify};
+use klamm_tests::requests::metric;
+use klamm_tests::setup;
+use klamm_tests::workload::Writers;
+use klamm_tests::workload::assert_nothing_lost;
 use klamm_tests::{disk, skip};
 use klamm_types::Offset;
 use rustix::fs::FallocateFlags;
 
-use crate::admin::lag::metric;
 use crate::admin::verbs::Verbs;
 use crate::planner::why;
 use crate::{SECOND, broker, create, create_with, follower, three};
@@ -109,16 +111,9 @@ async fn hands_over(mut cluster: Cluster, fill: impl FnOnce(&Path)) {
     tokio::net::TcpStream::connect((endpoint.host.as_str(), endpoint.port)).await.expect("the node listens");
 
     fs::remove_file(&filler).unwrap();
-    let in_sync = wait_for("all replicas are in sync", 60 * SECOND, async || {
-        let topic = admin.wait_for_leaders("orders").await.map_err(|error| error.to_string())?;
-        let missing = topic.partitions.iter().find(|partition| partition.in_sync_replicas.len() < 3);
-        missing.map_or(Ok(()), |partition| Err(format!("{partition:?}")))
-    });
-    in_sync.await.unwrap();
+    setup::until_in_sync(&admin, "orders").await;
     let ledger = writers.stop().await;
-    let verification = verify(&client, &ledger).await.unwrap();
-    assert_eq!((verification.finding_count, verification.rejected), (0, 0), "{verification:?}");
-    assert!(verification.acknowledged > 0, "{verification:?}");
+    assert_eq!(assert_nothing_lost(&client, &ledger).await.rejected, 0);
 }
 
 /// The full disk of a node shows in its log, in its metrics and in `klamm cluster health`.

@@ -9,14 +9,15 @@ use std::time::Duration;
 use klamm_client::{Admin, PartitionView, ProducerOptions};
 use klamm_tests::cluster::{Cluster, wait_for};
 use klamm_tests::disk::{Disk, Frozen};
-use klamm_tests::workload::{Fate, Ledger, Writers, verify};
+use klamm_tests::requests::metric;
+use klamm_tests::workload::assert_nothing_lost;
+use klamm_tests::workload::{Fate, Ledger, Writers};
 use klamm_tests::{disk, skip};
 use klamm_types::TopicPartition;
 use tempfile::TempDir;
 use tokio::time::Instant;
 
 use super::directories::{ends_of, until_written};
-use crate::admin::lag::metric;
 use crate::admin::verbs::Verbs;
 use crate::failover::broker_kill::all_in_sync;
 use crate::{SECOND, broker, create, create_with, follower, three};
@@ -129,9 +130,7 @@ fn start_writers(cluster: &Cluster, partitions: &[TopicPartition]) -> Writers {
 }
 
 async fn check_ledger(cluster: &Cluster, ledger: &Ledger) {
-    let verification = verify(&cluster.client(), ledger).await.unwrap();
-    assert_eq!((verification.finding_count, verification.rejected), (0, 0), "{verification:?}");
-    assert!(verification.acknowledged > 0, "{verification:?}");
+    assert_eq!(assert_nothing_lost(&cluster.client(), ledger).await.rejected, 0);
 }
 
 /// How long after `since` the last pause in the acknowledgements of a partition has ended.

@@ -7,6 +7,7 @@ use klamm_client::{
     Cluster as Client, Isolation, NewTopic, OffsetSpec, OwnedRecord, Producer, ProducerOptions,
 };
 use klamm_tests::cluster::{Cluster, wait_for};
+use klamm_tests::setup;
 use klamm_types::{Offset, PartitionId, Timestamp, TopicName, TopicPartition};
 
 use crate::{SECOND, broker, three};
@@ -33,10 +34,7 @@ async fn what_a_follower_still_has_outlives_the_disks_of_those_in_sync() {
     let mut cluster = Cluster::start(&three().with("metadata.log.dir", "metadata")).await.unwrap();
     let (client, admin) = (cluster.client(), cluster.admin());
     let topic = NewTopic { assignment: vec![[1, 2, 3].map(broker).to_vec()], ..NewTopic::named("orders") };
-    for (name, result) in admin.create_topics(&[topic], false).await.unwrap() {
-        result.unwrap_or_else(|error| panic!("{name}: {error}"));
-    }
-    admin.wait_for_leaders("orders").await.unwrap();
+    setup::create_topic(&admin, topic).await;
     let at = TopicPartition::new(TopicName::new("orders").unwrap(), PartitionId(0));
     write(&client, &at, 100).await;
     cluster.node(3).kill().unwrap();

@@ -11,12 +11,13 @@ use klamm_client::{Admin, ConsumedRecord, NewTopic, ProducerOptions};
 use klamm_tests::cluster::{Cluster, wait_for};
 use klamm_tests::node_process::binary;
 use klamm_tests::process::Process;
+use klamm_tests::requests::metric;
+use klamm_tests::setup;
 use klamm_tests::workload::{Writers, read_all};
 use klamm_tests::{ports, replicas};
 use klamm_types::{PartitionId, TopicName, TopicPartition};
 
 use super::directories::until_written;
-use crate::admin::lag::metric;
 use crate::admin::verbs::Verbs;
 use crate::{SECOND, broker, three};
 
@@ -36,10 +37,7 @@ impl Scene {
         let admin = cluster.admin();
         let assignment = vec![[1, 2, 3].map(broker).to_vec(); partitions];
         let topic = NewTopic { assignment, ..NewTopic::named("orders") };
-        for (name, result) in admin.create_topics(&[topic], false).await.unwrap() {
-            result.unwrap_or_else(|error| panic!("{name}: {error}"));
-        }
-        admin.wait_for_leaders("orders").await.unwrap();
+        setup::create_topic(&admin, topic).await;
         let name = TopicName::new("orders").unwrap();
         let partitions = (0..).take(partitions).map(|at| TopicPartition::new(name.clone(), PartitionId(at)));
         Self { cluster, partitions: partitions.collect(), committed: BTreeMap::new() }

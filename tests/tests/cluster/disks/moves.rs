@@ -5,12 +5,14 @@ use std::time::Duration;
 
 use klamm_client::{Admin, LogDirReplica, NewTopic, ProducerOptions};
 use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
-use klamm_tests::workload::{Writers, verify};
+use klamm_tests::requests::metric;
+use klamm_tests::setup;
+use klamm_tests::workload::Writers;
+use klamm_tests::workload::assert_nothing_lost;
 use klamm_types::{PartitionId, TopicName, TopicPartition};
 use serde_json::Value;
 
 use super::directories::{ends_of, until_written};
-use crate::admin::lag::metric;
 use crate::admin::verbs::Verbs;
 use crate::{SECOND, broker, three};
 
@@ -30,8 +32,7 @@ async fn create(admin: &Admin) -> Vec<TopicPartition> {
             configs: configs.map(|(name, value)| (name.to_owned(), value.to_owned())).to_vec(),
             ..NewTopic::named(name)
         };
-        admin.create_topics(&[topic], false).await.unwrap().remove(0).1.unwrap();
-        admin.wait_for_leaders(name).await.unwrap();
+        setup::create_topic(admin, topic).await;
         partitions.push(TopicPartition::new(TopicName::new(name).unwrap(), PartitionId(0)));
     }
     partitions
@@ -148,8 +149,7 @@ async fn replicas_move_between_directories_under_load_and_kills() {
     }
     let (_, written) = ends_of(&client, &partitions).await.unwrap();
     until_written(&client, &partitions, written + 50).await;
-    let verification = verify(&client, &writers.stop().await).await.unwrap();
-    assert_eq!(verification.finding_count, 0, "{verification:?}");
+    assert_nothing_lost(&client, &writers.stop().await).await;
     let logged = cluster.node(1).log_end(10_000);
     assert!(
         !["damaged", "are lost", "is missing", "has failed"].iter().any(|text| logged.contains(text)),

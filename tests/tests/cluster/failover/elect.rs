@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use klamm_client::ProducerOptions;
 use klamm_tests::cluster::Cluster;
+use klamm_tests::workload::assert_nothing_lost;
 use klamm_tests::workload::{Writers, verify};
 
 use crate::{SECOND, create, three, views};
@@ -40,8 +41,7 @@ async fn three_nodes_elect_serve_and_come_back() {
     }
     cluster.wait_ready().await.unwrap();
     admin.wait_for_leaders("orders").await.unwrap();
-    let verification = verify(&cluster.client(), &ledger).await.unwrap();
-    assert_eq!(verification.finding_count, 0, "{verification:?}");
+    assert_nothing_lost(&cluster.client(), &ledger).await;
     let after = views::agreed(&cluster).await;
     assert_eq!(
         after.topics.get("orders").map(|topic| topic.0),

@@ -7,10 +7,11 @@ use klamm_client::ProducerOptions;
 use klamm_tests::cluster::{Cluster, ClusterSpec, NodeRoles, wait_for};
 use klamm_tests::node_process::binary;
 use klamm_tests::workload::Writers;
+use klamm_tests::workload::assert_nothing_lost;
 use serde_json::{Value, json};
 use tokio::process::Command;
 
-use super::{assert_nothing_lost, column, eager, keeping, status, total, until_status};
+use super::{column, eager, keeping, status, total, until_status};
 use crate::admin::verbs::Verbs;
 use crate::{SECOND, create, three};
 
@@ -56,7 +57,7 @@ async fn new_brokers_fill_by_themselves_and_are_removed_again() {
     verbs.rows("node remove 4 5 --yes").await;
     assert_eq!(column(&status(&verbs).await, "state")[3..], ["up, removed"; 2]);
     stop_two(&mut cluster, &verbs, 5).await;
-    assert_nothing_lost(&cluster, &writers.stop().await).await;
+    assert_nothing_lost(&cluster.client(), &writers.stop().await).await;
 }
 
 /// Fills 20 partitions with 100 MB each, and returns their bytes.
@@ -148,6 +149,6 @@ async fn the_cluster_grows_and_shrinks_among_kills() {
     interrupt(&mut cluster, "node remove 4 5 --yes", 2).await;
     until_status(&verbs, "two empty brokers", |status| is_at_rest(status, &[25, 25, 25, 0, 0])).await;
     stop_two(&mut cluster, &verbs, 25).await;
-    assert_nothing_lost(&cluster, &writers.stop().await).await;
+    assert_nothing_lost(&cluster.client(), &writers.stop().await).await;
     assert_eq!(verbs.rows("perf consume --topic old --check").await[0]["records"], 2_000_000);
 }

@@ -5,8 +5,9 @@ use std::time::Duration;
 use klamm_client::ProducerOptions;
 use klamm_tests::cluster::{Cluster, wait_for};
 use klamm_tests::workload::Writers;
+use klamm_tests::workload::assert_nothing_lost;
 
-use super::{assert_nothing_lost, eager, get, total, until_readyz};
+use super::{eager, total, until_readyz};
 use crate::admin::verbs::Verbs;
 use crate::{SECOND, create};
 
@@ -21,8 +22,7 @@ async fn a_node_is_ready_once_it_is_in_sync_and_the_next_one_waits_for_that() {
     cluster.node(1).terminate(60 * SECOND).await.unwrap();
     verbs.rows("perf produce --topic orders --records 4000 --record-size 1000").await;
     cluster.node(1).restart().unwrap();
-    until_readyz(&cluster, 1, "1 replicas are not in sync yet").await;
-    assert!(get(&cluster, 1, "/readyz").await.unwrap().starts_with("HTTP/1.1 503"));
+    until_readyz(&cluster, 1, 503, "1 replicas are not in sync yet").await;
     assert_eq!(verbs.run(&["node", "can-stop", "2"]).await.status.code(), Some(1));
     super::why::expect(&verbs, "", "replica-behind").await;
 
@@ -34,7 +34,7 @@ async fn a_node_is_ready_once_it_is_in_sync_and_the_next_one_waits_for_that() {
     waiting.await.unwrap();
     verbs.rows("topic produce orders --value meanwhile").await;
     verbs.rows("config unset brokers follower.replication.throttled.rate").await;
-    until_readyz(&cluster, 1, "HTTP/1.1 200").await;
+    until_readyz(&cluster, 1, 200, "").await;
     cluster.node(2).ended(60 * SECOND).await.unwrap();
     verbs.rows("topic produce orders --value afterwards").await;
 }
@@ -55,7 +55,7 @@ async fn a_hundred_rolling_restarts_refuse_no_record() {
         }
         cluster.node(id).terminate(60 * SECOND).await.unwrap();
         cluster.node(id).restart().unwrap();
-        until_readyz(&cluster, id, "HTTP/1.1 200").await;
+        until_readyz(&cluster, id, 200, "").await;
     }
-    assert_nothing_lost(&cluster, &writers.stop().await).await;
+    assert_nothing_lost(&cluster.client(), &writers.stop().await).await;
 }

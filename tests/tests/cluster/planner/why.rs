@@ -5,10 +5,11 @@ use std::time::Duration;
 use klamm_client::ProducerOptions;
 use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
 use klamm_tests::workload::Writers;
+use klamm_tests::workload::assert_nothing_lost;
 use serde_json::Value;
 use tokio::time::Instant;
 
-use super::{assert_nothing_lost, eager};
+use super::eager;
 use crate::admin::verbs::Verbs;
 use crate::{SECOND, create, follower, three};
 
@@ -130,5 +131,5 @@ async fn an_hour_of_healthy_load_gives_no_finding() {
         looks.tick().await;
         assert!(verbs.rows("why").await.is_empty());
     }
-    assert_nothing_lost(&cluster, &writers.stop().await).await;
+    assert_nothing_lost(&cluster.client(), &writers.stop().await).await;
 }

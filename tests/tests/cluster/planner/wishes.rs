@@ -147,7 +147,7 @@ async fn a_vote_stays_while_a_voter_that_has_just_died_would_be_needed() {
     verbs.rows(&format!("node cancel {leaving}")).await;
     cluster.node(leaving).kill().unwrap();
     cluster.node(leaving).restart().unwrap();
-    until_readyz(&cluster, leaving, "HTTP/1.1 200").await;
+    until_readyz(&cluster, leaving, 200, "").await;
 }
 
 #[tokio::test]

@@ -3,9 +3,9 @@
 use std::process::Stdio;
 
 use bytes::Bytes;
-use klamm_client::{NodeAddress, OwnedRecord, Producer, ProducerOptions};
+use klamm_client::{OwnedRecord, Producer, ProducerOptions};
 use klamm_tests::cluster::{Cluster, wait_for};
-use klamm_tests::requests::admin_page;
+use klamm_tests::requests::metric;
 use klamm_tests::{skip, tools};
 use klamm_types::Timestamp;
 use tokio::process::Command;
@@ -94,15 +94,10 @@ async fn given_to_consumers(cluster: &Cluster) -> Vec<(u16, u64)> {
     let mut given = Vec::new();
     for id in cluster.ids() {
         let at = cluster.admin_endpoint(id);
-        let bytes = wait_for("a node returns its metrics", 30 * SECOND, async || bytes_out(&at).await);
+        let bytes = wait_for("a node returns its metrics", 30 * SECOND, async || {
+            metric(&at, "klamm_broker_bytes_out_total").await
+        });
         given.push((id, bytes.await.unwrap()));
     }
     given
-}
-
-async fn bytes_out(at: &NodeAddress) -> Result<u64, String> {
-    let metrics = admin_page(at, "/metrics").await.map_err(|error| error.to_string())?;
-    let sample = metrics.lines().find_map(|line| line.strip_prefix("klamm_broker_bytes_out_total "));
-    let value = sample.ok_or_else(|| format!("no such metric in {metrics}"))?;
-    value.trim().parse().map_err(|_| format!("no number: {value}"))
 }

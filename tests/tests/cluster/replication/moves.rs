@@ -8,7 +8,9 @@ use klamm_client::{
 };
 use klamm_tests::cluster::{Cluster, ClusterSpec, HarnessError, wait_for};
 use klamm_tests::replicas;
-use klamm_tests::workload::{Writers, verify};
+use klamm_tests::setup;
+use klamm_tests::workload::Writers;
+use klamm_tests::workload::assert_nothing_lost;
 use klamm_types::{BrokerId, PartitionId, TopicName, TopicPartition};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -90,10 +92,7 @@ impl Moves {
             configs: vec![throttled],
             ..NewTopic::named(TOPIC)
         };
-        for (name, result) in admin.create_topics(&[topic], false).await.unwrap() {
-            result.unwrap_or_else(|error| panic!("{name}: {error}"));
-        }
-        admin.wait_for_leaders(TOPIC).await.unwrap();
+        setup::create_topic(&admin, topic).await;
         Self { admin, at: TopicPartition::new(TopicName::new(TOPIC).unwrap(), PartitionId(0)) }
     }
 
@@ -209,9 +208,7 @@ async fn replicas_move_under_load_while_nodes_die() {
 
     watcher.stop().await;
     let ledger = writers.stop().await;
-    let verification = verify(&client, &ledger).await.unwrap();
-    assert_eq!((verification.finding_count, verification.rejected), (0, 0), "{verification:?}");
-    assert!(verification.acknowledged > 0, "{verification:?}");
+    assert_eq!(assert_nothing_lost(&client, &ledger).await.rejected, 0);
     for id in cluster.ids() {
         cluster.node(id).terminate(60 * SECOND).await.unwrap();
     }

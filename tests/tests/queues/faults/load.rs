@@ -8,15 +8,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use klamm_client::{Cluster as Client, Connection, OwnedRecord, Producer, ProducerOptions};
 use klamm_protocol::ErrorCode;
+use klamm_tests::setup;
 use klamm_tests::transactional::{Generation, TransactionalProducer};
-use klamm_types::{PartitionId, SplitMix64, Timestamp, TopicName, TopicPartition};
+use klamm_types::{PartitionId, SplitMix64, TopicName, TopicPartition};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::history::{Acknowledgement, Delivery, History, LOCK_MS, Outcome, Produced, Span};
 use super::{GROUP, PARTITIONS, TOPIC};
-use crate::dead_letters::wall;
 use crate::session::{Acquired, Member, Session, Verdict};
 
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
@@ -52,8 +52,8 @@ pub(super) async fn produce(client: Client, index: i32, observed: Arc<Observed>,
             let plan =
                 ["reject", "poison", "ignore-once", "release-once", "release-once"].get(random.index(30));
             let value = Bytes::from(format!("{} {index}-{number}", plan.unwrap_or(&"accept")));
-            let due = random.one_in(5).then(|| wall() + random.below(1_500).cast_signed());
-            let mut record = OwnedRecord::of_value(Timestamp(wall()), value.clone());
+            let due = random.one_in(5).then(|| setup::now().0 + random.below(1_500).cast_signed());
+            let mut record = OwnedRecord::of_value(setup::now(), value.clone());
             record.headers.extend(due.map(|due| ("klamm-deliver-at".into(), Some(due.to_string().into()))));
             sent.push((producer.send(&at, record).await.unwrap(), Produced { value, due }));
         }
@@ -151,10 +151,10 @@ impl Worker {
     }
 
     async fn work(&mut self, session: &mut Session) -> Result<(), Ending> {
-        let sent = wall();
+        let sent = setup::now().0;
         let records =
             session.fetch(self.random.pick(&[3, 20, 200]).unwrap()).await.map_err(|_| Ending::Failed)?;
-        let fetch = Span { sent, received: wall() };
+        let fetch = Span { sent, received: setup::now().0 };
         if records.is_empty() {
             return Ok(());
         }
@@ -165,10 +165,10 @@ impl Worker {
         let decided =
             records.iter().filter(|_| !is_killed).filter_map(|record| Some((record.place, verdict(record)?)));
         let verdicts: BTreeMap<_, _> = decided.collect();
-        let sent = wall();
+        let sent = setup::now().0;
         let codes =
             if verdicts.is_empty() { Ok(BTreeMap::new()) } else { session.acknowledge(&verdicts).await };
-        let span = Span { sent, received: wall() };
+        let span = Span { sent, received: setup::now().0 };
         for Acquired { place, count, value } in records {
             let Some(value) = value else { continue };
             let outcome = match codes.as_ref().ok().and_then(|codes| codes.get(&place.0)) {

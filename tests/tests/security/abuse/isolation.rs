@@ -15,6 +15,7 @@ use klamm_protocol::messages::{
     ApiVersionsRequest, FetchRequest, IncrementalAlterConfigsRequest, MetadataRequest,
 };
 use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
+use klamm_tests::setup;
 use klamm_types::{BrokerId, Timestamp, TopicPartition};
 use tokio::net::TcpStream;
 use tokio::runtime::Builder;
@@ -47,8 +48,7 @@ async fn replication_recovery_and_compaction_need_no_memory_of_clients() {
         configs: configs.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),
         ..NewTopic::named("t")
     };
-    cluster.admin().create_topics(&[topic], false).await.unwrap().remove(0).1.unwrap();
-    cluster.admin().wait_for_leaders("t").await.unwrap();
+    setup::create_topic(&cluster.admin(), topic).await;
     // Node 3 has no replica, and shows the state of the others.
     let mut observer = Socket::open(&cluster.endpoint(3)).await;
     cluster.node(2).kill().unwrap();
@@ -121,8 +121,7 @@ async fn records_are_replicated_beside_a_fetch_storm() {
             configs: vec![("min.insync.replicas".to_owned(), replicas.len().to_string())],
             ..NewTopic::named(name)
         };
-        cluster.admin().create_topics(&[topic], false).await.unwrap().remove(0).1.unwrap();
-        cluster.admin().wait_for_leaders(name).await.unwrap();
+        setup::create_topic(&cluster.admin(), topic).await;
     }
     let producer = Producer::new(cluster.client(), ProducerOptions::default());
     let write = async |topic: &str, len: usize| {
