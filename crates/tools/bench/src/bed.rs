@@ -5,19 +5,15 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use bytes::Bytes;
-use klamm_client::{
-    Admin, ClientOptions, Cluster as Client, Isolation, NewTopic, NodeAddress, OffsetSpec, OwnedRecord,
-    Producer, ProducerOptions,
-};
+use klamm_client::{Admin, ClientOptions, Cluster as Client, Isolation, NewTopic, NodeAddress, OffsetSpec};
 use klamm_tests::cluster::{Cluster, ClusterSpec};
 use klamm_tests::kafka::{Kafka, KafkaSpec};
 use klamm_tests::stores::TestStore;
 use klamm_tests::tools::Jars;
-use klamm_types::{PartitionId, Timestamp, TopicName, TopicPartition};
+use klamm_types::{TopicName, TopicPartition};
 use tokio::time::{Instant, sleep};
 
-use self::security::{Access, SUPER_USER, SecuredListener, Security};
+use self::security::{Access, SecuredListener};
 use crate::chosen::IfChosen;
 
 pub(crate) mod nodes;
@@ -51,7 +47,7 @@ pub(crate) enum System {
 /// The clusters to start.
 pub(crate) struct BedSpec<'a> {
     pub(crate) nodes: u16,
-    pub(crate) security: Option<Security>,
+    pub(crate) has_tls: bool,
     /// Whether Klamm has an object store.
     pub(crate) has_store: bool,
     pub(crate) kafka: Option<&'a Jars>,
@@ -99,7 +95,7 @@ impl Bed {
         for (name, value) in [REBALANCE_DELAY, ASSIGNMENT_INTERVAL, DELETE_DELAY, LISTEN_BACKLOG] {
             (ours, theirs) = (ours.with(name, value), theirs.with(name, value));
         }
-        let secured = spec.security.map(|security| SecuredListener::new(security, nodes)).transpose()?;
+        let secured = spec.has_tls.then(|| SecuredListener::new(nodes)).transpose()?;
         if let Some(secured) = &secured {
             let settings =
                 |system| secured.settings(system).into_iter().map(|(name, value)| (name.to_owned(), value));
@@ -163,12 +159,7 @@ impl Bed {
     }
 
     pub(crate) fn side(&mut self, system: System) -> Side {
-        self.side_as(system, SUPER_USER)
-    }
-
-    /// Like [`side`](Self::side), with load generators that log in as `user` if the cluster has logins.
-    pub(crate) fn side_as(&mut self, system: System, user: &str) -> Side {
-        let secured = self.secured.as_ref().map(|secured| secured.access(system, user));
+        let secured = self.secured.as_ref().map(|secured| secured.access(system));
         let (bootstrap, pids) = if system == System::Kafka {
             (self.kafka.bootstrap(), self.kafka.pids())
         } else {
@@ -258,16 +249,6 @@ impl Side {
         let ends: Vec<_> = partitions.map(|at| (at, OffsetSpec::Latest)).collect();
         let ends = self.admin.cluster().offsets(&ends, Isolation::ReadUncommitted).await;
         ends.into_values().try_for_each(|end| end.map(drop))?;
-        Ok(())
-    }
-
-    /// Waits until all replicas of partition 0 have taken a record.
-    pub(crate) async fn acknowledged(&self, topic: &str, limit: Duration) -> anyhow::Result<()> {
-        let at = TopicPartition::new(TopicName::new(topic)?, PartitionId(0));
-        let options = ProducerOptions { delivery_timeout: limit, ..ProducerOptions::default() };
-        let producer = Producer::new(client(NodeAddress::parse_list(&self.bootstrap)?), options);
-        let record = OwnedRecord::of_value(Timestamp(0), Bytes::from_static(b"first"));
-        producer.send(&at, record).await?.wait().await?;
         Ok(())
     }
 }

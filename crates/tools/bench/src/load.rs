@@ -13,12 +13,8 @@ use crate::bed::Side;
 use crate::chosen::IfChosen;
 use crate::machine;
 
-pub(crate) mod latency;
 pub(crate) mod paced;
-pub(crate) mod partition_writers;
 pub(crate) mod share;
-pub(crate) mod steady;
-pub(crate) mod streaming;
 
 /// Takes records and prints nothing.
 const NO_OUTPUT: &str = "org.apache.kafka.tools.consumer.NoOpMessageFormatter";

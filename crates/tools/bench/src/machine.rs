@@ -69,11 +69,6 @@ pub(crate) fn open_files(pids: &[u32]) -> anyhow::Result<usize> {
     pids.iter().map(|pid| Ok(fs::read_dir(format!("/proc/{pid}/fd"))?.count())).sum()
 }
 
-/// The data that the kernel has not written to disks yet, in MiB.
-pub(crate) fn unwritten_mib() -> anyhow::Result<f64> {
-    Ok((meminfo_kib("Dirty")? + meminfo_kib("Writeback")?) as f64 / 1024.0)
-}
-
 /// An amount of memory of `/proc/meminfo`, in KiB.
 pub(crate) fn meminfo_kib(name: &str) -> anyhow::Result<u64> {
     let text = fs::read_to_string("/proc/meminfo").context("/proc/meminfo")?;

@@ -19,7 +19,6 @@ mod machine;
 mod ratio;
 mod report;
 mod rows;
-mod sockets;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -37,7 +36,7 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Verb {
-    /// Lists the rows, each with its name and its alias
+    /// Lists the rows
     List,
     /// A part of the bare work
     #[command(subcommand)]
@@ -50,7 +49,7 @@ enum Verb {
 /// The rows to measure, and the number of passes.
 #[derive(clap::Args)]
 pub(crate) struct Options {
-    /// Only these rows, by name or alias
+    /// Only these rows
     #[arg(long, value_name = "ROW", value_delimiter = ',')]
     rows: Vec<String>,
     /// The programs that generate load

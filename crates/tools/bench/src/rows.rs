@@ -1,19 +1,15 @@
-//! The benchmarks, and how they are run. Each is a *row* of the report with a name such as `produce-large`;
+//! The benchmarks, and how they are run. Each is a *row* of the report with a name such as `replicated-large`;
 //! `cargo xtask bench -- list` explains the names.
 
-mod aliases;
 mod compaction;
 mod consume;
-mod faults;
 mod floor;
 mod footprint;
 mod groups;
 mod latency;
+mod partitions;
 mod produce;
 mod queues;
-mod replicated;
-mod scale;
-mod security;
 mod tiers;
 mod transactions;
 mod turns;
@@ -29,7 +25,6 @@ use self::turns::{BARE, Entry, KAFKA, KAFKA_SYNCED, KLAMM, KLAMM_CACHED};
 pub(crate) use self::turns::{Contender, FirstPass};
 use crate::Options;
 use crate::ballast::Ballast;
-use crate::bed::security::Security;
 use crate::bed::{Bed, BedSpec, Side};
 use crate::disk::{self, SlowDisks};
 use crate::load::{Tool, Tools};
@@ -60,7 +55,7 @@ struct Row {
     name: &'static str,
     what: &'static str,
     nodes: u16,
-    security: Option<Security>,
+    has_tls: bool,
     work: Work,
 }
 
@@ -68,143 +63,53 @@ enum Work {
     Produce(&'static [produce::Case]),
     Consume,
     Latency,
-    /// Ten thousand partitions: their creation, their cost, and Metadata requests.
     Partitions,
-    /// Ten thousand connections.
-    Connections,
-    /// Topics on three replicas.
-    Topics,
-    /// Memory and start.
     Footprint,
-    /// Producing to three replicas.
-    Replicated(&'static [replicated::Case]),
-    /// Keyed records of many producers.
-    Keyed,
-    /// One record at a time to three replicas, by the clock.
-    Slow,
-    /// Batches to three replicas, by the clock, at shares of what can be sent.
-    Shares,
-    /// How long groups take to share partitions.
     Rebalances,
-    /// Commits of offsets.
     Commits,
-    /// Share consumers that accept all records.
     Queues,
-    /// Records that wait for their due times.
     Delays,
-    /// Compaction of a topic.
     Compaction,
-    /// Transactions of one producer.
     Transactions,
-    /// The loads of the OpenMessaging benchmark at their fixed rate.
-    StreamingAtRate,
-    /// The loads of the OpenMessaging benchmark at the highest rate.
-    StreamingAtMost,
-    /// New TLS connections.
-    Handshakes,
-    /// The cost of checking ACLs.
-    Authorisation,
-    /// The effects of faults.
-    Fault(faults::Fault),
-    /// Tiered storage.
     Tiers(tiers::Case),
 }
 
 impl Work {
     /// Whether it compares any contenders. The others compare this build with Kafka.
     fn takes_any_contenders(&self) -> bool {
-        matches!(
-            self,
-            Self::Produce(_)
-                | Self::Consume
-                | Self::Latency
-                | Self::Replicated(_)
-                | Self::Keyed
-                | Self::Slow
-                | Self::Shares
-                | Self::StreamingAtRate
-                | Self::StreamingAtMost
-                | Self::Delays
-                | Self::Tiers(_)
-                | Self::Handshakes
-                | Self::Authorisation
-                | Self::Fault(faults::Fault::Leader | faults::Fault::Join)
-        )
+        matches!(self, Self::Produce(_) | Self::Consume | Self::Latency | Self::Delays | Self::Tiers(_))
     }
 
     /// Whether it runs the other generators of `--tools` too.
     fn uses(&self, tool: Tool) -> bool {
         match self {
-            Self::Produce(_) | Self::Consume | Self::Latency => true,
-            Self::Replicated(cases) => cases.iter().any(|case| case.tools.contains(&tool)),
-            Self::StreamingAtRate | Self::StreamingAtMost => tool == Tool::Java,
+            Self::Produce(cases) => cases.iter().any(|case| case.tools.contains(&tool)),
+            Self::Consume => true,
             _ => false,
         }
     }
 }
 
-/// Neighbours with the same number of nodes, security and store share their clusters.
+/// A row is here because the manual publishes its figure, or because work on its speed is planned. Neighbours with the
+/// same number of nodes, TLS and store share their clusters.
 const ROWS: &[Row] = &[
-    single("produce-large", "batches of 1 MiB", Work::Produce(&produce::LARGE)),
-    single("produce-small", "batches of 16 KiB", Work::Produce(&produce::SMALL)),
-    single("produce-compressed", "compressed batches", Work::Produce(&produce::COMPRESSED)),
-    single("produce-single", "a record per batch", Work::Produce(&produce::SINGLE)),
-    single("produce-synced", "on disk before it is acknowledged", Work::Produce(&produce::SYNCED)),
-    single("durability-cost", "what durability costs", Work::Produce(&produce::DURABLE)),
     single("consume", "reading all of a topic, from the page cache", Work::Consume),
-    single("latency", "from when a record is due until it is read", Work::Latency),
-    single("many-partitions", "10,000 partitions: creation, memory, Metadata requests", Work::Partitions),
-    single("idle-connections", "10,000 idle connections", Work::Connections),
     single("rebalances", "groups of 100 members rebalance", Work::Rebalances),
     single("offset-commits", "10,000 commits of offsets a second", Work::Commits),
     single("share-consumers", "1 to 100 share consumers on 1 and 12 partitions", Work::Queues),
     single("delayed-records", "1,000,000 records wait for their due times; Klamm only", Work::Delays),
     single("compaction", "compaction of 4 GiB", Work::Compaction),
-    // For nodes that have not had any load yet.
-    replicated("footprint", "memory and start", Work::Footprint),
-    replicated("create-topics", "creating topics of three replicas", Work::Topics),
-    replicated("replicated-large", "three replicas, batches of 1 MiB", Work::Replicated(&replicated::LARGE)),
-    replicated("replicated-small", "three replicas, batches of 16 KiB", Work::Replicated(&replicated::SMALL)),
-    replicated("replicated-wide", "three replicas, 64 partitions", Work::Replicated(&replicated::MANY)),
-    replicated(
-        "replicated-single",
-        "three replicas, a record per batch",
-        Work::Replicated(&replicated::SINGLE),
-    ),
+    // This row comes first, because it needs nodes that have not had any load yet.
+    replicated("footprint", "memory, and the CPU of idle nodes", Work::Footprint),
+    replicated("replicated-large", "three replicas, batches of 1 MB", Work::Produce(&produce::LARGE)),
+    replicated("replicated-small", "three replicas, batches of 16 KiB", Work::Produce(&produce::SMALL)),
+    replicated("replicated-wide", "three replicas, 64 partitions", Work::Produce(&produce::MANY)),
+    replicated("replicated-single", "three replicas, a record per batch", Work::Produce(&produce::SINGLE)),
     replicated("transactions", "three replicas, transactions of 100 records", Work::Transactions),
-    replicated("replicated-queues", "share-consumers with three replicas", Work::Queues),
-    replicated("keyed-producers", "three replicas, 100 producers of keyed records", Work::Keyed),
-    replicated("replicated-synced", "three replicas, all on disk", Work::Replicated(&replicated::SYNCED)),
-    replicated("replicated-latency", "three replicas, latency of single records", Work::Slow),
-    replicated(
-        "batch-latency",
-        "three replicas, latency of batches at 20 % and 50 % of replicated-large",
-        Work::Shares,
-    ),
-    replicated(
-        "openmessaging-fixed",
-        "OpenMessaging: 1 to 100 partitions at 50,000 records a second",
-        Work::StreamingAtRate,
-    ),
-    replicated(
-        "openmessaging-max",
-        "OpenMessaging: 1 to 100 partitions at the highest rate",
-        Work::StreamingAtMost,
-    ),
-    replicated("controller-failover", "the active controller dies", Work::Fault(faults::Fault::Controller)),
-    replicated("leader-failover", "a leader dies under load", Work::Fault(faults::Fault::Leader)),
-    replicated("follower-pause", "a follower stands still under load", Work::Fault(faults::Fault::Pause)),
-    replicated(
-        "replica-catch-up",
-        "an emptied replica, and one that is behind, catch up",
-        Work::Fault(faults::Fault::Join),
-    ),
-    // The last one of its clusters, because it leaves a broker of each dead.
-    replicated(
-        "replicated-partitions",
-        "1,000 and 10,000 partitions of three replicas",
-        Work::Fault(faults::Fault::Partitions),
-    ),
+    replicated("replicated-synced", "three replicas, all on disk", Work::Produce(&produce::SYNCED)),
+    replicated("replicated-latency", "three replicas, latency of single records", Work::Latency),
+    // This row is the last of its clusters, because it leaves a broker of each dead.
+    replicated("replicated-partitions", "1,000 and 10,000 partitions of three replicas", Work::Partitions),
     replicated(
         "tiered-latency",
         "a producer while the store is used; Klamm only",
@@ -216,30 +121,27 @@ const ROWS: &[Row] = &[
         "10 and 100 times the local size in the store; Klamm only",
         Work::Tiers(tiers::Case::Growth),
     ),
-    single("produce-large-tls", "produce-large over TLS", Work::Produce(&produce::LARGE)).with(Security::Tls),
-    single("consume-tls", "consume over TLS", Work::Consume).with(Security::Tls),
-    single("tls-handshakes", "TLS handshakes", Work::Handshakes).with(Security::Tls),
+    single("produce-large-tls", "batches of 1 MB over TLS", Work::Produce(&produce::ONE_NODE)).with_tls(),
+    single("consume-tls", "consume over TLS", Work::Consume).with_tls(),
     replicated(
         "replicated-small-tls",
         "replicated-small over TLS, between the nodes too",
-        Work::Replicated(&replicated::SMALL),
+        Work::Produce(&produce::SMALL),
     )
-    .with(Security::Tls),
-    single("acl-checks", "authorisation of a request among 100,000 ACLs", Work::Authorisation)
-        .with(Security::Acls),
+    .with_tls(),
 ];
 
 const fn replicated(name: &'static str, what: &'static str, work: Work) -> Row {
-    Row { name, what, nodes: NODES_MAX, security: None, work }
+    Row { name, what, nodes: NODES_MAX, has_tls: false, work }
 }
 
 const fn single(name: &'static str, what: &'static str, work: Work) -> Row {
-    Row { name, what, nodes: 1, security: None, work }
+    Row { name, what, nodes: 1, has_tls: false, work }
 }
 
 impl Row {
-    const fn with(self, security: Security) -> Self {
-        Self { security: Some(security), ..self }
+    const fn with_tls(self) -> Self {
+        Self { has_tls: true, ..self }
     }
 
     fn has_store(&self) -> bool {
@@ -249,7 +151,7 @@ impl Row {
 
 pub(crate) fn list() {
     for row in ROWS {
-        println!("{:<22} {:<4} {}", row.name, aliases::alias_of(row.name).unwrap_or_default(), row.what);
+        println!("{:<22} {}", row.name, row.what);
     }
 }
 
@@ -263,8 +165,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     let data_disks = disks.directories();
     let has_kafka = !options.without.contains(&Contender::Kafka);
     let needs = |tool| {
-        options.tools.contains(&tool)
-            && rows.iter().any(|row| row.work.uses(tool) && tool.works(row.security.is_some()))
+        options.tools.contains(&tool) && rows.iter().any(|row| row.work.uses(tool) && tool.works(row.has_tls))
     };
     let tools = Tools::find(needs(Tool::Librdkafka), has_kafka || needs(Tool::Java))?;
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
@@ -274,17 +175,17 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     ballast.fill()?;
     print_time("filling the memory", start);
     disk::measure(&options.disk, &mut report)?;
-    let clusters = |row: &Row| (row.nodes, row.security, row.has_store());
+    let clusters = |row: &Row| (row.nodes, row.has_tls, row.has_store());
     for rows in rows.chunk_by(|one, next| clusters(one) == clusters(next)) {
         let Some(first) = rows.first() else { continue };
         let spec = BedSpec {
             nodes: first.nodes,
-            security: first.security,
+            has_tls: first.has_tls,
             has_store: first.has_store(),
             kafka: (has_kafka && !first.has_store()).then(|| &*tools.jars),
             data_disks: &data_disks,
             // An older build may lack the settings.
-            baseline: options.baseline.as_deref().filter(|_| first.security.is_none() && !first.has_store()),
+            baseline: options.baseline.as_deref().filter(|_| !first.has_tls && !first.has_store()),
         };
         runtime.block_on(async {
             let start = Instant::now();
@@ -312,13 +213,11 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
 fn chosen(options: &Options) -> anyhow::Result<Vec<&'static Row>> {
     let can_run = |row: &Row| row.work.takes_any_contenders() || !options.without.contains(&Contender::Kafka);
     for name in &options.rows {
-        let row = ROWS.iter().find(|row| row.name == aliases::resolve(name));
+        let row = ROWS.iter().find(|row| row.name == name);
         let row = row.with_context(|| format!("no row {name}; see `klamm-bench list`"))?;
         ensure!(can_run(row), "row {name} compares with Kafka only, and cannot run without it");
     }
-    let is_named = |row: &Row| {
-        options.rows.is_empty() || options.rows.iter().any(|name| aliases::resolve(name) == row.name)
-    };
+    let is_named = |row: &Row| options.rows.is_empty() || options.rows.iter().any(|name| name == row.name);
     Ok(ROWS.iter().filter(|row| is_named(row) && can_run(row)).collect())
 }
 
@@ -326,7 +225,7 @@ fn print_time(what: &str, start: Instant) {
     eprintln!("{what} took {:.0} s", start.elapsed().as_secs_f64());
 }
 
-/// Ten thousand connections are ten thousand files on this side, too.
+/// The nodes inherit the limit, and need a file for each of thousands of partitions.
 fn raise_open_files() -> anyhow::Result<()> {
     use rustix::process::{Resource, getrlimit, setrlimit};
     let mut limit = getrlimit(Resource::Nofile);
@@ -354,25 +253,14 @@ impl Run<'_> {
             Work::Produce(cases) => produce::run(self, row.name, cases).await,
             Work::Consume => consume::run(self, row.name).await,
             Work::Latency => latency::run(self, row.name).await,
-            Work::Partitions => scale::partitions(self).await,
-            Work::Connections => scale::connections(self).await,
-            Work::Topics => scale::topics(self, row.name).await,
+            Work::Partitions => partitions::run(self, row.name).await,
             Work::Footprint => footprint::run(self).await,
-            Work::Replicated(cases) => replicated::run(self, row.name, cases).await,
-            Work::Keyed => replicated::keyed::run(self, row.name).await,
-            Work::Slow => replicated::latency::slow(self, row.name).await,
-            Work::Shares => replicated::latency::shares(self, row.name).await,
             Work::Rebalances => groups::rebalances(self, row.name).await,
             Work::Commits => groups::commits(self, row.name).await,
             Work::Queues => queues::consumers(self, row.name).await,
             Work::Delays => queues::delays::run(self, row.name).await,
             Work::Compaction => compaction::run(self, row.name).await,
             Work::Transactions => transactions::run(self, row.name).await,
-            Work::StreamingAtRate => replicated::streaming::at_fixed_rate(self, row.name).await,
-            Work::StreamingAtMost => replicated::streaming::at_highest_rate(self, row.name).await,
-            Work::Handshakes => security::handshakes(self, row.name).await,
-            Work::Authorisation => security::authorisation(self, row.name).await,
-            Work::Fault(fault) => faults::run(self, row.name, fault).await,
             Work::Tiers(case) => tiers::run(self, row.name, case).await,
         }
     }
@@ -410,7 +298,7 @@ impl Run<'_> {
         partitions: i32,
         load: impl FnOnce(&Self, &Side, &str) -> anyhow::Result<T>,
     ) -> anyhow::Result<T> {
-        let (topic, side) = (self.topic_name(), self.bed.side_as(entry.system, entry.user));
+        let (topic, side) = (self.topic_name(), self.bed.side(entry.system));
         side.create(&topic, partitions, entry.replicas, entry.topic).await?;
         if self.bed.nodes > 1 {
             side.settled(&topic, usize::try_from(entry.replicas)?).await?;

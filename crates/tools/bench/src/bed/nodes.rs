@@ -6,11 +6,11 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use bytes::Bytes;
 use klamm_client::{
-    Admin, ClientOptions, Cluster as Client, NewTopic, NodeAddress, OwnedRecord, PartitionView, Producer,
+    Admin, ClientOptions, Cluster as Client, NodeAddress, OwnedRecord, PartitionView, Producer,
     ProducerOptions, TopicView,
 };
 use klamm_tests::cluster::wait_for;
-use klamm_types::{BrokerId, PartitionId, Timestamp, TopicName, TopicPartition};
+use klamm_types::{PartitionId, Timestamp, TopicName, TopicPartition};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::{Instant, sleep};
 
@@ -29,22 +29,6 @@ impl Bed {
             System::Kafka => NodeAddress { host: "127.0.0.1".to_owned(), port: self.kafka.ports(id).client },
             build => self.build(build).endpoint(id),
         }
-    }
-
-    /// The ports that its nodes listen on.
-    pub(crate) fn ports(&self, system: System) -> Vec<u16> {
-        let ports = |id: u16| match system {
-            System::Kafka => {
-                let ports = self.kafka.ports(id);
-                vec![ports.client, ports.controller]
-            }
-            build => vec![
-                self.build(build).endpoint(id).port,
-                self.build(build).controller_endpoint(id).port,
-                self.build(build).admin_endpoint(id).port,
-            ],
-        };
-        self.ids().flat_map(ports).collect()
     }
 
     /// The data directory of one node.
@@ -165,26 +149,6 @@ pub(crate) fn impatient(bootstrap: Vec<NodeAddress>) -> Client {
 impl Side {
     pub(crate) fn endpoints(&self) -> anyhow::Result<Vec<NodeAddress>> {
         Ok(NodeAddress::parse_list(&self.bootstrap)?)
-    }
-
-    /// Creates a topic with the replicas of `assignment`, the leader of each partition first.
-    pub(crate) async fn create_at(
-        &self,
-        name: &str,
-        assignment: Vec<Vec<u16>>,
-        configs: &[(&str, &str)],
-    ) -> anyhow::Result<()> {
-        let ids = |ids: Vec<u16>| ids.into_iter().map(|id| BrokerId(i32::from(id))).collect();
-        let config = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
-        let topic = NewTopic {
-            assignment: assignment.into_iter().map(ids).collect(),
-            configs: configs.iter().map(config).collect(),
-            ..NewTopic::named(name)
-        };
-        for (name, result) in self.admin.create_topics(&[topic], false).await? {
-            result.with_context(|| format!("create {name}"))?;
-        }
-        self.settled(name, 3).await
     }
 
     /// Waits until all partitions of a topic have `replicas` replicas in sync, and each has taken a record.

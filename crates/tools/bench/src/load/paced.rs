@@ -1,6 +1,4 @@
-//! Loads by the clock: `klamm perf latency` with batches, `klamm perf keyed`, and the bare disk.
-
-use std::process::Command;
+//! Loads by the clock: `klamm perf latency` with batches, and the bare disk.
 
 use anyhow::Context;
 
@@ -42,55 +40,14 @@ impl Paced {
         ] {
             command.args([name, &value]);
         }
-        PacedSample::measured(&mut command, side, self.record_size, 1)
-    }
-}
-
-impl PacedSample {
-    /// Runs a generator that prints the result of its producer and then that of its consumer, each of at least `records`.
-    pub(super) fn measured(
-        command: &mut Command,
-        side: &Side,
-        record_size: usize,
-        records: u64,
-    ) -> anyhow::Result<Self> {
+        // The tool prints the result of its producer, and then that of its consumer.
         let mut second = None;
-        let acknowledged = measured(command, &side.pids, record_size, |text| {
-            second = Some(perf_line(text, 1, records)?);
-            perf_line(text, 0, records)
+        let acknowledged = measured(&mut command, &side.pids, self.record_size, |text| {
+            second = Some(perf_line(text, 1, 1)?);
+            perf_line(text, 0, 1)
         })?;
         let Found { p50_ms, p99_ms, .. } = second.context("no result of the reader")?;
-        Ok(Self { acknowledged, read: Sample { p50_ms, p99_ms, ..acknowledged } })
-    }
-}
-
-/// Many producers whose keys determine the partitions.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Keyed {
-    pub(crate) producers: u16,
-    /// Records per second of all together.
-    pub(crate) rate: f64,
-    pub(crate) record_size_max: usize,
-    pub(crate) batch_records_max: u16,
-    pub(crate) seconds: u64,
-}
-
-impl Keyed {
-    /// Sizes in the sample are of batches as they are sent.
-    pub(crate) fn run(&self, tools: &Tools, side: &Side, topic: &str) -> anyhow::Result<Sample> {
-        let mut command = perf(tools, "keyed", side, topic);
-        for (name, value) in [
-            ("--producers", self.producers.to_string()),
-            ("--rate", self.rate.to_string()),
-            ("--record-size-max", self.record_size_max.to_string()),
-            ("--batch-records-max", self.batch_records_max.to_string()),
-            ("--duration", self.seconds.to_string()),
-        ] {
-            command.args([name, &value]);
-        }
-        // Values are as frequent from an eighth of the largest size to the largest.
-        let record_size = self.record_size_max * 9 / 16;
-        measured(&mut command, &side.pids, record_size, |text| perf_line(text, 0, 1))
+        Ok(PacedSample { acknowledged, read: Sample { p50_ms, p99_ms, ..acknowledged } })
     }
 }
 

@@ -1,147 +1,136 @@
-//! Producing to one node, and what durability costs.
+//! The rows that measure the throughput of producers, most of them with three replicas on three nodes.
 
 use anyhow::Context;
 
-use super::{BARE, Entry, KAFKA, KAFKA_SYNCED, KLAMM, KLAMM_CACHED, Run, floor};
+use super::{Contender, Entry, Run, floor};
 use crate::bed::System;
 use crate::load::{Produce, Sample, Tool};
 use crate::report::Figures;
+
+/// With three replicas, two must have a batch before it is acknowledged (with durable settings: on disk).
+pub(super) const KLAMM: Entry = Entry { topic: &[("min.insync.replicas", "2")], replicas: 3, ..super::KLAMM };
+pub(super) const KLAMM_CACHED: Entry = Entry {
+    topic: &[("min.insync.replicas", "2"), ("write.caching", "true")],
+    replicas: 3,
+    ..super::KLAMM_CACHED
+};
+pub(super) const KAFKA: Entry = Entry { topic: &[("min.insync.replicas", "2")], replicas: 3, ..super::KAFKA };
+const KAFKA_SYNCED: Entry = Entry {
+    topic: &[("min.insync.replicas", "2"), ("flush.messages", "1")],
+    replicas: 3,
+    ..super::KAFKA_SYNCED
+};
+/// The same load on the same nodes for one replica: what the other two cost.
+const KLAMM_ALONE: Entry =
+    Entry { name: "Klamm, one replica", contender: Some(Contender::OneReplica), ..super::KLAMM };
 
 /// One table of a row.
 pub(super) struct Case {
     what: &'static str,
     load: Produce,
+    /// The fraction of the load for Kafka: rates are compared, and a pass should not take minutes.
+    kafka_share: f64,
     partitions: i32,
     entries: &'static [Entry],
     /// The load generators besides our own.
-    tools: &'static [Tool],
+    pub(super) tools: &'static [Tool],
 }
 
-const BOTH: &[Tool] = &[Tool::Librdkafka, Tool::Java];
-const RECORD: usize = 1024;
-/// No pass writes more than half a gigabyte, and each deletes its data. Otherwise a virtual machine may return free
-/// memory to its host, and getting it back made writing a file five times slower.
+const OTHER_TOOLS: &[Tool] = &[Tool::Librdkafka, Tool::Java];
+
+/// The three copies of a pass stay below 1.2 GiB, and each pass deletes its data. Otherwise a virtual machine may
+/// return free memory to its host, and getting it back makes writing a file five times slower.
 const MIB_BATCH: Produce = Produce {
     records: 400_000,
-    record_size: RECORD,
+    record_size: 1024,
     batch_size: 1_000_000,
     codec: "none",
-    acks: "1",
+    acks: "all",
     in_flight: 5,
     connections: 1,
 };
-const KIB_BATCH: Produce = Produce { records: 300_000, batch_size: 16 << 10, ..MIB_BATCH };
+const KIB_BATCH: Produce = Produce { records: 150_000, batch_size: 16 << 10, ..MIB_BATCH };
+const RECORD: Produce = Produce { records: 30_000, batch_size: 1, ..MIB_BATCH };
+
+pub(super) const ONE_NODE: [Case; 1] = [Case {
+    what: "one partition, acks=1, batches of 1,000,000 bytes of records of 1 KiB, 5 in flight",
+    load: Produce { acks: "1", ..MIB_BATCH },
+    kafka_share: 1.0,
+    partitions: 1,
+    entries: &[super::KLAMM, super::KAFKA],
+    tools: OTHER_TOOLS,
+}];
 
 pub(super) const LARGE: [Case; 1] = [Case {
-    what: "one partition, acks=1, batches of 1,000,000 bytes of records of 1 KiB, 5 in flight",
+    what: "one partition, acks=all, batches of 1,000,000 bytes of records of 1 KiB, 5 in flight",
     load: MIB_BATCH,
+    kafka_share: 1.0,
     partitions: 1,
-    entries: &[KLAMM, KAFKA, BARE],
-    tools: BOTH,
+    entries: &[KLAMM, KLAMM_CACHED, KAFKA, floor::SEGMENTS, floor::CACHED, KLAMM_ALONE],
+    tools: OTHER_TOOLS,
 }];
 
 pub(super) const SMALL: [Case; 1] = [Case {
-    what: "one partition, acks=1, batches of 16 KiB of records of 1 KiB, 5 in flight",
+    what: "one partition, acks=all, batches of 16 KiB of records of 1 KiB, 5 in flight",
     load: KIB_BATCH,
+    kafka_share: 0.4,
     partitions: 1,
-    entries: &[KLAMM, KAFKA, BARE],
-    tools: BOTH,
+    entries: &[KLAMM, KLAMM_CACHED, KAFKA, floor::SEGMENTS, floor::JOURNAL, floor::CACHED, KLAMM_ALONE],
+    tools: OTHER_TOOLS,
 }];
 
-pub(super) const COMPRESSED: [Case; 4] = [
-    Case {
-        what: "as produce-large with lz4; rates and bytes are of the records as they are before compression",
-        load: Produce { codec: "lz4", ..MIB_BATCH },
-        partitions: 1,
-        entries: &[KLAMM, KAFKA],
-        tools: BOTH,
-    },
-    Case {
-        what: "as produce-large with zstd",
-        load: Produce { codec: "zstd", ..MIB_BATCH },
-        partitions: 1,
-        entries: &[KLAMM, KAFKA],
-        tools: &[Tool::Java],
-    },
-    Case {
-        what: "as produce-small with lz4",
-        load: Produce { codec: "lz4", ..KIB_BATCH },
-        partitions: 1,
-        entries: &[KLAMM, KAFKA],
-        tools: BOTH,
-    },
-    Case {
-        what: "as produce-small with zstd",
-        load: Produce { codec: "zstd", ..KIB_BATCH },
-        partitions: 1,
-        entries: &[KLAMM, KAFKA],
-        tools: &[Tool::Java],
-    },
-];
+pub(super) const MANY: [Case; 1] = [Case {
+    what: "64 partitions on three leaders with a connection each, acks=all, batches of 16 KiB, 5 in flight to each partition; bare: one leader",
+    load: Produce { records: 300_000, ..KIB_BATCH },
+    kafka_share: 0.4,
+    partitions: 64,
+    entries: &[KLAMM, KLAMM_CACHED, KAFKA, floor::SEGMENTS, floor::JOURNAL, floor::ONE_FILE, floor::CACHED],
+    tools: OTHER_TOOLS,
+}];
 
 pub(super) const SINGLE: [Case; 2] = [
     Case {
-        what: "one partition, acks=1, one record of 1 KiB per request, 1 connection with 5 in flight",
-        load: Produce { records: 60_000, batch_size: 1, ..MIB_BATCH },
+        what: "one partition, acks=all, one record of 1 KiB per request, 1 connection with 5 in flight",
+        load: RECORD,
+        kafka_share: 0.3,
         partitions: 1,
-        entries: &[KLAMM, KAFKA, BARE],
-        tools: BOTH,
+        entries: &[KLAMM, KLAMM_CACHED, KAFKA, floor::SEGMENTS, floor::JOURNAL, floor::CACHED],
+        tools: OTHER_TOOLS,
     },
     Case {
         what: "the same, 64 connections with 1 in flight each",
-        load: Produce { records: 120_000, batch_size: 1, in_flight: 1, connections: 64, ..MIB_BATCH },
+        load: Produce { records: 80_000, in_flight: 1, connections: 64, ..RECORD },
+        kafka_share: 0.5,
         partitions: 1,
-        entries: &[KLAMM, KAFKA],
-        // Sixty-four Java machines would measure their start.
-        tools: &[Tool::Librdkafka],
+        entries: &[KLAMM, KLAMM_CACHED, KAFKA],
+        tools: &[],
     },
 ];
 
 pub(super) const SYNCED: [Case; 3] = [
     Case {
         what: "acks=all, on disk before the acknowledgement; one partition, batches of 16 KiB, 5 in flight",
-        load: Produce { records: 50_000, acks: "all", ..KIB_BATCH },
+        load: Produce { records: 60_000, ..KIB_BATCH },
+        kafka_share: 0.4,
         partitions: 1,
         entries: &[KLAMM, KAFKA_SYNCED, KAFKA],
-        tools: BOTH,
+        tools: &[],
     },
     Case {
         what: "the same with 64 partitions, 5 in flight to each",
-        load: Produce { records: 200_000, acks: "all", ..KIB_BATCH },
+        load: Produce { records: 150_000, ..KIB_BATCH },
+        kafka_share: 0.3,
         partitions: 64,
         entries: &[KLAMM, KAFKA_SYNCED, KAFKA],
-        tools: BOTH,
+        tools: &[],
     },
     Case {
         what: "the same with one partition and batches of 1,000,000 bytes",
-        load: Produce { records: 400_000, acks: "all", ..MIB_BATCH },
+        load: MIB_BATCH,
+        kafka_share: 0.6,
         partitions: 1,
         entries: &[KLAMM, KAFKA_SYNCED, KAFKA],
-        tools: BOTH,
-    },
-];
-
-pub(super) const DURABLE: [Case; 3] = [
-    Case {
-        what: "acks=all, batches of 16 KiB, 16 in flight",
-        load: Produce { records: 300_000, acks: "all", in_flight: 16, ..KIB_BATCH },
-        partitions: 1,
-        entries: &[KLAMM, KLAMM_CACHED, KAFKA],
-        tools: BOTH,
-    },
-    Case {
-        what: "acks=all, batches of 16 KiB, 64 in flight",
-        load: Produce { records: 300_000, acks: "all", in_flight: 64, ..KIB_BATCH },
-        partitions: 1,
-        entries: &[KLAMM, KLAMM_CACHED, KAFKA],
-        tools: BOTH,
-    },
-    Case {
-        what: "acks=all, batches of 1,000,000 bytes, 16 in flight",
-        load: Produce { records: 400_000, acks: "all", in_flight: 16, ..MIB_BATCH },
-        partitions: 1,
-        entries: &[KLAMM, KLAMM_CACHED, KAFKA],
-        tools: BOTH,
+        tools: &[],
     },
 ];
 
@@ -158,23 +147,27 @@ async fn table(run: &mut Run<'_>, row: &'static str, case: &Case, tool: Tool) ->
     if !run.has_tool(tool) || run.skips(case.what) {
         return Ok(());
     }
-    // Other tools run only once, and cannot use the bare sink.
-    let (is_ours, passes) = (tool == Tool::Perf, run.options.passes);
-    let entries = case.entries.iter().copied().filter(|entry| is_ours || entry.system != System::Bare);
-    let entries: Vec<Entry> = entries.collect();
-    let passes = if is_ours { passes } else { passes.min(3) };
-    let records = (case.load.records as f64 * tool.share()) as u64;
-    let load = Produce { records: run.scaled(records), ..case.load };
-    let lines = run.turns(&entries, passes, async |run, entry| match entry.system {
-        System::Bare => floor::produce(run, entry, case.partitions, &load),
-        _ => sample(run, entry, case.partitions, &load, tool).await,
+    let is_ours = tool == Tool::Perf;
+    let is_only_for_ours =
+        |entry: &Entry| matches!(entry.contender, Some(Contender::Bare | Contender::OneReplica));
+    let entries: Vec<Entry> =
+        case.entries.iter().copied().filter(|entry| is_ours || !is_only_for_ours(entry)).collect();
+    let passes = if is_ours { run.options.passes } else { run.options.passes.min(3) };
+    let lines = run.turns(&entries, passes, async |run, entry| {
+        let share = if entry.system == System::Kafka { case.kafka_share } else { 1.0 };
+        let records = run.scaled((case.load.records as f64 * share * tool.share()) as u64);
+        let load = Produce { records, ..case.load };
+        match entry.system {
+            System::Bare => floor::produce(run, entry, case.partitions, &load),
+            _ => sample(run, entry, case.partitions, &load, tool).await,
+        }
     });
     let lines = lines.await.with_context(|| format!("{}: {}", tool.name(), case.what))?;
     run.add_table(row, case.what.to_owned(), tool, Figures::Throughput, lines)
 }
 
-/// One run of a load on a new topic.
-pub(super) async fn sample(
+/// Runs a load once on a new topic.
+async fn sample(
     run: &mut Run<'_>,
     entry: &Entry,
     partitions: i32,

@@ -6,7 +6,6 @@ use tokio::time::Instant;
 use super::Run;
 use super::warm_up::Compilers;
 use crate::bed::System;
-use crate::bed::security::SUPER_USER;
 use crate::load::Sample;
 use crate::report::Line;
 
@@ -42,20 +41,12 @@ pub(super) struct Entry {
     pub(super) system: System,
     pub(super) topic: &'static [(&'static str, &'static str)],
     pub(super) replicas: i16,
-    /// The user of the load generator, if the cluster has logins.
-    pub(super) user: &'static str,
     /// Its name in `--without`.
     pub(super) contender: Option<Contender>,
 }
 
-pub(super) const KLAMM: Entry = Entry {
-    name: "Klamm",
-    system: System::Klamm,
-    topic: &[],
-    replicas: 1,
-    user: SUPER_USER,
-    contender: None,
-};
+pub(super) const KLAMM: Entry =
+    Entry { name: "Klamm", system: System::Klamm, topic: &[], replicas: 1, contender: None };
 pub(super) const KLAMM_CACHED: Entry = Entry {
     name: "Klamm, write.caching=true",
     topic: &[("write.caching", "true")],

@@ -8,12 +8,12 @@ use klamm_client::NewTopic;
 use rustix::process::Signal;
 use tokio::time::{Instant, sleep};
 
-use super::{MIN_ISR, SYSTEMS, ms, of_systems, rounds};
 use crate::bed::System;
 use crate::bed::nodes::PATIENCE;
+use crate::machine;
 use crate::rows::Run;
-use crate::{machine, sockets};
 
+const SYSTEMS: [System; 2] = [System::Klamm, System::Kafka];
 /// Partitions of each topic.
 const PER_TOPIC: u64 = 1_000;
 const IDLE: Duration = Duration::from_secs(10);
@@ -39,14 +39,15 @@ pub(super) async fn run(run: &mut Run<'_>, row: &'static str) -> anyhow::Result<
         // A node that is killed with ten thousand partitions takes minutes to recover, so do not wait for it after
         // the last kill.
         let is_last = topics > 1;
-        let times = if is_last { 1 } else { rounds(run, 2) };
+        let times = if is_last { 1 } else { run.options.passes.min(2) };
         let mut taken = [Vec::new(), Vec::new()];
         for _ in 0..times {
             for (system, taken) in SYSTEMS.into_iter().zip(&mut taken) {
                 let victim = arrange(run, system, &names, count).await?;
                 let moment = Instant::now();
                 run.bed.signal(system, victim, Signal::KILL)?;
-                taken.push(ms(wait_led(run, system, &names, Some(victim)).await? - moment));
+                let led = wait_led(run, system, &names, Some(victim)).await?;
+                taken.push((led - moment).as_secs_f64() * 1000.0);
                 run.bed.clean_up_killed(system, victim)?;
                 if !is_last {
                     run.bed.start_again(system, victim)?;
@@ -83,7 +84,7 @@ async fn arrange(run: &mut Run<'_>, system: System, names: &[String], count: u64
 }
 
 async fn create(run: &mut Run<'_>, system: System, name: &str, partitions: i32) -> anyhow::Result<()> {
-    let config = (MIN_ISR.0.to_owned(), MIN_ISR.1.to_owned());
+    let config = ("min.insync.replicas".to_owned(), "2".to_owned());
     let topic = NewTopic {
         partitions: Some(partitions),
         replication_factor: Some(3),
@@ -125,27 +126,29 @@ async fn wait_led(
     }
 }
 
-/// Both at the same time: who is idle does not disturb the other, and bytes are counted by connection.
+/// Measures both systems at the same time, since an idle one does not disturb the other.
 async fn idle(run: &mut Run<'_>, row: &'static str, partitions: u64) -> anyhow::Result<()> {
     sleep(run.scaled_time(SETTLE)).await;
     let mut before = Vec::new();
     for system in SYSTEMS {
         let pids = run.bed.side(system).pids;
-        before.push((machine::cpu_of(&pids)?, sockets::bytes(&run.bed.ports(system))?));
+        before.push(machine::cpu_of(&pids)?);
     }
     sleep(run.scaled_time(IDLE)).await;
-    let (mut cores, mut network) = ([Vec::new(), Vec::new()], [Vec::new(), Vec::new()]);
+    let mut cores = [Vec::new(), Vec::new()];
     let mut memory = [Vec::new(), Vec::new()];
-    for (index, (system, (cpu, bytes))) in SYSTEMS.into_iter().zip(before).enumerate() {
+    for (index, (system, cpu)) in SYSTEMS.into_iter().zip(before).enumerate() {
         let pids = run.bed.side(system).pids;
         let seconds = run.scaled_time(IDLE).as_secs_f64();
         cores[index].push((machine::cpu_of(&pids)? - cpu) / seconds);
-        let bytes = sockets::bytes(&run.bed.ports(system))?.saturating_sub(bytes);
-        network[index].push(bytes as f64 / 1024.0 / seconds);
         memory[index].push(machine::memory_kib(&pids, "VmRSS")? / 1024.0);
     }
     let what = |text: &str| format!("{text}, {partitions} idle partitions of three replicas, three nodes");
     run.report.figure(row, &what("share of a core"), &of_systems(cores))?;
-    run.report.figure(row, &what("KiB/s over all connections (TCP's own counters)"), &of_systems(network))?;
     run.report.figure(row, &what("MiB resident"), &of_systems(memory))
+}
+
+/// Labels the values of Klamm and Kafka, for a report.
+fn of_systems([klamm, kafka]: [Vec<f64>; 2]) -> [(&'static str, Vec<f64>); 2] {
+    [("Klamm", klamm), ("Kafka", kafka)]
 }
