@@ -58,3 +58,13 @@ pub async fn until_all_in_sync(cluster: &Cluster) {
     });
     in_sync.await.unwrap_or_else(|error| panic!("{error}"));
 }
+
+/// Runs functions one after the other with the same argument, which is usually a cluster that none of them harms. It
+/// prints the name of each, so that the output of a failed test ends with its step.
+#[macro_export]
+macro_rules! steps {
+    ($shared:expr; $($step:path),+ $(,)?) => {$(
+        eprintln!("step {}", stringify!($step));
+        Box::pin($step($shared)).await;
+    )+};
+}

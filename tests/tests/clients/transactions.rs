@@ -48,7 +48,12 @@ fn copiers() -> Vec<(Client, &'static str)> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_client_copies_by_transactions() {
-    let cluster = Cluster::start(&three()).await.unwrap();
+    // Each client forms a group of its own, and would wait for further members.
+    let spec = three()
+        .with("group.initial.rebalance.delay.ms", "0")
+        .with("offsets.topic.num.partitions", "3")
+        .with("transaction.state.log.num.partitions", "3");
+    let cluster = Cluster::start(&spec).await.unwrap();
     let mut source = "first".to_owned();
     create(&cluster, &source).await;
     write_first(&cluster, &source).await;

@@ -3,7 +3,7 @@
 mod growing;
 mod restarts;
 pub(crate) mod why;
-mod wishes;
+pub(crate) mod wishes;
 
 use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
 use klamm_tests::http::Http;

@@ -22,6 +22,7 @@ use bytes::Bytes;
 use klamm_client::{Admin, OwnedRecord, Producer, ProducerOptions};
 use klamm_console::ConsoleOptions;
 use klamm_tests::cluster::{Cluster, ClusterSpec};
+use klamm_tests::steps;
 use klamm_tests::{ports, skip, tools};
 use klamm_types::{Offset, Timestamp, TopicPartition};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
@@ -60,6 +61,7 @@ async fn produce(admin: &Admin, at: &TopicPartition, timestamp: i64, key: &str, 
 async fn a_cluster_is_seen_and_changed_in_the_browser() {
     let cluster = one_node().await;
     see_and_change(&Browser::open(cluster.bootstrap()).await, &cluster.admin()).await;
+    steps!(&cluster; queues::share_groups_and_streams_groups_are_seen_and_reset);
 }
 
 #[tokio::test(flavor = "multi_thread")]

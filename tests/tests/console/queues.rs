@@ -3,16 +3,15 @@
 use std::collections::BTreeMap;
 
 use klamm_client::{CommittedOffset, ConfigOperation, ConfigResource, ShareGroup};
+use klamm_tests::cluster::Cluster;
 use klamm_tests::share_member::ShareMember;
 use klamm_tests::streams_requests::{join, subtopology};
 use klamm_types::{Offset, TopicPartition};
 
 use super::browser::Browser;
-use super::{DRAWN, HOSTILE, one_node, produce};
+use super::{DRAWN, HOSTILE, produce};
 
-#[tokio::test(flavor = "multi_thread")]
-async fn share_groups_and_streams_groups_are_seen_and_reset() {
-    let cluster = one_node().await;
+pub(crate) async fn share_groups_and_streams_groups_are_seen_and_reset(cluster: &Cluster) {
     let admin = cluster.admin();
     let browser = Browser::open(cluster.bootstrap()).await;
     assert_eq!(browser.post("/new-topic", &[("name", "jobs"), ("partitions", "1")]).await.status, 303);

@@ -18,21 +18,20 @@ use klamm_tests::setup;
 use klamm_tests::share_member::ShareMember;
 use klamm_types::{PartitionId, TopicName, TopicPartition};
 
-use crate::{PATIENCE, create_queue, nodes};
+use crate::{PATIENCE, create_queue};
 
-const QUEUE: &str = "jobs";
 const ACCEPT: &[i8] = &[1];
 
-async fn produce(cluster: &Cluster) {
+async fn produce(cluster: &Cluster, queue: &str) {
     let producer = Producer::new(cluster.client(), ProducerOptions::default());
-    let at = TopicPartition::new(TopicName::new(QUEUE).unwrap(), PartitionId(0));
+    let at = TopicPartition::new(TopicName::new(queue).unwrap(), PartitionId(0));
     let now = setup::now();
     let record = OwnedRecord::of_value(now, Bytes::from_static(b"job"));
     producer.send(&at, record).await.unwrap().wait().await.unwrap();
 }
 
-async fn join(cluster: &Cluster, id: &str) -> ShareMember {
-    ShareMember::join(&cluster.client(), QUEUE, id, QUEUE).await.unwrap()
+async fn join(cluster: &Cluster, queue: &str, id: &str) -> ShareMember {
+    ShareMember::join(&cluster.client(), queue, id, queue).await.unwrap()
 }
 
 /// The error of the whole response, or else that of its acknowledgements.
@@ -55,15 +54,14 @@ async fn until_metric(cluster: &Cluster, line: &str) {
     shown.await.unwrap();
 }
 
-#[tokio::test]
-async fn invalid_requests_and_lost_connections_harm_no_other_member() {
-    let cluster = Cluster::start(&nodes(1)).await.unwrap();
-    create_queue(&cluster, QUEUE, 1).await;
-    let mut good = join(&cluster, "good").await;
-    let mut bad = join(&cluster, "bad").await;
-    produce(&cluster).await;
+pub(crate) async fn invalid_requests_and_lost_connections_harm_no_other_member(cluster: &Cluster) {
+    let queue = "tasks";
+    create_queue(cluster, queue, 1).await;
+    let mut good = join(cluster, queue, "good").await;
+    let mut bad = join(cluster, queue, "bad").await;
+    produce(cluster, queue).await;
     assert_eq!(good.acquire().await.unwrap(), [(0, 0, 1)]);
-    produce(&cluster).await;
+    produce(cluster, queue).await;
     assert_eq!(bad.acquire().await.unwrap(), [(1, 1, 1)]);
 
     let many_types = vec![1; 900_000];
@@ -101,10 +99,10 @@ async fn invalid_requests_and_lost_connections_harm_no_other_member() {
     ] {
         assert_eq!(code(&bad.send(&request).await.unwrap()), expected);
     }
-    until_metric(&cluster, "klamm_share_sessions 2").await;
+    until_metric(cluster, "klamm_share_sessions 2").await;
     until_metric(
-        &cluster,
-        r#"klamm_share_records{group="jobs",topic="jobs",partition="0",state="acquired"} 2"#,
+        cluster,
+        r#"klamm_share_records{group="tasks",topic="tasks",partition="0",state="acquired"} 2"#,
     )
     .await;
 
@@ -112,35 +110,34 @@ async fn invalid_requests_and_lost_connections_harm_no_other_member() {
     // The client closes its connection after a timeout.
     let fetch = bad.request(300_000, &[]);
     bad.connection().call_within(&fetch, Duration::from_millis(300)).await.unwrap_err();
-    until_metric(&cluster, "klamm_share_sessions 1").await;
+    until_metric(cluster, "klamm_share_sessions 1").await;
     assert_eq!(good.acquire().await.unwrap(), [(1, 1, 2)]);
     assert_eq!(code(&good.send(&good.request(0, &[(0, 1, ACCEPT)])).await.unwrap()), ErrorCode::None);
     drop(good);
-    until_metric(&cluster, "klamm_share_partitions 0").await;
+    until_metric(cluster, "klamm_share_partitions 0").await;
 }
 
-#[tokio::test]
-async fn the_session_of_a_former_member_cannot_undo_a_reset() {
-    let cluster = Cluster::start(&nodes(1)).await.unwrap();
-    create_queue(&cluster, QUEUE, 1).await;
-    let mut former = join(&cluster, "former").await;
-    produce(&cluster).await;
+pub(crate) async fn the_session_of_a_former_member_cannot_undo_a_reset(cluster: &Cluster) {
+    let queue = "resets";
+    create_queue(cluster, queue, 1).await;
+    let mut former = join(cluster, queue, "former").await;
+    produce(cluster, queue).await;
     assert_eq!(former.acquire().await.unwrap(), [(0, 0, 1)]);
 
     let leave = ShareGroupHeartbeatRequest {
-        group_id: QUEUE.to_owned(),
+        group_id: queue.to_owned(),
         member_id: "former".to_owned(),
         member_epoch: -1,
         ..ShareGroupHeartbeatRequest::default()
     };
     assert_eq!(former.connection().call(&leave).await.unwrap().error_code, 0);
     let partitions = vec![AlterShareGroupOffsetsRequestPartition { partition_index: 0, start_offset: 0 }];
-    let topics = vec![AlterShareGroupOffsetsRequestTopic { topic_name: QUEUE.to_owned(), partitions }];
-    let reset = AlterShareGroupOffsetsRequest { group_id: QUEUE.to_owned(), topics };
+    let topics = vec![AlterShareGroupOffsetsRequestTopic { topic_name: queue.to_owned(), partitions }];
+    let reset = AlterShareGroupOffsetsRequest { group_id: queue.to_owned(), topics };
     let response = former.connection().call(&reset).await.unwrap();
     assert_eq!((response.error_code, response.responses[0].partitions[0].error_code), (0, 0));
 
     let late = ShareFetchRequest { max_records: 0, ..former.request(0, &[(0, 0, ACCEPT)]) };
     assert_ne!(code(&former.send(&late).await.unwrap()), ErrorCode::None);
-    assert_eq!(join(&cluster, "new").await.acquire().await.unwrap(), [(0, 0, 1)]);
+    assert_eq!(join(cluster, queue, "new").await.acquire().await.unwrap(), [(0, 0, 1)]);
 }

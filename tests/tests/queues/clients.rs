@@ -36,6 +36,7 @@ async fn librdkafka_and_franz_go_work_through_queues() {
     let spec = nodes(3)
         .with("group.share.min.record.lock.duration.ms", "1000")
         .with("group.share.record.lock.duration.ms", "60000")
+        .with("group.share.assignment.interval.ms", "0")
         .with("group.share.min.heartbeat.interval.ms", "500")
         .with("group.share.heartbeat.interval.ms", "500");
     let cluster = Cluster::start(&spec).await.unwrap();

@@ -87,13 +87,18 @@ pub(crate) async fn create_topic(admin: &Admin, name: &str, partitions: i32, set
 /// A node whose topic has records with these values.
 async fn start(node_count: u16, values: &[Bytes]) -> Cluster {
     let cluster = Cluster::start(&nodes(node_count)).await.unwrap();
+    fill(&cluster, values).await;
+    cluster
+}
+
+/// Creates the topic with records of these values.
+async fn fill(cluster: &Cluster, values: &[Bytes]) {
     create_topic(&cluster.admin(), TOPIC, 1, &[]).await;
     let producer = Producer::new(cluster.client(), ProducerOptions::default());
     for value in values {
         let record = OwnedRecord::of_value(setup::now(), value.clone());
         producer.send(&source(), record).await.unwrap().wait().await.unwrap();
     }
-    cluster
 }
 
 fn source() -> TopicPartition {
@@ -161,10 +166,9 @@ async fn until_alarm(cluster: &Cluster, text: Option<&str>) {
     reached.await.unwrap();
 }
 
-#[tokio::test]
-async fn letters_fit_their_topic_and_lose_only_a_copy_that_is_too_large() {
+pub(crate) async fn letters_fit_their_topic_and_lose_only_a_copy_that_is_too_large(cluster: &Cluster) {
     let values = [600, 600, 5_000, 600, 10].map(|len| Bytes::from(vec![b'x'; len]));
-    let cluster = start(1, &values).await;
+    fill(cluster, &values).await;
     create_topic(
         &cluster.admin(),
         "dlq.small",
@@ -181,21 +185,17 @@ async fn letters_fit_their_topic_and_lose_only_a_copy_that_is_too_large() {
         value,
     };
 
-    reject(&cluster, "copying", "dlq.small", true, 5).await;
+    reject(cluster, "copying", "dlq.small", true, 5).await;
     let copies = values.into_iter().map(|value| (value.len() < 1_000).then_some(value));
     let expected: Vec<_> =
         (0..).zip(copies).map(|(offset, value)| letter("copying", offset, value)).collect();
-    assert_eq!(until_letters(&cluster, "dlq.small", 5).await, expected);
+    assert_eq!(until_letters(cluster, "dlq.small", 5).await, expected);
 
-    set(
-        &cluster,
-        ConfigResource::AllBrokers,
-        &[("errors.deadletterqueue.auto.create.topics.enable", "true")],
-    )
-    .await;
-    reject(&cluster, "bare", "dlq.new", false, 5).await;
+    set(cluster, ConfigResource::AllBrokers, &[("errors.deadletterqueue.auto.create.topics.enable", "true")])
+        .await;
+    reject(cluster, "bare", "dlq.new", false, 5).await;
     let expected: Vec<_> = (0..5).map(|offset| letter("bare", offset, None)).collect();
-    assert_eq!(until_letters(&cluster, "dlq.new", 5).await, expected);
+    assert_eq!(until_letters(cluster, "dlq.new", 5).await, expected);
 }
 
 #[tokio::test]

@@ -28,6 +28,9 @@ async fn run_scenarios(test: &str, scenarios: &[&str]) {
     let Some(mut command) = java(test, "ShareScenarios").await else { return };
     let spec = nodes(3)
         .with("group.share.min.record.lock.duration.ms", "1000")
+        .with("group.share.assignment.interval.ms", "0")
+        .with("group.share.min.heartbeat.interval.ms", "500")
+        .with("group.share.heartbeat.interval.ms", "500")
         .with("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")
         .with("allow.everyone.if.no.acl.found", "true")
         .with("transaction.state.log.num.partitions", "1");

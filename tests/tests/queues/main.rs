@@ -14,6 +14,7 @@ use std::time::Duration;
 use klamm_client::{ConfigOperation, ConfigResource, NewTopic};
 use klamm_tests::cluster::{Cluster, ClusterSpec};
 use klamm_tests::setup;
+use klamm_tests::steps;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -38,4 +39,15 @@ async fn create_queue(cluster: &Cluster, name: &str, partitions: i32) {
     setup::create_topic(&admin, topic).await;
     let earliest = ("share.auto.offset.reset".to_owned(), ConfigOperation::Set("earliest".to_owned()));
     admin.alter_configs(&ConfigResource::Group(name.to_owned()), &[earliest]).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_single_node_keeps_the_rules_of_queues() {
+    let cluster = Cluster::start(&nodes(1)).await.unwrap();
+    // The first step counts the sessions of the whole node, and the last one changes a setting of the broker.
+    steps!(&cluster;
+        bad_input::invalid_requests_and_lost_connections_harm_no_other_member,
+        bad_input::the_session_of_a_former_member_cannot_undo_a_reset,
+        dead_letters::letters_fit_their_topic_and_lose_only_a_copy_that_is_too_large,
+    );
 }

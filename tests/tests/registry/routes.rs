@@ -1,6 +1,7 @@
 //! Every route of the API, with its parameters and the shape of its response. The rules behind the routes have unit
 //! tests in `klamm-registry`.
 
+use klamm_tests::steps;
 use serde_json::{Value, json};
 
 use crate::harness::{Api, numbered_schema, one_node, start};
@@ -29,14 +30,17 @@ async fn expect(api: &Api, steps: &[(&str, Value)]) {
 async fn every_route_responds_as_clients_expect() {
     let cluster = start(one_node()).await;
     let api = Api::of(&cluster, cluster.ids().next().unwrap());
-    an_empty_registry(&api).await;
-    versions_and_ids(&api).await;
-    lists_and_deletions(&api).await;
-    refusals(&api).await;
-    compatibility_and_config(&api).await;
-    modes_and_contexts(&api).await;
-    protobuf_with_references(&api).await;
-    metadata_and_tags(&api).await;
+    steps!(&api;
+        an_empty_registry,
+        versions_and_ids,
+        lists_and_deletions,
+        refusals,
+        compatibility_and_config,
+        modes_and_contexts,
+        protobuf_with_references,
+        metadata_and_tags,
+        crate::security::references_are_not_fetched_and_large_bodies_and_web_pages_are_refused,
+    );
 }
 
 async fn an_empty_registry(api: &Api) {

@@ -15,7 +15,7 @@ use klamm_tests::single_node::SingleNode;
 use serde_json::json;
 use tempfile::TempDir;
 
-use crate::harness::{Api, PATIENCE, Standalone, metric, numbered_schema, one_node, start};
+use crate::harness::{Api, PATIENCE, Standalone, metric, numbered_schema};
 use crate::pki::Pki;
 
 const PASSWORD: &str = "geheimß:1";
@@ -253,10 +253,7 @@ fn other_machines_get_no_registry_without_a_login() {
     assert!(output.status.code() == Some(2) && said.contains("needs --login and --keystore"), "{output:?}");
 }
 
-#[tokio::test]
-async fn references_are_not_fetched_and_large_bodies_and_web_pages_are_refused() {
-    let cluster = start(one_node()).await;
-    let api = Api::of(&cluster, 1);
+pub(crate) async fn references_are_not_fetched_and_large_bodies_and_web_pages_are_refused(api: &Api) {
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     silent.set_nonblocking(true).unwrap();
     let url = format!("http://{}/other.json", silent.local_addr().unwrap());

@@ -92,10 +92,26 @@ async fn a_segment_of_several_objects_is_uploaded_within_the_quota() {
     topic.assert_has(0..400).await;
 }
 
+/// Both parts mostly wait for the node's scans, so they run side by side.
 #[tokio::test]
-async fn retention_and_deleted_records_move_the_log_start_and_then_remove_objects() {
+async fn remote_records_are_removed_by_retention_and_on_request() {
     let store = TestStore::directory().unwrap();
-    let (cluster, topic) = start(1, &store, &TRIMMED).await;
+    let (cluster, expiring) = start(1, &store, &TRIMMED).await;
+    let switched = Topic::create(&cluster, &store, "switched", &TRIMMED).await;
+    tokio::join!(
+        Box::pin(retention_and_deleted_records_move_the_log_start_and_then_remove_objects(
+            &cluster, &expiring
+        )),
+        Box::pin(turning_off_deletes_the_remote_records_and_turning_on_begins_at_the_local_ones(
+            &cluster, &switched
+        ))
+    );
+}
+
+async fn retention_and_deleted_records_move_the_log_start_and_then_remove_objects(
+    cluster: &Cluster,
+    topic: &Topic,
+) {
     for end in [5, 10, 15, 20] {
         topic.produce(end - 5..end).await;
         topic.until_offset(OffsetSpec::EarliestLocal, end).await;
@@ -103,11 +119,11 @@ async fn retention_and_deleted_records_move_the_log_start_and_then_remove_object
     topic.set(&[("retention.bytes", &(15 * RECORD_BYTES).to_string())]).await;
     // Whole segments go, as long as the rest still has the limit.
     topic.until_offset(OffsetSpec::Earliest, 5).await;
-    topic.until_only_live_objects(&cluster, 5..20).await;
+    topic.until_only_live_objects(cluster, 5..20).await;
     topic.assert_has(5..20).await;
 
     cluster.admin().delete_records(topic.at(), Some(Offset(12))).await.unwrap();
-    topic.until_only_live_objects(&cluster, 12..20).await;
+    topic.until_only_live_objects(cluster, 12..20).await;
     topic.assert_has(12..20).await;
 
     topic.set(&[("retention.ms", "200")]).await;
@@ -119,15 +135,15 @@ async fn retention_and_deleted_records_move_the_log_start_and_then_remove_object
     topic.assert_has(20..22).await;
 }
 
-#[tokio::test]
-async fn turning_off_deletes_the_remote_records_and_turning_on_begins_at_the_local_ones() {
-    let store = TestStore::directory().unwrap();
-    let (cluster, topic) = start(1, &store, &TRIMMED).await;
+async fn turning_off_deletes_the_remote_records_and_turning_on_begins_at_the_local_ones(
+    cluster: &Cluster,
+    topic: &Topic,
+) {
     topic.produce(0..5).await;
     topic.until_offset(OffsetSpec::EarliestLocal, 5).await;
     topic.set(&[("local.retention.ms", "-2")]).await;
     topic.produce(5..10).await;
-    topic.until_only_live_objects(&cluster, 0..10).await;
+    topic.until_only_live_objects(cluster, 0..10).await;
 
     topic.set(&[("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")]).await;
     topic.until_offset(OffsetSpec::Earliest, 5).await;
@@ -136,7 +152,7 @@ async fn turning_off_deletes_the_remote_records_and_turning_on_begins_at_the_loc
 
     topic.set(&TRIMMED).await;
     topic.until_offset(OffsetSpec::EarliestLocal, 10).await;
-    topic.until_only_live_objects(&cluster, 5..10).await;
+    topic.until_only_live_objects(cluster, 5..10).await;
     topic.assert_has(5..10).await;
 }
 

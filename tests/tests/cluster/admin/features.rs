@@ -3,7 +3,7 @@
 use klamm_client::LifecycleAdmin;
 use klamm_protocol::messages::UpdateFeaturesRequest;
 use klamm_protocol::messages::update_features_request::FeatureUpdateKey;
-use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
+use klamm_tests::cluster::{Cluster, wait_for};
 use serde_json::json;
 
 use super::verbs::Verbs;
@@ -16,11 +16,9 @@ async fn refusal(verbs: &Verbs, line: &str) -> String {
     String::from_utf8(output.stderr).unwrap()
 }
 
-#[tokio::test]
-async fn a_feature_is_upgraded_only_when_that_is_confirmed() {
+pub(super) async fn a_feature_is_upgraded_only_when_that_is_confirmed(cluster: &Cluster) {
     const SAFE_DOWNGRADE: i8 = 2;
-    let cluster = Cluster::start(&ClusterSpec { nodes: 1, ..ClusterSpec::default() }).await.unwrap();
-    let verbs = Verbs::at(&cluster, 1);
+    let verbs = Verbs::at(cluster, 1);
     let downgrade = FeatureUpdateKey {
         feature: "transaction.version".to_owned(),
         max_version_level: 1,

@@ -3,7 +3,7 @@
 use klamm_client::{ClientOptions, Connection};
 use klamm_protocol::messages::ProduceRequest;
 use klamm_protocol::messages::produce_request::TopicProduceData;
-use klamm_tests::cluster::{Cluster, ClusterSpec};
+use klamm_tests::cluster::Cluster;
 use klamm_tests::node_process::binary;
 use tokio::process::Command;
 use tokio::time::Instant;
@@ -17,9 +17,7 @@ async fn produce(connection: &Connection) -> i32 {
     connection.start(&request, 9, 120 * SECOND).await.unwrap().wait().await.unwrap().throttle_time_ms
 }
 
-#[tokio::test]
-async fn a_client_over_its_quota_is_not_read_for_the_throttle_time() {
-    let cluster = Cluster::start(&ClusterSpec { nodes: 1, ..ClusterSpec::default() }).await.unwrap();
+pub(super) async fn a_client_over_its_quota_is_not_read_for_the_throttle_time(cluster: &Cluster) {
     let quota = async |arguments: &str| {
         let mut command = Command::new(binary().unwrap());
         command

@@ -2,6 +2,7 @@
 
 use klamm_client::{Admin, PlannerAdmin};
 use klamm_tests::cluster::{Cluster, ClusterSpec, NodeRoles, wait_for};
+use klamm_tests::steps;
 use serde_json::json;
 
 use super::{column, status, until_readyz, until_status};
@@ -22,10 +23,24 @@ async fn assert_refused(verbs: &Verbs, line: &str, reason: &str) {
     );
 }
 
+/// The steps count the replicas of whole nodes, so each leaves none for the next.
+async fn delete(verbs: &Verbs, topic: &str) {
+    verbs.rows(&format!("topic delete {topic} --yes")).await;
+    until_status(verbs, "the deletion", |status| column(status, "replicas") == [0; 3]).await;
+}
+
 #[tokio::test]
-async fn an_impossible_wish_is_refused_and_a_possible_one_changes_the_factor() {
+async fn replicas_are_placed_as_operators_ask() {
     let cluster = Cluster::start(&three()).await.unwrap();
-    let verbs = Verbs::at(&cluster, 1);
+    steps!(&cluster;
+        an_impossible_wish_is_refused_and_a_possible_one_changes_the_factor,
+        a_cordoned_broker_gets_no_replicas,
+        a_new_replica_that_the_minimum_needs_is_missing,
+    );
+}
+
+async fn an_impossible_wish_is_refused_and_a_possible_one_changes_the_factor(cluster: &Cluster) {
+    let verbs = Verbs::at(cluster, 1);
     create(&cluster.admin(), "orders", 3).await;
     for line in ["node drain 3 --yes", "cluster drain 3 --yes", "node remove 3 --yes"] {
         assert_refused(&verbs, line, "it needs 3 brokers, and only 2 can have replicas").await;
@@ -44,12 +59,11 @@ async fn an_impossible_wish_is_refused_and_a_possible_one_changes_the_factor() {
         verbs.rows(&format!("topic alter orders -r {factor}")).await;
         assert_eq!(column(&status(&verbs).await, "replicas"), [factor; 3]);
     }
+    delete(&verbs, "orders").await;
 }
 
-#[tokio::test]
-async fn the_last_voter_stays() {
-    let cluster = Cluster::start(&ClusterSpec { nodes: 1, ..ClusterSpec::default() }).await.unwrap();
-    assert_refused(&Verbs::at(&cluster, 1), "node remove 1 --yes", "node 1 is the last voter").await;
+pub(crate) async fn the_last_voter_stays(cluster: &Cluster) {
+    assert_refused(&Verbs::at(cluster, 1), "node remove 1 --yes", "node 1 is the last voter").await;
 }
 
 #[tokio::test]
@@ -71,19 +85,18 @@ async fn a_throttled_drain_is_healthy_and_can_be_repeated_and_cancelled() {
     until_status(&verbs, "its end", |status| column(status, "replicas") == [1, 1, 0]).await;
 }
 
-#[tokio::test]
-async fn a_cordoned_broker_gets_no_replicas() {
-    let cluster = Cluster::start(&three()).await.unwrap();
-    let verbs = Verbs::at(&cluster, 1);
+async fn a_cordoned_broker_gets_no_replicas(cluster: &Cluster) {
+    let verbs = Verbs::at(cluster, 1);
     assert_refused(&verbs, "config set broker/3 cordoned.log.dirs=/other", "is not in log.dirs").await;
     // Nodes run in their homes, so this relative path names the directory (KAFKA-20901).
     verbs.rows("config set broker/3 cordoned.log.dirs=data").await;
     until_status(&verbs, "the cordon", |status| column(status, "state")[2] == "up, cordoned").await;
     assert_refused(&verbs, "node replace 2 3 --yes", "broker 3 is cordoned").await;
-    create_with(&cluster.admin(), "orders", 4, 2).await;
+    create_with(&cluster.admin(), "payments", 4, 2).await;
     assert_eq!(column(&status(&verbs).await, "final_replicas"), [4, 4, 0]);
     verbs.rows("config unset broker/3 cordoned.log.dirs").await;
     until_status(&verbs, "its end", |status| column(status, "state")[2] == "up").await;
+    delete(&verbs, "payments").await;
 }
 
 /// In the end, the settings of broker 3 name no controller that exists.
@@ -150,14 +163,12 @@ async fn a_vote_stays_while_a_voter_that_has_just_died_would_be_needed() {
     until_readyz(&cluster, leaving, 200, "").await;
 }
 
-#[tokio::test]
-async fn a_new_replica_that_the_minimum_needs_is_missing() {
-    let cluster = Cluster::start(&three()).await.unwrap();
-    let verbs = Verbs::at(&cluster, 1);
-    create_with(&cluster.admin(), "orders", 1, 1).await;
-    verbs.rows("perf produce --topic orders --records 4000 --record-size 1000").await;
+async fn a_new_replica_that_the_minimum_needs_is_missing(cluster: &Cluster) {
+    let verbs = Verbs::at(cluster, 1);
+    create_with(&cluster.admin(), "refunds", 1, 1).await;
+    verbs.rows("perf produce --topic refunds --records 4000 --record-size 1000").await;
     verbs.rows("config set brokers follower.replication.throttled.rate=1").await;
-    verbs.rows("topic alter orders -c follower.replication.throttled.replicas=* -r 2 --no-wait").await;
+    verbs.rows("topic alter refunds -c follower.replication.throttled.replicas=* -r 2 --no-wait").await;
     let finding = super::why::expect(&verbs, "", "replica-behind").await;
     assert_eq!(finding["command"], "klamm node status");
     assert_eq!(verbs.run(&["cluster", "health"]).await.status.code(), Some(1));
