@@ -514,7 +514,7 @@ fn many_threads_keep_to_the_limit_of_open_files() {
             scope.spawn(|| chunk.iter().for_each(|log| assert!(append(log).is_ok())));
         }
     });
-    // The files that the process really has open: at most one handle per log file, besides those in use right now.
+    // Each of the eight threads may have put back one file after the cache last made room.
     let open = std::fs::read_dir("/proc/self/fd")
         .unwrap()
         .filter_map(|fd| std::fs::read_link(fd.unwrap().path()).ok());

@@ -96,12 +96,17 @@ impl CachedFile {
 
     /// Notes that `file`, an open handle of this file, was changed, so that no sync has covered all of it. To be called
     /// after the change: a sync that began before may not have seen it.
-    pub(crate) fn mark_written(&self, file: &Arc<dyn LogFile>) {
+    pub(crate) fn mark_written(self: &Arc<Self>, file: &Arc<dyn LogFile>) {
         let mut state = self.lock();
         state.dirty = true;
         // The cache may have closed it meanwhile. Keep the handle that wrote, since that one reports lost pages.
+        let was_closed = state.handle.is_none();
         state.handle.get_or_insert_with(|| Arc::clone(file));
         drop(state);
+        if was_closed {
+            let file: Arc<dyn Closable> = Arc::<Self>::clone(self);
+            self.dir.log_dir().files().reopened(&file);
+        }
         if self.kind != FileKind::Log {
             self.note_changed();
         }
@@ -250,4 +255,34 @@ fn sync(handle: &dyn LogFile) -> io::Result<()> {
         return handle.sync_data();
     }
     synced
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use klamm_types::{PartitionId, TopicName, TopicPartition};
+
+    use super::*;
+    use crate::disk::file_cache::FileCache;
+    use crate::disk::fs::{LogFs as _, MemoryFs};
+    use crate::disk::log_dir::LogDir;
+
+    #[test]
+    fn a_file_that_was_closed_during_a_write_is_closed_again() {
+        let fs = MemoryFs::new();
+        fs.create_dir_all(Path::new("/data/orders-0")).unwrap();
+        let log_dir = LogDir::new(Arc::new(fs), Path::new("/data"), FileCache::new(1));
+        let partition = TopicPartition::new(TopicName::new("orders").unwrap(), PartitionId(0));
+        let dir = PartitionDir::new(log_dir, partition);
+        let [written, second, third] =
+            [0, 1, 2].map(|base| CachedFile::new(Arc::clone(&dir), Offset(base), FileKind::Log));
+        let handle = written.open(OpenMode::Create).unwrap();
+        second.open(OpenMode::Create).unwrap();
+        assert!(!written.is_open());
+        written.mark_written(&handle);
+        assert!(written.is_open());
+        third.open(OpenMode::Create).unwrap();
+        assert!(!written.is_open());
+    }
 }

@@ -60,6 +60,12 @@ impl FileCache {
             }
         }
     }
+
+    /// Registers a file again that the cache closed during a write, and that has got its handle back. Otherwise the
+    /// cache would never close it. The next file that is opened makes room for it.
+    pub(super) fn reopened(&self, file: &Arc<dyn Closable>) {
+        self.clock.lock().push_back(Arc::downgrade(file));
+    }
 }
 
 /// What happened to a file that the clock visited.
