@@ -17,6 +17,7 @@ mod copy;
 mod examine;
 mod fingerprint;
 mod gaps;
+mod known;
 mod markers;
 mod opening;
 mod outdated;
@@ -30,6 +31,7 @@ pub(crate) use copy::empty_batch;
 pub use copy::{RangeRead, RepairSource};
 pub(crate) use fingerprint::{Fingerprint, SegmentFiles, set_aside};
 pub(crate) use gaps::{GapCheck, GapIndex};
+pub(crate) use known::KnownDamage;
 pub use markers::StableOffsets;
 pub(crate) use opening::{FoundList, StoredStarts, restore_first_segment};
 pub use repair::{RepairError, Repaired};
@@ -101,34 +103,23 @@ impl LogReader {
 
     /// Whether [`Log::repair`](crate::Log::repair) has work.
     pub fn needs_repair(&self) -> bool {
-        !self.damage.read().is_empty()
-            || self.incomplete_from.lock().is_some()
+        self.damage.needs_repair()
             || self.segments.read().iter().any(|segment| segment.condition.needs_rewrite())
     }
 
     /// Whether the leader epochs were rebuilt since the last call. A copy of them is wrong then.
     pub fn take_rebuilt_epochs(&self) -> bool {
-        self.has_rebuilt_epochs.swap(false, Ordering::AcqRel)
+        self.damage.take_rebuilt_epochs()
     }
 
     /// Whether any offset of `start..end` is damaged.
     pub(crate) fn is_damaged_in(&self, start: Offset, end: Offset) -> bool {
-        self.damage.read().iter().any(|range| range.start < end && start < range.end)
+        self.damage.find(|range| range.start < end && start < range.end).is_some()
     }
 
     /// Replaces the known damage within `start..end` by `found`.
     fn set_damage_in(&self, start: Offset, end: Offset, found: &[DamagedRange]) {
-        let mut damage = self.damage.write();
-        let outside = damage.iter().flat_map(|range| {
-            let before = DamagedRange { start: range.start, end: range.end.min(start) };
-            let after = DamagedRange { start: range.start.max(end), end: range.end };
-            [before, after]
-        });
-        let mut ranges: Vec<_> = outside.chain(found.iter().copied()).collect();
-        let local_start = self.local_start_offset();
-        ranges.retain(|range| range.end > range.start.max(local_start));
-        ranges.sort_unstable_by_key(|range| range.start);
-        *damage = ranges;
+        self.damage.replace_in(start..end, found, self.local_start_offset());
     }
 
     /// Adds the damage that a replay has found to the known one. The log must not have been truncated since.
@@ -147,8 +138,7 @@ impl LogReader {
     /// Notes that the producer state was replayed from `from` on. It is incomplete if there is damage after that.
     pub(crate) fn note_replay(&self, from: Offset) {
         if self.is_damaged_in(from, self.log_end_offset()) {
-            let mut incomplete = self.incomplete_from.lock();
-            *incomplete = Some(incomplete.map_or(from, |earlier| earlier.min(from)));
+            self.damage.mark_incomplete(from);
         }
     }
 }

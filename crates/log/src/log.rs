@@ -1,19 +1,22 @@
 //! The log of one partition.
 
-use std::ops::{Deref, Range};
+use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
 use klamm_types::{LeaderEpoch, LeaderEpochCache, Offset, ProducerId, Timestamp, TopicId};
 use parking_lot::{Mutex, RwLock};
 
+use crate::cleanup::compaction::CompactionProgress;
 use crate::config::LogConfig;
+use crate::damage::KnownDamage;
 use crate::disk::partition_dir::PartitionDir;
 use crate::flush::state::{Creation, FlushState};
 use crate::producers::{ProducerEntry, Producers};
-use crate::read::offsets::{DamagedRange, Offsets};
+use crate::read::offsets::Offsets;
 use crate::read::reader::LogReader;
 use crate::segment::Segment;
+use crate::tiered::TieredOffsets;
 use crate::write::active_segment::ActiveSegment;
 use crate::write::writer::{LogWriter, WriterState};
 
@@ -48,11 +51,9 @@ pub struct Log {
     pub(crate) flush: FlushState,
     /// Segments are removed only if they are below the log start.
     keeps_all: AtomicBool,
-    /// Held by compaction and by repair, which write files of the same names. Has the offset for which the last repair
-    /// found no copy.
+    /// Compaction and repair hold this lock, because they write files of the same names. Its value is the offset
+    /// for which the last repair found no copy.
     pub(crate) rewriting: Mutex<Option<Offset>>,
-    /// The offsets of the [exports](crate::Export) under way, which limit compaction.
-    pub(crate) exports: Mutex<Vec<Range<Offset>>>,
     writer: Mutex<WriterState>,
 }
 
@@ -90,7 +91,7 @@ pub(crate) struct RecoveredState {
     pub(crate) active: ActiveSegment,
     pub(crate) epochs: LeaderEpochCache,
     pub(crate) producers: Producers,
-    pub(crate) damage: Vec<DamagedRange>,
+    pub(crate) damage: KnownDamage,
     pub(crate) stray_snapshot: Option<Offset>,
     pub(crate) log_start: Offset,
     pub(crate) trimmed_end: Offset,
@@ -110,33 +111,26 @@ impl Log {
             segments: RwLock::new(state.segments.into()),
             offsets: Offsets {
                 log_start: AtomicI64::new(state.log_start.0),
-                trimmed_end: AtomicI64::new(state.trimmed_end.0),
                 high_watermark: AtomicI64::new(state.high_watermark.0),
                 log_end: AtomicI64::new(state.log_end.0),
                 flushed_end: AtomicI64::new(state.log_end.0),
                 recovery_point: AtomicI64::new(state.recovery_point.0),
                 first_unstable: AtomicI64::new(unstable),
-                cleaned: AtomicI64::new(0),
-                cleaned_by_others: AtomicI64::new(0),
-                removed_end: AtomicI64::new(0),
-                outdated_end: AtomicI64::new(0),
-                sparse_end: AtomicI64::new(0),
                 last_append: AtomicI64::new(state.active.created.0),
                 unflushed_since: (AtomicI64::new(i64::MAX), AtomicI64::new(i64::MAX)),
                 truncations: AtomicU64::new(0),
             },
+            compaction: CompactionProgress::default(),
+            damage: state.damage,
+            tiered: TieredOffsets::new(state.trimmed_end),
             epochs: RwLock::new(state.epochs),
-            has_rebuilt_epochs: AtomicBool::new(false),
             bound: Mutex::default(),
-            damage: RwLock::new(state.damage),
-            incomplete_from: Mutex::default(),
         };
         let log = Self {
             reader: Arc::new(reader),
             flush,
             keeps_all: AtomicBool::new(false),
             rewriting: Mutex::default(),
-            exports: Mutex::default(),
             writer: Mutex::new(WriterState {
                 producers: state.producers,
                 active: state.active,

@@ -24,14 +24,14 @@ use klamm_types::{Offset, Timestamp, TopicId, TopicPartition};
 
 use crate::config::LogConfig;
 use crate::damage::segment_list::{SegmentList, StoredList};
-use crate::damage::{FoundList, SegmentFiles, StoredStarts, restore_first_segment, set_aside};
+use crate::damage::{FoundList, KnownDamage, SegmentFiles, StoredStarts, restore_first_segment, set_aside};
 use crate::disk::checkpoint::{LEADER_EPOCH_FILE, write_epochs};
 use crate::disk::log_dir::{LogDir, OffsetKind};
 use crate::disk::partition_dir::PartitionDir;
 use crate::error::LogError;
 use crate::log::{Log, ProducerLimits, RecoveredState};
 use crate::producers::{Producers, Replayed, rebuild_producers};
-use crate::read::offsets::{DamagedRange, Offsets};
+use crate::read::offsets::DamagedRange;
 use crate::read::reader::LogReader;
 use crate::segment::scan::BatchScanner;
 use crate::segment::{MaxTimestamp, Segment};
@@ -163,7 +163,7 @@ impl Log {
             active: tail.active,
             epochs,
             producers,
-            damage: report.damage.clone(),
+            damage: KnownDamage::new(report.damage.clone(), tail.sparse_end),
             stray_snapshot,
             log_start,
             trimmed_end: start.trimmed_end,
@@ -172,7 +172,6 @@ impl Log {
             recovery_point: options.flush_point.offset().min(tail.log_end),
         });
         *log.flush.segment_list.lock() = StoredList { content: None, is_expected: is_list_expected };
-        Offsets::store(&log.offsets.sparse_end, tail.sparse_end);
         finish_opening(&log, list, &replays, is_new)?;
         if !start.is_recorded_in(&listing.local_starts) {
             log.rewrite_local_start()?;

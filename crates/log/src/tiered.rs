@@ -19,6 +19,7 @@
 mod agreement;
 mod export;
 pub(crate) mod local_start;
+mod offsets;
 mod restart;
 mod state;
 mod takeover;
@@ -26,6 +27,7 @@ mod trim;
 
 pub use agreement::Agreement;
 pub use export::{Export, ExportError, Exported};
+pub(crate) use offsets::TieredOffsets;
 pub(crate) use state::OpenTransaction;
 pub use state::{CutState, CutStateError};
 pub use takeover::TakeoverError;
@@ -35,7 +37,6 @@ use std::ops::Range;
 use klamm_types::{Offset, Timestamp};
 
 use crate::error::ReadError;
-use crate::read::offsets::Offsets;
 use crate::read::reader::LogReader;
 
 /// A segment on the local disk.
@@ -50,20 +51,16 @@ pub struct LocalSegment {
     pub is_sealed: bool,
 }
 
-impl Offsets {
+impl LogReader {
     /// The first offset on the local disk. It is above the log start only if the records in between are in the object
     /// store.
     pub fn local_start_offset(&self) -> Offset {
-        self.trimmed_end().max(self.log_start_offset())
+        self.tiered.trimmed_end().max(self.log_start_offset())
     }
 
     /// The offsets that are only in the object store; `None` if there are none.
     pub fn remote_offsets(&self) -> Option<Range<Offset>> {
-        Some(self.log_start_offset()..self.trimmed_end()).filter(|offsets| !offsets.is_empty())
-    }
-
-    pub(crate) fn trimmed_end(&self) -> Offset {
-        Self::load(&self.trimmed_end)
+        Some(self.log_start_offset()..self.tiered.trimmed_end()).filter(|offsets| !offsets.is_empty())
     }
 
     /// Fails if `offset` is only in the object store. A reader must get its segments *before* this check: trimming
@@ -74,9 +71,7 @@ impl Offsets {
             None => Ok(()),
         }
     }
-}
 
-impl LogReader {
     /// The segments on the local disk, oldest first. May read the time index of a segment once.
     pub fn local_segments(&self) -> Result<Vec<LocalSegment>, ReadError> {
         let log_end = self.log_end_offset();

@@ -29,6 +29,7 @@ mod keys;
 mod last_batches;
 mod new_segment;
 mod offset_map;
+mod progress;
 mod range;
 mod reader;
 mod rules;
@@ -41,6 +42,7 @@ use klamm_record::{BatchError, BuildError};
 
 pub use cleaner::{Cleaner, CleanerStats};
 pub(crate) use new_segment::NewSegment;
+pub(crate) use progress::CompactionProgress;
 pub use range::CleanableRange;
 pub use schedule::{Candidate, CleanerSchedule, Uncleanable};
 

@@ -1,7 +1,6 @@
 //! Removes old segments, and those before the log start.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use klamm_types::{Offset, Timestamp};
 
@@ -67,7 +66,7 @@ impl LogWriter<'_> {
             return false;
         }
         Offsets::store(&self.offsets.log_start, to);
-        self.damage.write().retain(|range| range.end > to);
+        self.damage.forget_below(to);
         true
     }
 
@@ -96,7 +95,7 @@ impl LogWriter<'_> {
         count = count.min(segments.len() - 1);
         let (gone, kept) = segments.split_at(count);
         self.raise_log_start(kept[0].base_offset());
-        let was_trimmed = self.offsets.trimmed_end.swap(0, Ordering::AcqRel) > 0;
+        let was_trimmed = self.tiered.clear_trimmed_end();
         self.publish_segments(kept.to_vec());
         self.forget_bound_position();
         self.retire(gone, now)?;

@@ -59,7 +59,7 @@ impl Log {
 impl Log {
     /// Has the next flush write the leader epochs, and the replica take them over.
     pub(crate) fn note_rebuilt_epochs(&self) {
-        self.has_rebuilt_epochs.store(true, Ordering::Release);
+        self.damage.mark_rebuilt_epochs();
         self.flush.lock().epochs_changed = true;
     }
 

@@ -10,7 +10,6 @@ use crate::cleanup::compaction::CleaningError;
 use crate::disk::partition_dir::PartitionDir;
 use crate::error::LogError;
 use crate::log::Log;
-use crate::read::offsets::Offsets;
 use crate::segment::{Segment, floor_segment};
 
 /// The segment list of a log that is being opened.
@@ -97,9 +96,11 @@ impl Log {
             let overlapping = segments[floor_segment(&segments, range.start)..].iter();
             overlapping.take_while(|next| next.base_offset() < range.end).for_each(|s| s.condition.suspect());
         }
-        *self.incomplete_from.lock() = list.incomplete_from;
-        Offsets::store(&self.offsets.removed_end, list.removed_end.min(self.log_end_offset()));
-        Offsets::store(&self.offsets.outdated_end, list.outdated_end);
+        if let Some(from) = list.incomplete_from {
+            self.damage.mark_incomplete(from);
+        }
+        self.note_removed(list.removed_end.min(self.log_end_offset()));
+        self.damage.raise_outdated_end(list.outdated_end);
         uninterrupted(self.examine_all_suspects(true))
     }
 
@@ -108,7 +109,7 @@ impl Log {
         let segments = self.segments();
         segments.iter().for_each(|segment| segment.condition.suspect());
         uninterrupted(self.examine_all_suspects(true))?;
-        *self.incomplete_from.lock() = Some(segments[0].base_offset());
+        self.damage.mark_incomplete(segments[0].base_offset());
         self.complete_producers()
     }
 

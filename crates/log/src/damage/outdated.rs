@@ -7,47 +7,31 @@
 //! - If only the partition's directory is old, the log ends at its recovery point, and what it lacks is damage. The
 //!   records before that damage cannot be read until the log is copied again.
 
-use std::sync::atomic::Ordering;
-
 use klamm_types::Offset;
 
 use crate::disk::log_dir::OffsetKind;
 use crate::error::ReadError;
-use crate::read::offsets::{DamagedRange, Offsets};
+use crate::read::offsets::DamagedRange;
 use crate::read::reader::LogReader;
 
 impl LogReader {
-    /// The end of the last tombstone or marker that compaction has removed, here or on a leader that this log follows.
-    pub fn removed_end(&self) -> Offset {
-        Offsets::load(&self.offsets.removed_end)
-    }
-
-    /// Raises [`removed_end`](Self::removed_end).
-    pub fn note_removed(&self, end: Offset) {
-        self.offsets.removed_end.fetch_max(end.0, Ordering::AcqRel);
-    }
-
     /// Finds out, at the start, whether the files are older than the last pass of the cleaner. They are if it has passed
     /// damaged offsets, and `listed_end`, the end of the sealed segments in the segment list.
     pub(crate) fn compare_with_cleaner(&self, listed_end: Offset) {
         let cleaned = self.dir.log_dir().offset_in(OffsetKind::Cleaned, self.partition());
         if listed_end < cleaned && self.is_damaged_in(Offset::ZERO, cleaned) {
-            self.offsets.outdated_end.fetch_max(cleaned.0, Ordering::AcqRel);
+            self.damage.raise_outdated_end(cleaned);
         }
     }
 
     /// Fails if a record at `offset` may have been deleted by a tombstone that no replica has any more.
     pub(crate) fn check_not_outdated(&self, offset: Offset) -> Result<(), ReadError> {
-        let end = Offsets::load(&self.offsets.outdated_end);
+        let end = self.damage.outdated_end();
         if offset >= end {
             return Ok(());
         }
         let may_hide_tombstone = |range: &DamagedRange| offset < range.start && range.start < end;
-        let found = self.damage.read().iter().copied().find(may_hide_tombstone);
+        let found = self.damage.find(may_hide_tombstone);
         found.map_or(Ok(()), |range| Err(ReadError::Damaged { offset, range }))
-    }
-
-    pub(super) fn on_copied_again(&self) {
-        Offsets::store(&self.offsets.outdated_end, Offset::ZERO);
     }
 }

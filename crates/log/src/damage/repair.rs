@@ -195,7 +195,7 @@ impl Job<'_> {
         let offsets = self.offsets();
         self.log.set_damage_in(offsets.start, offsets.end, &[]);
         if self.is_whole {
-            self.log.on_copied_again();
+            self.log.damage.lower_outdated_end(Offset::ZERO);
         }
         // Only now, since the batches of damaged offsets are ignored.
         if copier.has_wrong_epochs {

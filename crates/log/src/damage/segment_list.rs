@@ -36,7 +36,7 @@ use crate::disk::fs::{LogFs, OpenMode, put_file, read_file};
 use crate::error::{Describe as _, LogError, StorageError};
 use crate::flush::LogFlusher;
 use crate::log::Log;
-use crate::read::offsets::{DamagedRange, Offsets};
+use crate::read::offsets::DamagedRange;
 use crate::segment::MaxTimestamp;
 
 /// The name of the file in a partition's directory.
@@ -291,12 +291,12 @@ impl LogFlusher<'_> {
         let mut list = SegmentList {
             owner: SegmentList::owner_of(self.topic_id, self.dir.partition.partition),
             start: segments[0].base_offset(),
-            trimmed_end: self.trimmed_end(),
+            trimmed_end: self.tiered.trimmed_end(),
             damage: self.damage(),
-            incomplete_from: *self.incomplete_from.lock(),
-            removed_end: Offsets::load(&self.offsets.removed_end),
-            outdated_end: Offsets::load(&self.offsets.outdated_end),
-            sparse_end: Offsets::load(&self.offsets.sparse_end),
+            incomplete_from: self.damage.incomplete_from(),
+            removed_end: self.removed_end(),
+            outdated_end: self.damage.outdated_end(),
+            sparse_end: self.damage.sparse_end(),
             ..SegmentList::default()
         };
         for pair in segments.windows(2).take_while(|pair| pair[1].base_offset() <= durable_end) {

@@ -100,8 +100,8 @@ impl LogReader {
     /// Fails if damage may hide the result of a transaction with records at `offset` or later.
     pub(crate) fn check_transactions(&self, offset: Offset) -> Result<(), ReadError> {
         let incomplete =
-            self.incomplete_from.lock().map(|start| DamagedRange { start, end: self.log_end_offset() });
-        match self.damage.read().iter().copied().find(|range| range.end > offset).or(incomplete) {
+            self.damage.incomplete_from().map(|start| DamagedRange { start, end: self.log_end_offset() });
+        match self.damage.find(|range| range.end > offset).or(incomplete) {
             Some(range) => Err(ReadError::Damaged { offset, range }),
             None => Ok(()),
         }
@@ -172,7 +172,7 @@ impl Log {
 
     /// Replays the producers again if they were replayed across damage that is repaired now.
     pub(super) fn complete_producers(&self) -> Result<(), LogError> {
-        let Some(incomplete_from) = *self.incomplete_from.lock() else { return Ok(()) };
+        let Some(incomplete_from) = self.damage.incomplete_from() else { return Ok(()) };
         let mut writer = self.writer();
         if self.is_damaged_in(incomplete_from, self.log_end_offset()) || self.dir.is_deleted() {
             return Ok(());
@@ -198,7 +198,7 @@ impl Log {
         writer.publish_first_unstable();
         // The next checkpoint writes a new snapshot.
         writer.state.bytes_since_checkpoint += 1;
-        *self.incomplete_from.lock() = None;
+        self.damage.mark_complete();
         drop(running);
         Ok(())
     }

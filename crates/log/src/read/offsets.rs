@@ -5,11 +5,11 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use klamm_types::{Offset, Timestamp};
 
 /// The published offsets of a log. They only increase, except in a truncation.
+///
+/// Compaction, damage and tiered storage each keep their own offsets, beside these in the [`LogReader`](crate::LogReader).
 #[derive(Debug)]
 pub struct Offsets {
     pub(crate) log_start: AtomicI64,
-    /// The base offset of the first segment if older ones were left to the object store; otherwise 0.
-    pub(crate) trimmed_end: AtomicI64,
     pub(crate) high_watermark: AtomicI64,
     pub(crate) log_end: AtomicI64,
     pub(crate) flushed_end: AtomicI64,
@@ -17,16 +17,6 @@ pub struct Offsets {
     pub(crate) recovery_point: AtomicI64,
     /// The first offset of a transaction whose result is not final; `i64::MAX` if there is none.
     pub(crate) first_unstable: AtomicI64,
-    /// The first dirty offset as the cleaner has last seen it. Its checkpoint is locked during writes to the disk.
-    pub(crate) cleaned: AtomicI64,
-    /// Every other replica has compacted its log up to here. It falls to 0 while that is not known of one of them.
-    pub(crate) cleaned_by_others: AtomicI64,
-    /// The end of the last tombstone or marker that compaction has removed, here or on a leader.
-    pub(crate) removed_end: AtomicI64,
-    /// The files are of an old copy, and the lost ones were compacted up to here; 0 if they are not.
-    pub(crate) outdated_end: AtomicI64,
-    /// Batches were appended with a gap before them only to segments that begin below this offset.
-    pub(crate) sparse_end: AtomicI64,
     /// When something was last appended, in milliseconds of wall-clock time.
     pub(crate) last_append: AtomicI64,
     /// The offset and the time of the first append after the last flush. `flush.ms` counts from then.

@@ -2,17 +2,19 @@
 
 use std::ops::Deref;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 
 use klamm_types::{EpochEndOffset, LeaderEpoch, LeaderEpochCache, Offset, TopicId, TopicPartition};
 use parking_lot::{Mutex, RwLock};
 
+use crate::cleanup::compaction::CompactionProgress;
 use crate::config::LogConfig;
+use crate::damage::KnownDamage;
 use crate::disk::log_dir::LogDir;
 use crate::disk::partition_dir::PartitionDir;
 use crate::error::{LogError, ReadError};
 use crate::read::offsets::{DamagedRange, Offsets};
 use crate::segment::Segment;
+use crate::tiered::TieredOffsets;
 
 /// The published state of a [`Log`](crate::Log), for any number of readers beside its writer. It dereferences
 /// to its offsets.
@@ -24,13 +26,11 @@ pub struct LogReader {
     /// Never empty; the last is the active one. Replaced as a whole.
     pub(crate) segments: RwLock<Arc<[Arc<Segment>]>>,
     pub(crate) offsets: Offsets,
+    pub(crate) compaction: CompactionProgress,
+    pub(crate) damage: KnownDamage,
+    pub(crate) tiered: TieredOffsets,
     pub(crate) epochs: RwLock<LeaderEpochCache>,
-    pub(crate) has_rebuilt_epochs: AtomicBool,
     pub(crate) bound: Mutex<BoundPositions>,
-    /// Ranges that are known to be damaged, by offset.
-    pub(crate) damage: RwLock<Vec<DamagedRange>>,
-    /// The producer state and the transaction indexes after this offset were replayed across damage.
-    pub(crate) incomplete_from: Mutex<Option<Offset>>,
 }
 
 impl Deref for LogReader {
@@ -92,7 +92,7 @@ impl LogReader {
 
     /// The damage that was found and has not been repaired.
     pub fn damage(&self) -> Vec<DamagedRange> {
-        self.damage.read().clone()
+        self.damage.ranges()
     }
 
     /// The newest leader epoch of the log.
@@ -128,11 +128,7 @@ impl LogReader {
 
     /// Fails if any offset from `offset` to `last` is damaged.
     pub(crate) fn check_no_damage_in(&self, offset: Offset, last: Offset) -> Result<(), ReadError> {
-        let damage = self.damage.read();
-        match damage.iter().find(|range| range.start <= last && offset < range.end) {
-            Some(range) => Err(ReadError::Damaged { offset, range: *range }),
-            None => Ok(()),
-        }
+        self.damage.check(offset, last)
     }
 
     pub(crate) fn out_of_range(&self, verb: &'static str, offset: Offset) -> LogError {

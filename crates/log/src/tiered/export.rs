@@ -54,17 +54,14 @@ struct CompactionHold {
 
 impl CompactionHold {
     fn new(log: &Arc<Log>, offsets: Range<Offset>) -> Self {
-        log.exports.lock().push(offsets.clone());
+        log.tiered.add_export(offsets.clone());
         Self { log: Arc::clone(log), offsets }
     }
 }
 
 impl Drop for CompactionHold {
     fn drop(&mut self) {
-        let mut exports = self.log.exports.lock();
-        if let Some(own) = exports.iter().position(|offsets| *offsets == self.offsets) {
-            exports.swap_remove(own);
-        }
+        self.log.tiered.remove_export(&self.offsets);
     }
 }
 

@@ -81,7 +81,7 @@ impl LogWriter<'_> {
         epochs.truncate_from_start(log_start);
         epochs.truncate_from_end(offset);
         *self.epochs.write() = epochs;
-        Offsets::store(&self.offsets.trimmed_end, offset);
+        self.tiered.set_trimmed_end(offset);
         self.publish_segments(vec![segment]);
         self.forget_bound_position();
         state.load_into(&mut self.state.producers);

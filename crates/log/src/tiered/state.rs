@@ -152,7 +152,7 @@ impl Log {
         let mut producers = Producers::new(usize::MAX);
         let from = self.load_producers(&segments, offset, &mut producers)?;
         // Snapshots after this offset lack the batches that damage hides.
-        if let Some(start) = self.incomplete_from.lock().filter(|start| *start < offset) {
+        if let Some(start) = self.damage.incomplete_from().filter(|start| *start < offset) {
             return Err(ReadError::Damaged { offset, range: DamagedRange { start, end: offset } }.into());
         }
         if from < offset {

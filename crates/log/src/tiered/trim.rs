@@ -8,7 +8,7 @@ use crate::cleanup::retention::into_log_error;
 use crate::config::LogConfig;
 use crate::error::LogError;
 use crate::log::Log;
-use crate::read::offsets::{DamagedRange, Offsets};
+use crate::read::offsets::DamagedRange;
 use crate::segment::Segment;
 
 impl Log {
@@ -69,8 +69,8 @@ impl Log {
             unflushed.epochs_changed |= self.epochs.write().truncate_from_start(log_start.min(end));
         }
         // Before the segments: see `check_local`.
-        Offsets::store(&self.offsets.trimmed_end, end);
-        self.damage.write().retain(|range| range.end > end);
+        self.tiered.set_trimmed_end(end);
+        self.damage.forget_below(end);
         let (gone, kept) = segments.split_at(count);
         writer.publish_segments(kept.to_vec());
         self.forget_bound_position();
@@ -108,7 +108,7 @@ impl Log {
 
     /// Writes the file for the local start again, and removes those for other offsets.
     pub(crate) fn rewrite_local_start(&self) -> Result<(), LogError> {
-        let end = self.trimmed_end();
+        let end = self.tiered.trimmed_end();
         let state = if self.remote_offsets().is_some() { self.state_if_known(end)? } else { None };
         let _writer = self.writer();
         match self.remote_offsets() {

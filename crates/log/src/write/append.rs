@@ -235,9 +235,7 @@ impl LogWriter<'_> {
             } else if !origin.is_client() {
                 self.state.producers.check_epoch(batch.header())?;
             } else {
-                if self.incomplete_from.lock().is_some() {
-                    // Between a repair and the new replay, the place of the damage is no longer known.
-                    let damage_end = self.damage.read().last().map_or(Offset(i64::MAX), |range| range.end);
+                if let Some(damage_end) = self.damage.hidden_batches_end() {
                     self.state.producers.check_known_after(batch.header(), damage_end)?;
                 }
                 if let AppendOrigin::Transaction(_) = origin {
@@ -342,8 +340,7 @@ impl LogWriter<'_> {
         let ends = ready.iter().map(|batch| batch.header.next_offset());
         let expected = std::iter::once(self.log_end_offset().max(active.base_offset())).chain(ends);
         let has_gap = ready.iter().zip(expected).any(|(batch, end)| batch.header.base_offset() > end);
-        if has_gap && active.base_offset() >= Offsets::load(&self.offsets.sparse_end) {
-            Offsets::store(&self.offsets.sparse_end, active.base_offset().next());
+        if has_gap && self.damage.mark_sparse(active.base_offset()) {
             let _running = self.flush.exclude();
             self.flusher().sync_segment_list(Offset::ZERO)?;
         }

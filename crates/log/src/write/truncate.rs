@@ -96,7 +96,7 @@ impl<'a> LogWriter<'a> {
         self.lower_offsets(end);
         self.publish_segments(kept.to_vec());
         self.forget_bound_position();
-        self.clip_damage(end);
+        self.damage.truncate_ranges(end);
         active.condition.forget_checksums();
         self.flusher().sync_segment_list(Offset::ZERO)?;
         self.drop_segments(dropped, now)?;
@@ -126,14 +126,13 @@ impl<'a> LogWriter<'a> {
         self.lower_cleaned_offset(offset)?;
         self.lower_high_watermark(offset)?;
         let goes_back = offset < self.log_start_offset();
-        let was_trimmed = self.trimmed_end() > Offset::ZERO;
         self.cut_epochs(Offset::ZERO)?;
         let running = self.exclude_flushes();
         for published in [&self.offsets.flushed_end, &self.offsets.log_start, &self.offsets.high_watermark] {
             Offsets::store(published, offset);
         }
         Offsets::store(&self.offsets.log_end, offset);
-        Offsets::store(&self.offsets.trimmed_end, Offset::ZERO);
+        let was_trimmed = self.tiered.clear_trimmed_end();
         // Last, or the last stable offset would jump to the old high watermark.
         Offsets::store(&self.offsets.first_unstable, Offset(Offsets::STABLE));
         if goes_back {
@@ -143,10 +142,8 @@ impl<'a> LogWriter<'a> {
         }
         self.publish_segments(vec![Segment::create(&self.dir, offset)]);
         self.forget_bound_position();
-        self.damage.write().clear();
-        Offsets::store(&self.offsets.removed_end, Offset::ZERO);
-        Offsets::store(&self.offsets.outdated_end, Offset::ZERO);
-        *self.incomplete_from.lock() = None;
+        self.damage.clear();
+        self.compaction.truncate(Offset::ZERO);
         // A crash may leave the old segments, and nothing before them is lost then.
         self.flusher().sync_segment_list(segments[0].base_offset())?;
         self.drop_segments(&segments, now)?;
@@ -238,19 +235,13 @@ impl<'a> LogWriter<'a> {
         Ok(())
     }
 
-    /// Damage after `end` has been removed, and new records there are intact.
-    fn clip_damage(&self, end: Offset) {
-        let mut damage = self.damage.write();
-        damage.retain(|range| range.start < end);
-        damage.iter_mut().for_each(|range| range.end = range.end.min(end));
-    }
-
     fn lower_offsets(&self, end: Offset) {
         let Offsets { high_watermark, log_end, flushed_end, recovery_point, .. } = &self.offsets;
-        let Offsets { removed_end, outdated_end, .. } = &self.offsets;
-        for published in [recovery_point, flushed_end, high_watermark, log_end, removed_end, outdated_end] {
+        for published in [recovery_point, flushed_end, high_watermark, log_end] {
             Offsets::store(published, Offsets::load(published).min(end));
         }
+        self.compaction.truncate(end);
+        self.damage.lower_outdated_end(end);
     }
 
     /// Renames the files of segments, newest first, so that a crash leaves a log without a hole.

@@ -8,7 +8,7 @@ use crate::cleanup::retention::into_log_error;
 use crate::disk::log_dir::OffsetKind;
 use crate::error::LogError;
 use crate::log::Log;
-use crate::read::offsets::Offsets;
+use crate::read::reader::LogReader;
 use crate::segment::Segment;
 use crate::segment::scan::BatchScanner;
 
@@ -47,6 +47,18 @@ impl CleanableRange {
     }
 }
 
+impl LogReader {
+    /// The end of the last tombstone or marker that compaction has removed, here or on a leader that this log follows.
+    pub fn removed_end(&self) -> Offset {
+        self.compaction.removed_end()
+    }
+
+    /// Raises [`removed_end`](Self::removed_end).
+    pub fn note_removed(&self, end: Offset) {
+        self.compaction.raise_removed_end(end);
+    }
+}
+
 impl Log {
     /// The cleanable part; `None` if the topic is not compacted.
     pub fn cleanable_range(&self, now: Timestamp) -> Result<Option<CleanableRange>, LogError> {
@@ -63,10 +75,10 @@ impl Log {
             last_stable_offset = high_watermark;
         }
         // After the bounds: an export that begins later includes everything below them.
-        let export_end = self.exports.lock().iter().map(|offsets| offsets.end).min();
+        let export_end = self.tiered.first_export_end();
         let segments = self.segments();
         let first_dirty_offset = self.first_dirty_offset();
-        Offsets::store(&self.offsets.cleaned, first_dirty_offset);
+        self.compaction.set_cleaned(first_dirty_offset);
         let mut found = CleanableRange {
             first_dirty_offset,
             first_uncleanable_offset: first_dirty_offset,
@@ -107,13 +119,13 @@ impl Log {
     /// The offset up to which the log was compacted at the last call of [`cleanable_range`](Self::cleanable_range).
     /// Never waits for the disk.
     pub fn cleaned_offset(&self) -> Offset {
-        Offsets::load(&self.offsets.cleaned).min(self.high_watermark())
+        self.compaction.cleaned().min(self.high_watermark())
     }
 
     /// Reports that all other replicas have compacted their logs up to `offset`. No tombstone or marker is removed from
     /// there on, and none at all before the first call: a replica that missed one would serve deleted or aborted records.
     pub fn set_cleaned_by_others(&self, offset: Offset) {
-        Offsets::store(&self.offsets.cleaned_by_others, offset);
+        self.compaction.set_cleaned_by_others(offset);
     }
 
     /// The first offset that no cleaning has looked at.
@@ -165,9 +177,9 @@ pub(super) fn last_offset(log: &Log) -> Offset {
 
 /// See [`CleanableRange::removable_end`].
 pub(super) fn removable_end(log: &Log) -> Offset {
-    let end = Offsets::load(&log.offsets.cleaned_by_others).min(last_offset(log));
+    let end = log.compaction.cleaned_by_others().min(last_offset(log));
     // An export may have read a value, and not yet its tombstone.
-    log.exports.lock().iter().map(|offsets| offsets.start).fold(end, Offset::min)
+    log.tiered.first_export_start().map_or(end, |start| start.min(end))
 }
 
 /// Whether a segment has a record that is newer than `time`.
