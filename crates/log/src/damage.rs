@@ -16,7 +16,6 @@ mod checked_read;
 mod copy;
 mod examine;
 mod fingerprint;
-mod gaps;
 mod known;
 mod markers;
 mod opening;
@@ -29,65 +28,19 @@ mod transactions;
 pub(crate) use checked_read::Checked;
 pub(crate) use copy::empty_batch;
 pub use copy::{RangeRead, RepairSource};
-pub(crate) use fingerprint::{Fingerprint, SegmentFiles, set_aside};
-pub(crate) use gaps::{GapCheck, GapIndex};
+pub(crate) use fingerprint::{SegmentFiles, set_aside};
 pub(crate) use known::KnownDamage;
 pub use markers::StableOffsets;
 pub(crate) use opening::{FoundList, StoredStarts, restore_first_segment};
 pub use repair::{RepairError, Repaired};
 pub use scrub::{SCRUB_POSITION_FILE, ScrubPosition};
-pub(crate) use transactions::TxnDigest;
-
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use klamm_types::Offset;
-use parking_lot::Mutex;
 
-use crate::producers::Replayed;
+use crate::producers::replay::Replayed;
 use crate::read::offsets::DamagedRange;
 use crate::read::reader::LogReader;
 use crate::segment::floor_segment;
-
-/// What is known about the state of a segment's files.
-#[derive(Debug, Default)]
-pub(crate) struct Condition {
-    /// A read has failed, and the segment has not been examined since.
-    is_suspect: AtomicBool,
-    /// All records are readable, but the files are not as they should be.
-    needs_rewrite: AtomicBool,
-    /// The start of the transaction index as it was written.
-    txn_digest: Mutex<Option<TxnDigest>>,
-    /// `None` if the offset index may lack an entry after a gap.
-    pub(crate) gap_index: Mutex<Option<GapIndex>>,
-    /// That of the first batch as it was written; `None` if it is unknown or has none.
-    fingerprint: Mutex<Option<Fingerprint>>,
-}
-
-impl Condition {
-    /// That of a segment without batches.
-    pub(crate) fn of_new(base_offset: Offset) -> Self {
-        Self { gap_index: Mutex::new(Some(GapIndex::starting_at(base_offset))), ..Self::default() }
-    }
-
-    /// Has the segment examined by the next [`Log::examine_suspects`](crate::Log::examine_suspects).
-    pub(crate) fn suspect(&self) {
-        self.is_suspect.store(true, Ordering::Release);
-    }
-
-    fn is_suspect(&self) -> bool {
-        self.is_suspect.load(Ordering::Acquire)
-    }
-
-    fn needs_rewrite(&self) -> bool {
-        self.needs_rewrite.load(Ordering::Acquire)
-    }
-
-    /// Called before the indexes are truncated.
-    pub(crate) fn forget_checksums(&self) {
-        *self.txn_digest.lock() = None;
-        *self.gap_index.lock() = None;
-    }
-}
 
 impl LogReader {
     /// Has the segment with `offset` examined, because a reader has found invalid bytes there.

@@ -8,6 +8,7 @@
 pub(crate) mod flusher;
 pub(crate) mod group_flush;
 pub(crate) mod journal;
+pub(crate) mod queues;
 pub(crate) mod state;
 
 use std::ops::Deref;

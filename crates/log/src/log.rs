@@ -11,6 +11,7 @@ use crate::cleanup::compaction::CompactionProgress;
 use crate::config::LogConfig;
 use crate::damage::KnownDamage;
 use crate::disk::partition_dir::PartitionDir;
+use crate::flush::queues::Queues;
 use crate::flush::state::{Creation, FlushState};
 use crate::producers::{ProducerEntry, Producers};
 use crate::read::offsets::Offsets;
@@ -49,6 +50,8 @@ use crate::write::writer::{LogWriter, WriterState};
 pub struct Log {
     reader: Arc<LogReader>,
     pub(crate) flush: FlushState,
+    /// After a move, the queues of the new directory. Other flushers pass the log on to them.
+    pub(crate) moved_queues: Mutex<Option<Arc<Queues<Self>>>>,
     /// Segments are removed only if they are below the log start.
     keeps_all: AtomicBool,
     /// Compaction and repair hold this lock, because they write files of the same names. Its value is the offset
@@ -129,6 +132,7 @@ impl Log {
         let log = Self {
             reader: Arc::new(reader),
             flush,
+            moved_queues: Mutex::default(),
             keeps_all: AtomicBool::new(false),
             rewriting: Mutex::default(),
             writer: Mutex::new(WriterState {

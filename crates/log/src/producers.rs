@@ -12,16 +12,14 @@ use klamm_types::{CoordinatorEpoch, Offset, ProducerEpoch, ProducerId, Timestamp
 use crate::error::ProducerError;
 use crate::producers::sequence::comes_after;
 use crate::segment::index::AbortedTxn;
-use crate::tiered::OpenTransaction;
 
 mod entry;
-mod replay;
+pub(crate) mod replay;
 pub(crate) mod sequence;
 pub(crate) mod snapshot;
 mod verification;
 
 pub use entry::{BatchMetadata, ProducerEntry};
-pub(crate) use replay::{ReplayStart, Replayed, rebuild_producers, replay_batch, replay_producers};
 pub use verification::TransactionGuard;
 
 /// The batches from which the state of the log's producers can be rebuilt if everything else is lost.
@@ -33,6 +31,16 @@ pub(crate) struct ActiveProducers {
     pub(crate) epochs: HashMap<ProducerId, ProducerEpoch>,
     /// The producers that have none of `batches`, but may have earlier ones.
     pub(crate) without_batch: HashSet<ProducerId>,
+}
+
+/// A transaction that has records before some offset, and no marker.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct OpenTransaction {
+    pub(crate) producer_id: ProducerId,
+    pub(crate) producer_epoch: ProducerEpoch,
+    /// The newest epoch of the coordinators that wrote markers for this producer.
+    pub(crate) coordinator_epoch: CoordinatorEpoch,
+    pub(crate) first_offset: Offset,
 }
 
 /// The result of checking a batch against the producer's state.

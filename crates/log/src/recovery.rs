@@ -30,7 +30,8 @@ use crate::disk::log_dir::{LogDir, OffsetKind};
 use crate::disk::partition_dir::PartitionDir;
 use crate::error::LogError;
 use crate::log::{Log, ProducerLimits, RecoveredState};
-use crate::producers::{Producers, Replayed, rebuild_producers};
+use crate::producers::Producers;
+use crate::producers::replay::{Replayed, rebuild_producers};
 use crate::read::offsets::DamagedRange;
 use crate::read::reader::LogReader;
 use crate::segment::scan::BatchScanner;
@@ -47,7 +48,6 @@ mod tail;
 use identity::{Identity, identify};
 use names::{ListedSegment, Listing};
 use start::Start;
-pub(crate) use tail::seal_times;
 
 /// The parameters for opening a log.
 #[derive(Clone, Debug)]

@@ -3,9 +3,13 @@
 //! A segment can append, read, look up and truncate. It does not know about leaders, watermarks or recovery. One
 //! writer appends, and readers see everything below the published [`size`](Segment::size).
 
+mod condition;
+pub(crate) mod fingerprint;
+pub(crate) mod gaps;
 pub(crate) mod index;
 pub(crate) mod indexing;
 pub(crate) mod scan;
+pub(crate) mod txn_digest;
 
 use std::io::{self, IoSlice};
 use std::sync::Arc;
@@ -15,13 +19,13 @@ use klamm_record::{BatchError, BatchHeader};
 use klamm_types::{LeaderEpoch, Offset, Timestamp};
 use parking_lot::Mutex;
 
-use crate::damage::Condition;
 use crate::disk::cached_file::CachedFile;
 use crate::disk::file_cache::Closable as _;
 use crate::disk::fs::{LogFile, OpenMode, write_all_vectored_at};
 use crate::disk::names::{Ending, FileKind};
 use crate::disk::partition_dir::PartitionDir;
 use crate::error::{Describe as _, LogError, ReadError, StorageError};
+use crate::segment::condition::Condition;
 use crate::segment::index::{AbortedTxn, Index, OffsetEntry, TimeEntry};
 use crate::segment::scan::{BatchScanner, Fit, Promise, ScanError, Scanned, Sound, SoundScanner};
 

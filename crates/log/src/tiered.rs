@@ -22,13 +22,13 @@ pub(crate) mod local_start;
 mod offsets;
 mod restart;
 mod state;
+mod state_at;
 mod takeover;
 mod trim;
 
 pub use agreement::Agreement;
 pub use export::{Export, ExportError, Exported};
 pub(crate) use offsets::TieredOffsets;
-pub(crate) use state::OpenTransaction;
 pub use state::{CutState, CutStateError};
 pub use takeover::TakeoverError;
 

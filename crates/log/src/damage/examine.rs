@@ -3,20 +3,19 @@
 use std::io;
 use std::iter::Peekable;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::vec::IntoIter;
 
 use klamm_record::{BatchError, BatchHeader};
 use klamm_types::{EpochEntry, LeaderEpoch, LeaderEpochCache, Offset};
 
-use super::GapCheck;
 use super::checked_read::has_epoch_of;
 use crate::cleanup::compaction::{CleaningError, Throttle};
 use crate::disk::fs::LogFile;
 use crate::error::{Describe as _, LogError, StorageError};
 use crate::log::Log;
 use crate::read::offsets::DamagedRange;
-use crate::segment::index::{OffsetEntry, TimeEntry};
+use crate::segment::gaps::GapCheck;
+use crate::segment::index::{OffsetEntry, TimeEntry, or_none_if_unreadable};
 use crate::segment::scan::{BatchScanner, Fit, Promise, Scanned, Sound, SoundScanner};
 use crate::segment::{MaxTimestamp, Segment, floor_segment, is_out_of_reach};
 use crate::tiered::local_start::LocalStart;
@@ -65,7 +64,7 @@ impl Log {
 
     pub(super) fn examine_all_suspects(&self, must_reach_end: bool) -> Result<(), CleaningError> {
         for segment in self.segments().iter() {
-            if segment.condition.is_suspect.swap(false, Ordering::AcqRel) {
+            if segment.condition.take_suspect() {
                 self.examine(segment, must_reach_end, &mut ())?;
             }
         }
@@ -90,7 +89,7 @@ impl Log {
             return Err(CleaningError::Changed);
         }
         self.set_damage_in(segment.base_offset(), extent.end, &findings.damage);
-        segment.condition.needs_rewrite.store(findings.needs_rewrite, Ordering::Release);
+        segment.condition.set_needs_rewrite(findings.needs_rewrite);
         drop(writer);
         if findings.has_wrong_epochs {
             self.rebuild_epochs()?;
@@ -346,15 +345,6 @@ impl<'a> Walk<'a> {
         let has_entries_left = self.offsets.peek().is_some() || self.times.peek().is_some();
         self.findings.needs_rewrite |= extent.is_sealed && has_entries_left;
         self.findings
-    }
-}
-
-pub(super) fn or_none_if_unreadable<E>(
-    entries: Result<Vec<E>, StorageError>,
-) -> Result<Vec<E>, StorageError> {
-    match entries {
-        Err(error) if klamm_os::is_corruption(&error.source) => Ok(Vec::new()),
-        entries => entries,
     }
 }
 

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use klamm_types::Offset;
 
 use super::segment_list::SegmentList;
-use super::{GapIndex, TxnDigest};
 use crate::cleanup::compaction::CleaningError;
 use crate::disk::partition_dir::PartitionDir;
 use crate::error::LogError;
 use crate::log::Log;
+use crate::segment::txn_digest::TxnDigest;
 use crate::segment::{Segment, floor_segment};
 
 /// The segment list of a log that is being opened.
@@ -77,7 +77,7 @@ impl Log {
             if (segment.base_offset(), segment.size()) == (listed.base_offset, listed.size) {
                 segment.set_max_timestamp(listed.max_timestamp);
                 let checksum = list.gaps.get(&listed.base_offset);
-                *segment.condition.gap_index.lock() = checksum.map(|sum| GapIndex::listed(*sum, listed.end));
+                segment.expect_gap_checksum(checksum.copied(), listed.end);
                 segment.expect_txns(digest_of(listed.base_offset))?;
             } else {
                 segment.condition.suspect();

@@ -5,19 +5,20 @@
 //! in parallel, so that the file system commits them together: with 64 written files, 16 threads are 15 to 30 times
 //! faster than one.
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::HashSet;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use klamm_types::{DurationCounts, DurationHistogram};
-use parking_lot::{Condvar, Mutex, MutexGuard};
+use klamm_types::DurationCounts;
+use parking_lot::{Condvar, MutexGuard};
 
 use crate::disk::log_dir::{FailOnPanic, LogDir};
 use crate::flush::group_flush::{GroupFlush, LeftOver};
 use crate::flush::journal::Journal;
+use crate::flush::queues::{Queues, State, Task};
 use crate::log::Log;
 
 /// How long a deferred flush waits for more appends. Without the pause, flushes of single small batches took a
@@ -35,54 +36,8 @@ pub struct Flusher {
 }
 
 /// Accepts requests for flushes. Cheap to clone.
-#[derive(Clone)]
-pub struct FlushQueue(Arc<Shared>);
-
-/// Leaves out the logs, which may refer to the queue.
-impl std::fmt::Debug for FlushQueue {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("FlushQueue")
-    }
-}
-
-#[derive(Debug, Default)]
-struct Shared {
-    state: Mutex<State>,
-    wake: Condvar,
-    /// Wakes the thread that passes on deferred flushes.
-    pace: Condvar,
-    /// Wakes the thread that writes the journal.
-    wake_journal: Condvar,
-    durations: DurationHistogram,
-}
-
-#[derive(Debug, Default)]
-struct State {
-    /// Flushes that a client waits for, in the order of requests; each log at most once.
-    flushes: VecDeque<Arc<Log>>,
-    /// Such flushes that are small enough for the journal.
-    small_flushes: Vec<Arc<Log>>,
-    /// False without a journal, during its reset, and after its thread has ended.
-    uses_journal: bool,
-    journal_stopping: bool,
-    /// Background work, done when there are no such flushes; each log at most once.
-    chores: VecDeque<(Arc<Log>, Task)>,
-    /// Deferred flushes; each log at most once.
-    soon: Vec<Arc<Log>>,
-    pacer_stopping: bool,
-    stopping: bool,
-}
-
-/// The kind of background work.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Task {
-    /// The flushed end should move.
-    Flush,
-    /// The recovery point should move.
-    Checkpoint,
-    /// The log is idle and should close its files.
-    Release,
-}
+#[derive(Clone, Debug)]
+pub struct FlushQueue(Arc<Queues<Log>>);
 
 impl Flusher {
     /// Starts `threads` threads (at least one) under the given name. `journal` is that of the logs' directory.
@@ -145,9 +100,14 @@ impl FlushQueue {
     /// effect.
     pub fn request(&self, log: &Arc<Log>) {
         if log.flush.request() {
-            let moved = log.flush.moved_queue.lock().clone();
+            let moved = log.moved_queues.lock().clone().map(Self);
             moved.as_ref().unwrap_or(self).enqueue(Arc::clone(log)).notify_one();
         }
+    }
+
+    /// Takes the flushes of `log`, which has moved to this queue's directory, also those requested from other queues.
+    pub(crate) fn adopt(&self, log: &Log) {
+        *log.moved_queues.lock() = Some(Arc::clone(&self.0));
     }
 
     /// Queues a flush for the journal or for the log's own files, and returns what wakes a thread for it.
@@ -169,7 +129,7 @@ impl FlushQueue {
     /// Ends a requested flush on a thread that waits for `own` when it is idle.
     fn finish(&self, log: Arc<Log>, own: &Condvar) {
         if log.flush.finish_requested() {
-            let moved = log.flush.moved_queue.lock().clone();
+            let moved = log.moved_queues.lock().clone().map(Self);
             let wake = moved.as_ref().unwrap_or(self).enqueue(log);
             // This thread is about to look at its own queue.
             if !std::ptr::eq(wake, own) {
@@ -195,7 +155,7 @@ impl FlushQueue {
     fn pass_on(&self) {
         let mut state = self.lock();
         loop {
-            let idle = |state: &mut State| state.soon.is_empty() && !state.pacer_stopping;
+            let idle = |state: &mut State<Log>| state.soon.is_empty() && !state.pacer_stopping;
             self.0.pace.wait_while(&mut state, idle);
             if state.soon.is_empty() {
                 return;
@@ -243,7 +203,7 @@ impl FlushQueue {
     /// All waiting small flushes; `None` when there are none left and the flusher stops.
     fn next_small_flushes(&self) -> Option<Vec<Arc<Log>>> {
         let mut state = self.lock();
-        let idle = |state: &mut State| state.small_flushes.is_empty() && !state.journal_stopping;
+        let idle = |state: &mut State<Log>| state.small_flushes.is_empty() && !state.journal_stopping;
         self.0.wake_journal.wait_while(&mut state, idle);
         state.uses_journal = !state.small_flushes.is_empty();
         state.uses_journal.then(|| std::mem::take(&mut state.small_flushes))
@@ -325,7 +285,7 @@ impl FlushQueue {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, State<Log>> {
         self.0.state.lock()
     }
 }

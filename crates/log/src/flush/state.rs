@@ -8,7 +8,6 @@ use parking_lot::{Condvar, Mutex, MutexGuard, RwLock};
 
 use crate::damage::segment_list::StoredList;
 use crate::error::StorageError;
-use crate::flush::flusher::FlushQueue;
 use crate::flush::journal::Journal;
 use crate::segment::Segment;
 
@@ -84,8 +83,6 @@ pub(crate) struct FlushState {
     pub(crate) tail: Mutex<Option<FlushedTail>>,
     /// That of the log's directory. A move changes it under `running`.
     pub(crate) journal: RwLock<Option<Arc<Journal>>>,
-    /// After a move, the queue of the new directory. Other queues pass the log on to it.
-    pub(crate) moved_queue: Mutex<Option<FlushQueue>>,
     /// The file `segment-list`. Changes only under `running`.
     pub(crate) segment_list: Mutex<StoredList>,
     /// The newest leader epoch in the file; -1 if there is none. Changes only under `running`.
@@ -118,7 +115,6 @@ impl FlushState {
             flushed: Condvar::new(),
             tail: Mutex::default(),
             journal: RwLock::default(),
-            moved_queue: Mutex::default(),
             segment_list: Mutex::default(),
             stored_epoch: AtomicI32::default(),
             request: AtomicU8::default(),

@@ -13,12 +13,13 @@ use super::log_state::LogState;
 use super::segment_check::{self, SegmentToCheck};
 use super::settled::Settled;
 use super::state::{StateFile, read_state};
+use crate::damage::SegmentFiles;
 use crate::damage::segment_list::{SEGMENT_LIST_FILE, SealedSegment, SegmentList};
-use crate::damage::{Fingerprint, SegmentFiles};
 use crate::disk::checkpoint::{self, LEADER_EPOCH_FILE, PARTITION_METADATA_FILE, expects_segment_list};
 use crate::disk::fs::{DirEntry, LogFs, OpenMode};
 use crate::disk::names::{FileKind, segment_file_name};
 use crate::error::{Describe as _, LogError};
+use crate::segment::fingerprint::Fingerprint;
 use crate::tiered::local_start::LocalStart;
 
 /// Files that Kafka keeps in the directory of its metadata log, in formats of its own.

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use klamm_types::{Offset, Timestamp};
 
 use super::{LogManager, ManagedDir};
-use crate::damage::Fingerprint;
 use crate::disk::checkpoint::OffsetCheckpoint;
 use crate::disk::log_dir::{LogDir, OffsetKind};
 use crate::error::LogError;
-use crate::flush::flusher::{FlushQueue, Task};
+use crate::flush::flusher::FlushQueue;
+use crate::flush::queues::Task;
 use crate::log::Log;
 
 /// When each kind of work was last done.
@@ -107,7 +107,7 @@ impl LogManager {
         let past_zero = |offset| Some(offset).filter(|offset| *offset > Offset::ZERO);
         self.write_offsets(managed, OffsetKind::HighWatermark, |log| past_zero(log.high_watermark()))?;
         self.write_offsets(managed, OffsetKind::LogStart, |log| past_zero(log.log_start_offset()))?;
-        self.write_offsets(managed, OffsetKind::Fingerprint, |log| Fingerprint::checkpoint_entry(log))
+        self.write_offsets(managed, OffsetKind::Fingerprint, |log| log.fingerprint_entry())
     }
 
     fn write_offsets(

@@ -21,7 +21,6 @@ use super::deletion::name_out_of_the_way;
 use super::log_move::LogMove;
 use super::move_recovery::MOVED;
 use super::{LogManager, ManagedDir};
-use crate::damage::Fingerprint;
 use crate::disk::log_dir::OffsetKind;
 use crate::error::{Describe as _, LogError};
 use crate::log::Log;
@@ -85,7 +84,7 @@ impl LogManager {
                 OffsetKind::RecoveryPoint => log.recovery_point(),
                 OffsetKind::HighWatermark => log.high_watermark(),
                 OffsetKind::LogStart => log.log_start_offset(),
-                OffsetKind::Fingerprint => Fingerprint::checkpoint_entry(log).unwrap_or(Offset::ZERO),
+                OffsetKind::Fingerprint => log.fingerprint_entry().unwrap_or(Offset::ZERO),
                 OffsetKind::Cleaned => source.dir.offset_in(kind, partition),
             };
             let differs = |stored: Option<Offset>| stored.unwrap_or(Offset::ZERO) != offset;
@@ -106,7 +105,7 @@ impl LogManager {
             segment.files().into_iter().for_each(|file| file.on_moved());
         }
         log.use_journal(&target.journal);
-        *log.flush.moved_queue.lock() = Some(target.flusher.queue().clone());
+        target.flusher.queue().adopt(log);
         *log.flush.tail.lock() = None;
         // As after a truncation, a read or a check that has failed on an old file is repeated.
         log.offsets.truncations.fetch_add(1, Ordering::AcqRel);

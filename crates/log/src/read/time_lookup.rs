@@ -5,11 +5,11 @@ use std::cmp::Reverse;
 use klamm_record::RecordBatch;
 use klamm_types::{Offset, Timestamp};
 
-use crate::damage::GapCheck;
 use crate::error::{Describe as _, ReadError};
 use crate::read::TimestampedOffset;
 use crate::read::reader::LogReader;
 use crate::segment::Segment;
+use crate::segment::gaps::GapCheck;
 use crate::segment::scan::{BatchScanner, Scanned, read_batch};
 
 /// The maximum decompressed size of a batch whose timestamps are read; a larger one counts as corrupt.

@@ -13,10 +13,10 @@ use crate::disk::fs::{LogFile, read_exact_at};
 use crate::disk::partition_dir::PartitionDir;
 use crate::error::{Describe as _, LogError};
 use crate::read::offsets::DamagedRange;
-use crate::segment::index::{AbortedTxn, TimeEntry};
-use crate::segment::indexing::{index_batch, truncate_indexes};
+use crate::segment::index::AbortedTxn;
+use crate::segment::indexing::{index_batch, seal_times, truncate_indexes};
 use crate::segment::scan::{BatchScanner, Fit, Promise, Scanned, Sound, SoundScanner};
-use crate::segment::{MaxTimestamp, Place, Segment, floor_segment, is_out_of_reach};
+use crate::segment::{Place, Segment, floor_segment, is_out_of_reach};
 use crate::write::active_segment::ActiveSegment;
 
 /// Consecutive batches of one leader epoch.
@@ -464,20 +464,6 @@ impl Walk<'_> {
         self.touched.push(Arc::clone(segment));
         self.report.reindexed_segments += 1;
         Ok(())
-    }
-}
-
-/// Gives a sealed segment's time index its last entry: the largest timestamp.
-pub(crate) fn seal_times(segment: &Segment, active: &ActiveSegment) -> Result<(), LogError> {
-    // Retention needs an age also for a segment without records, or it would keep all segments after it.
-    let has_records = active.max_timestamp != MaxTimestamp::NONE;
-    let max = if has_records { active.max_timestamp } else { active.emptied };
-    segment.set_max_timestamp(max);
-    match segment.relative(max.offset) {
-        Some(relative_offset) if max.timestamp > active.indexed_timestamp => {
-            Ok(segment.times.append(TimeEntry { timestamp: max.timestamp, relative_offset })?)
-        }
-        _ => Ok(()),
     }
 }
 

@@ -302,3 +302,13 @@ impl<E: IndexEntry> Index<E> {
         self.state.write()
     }
 }
+
+/// Treats an index that the disk cannot read as an empty one, so that the caller finds it damaged.
+pub(crate) fn or_none_if_unreadable<E>(
+    entries: Result<Vec<E>, StorageError>,
+) -> Result<Vec<E>, StorageError> {
+    match entries {
+        Err(error) if klamm_os::is_corruption(&error.source) => Ok(Vec::new()),
+        entries => entries,
+    }
+}

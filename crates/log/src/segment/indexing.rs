@@ -3,10 +3,10 @@
 use klamm_record::BatchHeader;
 use klamm_types::Offset;
 
-use crate::damage::Fingerprint;
-use crate::error::StorageError;
-use crate::segment::Segment;
+use crate::error::{LogError, StorageError};
+use crate::segment::fingerprint::Fingerprint;
 use crate::segment::index::{OffsetEntry, TimeEntry};
+use crate::segment::{MaxTimestamp, Segment};
 use crate::write::active_segment::ActiveSegment;
 
 /// Adds index entries for a batch at `position` if they are due, and updates the segment's statistics. Also used by
@@ -60,4 +60,18 @@ pub(crate) fn truncate_indexes(segment: &Segment, position: u64, end: Offset) ->
     })?;
     segment.times.truncate_where(|e| i64::from(e.relative_offset) < relative_end)?;
     segment.txns.truncate_where(|txn| txn.last_offset < end)
+}
+
+/// Gives a sealed segment's time index its last entry: the largest timestamp.
+pub(crate) fn seal_times(segment: &Segment, active: &ActiveSegment) -> Result<(), LogError> {
+    // Retention needs an age also for a segment without records, or it would keep all segments after it.
+    let has_records = active.max_timestamp != MaxTimestamp::NONE;
+    let max = if has_records { active.max_timestamp } else { active.emptied };
+    segment.set_max_timestamp(max);
+    match segment.relative(max.offset) {
+        Some(relative_offset) if max.timestamp > active.indexed_timestamp => {
+            Ok(segment.times.append(TimeEntry { timestamp: max.timestamp, relative_offset })?)
+        }
+        _ => Ok(()),
+    }
 }

@@ -6,11 +6,11 @@
 use klamm_record::{BatchError, BatchHeader, BuildError, EndTxnMarker, TransactionResult};
 use klamm_types::{CoordinatorEpoch, LeaderEpoch, Offset, TierPointer, Timestamp};
 
-use super::{CutState, OpenTransaction};
+use super::CutState;
 use crate::damage::empty_batch;
 use crate::error::{AppendError, LogError};
 use crate::log::Log;
-use crate::producers::Producers;
+use crate::producers::{OpenTransaction, Producers};
 use crate::segment::index::AbortedTxn;
 use crate::write::append::AppendOrigin;
 

@@ -6,12 +6,11 @@ use std::sync::atomic::Ordering;
 use klamm_types::{LeaderEpoch, Offset, Timestamp};
 use parking_lot::MutexGuard;
 
-use crate::damage::Fingerprint;
 use crate::disk::checkpoint::{LEADER_EPOCH_FILE, write_epochs};
 use crate::disk::log_dir::OffsetKind;
 use crate::error::{Describe as _, LogError, ReadError, StorageError};
 use crate::log::Log;
-use crate::producers::rebuild_producers;
+use crate::producers::replay::rebuild_producers;
 use crate::read::offsets::Offsets;
 use crate::recovery::names::snapshots;
 use crate::segment::indexing::truncate_indexes;
@@ -187,7 +186,7 @@ impl<'a> LogWriter<'a> {
             }
             _ => false,
         })?;
-        Fingerprint::drop_truncated_entry(self)
+        self.drop_truncated_fingerprint()
     }
 
     /// Durably lowers the cleaner's checkpoint to `end`, since records appended after it are dirty.

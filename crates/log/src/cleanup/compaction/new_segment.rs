@@ -10,9 +10,8 @@ use super::reader::BatchReader;
 use super::{CleaningError, Throttle};
 use crate::error::LogError;
 use crate::log::Log;
-use crate::recovery::seal_times;
 use crate::segment::Segment;
-use crate::segment::indexing::index_batch;
+use crate::segment::indexing::{index_batch, seal_times};
 use crate::write::active_segment::ActiveSegment;
 
 /// The size of one write, which is synced before the next. The flushes of producers wait for what the disk has queued,

@@ -4,10 +4,10 @@ use klamm_record::{BatchError, BatchHeader, HEADER_LEN, RecordBatch};
 use klamm_types::Offset;
 
 use super::{CleaningError, Throttle};
-use crate::damage::GapCheck;
 use crate::disk::fs::{LogFile, read_up_to_at};
 use crate::error::{Describe as _, ReadError};
 use crate::segment::Segment;
+use crate::segment::gaps::GapCheck;
 use crate::segment::scan::Scanned;
 
 /// The size of one read, unless a batch is larger.

@@ -9,12 +9,12 @@ use std::path::Path;
 use klamm_record::HEADER_LEN;
 use klamm_types::{Offset, PartitionId, TopicId};
 
-use super::Fingerprint;
 use crate::damage::segment_list::SegmentList;
 use crate::disk::fs::{LogFs, OpenMode};
 use crate::disk::names::{FileKind, segment_file_name};
 use crate::disk::partition_dir::PartitionDir;
 use crate::error::{Describe as _, StorageError};
+use crate::segment::fingerprint::Fingerprint;
 use crate::segment::scan::BatchScanner;
 
 /// Ends the name of a segment of another log that recovery has put out of the way.

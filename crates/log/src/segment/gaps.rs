@@ -6,20 +6,18 @@
 
 use std::collections::VecDeque;
 use std::ops::Range;
-use std::sync::atomic::Ordering;
 
 use klamm_record::BatchHeader;
 use klamm_types::Offset;
 
-use super::examine::or_none_if_unreadable;
 use crate::error::{ReadError, StorageError};
 use crate::segment::Segment;
-use crate::segment::index::OffsetEntry;
+use crate::segment::index::{OffsetEntry, or_none_if_unreadable};
 use crate::segment::scan::{BatchScanner, ScanError, Scanned};
 
 /// Describes an offset index that has an entry after every gap of its segment.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct GapIndex {
+pub(super) struct GapIndex {
     /// Of all entries.
     checksum: u32,
     has_gap: bool,
@@ -31,11 +29,6 @@ impl GapIndex {
     /// That of an empty segment.
     pub(crate) fn starting_at(base_offset: Offset) -> Self {
         Self { checksum: 0, has_gap: false, end: base_offset }
-    }
-
-    /// That of a sealed segment in the segment list.
-    pub(super) fn listed(checksum: u32, end: Offset) -> Self {
-        Self { checksum, has_gap: true, end }
     }
 
     /// Includes the next batch. Returns whether it follows a gap, and so needs an entry.
@@ -62,14 +55,19 @@ impl Segment {
         self.condition.gap_index.lock().filter(|index| index.has_gap).map(|index| index.checksum)
     }
 
+    /// Takes the [checksum](Self::gap_checksum) from the segment list, for a sealed segment that ends at `end`.
+    pub(crate) fn expect_gap_checksum(&self, checksum: Option<u32>, end: Offset) {
+        *self.condition.gap_index.lock() = checksum.map(|checksum| GapIndex { checksum, has_gap: true, end });
+    }
+
     /// Whether the offset index matches its [checksum](Self::gap_checksum). If it does not, the segment is rewritten.
-    pub(super) fn confirm_gap_index(&self) -> Result<bool, StorageError> {
+    pub(crate) fn confirm_gap_index(&self) -> Result<bool, StorageError> {
         let Some(checksum) = self.gap_checksum() else { return Ok(false) };
         let entries = or_none_if_unreadable(self.offsets.entries())?;
         let is_sound = entries.into_iter().fold(0, extend_checksum) == checksum;
         if !is_sound {
             *self.condition.gap_index.lock() = None;
-            self.condition.needs_rewrite.store(true, Ordering::Release);
+            self.condition.set_needs_rewrite(true);
         }
         Ok(is_sound)
     }

@@ -1,0 +1,140 @@
+//! Writes `segment-list` from the state of a log. Flushes, truncations, retention and repair call it.
+//!
+//! The list is written after the segments that it adds are durable, and before those that it drops are removed or
+//! truncated. Every other difference from the files only causes them to be examined, so the list may lag.
+//!
+//! Once the first list is durable, `partition.metadata` says that there is one, so that its loss is noticed too.
+
+use std::io;
+
+use klamm_types::Offset;
+
+use super::{SEGMENT_LIST_FILE, SealedSegment, SegmentList, StoredList};
+use crate::disk::checkpoint::{PARTITION_METADATA_FILE, render_topic_id};
+use crate::disk::fs::{OpenMode, put_file};
+use crate::error::{Describe as _, StorageError};
+use crate::flush::LogFlusher;
+use crate::log::Log;
+
+impl Log {
+    /// Brings the segment list up to date. Durable on return.
+    pub(crate) fn store_segment_list(&self) -> Result<(), StorageError> {
+        let _running = self.flush.exclude();
+        self.flusher().sync_segment_list(Offset::ZERO)
+    }
+}
+
+/// The caller of these must keep other flushes out.
+impl LogFlusher<'_> {
+    /// Durably writes the list if it has changed. It names no start below `start_min`.
+    pub(crate) fn sync_segment_list(&self, start_min: Offset) -> Result<(), StorageError> {
+        match self.put_segment_list(self.flushed_end_offset(), start_min)? {
+            true => self.dir.sync(),
+            false => Ok(()),
+        }
+    }
+
+    /// Writes the list of a log that is durable below `flushed_end`, without syncing the directory. Returns whether
+    /// it has changed.
+    pub(crate) fn put_segment_list(
+        &self,
+        flushed_end: Offset,
+        start_min: Offset,
+    ) -> Result<bool, StorageError> {
+        if self.dir.is_deleted() {
+            return Ok(false);
+        }
+        let path = self.dir.file(SEGMENT_LIST_FILE);
+        let mut stored = self.flush.segment_list.lock();
+        let list = self
+            .current_list(flushed_end)
+            .map(|list| SegmentList { start: list.start.max(start_min), ..list });
+        if list.as_ref().is_ok_and(|list| stored.is_current(list)) {
+            return self.expect_list(&mut stored);
+        }
+        let put = |list: SegmentList| {
+            put_file(self.dir.fs(), &path, list.render().as_bytes()).describe("replace", &path).map(|()| list)
+        };
+        match list.and_then(put) {
+            Ok(list) => {
+                stored.content = Some(Box::new(list));
+                self.expect_list(&mut stored)?;
+            }
+            // Retention must work on a full disk, and the old list would report its deletions as losses.
+            Err(error) if error.is_full() => {
+                self.expect_no_list(&mut stored)?;
+                match self.dir.fs().remove_file(&path) {
+                    Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                    removed => self.dir.log_dir().fail_on_error(removed.describe("remove", &path))?,
+                }
+                stored.content = None;
+            }
+            Err(error) => return Err(self.dir.log_dir().fail(error)),
+        }
+        Ok(true)
+    }
+
+    /// Notes in `partition.metadata` that there is a list, if there is one. Returns whether that file has changed.
+    fn expect_list(&self, stored: &mut StoredList) -> Result<bool, StorageError> {
+        let is_due = stored.content.is_some() && !stored.is_expected;
+        let Some(id) = self.topic_id.filter(|_| is_due) else { return Ok(false) };
+        self.dir.sync()?;
+        let path = self.dir.file(PARTITION_METADATA_FILE);
+        let text = render_topic_id(id, self.dir.partition.partition, true);
+        stored.is_expected =
+            self.unless_full(put_file(self.dir.fs(), &path, text.as_bytes()).describe("replace", &path))?;
+        Ok(stored.is_expected)
+    }
+
+    /// Durably cuts that note off, which needs no space.
+    fn expect_no_list(&self, stored: &mut StoredList) -> Result<(), StorageError> {
+        let Some(id) = self.topic_id.filter(|_| stored.is_expected) else { return Ok(()) };
+        let path = self.dir.file(PARTITION_METADATA_FILE);
+        let len = render_topic_id(id, self.dir.partition.partition, false).len() as u64;
+        let file = self.dir.fs().open(&path, OpenMode::Write);
+        let cut = file.and_then(|file| file.set_len(len).and_then(|()| file.sync_data()));
+        stored.is_expected = !self.unless_full(cut.describe("truncate", &path))?;
+        Ok(())
+    }
+
+    /// Whether a write has succeeded. A full disk is no error, and any other ends the directory's service.
+    fn unless_full(&self, written: Result<(), StorageError>) -> Result<bool, StorageError> {
+        match written {
+            Ok(()) => Ok(true),
+            Err(error) if error.is_full() => Ok(false),
+            Err(error) => Err(self.dir.log_dir().fail(error)),
+        }
+    }
+
+    fn current_list(&self, flushed_end: Offset) -> Result<SegmentList, StorageError> {
+        let segments = self.segments();
+        let unsynced = self.flush.lock().sealed.first().map(|sealed| sealed.base_offset());
+        let durable_end = unsynced.map_or(flushed_end, |base| base.min(flushed_end));
+        let mut list = SegmentList {
+            owner: SegmentList::owner_of(self.topic_id, self.dir.partition.partition),
+            start: segments[0].base_offset(),
+            trimmed_end: self.tiered.trimmed_end(),
+            damage: self.damage(),
+            incomplete_from: self.damage.incomplete_from(),
+            removed_end: self.removed_end(),
+            outdated_end: self.damage.outdated_end(),
+            sparse_end: self.damage.sparse_end(),
+            ..SegmentList::default()
+        };
+        for pair in segments.windows(2).take_while(|pair| pair[1].base_offset() <= durable_end) {
+            list.sealed.push(SealedSegment {
+                base_offset: pair[0].base_offset(),
+                end: pair[1].base_offset(),
+                size: pair[0].size(),
+                max_timestamp: pair[0].max_timestamp()?,
+            });
+            list.fingerprints.extend(pair[0].fingerprint().map(|first| (pair[0].base_offset(), first)));
+            list.gaps.extend(pair[0].gap_checksum().map(|checksum| (pair[0].base_offset(), checksum)));
+        }
+        for segment in segments.iter() {
+            let digest = segment.update_txn_digest(flushed_end)?;
+            list.aborted.extend((digest.count > 0).then_some((segment.base_offset(), digest)));
+        }
+        Ok(list)
+    }
+}

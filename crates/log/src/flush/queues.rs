@@ -1,0 +1,76 @@
+//! The logs that wait for the threads of a [`Flusher`](crate::Flusher).
+//!
+//! This is plain data for any type of log `L`, because a log that has moved refers to the queues of its new directory.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use klamm_types::DurationHistogram;
+use parking_lot::{Condvar, Mutex};
+
+/// The queues of one flusher, and the signals that wake its threads.
+pub(crate) struct Queues<L> {
+    pub(super) state: Mutex<State<L>>,
+    pub(super) wake: Condvar,
+    /// Wakes the thread that passes on deferred flushes.
+    pub(super) pace: Condvar,
+    /// Wakes the thread that writes the journal.
+    pub(super) wake_journal: Condvar,
+    pub(super) durations: DurationHistogram,
+}
+
+pub(super) struct State<L> {
+    /// Flushes that a client waits for, in the order of requests; each log at most once.
+    pub(super) flushes: VecDeque<Arc<L>>,
+    /// Such flushes that are small enough for the journal.
+    pub(super) small_flushes: Vec<Arc<L>>,
+    /// False without a journal, during its reset, and after its thread has ended.
+    pub(super) uses_journal: bool,
+    pub(super) journal_stopping: bool,
+    /// Background work, done when there are no such flushes; each log at most once.
+    pub(super) chores: VecDeque<(Arc<L>, Task)>,
+    /// Deferred flushes; each log at most once.
+    pub(super) soon: Vec<Arc<L>>,
+    pub(super) pacer_stopping: bool,
+    pub(super) stopping: bool,
+}
+
+/// The kind of background work.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Task {
+    /// The flushed end should move.
+    Flush,
+    /// The recovery point should move.
+    Checkpoint,
+    /// The log is idle and should close its files.
+    Release,
+}
+
+impl<L> Default for Queues<L> {
+    fn default() -> Self {
+        let state = State {
+            flushes: VecDeque::new(),
+            small_flushes: Vec::new(),
+            uses_journal: false,
+            journal_stopping: false,
+            chores: VecDeque::new(),
+            soon: Vec::new(),
+            pacer_stopping: false,
+            stopping: false,
+        };
+        Self {
+            state: Mutex::new(state),
+            wake: Condvar::new(),
+            pace: Condvar::new(),
+            wake_journal: Condvar::new(),
+            durations: DurationHistogram::default(),
+        }
+    }
+}
+
+/// Leaves out the logs, which may refer to the queues.
+impl<L> std::fmt::Debug for Queues<L> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Queues")
+    }
+}
