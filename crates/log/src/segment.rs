@@ -355,7 +355,7 @@ impl Segment {
     }
 
     pub(crate) fn is_at(&self, entry: OffsetEntry, header: &BatchHeader) -> bool {
-        self.absolute(entry.relative_offset) == header.last_offset()
+        entry.has_offset_of(header, self.base_offset)
     }
 
     /// Like [`seek`](Self::seek), but slower: verifies every batch and compares it with its neighbours.

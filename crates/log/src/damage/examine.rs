@@ -327,8 +327,7 @@ impl<'a> Walk<'a> {
         let last = self.base_offset.distance_to(header.last_offset());
         self.max_timestamp.include(header);
         while let Some(entry) = self.offsets.next_if(|entry| u64::from(entry.position) <= position) {
-            let is_right = (u64::from(entry.position), u64::from(entry.relative_offset)) == (position, last);
-            self.findings.needs_rewrite |= !is_right;
+            self.findings.needs_rewrite |= !entry.describes(header, position, self.base_offset);
         }
         while let Some(entry) = self.times.next_if(|entry| u64::from(entry.relative_offset) <= last) {
             let has_records = self.max_timestamp != MaxTimestamp::NONE;

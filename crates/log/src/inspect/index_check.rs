@@ -30,7 +30,7 @@ impl OffsetCheck {
             }
             let offset = absolute(self.base_offset, entry.relative_offset);
             let found = batch.header.last_offset();
-            if target == batch.position && offset == found {
+            if entry.describes(&batch.header, batch.position, self.base_offset) {
                 self.entries.accept(entry, report);
                 continue;
             }

@@ -4,12 +4,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use klamm_record::{BatchError, BatchHeader, HEADER_LEN};
-use klamm_types::Offset;
+use klamm_types::{LeaderEpoch, Offset};
 
 use super::{BATCH_BYTES_MAX, ContentKind, InspectError};
 use crate::disk::fs::{LogFile, LogFs, OpenMode, read_up_to_at};
 use crate::error::{Describe as _, StorageError};
-use crate::segment::scan::{BatchScanner, ScanError, Scanned, read_batch};
+use crate::segment::scan::{BatchScanner, BatchSearch, Fit, Promise, ScanError, Scanned, read_batch};
 
 /// A file of batches: a segment, or a snapshot of a metadata log.
 #[derive(Debug)]
@@ -89,7 +89,7 @@ impl SegmentFile {
             file: self,
             scanner: BatchScanner::new(self.file.as_ref(), 0, self.len, BatchScanner::BULK_BUFFER),
             expected,
-            search_budget: self.len.saturating_mul(SEARCH_FACTOR).saturating_add(SEARCH_FLOOR),
+            search: BatchSearch::new(self.file.as_ref(), self.len, Promise::Everything),
         }
     }
 
@@ -106,18 +106,13 @@ impl SegmentFile {
     }
 }
 
-/// How many times the file's length may be read while searching for complete batches. Without a limit, bytes crafted
-/// to look like many large batches could keep the search busy forever.
-const SEARCH_FACTOR: u64 = 4;
-const SEARCH_FLOOR: u64 = 1 << 20;
-
 /// The batches of a file, in order of position.
 pub struct SegmentWalk<'f> {
     file: &'f SegmentFile,
     scanner: BatchScanner<'f>,
     /// The least base offset of the next batch; where damage is, nothing below it counts as a batch.
     expected: Offset,
-    search_budget: u64,
+    search: BatchSearch<'f>,
 }
 
 impl std::fmt::Debug for SegmentWalk<'_> {
@@ -171,53 +166,14 @@ impl SegmentWalk<'_> {
     }
 
     fn damage(&mut self, position: u64, reason: BatchError) -> Result<SegmentItem, StorageError> {
-        let resumes_at = self.find_batch(position + 1).describe("read", &self.file.path)?;
+        // A batch with a wrong leader epoch is shown too, so that the checks can name it.
+        let fit = Fit { expected: self.expected, epoch: LeaderEpoch(i32::MIN), end: None };
+        let found = self.search.first_whole(position + 1, &fit).describe("read", &self.file.path)?;
+        let resumes_at = found.map(|batch| batch.position);
         let file = self.file.file.as_ref();
         let from = resumes_at.unwrap_or(self.file.len);
         self.scanner = BatchScanner::new(file, from, self.file.len, BatchScanner::BULK_BUFFER);
         Ok(SegmentItem::Damage(Damage { position, reason, resumes_at }))
-    }
-
-    /// Looks for the next whole batch with a right checksum, byte by byte.
-    fn find_batch(&mut self, mut position: u64) -> std::io::Result<Option<u64>> {
-        let room = usize::try_from(self.file.len.saturating_sub(position)).unwrap_or(usize::MAX);
-        let mut buffer = vec![0; room.min(BatchScanner::BULK_BUFFER)];
-        while position + HEADER_LEN as u64 <= self.file.len {
-            let read = read_up_to_at(self.file.file.as_ref(), &mut buffer, position)?;
-            let windows = buffer.get(..read).unwrap_or_default().windows(HEADER_LEN);
-            let count = windows.len() as u64;
-            for (at, window) in (position..).zip(windows) {
-                let Ok(header) = BatchHeader::parse(window) else { continue };
-                let batch = Scanned { position: at, header };
-                if self.may_be(&batch) && self.has_right_crc(&batch)? {
-                    return Ok(Some(at));
-                }
-            }
-            if count == 0 {
-                break;
-            }
-            position += count;
-        }
-        Ok(None)
-    }
-
-    fn may_be(&self, batch: &Scanned) -> bool {
-        batch.end() <= self.file.len
-            && batch.header.base_offset() >= self.expected
-            && self.expected.distance_to(batch.header.base_offset()) <= u64::from(u32::MAX)
-    }
-
-    fn has_right_crc(&mut self, batch: &Scanned) -> std::io::Result<bool> {
-        let size = batch.header.size() as u64;
-        let Some(left) = self.search_budget.checked_sub(size) else { return Ok(false) };
-        self.search_budget = left;
-        let file = self.file.file.as_ref();
-        let mut scanner = BatchScanner::new(file, batch.position, batch.end(), BatchScanner::BULK_BUFFER);
-        match scanner.verify_crc(batch) {
-            Ok(()) => Ok(true),
-            Err(ScanError::Damaged { .. }) => Ok(false),
-            Err(ScanError::Io(error)) => Err(error),
-        }
     }
 }
 

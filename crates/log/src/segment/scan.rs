@@ -6,9 +6,13 @@ use klamm_record::{BatchError, BatchHeader, HEADER_LEN};
 
 use crate::disk::fs::{LogFile, read_exact_at, read_up_to_at};
 
+mod fit;
+mod search;
 mod sound;
 
-pub(crate) use sound::{Fit, Promise, Sound, SoundScanner};
+pub(crate) use fit::{Fit, Promise};
+pub(crate) use search::BatchSearch;
+pub(crate) use sound::{Sound, SoundScanner};
 
 /// The start of the bytes that the CRC covers: the attributes.
 const CRC_START: usize = 21;

@@ -1,5 +1,6 @@
 //! The entries of the three indexes, in Kafka's on-disk forms. All numbers are big-endian.
 
+use klamm_record::BatchHeader;
 use klamm_types::{Offset, ProducerId, Timestamp};
 
 use super::IndexEntry;
@@ -34,6 +35,18 @@ pub struct AbortedTxn {
     pub last_offset: Offset,
     /// The last stable offset once it was aborted.
     pub last_stable_offset: Offset,
+}
+
+impl OffsetEntry {
+    /// Whether the entry has the last offset of this batch, in a segment that begins at `base_offset`.
+    pub(crate) fn has_offset_of(self, header: &BatchHeader, base_offset: Offset) -> bool {
+        base_offset.0.saturating_add(i64::from(self.relative_offset)) == header.last_offset().0
+    }
+
+    /// Whether the entry is right for the batch at `position`. The node and `log verify` both judge an index by this.
+    pub(crate) fn describes(self, header: &BatchHeader, position: u64, base_offset: Offset) -> bool {
+        u64::from(self.position) == position && self.has_offset_of(header, base_offset)
+    }
 }
 
 impl IndexEntry for OffsetEntry {
