@@ -1,8 +1,8 @@
 //! The settings of a topic with Kafka's names (version 4.4), typed and validated.
 //!
 //! The table in [`definitions`] has the name, type, default, bounds, description and broker synonyms of every
-//! setting. A [`LogConfig`] has the effective values for a partition. The broker derives it from its own properties
-//! and the topic's overrides, and shares it between partitions in an `Arc`.
+//! setting. A [`LogConfig`] has the effective values for a partition. The broker derives it from its own
+//! properties and the topic's overrides, and shares it between partitions in an `Arc`.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -49,7 +49,8 @@ pub struct LogConfig {
     pub leader_throttled_replicas: ThrottledReplicas,
     /// `max.compaction.lag.ms`: age at which a record must have been considered for compaction, from 1.
     pub max_compaction_lag_ms: i64,
-    /// `max.decompressed.message.bytes`: the largest record in a compressed batch after decompression, from 1.
+    /// `max.decompressed.message.bytes`: the largest record in a compressed batch after decompression, from
+    /// 1.
     pub max_decompressed_message_bytes: u32,
     /// `max.message.bytes`: largest batch, its header included, that a producer may append.
     pub max_message_bytes: u32,
@@ -59,7 +60,8 @@ pub struct LogConfig {
     pub message_timestamp_before_max_ms: i64,
     /// `message.timestamp.type`: producer time or broker time.
     pub message_timestamp_type: TimestampType,
-    /// `min.cleanable.dirty.ratio`: part of the log that must be uncompacted before compaction starts, 0 to 1.
+    /// `min.cleanable.dirty.ratio`: part of the log that must be uncompacted before compaction starts, 0 to
+    /// 1.
     pub min_cleanable_dirty_ratio: f64,
     /// `min.compaction.lag.ms`: age below which a record is not compacted, from 0.
     pub min_compaction_lag_ms: i64,
@@ -85,7 +87,8 @@ pub struct LogConfig {
     pub segment_ms: i64,
     /// `unclean.leader.election.enable`: whether a replica that lacks acknowledged records may lead.
     pub unclean_leader_election: bool,
-    /// `write.caching` (ours): acknowledge records that are in the page cache, as Kafka does, instead of on the disk.
+    /// `write.caching` (ours): acknowledge records that are in the page cache, as Kafka does, instead of on
+    /// the disk.
     pub write_caching: bool,
 }
 
@@ -207,9 +210,9 @@ impl Default for LogConfig {
 }
 
 impl LogConfig {
-    /// Applies a topic's own settings to `base`. If a name occurs twice, the last value applies. Invalid values are
-    /// left out, as are both compaction lags if they contradict each other. Also returns the errors; such values
-    /// should have been rejected when they were set.
+    /// Applies a topic's own settings to `base`. If a name occurs twice, the last value applies. Invalid
+    /// values are left out, as are both compaction lags if they contradict each other. Also returns the
+    /// errors; such values should have been rejected when they were set.
     pub fn from_overrides<'a>(
         base: &Self,
         overrides: impl IntoIterator<Item = (&'a str, &'a str)>,
@@ -275,8 +278,8 @@ impl LogConfig {
         errors.into_iter().next().map_or(Ok(config), Err)
     }
 
-    /// Like [`from_broker_properties`](Self::from_broker_properties), for properties that are already in force:
-    /// invalid ones are left out, as in [`from_overrides`](Self::from_overrides).
+    /// Like [`from_broker_properties`](Self::from_broker_properties), for properties that are already in
+    /// force: invalid ones are left out, as in [`from_overrides`](Self::from_overrides).
     pub fn from_kept_broker_properties(properties: &BTreeMap<String, String>) -> (Self, Vec<ConfigError>) {
         let (mut config, mut errors) = (Self::default(), Vec::new());
         for def in definitions() {
@@ -301,8 +304,8 @@ impl LogConfig {
         Ok(())
     }
 
-    /// After how many milliseconds a segment is sealed: in a compacted topic no later than its records have to be looked
-    /// at, as the active segment is not compacted.
+    /// After how many milliseconds a segment is sealed: in a compacted topic no later than its records have
+    /// to be looked at, as the active segment is not compacted.
     pub fn segment_ms_max(&self) -> i64 {
         match self.cleanup_policy.compact {
             true => self.segment_ms.min(self.max_compaction_lag_ms),

@@ -1,15 +1,41 @@
 //! Finds damage in a log, keeps it from readers, and repairs it from other replicas.
 //!
 //! ```text
-//!   opening, by the segment list ──┐
-//!   a read that fails its check ───┼─▶ examine the segment ─▶ damaged ranges ─▶ copy from peers ─▶ swap
-//!   the scrub ─────────────────────┘
+//!   a read fails its check ────────┐
+//!   a file differs from the list ──┼─▶ examine the segment ─▶ damaged ranges ─▶ copy from peers ─▶ swap
+//!   the scrub reaches the segment ─┘
 //! ```
+//!
+//! # The way of a damaged batch
+//! 1. **A check fails.** A read verifies the batches that it serves ([`checked_read`]). It ends before an
+//!    invalid batch, or fails if that batch is its first, and it marks the segment as *suspect*. Compaction,
+//!    an export and a replay of the producers do the same. When a log is opened, every segment that differs
+//!    from the [`segment_list`] is suspect ([`opening`]), and [recovery](crate::recovery) reports the damage
+//!    in the tail.
+//! 2. **The segment is examined.** The broker sees [`LogReader::has_suspects`] and calls
+//!    [`Log::examine_suspects`](crate::Log::examine_suspects), which reads the whole segment ([`examine`]).
+//!    The [`scrub`] examines every segment in turn, without a suspicion. The result is the ranges of offsets
+//!    that cannot be read. If only an index is wrong, there is no range, and the segment is marked for a
+//!    rewrite.
+//! 3. **The ranges are recorded,** in memory ([`known`]) and in the segment list. Reads of these offsets now
+//!    fail with [`ReadError::Damaged`](crate::ReadError::Damaged). The other offsets stay readable, unless
+//!    the damage may hide the marker of their transaction ([`transactions`]) or their tombstone
+//!    ([`outdated`]). Nothing is truncated.
+//! 4. **A copy is written.** The broker sees [`LogReader::needs_repair`] and calls
+//!    [`Log::repair`](crate::Log::repair) with a [`RepairSource`], through which the log reads from the other
+//!    replicas. The [`repair`] rolls the segment if it is the active one. It then writes a new segment from
+//!    the sound batches of the old one and from those of the peers ([`copy`]). A compacted log is copied
+//!    whole. If no replica has the batch, the range stays, until an operator accepts the loss.
+//! 5. **The copy replaces the segment,** by the same renames as after a compaction, and the range is dropped.
+//!    If the producers were replayed across the damage, they are replayed again ([`transactions`]).
+//!
+//! Two kinds of damage have right checksums. A segment may be a file of another log ([`fingerprint`]), and a
+//! compacted log may have missed the marker of a transaction ([`markers`]).
 //!
 //! # Invariants
 //! - `lost-file-keeps-log-start`: a lost file never raises the log start.
-//! - `reads-are-checked`: a read below the recovery point or in a sealed segment returns only checked batches, and
-//!   skips none.
+//! - `reads-are-checked`: a read below the recovery point or in a sealed segment returns only checked
+//!   batches, and skips none.
 //! - `repair-is-atomic`: repair replaces a segment only by a complete and durable copy.
 
 mod checked_read;
@@ -43,7 +69,7 @@ use crate::read::reader::LogReader;
 use crate::segment::floor_segment;
 
 impl LogReader {
-    /// Has the segment with `offset` examined, because a reader has found invalid bytes there.
+    /// Marks the segment with `offset` as suspect, because a reader has found invalid bytes there.
     pub fn suspect(&self, offset: Offset) {
         let segments = self.segments();
         segments[floor_segment(&segments, offset)].condition.suspect();
@@ -60,7 +86,8 @@ impl LogReader {
             || self.segments.read().iter().any(|segment| segment.condition.needs_rewrite())
     }
 
-    /// Whether the leader epochs were rebuilt since the last call. A copy of them is wrong then.
+    /// Whether the leader epochs were rebuilt since the last call. The caller must then replace its copy of
+    /// them.
     pub fn take_rebuilt_epochs(&self) -> bool {
         self.damage.take_rebuilt_epochs()
     }
@@ -75,7 +102,8 @@ impl LogReader {
         self.damage.replace_in(start..end, found, self.local_start_offset());
     }
 
-    /// Adds the damage that a replay has found to the known one. The log must not have been truncated since.
+    /// Adds the batches that a replay of the producers has skipped to the known damage. The log must not have
+    /// been truncated since the replay.
     pub(crate) fn note_skipped(&self, replayed: &Replayed) {
         let segments = self.segments();
         for &DamagedRange { start, end } in &replayed.damage {
@@ -88,7 +116,8 @@ impl LogReader {
         }
     }
 
-    /// Notes that the producer state was replayed from `from` on. It is incomplete if there is damage after that.
+    /// Records that the producer state was replayed from `from` on. The state is incomplete if there is
+    /// damage after that offset.
     pub(crate) fn note_replay(&self, from: Offset) {
         if self.is_damaged_in(from, self.log_end_offset()) {
             self.damage.mark_incomplete(from);

@@ -23,8 +23,8 @@ pub struct StorageError {
 }
 
 impl StorageError {
-    /// Whether something ran out: room on the disk, open files, memory. Nothing is broken; the operation may succeed
-    /// once there is some again.
+    /// Whether something ran out: room on the disk, open files, memory. Nothing is broken; the operation may
+    /// succeed once there is some again.
     pub fn is_full(&self) -> bool {
         let shortages = [Errno::NOSPC, Errno::DQUOT, Errno::MFILE, Errno::NFILE, Errno::NOMEM];
         let kind = matches!(self.source.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded);
@@ -58,8 +58,8 @@ pub struct DirOffline {
 }
 
 /// Why [`Log::append_as_leader`](crate::Log::append_as_leader) or
-/// [`append_as_follower`](crate::Log::append_as_follower) rejected records. Nothing was appended, unless the variant
-/// says otherwise.
+/// [`append_as_follower`](crate::Log::append_as_follower) rejected records. Nothing was appended, unless the
+/// variant says otherwise.
 #[derive(Debug, thiserror::Error)]
 pub enum AppendError {
     /// A batch breaks a rule.
@@ -106,7 +106,8 @@ pub enum AppendError {
     /// The disk is full. The log is as before; the same append may succeed once there is room.
     #[error("the disk is full: {0}")]
     Full(#[source] StorageError),
-    /// The disk failed. The directory is out of service, and the content of the file after the log end is unknown.
+    /// The disk failed. The directory is out of service, and the content of the file after the log end is
+    /// unknown.
     #[error(transparent)]
     Storage(StorageError),
     /// The directory was taken out of service before (`KAFKA_STORAGE_ERROR`).
@@ -138,10 +139,12 @@ pub enum ProducerError {
         /// The sequence that would continue.
         expected: i32,
     },
-    /// The batch has a sequence of a transaction that has ended. Its producer needs a new epoch (`UNKNOWN_PRODUCER_ID`).
+    /// The batch has a sequence of a transaction that has ended. Its producer needs a new epoch
+    /// (`UNKNOWN_PRODUCER_ID`).
     #[error("producer {producer_id} sent sequence {sequence}, which it has used in an earlier transaction")]
     SequenceReused { producer_id: ProducerId, sequence: i32 },
-    /// The producer's last batches may be among damaged records. It can retry until the repair (`KAFKA_STORAGE_ERROR`).
+    /// The producer's last batches may be among damaged records. It can retry until the repair
+    /// (`KAFKA_STORAGE_ERROR`).
     #[error("the last batches of producer {producer_id} are not known until damaged records are repaired")]
     HiddenByDamage { producer_id: ProducerId },
     /// A record outside a transaction came while the producer has one open (`INVALID_TXN_STATE`).

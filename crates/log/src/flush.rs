@@ -1,9 +1,10 @@
 //! Making appended records durable.
 //!
-//! Appending and flushing are separate. A flush reads the log end, syncs every file with bytes below it, and then
-//! publishes that end as the *flushed end offset*. Before that it also syncs the names of new files, the leader
-//! epochs, and the producer snapshots at segment starts. Small flushes may use the journal instead
-//! ([`group_flush`](crate::flush::group_flush)) if they have no such work, or only leader epochs, which they leave to a later flush.
+//! Appending and flushing are separate. A flush reads the log end, syncs every file with bytes below it, and
+//! then publishes that end as the *flushed end offset*. Before that it also syncs the names of new files, the
+//! leader epochs, and the producer snapshots at segment starts. Small flushes may use the journal instead
+//! ([`group_flush`](crate::flush::group_flush)) if they have no such work, or only leader epochs, which they
+//! leave to a later flush.
 
 pub(crate) mod flusher;
 pub(crate) mod group_flush;
@@ -32,7 +33,8 @@ use crate::segment::Segment;
 use crate::write::writer::LogWriter;
 
 impl Log {
-    /// Makes everything appended before this call durable in the log's own files, and returns the flushed end offset.
+    /// Makes everything appended before this call durable in the log's own files, and returns the flushed end
+    /// offset.
     ///
     /// # Errors
     /// The disk's errors; the directory is then out of service, and the flushed end offset has not moved.
@@ -150,8 +152,9 @@ impl LogFlusher<'_> {
         self.log_end_offset() <= self.flushed_end_offset() && !self.flush.lock().is_urgent()
     }
 
-    /// What a flush through the journal would copy now: the active segment from the returned position on. Also returns
-    /// the state after that flush. `None` if the flush is too large for the journal, or must sync other files too.
+    /// What a flush through the journal would copy now: the active segment from the returned position on.
+    /// Also returns the state after that flush. `None` if the flush is too large for the journal, or must
+    /// sync other files too.
     pub(crate) fn journal_range(&self) -> Option<(Arc<Segment>, u64, FlushedTail)> {
         let limits = *self.flush.journal.read().as_ref()?.limits();
         let unflushed = self.flush.lock();
@@ -177,13 +180,13 @@ impl LogFlusher<'_> {
         (end, work, active)
     }
 
-    /// Syncs the files of a flush. Returns the sealed segments whose indexes did not fit on the disk: their records
-    /// are durable, but the recovery point must stay below them.
+    /// Syncs the files of a flush. Returns the sealed segments whose indexes did not fit on the disk: their
+    /// records are durable, but the recovery point must stay below them.
     fn sync_all(&self, work: &Unflushed, active: &Segment) -> Result<Vec<Arc<Segment>>, LogError> {
         self.dir.log_dir().check()?;
         for (offset, bytes) in &work.snapshots {
-            // Never synced: a snapshot that did not survive, or found no room, only makes recovery start from an
-            // older one.
+            // Never synced: a snapshot that did not survive, or found no room, only makes recovery start from
+            // an older one.
             let path = self.dir.file(&segment_file_name(*offset, FileKind::Snapshot));
             let written = write_file(self.dir.fs(), &path, bytes).describe("write", &path);
             self.dir.note_changed(*offset, FileKind::Snapshot);
@@ -214,8 +217,8 @@ impl LogFlusher<'_> {
             }
         }
         active.sync(false)?;
-        // The first flush of a segment also makes its file name durable. (Sealed segments that were never flushed are
-        // after the flushed end, too.)
+        // The first flush of a segment also makes its file name durable. (Sealed segments that were never
+        // flushed are after the flushed end, too.)
         let new_segment = self.flushed_end_offset() <= active.base_offset();
         if new_segment || work.created.is_some() || work.epochs_changed {
             self.dir.sync()?;
@@ -226,8 +229,8 @@ impl LogFlusher<'_> {
         Ok(postponed)
     }
 
-    /// After a failed flush: on a full disk the work is still to be done, and nothing was lost. Any other failure
-    /// ends the directory's service.
+    /// After a failed flush: on a full disk the work is still to be done, and nothing was lost. Any other
+    /// failure ends the directory's service.
     fn give_back(&self, work: Unflushed, error: LogError) -> LogError {
         let error = match error {
             LogError::Storage(error) if !error.is_full() => LogError::Storage(self.dir.log_dir().fail(error)),

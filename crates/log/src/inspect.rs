@@ -1,15 +1,16 @@
 //! Reads a log's files without opening the log: for tools that show and check them.
 //!
 //! This module never writes, renames, removes, locks or recovers files. For any content it returns an item, a
-//! [`Finding`] or a typed error, and never panics. A segment is read through one buffer. Memory is limited to one
-//! batch ([`BATCH_BYTES_MAX`]) with its decompressed records ([`DECOMPRESSED_BYTES_MAX`]), or one producer snapshot
-//! ([`STATE_FILE_BYTES_MAX`]).
+//! [`Finding`] or a typed error, and never panics. A segment is read through one buffer. Memory is limited to
+//! one batch ([`BATCH_BYTES_MAX`]) with its decompressed records ([`DECOMPRESSED_BYTES_MAX`]), or one
+//! producer snapshot ([`STATE_FILE_BYTES_MAX`]).
 //!
 //! - [`ContentKind`] derives the content of a file from its name;
 //! - [`SegmentFile`] walks batches, [`IndexFile`] index entries, [`read_state`] reads the small files;
 //! - [`verify`] checks all files of a partition, or of a whole log directory, against each other.
 //!
-//! The files should not change meanwhile: if a broker writes them, the newest part may look like a torn write.
+//! The files should not change meanwhile: if a broker writes them, the newest part may look like a torn
+//! write.
 
 mod entries;
 mod finding;

@@ -1,17 +1,21 @@
 //! Segmented storage: the log of a partition, and of the metadata quorum.
 //!
-//! **For:** storing batches durably and in order, and finding them by offset or time, in Kafka's on-disk formats.
+//! **For:** storing batches durably and in order, and finding them by offset or time, in Kafka's on-disk
+//! formats.
 //!
-//! **Not for:** deciding which replica leads, what is committed, or which topics exist. Nothing here is asynchronous.
+//! **Not for:** deciding which replica leads, what is committed, or which topics exist. Nothing here is
+//! asynchronous.
 //!
-//! **Called by:** the broker (partitions), the controller (the Raft log), the tools. **Calls:** `klamm-types`,
-//! `klamm-record`, and the disk through [`fs::LogFs`] alone.
+//! **Called by:** the broker (partitions), the controller (the Raft log), the tools. **Calls:**
+//! `klamm-types`, `klamm-record`, and the disk through [`fs::LogFs`] alone.
 //!
 //! Start at [`Log`]; its picture names the offsets. [`LogManager`] manages many logs in several directories.
 //!
 //! # Invariants
-//! - `offsets-in-order`: log start <= high watermark <= log end; flushed end <= log end; recovery point <= flushed end.
-//! - `epoch-history-in-order`: the leader epochs are strictly increasing, and agree with those of the batches.
+//! - `offsets-in-order`: log start <= high watermark <= log end; flushed end <= log end; recovery point <=
+//!   flushed end.
+//! - `epoch-history-in-order`: the leader epochs are strictly increasing, and agree with those of the
+//!   batches.
 //! - A crash loses nothing below [`LogOffsets::flushed_end_offset`].
 //! - A directory with a failed write or sync accepts no more writes.
 //! - Damage below the flush point is reported, never truncated. It raises no log start and is not served; see

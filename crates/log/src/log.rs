@@ -31,21 +31,22 @@ use crate::write::writer::{LogWriter, WriterState};
 ///                      | committed  | uncommitted      |                 | lost in a power cut
 /// ```
 ///
-/// Invariants (`offsets-in-order`): `log start <= last stable <= high watermark <= log end` and `flushed end <= log
-/// end`. An offset is never reused for another record within the same leader epoch history, even after a truncation and
-/// new appends.
+/// Invariants (`offsets-in-order`): `log start <= last stable <= high watermark <= log end` and
+/// `flushed end <= log end`. An offset is never reused for another record within the same leader epoch
+/// history, even after a truncation and new appends.
 ///
 /// # What a returned call promises
-/// - [`append_as_leader`](Self::append_as_leader), [`append_as_follower`](Self::append_as_follower): the records are
-///   readable up to the log end. Nothing is durable yet.
+/// - [`append_as_leader`](Self::append_as_leader), [`append_as_follower`](Self::append_as_follower): the
+///   records are readable up to the log end. Nothing is durable yet.
 /// - [`flush`](Self::flush): everything appended before the call is durable, and
 ///   [`flushed_end_offset`](crate::LogOffsets::flushed_end_offset) covers it.
 /// - [`truncate_to`](Self::truncate_to): the records are removed durably.
 ///
-/// One lock serialises appends, truncations and other changes. Readers never take it, so that reads and writes do not
-/// block each other.
+/// One lock serialises appends, truncations and other changes. Readers never take it, so that reads and
+/// writes do not block each other.
 ///
-/// A log dereferences to its [`LogReader`], which has all read-only methods. Changes are made by its `LogWriter`.
+/// A log dereferences to its [`LogReader`], which has all read-only methods. Changes are made by its
+/// `LogWriter`.
 #[derive(Debug)]
 pub struct Log {
     reader: Arc<LogReader>,
@@ -54,8 +55,8 @@ pub struct Log {
     pub(crate) moved_queues: Mutex<Option<Arc<Queues<Self>>>>,
     /// Segments are removed only if they are below the log start.
     keeps_all: AtomicBool,
-    /// Compaction and repair hold this lock, because they write files of the same names. Its value is the offset
-    /// for which the last repair found no copy.
+    /// Compaction and repair hold this lock, because they write files of the same names. Its value is the
+    /// offset for which the last repair found no copy.
     pub(crate) rewriting: Mutex<Option<Offset>>,
     writer: Mutex<WriterState>,
 }
@@ -155,8 +156,8 @@ impl Log {
         *self.reader.config.write() = config;
     }
 
-    /// Enables or disables deletion by age and size; initially enabled. It must be disabled in a follower's log,
-    /// whose start only follows that of its leader.
+    /// Enables or disables deletion by age and size; initially enabled. It must be disabled in a follower's
+    /// log, whose start only follows that of its leader.
     pub fn set_retention(&self, is_on: bool) {
         self.keeps_all.store(!is_on, Ordering::Relaxed);
     }
@@ -181,11 +182,12 @@ impl Log {
         true
     }
 
-    /// Records that `epoch` starts at the log end. A new leader must do this before its first append, even if it
-    /// never appends (KAFKA-7415). Returns whether the epoch is new.
+    /// Records that `epoch` starts at the log end. A new leader must do this before its first append, even if
+    /// it never appends (KAFKA-7415). Returns whether the epoch is new.
     ///
-    /// The epoch stays in memory until it has a batch, since an empty epoch matters only while its leader lives.
-    /// Otherwise a starting broker would write a file for each of its partitions before serving the first one.
+    /// The epoch stays in memory until it has a batch, since an empty epoch matters only while its leader
+    /// lives. Otherwise a starting broker would write a file for each of its partitions before serving the
+    /// first one.
     pub fn assign_epoch_start(&self, epoch: LeaderEpoch) -> bool {
         let mut writer = self.writer();
         let mut epochs = self.epochs.write();

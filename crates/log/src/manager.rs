@@ -91,8 +91,8 @@ impl ManagerOptions {
     }
 }
 
-/// Keeps the logs of a node: opens, creates and deletes them, flushes and checkpoints them, and applies retention.
-/// A directory that fails takes its logs out of service and leaves the others alone.
+/// Keeps the logs of a node: opens, creates and deletes them, flushes and checkpoints them, and applies
+/// retention. A directory that fails takes its logs out of service and leaves the others alone.
 #[derive(Debug)]
 pub struct LogManager {
     fs: Arc<dyn LogFs>,
@@ -119,14 +119,14 @@ struct ManagedDir {
     schedule: Mutex<Schedule>,
     /// How many logs it has. Counting them for each new log would make the creation of many quadratic.
     log_count: AtomicUsize,
-    /// Partitions that have a directory here and no open log. Their files and their checkpoint entries are left
-    /// unchanged.
+    /// Partitions that have a directory here and no open log. Their files and their checkpoint entries are
+    /// left unchanged.
     unopened: BTreeSet<TopicPartition>,
-    /// Partitions that are being switched to or from this directory. Their checkpoint entries are kept, since a crash
-    /// may leave their logs here.
+    /// Partitions that are being switched to or from this directory. Their checkpoint entries are kept, since
+    /// a crash may leave their logs here.
     switching: Mutex<BTreeSet<TopicPartition>>,
-    /// The recovery points are lost, and at least one log could not be given a new one. None is written, so that the
-    /// next start finds them lost, too.
+    /// The recovery points are lost, and at least one log could not be given a new one. None is written, so
+    /// that the next start finds them lost, too.
     points_lost: bool,
     /// Held as long as the manager exists.
     _lock: Lock,
@@ -156,8 +156,8 @@ pub enum ManagerError {
     /// The partition has a log already.
     #[error("partition {0} has a log already")]
     Exists(TopicPartition),
-    /// The partition has files in a directory but no open log: opening it at the start failed, or its creation was
-    /// interrupted. The files are left alone, and an operator must look at them.
+    /// The partition has files in a directory but no open log: opening it at the start failed, or its
+    /// creation was interrupted. The files are left alone, and an operator must look at them.
     #[error("partition {partition} has files in {path} that belong to no open log")]
     Occupied { partition: TopicPartition, path: PathBuf },
     /// The partition has no log here.
@@ -187,7 +187,8 @@ impl LogManager {
         self.managed(log.log_dir()).map(|dir| dir.flusher.queue())
     }
 
-    /// The directories that the manager started with, each with the failure that took it out of service, if any.
+    /// The directories that the manager started with, each with the failure that took it out of service, if
+    /// any.
     pub fn directories(&self) -> Vec<(&Arc<LogDir>, Result<(), DirOffline>)> {
         self.dirs.iter().map(|managed| (&managed.dir, managed.dir.check())).collect()
     }
@@ -200,7 +201,8 @@ impl LogManager {
     /// Makes the log of a new partition, in the directory in service that has the fewest.
     ///
     /// # Errors
-    /// [`ManagerError::Exists`]; [`ManagerError::Occupied`]; [`ManagerError::NoDirectory`]; the disk's errors.
+    /// [`ManagerError::Exists`]; [`ManagerError::Occupied`]; [`ManagerError::NoDirectory`]; the disk's
+    /// errors.
     pub fn create(
         &self,
         partition: &TopicPartition,
@@ -241,8 +243,8 @@ impl LogManager {
             now,
         });
         let (log, _) = opened.inspect_err(|_| {
-            // Remove the incomplete log, which would block the next attempt. If that fails, the next attempt is
-            // rejected.
+            // Remove the incomplete log, which would block the next attempt. If that fails, the next attempt
+            // is rejected.
             let path = managed.dir.path().join(partition.to_string());
             let _ = deletion::remove_dir_all(self.fs.as_ref(), &path);
         })?;
@@ -253,9 +255,9 @@ impl LogManager {
         Ok(log)
     }
 
-    /// Makes sure that the checkpoints' offsets of a deleted `partition` are not applied to a new one of the same
-    /// name. If there are any, removes those of all deleted partitions at once, so that the next creations need no
-    /// write.
+    /// Makes sure that the checkpoints' offsets of a deleted `partition` are not applied to a new one of the
+    /// same name. If there are any, removes those of all deleted partitions at once, so that the next
+    /// creations need no write.
     fn forget_deleted(&self, managed: &ManagedDir, partition: &TopicPartition) -> Result<(), LogError> {
         managed.dir.forget_offsets(|stored| {
             if !stored.0.contains_key(partition) {
@@ -274,7 +276,8 @@ impl LogManager {
             let path = managed.dir.path().join(partition.to_string());
             let is_occupied = match managed.dir.check() {
                 _ if managed.unopened.contains(partition) => true,
-                // The call may hang. As in a failed directory, only the remains of an interrupted creation are missed.
+                // The call may hang. As in a failed directory, only the remains of an interrupted creation
+                // are missed.
                 Ok(()) if managed.dir.is_avoided() && self.dirs.len() > 1 => false,
                 Ok(()) => match self.fs.list(&path) {
                     Err(e) if e.kind() == io::ErrorKind::NotFound => false,
@@ -304,9 +307,9 @@ impl LogManager {
         }
     }
 
-    /// Flushes and closes all logs, and writes a clean-shutdown marker with `broker_epoch` to each directory without
-    /// errors, which then needs no recovery. A directory with a log that could not be opened gets none. The logs must
-    /// not be used any more.
+    /// Flushes and closes all logs, and writes a clean-shutdown marker with `broker_epoch` to each directory
+    /// without errors, which then needs no recovery. A directory with a log that could not be opened gets
+    /// none. The logs must not be used any more.
     ///
     /// # Errors
     /// The first error; all other logs are closed nevertheless.
@@ -315,7 +318,8 @@ impl LogManager {
     }
 
     /// Like [`shut_down`](Self::shut_down), for a manager with other references. Its logs must not be used
-    /// afterwards: records appended after this call may be lost although the directory is marked as cleanly closed.
+    /// afterwards: records appended after this call may be lost although the directory is marked as cleanly
+    /// closed.
     pub fn close(&self, broker_epoch: BrokerEpoch) -> Result<(), LogError> {
         let mut result = Ok(());
         for managed in &self.dirs {
@@ -347,8 +351,8 @@ impl LogManager {
     }
 
     /// Records the ids of all directories in each of them, so that a later start detects a replaced one: see
-    /// [`StartReport::lacks_dir`]. Call this only after the result of this start has been reported to the controller.
-    /// Directories that are not in service stay recorded. Writes nothing if nothing changed.
+    /// [`StartReport::lacks_dir`]. Call this only after the result of this start has been reported to the
+    /// controller. Directories that are not in service stay recorded. Writes nothing if nothing changed.
     ///
     /// # Errors
     /// The first error; the other directories are written nevertheless. The caller must retry.
@@ -403,7 +407,7 @@ impl LogManager {
 #[derive(Debug)]
 pub struct LogStart {
     pub partition: TopicPartition,
-    /// The recovery report, or why the log could not be opened. Such a log is left alone, and its directory stays in
-    /// service unless the disk failed.
+    /// The recovery report, or why the log could not be opened. Such a log is left alone, and its directory
+    /// stays in service unless the disk failed.
     pub result: Result<RecoveryReport, LogError>,
 }

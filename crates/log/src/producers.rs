@@ -1,8 +1,8 @@
 //! The producer state of a partition, for idempotence and transactions (KIP-98, KIP-360, KIP-890).
 //!
-//! The state is derived from the batches of the log: replaying them from a [snapshot](snapshot) rebuilds it. A
-//! producer takes a fixed amount of memory ([`ProducerEntry`], about 200 bytes including the map). Their number is
-//! limited: above the limit, those that have been idle longest are removed as if expired.
+//! The state is derived from the batches of the log: replaying them from a [snapshot](snapshot) rebuilds it.
+//! A producer takes a fixed amount of memory ([`ProducerEntry`], about 200 bytes including the map). Their
+//! number is limited: above the limit, those that have been idle longest are removed as if expired.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -25,7 +25,8 @@ pub use verification::TransactionGuard;
 /// The batches from which the state of the log's producers can be rebuilt if everything else is lost.
 #[derive(Debug, Default)]
 pub(crate) struct ActiveProducers {
-    /// The last offsets of the remembered batches. Sequences cannot identify them, because coordinators reuse these.
+    /// The last offsets of the remembered batches. Sequences cannot identify them, because coordinators reuse
+    /// these.
     pub(crate) batches: HashSet<Offset>,
     /// The epochs of producers without a remembered batch, which only a marker records.
     pub(crate) epochs: HashMap<ProducerId, ProducerEpoch>,
@@ -89,8 +90,8 @@ impl Producers {
         self.entries.is_empty()
     }
 
-    /// Checks that the producer has written after `damage_end`, or begins a new sequence. Otherwise damage may hide batches
-    /// of which this one is the retry or the successor.
+    /// Checks that the producer has written after `damage_end`, or begins a new sequence. Otherwise damage
+    /// may hide batches of which this one is the retry or the successor.
     pub(crate) fn check_known_after(
         &self,
         batch: &BatchHeader,
@@ -152,8 +153,9 @@ impl Producers {
         Ok(SequenceCheck::New)
     }
 
-    /// Checks that a batch of a transaction does not have the sequence of one in an ended transaction, of which it would
-    /// look like a duplicate. librdkafka uses a sequence again if it has aborted without the response to its batch.
+    /// Checks that a batch of a transaction does not have the sequence of one in an ended transaction, of
+    /// which it would look like a duplicate. librdkafka uses a sequence again if it has aborted without the
+    /// response to its batch.
     pub(crate) fn check_not_reused(&self, batch: &BatchHeader) -> Result<(), ProducerError> {
         let producer_id = batch.producer_id();
         let sequence = batch.base_sequence();
@@ -166,7 +168,8 @@ impl Producers {
         }
     }
 
-    /// Checks that no newer incarnation of the producer has written. A coordinator's batches have no sequence to check.
+    /// Checks that no newer incarnation of the producer has written. A coordinator's batches have no sequence
+    /// to check.
     pub(crate) fn check_epoch(&self, batch: &BatchHeader) -> Result<(), ProducerError> {
         let (producer_id, epoch) = (batch.producer_id(), batch.producer_epoch());
         match self.entries.get(&producer_id) {
@@ -177,8 +180,8 @@ impl Producers {
         }
     }
 
-    /// Called before a producer writes to a transaction. `None` if it has already written to it. Otherwise the caller
-    /// must ask its coordinator first and pass the guard with the write.
+    /// Called before a producer writes to a transaction. `None` if it has already written to it. Otherwise
+    /// the caller must ask its coordinator first and pass the guard with the write.
     pub(crate) fn begin_transaction(
         &mut self,
         producer_id: ProducerId,
@@ -193,7 +196,8 @@ impl Producers {
         }
     }
 
-    /// Checks that a batch belongs to an open transaction, or is the first of one that its coordinator has confirmed.
+    /// Checks that a batch belongs to an open transaction, or is the first of one that its coordinator has
+    /// confirmed.
     pub(crate) fn check_transaction(
         &self,
         batch: &BatchHeader,
@@ -209,8 +213,8 @@ impl Producers {
         Err(ProducerError::TransactionNotOpen { producer_id })
     }
 
-    /// Checks a transaction marker before it is appended. With `bumps_epoch` the producer gets a new epoch for each
-    /// transaction, and the marker has that of the next one (KIP-890).
+    /// Checks a transaction marker before it is appended. With `bumps_epoch` the producer gets a new epoch
+    /// for each transaction, and the marker has that of the next one (KIP-890).
     pub(crate) fn check_marker(
         &mut self,
         batch: &BatchHeader,
@@ -297,8 +301,8 @@ impl Producers {
         self.open.range(..end).filter_map(describe).collect()
     }
 
-    /// Removes ended transactions whose marker is below `high_watermark`, since their result is final. Returns
-    /// whether there were any.
+    /// Removes ended transactions whose marker is below `high_watermark`, since their result is final.
+    /// Returns whether there were any.
     pub(crate) fn on_high_watermark(&mut self, high_watermark: Offset) -> bool {
         let before = self.unreplicated.len();
         if before > 0 {

@@ -30,8 +30,8 @@ pub enum FetchIsolation {
     LastStable,
 }
 
-/// Complete batches as stored in a segment's file. Only the last one may be cut off, if it exceeds the size limit and
-/// is not the first.
+/// Complete batches as stored in a segment's file. Only the last one may be cut off, if it exceeds the size
+/// limit and is not the first.
 #[derive(Clone, Debug)]
 pub struct LogSlice {
     file: Arc<dyn LogFile>,
@@ -65,8 +65,8 @@ impl LogSlice {
         self.len == 0
     }
 
-    /// Reads the bytes into `buffer`, replacing its content. Returns fewer bytes than [`len`](Self::len) only if the
-    /// log has been truncated since.
+    /// Reads the bytes into `buffer`, replacing its content. Returns fewer bytes than [`len`](Self::len) only
+    /// if the log has been truncated since.
     pub fn read_into(&self, buffer: &mut Vec<u8>) -> Result<(), ReadError> {
         buffer.resize(self.len, 0);
         let read = read_up_to_at(self.file.as_ref(), buffer, self.position);
@@ -95,21 +95,22 @@ pub struct ReadOutcome {
     pub last_stable_offset: Offset,
     /// The log end at the time of the read.
     pub log_end_offset: Offset,
-    /// Under [`FetchIsolation::LastStable`]: the aborted transactions that the slice may have records of, by their
-    /// first offset. Readers skip those records.
+    /// Under [`FetchIsolation::LastStable`]: the aborted transactions that the slice may have records of, by
+    /// their first offset. Readers skip those records.
     pub aborted: Vec<AbortedTxn>,
 }
 
 impl LogReader {
-    /// Reads from the batch that contains `offset` on, within one segment: at least one complete batch if there is
-    /// one, whatever its size, and otherwise at most `bytes_max` bytes.
+    /// Reads from the batch that contains `offset` on, within one segment: at least one complete batch if
+    /// there is one, whatever its size, and otherwise at most `bytes_max` bytes.
     ///
-    /// All offsets in the result are of the same instant, and the slice does not exceed them. Batches in sealed segments
-    /// or below the recovery point are read and checked first; the slice ends before a damaged one.
+    /// All offsets in the result are of the same instant, and the slice does not exceed them. Batches in
+    /// sealed segments or below the recovery point are read and checked first; the slice ends before a
+    /// damaged one.
     ///
     /// # Errors
-    /// [`ReadError::OutOfRange`] outside the log; [`ReadError::Remote`] below the local start; [`ReadError::Damaged`]
-    /// and [`ReadError::Corrupt`] for damaged bytes; errors of the disk.
+    /// [`ReadError::OutOfRange`] outside the log; [`ReadError::Remote`] below the local start;
+    /// [`ReadError::Damaged`] and [`ReadError::Corrupt`] for damaged bytes; errors of the disk.
     pub fn read(
         &self,
         offset: Offset,
@@ -127,8 +128,8 @@ impl LogReader {
         isolation: FetchIsolation,
     ) -> Result<ReadOutcome, ReadError> {
         self.dir.log_dir().check()?;
-        // Read the bounds first, and only once (KAFKA-9807). Segments only grow, so they then contain all records
-        // below.
+        // Read the bounds first, and only once (KAFKA-9807). Segments only grow, so they then contain all
+        // records below.
         let log_end_offset = self.log_end_offset();
         let high_watermark = self.high_watermark().min(log_end_offset);
         let last_stable_offset = self.last_stable_offset().min(high_watermark);
@@ -142,7 +143,8 @@ impl LogReader {
             return Err(ReadError::OutOfRange { offset, log_start_offset, log_end_offset });
         }
         self.check_damage(offset)?;
-        // Use the same list of segments for the records and the offsets: retention may change the list in between.
+        // Use the same list of segments for the records and the offsets: retention may change the list in
+        // between.
         let generation = self.bound_generation();
         let segments = self.segments();
         self.check_local(offset)?;
@@ -181,8 +183,8 @@ impl LogReader {
         offset < active_base.max(self.recovery_point())
     }
 
-    /// Like [`read`](Self::read) up to the log end, but the tail is checked too. For repairs, which use an old copy
-    /// where there is no other.
+    /// Like [`read`](Self::read) up to the log end, but the tail is checked too. For repairs, which use an
+    /// old copy where there is no other.
     pub(crate) fn read_checked(
         &self,
         offset: Offset,
@@ -252,8 +254,9 @@ impl LogReader {
         Ok(None)
     }
 
-    /// The position in `segment`, the last one of the read, of the first batch at or after `bound`. `generation` must
-    /// be read before the segments: cached positions of another generation may be of other files.
+    /// The position in `segment`, the last one of the read, of the first batch at or after `bound`.
+    /// `generation` must be read before the segments: cached positions of another generation may be of other
+    /// files.
     fn bound_position(&self, segment: &Segment, bound: Offset, generation: u64) -> Result<u64, ReadError> {
         let size = segment.size();
         let known = *self.bound.lock();

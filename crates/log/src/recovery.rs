@@ -2,21 +2,22 @@
 //!
 //! It consists of passes in this order, each of which may be interrupted by a crash and run again:
 //!
-//! 1. [`names`](self::names): remove temporary and deleted files, complete interrupted swaps of compaction, list the
-//!    segments;
-//! 2. [`tail`](self::tail): read all batches after the recovery point, truncate a torn tail, report damage below the
-//!    flush point, rebuild the indexes;
-//! 3. [`epochs`](self::epochs): read the leader epochs, remove those that contradict the batches, add missing ones;
+//! 1. [`names`](self::names): remove temporary and deleted files, complete interrupted swaps of compaction,
+//!    list the segments;
+//! 2. [`tail`](self::tail): read all batches after the recovery point, truncate a torn tail, report damage
+//!    below the flush point, rebuild the indexes;
+//! 3. [`epochs`](self::epochs): read the leader epochs, remove those that contradict the batches, add missing
+//!    ones;
 //! 4. producers: load the newest usable snapshot and replay the batches after it;
 //! 5. make the result durable;
 //! 6. compare the files with the [segment list](crate::damage::segment_list), and examine those that differ.
 //!
-//! The cost depends on the size of the tail after the recovery point, not on that of the log: segments below it are
-//! not opened.
+//! The cost depends on the size of the tail after the recovery point, not on that of the log: segments below
+//! it are not opened.
 //!
-//! **Torn tail or damage?** After a power cut, unflushed bytes may have any content. Such a *torn tail* is truncated,
-//! since it was never acknowledged. Damage below the flush point affects acknowledged records. It is reported as a
-//! [`DamagedRange`], nothing is truncated, and the offsets are never reused.
+//! **Torn tail or damage?** After a power cut, unflushed bytes may have any content. Such a *torn tail* is
+//! truncated, since it was never acknowledged. Damage below the flush point affects acknowledged records. It
+//! is reported as a [`DamagedRange`], nothing is truncated, and the offsets are never reused.
 
 use std::sync::Arc;
 
@@ -74,8 +75,8 @@ pub struct OpenOptions {
 pub enum FlushPoint {
     /// Everything below was durable, with indexes, epochs and producer state; zero if nothing is known to be.
     Known(Offset),
-    /// The checkpoint is lost. Damage followed by complete batches then counts as corruption, other damage as a torn
-    /// write.
+    /// The checkpoint is lost. Damage followed by complete batches then counts as corruption, other damage as
+    /// a torn write.
     Lost,
 }
 
@@ -95,12 +96,12 @@ pub struct RecoveryReport {
     pub scanned_bytes: u64,
     /// Bytes of a torn tail that were cut off.
     pub truncated_bytes: u64,
-    /// Some of the truncated bytes may have been flushed and damaged later. If false, the position proves that they
-    /// were never flushed: the file ends within the header of a batch, or the rest of the sector with the end of the
-    /// last complete batch is all zeros.
+    /// Some of the truncated bytes may have been flushed and damaged later. If false, the position proves
+    /// that they were never flushed: the file ends within the header of a batch, or the rest of the sector
+    /// with the end of the last complete batch is all zeros.
     pub cut_may_have_been_flushed: bool,
-    /// There were complete batches after the damage at which the tail was truncated. They had not been flushed, but
-    /// more than one torn write must have happened.
+    /// There were complete batches after the damage at which the tail was truncated. They had not been
+    /// flushed, but more than one torn write must have happened.
     pub batches_after_tear: bool,
     /// Damage below the flush point. Nothing was cut there.
     pub damage: Vec<DamagedRange>,
@@ -138,8 +139,8 @@ impl Log {
         let stray_snapshot = stray_snapshot.copied();
         let mut replays = Vec::new();
         if let Some(lost_from) = tail.txns_lost_from {
-            // Aborted transactions must be found again from an earlier snapshot on; the rest of the producer state
-            // stays.
+            // Aborted transactions must be found again from an earlier snapshot on; the rest of the producer
+            // state stays.
             let older = snapshots.iter().copied().filter(|snapshot| *snapshot <= lost_from).collect();
             replays.push(rebuild_producers(&dir, &tail.segments, &mut producers, older, log_start)?);
             let left = names::snapshots(&dir)?;
@@ -149,8 +150,8 @@ impl Log {
         if epochs_changed {
             write_epochs(dir.fs(), &dir.file(LEADER_EPOCH_FILE), &epochs)?;
         }
-        // Sync the removal: a snapshot of lost batches must not reappear after new batches were written at these
-        // offsets.
+        // Sync the removal: a snapshot of lost batches must not reappear after new batches were written at
+        // these offsets.
         sync_changes(&dir, &tail, epochs_changed || report.removed_files > 0 || snapshots_removed)?;
         let high_watermark = options.high_watermark.clamp(log_start.max(start.trimmed_end), tail.log_end);
         producers.on_high_watermark(high_watermark);
@@ -225,7 +226,8 @@ fn finish_opening(log: &Log, list: FoundList, replays: &[Replayed], is_new: bool
     Ok(log.store_segment_list()?)
 }
 
-/// The files of the log, with an empty segment in place of a lost first one, and the list of those that it should have.
+/// The files of the log, with an empty segment in place of a lost first one, and the list of those that it
+/// should have.
 fn list_files(
     dir: &Arc<PartitionDir>,
     options: &OpenOptions,
@@ -276,8 +278,8 @@ fn list_files(
     Ok((listing, list, found))
 }
 
-/// Removes the producer snapshots after `end`: their batches may be lost, or must be replayed for the transaction
-/// index.
+/// Removes the producer snapshots after `end`: their batches may be lost, or must be replayed for the
+/// transaction index.
 fn usable_snapshots(
     dir: &PartitionDir,
     mut snapshots: Vec<Offset>,

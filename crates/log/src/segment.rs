@@ -1,7 +1,7 @@
 //! One segment: a file of batches and its three indexes.
 //!
-//! A segment can append, read, look up and truncate. It does not know about leaders, watermarks or recovery. One
-//! writer appends, and readers see everything below the published [`size`](Segment::size).
+//! A segment can append, read, look up and truncate. It does not know about leaders, watermarks or recovery.
+//! One writer appends, and readers see everything below the published [`size`](Segment::size).
 
 mod condition;
 pub(crate) mod fingerprint;
@@ -34,8 +34,8 @@ pub(crate) fn floor_segment(segments: &[Arc<Segment>], offset: Offset) -> usize 
     segments.partition_point(|segment| segment.base_offset() <= offset).saturating_sub(1)
 }
 
-/// Whether a segment at `base` cannot contain the offset before `next_base`, so that there is a gap between the two
-/// segments. Such a segment is created only after everything before it is durable.
+/// Whether a segment at `base` cannot contain the offset before `next_base`, so that there is a gap between
+/// the two segments. Such a segment is created only after everything before it is durable.
 pub(crate) fn is_out_of_reach(base: Offset, next_base: Offset) -> bool {
     base.distance_to(next_base) > u64::from(i32::MAX.unsigned_abs()) + 1
 }
@@ -50,8 +50,8 @@ pub(crate) struct MaxTimestamp {
 impl MaxTimestamp {
     pub(crate) const NONE: Self = Self { timestamp: Timestamp::NONE, offset: Offset(-1) };
 
-    /// Includes a batch; of equal timestamps the earliest offset stays. A batch that compaction has emptied has no
-    /// record to find by time.
+    /// Includes a batch; of equal timestamps the earliest offset stays. A batch that compaction has emptied
+    /// has no record to find by time.
     pub(crate) fn include(&mut self, header: &BatchHeader) {
         if header.max_timestamp() > self.timestamp && header.record_count() != 0 {
             *self = Self { timestamp: header.max_timestamp(), offset: header.last_offset() };
@@ -161,7 +161,8 @@ impl Segment {
         self.log.open(OpenMode::Write)
     }
 
-    /// Appends `parts` to the file without making them visible to readers. On a full disk the file is as before.
+    /// Appends `parts` to the file without making them visible to readers. On a full disk the file is as
+    /// before.
     pub(crate) fn write(&self, parts: &mut [IoSlice<'_>]) -> Result<(), StorageError> {
         let size = self.size();
         let file = if size == 0 { self.create_log()? } else { self.open_log()? };
@@ -171,8 +172,8 @@ impl Segment {
         let Err(error) = written else { return Ok(()) };
         let error = StorageError { verb: "write", path: self.log.path(), source: error };
         if error.is_full() {
-            // Bytes past the published size would look like a torn write after a crash. If even this fails, the
-            // caller must not go on.
+            // Bytes past the published size would look like a torn write after a crash. If even this fails,
+            // the caller must not go on.
             file.set_len(size).describe("truncate", &self.log.path())?;
         }
         Err(error)
@@ -229,8 +230,8 @@ impl Segment {
 
     /// The first batch that ends at or past `offset`, among the first `end` bytes.
     ///
-    /// An index entry that does not match the batch it points to is ignored, and the segment is scanned from its start.
-    /// Batches after damage are found; an offset within damage is [`ReadError::Corrupt`].
+    /// An index entry that does not match the batch it points to is ignored, and the segment is scanned from
+    /// its start. Batches after damage are found; an offset within damage is [`ReadError::Corrupt`].
     pub(crate) fn locate(&self, offset: Offset, end: u64) -> Result<Option<Scanned>, ReadError> {
         match self.seek(offset, end).inspect_err(|_| self.condition.suspect())? {
             Place::Batch(batch) => Ok(Some(batch)),
@@ -242,8 +243,8 @@ impl Segment {
         }
     }
 
-    /// The position of the batch that [`locate`](Self::locate) finds within the first `end` bytes, or of the damage
-    /// that contains `offset`; `end` if there is neither.
+    /// The position of the batch that [`locate`](Self::locate) finds within the first `end` bytes, or of the
+    /// damage that contains `offset`; `end` if there is neither.
     pub(crate) fn position_of(&self, offset: Offset, end: u64) -> Result<u64, StorageError> {
         Ok(match self.seek(offset, end)? {
             Place::Batch(batch) => batch.position,
@@ -287,8 +288,8 @@ impl Segment {
         Ok(matches!(place.describe_with("read", || self.log.path())?, Place::Damage { .. }))
     }
 
-    /// The end offset of the last batch before `position`, which must be the start of a batch or the end of the file;
-    /// the base offset if there is none. `None` if there is damage before it.
+    /// The end offset of the last batch before `position`, which must be the start of a batch or the end of
+    /// the file; the base offset if there is none. `None` if there is damage before it.
     pub(crate) fn end_before(&self, position: u64) -> Result<Option<Offset>, StorageError> {
         if position == 0 {
             return Ok(Some(self.base_offset));
@@ -310,7 +311,8 @@ impl Segment {
         }
     }
 
-    /// Reads from an index entry to the batch that ends at or after `offset`, as long as the batches are consistent.
+    /// Reads from an index entry to the batch that ends at or after `offset`, as long as the batches are
+    /// consistent.
     fn walk_to(
         &self,
         offset: Offset,
@@ -449,15 +451,16 @@ impl Segment {
         self.txns.spill()
     }
 
-    /// The same for the active segment, which needs no index files before its first entries: recovery reads it anyway.
+    /// The same for the active segment, which needs no index files before its first entries: recovery reads
+    /// it anyway.
     pub(crate) fn spill_used_indexes(&self) -> Result<(), StorageError> {
         self.offsets.spill_if_used()?;
         self.times.spill_if_used()?;
         self.txns.spill()
     }
 
-    /// The same, and creates the offset index, which costs no sync: Kafka reports a segment without one as damaged.
-    /// Returns the number of its entries.
+    /// The same, and creates the offset index, which costs no sync: Kafka reports a segment without one as
+    /// damaged. Returns the number of its entries.
     pub(crate) fn spill_for_checkpoint(&self) -> Result<u32, StorageError> {
         self.offsets.spill()?;
         self.times.spill_if_used()?;
@@ -485,8 +488,8 @@ impl Segment {
         self.files().into_iter().any(|file| file.is_open())
     }
 
-    /// Closes the files; the log file only if it has no unsynced bytes, because a file opened later might not report
-    /// their loss.
+    /// Closes the files; the log file only if it has no unsynced bytes, because a file opened later might not
+    /// report their loss.
     pub(crate) fn close_files(&self) {
         self.log.close_if_clean();
         for index in [self.offsets.file(), self.times.file(), self.txns.file()] {
@@ -494,8 +497,9 @@ impl Segment {
         }
     }
 
-    /// Changes the suffix of all files; open handles stay valid. A segment is part of the log if and only if its log
-    /// file is. So the log file is renamed last when a segment is added, and first when it is removed.
+    /// Changes the suffix of all files; open handles stay valid. A segment is part of the log if and only if
+    /// its log file is. So the log file is renamed last when a segment is added, and first when it is
+    /// removed.
     pub(crate) fn rename(&self, ending: Ending) -> Result<(), StorageError> {
         let [log, indexes @ ..] = self.files();
         let goes = matches!(ending, Ending::Deleted(_));

@@ -1,4 +1,4 @@
-//! The log's part in tiered storage. Nothing here calls the object store.
+//! The log's part in tiered storage. The broker calls these methods, and nothing here calls the object store.
 //!
 //! ```text
 //!   log start            local start          tiered end       last stable      log end
@@ -12,8 +12,8 @@
 //!
 //! # Invariants
 //! - `trim-keeps-log-start`: trimming never raises the log start, also not after a crash.
-//! - `trimmed-is-recorded`: a segment is absent on purpose only if [a file](local_start) said so before it was removed. Every
-//!   other missing segment is damage.
+//! - `trimmed-is-recorded`: a segment is absent on purpose only if [a file](local_start) said so before it
+//!   was removed. Every other missing segment is damage.
 //! - `trim-needs-agreement`: a log trims only offsets at which it has the history of the store.
 
 mod agreement;
@@ -47,13 +47,13 @@ pub struct LocalSegment {
     pub end_offset: Offset,
     pub size: u64,
     pub max_timestamp: Timestamp,
-    /// Whether it has been rolled.
+    /// Whether the segment has been rolled.
     pub is_sealed: bool,
 }
 
 impl LogReader {
-    /// The first offset on the local disk. It is above the log start only if the records in between are in the object
-    /// store.
+    /// The first offset on the local disk. It is above the log start only if the records in between are in
+    /// the object store.
     pub fn local_start_offset(&self) -> Offset {
         self.tiered.trimmed_end().max(self.log_start_offset())
     }
@@ -63,8 +63,8 @@ impl LogReader {
         Some(self.log_start_offset()..self.tiered.trimmed_end()).filter(|offsets| !offsets.is_empty())
     }
 
-    /// Fails if `offset` is only in the object store. A reader must get its segments *before* this check: trimming
-    /// raises the local start first, so the segments then have the offset.
+    /// Fails if `offset` is only in the object store. A reader must get its segments *before* this check:
+    /// trimming raises the local start first, so the segments then have the offset.
     pub(crate) fn check_local(&self, offset: Offset) -> Result<(), ReadError> {
         match self.remote_offsets().filter(|remote| offset < remote.end) {
             Some(remote) => Err(ReadError::Remote { offset, local_start_offset: remote.end }),

@@ -1,20 +1,22 @@
 //! Log compaction: keeps only the newest record of each key (`cleanup.policy=compact`).
 //!
-//! A pass over a log has two steps. The first reads the part that no pass has read yet and records the newest offset
-//! of each key ([`offset_map`]). The second reads everything up to there and rewrites it without superseded records
-//! ([`rules`]), a few segments at a time ([`group`]), and replaces the old segments ([`swap`]).
+//! A pass over a log has two steps. The first reads the part that no pass has read yet and records the newest
+//! offset of each key ([`offset_map`]). The second reads everything up to there and rewrites it without
+//! superseded records ([`rules`]), a few segments at a time ([`group`]), and replaces the old segments
+//! ([`swap`]).
 //!
 //! # What never changes (`compaction-keeps-state`)
-//! - the newest record of a key, and the offsets, order, sequences and leader epochs of all remaining records;
-//! - the state of the producers that the log remembers: their last batches stay, if necessary without records,
-//!   and so does the last one of each before the end of the pass ([`last_batches`]);
+//! - the newest record of a key, and the offsets, order, sequences and leader epochs of all remaining
+//!   records;
+//! - the state of the producers that the log remembers: their last batches stay, if necessary without
+//!   records, and so does the last one of each before the end of the pass ([`last_batches`]);
 //! - the result of a transaction: its marker stays as long as any of its batches;
 //! - the log end offset, and the last record.
 //!
 //! # What is removed, and when
 //! - records of aborted transactions: at once;
-//! - a tombstone: `delete.retention.ms` after the pass that removed the records that it replaces. That time is stored
-//!   in the batch;
+//! - a tombstone: `delete.retention.ms` after the pass that removed the records that it replaces. That time
+//!   is stored in the batch;
 //! - a marker: the same time after the pass that removed the last batch of its transaction;
 //! - records without a key.
 //!
@@ -51,9 +53,9 @@ use crate::error::{LogError, ReadError, StorageError};
 /// The maximum decompressed size of a batch. Larger ones were never accepted.
 const DECOMPRESSED_BYTES_MAX: u64 = 1 << 31;
 
-/// Called by a compaction with its progress. May delay or abort it.
+/// Limits the speed of a compaction or a scrub, and may abort it.
 pub trait Throttle {
-    /// Called before reading and after writing this many bytes.
+    /// Accounts for bytes that are about to be read, or were just written.
     ///
     /// # Errors
     /// [`Aborted`] ends the compaction. The log is then unchanged or partly compacted.
@@ -64,7 +66,7 @@ pub trait Throttle {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Aborted;
 
-/// No limit.
+/// A throttle without a limit.
 impl Throttle for () {
     fn on_bytes(&mut self, _bytes: u64) -> Result<(), Aborted> {
         Ok(())
@@ -77,7 +79,7 @@ pub enum CleaningError {
     /// The log was truncated or deleted, or its start has moved. Another pass will find its new state.
     #[error("the log has changed meanwhile")]
     Changed,
-    /// The throttle aborted it.
+    /// The throttle has aborted the compaction.
     #[error("the compaction was stopped")]
     Aborted,
     /// A part of the log is damaged, and waits for its repair.

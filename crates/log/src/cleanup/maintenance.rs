@@ -1,4 +1,5 @@
-//! Maintenance between appends: checkpoints, closing files of idle logs, closing and deleting a log.
+//! The work on one log between its appends: checkpoints, closing the files of an idle log, and the last steps
+//! before a shutdown or a deletion. The [manager](crate::LogManager) decides when each is due.
 
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
@@ -13,12 +14,12 @@ use crate::producers::snapshot;
 use crate::read::offsets::Offsets;
 
 impl Log {
-    /// Flushes, and advances the recovery point to the flushed end. Leader epochs, aborted transactions and the time
-    /// index below it are then durable as well, because recovery could not detect that some of them are missing.
-    /// Returns the recovery point, which the caller writes to the directory's checkpoint.
+    /// Flushes, and advances the recovery point to the flushed end. Leader epochs, aborted transactions and
+    /// the time index below it are then durable as well, because recovery could not detect that some of them
+    /// are missing. Returns the recovery point, which the caller writes to the directory's checkpoint.
     ///
-    /// Also writes data that speeds up recovery, without syncing it: a producer snapshot, and the entries of the
-    /// active segment's offset index that were in memory. If a crash loses them, recovery reads more.
+    /// Also writes data that speeds up recovery, without syncing it: a producer snapshot, and the entries of
+    /// the active segment's offset index that were in memory. If a crash loses them, recovery reads more.
     pub fn checkpoint(&self) -> Result<Offset, LogError> {
         self.dir.log_dir().check()?;
         if self.dir.is_deleted() {
@@ -67,8 +68,8 @@ impl Log {
             self.store_segment_list()?;
         }
         if !self.flush.lock().sealed.is_empty() {
-            // The disk had no room for an index of a sealed segment (or one was sealed just now): recovery must
-            // still look there.
+            // The disk had no room for an index of a sealed segment (or one was sealed just now): recovery
+            // must still look there.
             return Ok(self.recovery_point());
         }
         for index in [active.txns.file(), active.times.file()] {
@@ -79,8 +80,8 @@ impl Log {
         }
         let _writer = self.writer();
         if self.truncations() != truncations {
-            // A truncation happened meanwhile, so what was just synced may have been replaced by newer, unsynced
-            // data.
+            // A truncation happened meanwhile, so what was just synced may have been replaced by newer,
+            // unsynced data.
             return Ok(self.recovery_point());
         }
         let point = end.min(self.flushed_end_offset()).max(self.recovery_point());
@@ -89,7 +90,7 @@ impl Log {
         Ok(point)
     }
 
-    /// Whether so many bytes were appended since the last checkpoint that recovery would take long.
+    /// The bytes that were appended since the last checkpoint. A recovery would have to read them.
     pub fn bytes_since_checkpoint(&self) -> u64 {
         self.writer().state.bytes_since_checkpoint
     }
@@ -131,8 +132,9 @@ impl Log {
     }
 }
 
-/// Writes the empty indexes and the snapshot that checkpoints and recovery have left out, without syncing them. Only
-/// Kafka expects them after a clean shutdown. The log must be checkpointed, and must not be used afterwards.
+/// Writes the empty indexes and the snapshot that checkpoints and recovery have left out, without syncing
+/// them. Only Kafka expects them after a clean shutdown. The log must be checkpointed, and must not be used
+/// afterwards.
 pub(crate) fn write_optional_files(log: &Log) -> Result<(), StorageError> {
     let writer = log.writer();
     let active = log.active_segment();

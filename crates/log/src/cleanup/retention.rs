@@ -1,4 +1,5 @@
-//! Removes old segments, and those before the log start.
+//! Removes the segments that `retention.ms` and `retention.bytes` no longer keep, and those below the log
+//! start. The [manager](crate::LogManager) calls this periodically.
 
 use std::sync::Arc;
 
@@ -13,9 +14,9 @@ use crate::tiered::local_start::LocalStart;
 use crate::write::writer::LogWriter;
 
 impl Log {
-    /// Raises the log start to `to`, for a request to delete records or because the leader's log start has moved. The
-    /// next [`apply_retention`](Self::apply_retention) removes complete segments below it. Returns whether it
-    /// increased.
+    /// Raises the log start to `to`, for a request to delete records or because the leader's log start has
+    /// moved. The next [`apply_retention`](Self::apply_retention) removes complete segments below it. Returns
+    /// whether it increased.
     pub fn advance_log_start(&self, to: Offset) -> Result<bool, LogError> {
         self.dir.log_dir().check()?;
         let writer = self.writer();
@@ -25,9 +26,9 @@ impl Log {
         Ok(writer.raise_log_start(to))
     }
 
-    /// Removes segments by age (`retention.ms`), by size (`retention.bytes`), and below the log start. Only complete
-    /// segments below the high watermark are removed; an expired active segment is rolled first. Returns the number
-    /// of removed segments.
+    /// Removes segments by age (`retention.ms`), by size (`retention.bytes`), and below the log start. Only
+    /// complete segments below the high watermark are removed; an expired active segment is rolled first.
+    /// Returns the number of removed segments.
     ///
     /// Reads in progress can continue: [`remove_deleted`](Self::remove_deleted) removes the files after
     /// `file.delete.delay.ms`.
@@ -51,8 +52,8 @@ impl Log {
             let writer = self.writer();
             let due = writer.state.deleted.first().filter(|(since, _)| now.millis_since(*since) >= delay);
             let Some((_, segment)) = due.cloned() else { return Ok(writer.state.deleted.len()) };
-            // Freeing a gibibyte may take a second, and appends must not wait for that. The segment stays in the list
-            // meanwhile, so that no other gets its names.
+            // Freeing a gibibyte may take a second, and appends must not wait for that. The segment stays in
+            // the list meanwhile, so that no other gets its names.
             drop(writer);
             segment.remove_files()?;
             self.writer().state.deleted.retain(|(_, other)| !Arc::ptr_eq(other, &segment));
@@ -70,8 +71,8 @@ impl LogWriter<'_> {
         true
     }
 
-    /// Removes the leader epochs of removed segments. A log start within a segment removes none: it may be lower
-    /// again after a crash, and the batches do not show where an epoch began in a gap.
+    /// Removes the leader epochs of removed segments. A log start within a segment removes none: it may be
+    /// lower again after a crash, and the batches do not show where an epoch began in a gap.
     fn forget_epochs_below(&self, first: Offset) {
         if first == self.log_start_offset() {
             let mut unflushed = self.flush.lock();
@@ -107,7 +108,8 @@ impl LogWriter<'_> {
         Ok(count)
     }
 
-    /// Renames the files of segments, oldest first, so that a crash leaves a log without a hole.
+    /// Stores the segment list, and renames the files of `gone` to `.deleted`. The oldest go first, so that a
+    /// crash leaves a log without a hole.
     pub(crate) fn retire(&mut self, gone: &[Arc<Segment>], now: Timestamp) -> Result<(), LogError> {
         let running = self.flush.exclude();
         self.flusher().sync_segment_list(Offset::ZERO)?;

@@ -278,7 +278,8 @@ fn broker_names_are_kafkas() {
     }
 }
 
-/// One setting that does not read took all others of its topic with it, and the defaults deleted what was to be kept.
+/// One setting that does not read took all others of its topic with it, and the defaults deleted what was to
+/// be kept.
 #[test]
 fn what_is_in_force_and_does_not_read_leaves_the_rest_alone() {
     let base = LogConfig { max_compaction_lag_ms: 7, ..LogConfig::default() };

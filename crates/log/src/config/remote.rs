@@ -63,7 +63,8 @@ struct Limits {
 }
 
 impl LogConfig {
-    /// Whether uploaded segments leave the local disks. A compacted topic stays whole; the store only has a copy.
+    /// Whether uploaded segments leave the local disks. A compacted topic stays whole; the store only has a
+    /// copy.
     pub fn trims_locally(&self) -> bool {
         self.remote.storage_enable && !self.cleanup_policy.compact
     }
@@ -78,8 +79,8 @@ impl LogConfig {
         self.limits_by_size().local().map(i64::unsigned_abs)
     }
 
-    /// The age at which a segment is uploaded; `None` if age does not count. A segment is uploaded when it has reached
-    /// either lag, and at once if neither counts.
+    /// The age at which a segment is uploaded; `None` if age does not count. A segment is uploaded when it
+    /// has reached either lag, and at once if neither counts.
     pub fn remote_copy_lag_ms(&self) -> Option<i64> {
         self.limits_by_time().lag()
     }
@@ -89,7 +90,8 @@ impl LogConfig {
         self.limits_by_size().lag().map(i64::unsigned_abs)
     }
 
-    /// Checks that local retention does not exceed the total one. This also applies to the defaults of a broker.
+    /// Checks that local retention does not exceed the total one. This also applies to the defaults of a
+    /// broker.
     pub fn check_local_retention(&self) -> Result<(), RemoteConflict> {
         self.limits_by_size().check_local()?;
         self.limits_by_time().check_local()

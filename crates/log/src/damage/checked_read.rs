@@ -16,7 +16,8 @@ use crate::segment::{Segment, is_out_of_reach};
 
 /// A thread keeps no larger buffer between reads.
 const BUFFER_BYTES_MAX: usize = 2 << 20;
-/// Bytes that are read at once, unless a batch is larger. They are still in the processor's cache for the checksum.
+/// Bytes that are read at once, unless a batch is larger. They are still in the processor's cache for the
+/// checksum.
 const WINDOW_BYTES: usize = 128 << 10;
 
 thread_local! {
@@ -33,8 +34,8 @@ pub(crate) struct Checked {
 }
 
 impl LogReader {
-    /// Checks `len` bytes from the batch `first` on, whose offsets must be below `bound`. The result ends before the
-    /// first invalid batch; if that is `first`, this fails.
+    /// Checks `len` bytes from the batch `first` on, whose offsets must be below `bound`. The result ends
+    /// before the first invalid batch; if that is `first`, this fails.
     pub(crate) fn check_batches(
         &self,
         segment: &Segment,
@@ -45,7 +46,7 @@ impl LogReader {
         let file = segment.open_log()?;
         segment.check_fingerprint(file.as_ref())?;
         let left = usize::try_from(segment.size().saturating_sub(first.position)).unwrap_or(usize::MAX);
-        // With the header after the last batch.
+        // The window includes the header after the last batch, which confirms that batch's offsets.
         let end = first.position + (len + HEADER_LEN).min(left) as u64;
         let mut buffer = BUFFER.take();
         let mut window =
@@ -66,8 +67,8 @@ impl LogReader {
         }
     }
 
-    /// Called when the sealed `segment` has no batch from `offset` on, although the next one starts at `next_base`.
-    /// Only Kafka's compaction leaves such a gap.
+    /// Fails if it is damage that the sealed `segment` has no batch from `offset` on, although the next
+    /// segment starts at `next_base`. Only Kafka's compaction leaves such a gap.
     pub(crate) fn check_gap(
         &self,
         segment: &Segment,
@@ -86,8 +87,9 @@ impl LogReader {
 }
 
 impl Segment {
-    /// Called when a read has found no batch in `offsets`, which end at its bound. That is right only in a gap of a
-    /// follower's compacted log. If damage hid the bound, the reader would wait for records that exist.
+    /// Fails if a read has overlooked a batch in `offsets`, which end at the read's bound. Only a gap in a
+    /// follower's compacted log has no batch. If damage hid the bound, the reader would wait for records that
+    /// exist.
     pub(crate) fn check_nothing_in(&self, offsets: Range<Offset>) -> Result<(), ReadError> {
         self.condition.suspect();
         match self.locate(offsets.start, self.size())? {
@@ -97,13 +99,13 @@ impl Segment {
     }
 }
 
-/// Moves over a range of a file.
+/// A buffer that moves over a range of a file.
 struct Window<'a> {
     file: &'a dyn LogFile,
     buffer: &'a mut Vec<u8>,
     /// The part of the buffer that has the next bytes.
     at_hand: Range<usize>,
-    /// The positions in the file that follow those.
+    /// The positions in the file that have not been read into the buffer yet.
     unread: Range<u64>,
 }
 
@@ -125,8 +127,8 @@ impl Window<'_> {
     }
 }
 
-/// Checks the batches in the first `len` bytes of `window`. Stops at the known damage from `sound_end` on, and at an
-/// invalid batch, for which it also returns the reason.
+/// Checks the batches in the first `len` bytes of `window`. Stops at the known damage from `sound_end` on,
+/// and at an invalid batch, for which it also returns the reason.
 fn check(
     window: &mut Window<'_>,
     len: usize,

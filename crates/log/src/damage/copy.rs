@@ -1,4 +1,5 @@
-//! Collects the batches of a range of offsets from the replicas that can read them.
+//! Writes the new segments of a [repair](super::repair). Each batch comes from the first replica that can
+//! read it, which may be this log.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -25,15 +26,15 @@ const NEVER: Offset = Offset(i64::MAX);
 pub enum RangeRead {
     /// Complete, checked batches. The replica has no record between the offset and the first of them.
     Batches(Bytes),
-    /// It has no sound copy of the offsets below `until`.
+    /// The replica has no sound copy of the offsets below `until`.
     Lacks { until: Offset },
-    /// It cannot respond now.
+    /// The replica cannot respond now.
     Unavailable,
 }
 
 /// The other replicas of a partition, numbered from 0 in the order in which they are asked.
 pub trait RepairSource {
-    /// How many there are.
+    /// The number of other replicas.
     fn peers(&self) -> usize;
 
     /// The result of [`LogReader::read_range`] at a replica.
@@ -88,11 +89,11 @@ enum Replica {
 enum Piece {
     /// These batches, and no other records below `end`.
     Batches { bytes: Bytes, end: Offset },
-    /// An accepted loss.
+    /// Offsets whose loss an operator has accepted.
     Lost(DamagedRange),
 }
 
-/// One repair of a log.
+/// Copies batches from the replicas during one repair.
 pub(super) struct Copier<'a> {
     log: &'a Log,
     source: &'a mut dyn RepairSource,
@@ -111,7 +112,7 @@ pub(super) struct Copier<'a> {
 }
 
 impl<'a> Copier<'a> {
-    /// With `prefers_peers`, the own log is only read where no peer has a copy.
+    /// With `prefers_peers`, this log is read only where no peer has a copy.
     pub(super) fn new(
         log: &'a Log,
         source: &'a mut dyn RepairSource,
@@ -139,8 +140,8 @@ impl<'a> Copier<'a> {
         self.next_piece(Offset::ZERO, offset..end).map(|_| ())
     }
 
-    /// Writes the segments that replace `old`, which is followed by one at `end`, and adds them to `written`. There
-    /// are several if segments after `old` were lost.
+    /// Writes the segments that replace `old`, which is followed by one at `end`, and adds them to `written`.
+    /// There are several if segments after `old` were lost.
     pub(super) fn copy(
         &mut self,
         old: &Segment,
@@ -170,7 +171,7 @@ impl<'a> Copier<'a> {
         offsets: Range<Offset>,
         bytes_max: u64,
     ) -> Result<Offset, RepairError> {
-        // The end of the last batch, and of what is known to have no other records.
+        // `written_end` is the end of the last written batch. No other records exist between it and `next`.
         let mut written_end = offsets.start;
         let mut next = offsets.start;
         let mut size = 0;
@@ -206,7 +207,8 @@ impl<'a> Copier<'a> {
         Ok(offsets.end)
     }
 
-    /// The next batches of `wanted` from the first replica that has them. None may begin below `written_end`.
+    /// Returns the next batches of `wanted` from the first replica that has them. No batch may begin below
+    /// `written_end`.
     fn next_piece(&mut self, written_end: Offset, mut wanted: Range<Offset>) -> Result<Piece, RepairError> {
         let mut lacking_end = wanted.end;
         let mut is_certain = true;
@@ -255,7 +257,8 @@ impl<'a> Copier<'a> {
         Ok(())
     }
 
-    /// The batches of `bytes` that belong into `wanted`; `None` if they are of another history or make no progress.
+    /// The batches of `bytes` that belong into `wanted`; `None` if they are of another history or make no
+    /// progress.
     fn select(
         &mut self,
         replica: Replica,
@@ -300,8 +303,8 @@ impl<'a> Copier<'a> {
         Some(Piece::Batches { bytes: bytes.slice(taken), end })
     }
 
-    /// Logs with the same leader epoch at an offset have the same batch there (`log-matching`). If the own epochs are
-    /// what is damaged, the committed batches of an in-sync replica decide.
+    /// Logs with the same leader epoch at an offset have the same batch there (`log-matching`). If the own
+    /// epochs are what is damaged, the committed batches of an in-sync replica decide.
     fn is_of_own_history(&mut self, replica: Replica, header: &BatchHeader) -> bool {
         let Replica::Peer(peer) = replica else { return true };
         let offset = header.base_offset().max(self.log.local_start_offset());
@@ -310,7 +313,8 @@ impl<'a> Copier<'a> {
             return true;
         }
         let high_watermark = self.log.high_watermark();
-        // Batches in place of a lost end continue committed ones, and no own batch follows that could contradict them.
+        // Batches in place of a lost end continue committed ones, and no own batch follows that could
+        // contradict them.
         let is_lost_end = |range: &DamagedRange| {
             range.start <= high_watermark.min(offset) && range.end >= self.log.log_end_offset()
         };
@@ -320,7 +324,8 @@ impl<'a> Copier<'a> {
         decides
     }
 
-    /// Batches without records that cover `offsets`, one for each leader epoch. Consumers and followers skip them.
+    /// Batches without records that cover `offsets`, one for each leader epoch. Consumers and followers skip
+    /// them.
     fn empty_batches(&self, offsets: Range<Offset>) -> Vec<u8> {
         let mut bytes = Vec::new();
         let mut base = offsets.start;

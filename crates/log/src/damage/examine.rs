@@ -1,4 +1,5 @@
-//! Reads a whole segment to find out which of its offsets are damaged.
+//! Reads a whole segment to find out which of its offsets are damaged, and whether its indexes are right.
+//! This runs for suspect segments, when a log is opened, and in the scrub.
 
 use std::io;
 use std::iter::Peekable;
@@ -39,16 +40,16 @@ struct Extent {
 struct Findings {
     damage: Vec<DamagedRange>,
     needs_rewrite: bool,
-    /// Several batches in a row contradict the log's leader epochs, so those are wrong.
+    /// Several batches in a row contradict the log's leader epochs, so the epochs are wrong.
     has_wrong_epochs: bool,
 }
 
 impl Log {
-    /// Examines the segments in which a read has failed, and updates [`damage`](crate::LogReader::damage). Reads them
-    /// completely. A wrong transaction index or history of leader epochs is rebuilt.
+    /// Reads the suspect segments completely, and updates [`damage`](crate::LogReader::damage). A wrong
+    /// transaction index or history of leader epochs is rebuilt.
     ///
     /// # Errors
-    /// The segment is examined again after the next failed read.
+    /// After an error the segment is no longer suspect, until another read fails in it.
     pub fn examine_suspects(&self) -> Result<(), CleaningError> {
         self.examine_all_suspects(false)?;
         Ok(self.store_segment_list()?)
@@ -56,7 +57,7 @@ impl Log {
 }
 
 impl Log {
-    /// Has the next flush write the leader epochs, and the replica take them over.
+    /// Makes the next flush write the rebuilt leader epochs, and the replica take them over.
     pub(crate) fn note_rebuilt_epochs(&self) {
         self.damage.mark_rebuilt_epochs();
         self.flush.lock().epochs_changed = true;
@@ -101,8 +102,8 @@ impl Log {
         Ok(())
     }
 
-    /// Rebuilds the leader epochs if several batches in a row contradict them, in the segment with `offset` or the one
-    /// before it.
+    /// Rebuilds the leader epochs if several batches in a row contradict them, in the segment with `offset`
+    /// or the one before it.
     pub(super) fn check_epochs_at(&self, offset: Offset) -> Result<(), CleaningError> {
         let segments = self.segments();
         let last = floor_segment(&segments, offset);
@@ -115,7 +116,7 @@ impl Log {
         Ok(())
     }
 
-    /// `None` if the segment is no longer part of the log.
+    /// The current extent of `segment`; `None` if it is no longer part of the log.
     fn extent_of(&self, segment: &Arc<Segment>) -> Option<Extent> {
         let segments = self.segments();
         let at = segments
@@ -135,8 +136,8 @@ impl Log {
         })
     }
 
-    /// Takes the leader epochs from the batches. Only those that begin in damage, after the batches or in the object
-    /// store are kept.
+    /// Rebuilds the leader epochs from the batches. An old entry is kept only if it begins in damage, after
+    /// the last batch or in the object store.
     pub(super) fn rebuild_epochs(&self) -> Result<(), CleaningError> {
         let truncations = self.truncations();
         let mut found = LeaderEpochCache::new();
@@ -213,7 +214,8 @@ fn scan(
                         false => walk.on_batch(&batch, extent),
                     }
                 }
-                // Of two batches that contradict each other, the scanner may have blamed the one that is in place.
+                // Of two batches that contradict each other, the scanner may have blamed the one that is in
+                // place.
                 Sound::Damage { position, reason: BatchError::OffsetRange { .. } } => {
                     let mut blamed = BatchScanner::new(&file, position, len, BatchScanner::LOOKUP_BUFFER);
                     if let Ok(Some(batch)) = blamed.next() {
@@ -231,12 +233,12 @@ fn scan(
     Ok(walk.finish(extent))
 }
 
-/// What precedes a batch. No checksum covers a base offset, so only its neighbours confirm it. Outside of compacted
-/// logs, a batch with damage on one side and a gap in the offsets on the other counts as damaged.
+/// What precedes a batch. No checksum covers a base offset, so only its neighbours confirm it. Outside of
+/// compacted logs, a batch with damage on one side and a gap in the offsets on the other counts as damaged.
 #[derive(Clone, Copy)]
 enum Before {
     Batch,
-    /// A gap from this offset on.
+    /// A gap in the offsets, which starts at this one.
     Gap(Offset),
     /// Invalid bytes; the batch claims to begin at this offset.
     Damage(Offset),
@@ -262,7 +264,7 @@ struct Walk<'a> {
 
 impl<'a> Walk<'a> {
     fn new(segment: &Segment, epochs: &'a LeaderEpochCache) -> Result<Self, StorageError> {
-        // The lengths first: the indexes of the active segment grow.
+        // Read the lengths first, because the indexes of the active segment grow.
         let lengths = (segment.offsets.len()? as usize, segment.times.len()? as usize);
         let offsets = or_none_if_unreadable(segment.offsets.entries())?;
         let times = or_none_if_unreadable(segment.times.entries())?;

@@ -1,5 +1,6 @@
-//! Keeps the [fingerprint](crate::segment::fingerprint) of a log's last flushed segment in a checkpoint of the log
-//! directory. When the log is opened, [`foreign_files`] uses it to recognise the files of another log.
+//! Keeps the [fingerprint](crate::segment::fingerprint) of a log's last flushed segment in a checkpoint of
+//! the log directory. When the log is opened, [`foreign_files`] uses it to recognise the files of another
+//! log.
 
 mod foreign_files;
 
@@ -13,14 +14,15 @@ use crate::segment::fingerprint::Fingerprint;
 pub(crate) use foreign_files::{SegmentFiles, set_aside};
 
 impl Fingerprint {
-    /// As one number, for a checkpoint: a hash of the topic and the offset, and below it the checksum.
+    /// Packs the fingerprint into one number for the checkpoint. The upper half is a hash of the topic and
+    /// the offset, and the lower half is the checksum.
     fn pack(self, topic_id: Option<TopicId>) -> Offset {
         let topic = topic_id.map_or(0, |id| crc32c::crc32c(&id.0));
         let place = crc32c::crc32c_append(topic, &self.offset.0.to_be_bytes()) >> 1;
         Offset((i64::from(place) << 32) | i64::from(self.crc))
     }
 
-    /// `None` unless this entry of the checkpoint is about the batch at `offset`.
+    /// Unpacks an entry of the checkpoint; `None` unless it is about the batch at `offset`.
     fn unpack(packed: Offset, offset: Offset, topic_id: Option<TopicId>) -> Option<Self> {
         Some(Self { offset, crc: packed.0 as u32 }).filter(|first| first.pack(topic_id) == packed)
     }
@@ -36,7 +38,8 @@ impl LogReader {
         Some(fingerprint.pack(self.topic_id))
     }
 
-    /// Durably removes that entry if a truncation is about to remove its batch. The recovery point must be lowered.
+    /// Durably removes the log's entry from the checkpoint of fingerprints if a truncation is about to remove
+    /// its batch. The caller must have lowered the recovery point.
     pub(crate) fn drop_truncated_fingerprint(&self) -> Result<(), LogError> {
         self.dir.log_dir().update_offsets(OffsetKind::Fingerprint, |stored| {
             let entry = stored.0.get(self.partition()).copied();

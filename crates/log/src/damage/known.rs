@@ -1,4 +1,5 @@
-//! What a log knows about its damage. Examinations and repairs change this state, and reads and appends consult it.
+//! What a log knows about its damage. Examinations and repairs change this state, and reads and appends
+//! consult it.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -12,8 +13,8 @@ use crate::read::offsets::DamagedRange;
 /// The damage of one log, and its consequences. `segment-list` stores all of it but the last flag.
 ///
 /// # Invariants
-/// - The ranges are sorted by their start. A range stays until its segment is examined again or replaced, or its
-///   offsets leave the log.
+/// - The ranges are sorted by their start. A range stays until its segment is examined again or replaced, or
+///   its offsets leave the log.
 /// - `incomplete_from` only falls, until the producers are replayed without damage or the log is emptied.
 /// - `outdated_end` rises only while the log is opened, and falls to 0 when the whole log is copied again.
 /// - `sparse_end` is raised and stored before the first batch after a gap is written to a segment.
@@ -24,8 +25,8 @@ pub(crate) struct KnownDamage {
     incomplete_from: Mutex<Option<Offset>>,
     /// If the files are an old copy, the offset up to which the lost ones were compacted; otherwise 0.
     outdated_end: AtomicI64,
-    /// Only segments that begin below this offset were appended to with gaps. In later ones, recovery takes a last
-    /// batch after a gap for a torn write.
+    /// Only segments that begin below this offset were appended to with gaps. In later ones, recovery takes a
+    /// last batch after a gap for a torn write.
     sparse_end: AtomicI64,
     /// The leader epochs were rebuilt, and the replica has not taken the new ones over yet.
     has_rebuilt_epochs: AtomicBool,
@@ -76,7 +77,8 @@ impl KnownDamage {
         self.ranges.write().retain(|range| range.end > start);
     }
 
-    /// Cuts the ranges at `end`, where the log is truncated. The records that are appended there next are intact.
+    /// Cuts the ranges at `end`, where the log is truncated. The records that are appended there next are
+    /// intact.
     pub(crate) fn truncate_ranges(&self, end: Offset) {
         let mut ranges = self.ranges.write();
         ranges.retain(|range| range.start < end);
@@ -94,7 +96,8 @@ impl KnownDamage {
         *self.incomplete_from.lock()
     }
 
-    /// If the producer state is incomplete, returns the offset below which damage may have hidden batches from it.
+    /// If the producer state is incomplete, returns the offset below which damage may have hidden batches
+    /// from it.
     pub(crate) fn hidden_batches_end(&self) -> Option<Offset> {
         self.incomplete_from()?;
         // Between a repair and the new replay, the place of the damage is no longer known.
@@ -127,8 +130,8 @@ impl KnownDamage {
         Offset(self.sparse_end.load(Ordering::Acquire))
     }
 
-    /// Records that the segment at `base_offset` gets a gap. Returns whether that is new; the caller must then store
-    /// the segment list before it writes the gap.
+    /// Records that the segment at `base_offset` gets a gap. Returns whether that is new; the caller must
+    /// then store the segment list before it writes the gap.
     #[must_use]
     pub(crate) fn mark_sparse(&self, base_offset: Offset) -> bool {
         self.sparse_end.fetch_max(base_offset.next().0, Ordering::AcqRel) <= base_offset.0

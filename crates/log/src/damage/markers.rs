@@ -1,7 +1,8 @@
 //! Finds a transaction whose marker a compacted log has missed.
 //!
-//! A follower can copy the batches of a transaction from one leader, and continue with another that has compacted
-//! them away with their marker. The transaction would stay open forever, and `read_committed` consumers would wait.
+//! A follower can copy the batches of a transaction from one leader, and continue with another that has
+//! compacted them away with their marker. The transaction would stay open forever, and `read_committed`
+//! consumers would wait.
 
 use klamm_types::Offset;
 
@@ -10,7 +11,8 @@ use crate::read::offsets::{DamagedRange, Offsets};
 use crate::read::reader::LogReader;
 use crate::segment::floor_segment;
 
-/// Every transaction that begins from the log start to the last stable offset has its marker below the high watermark.
+/// The offsets by which replicas compare their transactions. Every transaction that begins from the log start
+/// to the last stable offset has its marker below the high watermark.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct StableOffsets {
     pub log_start_offset: Offset,
@@ -19,9 +21,11 @@ pub struct StableOffsets {
 }
 
 impl LogReader {
-    /// For [`Log::check_markers`] on another replica; `None` if damage may hide a transaction.
+    /// This log's offsets for [`Log::check_markers`] on another replica; `None` if damage may hide a
+    /// transaction.
     pub fn stable_offsets(&self) -> Option<StableOffsets> {
-        // In this order: each only grows, and a later value of the other two claims less.
+        // The order of the reads matters: each offset only grows, and a later value of the other two claims
+        // less.
         let last_stable_offset = self.last_stable_offset();
         let high_watermark = self.high_watermark();
         let log_start_offset = self.log_start_offset();
@@ -41,9 +45,9 @@ impl LogReader {
 }
 
 impl Log {
-    /// Compares a compacted log with the offsets of an in-sync replica. If a transaction is open here and has ended
-    /// there, its first batch counts as damaged, so that [`repair`](Self::repair) copies the log again. Returns the
-    /// offset of that batch.
+    /// Compares a compacted log with the offsets of an in-sync replica. If a transaction is open here and has
+    /// ended there, its first batch counts as damaged, so that [`repair`](Self::repair) copies the log again.
+    /// Returns the offset of that batch.
     pub fn check_markers(&self, peer: StableOffsets) -> Option<Offset> {
         let mut writer = self.writer();
         let high_watermark = self.high_watermark();
@@ -57,7 +61,7 @@ impl Log {
         let start = Offsets::load(&self.offsets.first_unstable);
         let segments = self.segments();
         let segment = &segments[floor_segment(&segments, start)];
-        // A failed read has the segment examined.
+        // If the read fails, it marks the segment as suspect.
         let end = segment.locate(start, segment.size()).ok()??.header.next_offset();
         self.set_damage_in(start, end, &[DamagedRange { start, end }]);
         self.note_replay(start);

@@ -1,4 +1,5 @@
-//! Compares the files of a log with its segment list when it is opened.
+//! Compares the files of a log with its segment list, and examines those that differ. This is the last pass
+//! of [recovery](crate::recovery).
 
 use std::sync::Arc;
 
@@ -25,13 +26,13 @@ pub(crate) enum FoundList {
 #[derive(Clone, Copy)]
 pub(crate) struct StoredStarts {
     pub(crate) log_start: Offset,
-    /// Segments below it were left to the object store.
+    /// The segments below this offset were left to the object store.
     pub(crate) trimmed_end: Offset,
 }
 
 /// Creates an empty first segment if the real one is lost, so that the log start stays where it was
-/// (`lost-file-keeps-log-start`). Returns its base offset. `first` is the oldest segment on the disk; everything below
-/// `flushed_end` had been flushed.
+/// (`lost-file-keeps-log-start`). Returns its base offset. `first` is the oldest segment on the disk;
+/// everything below `flushed_end` had been flushed.
 pub(crate) fn restore_first_segment(
     dir: &Arc<PartitionDir>,
     list: &FoundList,
@@ -47,7 +48,8 @@ pub(crate) fn restore_first_segment(
         }
         (FoundList::Lost, _) => log_start.max(trimmed_end),
         (FoundList::Absent, None) => trimmed_end,
-        // Written by Kafka or an older version, which may have deleted segments without storing the log start.
+        // Kafka or an older version wrote this log, and may have deleted segments without storing the log
+        // start.
         (FoundList::Absent, Some(_)) => return Ok(None),
     };
     if base.max(log_start) >= first.map_or(flushed_end, |first| first.min(flushed_end)) {
@@ -104,7 +106,8 @@ impl Log {
         uninterrupted(self.examine_all_suspects(true))
     }
 
-    /// Examines all segments, and rebuilds the transaction indexes: at once, or after the repair of any damage.
+    /// Examines all segments, and rebuilds the transaction indexes: at once, or after the repair of any
+    /// damage.
     pub(crate) fn examine_without_list(&self) -> Result<(), LogError> {
         let segments = self.segments();
         segments.iter().for_each(|segment| segment.condition.suspect());
@@ -113,7 +116,8 @@ impl Log {
         self.complete_producers()
     }
 
-    /// Reads the fingerprint that the next checkpoint needs, and examines its segment if the list has another one.
+    /// Reads the fingerprint that the next checkpoint needs, and examines its segment if the list has another
+    /// one.
     pub(crate) fn learn_fingerprint(&self) -> Result<(), LogError> {
         let segments = self.segments();
         let last = segments.iter().rev().find(|segment| segment.base_offset() < self.recovery_point());
@@ -124,7 +128,8 @@ impl Log {
         }
     }
 
-    /// Finds out whether the stored leader epochs are wrong, since the flushed batch at `offset` contradicts them.
+    /// Finds out whether the stored leader epochs are wrong, since the flushed batch at `offset` contradicts
+    /// them.
     pub(crate) fn check_stored_epochs(&self, offset: Offset) -> Result<(), LogError> {
         uninterrupted(self.check_epochs_at(offset))
     }

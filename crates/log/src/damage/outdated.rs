@@ -1,11 +1,11 @@
 //! Keeps the deleted values in an old copy of a compacted log from readers.
 //!
-//! Compaction removes a tombstone or a marker once every assigned replica has compacted its log past it. An old copy
-//! has the deleted value or the open transaction, and no leader sends it what is missing.
+//! Compaction removes a tombstone or a marker once every assigned replica has compacted its log past it. An
+//! old copy has the deleted value or the open transaction, and no leader sends it what is missing.
 //!
 //! - If the log ends where the copy did, its replica finds out from the leader's [`LogReader::removed_end`].
-//! - If only the partition's directory is old, the log ends at its recovery point, and what it lacks is damage. The
-//!   records before that damage cannot be read until the log is copied again.
+//! - If only the partition's directory is old, the log ends at its recovery point, and what it lacks is
+//!   damage. The records before that damage cannot be read until the log is copied again.
 
 use klamm_types::Offset;
 
@@ -15,8 +15,9 @@ use crate::read::offsets::DamagedRange;
 use crate::read::reader::LogReader;
 
 impl LogReader {
-    /// Finds out, at the start, whether the files are older than the last pass of the cleaner. They are if it has passed
-    /// damaged offsets, and `listed_end`, the end of the sealed segments in the segment list.
+    /// Finds out, when the log is opened, whether its files are older than the cleaner's last pass. They are
+    /// older if the cleaner has passed both damaged offsets and `listed_end`, the end of the sealed segments
+    /// in the segment list.
     pub(crate) fn compare_with_cleaner(&self, listed_end: Offset) {
         let cleaned = self.dir.log_dir().offset_in(OffsetKind::Cleaned, self.partition());
         if listed_end < cleaned && self.is_damaged_in(Offset::ZERO, cleaned) {

@@ -1,4 +1,5 @@
-//! Replaces damaged segments by copies from this log and from other replicas.
+//! Replaces damaged segments by copies from this log and from other replicas. The broker calls
+//! [`Log::repair`] for every log that needs it.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -62,20 +63,20 @@ struct Job<'a> {
     replaced: Range<usize>,
     /// The whole log is copied from a peer.
     is_whole: bool,
-    /// The own log is read only where no peer has a copy.
+    /// This log is read only where no peer has a copy.
     prefers_peers: bool,
     now: Timestamp,
 }
 
 impl Log {
-    /// Repairs what [`needs_repair`](crate::LogReader::needs_repair), and adds the results to `done`. Appends and
-    /// reads continue meanwhile.
+    /// Repairs what [`needs_repair`](crate::LogReader::needs_repair), and adds the results to `done`. Appends
+    /// and reads continue meanwhile.
     ///
     /// A compacted log is copied whole from one peer, except where that one is damaged too. Replicas compact
     /// independently, so a mix could have a value from one of them and lack its tombstone like the other.
     ///
     /// # Errors
-    /// The first of a segment that stays damaged; the other segments are repaired nevertheless.
+    /// The error of the first segment that stays damaged. The other segments are repaired nevertheless.
     pub fn repair(
         &self,
         source: &mut dyn RepairSource,
@@ -87,7 +88,7 @@ impl Log {
         let truncations = self.truncations();
         let mut result = Ok(());
         if is_whole {
-            // Before the roll, which would otherwise be repeated with every attempt.
+            // Probe before the roll, which would otherwise be repeated with every attempt.
             self.probe(
                 &mut Copier::new(self, source, false, now),
                 Offset::ZERO..self.log_end_offset(),
@@ -109,8 +110,8 @@ impl Log {
             };
             let probed = self.probe(&mut Copier::new(self, source, false, now), offsets, *stuck_at);
             let mut repaired = probed.and_then(|()| job.run(source, done));
-            // No checksum covers a base offset, and next to other damage a wrong one may pass. The peers' batches then
-            // do not fit between the own ones.
+            // No checksum covers a base offset, and next to other damage a wrong one may go unnoticed. The
+            // peers' batches then do not fit between those of this log.
             if let Err(RepairError::NoSoundCopy(range)) = &repaired
                 && !is_whole
                 && (0..source.peers())
@@ -131,8 +132,8 @@ impl Log {
 }
 
 impl Log {
-    /// Fails early, before a gibibyte is copied, if damage in `offsets` has no copy at its start, or where the last
-    /// attempt ended.
+    /// Fails early, before a gibibyte is copied, if damage in `offsets` has no copy at its start, or where
+    /// the last attempt ended.
     fn probe(
         &self,
         copier: &mut Copier<'_>,
@@ -149,8 +150,8 @@ impl Log {
         Ok(())
     }
 
-    /// Rolls the active segment if it must be replaced, and moves the recovery point past all sealed segments:
-    /// recovery expects the batches after it to be as appended.
+    /// Rolls the active segment if it must be replaced, and moves the recovery point past all sealed
+    /// segments: recovery expects the batches after it to be as appended.
     fn seal_for_repair(&self, is_whole: bool, now: Timestamp) -> Result<(), LogError> {
         let mut writer = self.writer();
         self.dir.log_dir().check()?;
@@ -187,7 +188,7 @@ impl Job<'_> {
         let mut copier = Copier::new(self.log, source, self.prefers_peers, self.now);
         let mut written = Vec::new();
         let result = self.write(&mut copier, &mut written).and_then(|()| self.install(&mut written));
-        // Those that are left did not become part of the log.
+        // The segments that are left in `written` did not become part of the log.
         for segment in written {
             segment.remove_files()?;
         }
@@ -197,7 +198,7 @@ impl Job<'_> {
         if self.is_whole {
             self.log.damage.lower_outdated_end(Offset::ZERO);
         }
-        // Only now, since the batches of damaged offsets are ignored.
+        // The epochs can be rebuilt only now, because the rebuild ignores the batches of damaged offsets.
         if copier.has_wrong_epochs {
             self.log.rebuild_epochs()?;
         }
@@ -236,7 +237,7 @@ impl Job<'_> {
         Ok(self.log.distribute_txns(written, &aborted)?)
     }
 
-    /// Puts the new segments into the log, and takes those out of `written`.
+    /// Puts the new segments into the log. Each one that is in the log is removed from `written`.
     fn install(&self, written: &mut Vec<Arc<Segment>>) -> Result<(), RepairError> {
         let log = self.log;
         let offsets = self.offsets();
@@ -246,7 +247,8 @@ impl Job<'_> {
             log.dir.log_dir().update_offset(OffsetKind::Cleaned, log.partition(), lower)?;
             log.remove_snapshots(|snapshot| offsets.start < snapshot && snapshot < offsets.end)?;
         }
-        // Damaged segments last: if a crash interrupts this, the next start finds the damage and copies all again.
+        // Replace the damaged segments last. If a crash interrupts this, the next start then finds the damage
+        // and copies everything again.
         let mut order: Vec<_> = self.replaced.clone().collect();
         order.sort_by_key(|i| {
             log.is_damaged_in(self.segments[*i].base_offset(), self.segments[i + 1].base_offset())
@@ -254,7 +256,7 @@ impl Job<'_> {
         for i in order {
             let old = &self.segments[i];
             let within = old.base_offset()..self.segments[i + 1].base_offset();
-            // The newest first: only the last step removes anything.
+            // Insert the newest segment first, so that only the last step removes anything.
             while let Some(at) = written.iter().rposition(|new| within.contains(&new.base_offset())) {
                 match written[at].base_offset() == old.base_offset() {
                     true => {
@@ -269,7 +271,8 @@ impl Job<'_> {
         Ok(())
     }
 
-    /// Adds a segment with offsets that `old` was responsible for.
+    /// Inserts `new` after `old`. It has later offsets that counted as those of `old`, because their segment
+    /// was lost.
     fn insert_after(&self, old: &Arc<Segment>, new: &Arc<Segment>) -> Result<(), CleaningError> {
         let log = self.log;
         let writer = log.writer();

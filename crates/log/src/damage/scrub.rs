@@ -41,7 +41,7 @@ impl ScrubPosition {
     /// Writes the position without a sync: if a crash loses it, a round starts again.
     ///
     /// # Errors
-    /// The directory stays in service.
+    /// A failed write does not take the directory out of service.
     pub fn store(&self, dir: &LogDir) -> Result<(), LogError> {
         dir.check()?;
         let next = self.next.as_ref().map(|(partition, offset)| format!(" {partition} {offset}"));
@@ -52,9 +52,10 @@ impl ScrubPosition {
 }
 
 impl Log {
-    /// Examines the first segment that starts at or after `from`, as [`examine_suspects`](Self::examine_suspects)
-    /// does, but from the disk and not the page cache. Segments written since `written_before` are left alone, since
-    /// consumers probably need them cached. Returns where to continue; `None` at the end of the log.
+    /// Examines the first segment that starts at or after `from`, as
+    /// [`examine_suspects`](Self::examine_suspects) does, but from the disk and not the page cache. Segments
+    /// written since `written_before` are left alone, since consumers probably need them cached. Returns
+    /// where to continue; `None` at the end of the log.
     pub fn scrub(
         &self,
         from: Offset,
@@ -77,7 +78,7 @@ impl Log {
         evicting.evict(None);
         match examined {
             Ok(()) => self.store_segment_list()?,
-            // Its records were removed, or read and written again.
+            // The segment's records were removed, or were read and written again.
             Err(CleaningError::Changed) => {}
             Err(error) => return Err(error),
         }

@@ -1,5 +1,5 @@
-//! The file `segment-list`: which files a log must have. Without it, a lost file looks like one that retention or
-//! compaction has removed.
+//! The file `segment-list`: which files a log must have. Without it, a lost file looks like one that
+//! retention or compaction has removed.
 //!
 //! ```text
 //!   version 0
@@ -56,12 +56,12 @@ pub(crate) struct SegmentList {
     pub(crate) sparse_end: Offset,
 }
 
-/// The state of the file.
+/// What the log knows to be in its file `segment-list`.
 #[derive(Debug, Default)]
 pub(crate) struct StoredList {
-    /// `None` if there is no valid file, as in most logs of a large node.
+    /// The list as it was last written; `None` if there is no valid file, as in most logs of a large node.
     pub(crate) content: Option<Box<SegmentList>>,
-    /// Whether `partition.metadata` says that there is one.
+    /// Whether `partition.metadata` says that the log has a list.
     pub(crate) is_expected: bool,
 }
 

@@ -1,5 +1,5 @@
-//! Keeps the transaction indexes and the producer state right despite damage. Both follow from the batches, but
-//! unlike the other indexes they decide what a consumer sees: without its entry, an aborted transaction is committed.
+//! Rebuilds the transaction indexes and the producer state from the batches, after damage to an index and
+//! after a repair. While damage may hide a marker, `read_committed` reads fail.
 
 use std::sync::Arc;
 
@@ -72,7 +72,7 @@ impl Log {
         Ok(self.distribute_txns(&segments[at..=at], &aborted)?)
     }
 
-    /// Gives each of `segments` those of `aborted` whose marker it has.
+    /// Writes each transaction of `aborted` to the index of the segment that has its marker.
     pub(super) fn distribute_txns(
         &self,
         segments: &[Arc<Segment>],

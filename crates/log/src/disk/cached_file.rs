@@ -32,7 +32,8 @@ struct FileState {
     used: bool,
     /// Written since the last sync began.
     dirty: bool,
-    /// Whether it was opened in a mode that creates missing files since the last [`CachedFile::take_created`].
+    /// Whether it was opened in a mode that creates missing files since the last
+    /// [`CachedFile::take_created`].
     created: bool,
     ending: Ending,
 }
@@ -94,12 +95,13 @@ impl CachedFile {
         }
     }
 
-    /// Notes that `file`, an open handle of this file, was changed, so that no sync has covered all of it. To be called
-    /// after the change: a sync that began before may not have seen it.
+    /// Notes that `file`, an open handle of this file, was changed, so that no sync has covered all of it. To
+    /// be called after the change: a sync that began before may not have seen it.
     pub(crate) fn mark_written(self: &Arc<Self>, file: &Arc<dyn LogFile>) {
         let mut state = self.lock();
         state.dirty = true;
-        // The cache may have closed it meanwhile. Keep the handle that wrote, since that one reports lost pages.
+        // The cache may have closed it meanwhile. Keep the handle that wrote, since that one reports lost
+        // pages.
         let was_closed = state.handle.is_none();
         state.handle.get_or_insert_with(|| Arc::clone(file));
         drop(state);
@@ -134,8 +136,8 @@ impl CachedFile {
         self.lock().created = true;
     }
 
-    /// Whether the file may have been created since the last call. Its name is then not durable until the directory
-    /// is synced.
+    /// Whether the file may have been created since the last call. Its name is then not durable until the
+    /// directory is synced.
     pub(crate) fn take_created(&self) -> bool {
         std::mem::take(&mut self.lock().created)
     }

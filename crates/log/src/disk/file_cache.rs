@@ -1,9 +1,9 @@
 //! Closes unused files when too many are open.
 //!
-//! A node may have a hundred thousand partitions, but a process only some thousand open files. Every segment file is
-//! opened at its first use. If more files are open than the capacity allows, those not
-//! used since the last round are closed (the CLOCK algorithm: a hit only sets a flag). A file with unsynced bytes is
-//! synced before it is closed, because a file opened later may not report that the system lost them.
+//! A node may have a hundred thousand partitions, but a process only some thousand open files. Every segment
+//! file is opened at its first use. If more files are open than the capacity allows, those not used since the
+//! last round are closed (the CLOCK algorithm: a hit only sets a flag). A file with unsynced bytes is synced
+//! before it is closed, because a file opened later may not report that the system lost them.
 
 use std::collections::VecDeque;
 use std::fmt::Debug;
@@ -30,7 +30,8 @@ impl FileCache {
         clock.iter().filter_map(Weak::upgrade).filter(|file| file.is_open()).count()
     }
 
-    /// Registers an opened file, and closes others if there are too many, or if the process `is_short` of descriptors.
+    /// Registers an opened file, and closes others if there are too many, or if the process `is_short` of
+    /// descriptors.
     pub(super) fn opened(&self, file: &Arc<dyn Closable>, is_short: bool) {
         let mut clock = self.clock.lock();
         let capacity = if is_short { self.capacity.min(clock.len() * 3 / 4).max(1) } else { self.capacity };
@@ -52,8 +53,8 @@ impl FileCache {
         }
         drop(clock);
         for other in unsynced {
-            // A sync error takes that file's directory out of service. It must not fail the caller, which opens
-            // another file, perhaps in another directory.
+            // A sync error takes that file's directory out of service. It must not fail the caller, which
+            // opens another file, perhaps in another directory.
             let is_avoided = other.is_on_avoided_disk() && !file.is_on_avoided_disk();
             if is_avoided || !other.sync_and_close() {
                 self.clock.lock().push_back(Arc::downgrade(&other));
@@ -61,8 +62,8 @@ impl FileCache {
         }
     }
 
-    /// Registers a file again that the cache closed during a write, and that has got its handle back. Otherwise the
-    /// cache would never close it. The next file that is opened makes room for it.
+    /// Registers a file again that the cache closed during a write, and that has got its handle back.
+    /// Otherwise the cache would never close it. The next file that is opened makes room for it.
     pub(super) fn reopened(&self, file: &Arc<dyn Closable>) {
         self.clock.lock().push_back(Arc::downgrade(file));
     }

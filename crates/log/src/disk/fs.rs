@@ -1,17 +1,17 @@
 //! The only access to the disk: a small file system interface and its implementations.
 //!
-//! Everything the log does to a disk goes through [`LogFs`] and [`LogFile`], so that tests and the simulation can use
-//! a disk that loses unflushed pages, tears writes, fills up and fails.
+//! Everything the log does to a disk goes through [`LogFs`] and [`LogFile`], so that tests and the simulation
+//! can use a disk that loses unflushed pages, tears writes, fills up and fails.
 //!
 //! # What an implementation promises
-//! - **Nothing is durable before a sync.** Written bytes survive a power cut only after [`LogFile::sync_data`] of
-//!   that file returned `Ok`; a created, renamed or removed name only after [`LogFs::sync_dir`] of its directory did.
-//!   (`sync_data` also makes the file's length durable.)
-//! - **Short results are legal.** `read_at` and `write_at` may transfer fewer bytes than requested and may fail with
-//!   [`io::ErrorKind::Interrupted`]; [`read_exact_at`] and [`write_all_at`] deal with both.
-//! - **A failed sync is final.** After `sync_data` or `sync_dir` failed, the pages may be gone and a second call may
-//!   wrongly succeed; the caller takes the whole directory out of service ("Can applications recover from fsync
-//!   failures?", ATC'20).
+//! - **Nothing is durable before a sync.** Written bytes survive a power cut only after
+//!   [`LogFile::sync_data`] of that file returned `Ok`; a created, renamed or removed name only after
+//!   [`LogFs::sync_dir`] of its directory did. (`sync_data` also makes the file's length durable.)
+//! - **Short results are legal.** `read_at` and `write_at` may transfer fewer bytes than requested and may
+//!   fail with [`io::ErrorKind::Interrupted`]; [`read_exact_at`] and [`write_all_at`] deal with both.
+//! - **A failed sync is final.** After `sync_data` or `sync_dir` failed, the pages may be gone and a second
+//!   call may wrongly succeed; the caller takes the whole directory out of service ("Can applications recover
+//!   from fsync failures?", ATC'20).
 //! - An open file stays readable after it has been removed.
 
 use std::fmt::Debug;
@@ -123,8 +123,8 @@ pub trait LogFs: Send + Sync + Debug {
         Ok(None)
     }
 
-    /// Locks a directory for this process by the lock file at `path`. `Ok(None)` if another process has locked it.
-    /// The lock is released when the value is dropped or the process ends.
+    /// Locks a directory for this process by the lock file at `path`. `Ok(None)` if another process has
+    /// locked it. The lock is released when the value is dropped or the process ends.
     fn try_lock(&self, path: &Path) -> io::Result<Option<Box<dyn Send + Sync>>>;
 }
 
@@ -147,8 +147,8 @@ pub trait LogFile: Send + Sync + Debug {
     /// Writes up to `bytes.len()` bytes at `position`, extending the file if needed.
     ///
     /// # Errors
-    /// `Interrupted`, after which the caller must retry; `StorageFull`; errors of the disk. The bytes from `position`
-    /// on are then unknown.
+    /// `Interrupted`, after which the caller must retry; `StorageFull`; errors of the disk. The bytes from
+    /// `position` on are then unknown.
     fn write_at(&self, bytes: &[u8], position: u64) -> io::Result<usize>;
 
     /// Like [`write_at`](Self::write_at), with several buffers.
@@ -157,8 +157,8 @@ pub trait LogFile: Send + Sync + Debug {
         self.write_at(&whole, position)
     }
 
-    /// Allocates disk blocks for `range`, which is about to be written, if that makes the writes cheaper. Changes
-    /// neither the length nor the content. A failure only leaves the allocation to the writes.
+    /// Allocates disk blocks for `range`, which is about to be written, if that makes the writes cheaper.
+    /// Changes neither the length nor the content. A failure only leaves the allocation to the writes.
     fn preallocate(&self, _range: Range<u64>) {}
 
     /// Truncates the file, or extends it with zeros.
@@ -275,16 +275,16 @@ pub fn write_file(fs: &dyn LogFs, path: &Path, bytes: &[u8]) -> io::Result<()> {
     write_all_at(file.as_ref(), bytes, 0)
 }
 
-/// Writes `bytes` over a small file that has the same ones, and syncs it. A sync alone might not report that the system
-/// has lost the first write. Unlike [`put_file`], it creates no second file.
+/// Writes `bytes` over a small file that has the same ones, and syncs it. A sync alone might not report that
+/// the system has lost the first write. Unlike [`put_file`], it creates no second file.
 pub(crate) fn overwrite_file(fs: &dyn LogFs, path: &Path, bytes: &[u8]) -> io::Result<()> {
     let file = fs.open(path, OpenMode::Create)?;
     write_all_at(file.as_ref(), bytes, 0)?;
     file.sync_data()
 }
 
-/// Replaces a small file so that after a crash it has either the old or the new content: writes `<path>.tmp`, syncs
-/// it, renames it over `path`, syncs the directory.
+/// Replaces a small file so that after a crash it has either the old or the new content: writes `<path>.tmp`,
+/// syncs it, renames it over `path`, syncs the directory.
 ///
 /// # Errors
 /// Errors of the disk; the file is then the old or already the new one. A failed sync is final.
@@ -293,8 +293,8 @@ pub fn replace_file(fs: &dyn LogFs, path: &Path, bytes: &[u8]) -> io::Result<()>
     fs.sync_dir(path.parent().unwrap_or(Path::new(".")))
 }
 
-/// Like [`replace_file`], but the replacement is durable only after the next [`sync_dir`](LogFs::sync_dir) of its
-/// directory, which the caller must do.
+/// Like [`replace_file`], but the replacement is durable only after the next [`sync_dir`](LogFs::sync_dir) of
+/// its directory, which the caller must do.
 pub fn put_file(fs: &dyn LogFs, path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(".tmp");

@@ -18,8 +18,8 @@ use crate::disk::fs::LogFs;
 use crate::disk::room::Room;
 use crate::error::{Describe as _, DirOffline, LogError, StorageError};
 
-/// Called once when a directory goes out of service, on the thread whose disk call failed. That thread may hold a
-/// log's locks, so the listener must not call into a log.
+/// Called once when a directory goes out of service, on the thread whose disk call failed. That thread may
+/// hold a log's locks, so the listener must not call into a log.
 #[derive(Clone)]
 pub struct FailureListener(pub Arc<dyn Fn(&DirOffline) + Send + Sync>);
 
@@ -29,8 +29,8 @@ impl std::fmt::Debug for FailureListener {
     }
 }
 
-/// A log directory. After its first failed write or sync it stays out of service until the process restarts, because
-/// it is then unknown what the disk has.
+/// A log directory. After its first failed write or sync it stays out of service until the process restarts,
+/// because it is then unknown what the disk has.
 #[derive(Debug)]
 pub struct LogDir {
     path: PathBuf,
@@ -40,7 +40,8 @@ pub struct LogDir {
     listener: OnceLock<FailureListener>,
     is_avoided: AtomicBool,
     is_cordoned: AtomicBool,
-    /// Syncs of its names are numbered from 1: the last one that has begun, and the highest that has succeeded.
+    /// Syncs of its names are numbered from 1: the last one that has begun, and the highest that has
+    /// succeeded.
     last_begun_sync: AtomicU64,
     last_done_sync: AtomicU64,
     recovery_points: Mutex<Stored>,
@@ -52,8 +53,8 @@ pub struct LogDir {
     room: Option<Room>,
 }
 
-/// Takes a directory out of service if it is dropped by a panic. It is then unknown what is durable, as after a failed
-/// sync.
+/// Takes a directory out of service if it is dropped by a panic. It is then unknown what is durable, as after
+/// a failed sync.
 pub(crate) struct FailOnPanic<'a>(pub(crate) &'a LogDir);
 
 impl Drop for FailOnPanic<'_> {
@@ -71,8 +72,8 @@ impl LogDir {
         Arc::new(Self::with_room(fs, path, files, None))
     }
 
-    /// Like [`new`](Self::new), for partitions' logs: appends leave some disk space free for checkpoints and the
-    /// metadata log.
+    /// Like [`new`](Self::new), for partitions' logs: appends leave some disk space free for checkpoints and
+    /// the metadata log.
     pub(crate) fn for_partitions(fs: Arc<dyn LogFs>, path: &Path, files: Arc<FileCache>) -> Arc<Self> {
         Arc::new(Self::with_room(fs, path, files, Some(Room::default())))
     }
@@ -153,7 +154,8 @@ impl LogDir {
         self.last_done_sync.load(Ordering::SeqCst) > begun
     }
 
-    /// Sets whether the disk is hung or slow. It then gets no new logs, and work for other directories leaves it alone.
+    /// Sets whether the disk is hung or slow. It then gets no new logs, and work for other directories leaves
+    /// it alone.
     pub fn set_avoided(&self, is_avoided: bool) {
         self.is_avoided.store(is_avoided, Ordering::Relaxed);
     }
@@ -177,7 +179,8 @@ impl LogDir {
         let _ = self.listener.set(listener);
     }
 
-    /// Takes the directory out of service because of `error`, which is handed back. Later failures change nothing.
+    /// Takes the directory out of service because of `error`, which is handed back. Later failures change
+    /// nothing.
     pub fn fail(&self, error: StorageError) -> StorageError {
         let first = self.failure.set(error.to_string()).is_ok();
         if first && let (Some(FailureListener(listener)), Err(offline)) = (self.listener.get(), self.check())

@@ -2,7 +2,8 @@
 
 use parking_lot::Mutex;
 
-/// Calls `work` for each of `items` on up to `threads` threads, including the caller's. The results have any order.
+/// Calls `work` for each of `items` on up to `threads` threads, including the caller's. The results have any
+/// order.
 pub(crate) fn in_parallel<T: Send, R: Send>(
     items: Vec<T>,
     threads: usize,

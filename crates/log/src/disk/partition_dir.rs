@@ -58,7 +58,8 @@ impl PartitionDir {
         self.path().join(name)
     }
 
-    /// Removes a producer snapshot. Checkpoints, retention and compaction do so side by side, so it may be gone already.
+    /// Removes a producer snapshot. Checkpoints, retention and compaction do so side by side, so it may be
+    /// gone already.
     pub(crate) fn remove_snapshot(&self, offset: Offset) -> Result<(), StorageError> {
         let path = self.file(&segment_file_name(offset, FileKind::Snapshot));
         match self.fs().remove_file(&path) {
@@ -89,8 +90,8 @@ impl PartitionDir {
         self.log_dir().sync()
     }
 
-    /// The same for a name that existed when `begun` syncs of the log directory had begun. Any later one has covered it,
-    /// so the partitions of a new topic share one.
+    /// The same for a name that existed when `begun` syncs of the log directory had begun. Any later one has
+    /// covered it, so the partitions of a new topic share one.
     pub(crate) fn sync_parent_since(&self, begun: u64) -> Result<(), StorageError> {
         let is_durable = self.moved_to.get().is_none() && self.opened_in.has_synced_since(begun);
         if is_durable { Ok(()) } else { self.sync_parent() }
@@ -138,7 +139,8 @@ impl PartitionDir {
         self.watches.lock().iter().any(|watch| watch.strong_count() > 0)
     }
 
-    /// Must be called after each change of a file, except for an append to a segment: a copy of it is outdated.
+    /// Must be called after each change of a file, except for an append to a segment: a copy of it is
+    /// outdated.
     pub(crate) fn note_changed(&self, offset: Offset, kind: FileKind) {
         for watch in self.watches.lock().iter().filter_map(Weak::upgrade) {
             watch.lock().insert((offset, kind));

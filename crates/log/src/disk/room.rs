@@ -13,7 +13,8 @@ use crate::error::{Describe as _, StorageError};
 const RESERVE: u64 = 64 << 20;
 /// A smaller disk leaves this part of itself free.
 const RESERVE_PART: u64 = 20;
-/// Blocks are allocated ahead of writes only while this many bytes are free, so that they never take the reserve.
+/// Blocks are allocated ahead of writes only while this many bytes are free, so that they never take the
+/// reserve.
 const PLENTY: u64 = 4 * RESERVE;
 /// The maximum number of bytes written before the free space is checked again.
 const UNCHECKED_MAX: u64 = 16 << 20;
@@ -37,11 +38,12 @@ fn usable(space: Space) -> u64 {
     space.available.saturating_sub(RESERVE.min(space.total / RESERVE_PART))
 }
 
-/// Rejects records before the disk is completely full. The metadata log and the checkpoints, which may be on the same
-/// disk, need space as well, and without it the node would fail.
+/// Rejects records before the disk is completely full. The metadata log and the checkpoints, which may be on
+/// the same disk, need space as well, and without it the node would fail.
 #[derive(Debug, Default)]
 pub(crate) struct Room {
-    /// How many bytes may be written without another check. Concurrent writers may together exceed it a little.
+    /// How many bytes may be written without another check. Concurrent writers may together exceed it a
+    /// little.
     unchecked: AtomicI64,
     /// How many bytes the last rejected records lacked; 0 once other records have fitted.
     missing: AtomicU64,
@@ -75,8 +77,8 @@ impl Room {
         Ok(())
     }
 
-    /// How many bytes the last rejected records lacked; 0 if others have fitted since, or if there is enough space
-    /// now.
+    /// How many bytes the last rejected records lacked; 0 if others have fitted since, or if there is enough
+    /// space now.
     pub(crate) fn missing(&self, fs: &dyn LogFs, dir: &Path) -> u64 {
         let missing = self.missing.load(Ordering::Relaxed);
         if missing > 0

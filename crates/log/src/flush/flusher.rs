@@ -1,9 +1,10 @@
-//! Group commit: a few threads that flush logs on request, and do other background work that waits for the disk.
+//! Group commit: a few threads that flush logs on request, and do other background work that waits for the
+//! disk.
 //!
-//! Three effects save syncs. Appends that arrive while their log is being flushed share its next flush. Small flushes
-//! of different logs share one sync of the directory's journal, on a thread of their own. And the other logs are synced
-//! in parallel, so that the file system commits them together: with 64 written files, 16 threads are 15 to 30 times
-//! faster than one.
+//! Three effects save syncs. Appends that arrive while their log is being flushed share its next flush. Small
+//! flushes of different logs share one sync of the directory's journal, on a thread of their own. And the
+//! other logs are synced in parallel, so that the file system commits them together: with 64 written files,
+//! 16 threads are 15 to 30 times faster than one.
 
 use std::collections::HashSet;
 use std::io;
@@ -21,9 +22,9 @@ use crate::flush::journal::Journal;
 use crate::flush::queues::{Queues, State, Task};
 use crate::log::Log;
 
-/// How long a deferred flush waits for more appends. Without the pause, flushes of single small batches took a
-/// quarter of the CPU time. Only appends that do not wait for the disk are deferred, so consumers see them this much
-/// later.
+/// How long a deferred flush waits for more appends. Without the pause, flushes of single small batches took
+/// a quarter of the CPU time. Only appends that do not wait for the disk are deferred, so consumers see them
+/// this much later.
 const SOON: Duration = Duration::from_millis(2);
 
 /// The threads that flush the logs of one directory.
@@ -40,7 +41,8 @@ pub struct Flusher {
 pub struct FlushQueue(Arc<Queues<Log>>);
 
 impl Flusher {
-    /// Starts `threads` threads (at least one) under the given name. `journal` is that of the logs' directory.
+    /// Starts `threads` threads (at least one) under the given name. `journal` is that of the logs'
+    /// directory.
     ///
     /// # Errors
     /// If a thread cannot be created.
@@ -105,15 +107,16 @@ impl FlushQueue {
         }
     }
 
-    /// Takes the flushes of `log`, which has moved to this queue's directory, also those requested from other queues.
+    /// Takes the flushes of `log`, which has moved to this queue's directory, also those requested from other
+    /// queues.
     pub(crate) fn adopt(&self, log: &Log) {
         *log.moved_queues.lock() = Some(Arc::clone(&self.0));
     }
 
     /// Queues a flush for the journal or for the log's own files, and returns what wakes a thread for it.
     ///
-    /// A request during a flush is queued when that has ended. If it were queued at once, it would occupy a second
-    /// thread and could not use the journal: under steady load a log would never return to it.
+    /// A request during a flush is queued when that has ended. If it were queued at once, it would occupy a
+    /// second thread and could not use the journal: under steady load a log would never return to it.
     fn enqueue(&self, log: Arc<Log>) -> &Condvar {
         let is_small = log.flusher().journal_range().is_some();
         let mut state = self.lock();
@@ -138,8 +141,8 @@ impl FlushQueue {
         }
     }
 
-    /// Like [`request`](Self::request), for appends whose durability no client waits for: the flush starts after 2 ms
-    /// and covers what was appended by then. It does not delay a [`request`](Self::request).
+    /// Like [`request`](Self::request), for appends whose durability no client waits for: the flush starts
+    /// after 2 ms and covers what was appended by then. It does not delay a [`request`](Self::request).
     pub fn request_soon(&self, log: &Arc<Log>) {
         if log.flush.set_soon() {
             return;
@@ -164,7 +167,8 @@ impl FlushQueue {
             let due = std::mem::take(&mut state.soon);
             MutexGuard::unlocked(&mut state, || {
                 for log in due {
-                    // A request after this point may be too late for this flush, so it must count as a new one.
+                    // A request after this point may be too late for this flush, so it must count as a new
+                    // one.
                     log.flush.clear_soon();
                     self.request(&log);
                 }
@@ -234,8 +238,8 @@ impl FlushQueue {
     fn run(&self) {
         while let Some((log, task)) = self.next() {
             // Clear the flag first: a request after this point needs another run, since this one may miss its
-            // appends. An error is reported by the directory's listener, and threads that wait for this log are
-            // woken.
+            // appends. An error is reported by the directory's listener, and threads that wait for this log
+            // are woken.
             let dir = log.log_dir();
             let done = match task {
                 Task::Flush => {
@@ -290,8 +294,8 @@ impl FlushQueue {
     }
 }
 
-/// The result of `work` on the files of `dir`, or `None` if it fails. A panic takes the directory out of service instead
-/// of ending this thread, for which its logs would wait forever.
+/// The result of `work` on the files of `dir`, or `None` if it fails. A panic takes the directory out of
+/// service instead of ending this thread, for which its logs would wait forever.
 fn succeeds<T, E>(dir: &LogDir, work: impl FnOnce() -> Result<T, E>) -> Option<T> {
     let guarded = || {
         let _guard = FailOnPanic(dir);

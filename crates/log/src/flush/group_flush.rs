@@ -45,8 +45,8 @@ impl GroupFlush {
         Self { journal, frame: Frame::default() }
     }
 
-    /// Like [`Log::flush`] for each of `logs` whose flush is small, except that new leader epochs are not written to
-    /// their file. The logs must [use](Log::use_journal) this journal.
+    /// Like [`Log::flush`] for each of `logs` whose flush is small, except that new leader epochs are not
+    /// written to their file. The logs must [use](Log::use_journal) this journal.
     ///
     /// # Errors
     /// Errors of the disk; the directory is then out of service.
@@ -75,14 +75,15 @@ impl GroupFlush {
         Ok(left_over)
     }
 
-    /// Adds the unflushed bytes of `log` to the frame. `None` if the log needs a flush of its own, which also reports
-    /// any error.
+    /// Adds the unflushed bytes of `log` to the frame. `None` if the log needs a flush of its own, which also
+    /// reports any error.
     fn add<'a>(&mut self, log: &'a Arc<Log>) -> Option<PendingFlush<'a>> {
         // Do not wait for a truncation or another flush, which would delay all other logs.
         let running = log.flush.try_exclude()?;
         // The log may have moved to another directory since it was queued.
         log.flush.journal.read().as_ref().filter(|own| Arc::ptr_eq(own, &self.journal))?;
-        // An append publishes the segment's size before the log end, so the size that is read later covers this end.
+        // An append publishes the segment's size before the log end, so the size that is read later covers
+        // this end.
         let end = log.log_end_offset();
         let (segment, position, tail) = log.flusher().journal_range()?;
         let len = u32::try_from(tail.flushed_bytes - position).ok()?;

@@ -1,14 +1,16 @@
 //! The journal of a log directory: one sync makes small appends to many logs durable.
 //!
-//! A small flush copies the new bytes of its segment into the journal, and syncs only the journal. The segment is synced
-//! later. After a crash, [`replay`] writes the bytes to their segments again, before any log is opened.
+//! A small flush copies the new bytes of its segment into the journal, and syncs only the journal. The
+//! segment is synced later. After a crash, [`replay`] writes the bytes to their segments again, before any
+//! log is opened.
 //!
-//! A *reset* syncs all segments with bytes in the journal and then empties it. That happens when it is full, and before
-//! such a segment is truncated, replaced or deleted, because a replay would undo that change (`journal-reset-order`).
-//! The file keeps its length, so that later syncs only overwrite blocks and need not update the file system's metadata.
+//! A *reset* syncs all segments with bytes in the journal and then empties it. That happens when it is full,
+//! and before such a segment is truncated, replaced or deleted, because a replay would undo that change
+//! (`journal-reset-order`). The file keeps its length, so that later syncs only overwrite blocks and need not
+//! update the file system's metadata.
 //!
-//! The file is extended in a few large steps ahead of its frames, and a second file records that length. So a journal
-//! that was shortened or removed differs from one whose last write a power cut has torn.
+//! The file is extended in a few large steps ahead of its frames, and a second file records that length. So a
+//! journal that was shortened or removed differs from one whose last write a power cut has torn.
 
 mod format;
 mod replay;
@@ -34,7 +36,8 @@ pub use replay::JournalReplay;
 /// The journal's name in its log directory. It exists only while the directory is in use, and after a crash.
 pub const JOURNAL_FILE: &str = "append-journal";
 
-/// The file with a length that the journal durably has. It is written after the journal, and removed before it.
+/// The file with a length that the journal durably has. It is written after the journal, and removed before
+/// it.
 const LENGTH_FILE: &str = "append-journal-length";
 /// The journal is extended to this many times the bytes that it needs ...
 const GROWTH_FACTOR: u64 = 8;
@@ -98,8 +101,8 @@ pub(crate) enum WriteOutcome {
 }
 
 impl Journal {
-    /// Replays and removes the journal that a crash has left in `dir`, and returns an empty one. Must be called before
-    /// the logs of the directory are opened.
+    /// Replays and removes the journal that a crash has left in `dir`, and returns an empty one. Must be
+    /// called before the logs of the directory are opened.
     pub fn open(dir: &Arc<LogDir>, limits: JournalLimits) -> Result<(Arc<Self>, JournalReplay), LogError> {
         Self::open_noting_loss(dir, limits, || Ok(()))
     }

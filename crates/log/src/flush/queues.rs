@@ -1,6 +1,7 @@
 //! The logs that wait for the threads of a [`Flusher`](crate::Flusher).
 //!
-//! This is plain data for any type of log `L`, because a log that has moved refers to the queues of its new directory.
+//! This is plain data for any type of log `L`, because a log that has moved refers to the queues of its new
+//! directory.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -34,7 +34,8 @@ pub(crate) struct Unflushed {
 pub(crate) struct Creation {
     /// How many syncs of the log directory had begun when it had the partition's name.
     pub(crate) parent_syncs: u64,
-    /// This process has written `partition.metadata`, so no version of it is durable that a rewrite could tear.
+    /// This process has written `partition.metadata`, so no version of it is durable that a rewrite could
+    /// tear.
     pub(crate) is_id_fresh: bool,
 }
 
@@ -49,8 +50,8 @@ impl Unflushed {
         self.is_blank() && self.created.is_none()
     }
 
-    /// Whether records are durable only with this work. New leader epochs may wait for a checkpoint, because recovery
-    /// finds them in the batches after the recovery point.
+    /// Whether records are durable only with this work. New leader epochs may wait for a checkpoint, because
+    /// recovery finds them in the batches after the recovery point.
     pub(crate) fn is_urgent(&self) -> bool {
         !self.sealed.is_empty() || !self.snapshots.is_empty() || self.created.is_some()
     }
@@ -74,8 +75,8 @@ pub(crate) struct FlushedTail {
 /// The part of a log that flushing works on.
 #[derive(Debug)]
 pub(crate) struct FlushState {
-    /// Held throughout a flush or a truncation, which exclude each other. Taken after the writer's lock, never before
-    /// it.
+    /// Held throughout a flush or a truncation, which exclude each other. Taken after the writer's lock,
+    /// never before it.
     running: Mutex<()>,
     unflushed: Mutex<Unflushed>,
     pub(crate) flushed: Condvar,
@@ -140,7 +141,8 @@ impl FlushState {
         self.unflushed.lock()
     }
 
-    /// Marks a flush as requested. Returns whether the caller must queue the log: not if the flusher has it already.
+    /// Marks a flush as requested. Returns whether the caller must queue the log: not if the flusher has it
+    /// already.
     pub(crate) fn request(&self) -> bool {
         self.request.fetch_or(REQUESTED | IN_FLUSHER, Ordering::AcqRel) & IN_FLUSHER == 0
     }
@@ -150,7 +152,8 @@ impl FlushState {
         self.request.fetch_and(!REQUESTED, Ordering::AcqRel);
     }
 
-    /// Called after a requested flush. Returns whether the caller must queue the log again, for a request meanwhile.
+    /// Called after a requested flush. Returns whether the caller must queue the log again, for a request
+    /// meanwhile.
     pub(crate) fn finish_requested(&self) -> bool {
         self.request.compare_exchange(IN_FLUSHER, 0, Ordering::AcqRel, Ordering::Acquire).is_err()
     }
@@ -188,7 +191,8 @@ impl FlushState {
         journal.map_or(Ok(()), |journal| journal.release(segment.log()))
     }
 
-    /// Records a roll. `publish` makes the new segments visible, so that a flush sees either both changes or neither.
+    /// Records a roll. `publish` makes the new segments visible, so that a flush sees either both changes or
+    /// neither.
     pub(crate) fn on_roll(
         &self,
         sealed: Option<Arc<Segment>>,

@@ -170,8 +170,8 @@ impl<E: IndexEntry> Entries<E> {
     }
 }
 
-/// Counts the whole slots at the end that hold nothing but zeros: Kafka makes index files at full size and cuts them
-/// when it closes them. Leaves the reader at the start.
+/// Counts the whole slots at the end that hold nothing but zeros: Kafka makes index files at full size and
+/// cuts them when it closes them. Leaves the reader at the start.
 fn unused_slots(slots: &mut Slots) -> Result<u64, StorageError> {
     let (slot_len, mut unused) = (slots.slot_len, 0);
     while let Some((_, bytes)) = slots.next_slot()? {

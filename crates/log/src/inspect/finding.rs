@@ -114,7 +114,8 @@ pub enum Problem {
         /// The newest before it.
         previous: LeaderEpoch,
     },
-    /// `leader-epoch-checkpoint` names another epoch for an offset than the batch there (`epoch-history-in-order`).
+    /// `leader-epoch-checkpoint` names another epoch for an offset than the batch there
+    /// (`epoch-history-in-order`).
     #[error("the batch has leader epoch {batch}, but leader-epoch-checkpoint says {}", or_none(*.checkpoint))]
     EpochDisagrees { batch: LeaderEpoch, checkpoint: Option<LeaderEpoch> },
     /// `leader-epoch-checkpoint` has an epoch that starts past the end of the log.

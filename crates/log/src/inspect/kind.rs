@@ -41,8 +41,8 @@ pub enum ContentKind {
 }
 
 impl ContentKind {
-    /// The kind of content by file name; `None` if no such file exists in a log. Ignores the suffixes `.deleted`,
-    /// `.cleaned` and `.swap`.
+    /// The kind of content by file name; `None` if no such file exists in a log. Ignores the suffixes
+    /// `.deleted`, `.cleaned` and `.swap`.
     pub fn of_name(name: &str) -> Option<Self> {
         let name = PASSING_SUFFIXES.iter().find_map(|suffix| name.strip_suffix(suffix)).unwrap_or(name);
         match name {
@@ -72,7 +72,8 @@ impl ContentKind {
         Self::of_name(path.file_name()?.to_str()?)
     }
 
-    /// The offset that the name of a segment's file, or of a producer snapshot, begins with; `None` for other names.
+    /// The offset that the name of a segment's file, or of a producer snapshot, begins with; `None` for other
+    /// names.
     pub fn offset_of_path(path: &Path) -> Option<Offset> {
         let name = path.file_name()?.to_str()?;
         let name = PASSING_SUFFIXES.iter().find_map(|suffix| name.strip_suffix(suffix)).unwrap_or(name);

@@ -39,7 +39,8 @@ pub(super) struct Checkpointed {
     pub(super) fingerprint: Option<Offset>,
     /// The directory was closed cleanly.
     pub(super) clean_shutdown: bool,
-    /// The directory keeps recovery points: a partition without one has no offset that is known to be durable.
+    /// The directory keeps recovery points: a partition without one has no offset that is known to be
+    /// durable.
     pub(super) keeps_recovery_points: bool,
 }
 
@@ -140,8 +141,9 @@ struct ExpectedSegments<'a> {
 }
 
 impl ExpectedSegments<'_> {
-    /// Reports `gap`, which no segment has, if a listed segment there is missing or has another size, or if the broker
-    /// has found damage there. Other gaps are those of Kafka's compaction, unless the list is lost.
+    /// Reports `gap`, which no segment has, if a listed segment there is missing or has another size, or if
+    /// the broker has found damage there. Other gaps are those of Kafka's compaction, unless the list is
+    /// lost.
     fn check_gap(&self, dir: &Path, gap: Range<Offset>, report: &mut VerifyReport) {
         let Some(list) = self.list else {
             if !gap.is_empty() {
@@ -160,7 +162,8 @@ impl ExpectedSegments<'_> {
     }
 }
 
-/// The segments of other logs. Removes `list` if it is of another log too. Other checks report files that cannot be read.
+/// The segments of other logs. Removes `list` if it is of another log too. Other checks report files that
+/// cannot be read.
 fn foreign_segments(
     fs: &dyn LogFs,
     dir: &Path,
@@ -347,7 +350,8 @@ fn check_offsets(dir: &Path, checkpointed: &Checkpointed, log_end_offset: Offset
 }
 
 impl VerifyReport {
-    /// The segment list of the partition in `dir`; `None` if it is lost, and empty if the partition keeps none.
+    /// The segment list of the partition in `dir`; `None` if it is lost, and empty if the partition keeps
+    /// none.
     fn segment_list(&mut self, fs: &dyn LogFs, dir: &Path) -> Option<SegmentList> {
         // An unreadable file is reported with the topic's id.
         let is_expected = expects_segment_list(fs, &dir.join(PARTITION_METADATA_FILE)).unwrap_or(false);

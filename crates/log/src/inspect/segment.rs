@@ -53,8 +53,8 @@ pub struct Damage {
     pub position: u64,
     /// Why no batch can be read there.
     pub reason: BatchError,
-    /// The start of the next complete batch with a correct checksum; `None` if there is none up to the end of the
-    /// file.
+    /// The start of the next complete batch with a correct checksum; `None` if there is none up to the end of
+    /// the file.
     pub resumes_at: Option<u64>,
 }
 
@@ -122,8 +122,8 @@ impl std::fmt::Debug for SegmentWalk<'_> {
 }
 
 impl SegmentWalk<'_> {
-    /// The next batch or damaged range; `None` at the end of the file. After damage the walk continues at the next
-    /// complete batch.
+    /// The next batch or damaged range; `None` at the end of the file. After damage the walk continues at the
+    /// next complete batch.
     pub fn next_item(&mut self) -> Result<Option<SegmentItem>, StorageError> {
         let position = self.scanner.position();
         match self.scanner.next() {

@@ -28,8 +28,8 @@ impl Settled {
         }
     }
 
-    /// The state within a segment that is followed by one at `next_base`: its indexes are settled only if the whole
-    /// segment is.
+    /// The state within a segment that is followed by one at `next_base`: its indexes are settled only if the
+    /// whole segment is.
     pub(super) fn within(self, next_base: Option<Offset>) -> Self {
         match (self, next_base) {
             (Self::Below(recovery_point), Some(next_base)) if next_base <= recovery_point => Self::All,

@@ -29,8 +29,8 @@ pub enum StateFile {
 /// Reads the small file at `path` according to its name.
 ///
 /// # Errors
-/// [`InspectError::UnknownKind`] if the name is not that of a small file; [`InspectError::Damaged`] if the content is
-/// invalid; errors of the disk, also if the file does not exist.
+/// [`InspectError::UnknownKind`] if the name is not that of a small file; [`InspectError::Damaged`] if the
+/// content is invalid; errors of the disk, also if the file does not exist.
 pub fn read_state(fs: &dyn LogFs, path: &Path) -> Result<StateFile, InspectError> {
     let unknown = || InspectError::UnknownKind { path: path.to_owned() };
     let kind = ContentKind::of_path(path).ok_or_else(unknown)?;

@@ -34,7 +34,8 @@ pub(super) struct Abort {
     producer_id: ProducerId,
     /// The first offset; `None` if unknown.
     first_offset: Option<Offset>,
-    /// The first offset of a transaction that is still open, as far as it is in the log, or the one after the marker.
+    /// The first offset of a transaction that is still open, as far as it is in the log, or the one after the
+    /// marker.
     last_stable_offset: Offset,
     /// Whether `first_offset` may be later than the first batch that it wrote.
     may_begin_before: bool,
@@ -115,8 +116,8 @@ impl Abort {
         wrong.then_some(Problem::AbortStableOffsetWrong { entry: entry.last_stable_offset, found })
     }
 
-    /// Whether an entry cannot have an offset, where `found` is in the log. It may be earlier if what was there is not
-    /// in the log any more.
+    /// Whether an entry cannot have an offset, where `found` is in the log. It may be earlier if what was
+    /// there is not in the log any more.
     fn cannot_be(&self, offset: Offset, found: Offset) -> bool {
         offset > found || (offset < found && offset >= self.log_first && !self.may_begin_before)
     }
@@ -173,8 +174,8 @@ impl TxnCheck {
     }
 }
 
-/// Reports a transaction that was aborted at `batch` and that no index has, if its data are in the log: otherwise
-/// there is nothing to skip.
+/// Reports a transaction that was aborted at `batch` and that no index has, if its data are in the log:
+/// otherwise there is nothing to skip.
 pub(super) fn report_unknown(
     abort: &Abort,
     batch: &FoundBatch,

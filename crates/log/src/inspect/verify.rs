@@ -21,15 +21,18 @@ const LOCK_FILE: &str = ".lock";
 /// The suffixes of directories that are being deleted, or are not in use yet.
 const PASSING_DIR_SUFFIXES: [&str; 3] = ["-delete", "-stray", "-future"];
 
-/// Checks the directory of a partition, or a log directory with all its partitions. Reads every byte of every log.
+/// Checks the directory of a partition, or a log directory with all its partitions. Reads every byte of every
+/// log.
 ///
-/// Whether damage is an error depends on the checkpoints of the log directory. After the recovery point of a log that
-/// was not closed cleanly, damage is a torn write and only a note, as are invalid files that had not been synced.
+/// Whether damage is an error depends on the checkpoints of the log directory. After the recovery point of a
+/// log that was not closed cleanly, damage is a torn write and only a note, as are invalid files that had not
+/// been synced.
 ///
 /// It reads each file once. For memory use see [the module](crate::inspect).
 ///
 /// # Errors
-/// If `dir` is not a directory, is empty, contains no log, or cannot be listed. Errors in its files are findings.
+/// If `dir` is not a directory, is empty, contains no log, or cannot be listed. Errors in its files are
+/// findings.
 pub fn verify(fs: &dyn LogFs, dir: &Path) -> Result<VerifyReport, InspectError> {
     match fs.stat(dir).describe("open", dir)? {
         None => return Err(std::io::Error::from(std::io::ErrorKind::NotFound)).describe("open", dir)?,
@@ -117,8 +120,8 @@ fn is_kept(fs: &dyn LogFs, dir: &Path) -> bool {
         .any(|name| fs.stat(&dir.join(name)).is_ok_and(|stat| stat.is_some()))
 }
 
-/// The partition's offsets in the checkpoints of the log directory around it. Unreadable checkpoints are ignored
-/// here.
+/// The partition's offsets in the checkpoints of the log directory around it. Unreadable checkpoints are
+/// ignored here.
 fn checkpointed_beside(fs: &dyn LogFs, dir: &Path) -> Checkpointed {
     let partition = dir.file_name().and_then(|name| TopicPartition::parse_dir_name(name.to_str()?));
     let Some(partition) = partition else { return Checkpointed::default() };

@@ -37,8 +37,8 @@ impl DeletedDir {
 }
 
 impl LogManager {
-    /// Deletes a partition's log. The deletion is immediate and durable; [`tick`](Self::tick) removes the directory
-    /// after `file.delete.delay.ms`. Reads in progress can continue until then.
+    /// Deletes a partition's log. The deletion is immediate and durable; [`tick`](Self::tick) removes the
+    /// directory after `file.delete.delay.ms`. Reads in progress can continue until then.
     pub fn delete(&self, partition: &TopicPartition, now: Timestamp) -> Result<(), ManagerError> {
         self.take_away(partition, DELETED, |log, path| {
             let delay_ms = log.config().file_delete_delay_ms;
@@ -47,8 +47,9 @@ impl LogManager {
         })
     }
 
-    /// Sets a log aside that belongs to no replica, like Kafka: its directory gets the suffix `-stray` and stays
-    /// until an operator removes it. If the metadata was lost, it may be the only copy. Returns the new path.
+    /// Sets a log aside that belongs to no replica, like Kafka: its directory gets the suffix `-stray` and
+    /// stays until an operator removes it. If the metadata was lost, it may be the only copy. Returns the new
+    /// path.
     pub fn set_aside(&self, partition: &TopicPartition) -> Result<PathBuf, ManagerError> {
         let mut place = PathBuf::new();
         self.take_away(partition, STRAY, |_, path| place = path)?;
@@ -69,13 +70,14 @@ impl LogManager {
         self.logs.write().remove(partition);
         self.count_out(&log);
         taken(&log, path);
-        // The directory's checkpoints still have the partition until the next tick. That is safe: a start ignores
-        // partitions with a renamed directory, and the entries are removed before a partition of the same name is created.
-        // Writing them here made deleting many partitions quadratic.
+        // The directory's checkpoints still have the partition until the next tick. That is safe: a start
+        // ignores partitions with a renamed directory, and the entries are removed before a partition of the
+        // same name is created. Writing them here made deleting many partitions quadratic.
         Ok(())
     }
 
-    /// Durably deletes a copy of `partition` at `path` in `dir`. [`tick`](Self::tick) removes it after `delay_ms`.
+    /// Durably deletes a copy of `partition` at `path` in `dir`. [`tick`](Self::tick) removes it after
+    /// `delay_ms`.
     pub(super) fn delete_copy(
         &self,
         dir: &LogDir,
@@ -109,8 +111,8 @@ impl LogManager {
     }
 }
 
-/// The name of the directory of a deleted or stray partition. It is unique, so that the partition can be created and
-/// deleted again meanwhile.
+/// The name of the directory of a deleted or stray partition. It is unique, so that the partition can be
+/// created and deleted again meanwhile.
 pub(super) fn name_out_of_the_way(partition: &TopicPartition, ending: &str) -> String {
     let suffix = format!("-{}.{}{ending}", partition.partition, Uuid::new_v4().simple());
     let topic = partition.topic.as_str();

@@ -1,4 +1,5 @@
-//! Periodic maintenance of all logs.
+//! The periodic work on all logs: flushes, checkpoints, retention and closing idle files. The broker calls
+//! [`LogManager::tick_dir`] for each log directory.
 
 use std::sync::Arc;
 
@@ -36,18 +37,19 @@ fn is_due(last: &mut Timestamp, interval_ms: i64, now: Timestamp) -> bool {
 }
 
 impl LogManager {
-    /// Does the periodic work due at `now`: requests flushes that topics' settings require, checkpoints logs, writes
-    /// high watermarks and log starts, applies retention, removes deleted files, closes files of idle logs. Call this
-    /// about once a second from one thread.
+    /// Does the periodic work due at `now`: requests flushes that topics' settings require, checkpoints logs,
+    /// writes high watermarks and log starts, applies retention, removes deleted files, closes files of idle
+    /// logs. Call this about once a second from one thread.
     ///
     /// # Errors
-    /// The first error; all work that does not depend on it has been done. A directory with a failed disk is out of
-    /// service.
+    /// Returns the first error, after all work that does not depend on the failed step. A directory with a
+    /// failed disk is out of service.
     pub fn tick(&self, now: Timestamp) -> Result<(), LogError> {
         self.dirs.iter().map(|managed| self.tick_dir(&managed.dir, now)).fold(Ok(()), Result::and)
     }
 
-    /// Like [`tick`](Self::tick), for one directory. With a thread for each, one that hangs does not delay the others.
+    /// Does the work of [`tick`](Self::tick) for one directory. If each directory has its own thread, a hung
+    /// disk does not delay the others.
     pub fn tick_dir(&self, dir: &Arc<LogDir>, now: Timestamp) -> Result<(), LogError> {
         let Some(managed) = self.managed(dir) else { return Ok(()) };
         let mut schedule = managed.schedule.lock();
@@ -56,8 +58,9 @@ impl LogManager {
         let high_watermarks = is_due(&mut schedule.high_watermarks, options.high_watermark_interval_ms, now);
         let retention = is_due(&mut schedule.retention, options.retention_interval_ms, now);
         if self.has_dirs_to_remove(dir, now) {
-            // A partition in the checkpoints without any directory looks lost after a crash. On a full disk this fails,
-            // and the removal must still free the space.
+            // Update the checkpoints before the removal: a partition that has an entry and no directory looks
+            // lost after a crash. The error is ignored, because the removal must free its space on a full
+            // disk too.
             _ = self.write_checkpoints(managed);
         }
         let mut result = self.remove_deleted_dirs(dir, now);
@@ -65,20 +68,21 @@ impl LogManager {
             managed.dir.doubt_room();
             let logs = self.logs_in(&managed.dir);
             for log in &logs {
-                self.ask(managed.flusher.queue(), log, checkpoints, now);
+                self.schedule_disk_work(managed.flusher.queue(), log, checkpoints, now);
                 result = result.and(self.maintain(log, retention, now));
             }
             if high_watermarks {
-                // With them the recovery points that checkpoints have moved since the last time.
+                // This also writes the recovery points that have moved since the last time.
                 result = result.and(self.write_checkpoints(managed));
             }
         }
         result
     }
 
-    /// Requests disk work for a log: the flush that the topic's settings require, a checkpoint (of every changed log
-    /// if `all`, otherwise of those with much to recover), or closing its files if it is idle.
-    fn ask(&self, queue: &FlushQueue, log: &Arc<Log>, all: bool, now: Timestamp) {
+    /// Queues the disk work that is due for a log: the flush that its topic's settings require, and either
+    /// closing its files or a checkpoint. With `all`, every changed log gets a checkpoint; otherwise only a
+    /// log with much to recover does.
+    fn schedule_disk_work(&self, queue: &FlushQueue, log: &Arc<Log>, all: bool, now: Timestamp) {
         if log.is_flush_due(now) {
             queue.request(log);
         }
@@ -90,7 +94,8 @@ impl LogManager {
         }
     }
 
-    /// Retention, and removal of deleted segments.
+    /// Removes the files of deleted segments. With `retention`, first applies retention and expires idle
+    /// producers.
     fn maintain(&self, log: &Log, retention: bool, now: Timestamp) -> Result<(), LogError> {
         if retention {
             log.apply_retention(now)?;
@@ -99,7 +104,8 @@ impl LogManager {
         log.remove_deleted(now).map(|_| ())
     }
 
-    /// Writes the recovery points, high watermarks, log starts and fingerprints of a directory, as far as they have changed.
+    /// Writes the recovery points, high watermarks, log starts and fingerprints of a directory, as far as
+    /// they have changed.
     pub(super) fn write_checkpoints(&self, managed: &ManagedDir) -> Result<(), LogError> {
         if !managed.points_lost {
             self.write_offsets(managed, OffsetKind::RecoveryPoint, |log| Some(log.recovery_point()))?;
@@ -117,10 +123,10 @@ impl LogManager {
         offset: impl Fn(&Log) -> Option<Offset>,
     ) -> Result<(), LogError> {
         managed.dir.replace_offsets(kind, |stored| {
-            // List the logs under the checkpoint's lock. Recreating a deleted log takes this lock first, so the new log
-            // never inherits the offsets written here.
-            // A log that arrives leaves `switching` only when it is in the directory, and one that goes enters it
-            // before. So `switching` is read before and after the logs.
+            // List the logs under the checkpoint's lock. Recreating a deleted log takes this lock first, so
+            // the new log never inherits the offsets written here. A log that moves in leaves `switching`
+            // only once it is in this directory, and a log that moves out enters `switching` before it goes.
+            // So `switching` is read both before and after the logs.
             let mut kept = managed.switching.lock().clone();
             let logs = self.logs_in(&managed.dir);
             kept.extend(managed.switching.lock().iter().cloned());

@@ -1,8 +1,9 @@
 //! Copies the files of a log to another log directory while the log is in use.
 //!
-//! The copy is made in passes. Each pass adds what was appended to the segments since the previous one, and starts
-//! again with every file that has changed in another way. So truncation, retention, compaction and repair need not
-//! know about a move. The [switch](super::move_switch) makes the last pass while the log cannot change.
+//! The copy is made in passes. Each pass adds what was appended to the segments since the previous one, and
+//! starts again with every file that has changed in another way. So truncation, retention, compaction and
+//! repair need not know about a move. The [switch](super::move_switch) makes the last pass while the log
+//! cannot change.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -54,7 +55,8 @@ pub struct MoveStep {
     pub ends_pass: bool,
 }
 
-/// The move of a log to another directory. It must end with [`LogManager::end_move`], or the next start continues it.
+/// The move of a log to another directory. It must end with [`LogManager::end_move`], or the next start
+/// continues it.
 #[derive(Debug)]
 pub struct LogMove {
     pub(super) log: Arc<Log>,
@@ -92,8 +94,8 @@ impl LogManager {
         std::mem::take(&mut self.interrupted.lock())
     }
 
-    /// Ends a move, whether it is complete, cancelled or has failed. Of the log's two places, the one that is not in use
-    /// loses its files and its checkpoint entries.
+    /// Ends a move, whether it is complete, cancelled or has failed. Of the log's two places, the one that is
+    /// not in use loses its files and its checkpoint entries.
     ///
     /// # Errors
     /// Errors of the disk. The next start then continues a cancelled move.
@@ -157,11 +159,12 @@ impl LogMove {
         &self.target
     }
 
-    /// Durably copies up to `bytes_max` more bytes. From the first call on, [`is_copying`](Self::is_copying) is true.
+    /// Durably copies up to `bytes_max` more bytes. From the first call on, [`is_copying`](Self::is_copying)
+    /// is true.
     ///
     /// # Errors
-    /// The log is deleted, a directory has failed, a file is unreadable, or the rest does not fit into the target. The
-    /// move must then be ended.
+    /// The log is deleted, a directory has failed, a file is unreadable, or the rest does not fit into the
+    /// target. The move must then be ended.
     pub fn copy(&mut self, bytes_max: u64) -> Result<MoveStep, LogError> {
         self.check()?;
         if self.pending.is_empty() {
@@ -197,8 +200,8 @@ impl LogMove {
         }
     }
 
-    /// Begins a pass, and returns how many of its bytes are those of segments. Only the last pass copies the small
-    /// files, whose changes are not tracked.
+    /// Begins a pass, and returns how many of its bytes are those of segments. Only the last pass copies the
+    /// small files, whose changes are not tracked.
     pub(super) fn plan(&mut self, is_last: bool) -> Result<u64, LogError> {
         let fs = self.target.fs();
         if self.changed.is_none() {
@@ -318,8 +321,8 @@ impl LogMove {
         Ok(())
     }
 
-    /// Fails if the copy lacks bytes of a segment that are not known to be damaged. The log may still serve them from
-    /// an open file that was removed.
+    /// Fails if the copy lacks bytes of a segment that are not known to be damaged. The log may still serve
+    /// them from an open file that was removed.
     pub(super) fn check_complete(&self) -> Result<(), LogError> {
         let segments = self.log.segments();
         for (i, segment) in segments.iter().enumerate() {

@@ -1,6 +1,7 @@
 //! Finds partition directories that were removed while the node was stopped.
 //!
-//! Without this check the broker would create empty logs in their place, and register as one that has lost nothing.
+//! Without this check the broker would create empty logs in their place, and register as one that has lost
+//! nothing.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -12,8 +13,8 @@ use crate::disk::checkpoint::OffsetCheckpoint;
 use crate::disk::log_dir::{LogDir, OffsetKind};
 use crate::error::LogError;
 
-/// The partitions that had flushed records in `dir`, and now have a directory in none of `all_dirs`. `names` are the
-/// directories in `dir`; they show which partitions the broker itself has deleted or set aside.
+/// The partitions that had flushed records in `dir`, and now have a directory in none of `all_dirs`. `names`
+/// are the directories in `dir`; they show which partitions the broker itself has deleted or set aside.
 pub(super) fn find(
     dir: &LogDir,
     names: &BTreeSet<String>,

@@ -1,4 +1,5 @@
-//! Settles the moves that a crash has interrupted, before any log is opened. See [`move_switch`](super::move_switch).
+//! Settles the moves that a crash has interrupted, before any log is opened. See
+//! [`move_switch`](super::move_switch).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -36,8 +37,8 @@ pub(super) fn is_of_move(name: &str) -> bool {
     [FUTURE, MOVED].into_iter().any(|ending| partition_of(name, ending).is_some())
 }
 
-/// Deletes each old log that was replaced, and gives the others their names back. A directory of `dirs` that fails gets
-/// the error.
+/// Deletes each old log that was replaced, and gives the others their names back. A directory of `dirs` that
+/// fails gets the error.
 pub(super) fn settle<T>(fs: &dyn LogFs, dirs: &mut [(PathBuf, Result<T, LogError>)]) -> MoveRemains {
     let mut remains = MoveRemains::default();
     let mut partitions = BTreeSet::new();

@@ -7,8 +7,9 @@
 //!   orders-3.<id>-moved      orders-3                  the new log is served, and the old one deleted
 //!   orders-3.<id>-delete     orders-3                  done
 //! ```
-//! Each step is durable before the next, so two directories never have the partition's name (`one-log-after-move`).
-//! That also holds for a start with only one of the disks: it cannot serve a log that the other one has replaced.
+//! Each step is durable before the next, so two directories never have the partition's name
+//! (`one-log-after-move`). That also holds for a start with only one of the disks: it cannot serve a log that
+//! the other one has replaced.
 //!
 //! The [`Log`] itself stays, with all that it has in memory. Only its files are opened again.
 
@@ -29,13 +30,14 @@ use crate::log::Log;
 const LAST_PASS_BYTES_MAX: u64 = 16 << 20;
 
 impl LogManager {
-    /// Copies the rest of the log and continues with the copy. Appends and flushes wait meanwhile; reads do not.
-    /// Returns the number of copied bytes, or `None` if too much is left or the log is being compacted or repaired. The
-    /// caller then continues to [`copy`](LogMove::copy).
+    /// Copies the rest of the log and continues with the copy. Appends and flushes wait meanwhile; reads do
+    /// not. Returns the number of copied bytes, or `None` if too much is left or the log is being compacted
+    /// or repaired. The caller then continues to [`copy`](LogMove::copy).
     ///
     /// # Errors
-    /// Those of [`copy`](LogMove::copy). The log stays where it is, unless a disk has failed during the renames: its
-    /// [`log_dir`](crate::LogReader::log_dir) may then be the new one, and may be out of service.
+    /// Those of [`copy`](LogMove::copy). The log stays where it is, unless a disk has failed during the
+    /// renames: its [`log_dir`](crate::LogReader::log_dir) may then be the new one, and may be out of
+    /// service.
     pub fn switch(&self, moving: &mut LogMove, now: Timestamp) -> Result<Option<u64>, LogError> {
         let log = Arc::clone(&moving.log);
         let Some(_rewriting) = log.rewriting.try_lock() else { return Ok(None) };
@@ -56,7 +58,8 @@ impl LogManager {
         target.switching.lock().insert(partition.clone());
         let prepared = self.prepare_target(&log, source, target);
         prepared.inspect_err(|_| _ = target.switching.lock().remove(partition))?;
-        // After an error from here on, only the next start can tell which directory has the log. Both keep its entries.
+        // After an error from here on, only the next start can tell which directory has the log. Both keep
+        // its entries.
         source.switching.lock().insert(partition.clone());
         log.dir.rename_then(&name_out_of_the_way(partition, MOVED), || ())?;
         let old = log.dir.path();
@@ -71,7 +74,8 @@ impl LogManager {
         Ok(Some(bytes))
     }
 
-    /// Makes sure that the partition's name is free in the target, and durably gives that the log's checkpoint entries.
+    /// Makes sure that the partition's name is free in the target, and durably gives that the log's
+    /// checkpoint entries.
     fn prepare_target(&self, log: &Log, source: &ManagedDir, target: &ManagedDir) -> Result<(), LogError> {
         let partition = log.partition();
         let path = target.dir.path().join(partition.to_string());

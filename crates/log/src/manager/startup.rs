@@ -29,8 +29,8 @@ use crate::recovery::{FlushPoint, OpenOptions, RecoveryReport};
 pub struct StartReport {
     /// Each directory, in the order of the options.
     pub dirs: Vec<DirStart>,
-    /// A directory is missing that another one has recorded: it was replaced by an empty one, removed from the
-    /// options, or did not come into service. The logs in it are missing, too. Also set if a partition's
+    /// A directory is missing that another one has recorded: it was replaced by an empty one, removed from
+    /// the options, or did not come into service. The logs in it are missing, too. Also set if a partition's
     /// directory is missing or a journal was damaged, until the broker has registered.
     pub lacks_dir: bool,
 }
@@ -43,8 +43,8 @@ pub struct DirStart {
     pub result: Result<DirContent, LogError>,
 }
 
-/// The directory within a log directory where a controller keeps its log, apart from the partitions: their checkpoints
-/// have one writer.
+/// The directory within a log directory where a controller keeps its log, apart from the partitions: their
+/// checkpoints have one writer.
 pub const METADATA_DIR: &str = "metadata";
 
 /// The content of a directory.
@@ -83,13 +83,14 @@ struct PreparedDir {
 struct Places(BTreeMap<TopicPartition, Vec<PathBuf>>);
 
 impl LogManager {
-    /// Opens every log in the directories of `options`, recovering what a crash left. `config_of` gives a topic's
-    /// settings. A directory that cannot be brought into service is left out and reported. A partition that has a
-    /// directory in several of them is opened in none: which of them has its records is not known here.
+    /// Opens every log in the directories of `options`, recovering what a crash left. `config_of` gives a
+    /// topic's settings. A directory that cannot be brought into service is left out and reported. A
+    /// partition that has a directory in several of them is opened in none: which of them has its records is
+    /// not known here.
     ///
     /// # Errors
-    /// [`ManagerError::NoDirectory`] if none can be; the report is lost then, but each reason is logged by the caller's
-    /// `on_failure`.
+    /// [`ManagerError::NoDirectory`] if none can be; the report is lost then, but each reason is logged by
+    /// the caller's `on_failure`.
     pub fn open(
         fs: Arc<dyn LogFs>,
         options: ManagerOptions,
@@ -150,7 +151,8 @@ impl LogManager {
         let clean_shutdown = CleanShutdown::take(fs, path)?;
         let dir = LogDir::for_partitions(Arc::clone(&self.fs), path, Arc::clone(&self.files));
         if clean_shutdown.is_some() {
-            // Only a version without journals leaves one here, and that version may have changed the segments.
+            // Only a version without journals leaves one here, and that version may have changed the
+            // segments.
             Journal::discard(&dir)?;
         }
         // The loss must outlast a crash before the registration.
@@ -162,7 +164,8 @@ impl LogManager {
         let mut missing = missing_logs::find(&dir, &names, &self.options.dirs)?;
         missing.retain(|partition| remains.check_settled(partition).is_ok());
         if !missing.is_empty() {
-            // The checkpoints forget these partitions below, and the loss must outlast a crash before the registration.
+            // The checkpoints forget these partitions below, and the loss must outlast a crash before the
+            // registration.
             siblings.note_loss(fs, path)?;
         }
         for name in names {
@@ -279,8 +282,8 @@ impl LogManager {
             now,
         })?;
         if points_lost {
-            // Store the new recovery point: a log that was recovered without one must not be recovered with an
-            // older one later.
+            // Store the new recovery point: a log that was recovered without one must not be recovered with
+            // an older one later.
             match opened.0.checkpoint() {
                 Err(LogError::Storage(error)) if error.is_full() => {}
                 checkpointed => _ = checkpointed?,
@@ -350,8 +353,8 @@ impl Places {
     }
 }
 
-/// Reads a directory's checkpoints and removes partitions that are not in the directory. Returns whether the recovery
-/// points are lost. Other unreadable checkpoints count as empty.
+/// Reads a directory's checkpoints and removes partitions that are not in the directory. Returns whether the
+/// recovery points are lost. Other unreadable checkpoints count as empty.
 fn load_checkpoints(dir: &LogDir, partitions: &BTreeSet<TopicPartition>) -> Result<bool, LogError> {
     let path = dir.path().join(OffsetKind::RecoveryPoint.file());
     // The file is made before the first partition is.
@@ -392,8 +395,8 @@ fn restore_recovery_points(
     }
 }
 
-/// Creates a log directory if it does not exist. As long as it has no id, an earlier start may have been interrupted
-/// before the new parent directories were durable, so all parents are synced.
+/// Creates a log directory if it does not exist. As long as it has no id, an earlier start may have been
+/// interrupted before the new parent directories were durable, so all parents are synced.
 pub fn make_log_dir(fs: &dyn LogFs, path: &Path) -> Result<(), LogError> {
     fs.create_dir_all(path).describe("create", path)?;
     let identity = path.join(MetaProperties::FILE);

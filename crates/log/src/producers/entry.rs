@@ -65,8 +65,8 @@ impl ProducerEntry {
         self.batches().last().map_or(-1, |batch| batch.last_sequence)
     }
 
-    /// The newest of the remembered batches, and those before it that it continues. A client may send each of them again;
-    /// a coordinator's have no order, and only the newest counts.
+    /// The newest of the remembered batches, and those before it that it continues. A client may send each of
+    /// them again; a coordinator's have no order, and only the newest counts.
     pub(super) fn continued_batches(&self) -> &[BatchMetadata] {
         let batches = self.batches();
         let continues = |pair: &[BatchMetadata]| {
@@ -82,7 +82,8 @@ impl ProducerEntry {
         self.last_sequence().checked_add(1).unwrap_or(0)
     }
 
-    /// The first sequence of the open transaction, or of the next one if none is open; `None` if it is not known.
+    /// The first sequence of the open transaction, or of the next one if none is open; `None` if it is not
+    /// known.
     pub(super) fn first_sequence_of_transaction(&self) -> Option<i32> {
         match self.txn_first_offset {
             Some(offset) => {
@@ -100,9 +101,9 @@ impl ProducerEntry {
         self.batches().iter().find(same).copied()
     }
 
-    /// Whether a batch with these sequences was certainly appended although it is no longer remembered: it comes
-    /// before all remembered batches, and no batch is missing since sequence 0. Sequences wrap around, so a sequence
-    /// that is lower by more than half of the range is a later one.
+    /// Whether a batch with these sequences was certainly appended although it is no longer remembered: it
+    /// comes before all remembered batches, and no batch is missing since sequence 0. Sequences wrap around,
+    /// so a sequence that is lower by more than half of the range is a later one.
     pub(super) fn has_forgotten(&self, first_sequence: i32, last_sequence: i32) -> bool {
         let Some(oldest) = self.batches().first().map(BatchMetadata::first_sequence) else { return false };
         self.is_whole

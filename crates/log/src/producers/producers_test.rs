@@ -261,8 +261,8 @@ fn a_snapshot_restores_everything() {
     }
 }
 
-/// The first write of a transaction needs proof that its coordinator was asked, and that no marker has ended it
-/// since.
+/// The first write of a transaction needs proof that its coordinator was asked, and that no marker has ended
+/// it since.
 #[test]
 fn a_write_that_comes_after_the_end_of_its_transaction_is_refused() {
     let (id, epoch) = (ProducerId(1), ProducerEpoch(0));
@@ -280,7 +280,8 @@ fn a_write_that_comes_after_the_end_of_its_transaction_is_refused() {
     }
 }
 
-/// A truncation forgets all producers. What a coordinator answered before says nothing about a question after it.
+/// A truncation forgets all producers. What a coordinator answered before says nothing about a question after
+/// it.
 #[test]
 fn a_response_from_before_a_truncation_is_no_proof() {
     let mut producers = Producers::new(10);

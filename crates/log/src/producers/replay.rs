@@ -17,8 +17,8 @@ use crate::segment::{Segment, floor_segment};
 use crate::tiered::local_start::LocalStart;
 use crate::write::ready::marker_of;
 
-/// Rebuilds the producer state at the log end from the newest valid one of `snapshots` and the batches after it.
-/// Invalid snapshots are removed. Aborted transactions that the index does not have are added.
+/// Rebuilds the producer state at the log end from the newest valid one of `snapshots` and the batches after
+/// it. Invalid snapshots are removed. Aborted transactions that the index does not have are added.
 pub(crate) fn rebuild_producers(
     dir: &PartitionDir,
     segments: &[Arc<Segment>],
@@ -43,7 +43,8 @@ pub(crate) struct ReplayStart {
 /// Where a replay began, and what it had to skip.
 pub(crate) struct Replayed {
     pub(crate) from: Offset,
-    /// Each is within one segment. At the end of the last segment, its end is unknown and therefore the largest offset.
+    /// Each is within one segment. At the end of the last segment, its end is unknown and therefore the
+    /// largest offset.
     pub(crate) damage: Vec<DamagedRange>,
 }
 
@@ -92,8 +93,8 @@ pub(crate) fn replay_producers(
     Ok(Replayed { from, damage })
 }
 
-/// Replays the batches whose checksum is right, and adds the offsets of others to `damage`: a wrong epoch or sequence
-/// would fence a producer, or make its next batch a duplicate. Returns the aborted transactions.
+/// Replays the batches whose checksum is right, and adds the offsets of others to `damage`: a wrong epoch or
+/// sequence would fence a producer, or make its next batch a duplicate. Returns the aborted transactions.
 fn replay_segment(
     segment: &Segment,
     offsets: Range<Offset>,

@@ -5,10 +5,11 @@
 //!     | "KLM1" | count i32 | older batches | count i32 | ended transactions
 //! ```
 //!
-//! The part up to the entries has Kafka's format, which contains only the newest batch of a producer. The rest is
-//! covered by the same CRC-32C and is ignored by Kafka. It has the other four batches, so that duplicates are
-//! recognised after a restart, whether no batch is missing since sequence 0 (the highest bit of their count), and the
-//! transactions whose marker was not below the high watermark yet, so that the last stable offset does not jump.
+//! The part up to the entries has Kafka's format, which contains only the newest batch of a producer. The
+//! rest is covered by the same CRC-32C and is ignored by Kafka. It has the other four batches, so that
+//! duplicates are recognised after a restart, whether no batch is missing since sequence 0 (the highest bit
+//! of their count), and the transactions whose marker was not below the high watermark yet, so that the last
+//! stable offset does not jump.
 
 use std::collections::BTreeMap;
 use std::path::Path;

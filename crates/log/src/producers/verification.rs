@@ -1,8 +1,8 @@
 //! Verifies with the coordinator that a transaction is open before its first write.
 //!
 //! A delayed write that arrives after its transaction was aborted would open a transaction that never ends
-//! (KAFKA-14884). So the leader asks the transaction's coordinator before the first write, and remembers the pending
-//! verification. If a marker is written meanwhile, the response is no longer valid.
+//! (KAFKA-14884). So the leader asks the transaction's coordinator before the first write, and remembers the
+//! pending verification. If a marker is written meanwhile, the response is no longer valid.
 
 use std::collections::HashMap;
 
@@ -56,9 +56,9 @@ impl Verifications {
         }
     }
 
-    /// Handles a marker of `epoch`, which invalidates pending verifications of the transaction that it ends. If the
-    /// producer gets a new epoch for each transaction, the marker has the epoch of the next one, and verifications of
-    /// that one stay valid.
+    /// Handles a marker of `epoch`, which invalidates pending verifications of the transaction that it ends.
+    /// If the producer gets a new epoch for each transaction, the marker has the epoch of the next one, and
+    /// verifications of that one stay valid.
     pub(super) fn on_marker(&mut self, producer: ProducerId, epoch: ProducerEpoch, bumps_epoch: bool) {
         let is_ended =
             |guard: &TransactionGuard| guard.epoch < epoch || (guard.epoch == epoch && !bumps_epoch);

@@ -1,8 +1,8 @@
 //! Hides from consumers the batches that compaction has left without records.
 //!
-//! Replicas and recovery need more of these than Kafka keeps, and clients are not prepared for that: kafka-go 0.4.51
-//! panics at two in a row (`readMessageV2` in `message_reader.go`), and goes back to offset 1 after a response that
-//! has nothing else (`readMessage` in `batch.go`).
+//! Replicas and recovery need more of these than Kafka keeps, and clients are not prepared for that: kafka-go
+//! 0.4.51 panics at two in a row (`readMessageV2` in `message_reader.go`), and goes back to offset 1 after a
+//! response that has nothing else (`readMessage` in `batch.go`).
 
 use klamm_types::Offset;
 
@@ -20,8 +20,9 @@ enum Layout {
 }
 
 impl LogReader {
-    /// Like [`read`](Self::read), but the slice begins with records, and never has two empty batches in a row. If only
-    /// empty batches are left, it has the last one, so that the consumer reaches the end of the log.
+    /// Like [`read`](Self::read), but the slice begins with records, and never has two empty batches in a
+    /// row. If only empty batches are left, it has the last one, so that the consumer reaches the end of the
+    /// log.
     pub fn read_for_consumer(
         &self,
         mut offset: Offset,

@@ -6,7 +6,8 @@ use klamm_types::{Offset, Timestamp};
 
 /// The published offsets of a log. They only increase, except in a truncation.
 ///
-/// Compaction, damage and tiered storage each keep their own offsets, beside these in the [`LogReader`](crate::LogReader).
+/// Compaction, damage and tiered storage each keep their own offsets, beside these in the
+/// [`LogReader`](crate::LogReader).
 #[derive(Debug)]
 pub struct Offsets {
     pub(crate) log_start: AtomicI64,
@@ -21,8 +22,8 @@ pub struct Offsets {
     pub(crate) last_append: AtomicI64,
     /// The offset and the time of the first append after the last flush. `flush.ms` counts from then.
     pub(crate) unflushed_since: (AtomicI64, AtomicI64),
-    /// The number of truncations and moves, to detect one during a longer operation. Incremented before any stored offset is
-    /// lowered.
+    /// The number of truncations and moves, to detect one during a longer operation. Incremented before any
+    /// stored offset is lowered.
     pub(crate) truncations: AtomicU64,
 }
 
@@ -34,8 +35,8 @@ impl Offsets {
         Self::load(&self.log_start)
     }
 
-    /// The high watermark as last set by [`Log::advance_high_watermark`](crate::Log::advance_high_watermark): every in-sync
-    /// replica has everything below it.
+    /// The high watermark as last set by [`Log::advance_high_watermark`](crate::Log::advance_high_watermark):
+    /// every in-sync replica has everything below it.
     pub fn high_watermark(&self) -> Offset {
         Self::load(&self.high_watermark)
     }
@@ -90,8 +91,8 @@ impl Offsets {
     }
 }
 
-/// Offsets whose bytes are damaged although they had been flushed. Nothing is deleted because of it; the range awaits
-/// repair from another replica.
+/// Offsets whose bytes are damaged although they had been flushed. Nothing is deleted because of it; the
+/// range awaits repair from another replica.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DamagedRange {
     /// The first offset that cannot be read.

@@ -12,8 +12,8 @@ use crate::segment::scan::{BatchScanner, ScanError};
 const HEADERS_BUFFER: usize = 4 << 10;
 
 impl LogSlice {
-    /// The headers of the complete batches, in order. The batches follow one another without a gap from the first byte
-    /// of the slice on.
+    /// The headers of the complete batches, in order. The batches follow one another without a gap from the
+    /// first byte of the slice on.
     ///
     /// # Errors
     /// [`ReadError::Corrupt`] if the first batch is invalid; errors of the disk.

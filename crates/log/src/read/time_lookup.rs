@@ -16,17 +16,18 @@ use crate::segment::scan::{BatchScanner, Scanned, read_batch};
 const DECOMPRESSED_BYTES_MAX: u64 = 1 << 31;
 
 impl LogReader {
-    /// The first record at or after the log start whose timestamp is `target` or later. `None` if there is none.
+    /// The first record at or after the log start whose timestamp is `target` or later. `None` if there is
+    /// none.
     ///
     /// # Errors
-    /// [`ReadError::Remote`] if the log has remote offsets. Search the object store up to the local start in the error,
-    /// and go on with [`offset_for_timestamp_from`](Self::offset_for_timestamp_from).
+    /// [`ReadError::Remote`] if the log has remote offsets. Search the object store up to the local start in
+    /// the error, and go on with [`offset_for_timestamp_from`](Self::offset_for_timestamp_from).
     pub fn offset_for_timestamp(&self, target: Timestamp) -> Result<Option<TimestampedOffset>, ReadError> {
         self.offset_for_timestamp_from(target, Offset::ZERO)
     }
 
-    /// Like [`offset_for_timestamp`](Self::offset_for_timestamp), among the records from `start` on. Fails in the same
-    /// way if `start` is remote.
+    /// Like [`offset_for_timestamp`](Self::offset_for_timestamp), among the records from `start` on. Fails in
+    /// the same way if `start` is remote.
     pub fn offset_for_timestamp_from(
         &self,
         target: Timestamp,
@@ -74,8 +75,8 @@ impl LogReader {
         self.max_timestamp_offset_from(Offset::ZERO)
     }
 
-    /// Like [`max_timestamp_offset`](Self::max_timestamp_offset), among the records from `start` on. Fails in the
-    /// same way if `start` is remote.
+    /// Like [`max_timestamp_offset`](Self::max_timestamp_offset), among the records from `start` on. Fails in
+    /// the same way if `start` is remote.
     pub fn max_timestamp_offset_from(&self, start: Offset) -> Result<Option<TimestampedOffset>, ReadError> {
         self.dir.log_dir().check()?;
         let start = start.max(self.log_start_offset());
@@ -98,8 +99,8 @@ impl LogReader {
     }
 }
 
-/// The first record at or after `start` whose timestamp satisfies `wanted`, in the batches from the one that contains
-/// `from` on.
+/// The first record at or after `start` whose timestamp satisfies `wanted`, in the batches from the one that
+/// contains `from` on.
 fn first_record(
     segment: &Segment,
     from: Offset,

@@ -1,8 +1,8 @@
 //! The third pass: recovers the leader epochs.
 //!
-//! The file may lack epochs (those of batches after the recovery point), have epochs whose batches
-//! were lost, or contradict the batches (after a truncation followed by other epochs). The batches take precedence;
-//! the file only adds epochs without batches.
+//! The file may lack epochs (those of batches after the recovery point), have epochs whose batches were lost,
+//! or contradict the batches (after a truncation followed by other epochs). The batches take precedence; the
+//! file only adds epochs without batches.
 
 use klamm_types::{EpochEntry, LeaderEpochCache, Offset};
 

@@ -69,7 +69,8 @@ fn strip_leftovers(dir: &PartitionDir, report: &mut RecoveryReport) -> Result<()
     Ok(())
 }
 
-/// Completes interrupted swaps: a `.log.swap` is complete, and replaces every segment within its range of offsets.
+/// Completes interrupted swaps: a `.log.swap` is complete, and replaces every segment within its range of
+/// offsets.
 fn settle_swaps(dir: &PartitionDir, report: &mut RecoveryReport) -> Result<(), LogError> {
     let all = names(dir)?;
     let swapped = |name: &String| FileKind::parse_name(name.strip_suffix(SWAP)?);

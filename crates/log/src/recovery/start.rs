@@ -41,7 +41,8 @@ pub(super) struct Start {
 }
 
 impl Start {
-    /// `local` are the offsets of the segments. Those that a crash has kept from being trimmed stay in the log.
+    /// `local` are the offsets of the segments. Those that a crash has kept from being trimmed stay in the
+    /// log.
     pub(super) fn settle(
         options: &OpenOptions,
         found: FoundStart,

@@ -29,11 +29,11 @@ pub(super) struct EpochRun {
 }
 
 impl EpochRun {
-    /// Whether this is one flushed batch that contradicts the stored epochs. Then the batch is taken to be damaged,
-    /// since no checksum covers its epoch; reads reject it.
+    /// Whether this is one flushed batch that contradicts the stored epochs. Then the batch is taken to be
+    /// damaged, since no checksum covers its epoch; reads reject it.
     fn is_stray(&self, stored: Option<&LeaderEpochCache>, flush_point: Offset, listing: &Listing) -> bool {
-        // The flush after a roll stores the epochs. But a truncation removes them before it updates the segment list, so
-        // only a later epoch shows that they still cover this batch.
+        // The flush after a roll stores the epochs. But a truncation removes them before it updates the
+        // segment list, so only a later epoch shows that they still cover this batch.
         let latest = stored.and_then(LeaderEpochCache::latest);
         let is_covered =
             self.end <= listing.flushed_end && latest.is_some_and(|latest| latest.start_offset >= self.end);
@@ -58,8 +58,8 @@ pub(super) struct Tail {
     pub(super) foreign_batch: Option<Offset>,
     /// Segments whose files may have unsynced bytes.
     pub(super) touched: Vec<Arc<Segment>>,
-    /// The base offset of the segment whose aborted transactions must be found again, including those below the flush
-    /// point.
+    /// The base offset of the segment whose aborted transactions must be found again, including those below
+    /// the flush point.
     pub(super) txns_lost_from: Option<Offset>,
     /// Segments that begin below this offset may have gaps after the flush point.
     pub(super) sparse_end: Offset,
@@ -76,7 +76,8 @@ pub(super) fn pass(
     let segments: Vec<_> =
         listing.segments.iter().map(|listed| Segment::load(dir, listed.base_offset, listed.size)).collect();
     let flush_point = options.flush_point.offset();
-    // A segment that ends right at the flush point may have been sealed since: its indexes' last entries are younger.
+    // A segment that ends right at the flush point may have been sealed since: its indexes' last entries are
+    // younger.
     let floor = segments.partition_point(|segment| segment.base_offset() < flush_point).saturating_sub(1);
     let stored_epochs = stored(dir)?;
     let mut walk = Walk {
@@ -128,10 +129,10 @@ const NOT_ZERO_LEN: u64 = 21;
 
 /// Whether there may have been a flushed batch at `position`, where no complete one is now.
 ///
-/// A flush covers a file's length and all bytes below it. So if the file ends within the header, no batch was flushed
-/// there. Zeros in the sector with the end of the previous batch are typical of a write for which the file system had
-/// only updated the length. Damage does not turn a checksum into zeros, and the loss of a sector would also affect
-/// the previous batch.
+/// A flush covers a file's length and all bytes below it. So if the file ends within the header, no batch was
+/// flushed there. Zeros in the sector with the end of the previous batch are typical of a write for which the
+/// file system had only updated the length. Damage does not turn a checksum into zeros, and the loss of a
+/// sector would also affect the previous batch.
 fn may_have_been_flushed(file: &dyn LogFile, position: u64, size: u64) -> io::Result<bool> {
     if size - position < HEADER_LEN as u64 {
         return Ok(false);
@@ -185,7 +186,8 @@ impl Walk<'_> {
             }
             let next_base = segments.get(i + 1).map(|next| next.base_offset());
             let goes_on = self.segment(segment, i == floor, next_base)?;
-            // Everything below the flush point is durable already, except for the indexes of a segment sealed since.
+            // Everything below the flush point is durable already, except for the indexes of a segment sealed
+            // since.
             if !goes_on || next_base.is_some() || self.expected > self.options.flush_point.offset() {
                 self.touch(segment)?;
             }
@@ -197,8 +199,9 @@ impl Walk<'_> {
         Ok(segments.len())
     }
 
-    /// Continues at `base`, which is out of reach of the previous segment. Nothing was lost in between, since such a
-    /// segment is created only after everything before it is durable. But a gap below the flush point is damage.
+    /// Continues at `base`, which is out of reach of the previous segment. Nothing was lost in between, since
+    /// such a segment is created only after everything before it is durable. But a gap below the flush point
+    /// is damage.
     fn cross_gap(&mut self, base: Offset) {
         if let FlushPoint::Known(flush_point) = self.options.flush_point {
             self.note_damage(flush_point.min(base));
@@ -332,8 +335,8 @@ impl Walk<'_> {
         Ok(())
     }
 
-    /// Prepares the log for appends. Offsets missing below the flush point are damage, and after damage at the very end
-    /// a new segment starts.
+    /// Prepares the log for appends. Offsets missing below the flush point are damage, and after damage at
+    /// the very end a new segment starts.
     fn close_gap(&mut self, kept: &mut Vec<Arc<Segment>>) -> Result<(), LogError> {
         if kept.is_empty() {
             self.expected.advance_to(self.flushed_end);
@@ -350,8 +353,8 @@ impl Walk<'_> {
         Ok(())
     }
 
-    /// Keeps the reliable part of the flushed segment's indexes. Returns where to start reading: at the batch of the
-    /// last entry kept.
+    /// Keeps the reliable part of the flushed segment's indexes. Returns where to start reading: at the batch
+    /// of the last entry kept.
     fn prepare_floor(&mut self, segment: &Arc<Segment>) -> Result<u64, LogError> {
         let flushed = self.options.flush_point.offset().0.saturating_sub(segment.base_offset().0);
         let entries = segment.offsets.entries()?;
@@ -387,8 +390,9 @@ impl Walk<'_> {
         Ok(0)
     }
 
-    /// Keeps the aborted transactions below the flush point whose batches exist; later ones are found again. A torn
-    /// write may look like a valid entry. If an entry below the flush point may be lost, all must be found again.
+    /// Keeps the aborted transactions below the flush point whose batches exist; later ones are found again.
+    /// A torn write may look like a valid entry. If an entry below the flush point may be lost, all must be
+    /// found again.
     fn keep_txns(&mut self, segment: &Arc<Segment>) -> Result<(), LogError> {
         let flush_point = self.options.flush_point.offset();
         let entries = segment.txns.entries()?;
@@ -412,7 +416,8 @@ impl Walk<'_> {
         Ok(segment.txns.truncate(kept as u32)?)
     }
 
-    /// Whether the transaction's marker and its first batch are where the index says, as far as they can be read.
+    /// Whether the transaction's marker and its first batch are where the index says, as far as they can be
+    /// read.
     fn is_in_log(&self, segment: &Segment, txn: &AbortedTxn) -> Result<bool, LogError> {
         let marker = match segment.seek(txn.last_offset, segment.size())? {
             Place::Batch(Scanned { header, .. }) => {

@@ -1,5 +1,6 @@
-//! What is known about the health of one segment: the checksums with which its files were written, and whether it
-//! awaits an examination or a repair. Readers set these marks, and [`damage`](crate::damage) acts on them.
+//! What is known about the health of one segment: the checksums with which its files were written, and
+//! whether it awaits an examination or a repair. Readers set these marks, and [`damage`](crate::damage) acts
+//! on them.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -10,28 +11,28 @@ use super::fingerprint::Fingerprint;
 use super::gaps::GapIndex;
 use super::txn_digest::TxnDigest;
 
-/// What is known about the state of a segment's files.
+/// The marks and checksums of one segment.
 #[derive(Debug, Default)]
 pub(crate) struct Condition {
     /// A read has failed, and the segment has not been examined since.
     is_suspect: AtomicBool,
     /// All records are readable, but the files are not as they should be.
     needs_rewrite: AtomicBool,
-    /// The start of the transaction index as it was written.
+    /// The checksum of the transaction index as it was written; `None` if it is unknown.
     pub(super) txn_digest: Mutex<Option<TxnDigest>>,
-    /// `None` if the offset index may lack an entry after a gap.
+    /// The checksum of the offset index; `None` if the index may lack an entry after a gap.
     pub(super) gap_index: Mutex<Option<GapIndex>>,
-    /// That of the first batch as it was written; `None` if it is unknown or has none.
+    /// The fingerprint of the first batch as it was written; `None` if it is unknown or the batch has none.
     pub(super) fingerprint: Mutex<Option<Fingerprint>>,
 }
 
 impl Condition {
-    /// That of a segment without batches.
+    /// The condition of a segment without batches.
     pub(super) fn of_new(base_offset: Offset) -> Self {
         Self { gap_index: Mutex::new(Some(GapIndex::starting_at(base_offset))), ..Self::default() }
     }
 
-    /// Has the segment examined by the next [`Log::examine_suspects`](crate::Log::examine_suspects).
+    /// Marks the segment for the next [`Log::examine_suspects`](crate::Log::examine_suspects).
     pub(crate) fn suspect(&self) {
         self.is_suspect.store(true, Ordering::Release);
     }
@@ -53,7 +54,7 @@ impl Condition {
         self.needs_rewrite.load(Ordering::Acquire)
     }
 
-    /// Called before the indexes are truncated.
+    /// Drops the checksums of the indexes, which are about to be truncated.
     pub(crate) fn forget_checksums(&self) {
         *self.txn_digest.lock() = None;
         *self.gap_index.lock() = None;

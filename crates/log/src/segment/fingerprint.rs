@@ -1,11 +1,11 @@
-//! Tells a segment from a sound one of another log that was copied over it.
+//! Recognises a segment that was overwritten with a sound segment of another log.
 //!
-//! A batch does not name its partition, so the checksums, offsets and leader epochs of such a file may all fit. The log
-//! therefore remembers the checksum of each segment's first batch: in the segment list for sealed segments, and in a
-//! checkpoint of the log directory for the last one, since most logs have no list.
+//! A batch does not name its partition, so the checksums, offsets and leader epochs of such a file may all
+//! fit. The log therefore remembers the checksum of each segment's first batch: in the segment list for
+//! sealed segments, and in a checkpoint of the log directory for the last one, since most logs have no list.
 //!
-//! Only compaction changes a batch that stays at its offset, and it may have done so since the fingerprint was stored.
-//! So a batch that compaction may have changed neither has a fingerprint nor contradicts one.
+//! Only compaction changes a batch that stays at its offset, and it may have done so since the fingerprint
+//! was stored. So a batch that compaction may have changed neither has a fingerprint nor contradicts one.
 
 use std::io;
 
@@ -25,15 +25,15 @@ pub(crate) struct Fingerprint {
 }
 
 impl Fingerprint {
-    /// `None` if compaction may have changed the batch.
+    /// The fingerprint of a batch; `None` if compaction may have changed the batch.
     pub(crate) fn of(header: &BatchHeader) -> Option<Self> {
         let has_all_records = i64::from(header.record_count()) == i64::from(header.last_offset_delta()) + 1;
         (has_all_records && !header.attributes().has_delete_horizon())
             .then(|| Self { offset: header.base_offset(), crc: header.crc() })
     }
 
-    /// That of the first `size` bytes of `file`, if they begin with a sound batch. A batch that matches `known` is not
-    /// read.
+    /// Reads the fingerprint from the first `size` bytes of `file`, if they begin with a sound batch. Of a
+    /// batch that matches `known`, only the header is read.
     pub(crate) fn read(file: &dyn LogFile, size: u64, known: Option<Self>) -> io::Result<Option<Self>> {
         let batch = match BatchScanner::new(file, 0, size, HEADER_LEN).next() {
             Ok(Some(batch)) => batch,
@@ -51,7 +51,8 @@ impl Fingerprint {
         Ok(found.filter(|_| RecordBatch::parse(&bytes).is_ok_and(|batch| batch.verify_crc().is_ok())))
     }
 
-    /// Whether this is another batch in the place of `known`, or before it. A later one may be what compaction has left.
+    /// Whether this is another batch in the place of `known`, or before it. A later one may be what
+    /// compaction has left.
     pub(crate) fn contradicts(self, known: Self) -> bool {
         self.offset <= known.offset && self.crc != known.crc
     }
@@ -74,13 +75,14 @@ impl Segment {
         *self.condition.fingerprint.lock() = fingerprint;
     }
 
-    /// The known fingerprint and the one in `file`, if the file is of another log. A segment that Kafka or an older
-    /// version wrote gets its fingerprint here.
+    /// Returns the known fingerprint and the one in `file`, if the file belongs to another log. A segment
+    /// that Kafka or an older version wrote gets its fingerprint here.
     pub(crate) fn compare_fingerprint(
         &self,
         file: &dyn LogFile,
     ) -> Result<Option<(Fingerprint, Fingerprint)>, StorageError> {
-        // Locked during the read, or a truncation and an append in between would look like another file.
+        // The lock is held during the read, or a truncation and an append in between would look like another
+        // file.
         let mut stored = self.condition.fingerprint.lock();
         let found =
             Fingerprint::read(file, self.size(), *stored).describe_with("read", || self.log().path())?;
@@ -88,7 +90,7 @@ impl Segment {
         Ok(stored.zip(found).filter(|(known, found)| found.contradicts(*known)))
     }
 
-    /// Fails if `file` is of another log.
+    /// Fails, and marks the segment as suspect, if `file` belongs to another log.
     pub(crate) fn check_fingerprint(&self, file: &dyn LogFile) -> Result<(), ReadError> {
         let Some((known, found)) = self.compare_fingerprint(file)? else { return Ok(()) };
         self.condition.suspect();

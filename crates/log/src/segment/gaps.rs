@@ -1,8 +1,8 @@
 //! Finds a batch that a wrong base offset has moved within a gap of a compacted log.
 //!
-//! No checksum covers a base offset, and such a batch contradicts neither of its neighbours. So the offset index has an
-//! entry for every batch that follows a gap, and every other batch must continue the one before it. If a batch and the
-//! index disagree, a checksum of the index decides which of them is damaged.
+//! No checksum covers a base offset, and such a batch contradicts neither of its neighbours. So the offset
+//! index has an entry for every batch that follows a gap, and every other batch must continue the one before
+//! it. If a batch and the index disagree, a checksum of the index decides which of them is damaged.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -18,7 +18,7 @@ use crate::segment::scan::{BatchScanner, ScanError, Scanned};
 /// Describes an offset index that has an entry after every gap of its segment.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct GapIndex {
-    /// Of all entries.
+    /// The checksum of all entries.
     checksum: u32,
     has_gap: bool,
     /// The end of the last batch, while the segment is written.
@@ -26,7 +26,7 @@ pub(super) struct GapIndex {
 }
 
 impl GapIndex {
-    /// That of an empty segment.
+    /// Describes the index of an empty segment.
     pub(crate) fn starting_at(base_offset: Offset) -> Self {
         Self { checksum: 0, has_gap: false, end: base_offset }
     }
@@ -55,12 +55,14 @@ impl Segment {
         self.condition.gap_index.lock().filter(|index| index.has_gap).map(|index| index.checksum)
     }
 
-    /// Takes the [checksum](Self::gap_checksum) from the segment list, for a sealed segment that ends at `end`.
+    /// Takes the [checksum](Self::gap_checksum) from the segment list, for a sealed segment that ends at
+    /// `end`.
     pub(crate) fn expect_gap_checksum(&self, checksum: Option<u32>, end: Offset) {
         *self.condition.gap_index.lock() = checksum.map(|checksum| GapIndex { checksum, has_gap: true, end });
     }
 
-    /// Whether the offset index matches its [checksum](Self::gap_checksum). If it does not, the segment is rewritten.
+    /// Whether the offset index matches its [checksum](Self::gap_checksum). If it does not, the segment is
+    /// rewritten.
     pub(crate) fn confirm_gap_index(&self) -> Result<bool, StorageError> {
         let Some(checksum) = self.gap_checksum() else { return Ok(false) };
         let entries = or_none_if_unreadable(self.offsets.entries())?;
@@ -72,8 +74,9 @@ impl Segment {
         Ok(is_sound)
     }
 
-    /// How many of `bytes`, in which a read at `offset` has found its batches, come before the first moved batch.
-    /// Fails if that is the first of them, or an earlier one, which the read may have skipped.
+    /// Returns how many of `bytes`, in which a read at `offset` has found its batches, come before the first
+    /// moved batch. Fails if the moved batch is the first in `bytes`, or an earlier one that the read may
+    /// have skipped.
     pub(crate) fn len_in_place(&self, offset: Offset, bytes: Range<u64>) -> Result<usize, ReadError> {
         let len_until = |end: u64| (end - bytes.start) as usize;
         // An examination has turned the moved batches into damaged ranges.

@@ -1,8 +1,8 @@
 //! Indexes of a segment: sorted entries of fixed size, in a file and an unwritten tail.
 //!
-//! An index can always be rebuilt from the batches of the log file. New entries are collected in memory and written
-//! in blocks, when the segment is sealed, or when the partition becomes idle. Readers search the tail under a lock
-//! that is never held during I/O, and the file without a lock.
+//! An index can always be rebuilt from the batches of the log file. New entries are collected in memory and
+//! written in blocks, when the segment is sealed, or when the partition becomes idle. Readers search the tail
+//! under a lock that is never held during I/O, and the file without a lock.
 
 use std::fmt::Debug;
 use std::io;
@@ -97,7 +97,8 @@ impl<E: IndexEntry> Index<E> {
         }
     }
 
-    /// Adds an entry. An entry that does not follow the newest one is dropped, since it would break the order.
+    /// Adds an entry. An entry that does not follow the newest one is dropped, since it would break the
+    /// order.
     pub(crate) fn append(&self, entry: E) -> Result<(), StorageError> {
         if self.last()?.is_some_and(|last| !entry.follows(&last)) {
             return Ok(());
@@ -278,7 +279,8 @@ impl<E: IndexEntry> Index<E> {
         Ok(*self.write_lock().stored.get_or_insert(stored))
     }
 
-    /// Up to `count` entries of the file from number `at`; fewer at the end of the file or at an invalid entry.
+    /// Up to `count` entries of the file from number `at`; fewer at the end of the file or at an invalid
+    /// entry.
     fn read_block(&self, at: u32, count: u32) -> Result<Vec<E>, StorageError> {
         Ok(self.read_bytes(at, count)?.chunks_exact(E::LEN).map_while(E::decode).collect())
     }

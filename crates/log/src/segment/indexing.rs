@@ -9,8 +9,8 @@ use crate::segment::index::{OffsetEntry, TimeEntry};
 use crate::segment::{MaxTimestamp, Segment};
 use crate::write::active_segment::ActiveSegment;
 
-/// Adds index entries for a batch at `position` if they are due, and updates the segment's statistics. Also used by
-/// recovery.
+/// Adds index entries for a batch at `position` if they are due, and updates the segment's statistics. Also
+/// used by recovery.
 pub(crate) fn index_batch(
     segment: &Segment,
     active: &mut ActiveSegment,

@@ -1,7 +1,7 @@
 //! Guards the transaction index of a segment with a checksum, which `segment-list` stores.
 //!
-//! Unlike the other indexes, this one decides what a consumer sees: without its entry, an aborted transaction counts as
-//! committed. So every reader of the index goes through [`Segment::aborted_txns`].
+//! Unlike the other indexes, this one decides what a consumer sees: without its entry, an aborted transaction
+//! counts as committed. So every reader of the index goes through [`Segment::aborted_txns`].
 
 use std::io;
 
@@ -44,7 +44,7 @@ impl Segment {
 
     /// The aborted transactions; `None` if the index is not as it was written.
     pub(crate) fn sound_txns(&self) -> Result<Option<Vec<AbortedTxn>>, StorageError> {
-        // The digest first: it never covers entries that were appended later.
+        // Read the digest first, so that it never covers entries that were appended later.
         let digest = *self.condition.txn_digest.lock();
         let entries = match digest.filter(|digest| digest.count > 0) {
             Some(_) => or_none_if_unreadable(self.txns.entries())?,

@@ -9,18 +9,19 @@ use crate::read::reader::LogReader;
 /// How a log relates to the tiered records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Agreement {
-    /// It has the same records, or has deleted or trimmed them.
+    /// The log has the same records, or has deleted or trimmed them.
     Agrees,
-    /// It ends before them.
+    /// The log ends before the tiered end.
     Behind,
-    /// Another leader wrote its record before the tiered end.
+    /// The log's record before the tiered end was written by another leader than the store's.
     Diverged,
 }
 
 impl LogReader {
-    /// Compares leader epochs, without reading the disk. Logs with the same epoch at an offset are equal up to there.
+    /// Compares leader epochs, without reading the disk. Logs with the same epoch at an offset are equal up
+    /// to there.
     pub fn agreement(&self, tiered: &TierPointer) -> Agreement {
-        // It has trimmed these offsets when it agreed, or has restarted after them.
+        // The log has trimmed these offsets when it agreed with the store, or has restarted after them.
         if self.local_start_offset() >= tiered.end {
             return Agreement::Agrees;
         }
@@ -34,11 +35,11 @@ impl LogReader {
         }
     }
 
-    /// Like [`agreement`](Self::agreement), but a divergence must also show in the batch. The file of leader epochs
-    /// has no checksum, and damage to it must not make a leader drop its log.
+    /// Like [`agreement`](Self::agreement), but a divergence must also show in the batch. The file of leader
+    /// epochs has no checksum, and damage to it must not make a leader drop its log.
     ///
     /// # Errors
-    /// The batch contradicts the epochs, or is damaged. Its segment will be examined.
+    /// Fails if the batch contradicts the epochs or is damaged. Its segment is then marked as suspect.
     pub fn confirmed_agreement(&self, tiered: &TierPointer) -> Result<Agreement, ReadError> {
         let agreement = self.agreement(tiered);
         if agreement == Agreement::Diverged {
@@ -49,8 +50,9 @@ impl LogReader {
 }
 
 impl Log {
-    /// Whether a replica may lead with this log as it is. It must agree, and have the marker of every transaction that
-    /// began below the tiered end, since the store has recorded their outcomes.
+    /// Whether a replica may lead with this log as it is. The log must agree with the store. It must also
+    /// have the marker of every transaction that began below the tiered end, since the store has recorded
+    /// their outcomes.
     pub fn continues_tiered(&self, tiered: &TierPointer) -> bool {
         // Damage may hide a marker that the repair brings back.
         let has_markers = || {

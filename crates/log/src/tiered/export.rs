@@ -1,4 +1,4 @@
-//! Reads a range of offsets for the object store.
+//! Reads a range of offsets, which the leader uploads to the object store as a remote segment.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -32,7 +32,8 @@ pub enum ExportError {
 
 /// The batches of a range of offsets, read in pieces. It holds no lock, and every call may wait for the disk.
 ///
-/// Until it is dropped, compaction does not pass its end, and removes no tombstone or marker from its start on.
+/// Until it is dropped, compaction does not pass its end, and removes no tombstone or marker from its start
+/// on.
 #[derive(Debug)]
 pub struct Export {
     log: Arc<Log>,
@@ -45,7 +46,7 @@ pub struct Export {
     removed_end: Offset,
 }
 
-/// An entry among the exports of a log.
+/// Lists an export in its log until it is dropped, which holds compaction back.
 #[derive(Debug)]
 struct CompactionHold {
     log: Arc<Log>,
@@ -65,7 +66,7 @@ impl Drop for CompactionHold {
     }
 }
 
-/// What belongs to the batches of an [`Export`].
+/// The data that a remote segment stores beside the batches of an [`Export`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Exported {
     /// Every aborted transaction that overlaps the range, by first offset. Its marker may be after the range.
@@ -75,11 +76,12 @@ pub struct Exported {
 }
 
 impl Export {
-    /// Starts to read `offsets`. They must be local and end where a batch ends, at most at the last stable offset. The
-    /// end need not be that of a segment. If the start is inside a batch, all of that batch is read.
+    /// Starts to read `offsets`. They must be local and end where a batch ends, at most at the last stable
+    /// offset. The end need not be that of a segment. If the start is inside a batch, all of that batch is
+    /// read.
     ///
-    /// In a compacted log the range is extended to the last stable offset: records after `offsets` may already have
-    /// replaced some in it, and their keys would be missing.
+    /// In a compacted log the range is extended to the last stable offset: records after `offsets` may
+    /// already have replaced some in it, and their keys would be missing.
     pub fn begin(log: &Arc<Log>, mut offsets: Range<Offset>) -> Result<Self, ExportError> {
         let hold = CompactionHold::new(log, offsets.clone());
         let truncations = log.truncations();
@@ -92,7 +94,8 @@ impl Export {
             offsets.end = last_stable_offset;
         }
         log.check_transactions(offsets.start)?;
-        // Before the batches: compaction removes an aborted transaction from the index together with its records.
+        // Read the aborted transactions before the batches, because compaction removes such a transaction
+        // from the index together with its records.
         let aborted = log.aborted_between(offsets.start, offsets.end)?;
         let start = offsets.start;
         Ok(Self {
@@ -106,8 +109,9 @@ impl Export {
         })
     }
 
-    /// The next whole batches, with checked checksums, offsets and epochs: at least one, and otherwise at most
-    /// `bytes_max` bytes. Fewer at the end of a local segment. `None` at the end of the range.
+    /// Returns the next whole batches, after checking their checksums, offsets and epochs; `None` at the end
+    /// of the range. The result has at least one batch, and otherwise at most `bytes_max` bytes from one
+    /// local segment.
     pub fn next_batches(&mut self, bytes_max: usize) -> Result<Option<Bytes>, ExportError> {
         if self.unread.is_empty() {
             return Ok(None);
@@ -145,7 +149,8 @@ impl Export {
         self.unread.start
     }
 
-    /// Ends the export at [`position`](Self::position), which is the end of the range once all batches are read.
+    /// Ends the export at [`position`](Self::position), which is the end of the range once all batches are
+    /// read.
     pub fn finish(mut self) -> Result<Exported, ExportError> {
         let end = self.position();
         let state = self.log.state_at(end)?;

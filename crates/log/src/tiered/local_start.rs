@@ -4,9 +4,9 @@
 //!   owner u32 | log start i64 | CRC-32C u32 of both | the CutState at the offset
 //! ```
 //!
-//! The name alone records a trim, so that a full disk can be trimmed by a rename. The content then stays that of an
-//! earlier offset, or is empty. Each fact in the file has a second copy: the offset in `segment-list`, the log start in
-//! its checkpoint, the epochs in theirs, the producers in a snapshot.
+//! The name alone records a trim, so that a full disk can be trimmed by a rename. The content then stays that
+//! of an earlier offset, or is empty. Each fact in the file has a second copy: the offset in `segment-list`,
+//! the log start in its checkpoint, the epochs in theirs, the producers in a snapshot.
 
 use std::io;
 use std::path::Path;
@@ -33,7 +33,8 @@ const FILE_LEN_MAX: u64 = 1 << 30;
 /// The content of the file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct LocalStart {
-    /// As in `segment-list`; 0 if the topic's id is unknown.
+    /// The checksum of the topic's id and the partition's index, as in `segment-list`; 0 if the id is
+    /// unknown.
     pub(crate) owner: u32,
     pub(crate) log_start: Offset,
     pub(crate) state: CutState,
@@ -101,7 +102,7 @@ impl LocalStart {
         epochs
     }
 
-    /// Creates the file. Durable after the next sync of the directory.
+    /// Creates the file, which is durable after the next sync of the directory.
     pub(super) fn write(&self, dir: &PartitionDir) -> Result<(), StorageError> {
         let mut bytes = Vec::new();
         bytes.put_u32(self.owner);
@@ -111,13 +112,14 @@ impl LocalStart {
         let path = dir.file(&Self::file_name(self.state.offset()));
         let written = put_file(dir.fs(), &path, &bytes).describe("replace", &path);
         if written.as_ref().is_err_and(StorageError::is_full) {
-            // Each attempt has another name, so none would replace this file.
+            // Each attempt has another name, so no later one would replace this temporary file.
             _ = dir.fs().remove_file(&path.with_added_extension("tmp"));
         }
         written
     }
 
-    /// Records `offset` without the state at it, which needs no space. Durable after the next sync of the directory.
+    /// Records `offset` in the file's name alone, which needs no space. The name is durable after the next
+    /// sync of the directory.
     pub(super) fn write_name(dir: &PartitionDir, offset: Offset) -> Result<(), StorageError> {
         let path = dir.file(&Self::file_name(offset));
         match Self::list(dir)?.into_iter().max() {
@@ -198,13 +200,15 @@ impl FoundStart {
         Ok(found)
     }
 
-    /// Whether a crash interrupted a restart after its file was written. `segments` are base offsets and sizes.
+    /// Whether a crash interrupted a restart after its file was written. `segments` are base offsets and
+    /// sizes.
     pub(crate) fn is_restart_pending(&self, mut segments: impl Iterator<Item = (Offset, u64)>) -> bool {
         self.stored.as_ref().is_some_and(|stored| stored.state.offset() == self.trimmed_end)
             && segments.all(|(base_offset, size)| base_offset < self.trimmed_end && size == 0)
     }
 
-    /// The log start, given the one in the checkpoint and the first segment. The checkpoint may be older than this file.
+    /// The log start, given the one in the checkpoint and the first segment. The checkpoint may be older than
+    /// this file.
     pub(crate) fn log_start(&self, checkpointed: Offset, first: Offset) -> Offset {
         if first > self.trimmed_end {
             // Retention has removed the segments before the first one.
@@ -223,7 +227,7 @@ pub(crate) fn finish_restart(
     for base_offset in old {
         Segment::load(dir, *base_offset, 0).remove_files()?;
     }
-    // Both together would look like a log with a gap.
+    // The old and the new segments together would look like a log with a gap.
     dir.sync()?;
     Segment::create_file(dir, offset)?;
     Ok(dir.sync()?)

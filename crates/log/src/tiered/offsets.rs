@@ -9,10 +9,10 @@ use parking_lot::Mutex;
 /// Tiered storage's offsets in one log.
 ///
 /// # Invariants
-/// - `trimmed_end` changes only under the writer's lock. It rises after a `.local-start` file has recorded the new
-///   offset (`trimmed-is-recorded`), and before the segments below it leave the log.
-/// - An export is listed from before it reads the last stable offset until it is dropped. Compaction passes the end of
-///   no listed export, and removes no tombstone or marker from the start of one on.
+/// - `trimmed_end` changes only under the writer's lock. It rises after a `.local-start` file has recorded
+///   the new offset (`trimmed-is-recorded`), and before the segments below it leave the log.
+/// - An export is listed from before it reads the last stable offset until it is dropped. Compaction passes
+///   the end of no listed export, and removes no tombstone or marker from the start of one on.
 #[derive(Debug)]
 pub(crate) struct TieredOffsets {
     /// The base offset of the first segment if older ones were left to the object store; otherwise 0.
@@ -34,8 +34,8 @@ impl TieredOffsets {
         self.trimmed_end.store(end.0, Ordering::Release);
     }
 
-    /// Records that the log starts in a local segment again. Returns whether it had been trimmed; the caller must then
-    /// remove the `.local-start` file.
+    /// Records that the log starts in a local segment again. Returns whether it had been trimmed; the caller
+    /// must then remove the `.local-start` file.
     #[must_use]
     pub(crate) fn clear_trimmed_end(&self) -> bool {
         self.trimmed_end.swap(0, Ordering::AcqRel) > 0

@@ -11,9 +11,9 @@ use crate::segment::{Segment, floor_segment};
 use crate::write::writer::LogWriter;
 
 impl Log {
-    /// The offsets at which a follower that asks for `offset` may restart with this log's state, the better one first.
-    /// One is the local start, if the offset is remote. With `tiered`, the other is the last roll that the store has
-    /// reached (KIP-1023). Reads nothing.
+    /// Returns the offsets at which a follower that asks for `offset` may restart with this log's state, the
+    /// better one first. The first is the last roll that the store has reached, if `tiered` is given
+    /// (KIP-1023). The second is the local start, if `offset` is remote. The disk is not read.
     pub fn follower_starts(&self, offset: Offset, tiered: Option<&TierPointer>) -> [Option<Offset>; 2] {
         let local_start = self.remote_offsets().map(|remote| remote.end);
         let last_roll = tiered.filter(|_| self.config().trims_locally()).map(|tiered| {
@@ -25,12 +25,12 @@ impl Log {
         [last_roll.filter(is_ahead), local_start.filter(is_ahead)]
     }
 
-    /// Removes all records, and continues at the offset of `state` with its epochs and producers. The offsets from
-    /// `log_start` up to there count as remote and as committed. Durable on return.
+    /// Removes all records, and continues at the offset of `state` with its epochs and producers. The offsets
+    /// from `log_start` up to there count as remote and as committed. Durable on return.
     ///
     /// # Errors
-    /// Errors of the disk. If it is full, the log is left empty at `log_start`. A crash leaves a prefix of the old log,
-    /// that empty one, or the new one.
+    /// If the disk is full, the log is left empty at `log_start`. A crash leaves a prefix of the old log,
+    /// that empty log, or the new one.
     pub fn restart_with_state(
         &self,
         log_start: Offset,
@@ -58,7 +58,7 @@ impl Log {
         }
         drop(writer);
         match self.flush() {
-            // The epochs and the producers are in the other file.
+            // The `.local-start` file already has the epochs and the producers.
             Err(LogError::Storage(error)) if error.is_full() => Ok(()),
             flushed => flushed.map(drop),
         }

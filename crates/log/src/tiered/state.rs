@@ -1,4 +1,6 @@
-//! What a log knows at an offset about the records before it.
+//! The leader epochs and the producers of a log at a *cut*, an offset at which a remote segment ends or the
+//! local segments start. Remote segments, `.local-start` files and responses to followers have it in this
+//! format:
 //!
 //! ```text
 //!   version u8 = 1 | offset i64 | count u32 | (epoch i32, first offset i64)... | producer snapshot | CRC-32C u32
@@ -11,7 +13,8 @@ use crate::producers::{Producers, snapshot};
 
 const VERSION: u8 = 1;
 
-/// The leader epochs and the producers of a log that ends at some offset. With it, an empty log can continue there.
+/// The leader epochs and the producers of a log that ends at some offset. With it, an empty log can continue
+/// there.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CutState {
     offset: Offset,
@@ -44,7 +47,7 @@ impl CutState {
         Self { offset: end.max(self.offset), ..self }
     }
 
-    /// The end of the records that it describes.
+    /// The end of the records that the state describes.
     pub fn offset(&self) -> Offset {
         self.offset
     }

@@ -1,5 +1,5 @@
-//! Computes the [`CutState`] of a log at one of its offsets: for an export, for a trim, and for a follower that skips
-//! the remote records.
+//! Computes the [`CutState`] of a log at one of its offsets: for an export, for a trim, and for a follower
+//! that skips the remote records.
 
 use std::io;
 use std::sync::Arc;
@@ -18,8 +18,9 @@ use crate::segment::scan::BatchScanner;
 use crate::segment::{Segment, floor_segment};
 
 impl Log {
-    /// The state at `offset`, which must be the start of a local segment or the end of a local batch. At a roll this
-    /// reads one file; elsewhere it also reads the batches since the last producer snapshot. Appends do not wait.
+    /// The state at `offset`, which must be the start of a local segment or the end of a local batch. At a
+    /// roll this reads one file; elsewhere it also reads the batches since the last producer snapshot.
+    /// Appends do not wait.
     pub fn state_at(&self, offset: Offset) -> Result<CutState, ExportError> {
         self.dir.log_dir().check().map_err(ReadError::from)?;
         let truncations = self.truncations();
@@ -45,7 +46,8 @@ impl Log {
                 }
             }
         }
-        // Replicas differ in which markers they knew to be committed; a cut is made only below the high watermark.
+        // Replicas differ in which markers they knew to be committed; a cut is made only below the high
+        // watermark.
         producers.on_high_watermark(offset);
         match self.truncations() == truncations {
             true => Ok(CutState::new(offset, epochs, &producers)),
@@ -53,7 +55,8 @@ impl Log {
         }
     }
 
-    /// Loads the newest producer snapshot at or below `offset`. Returns the offset from which batches must be replayed.
+    /// Loads the newest producer snapshot at or below `offset`. Returns the offset from which batches must be
+    /// replayed.
     fn load_producers(
         &self,
         segments: &[Arc<Segment>],

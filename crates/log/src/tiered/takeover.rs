@@ -1,7 +1,8 @@
-//! Tiered is final: brings the log of an elected replica in line with the object store, before it leads.
+//! Brings the log of an elected replica in line with the object store before it leads. Uploaded records are
+//! final, so the store is right wherever the two differ.
 //!
-//! Each step may be interrupted by a crash. The log then does not [continue](Log::continues_tiered) the tiered records,
-//! and the next election begins again.
+//! Each step may be interrupted by a crash. The log then does not [continue](Log::continues_tiered) the
+//! tiered records, and the next election begins again.
 
 use klamm_record::{BatchError, BatchHeader, BuildError, EndTxnMarker, TransactionResult};
 use klamm_types::{CoordinatorEpoch, LeaderEpoch, Offset, TierPointer, Timestamp};
@@ -14,7 +15,7 @@ use crate::producers::{OpenTransaction, Producers};
 use crate::segment::index::AbortedTxn;
 use crate::write::append::AppendOrigin;
 
-/// Why a log could not take over the tiered records. It can be tried again.
+/// Why a log could not take over the tiered records. The takeover can be tried again.
 #[derive(Debug, thiserror::Error)]
 pub enum TakeoverError {
     #[error("the stored state is of offset {found}, but the tiered records end at {expected}")]
@@ -30,8 +31,8 @@ pub enum TakeoverError {
 }
 
 impl Log {
-    /// Removes all records, and continues at the tiered end. `state` is that of the newest remote segment; `None` if
-    /// retention has left none.
+    /// Removes all records, and continues at the tiered end. `state` is that of the newest remote segment;
+    /// `None` if retention has left none.
     pub fn restart_after_tiered(
         &self,
         tiered: &TierPointer,
@@ -44,7 +45,8 @@ impl Log {
         Ok(self.restart_with_state(log_start, state, now)?)
     }
 
-    /// Removes all records, to make room for the store's copy of a compacted log, which begins with `batches`.
+    /// Removes all records, to make room for the store's copy of a compacted log, which begins with
+    /// `batches`.
     pub fn begin_copy(
         &self,
         tiered: &TierPointer,
@@ -57,7 +59,7 @@ impl Log {
         Ok(self.truncate_fully_and_start_at(start, now)?)
     }
 
-    /// Appends the next batches of the copy. It has no other records below `end`. Does not flush.
+    /// Appends the next batches of the copy, without a flush. The copy has no other records below `end`.
     pub fn append_copy(
         &self,
         tiered: &TierPointer,
@@ -72,16 +74,18 @@ impl Log {
             // Compaction has removed the last records, and their offsets must not be used again.
             self.append_as_follower(&empty_batch(Offset(tiered.end.0 - 1), 0, tiered.last_epoch, now), now)?;
         }
-        // Followers with older records must copy this log again: it is unknown which tombstones the copy lacks.
+        // Followers with older records must copy this log again: it is unknown which tombstones the copy
+        // lacks.
         self.note_removed(self.log_end_offset());
         self.advance_high_watermark(end);
         self.advance_log_start(tiered.start.min(self.high_watermark()))?;
         Ok(())
     }
 
-    /// Appends, in `epoch`, a marker for each transaction that is open both at the tiered end and in this log. It is
-    /// aborted if it is among `aborted`, those of the newest remote segment, and committed otherwise: a segment is
-    /// uploaded only when all its transactions have ended. Appends all markers or none; returns their number.
+    /// Appends, in `epoch`, a marker for each transaction that is open both at the tiered end and in this
+    /// log. It is aborted if it is among `aborted`, those of the newest remote segment, and committed
+    /// otherwise: a segment is uploaded only when all its transactions have ended. Appends all markers or
+    /// none; returns their number.
     pub fn end_tiered_transactions(
         &self,
         tiered: &TierPointer,
@@ -122,7 +126,7 @@ impl Log {
         epoch: LeaderEpoch,
         now: Timestamp,
     ) -> Result<(), TakeoverError> {
-        // It must not fence the real coordinator.
+        // The marker must not fence the real coordinator.
         let coordinator_epoch = txn.coordinator_epoch.max(CoordinatorEpoch(0));
         let marker = EndTxnMarker { result, coordinator_epoch };
         let batch = marker.batch(txn.producer_id, txn.producer_epoch, now, epoch)?;

@@ -1,4 +1,5 @@
-//! Local retention: removes old segments that the object store has.
+//! Local retention: removes old segments that the object store has. The broker calls it periodically on every
+//! replica.
 
 use klamm_types::{LeaderEpochCache, Offset, TierPointer, Timestamp};
 
@@ -12,10 +13,10 @@ use crate::read::offsets::DamagedRange;
 use crate::segment::Segment;
 
 impl Log {
-    /// Removes the segments that `local.retention.ms` and `local.retention.bytes` no longer keep, as far as `tiered`
-    /// has them and this log [agrees](crate::LogReader::agreement) with it. The log start stays. An active segment that has
-    /// expired is rolled, also if it has not been uploaded, so call this with an empty pointer too. Returns the number
-    /// of removed segments.
+    /// Removes the segments that `local.retention.ms` and `local.retention.bytes` no longer keep, as far as
+    /// `tiered` has them and this log [agrees](crate::LogReader::agreement) with it. The log start stays. An
+    /// active segment that has expired is rolled, also if it has not been uploaded, so call this with an
+    /// empty pointer too. Returns the number of removed segments.
     pub fn trim_local(&self, tiered: &TierPointer, now: Timestamp) -> Result<usize, LogError> {
         self.dir.log_dir().check()?;
         let config = self.config();
@@ -30,8 +31,8 @@ impl Log {
         }
     }
 
-    /// The offsets of the oldest segments, if their files are lost and the store has all of them. A repair may
-    /// [leave them there](Self::trim_lost_start).
+    /// The offsets of the oldest segments, if their files are lost and the store has all of them. A repair
+    /// may [leave them there](Self::trim_lost_start).
     pub fn lost_tiered_start(&self, tiered: &TierPointer) -> Option<DamagedRange> {
         let segments = self.segments();
         let [first, next, ..] = &segments[..] else { return None };
@@ -40,8 +41,9 @@ impl Log {
         (is_lost && self.config().trims_locally() && lost.end <= self.trim_bound(tiered)).then_some(lost)
     }
 
-    /// Trims the offsets of [`lost_tiered_start`](Self::lost_tiered_start), whatever their age. If the record of
-    /// earlier trimming was lost too, they may be far more than the disk can hold. Returns whether it did.
+    /// Trims the offsets of [`lost_tiered_start`](Self::lost_tiered_start), whatever their age, and returns
+    /// whether there were any. A repair does not copy them back: if the record of earlier trimming was lost
+    /// too, they may be far more than the disk can hold.
     pub fn trim_lost_start(&self, tiered: &TierPointer, now: Timestamp) -> Result<bool, LogError> {
         self.dir.log_dir().check()?;
         let truncations = self.truncations();
@@ -68,7 +70,7 @@ impl Log {
             let mut unflushed = self.flush.lock();
             unflushed.epochs_changed |= self.epochs.write().truncate_from_start(log_start.min(end));
         }
-        // Before the segments: see `check_local`.
+        // Raise the local start before the segments go, because `check_local` relies on that order.
         self.tiered.set_trimmed_end(end);
         self.damage.forget_below(end);
         let (gone, kept) = segments.split_at(count);
@@ -129,7 +131,8 @@ impl Log {
         }
     }
 
-    /// Otherwise the last records of an idle partition would stay on its disks.
+    /// Rolls the active segment if it has expired. Otherwise the last records of an idle partition would stay
+    /// on its disks.
     fn roll_if_locally_expired(&self, config: &LogConfig, now: Timestamp) -> Result<(), LogError> {
         let active = self.active_segment();
         if active.size() == 0 || config.remote.copy_disable || !is_locally_expired(&active, config, now)? {
@@ -147,7 +150,7 @@ impl Log {
 
     /// The end of the offsets that may be trimmed (`trim-needs-agreement`).
     pub(super) fn trim_bound(&self, tiered: &TierPointer) -> Offset {
-        // Offsets below the tiered start are deleted; the log start must say so first.
+        // Offsets below the tiered start are deleted, so the log start must have reached it before any trim.
         let is_covered =
             tiered.newest.is_some() && !tiered.is_copy && tiered.start <= self.log_start_offset();
         match is_covered && self.agreement(tiered) == Agreement::Agrees {
@@ -185,8 +188,8 @@ impl Log {
         Ok(end.filter(|end| *end > self.log_start_offset()))
     }
 
-    /// Durably records that the segments below `offset` may be absent. Returns whether the log start is recorded too.
-    /// The caller holds the writer's lock.
+    /// Durably records that the segments below `offset` may be absent. Returns whether the log start is
+    /// recorded too. The caller holds the writer's lock.
     fn record_local_start(
         &self,
         offset: Offset,
@@ -210,7 +213,7 @@ impl Log {
     }
 }
 
-/// Trimming frees space, so it must not need any.
+/// Ignores a full disk: trimming frees space, so it must not need any.
 fn unless_full(result: Result<(), LogError>) -> Result<(), LogError> {
     match result {
         Err(LogError::Storage(error)) if error.is_full() => Ok(()),

@@ -34,12 +34,13 @@ thread_local! {
 pub enum AppendOrigin {
     /// A client: one batch, no control records, sequences are checked.
     Client,
-    /// A client within a transaction: the transaction must be open, or the guard must prove that its coordinator was
-    /// asked.
+    /// A client within a transaction: the transaction must be open, or the guard must prove that its
+    /// coordinator was asked.
     Transaction(Option<TransactionGuard>),
     /// A coordinator or the quorum: any number of batches, control records among them.
     Internal,
-    /// A transaction coordinator that ends a transaction of a producer which gets a new epoch with each (KIP-890).
+    /// A transaction coordinator that ends a transaction of a producer which gets a new epoch with each
+    /// (KIP-890).
     EndOfTransaction,
 }
 
@@ -67,7 +68,8 @@ pub struct AppendInfo {
 pub enum Duplicate {
     /// The returned offsets are the original ones.
     Known,
-    /// The batch is older than those the log remembers of its producer: it was appended at or before these offsets.
+    /// The batch is older than those the log remembers of its producer: it was appended at or before these
+    /// offsets.
     Forgotten,
 }
 
@@ -86,9 +88,9 @@ pub struct PreparedAppend {
 }
 
 impl PreparedAppend {
-    /// Rejects the append with [`ProducerError::OutOfOrderSequence`](crate::ProducerError) if the log does not know
-    /// the producer and its batch does not start at `first_sequence`: the caller knows that another batch must come
-    /// first. With `None` an unknown producer may start with any sequence (KIP-360).
+    /// Rejects the append with [`ProducerError::OutOfOrderSequence`](crate::ProducerError) if the log does
+    /// not know the producer and its batch does not start at `first_sequence`: the caller knows that another
+    /// batch must come first. With `None` an unknown producer may start with any sequence (KIP-360).
     #[must_use]
     pub fn beginning_at(self, first_sequence: Option<i32>) -> Self {
         Self { first_sequence, ..self }
@@ -96,8 +98,8 @@ impl PreparedAppend {
 }
 
 impl Log {
-    /// Appends records as the leader of `epoch`: checks them, and writes them with the next offsets, `epoch` and,
-    /// under `LogAppendTime`, the time `now`. `records` is not modified.
+    /// Appends records as the leader of `epoch`: checks them, and writes them with the next offsets, `epoch`
+    /// and, under `LogAppendTime`, the time `now`. `records` is not modified.
     ///
     /// A batch that its producer has sent before is not appended again; the result has its original offsets.
     ///
@@ -114,8 +116,8 @@ impl Log {
         self.append_prepared(prepared, records, epoch)
     }
 
-    /// The part of [`append_as_leader`](Self::append_as_leader) that needs no lock: all checks that do not depend on
-    /// the log's state, including decompression, and recompression if the topic requires it.
+    /// The part of [`append_as_leader`](Self::append_as_leader) that needs no lock: all checks that do not
+    /// depend on the log's state, including decompression, and recompression if the topic requires it.
     pub fn prepare(
         &self,
         records: &[u8],
@@ -141,8 +143,8 @@ impl Log {
         writer.append_prepared(prepared, records, epoch)
     }
 
-    /// Appends batches that the leader sent, with the offsets and epochs they have. Gaps between offsets are legal
-    /// (compaction leaves them).
+    /// Appends batches that the leader sent, with the offsets and epochs they have. Gaps between offsets are
+    /// legal (compaction leaves them).
     ///
     /// # Errors
     /// [`AppendError`]; the log is then as it was before.
@@ -152,7 +154,8 @@ impl Log {
         self.append_verified(records, now)
     }
 
-    /// Like [`append_as_follower`](Self::append_as_follower), for batches whose checksums the caller has verified.
+    /// Like [`append_as_follower`](Self::append_as_follower), for batches whose checksums the caller has
+    /// verified.
     pub fn append_verified(&self, records: &[u8], now: Timestamp) -> Result<AppendInfo, AppendError> {
         let mut ready = Vec::new();
         for batch in Batches::new(records) {
@@ -171,8 +174,8 @@ impl Log {
         Ok(AppendInfo { first_offset, last_offset, append_time: Timestamp::NONE, duplicate: None })
     }
 
-    /// Called before a producer writes to a transaction. `None` if it has already written to it. Otherwise the caller
-    /// must verify the transaction with its coordinator, and pass the guard with the write
+    /// Called before a producer writes to a transaction. `None` if it has already written to it. Otherwise
+    /// the caller must verify the transaction with its coordinator, and pass the guard with the write
     /// ([`AppendOrigin::Transaction`]).
     pub fn begin_transaction(
         &self,
@@ -295,7 +298,8 @@ impl LogWriter<'_> {
         Ok(())
     }
 
-    /// Writes batches that have their offsets, and only then makes them visible to readers. `records` are their bytes.
+    /// Writes batches that have their offsets, and only then makes them visible to readers. `records` are
+    /// their bytes.
     fn write(
         &mut self,
         records: &mut [IoSlice<'_>],
@@ -334,8 +338,8 @@ impl LogWriter<'_> {
         Ok(())
     }
 
-    /// Records in the segment list that `active` has gaps, before its first one is written. Recovery would otherwise
-    /// take a last batch after a gap for a damaged one.
+    /// Records in the segment list that `active` has gaps, before its first one is written. Recovery would
+    /// otherwise take a last batch after a gap for a damaged one.
     fn note_gaps(&self, active: &Segment, ready: &[Ready]) -> Result<(), StorageError> {
         let ends = ready.iter().map(|batch| batch.header.next_offset());
         let expected = std::iter::once(self.log_end_offset().max(active.base_offset())).chain(ends);
@@ -347,7 +351,8 @@ impl LogWriter<'_> {
         Ok(())
     }
 
-    /// Allocates disk blocks ahead of an append of `bytes`, if it is time for that. The write reports any error.
+    /// Allocates disk blocks ahead of an append of `bytes`, if it is time for that. The write reports any
+    /// error.
     fn preallocate(&self, active: &Segment, bytes: u64) {
         if let Some(range) = range_to_allocate(active.size(), bytes)
             && can_spare(self.dir.fs(), self.dir.log_dir().path(), range.end - range.start)
@@ -366,7 +371,8 @@ struct Checked {
     max_timestamps: Vec<Timestamp>,
 }
 
-/// All checks that do not depend on the log's state. Recompresses the records if the topic requires another codec.
+/// All checks that do not depend on the log's state. Recompresses the records if the topic requires another
+/// codec.
 fn check_records(
     records: &[u8],
     config: &LogConfig,

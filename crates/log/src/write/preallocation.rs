@@ -1,20 +1,21 @@
 //! Decides when a growing segment gets disk blocks ahead of its writes.
 //!
-//! ext4 otherwise reserves one block at a time during a write, which takes a fifth of the write's CPU time. The blocks
-//! lie past the end of the file, so no reader sees them. They are not given back when the segment is sealed, and so
-//! they are limited to a small part of its size.
+//! ext4 otherwise reserves one block at a time during a write, which takes a fifth of the write's CPU time.
+//! The blocks lie past the end of the file, so no reader sees them. They are not given back when the segment
+//! is sealed, and so they are limited to a small part of its size.
 
 use std::ops::Range;
 
-/// The shortest step. Each step may become an extent of its own, and short extents are slow to read from a hard disk.
+/// The shortest step. Each step may become an extent of its own, and short extents are slow to read from a
+/// hard disk.
 const STEP_MIN: u64 = 1 << 20;
 /// The longest step: as much as ext4 sets aside for a growing file by itself (`ext4_mb_normalize_request`).
 const STEP_MAX: u64 = 8 << 20;
 /// A step is at most this part of the file's size.
 const STEP_PART: u64 = 16;
 
-/// The range to allocate before `len` bytes are appended to a file of `size` bytes; `None` if the step that was
-/// allocated last has room for them, or if the file is too small for a step.
+/// The range to allocate before `len` bytes are appended to a file of `size` bytes; `None` if the step that
+/// was allocated last has room for them, or if the file is too small for a step.
 pub(crate) fn range_to_allocate(size: u64, len: u64) -> Option<Range<u64>> {
     let (start, end) = (end_of_step(size), end_of_step(size + len));
     (start < end && end >= STEP_MIN * STEP_PART).then_some(start..end)

@@ -34,7 +34,8 @@ pub(crate) struct Place {
 }
 
 impl<'a> Assigned<'a> {
-    /// Assigns consecutive offsets to the batches of `records`. `max_timestamps` has the largest timestamp of each.
+    /// Assigns consecutive offsets to the batches of `records`. `max_timestamps` has the largest timestamp of
+    /// each.
     pub(crate) fn new(
         records: &'a [u8],
         place: Place,

@@ -41,8 +41,8 @@ impl LogWriter<'_> {
         if full || old || index_full || active.relative(last_offset).is_none() {
             let end = self.log_end_offset();
             let reach = i64::from(i32::MAX);
-            // Start the new segment at the log end, so that a gap between segments always means loss. The exception
-            // are records after a gap that no segment can span.
+            // Start the new segment at the log end, so that a gap between segments always means loss. The
+            // exception are records after a gap that no segment can span.
             let is_far = is_out_of_reach(active.base_offset(), first_offset);
             let base = if is_far && last_offset.0 - end.0 > reach { first_offset } else { end };
             self.roll_at(base, now)?;
@@ -50,8 +50,8 @@ impl LogWriter<'_> {
         Ok(())
     }
 
-    /// A part of `segment.jitter.ms`, the same for a partition at all times, so that partitions created together
-    /// do not all roll together.
+    /// A part of `segment.jitter.ms`, the same for a partition at all times, so that partitions created
+    /// together do not all roll together.
     fn roll_jitter(&self, config: &LogConfig) -> i64 {
         if config.segment_jitter_ms == 0 {
             return 0;

@@ -1,4 +1,27 @@
-//! Truncates a log: its end, or all of it.
+//! Truncates a log: its end, when a follower has diverged from its leader, or all of it.
+//!
+//! A crash may come between any two steps. So every file that makes a claim about the removed records is
+//! corrected before the records go, or recovery would take their absence for damage. The writer's lock is
+//! held throughout.
+//!
+//! # The order for the end of a log
+//! 1. Sync the renames of an earlier compaction, and count the truncation, so that reads, compactions and
+//!    repairs in progress notice it.
+//! 2. Durably lower the recovery point with the stored fingerprint, then the cleaner's checkpoint, then the
+//!    high watermark.
+//! 3. Durably remove the leader epochs from the new end on.
+//! 4. Keep flushes out, and show readers the new offsets, segments and damage.
+//! 5. Durably write `segment-list` without the removed segments.
+//! 6. Rename those segments to `.deleted`, newest first, and sync the directory.
+//! 7. Take the last remaining segment out of the journal, cut its indexes and its file, and sync them.
+//! 8. Let flushes run again, durably remove the later producer snapshots, and replay the producers.
+//!
+//! # The order for a whole log
+//! Steps 1 to 6 are the same, except that all epochs and segments go, and that a lower log start is stored in
+//! step 4. Then:
+//!
+//! 7. Remove the producer snapshots, and then the `.local-start` file.
+//! 8. Create the empty segment, sync the directory, and write `segment-list` again with the new start.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -20,22 +43,23 @@ use crate::write::active_segment::ActiveSegment;
 use crate::write::writer::LogWriter;
 
 impl Log {
-    /// Removes every batch with an offset at or after `offset`, and returns the new log end: `offset`, or the end of
-    /// the last batch below it. Durable on return. If the offset is at or after the log end, only leader epochs
-    /// without records are removed, since another leader may have written there.
+    /// Removes every batch with an offset at or after `offset`, and returns the new log end: `offset`, or the
+    /// end of the last batch below it. Durable on return. If the offset is at or after the log end, only
+    /// leader epochs without records are removed, since another leader may have written there.
     ///
-    /// Leader epochs, producer state, indexes and all published offsets are adjusted. The caller must make sure that
-    /// truncating below the high watermark is right. Below the local start, the log becomes empty at its log start.
+    /// Leader epochs, producer state, indexes and all published offsets are adjusted. The caller must make
+    /// sure that truncating below the high watermark is right. Below the local start, the log becomes empty
+    /// at its log start.
     ///
     /// # Errors
-    /// Errors of the disk. The log may then end anywhere between `offset` and its old end.
+    /// After an error of the disk, the log may end anywhere between `offset` and its old end.
     pub fn truncate_to(&self, offset: Offset, now: Timestamp) -> Result<Offset, LogError> {
         self.check_present()?;
         self.writer().truncate_to(offset, now)
     }
 
-    /// Removes everything and starts again, empty, at `offset`: log start, high watermark and log end are there.
-    /// Durable on return.
+    /// Removes everything and starts again, empty, at `offset`: log start, high watermark and log end are
+    /// there. Durable on return.
     pub fn truncate_fully_and_start_at(&self, offset: Offset, now: Timestamp) -> Result<(), LogError> {
         self.check_present()?;
         self.writer().restart_at(offset, now)
@@ -77,7 +101,8 @@ impl<'a> LogWriter<'a> {
             Place::Damage { position, .. } => (position, offset),
             Place::End => (active.size(), offset),
         };
-        // After a crash nothing on disk would show that the log ended in a gap, so it must end where its records do.
+        // After a crash nothing on disk would show that the log ended in a gap, so it must end where its
+        // records do.
         let end = active.end_before(position)?.map_or(end, |records_end| records_end.min(end));
         if end < self.log_start_offset() && active.size() == 0 {
             // The segment with the log start is lost.
@@ -132,11 +157,11 @@ impl<'a> LogWriter<'a> {
         }
         Offsets::store(&self.offsets.log_end, offset);
         let was_trimmed = self.tiered.clear_trimmed_end();
-        // Last, or the last stable offset would jump to the old high watermark.
+        // Reset this offset last, or the last stable offset would jump to the old high watermark.
         Offsets::store(&self.offsets.first_unstable, Offset(Offsets::STABLE));
         if goes_back {
-            // Lower it on disk before records are written there, or the old log start would hide them after a crash.
-            // Lower it in memory first, or a concurrent checkpoint would write the old one again.
+            // Lower it on disk before records are written there, or the old log start would hide them after a
+            // crash. Lower it in memory first, or a concurrent checkpoint would write the old one again.
             self.dir.log_dir().lower_log_start(self.partition(), offset)?;
         }
         self.publish_segments(vec![Segment::create(&self.dir, offset)]);
@@ -147,7 +172,7 @@ impl<'a> LogWriter<'a> {
         self.flusher().sync_segment_list(segments[0].base_offset())?;
         self.drop_segments(&segments, now)?;
         self.remove_snapshots(|_| true)?;
-        // Only now: the old segments without this file would raise the log start.
+        // Remove the file only now: without it, the old segments would raise the log start after a crash.
         if was_trimmed {
             LocalStart::remove_all(&self.dir)?;
         }
@@ -167,15 +192,16 @@ impl<'a> LogWriter<'a> {
         Ok(())
     }
 
-    /// Keeps flushes out while files are truncated. The next flush syncs the active segment, whose length may change.
+    /// Keeps flushes out while files are truncated. The next flush syncs the active segment, whose length may
+    /// change.
     pub(crate) fn exclude_flushes(&self) -> MutexGuard<'a, ()> {
         let running = self.flush.exclude();
         *self.flush.tail.lock() = None;
         running
     }
 
-    /// Durably lowers the recovery point to `end` before any byte after `end` is removed. Otherwise, after a crash in
-    /// between, the missing bytes would look like damage (KAFKA-10101).
+    /// Durably lowers the recovery point to `end` before any byte after `end` is removed. Otherwise, after a
+    /// crash in between, the missing bytes would look like damage (KAFKA-10101).
     fn lower_recovery_point(&self, end: Offset) -> Result<(), LogError> {
         // Lower it in memory first, or a concurrent checkpoint would write the old one again.
         Offsets::store(&self.offsets.recovery_point, self.recovery_point().min(end));
@@ -196,8 +222,8 @@ impl<'a> LogWriter<'a> {
             .update_offset(OffsetKind::Cleaned, self.partition(), |cleaned| (cleaned? > end).then_some(end))
     }
 
-    /// Durably lowers the high watermark to `end`. After a crash, the records that are appended next would otherwise
-    /// count as committed.
+    /// Durably lowers the high watermark to `end`. After a crash, the records that are appended next would
+    /// otherwise count as committed.
     fn lower_high_watermark(&self, end: Offset) -> Result<(), LogError> {
         // Lower it in memory first, or a concurrent checkpoint would write the old one again.
         Offsets::store(&self.offsets.high_watermark, self.high_watermark().min(end));
@@ -205,8 +231,8 @@ impl<'a> LogWriter<'a> {
         self.dir.log_dir().update_offset(OffsetKind::HighWatermark, self.partition(), lowered)
     }
 
-    /// Syncs the renames of a compaction. Otherwise a crash would restore the old segments, including the records that
-    /// are about to be truncated.
+    /// Syncs the renames of a compaction. Otherwise a crash would restore the old segments, including the
+    /// records that are about to be truncated.
     fn settle_swap(&mut self) -> Result<(), LogError> {
         if self.state.has_unsynced_swap {
             self.dir.sync()?;
@@ -215,9 +241,9 @@ impl<'a> LogWriter<'a> {
         Ok(())
     }
 
-    /// Durably removes the leader epochs from `end` on, before any of their batches is removed. Otherwise an epoch
-    /// without records could reappear after a crash and contradict what other leaders write there. Epochs that are in
-    /// no file need no write.
+    /// Durably removes the leader epochs from `end` on, before any of their batches is removed. Otherwise an
+    /// epoch without records could reappear after a crash and contradict what other leaders write there.
+    /// Epochs that are in no file need no write.
     fn cut_epochs(&self, end: Offset) -> Result<(), LogError> {
         let _running = self.flush.exclude();
         let mut epochs = self.leader_epochs();
@@ -272,8 +298,8 @@ impl<'a> LogWriter<'a> {
     /// Rebuilds the writer's state from the files after a truncation at `end`.
     fn reload_writer(&mut self, end: Offset, now: Timestamp) -> Result<(), LogError> {
         if self.remove_snapshots(|offset| offset > end)? {
-            // These snapshots are of removed batches. They must not reappear after new batches were written at these
-            // offsets.
+            // These snapshots are of removed batches. They must not reappear after new batches were written
+            // at these offsets.
             self.dir.sync()?;
         }
         self.state.stray_snapshot = self.state.stray_snapshot.filter(|snapshot| *snapshot <= end);

@@ -16,9 +16,10 @@ use crate::read::reader::LogReader;
 use crate::segment::Segment;
 use crate::write::active_segment::ActiveSegment;
 
-/// A log whose writer's lock is held. It appends ([`append`](crate::write::append)), rolls ([`roll`](crate::write::roll)), truncates
-/// ([`truncate`](crate::write::truncate)) and removes segments ([`retention`](crate::cleanup::retention)), and publishes the results to
-/// the [`LogReader`] that it dereferences to.
+/// A log whose writer's lock is held. It appends ([`append`](crate::write::append)), rolls
+/// ([`roll`](crate::write::roll)), truncates ([`truncate`](crate::write::truncate)) and removes segments
+/// ([`retention`](crate::cleanup::retention)), and publishes the results to the [`LogReader`] that it
+/// dereferences to.
 pub(crate) struct LogWriter<'a> {
     pub(crate) reader: &'a LogReader,
     pub(crate) flush: &'a FlushState,
@@ -51,8 +52,8 @@ pub(crate) struct WriterState {
 }
 
 impl LogWriter<'_> {
-    /// Takes the files of a segment out of the log: they are removed later, so that readers have time to finish. Another
-    /// segment of the same base offset may still wait for that.
+    /// Takes the files of a segment out of the log: they are removed later, so that readers have time to
+    /// finish. Another segment of the same base offset may still wait for that.
     pub(crate) fn delete_segment(
         &mut self,
         segment: &Arc<Segment>,
@@ -73,8 +74,8 @@ impl LogWriter<'_> {
         self.offsets.first_unstable.store(unstable, Ordering::Release);
     }
 
-    /// Records the epoch of a batch written at `base`. If it is the first batch of its epoch, the next flush of the
-    /// log's own files writes the epoch file.
+    /// Records the epoch of a batch written at `base`. If it is the first batch of its epoch, the next flush
+    /// of the log's own files writes the epoch file.
     pub(crate) fn note_epoch_of_batch(&mut self, epoch: LeaderEpoch, base: Offset) {
         let is_new = self.epochs.write().assign(epoch, base);
         if is_new | std::mem::take(&mut self.state.has_silent_epoch) {

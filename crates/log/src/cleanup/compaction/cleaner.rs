@@ -1,4 +1,4 @@
-//! A pass over a log.
+//! Runs one pass of compaction over a log. Each cleaner thread of the broker has a [`Cleaner`].
 
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ use crate::segment::Segment;
 pub struct Cleaner {
     map: OffsetMap,
     filter: BatchFilter,
-    /// The input.
+    /// The bytes that were read from the old segment.
     buffer: Vec<u8>,
     /// A rewritten batch.
     replaced: Vec<u8>,
@@ -38,7 +38,7 @@ pub struct CleanerStats {
     pub end: Offset,
     /// Bytes of the segments that were looked at.
     pub bytes_before: u64,
-    /// Bytes of what is left of them.
+    /// Bytes that remain of those segments.
     pub bytes_after: u64,
     /// When the last tombstone or marker that this pass has kept expires. Another pass removes them.
     pub last_horizon: Option<Timestamp>,
@@ -53,7 +53,7 @@ struct Pass<'l> {
     /// The log's number of truncations when the pass began.
     truncations: u64,
     segments: Vec<Arc<Segment>>,
-    /// The last offset of each segment in `segments`.
+    /// The end offset of each segment in `segments`.
     ends: Vec<Offset>,
     start: Offset,
     end: Offset,
@@ -67,8 +67,8 @@ impl std::fmt::Debug for Cleaner {
 }
 
 impl Cleaner {
-    /// A cleaner with up to `map_bytes_max` bytes for key digests and offsets, filled up to `load_factor`, and a few
-    /// megabytes of buffers.
+    /// A cleaner with up to `map_bytes_max` bytes for key digests and offsets, filled up to `load_factor`,
+    /// and a few megabytes of buffers.
     pub fn new(map_bytes_max: usize, load_factor: f64) -> Self {
         Self {
             map: OffsetMap::new(map_bytes_max, load_factor),
@@ -78,14 +78,14 @@ impl Cleaner {
         }
     }
 
-    /// Compacts a log as far as possible; `None` if its topic is not compacted. Appends, reads and flushes continue
-    /// meanwhile.
+    /// Compacts a log as far as possible; `None` if its topic is not compacted. Appends, reads and flushes
+    /// continue meanwhile.
     ///
-    /// If there are more keys than fit into the map, the pass ends before the first one that does not, and the next
-    /// pass continues there.
+    /// If there are more keys than fit into the map, the pass ends before the first one that does not, and
+    /// the next pass continues there.
     ///
     /// # Errors
-    /// [`CleaningError`]. Segments replaced before the error stay.
+    /// The segments that were replaced before the error stay in the log.
     pub fn clean(
         &mut self,
         log: &Log,
@@ -112,7 +112,7 @@ impl Cleaner {
 
     fn run(&mut self, pass: &Pass<'_>, throttle: &mut dyn Throttle) -> Result<CleanerStats, CleaningError> {
         let end = self.collect_keys(pass, throttle)?;
-        // The map may have been full before the last of them.
+        // The map may have filled up before the last segment of the pass.
         let count = pass.segments.partition_point(|segment| segment.base_offset() < end);
         let config = pass.log.config();
         let extent = |i: usize| SegmentExtent {
@@ -264,7 +264,8 @@ struct Rewrite<'a, 'l, 'r> {
 }
 
 impl<'l> Rewrite<'_, 'l, '_> {
-    /// The segment that replaces `old`; `None` if that is a single segment without changes, whose index has all its gaps.
+    /// The segment that replaces `old`; `None` if that is a single segment without changes, whose index has
+    /// all its gaps.
     fn run(
         &mut self,
         old: &[Arc<Segment>],
@@ -304,7 +305,8 @@ impl<'l> Rewrite<'_, 'l, '_> {
                     RecompressError::Write(error) => CleaningError::Build(error),
                 })?;
                 if (fate != BatchOutcome::Kept || lacks_entry) && new.is_none() {
-                    // The first change in a single segment: copy everything before it.
+                    // This is the first change in a single segment, so the batches before it have not been
+                    // copied yet.
                     let mut begun = NewSegment::create(self.pass.log, segment.base_offset(), self.pass.now);
                     let copied = begun.copy(segment, batch.base_offset(), throttle);
                     *new = Some(begun);

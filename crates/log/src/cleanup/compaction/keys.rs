@@ -1,4 +1,4 @@
-//! The first half of a pass: the newest offset of every key in the part that is not compacted yet.
+//! The first step of a pass: finds the newest offset of every key in the part that is not compacted yet.
 
 use klamm_record::{BatchFilter, RecordBatch, RecordOutline, RecordVisitor};
 use klamm_types::{Offset, mutant};
@@ -36,10 +36,10 @@ impl KeyHasher {
     }
 }
 
-/// Fills the map.
+/// Fills the map with the keys of the batches.
 pub(super) struct OffsetMapBuilder<'a> {
     pub(super) map: &'a mut OffsetMap,
-    /// Records from here on count.
+    /// Records below this offset are ignored.
     pub(super) start: Offset,
     /// The first record that found no room in the map.
     pub(super) full_at: Option<Offset>,

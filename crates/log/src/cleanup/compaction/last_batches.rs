@@ -1,7 +1,8 @@
 //! Finds the batches that a pass must keep for the state of producers.
 //!
-//! The batches that the log remembers of a producer may all be after the end of the pass, where a truncation can still
-//! remove them. The producer's state then rests on its last batch before that end, so that one stays as well.
+//! The batches that the log remembers of a producer may all be after the end of the pass, where a truncation
+//! can still remove them. The producer's state then rests on its last batch before that end, so that one
+//! stays as well.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -14,8 +15,8 @@ use super::{CleaningError, Throttle};
 use crate::producers::ActiveProducers;
 use crate::segment::Segment;
 
-/// The batch on which the state of a producer rests: the last one with a sequence in its newest epoch, or else the last
-/// marker. Of two such values the greater one counts.
+/// The batch on which the state of a producer rests: the last one with a sequence in its newest epoch, or
+/// else the last marker. Of two such values the greater one counts.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct LastBatch {
     epoch: ProducerEpoch,
@@ -30,8 +31,8 @@ impl LastBatch {
     }
 }
 
-/// Adds to `active` the last batch in `segments` of each producer that has none there yet. Reads the segments from the
-/// newest on, until each has a batch with a sequence.
+/// Adds to `active` the last batch in `segments` of each producer that has none there yet. Reads the segments
+/// from the newest on, until each has a batch with a sequence.
 pub(super) fn add_last_batches(
     active: &mut ActiveProducers,
     segments: &[Arc<Segment>],

@@ -1,4 +1,4 @@
-//! Writes the compacted segment that replaces a group of old ones.
+//! Writes a segment beside the log, which later replaces old ones. Compaction and repair both use it.
 
 use std::io::IoSlice;
 use std::sync::Arc;
@@ -14,8 +14,9 @@ use crate::segment::Segment;
 use crate::segment::indexing::{index_batch, seal_times};
 use crate::write::active_segment::ActiveSegment;
 
-/// The size of one write, which is synced before the next. The flushes of producers wait for what the disk has queued,
-/// so a long write at the end, or writeback in the background, would delay them by tens of milliseconds.
+/// The size of one write, which is synced before the next. The flushes of producers wait for what the disk
+/// has queued, so a long write at the end, or writeback in the background, would delay them by tens of
+/// milliseconds.
 const CHUNK: usize = 256 << 10;
 
 /// A segment that is being written and is not yet part of the log.
@@ -100,7 +101,8 @@ impl<'l> NewSegment<'l> {
         self.fail_on_disk_error(self.segment.sync(true))
     }
 
-    /// Removes the files. Errors are ignored: leftover files are removed at the next start, or overwritten by the next pass.
+    /// Removes the files. Errors are ignored: leftover files are removed at the next start, or overwritten by
+    /// the next pass.
     pub(crate) fn discard(self) {
         let _ = self.segment.remove_files();
     }

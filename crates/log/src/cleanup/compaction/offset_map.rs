@@ -1,15 +1,17 @@
 //! Maps each key to its newest offset, in bounded memory.
 //!
-//! A key takes 16 bytes, whatever its length: 96 bits of its digest, and its offset relative to the map's start. The
-//! probability that two of the ten million keys that fit into the default size share these bits is 10^-15.
+//! A key takes 16 bytes, whatever its length: 96 bits of its digest, and its offset relative to the map's
+//! start. The probability that two of the ten million keys that fit into the default size share these bits is
+//! 10^-15.
 //!
-//! All used slots are sorted by digest, each as close to the position given by its digest as those before it allow.
-//! So a search ends at the first greater digest even if the key is missing, and the map can be 90 % full.
+//! All used slots are sorted by digest, each as close to the position given by its digest as those before it
+//! allow. So a search ends at the first greater digest even if the key is missing, and the map can be 90 %
+//! full.
 
 use klamm_types::Offset;
 
-/// The XXH3 digest of a key. The seed is fixed: a client that could exploit a collision could also write a tombstone
-/// for any key.
+/// The XXH3 digest of a key. The seed is fixed: a client that could exploit a collision could also write a
+/// tombstone for any key.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct KeyDigest(u128);
 
@@ -32,7 +34,7 @@ impl KeyDigest {
 
 #[derive(Clone, Copy, Default)]
 struct Slot {
-    /// In two halves, so that a slot has no padding.
+    /// The digest is stored in two parts, so that a slot has no padding.
     high: [u32; 2],
     low: u32,
     /// The distance to the map's start, plus one; 0 if the slot is free.
@@ -66,7 +68,7 @@ pub(crate) struct OffsetMap {
     keys: usize,
     /// The offset that distances count from.
     start: Offset,
-    /// The most slots, those of the old table while the map grows included.
+    /// The maximum number of slots. While the map grows, those of the old table count too.
     slots_max: usize,
     load_factor: f64,
 }
@@ -74,7 +76,8 @@ pub(crate) struct OffsetMap {
 impl OffsetMap {
     /// No table has fewer slots: 64 KiB.
     const SLOTS_MIN: usize = 4096;
-    /// The table grows by this factor, except the last time, since old and new table exist at once while copying.
+    /// The table grows by this factor, except the last time, since old and new table exist at once while
+    /// copying.
     const GROWTH: usize = 8;
     /// The number of extra slots at the end for entries pushed beyond the last position.
     const MARGIN: usize = 64;
@@ -99,7 +102,7 @@ impl OffsetMap {
     /// Records the newest offset of a key.
     ///
     /// # Errors
-    /// [`Full`]; the map is unchanged.
+    /// If the map is [`Full`], it stays unchanged.
     pub(crate) fn put(&mut self, key: KeyDigest, offset: Offset) -> Result<(), Full> {
         let distance = offset.0.checked_sub(self.start.0).filter(|distance| *distance >= 0).ok_or(Full)?;
         let distance =
@@ -198,7 +201,7 @@ mod tests {
 
     use super::*;
 
-    /// A digest as good as any.
+    /// An arbitrary digest.
     fn digest(number: u64) -> KeyDigest {
         KeyDigest::new(twox_hash::XxHash3_128::oneshot(&number.to_be_bytes()))
     }
@@ -237,7 +240,7 @@ mod tests {
             }
             let bytes_per_key = bytes_max.max(64 << 10) as f64 / count as f64;
             assert!(bytes_per_key < 24.0, "{bytes_per_key} bytes a key, {count} keys in {bytes_max}");
-            // A key that is there needs no room.
+            // A key that is already in the map needs no room.
             assert_eq!(map.put(digest(0), Offset(count as i64)), Ok(()));
             assert_eq!(map.get(digest(0)), Some(Offset(count as i64)));
             assert_eq!(map.get(digest(count)), None);

@@ -1,4 +1,5 @@
-//! How far a log and its other replicas are compacted. The cleaner and the broker read this without waiting for a disk.
+//! How far a log and its other replicas are compacted. The cleaner and the broker read this without waiting
+//! for a disk.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 
@@ -8,14 +9,15 @@ use klamm_types::Offset;
 ///
 /// # Invariants
 /// - No tombstone or marker is removed from `cleaned_by_others` on.
-/// - `removed_end` is raised before the segment that lacks the tombstone or marker becomes part of the log. It falls
-///   only in a truncation. `segment-list` stores it; the other two offsets are 0 after a start.
+/// - `removed_end` is raised before the segment that lacks the tombstone or marker becomes part of the log.
+///   It falls only in a truncation. `segment-list` stores it; the other two offsets are 0 after a start.
 #[derive(Debug, Default)]
 pub(crate) struct CompactionProgress {
-    /// The first dirty offset as the cleaner has last seen it. This is a copy, because the cleaner's checkpoint is
-    /// locked while it is written to the disk.
+    /// The first dirty offset as the cleaner has last seen it. This is a copy, because the cleaner's
+    /// checkpoint is locked while it is written to the disk.
     cleaned: AtomicI64,
-    /// Every other replica has compacted its log up to here. The offset is 0 while the progress of one is unknown.
+    /// Every other replica has compacted its log up to here. The offset is 0 while the progress of one is
+    /// unknown.
     cleaned_by_others: AtomicI64,
     /// The end of the last tombstone or marker that compaction has removed, here or on a leader.
     removed_end: AtomicI64,

@@ -48,7 +48,8 @@ impl CleanableRange {
 }
 
 impl LogReader {
-    /// The end of the last tombstone or marker that compaction has removed, here or on a leader that this log follows.
+    /// The end of the last tombstone or marker that compaction has removed, here or on a leader that this log
+    /// follows.
     pub fn removed_end(&self) -> Offset {
         self.compaction.removed_end()
     }
@@ -74,7 +75,8 @@ impl Log {
             high_watermark = self.log_end_offset();
             last_stable_offset = high_watermark;
         }
-        // After the bounds: an export that begins later includes everything below them.
+        // Read the exports after the bounds: an export that begins later includes everything below the
+        // bounds.
         let export_end = self.tiered.first_export_end();
         let segments = self.segments();
         let first_dirty_offset = self.first_dirty_offset();
@@ -116,14 +118,15 @@ impl Log {
         Ok(Some(found))
     }
 
-    /// The offset up to which the log was compacted at the last call of [`cleanable_range`](Self::cleanable_range).
-    /// Never waits for the disk.
+    /// The offset up to which the log was compacted at the last call of
+    /// [`cleanable_range`](Self::cleanable_range). Never waits for the disk.
     pub fn cleaned_offset(&self) -> Offset {
         self.compaction.cleaned().min(self.high_watermark())
     }
 
-    /// Reports that all other replicas have compacted their logs up to `offset`. No tombstone or marker is removed from
-    /// there on, and none at all before the first call: a replica that missed one would serve deleted or aborted records.
+    /// Reports that all other replicas have compacted their logs up to `offset`. No tombstone or marker is
+    /// removed from there on, and none at all before the first call: a replica that missed one would serve
+    /// deleted or aborted records.
     pub fn set_cleaned_by_others(&self, offset: Offset) {
         self.compaction.set_cleaned_by_others(offset);
     }
@@ -132,14 +135,15 @@ impl Log {
     fn first_dirty_offset(&self) -> Offset {
         let log_start = self.local_start_offset();
         match self.dir.log_dir().offset_in(OffsetKind::Cleaned, self.partition()) {
-            // Written by another log of this name.
+            // The checkpoint was written by an earlier log of this name.
             cleaned if cleaned > self.log_end_offset() => log_start,
             cleaned => cleaned.max(log_start),
         }
     }
 
-    /// Makes the log start durable. A pass does not read the keys before it, and later ones take those records for clean.
-    /// If a crash lowered the log start, they would be visible again, and a value would outlive its tombstone.
+    /// Makes the log start durable. A pass does not read the keys before it, and later ones take those
+    /// records for clean. If a crash lowered the log start, they would be visible again, and a value would
+    /// outlive its tombstone.
     pub(super) fn store_log_start(&self) -> Result<(), LogError> {
         self.dir.log_dir().update_offset(OffsetKind::LogStart, self.partition(), |stored| {
             // Read it under the checkpoint's lock, since a truncation may lower it.
@@ -148,8 +152,8 @@ impl Log {
         })
     }
 
-    /// Durably resets a checkpoint past the log end, as a crash in a restart of the log leaves it. Otherwise it would
-    /// count again once the log has grown, and the records before it would be taken for clean.
+    /// Durably resets a checkpoint past the log end, as a crash in a restart of the log leaves it. Otherwise
+    /// it would count again once the log has grown, and the records before it would be taken for clean.
     pub(crate) fn reset_cleaned_offset_past_end(&self) -> Result<(), LogError> {
         let (start, end) = (self.log_start_offset(), self.log_end_offset());
         self.dir
@@ -157,8 +161,8 @@ impl Log {
             .update_offset(OffsetKind::Cleaned, self.partition(), |cleaned| (cleaned? > end).then_some(start))
     }
 
-    /// Rolls the active segment if it has expired, as the next append would. Otherwise the last records of an idle
-    /// log would never be cleaned.
+    /// Rolls the active segment if it has expired, as the next append would. Otherwise the last records of an
+    /// idle log would never be cleaned.
     pub fn seal_expired_segment(&self, now: Timestamp) -> Result<(), LogError> {
         let mut writer = self.writer();
         self.dir.log_dir().check()?;
@@ -175,7 +179,7 @@ pub(super) fn last_offset(log: &Log) -> Offset {
     log.high_watermark().plus(-1)
 }
 
-/// See [`CleanableRange::removable_end`].
+/// The offset below which expired tombstones and markers may be removed.
 pub(super) fn removable_end(log: &Log) -> Offset {
     let end = log.compaction.cleaned_by_others().min(last_offset(log));
     // An export may have read a value, and not yet its tombstone.

@@ -1,4 +1,4 @@
-//! Reading whole batches one after the other, each checked.
+//! Reads the batches of a segment one after the other for a compaction, and checks each of them.
 
 use klamm_record::{BatchError, BatchHeader, HEADER_LEN, RecordBatch};
 use klamm_types::Offset;
@@ -15,8 +15,8 @@ const CHUNK: usize = 1 << 20;
 /// The size of one read while only headers are needed.
 const SKIP_CHUNK: usize = 16 << 10;
 
-/// Reads the batches of a segment. Stops at a damaged one: a rewritten batch gets a new checksum, which would hide
-/// the damage.
+/// Reads the batches of a segment. Stops at a damaged one: a rewritten batch gets a new checksum, which would
+/// hide the damage.
 pub(super) struct BatchReader<'a> {
     segment: &'a Segment,
     file: &'a dyn LogFile,
@@ -90,8 +90,8 @@ impl<'a> BatchReader<'a> {
         Ok(Some((batch, self.position >= self.size)))
     }
 
-    /// Skips batches by their headers, but never the last one of the segment. Their checksums are not checked, so
-    /// `skips` may only accept batches that the same pass has read before.
+    /// Skips batches by their headers, but never the last one of the segment. Their checksums are not
+    /// checked, so `skips` may only accept batches that the same pass has read before.
     pub(super) fn skip_while(
         &mut self,
         skips: impl Fn(&BatchHeader) -> bool,
@@ -118,7 +118,8 @@ impl<'a> BatchReader<'a> {
         ReadError::Corrupt { path: self.segment.log().path(), position: self.position, reason }.into()
     }
 
-    /// Buffers at least `len` bytes from the next batch on, if the segment has that many. Reads `chunk` at least.
+    /// Buffers at least `len` bytes from the next batch on, if the segment has that many. Reads `chunk` at
+    /// least.
     fn fill(&mut self, len: usize, chunk: usize, throttle: &mut dyn Throttle) -> Result<(), CleaningError> {
         if self.at_hand().len() >= len {
             return Ok(());

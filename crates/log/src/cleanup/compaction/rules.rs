@@ -19,9 +19,9 @@ use crate::write::ready::marker_of;
 #[derive(Debug)]
 pub(super) struct NeededBatches {
     pub(super) producers: ActiveProducers,
-    /// Offsets at which leader epochs begin. Their batches must stay: a follower learns epochs from the batches
-    /// alone. If it then reported as leader that an epoch ended later, another replica would keep records that it
-    /// must truncate.
+    /// Offsets at which leader epochs begin. Their batches must stay: a follower learns epochs from the
+    /// batches alone. If it then reported as leader that an epoch ended later, another replica would keep
+    /// records that it must truncate.
     pub(super) epoch_starts: HashSet<Offset>,
 }
 
@@ -43,9 +43,9 @@ impl NeededBatches {
 /// What happens to a batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum BatchOutcome {
-    /// Unchanged.
+    /// The batch stays as it is.
     Kept,
-    /// Replaced by another one with the same offsets.
+    /// The batch is replaced by another one with the same offsets.
     Replaced,
     Removed,
 }
@@ -77,7 +77,8 @@ pub(super) struct CleaningRules<'a> {
 }
 
 impl CleaningRules<'_> {
-    /// Whether the header alone shows that [`apply`](Self::apply) would remove a batch that is not the last one.
+    /// Whether the header alone shows that [`apply`](Self::apply) would remove a batch that is not the last
+    /// one.
     pub(super) fn is_superseded(&self, batch: &BatchHeader) -> bool {
         !batch.attributes().is_control()
             && self.survivors.has_none(batch.base_offset(), batch.last_offset())
@@ -85,8 +86,8 @@ impl CleaningRules<'_> {
             && !self.needed.starts_epoch(batch)
     }
 
-    /// Decides on a batch; they must come in log order. A rewritten batch is put into `output`. The last batch of a
-    /// new segment always stays, if necessary without records, since it marks the segment's end.
+    /// Decides on a batch; they must come in log order. A rewritten batch is put into `output`. The last
+    /// batch of a new segment always stays, if necessary without records, since it marks the segment's end.
     pub(super) fn apply(
         &mut self,
         batch: &RecordBatch<'_>,
@@ -142,8 +143,8 @@ impl CleaningRules<'_> {
         if kept == 0 {
             return Ok(None);
         }
-        // The retention time of a tombstone starts when the records that it replaces are removed. After the end of
-        // the map they are not removed yet.
+        // The retention time of a tombstone starts when the records that it replaces are removed. After the
+        // end of the map they are not removed yet.
         let is_stamped = newest.has_tombstone && old_horizon.is_none() && batch.last_offset() < self.end;
         if newest.has_tombstone && is_retained {
             self.first_retained.get_or_insert(batch.last_offset());
@@ -197,7 +198,7 @@ impl CleaningRules<'_> {
     }
 }
 
-/// Until when the tombstones and markers of a batch stay, if that is set.
+/// The time until which the tombstones and markers of a batch stay, if a pass has set it.
 fn horizon_of(batch: &RecordBatch<'_>) -> Option<Timestamp> {
     batch.attributes().has_delete_horizon().then(|| batch.base_timestamp())
 }
@@ -207,7 +208,7 @@ struct NewestRecords<'a> {
     end: Offset,
     last_offset: Offset,
     tombstones_go: bool,
-    /// Whether it has a tombstone that stays.
+    /// Whether the batch has a tombstone that stays.
     has_tombstone: bool,
     hasher: KeyHasher,
 }
@@ -219,7 +220,7 @@ impl RecordVisitor for NewestRecords<'_> {
 
     fn keeps(&mut self, record: RecordOutline) -> bool {
         let may_go = record.offset < self.end && record.offset != self.last_offset;
-        // Without a key it was written before the topic was compacted.
+        // A record without a key was written before the topic was compacted.
         let is_newest = || {
             record.has_key && self.map.get(self.hasher.digest()).is_none_or(|newest| newest <= record.offset)
         };

@@ -11,7 +11,7 @@ use crate::config::LogConfig;
 #[derive(Clone, Copy, Debug)]
 pub struct Candidate<'a> {
     pub partition: &'a TopicPartition,
-    /// Its cleanable part.
+    /// The cleanable part of the log.
     pub found: CleanableRange,
     pub config: &'a LogConfig,
 }
@@ -20,17 +20,17 @@ pub struct Candidate<'a> {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Uncleanable {
     pub partition: TopicPartition,
-    /// Why it cannot be compacted.
+    /// Why the log cannot be compacted.
     pub reason: String,
     pub since: Timestamp,
-    /// Bytes that are not compacted because of it.
+    /// Bytes that are not compacted for that reason.
     pub dirty_bytes: u64,
 }
 
-/// Shared by the cleaner threads: each gets its next log here and reports the result.
+/// The schedule that the cleaner threads share. Each thread gets its next log here, and reports the result.
 ///
-/// A log is due if its dirty ratio reaches `min.cleanable.dirty.ratio`, if it has an uncompacted record older than
-/// `max.compaction.lag.ms`, or if all tombstones that this process's last pass kept have expired or no
+/// A log is due if its dirty ratio reaches `min.cleanable.dirty.ratio`, if it has an uncompacted record older
+/// than `max.compaction.lag.ms`, or if all tombstones that this process's last pass kept have expired or no
 /// longer wait for another replica. Without the last rule an idle log would keep its tombstones.
 #[derive(Debug, Default)]
 pub struct CleanerSchedule {
@@ -45,7 +45,7 @@ struct LogState {
     /// See [`CleanerStats::first_retained`].
     first_retained: Option<Offset>,
     failure: Option<Failure>,
-    /// Since when the log would be due if no transaction were open.
+    /// The time since which the log would be due if no transaction were open.
     held_since: Option<Timestamp>,
     dirty_bytes: u64,
 }
@@ -109,14 +109,14 @@ impl CleanerSchedule {
         self.logs.get(partition)?.first_retained
     }
 
-    /// A pass was aborted, but not because of an error in the log.
+    /// Reports a pass that was aborted, but not because of an error in the log.
     pub fn on_aborted(&mut self, partition: &TopicPartition) {
         if let Some(state) = self.logs.get_mut(partition) {
             state.is_under_way = false;
         }
     }
 
-    /// A pass has failed. Returns when the log will be tried again.
+    /// Reports a failed pass. Returns when the log will be tried again.
     pub fn on_failed(&mut self, partition: &TopicPartition, reason: String, now: Timestamp) -> Timestamp {
         let state = self.logs.entry(partition.clone()).or_default();
         state.is_under_way = false;

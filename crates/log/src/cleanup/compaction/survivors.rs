@@ -1,4 +1,5 @@
-//! Finds the batches in which every record is superseded, so that the second step of a compaction can skip them.
+//! Finds the batches in which every record is superseded, so that the second step of a compaction can skip
+//! them.
 
 use std::ops::Range;
 

@@ -1,13 +1,14 @@
-//! Replaces old segments by the compacted one.
+//! Replaces old segments by the one that a compaction or a repair has written.
 //!
 //! ```text
 //!   00.log            00.log            00.log.deleted    00.log.deleted
 //!   10.log            10.log            10.log.deleted    10.log.deleted
 //!   00.log.cleaned    00.log.swap       00.log.swap       00.log
 //! ```
-//! Its bytes are durable before the first step. A crash leaves the names as they are after one of the steps: without
-//! a `.swap` file the old segments are valid, with one the next start completes the swap. Readers see either all old
-//! segments or the new one, and a read in progress continues in the old file.
+//! The new segment's bytes are durable before the first step. A crash leaves the names as they are after one
+//! of the steps: without a `.swap` file the old segments are valid, and with one the next start completes the
+//! swap. Readers see either all old segments or the new one, and a read in progress continues in the old
+//! file.
 
 use std::sync::Arc;
 
@@ -19,8 +20,8 @@ use crate::log::Log;
 use crate::segment::Segment;
 
 impl Log {
-    /// Replaces `old`, which must be consecutive segments, by `new`. Does nothing if the log has been truncated since
-    /// `truncations` was read, or no longer has these segments.
+    /// Replaces `old`, which must be consecutive segments, by `new`. Does nothing if the log has been
+    /// truncated since `truncations` was read, or no longer has these segments.
     pub(crate) fn swap_segments(
         &self,
         old: &[Arc<Segment>],
@@ -53,8 +54,8 @@ impl Log {
         writer.publish_segments(next);
         self.forget_bound_position();
         drop(writer);
-        // Without the writer's lock: appends need not wait for it. If a truncation comes first, it syncs the directory
-        // itself.
+        // The sync runs without the writer's lock, so that appends need not wait for it. If a truncation
+        // comes first, it syncs the directory itself.
         self.dir.sync().map_err(log_error)?;
         self.store_segment_list().map_err(log_error)
     }

@@ -10,9 +10,9 @@ use crate::segment::index::AbortedTxn;
 /// Identifies aborted batches; the batches of a log must come in order.
 #[derive(Debug, Default)]
 pub(super) struct AbortedTransactions {
-    /// By their first offset.
+    /// The aborted transactions, ordered by their first offset.
     transactions: Vec<AbortedTxn>,
-    /// How many of them have started.
+    /// The number of those transactions that start at or before the last batch.
     begun: usize,
     /// The end of the newest aborted transaction that has started, by producer.
     ends: HashMap<ProducerId, Offset>,
@@ -37,21 +37,21 @@ impl AbortedTransactions {
     }
 }
 
-/// The transactions with remaining batches. Used for a whole pass over a log, not per segment, since a marker may be
-/// far after the records.
+/// The transactions with remaining batches. Used for a whole pass over a log, not per segment, since a marker
+/// may be far after the records.
 #[derive(Debug, Default)]
 pub(super) struct RemainingTransactions(HashSet<ProducerId>);
 
 impl RemainingTransactions {
-    /// A batch stays in the log, with or without records.
+    /// Records that a batch stays in the log, with or without records.
     pub(super) fn on_kept(&mut self, batch: &BatchHeader) {
         if batch.attributes().is_transactional() {
             self.0.insert(batch.producer_id());
         }
     }
 
-    /// Called at the end of a transaction. Returns whether none of its batches remain, so that the marker can be
-    /// removed. If a marker were removed before its batches, the transaction would never end.
+    /// Ends a transaction. Returns whether none of its batches remain, so that the marker can be removed. If
+    /// a marker were removed before its batches, the transaction would never end.
     pub(super) fn on_marker(&mut self, marker: &BatchHeader) -> bool {
         !self.0.remove(&marker.producer_id())
     }

@@ -1,7 +1,7 @@
 //! Finds the files of another log that recovery must not take offsets, epochs or producers from.
 //!
-//! A sealed segment that was only overwritten is not among them: its first read finds it. So an ordinary start reads one
-//! batch header of each log.
+//! An overwritten sealed segment is not among them, because its first read recognises it. So an ordinary
+//! start reads only one batch header of each log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -26,7 +26,7 @@ pub(crate) struct SegmentFiles<'a> {
     pub(crate) dir: &'a Path,
     pub(crate) topic_id: Option<TopicId>,
     pub(crate) partition: Option<PartitionId>,
-    /// By base offset.
+    /// The length of each segment, by its base offset.
     pub(crate) lengths: &'a BTreeMap<Offset, u64>,
     pub(crate) recovery_point: Offset,
     /// The log's entry in the checkpoint of fingerprints.
@@ -77,7 +77,8 @@ impl SegmentFiles<'_> {
         Ok(foreign)
     }
 
-    /// Adds the segments that are not listed, and begin among the offsets of one that the log is known to have had.
+    /// Adds the segments that are not listed, and begin among the offsets of one that the log is known to
+    /// have had.
     fn find_added(&self, list: &SegmentList, foreign: &mut BTreeSet<Offset>) -> Result<(), StorageError> {
         let listed: BTreeSet<Offset> =
             list.sealed.iter().flat_map(|one| [one.base_offset, one.end]).collect();
@@ -95,7 +96,7 @@ impl SegmentFiles<'_> {
         Ok(())
     }
 
-    /// No other segment of the log begins between `base` and the result.
+    /// Returns an offset such that no other segment of the log begins between `base` and it.
     fn known_end(&self, base: Offset, list: &SegmentList) -> Result<Offset, StorageError> {
         let Some(sealed) = list.sealed.iter().find(|sealed| sealed.base_offset == base) else {
             return match self.matches_checkpoint(base)? {
@@ -115,7 +116,8 @@ impl SegmentFiles<'_> {
         Ok(lost.fold(sealed.end, Offset::min))
     }
 
-    /// `None` if the checkpoint is about another segment, or the first batch allows no conclusion.
+    /// Whether the segment at `base` has the fingerprint in the checkpoint; `None` if the checkpoint is about
+    /// another segment, or the first batch allows no conclusion.
     fn matches_checkpoint(&self, base: Offset) -> Result<Option<bool>, StorageError> {
         let known = self.checkpoint.and_then(|packed| Fingerprint::unpack(packed, base, self.topic_id));
         let Some(known) = known else { return Ok(None) };
@@ -134,7 +136,8 @@ impl SegmentFiles<'_> {
         Fingerprint::read(file.as_ref(), *length, known).describe("read", &path)
     }
 
-    /// How far the batches continue each other from `base` on. No checksum is read, so the last counts as one record.
+    /// Returns how far the batches continue each other from `base` on. No checksum is verified, so the last
+    /// batch counts as one record.
     fn end_of_batches(&self, base: Offset) -> Result<Offset, StorageError> {
         let path = self.dir.join(segment_file_name(base, FileKind::Log));
         let file = self.fs.open(&path, OpenMode::Read).describe("open", &path)?;
@@ -149,7 +152,8 @@ impl SegmentFiles<'_> {
     }
 }
 
-/// Renames the log files of these segments. Recovery then finds the log's own ones lost, if they were overwritten.
+/// Renames the log files of these segments. Recovery then finds the log's own ones lost, if they were
+/// overwritten.
 pub(crate) fn set_aside(dir: &PartitionDir, foreign: &BTreeSet<Offset>) -> Result<(), StorageError> {
     for base in foreign {
         let name = segment_file_name(*base, FileKind::Log);

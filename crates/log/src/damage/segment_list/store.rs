@@ -1,9 +1,11 @@
 //! Writes `segment-list` from the state of a log. Flushes, truncations, retention and repair call it.
 //!
-//! The list is written after the segments that it adds are durable, and before those that it drops are removed or
-//! truncated. Every other difference from the files only causes them to be examined, so the list may lag.
+//! The list is written after the segments that it adds are durable, and before those that it drops are
+//! removed or truncated. Every other difference from the files only causes them to be examined, so the list
+//! may lag.
 //!
-//! Once the first list is durable, `partition.metadata` says that there is one, so that its loss is noticed too.
+//! Once the first list is durable, `partition.metadata` says that there is one, so that its loss is noticed
+//! too.
 
 use std::io;
 
@@ -17,16 +19,16 @@ use crate::flush::LogFlusher;
 use crate::log::Log;
 
 impl Log {
-    /// Brings the segment list up to date. Durable on return.
+    /// Durably brings the segment list up to date.
     pub(crate) fn store_segment_list(&self) -> Result<(), StorageError> {
         let _running = self.flush.exclude();
         self.flusher().sync_segment_list(Offset::ZERO)
     }
 }
 
-/// The caller of these must keep other flushes out.
+/// The callers of these methods must keep other flushes out.
 impl LogFlusher<'_> {
-    /// Durably writes the list if it has changed. It names no start below `start_min`.
+    /// Durably writes the list if it has changed. The start in the list is at least `start_min`.
     pub(crate) fn sync_segment_list(&self, start_min: Offset) -> Result<(), StorageError> {
         match self.put_segment_list(self.flushed_end_offset(), start_min)? {
             true => self.dir.sync(),
@@ -34,8 +36,8 @@ impl LogFlusher<'_> {
         }
     }
 
-    /// Writes the list of a log that is durable below `flushed_end`, without syncing the directory. Returns whether
-    /// it has changed.
+    /// Writes the list of a log that is durable below `flushed_end`, without syncing the directory. Returns
+    /// whether it has changed.
     pub(crate) fn put_segment_list(
         &self,
         flushed_end: Offset,
@@ -74,7 +76,8 @@ impl LogFlusher<'_> {
         Ok(true)
     }
 
-    /// Notes in `partition.metadata` that there is a list, if there is one. Returns whether that file has changed.
+    /// Notes in `partition.metadata` that there is a list, if there is one. Returns whether that file has
+    /// changed.
     fn expect_list(&self, stored: &mut StoredList) -> Result<bool, StorageError> {
         let is_due = stored.content.is_some() && !stored.is_expected;
         let Some(id) = self.topic_id.filter(|_| is_due) else { return Ok(false) };
@@ -86,7 +89,7 @@ impl LogFlusher<'_> {
         Ok(stored.is_expected)
     }
 
-    /// Durably cuts that note off, which needs no space.
+    /// Durably removes the note about the list from `partition.metadata`. Cutting the file needs no space.
     fn expect_no_list(&self, stored: &mut StoredList) -> Result<(), StorageError> {
         let Some(id) = self.topic_id.filter(|_| stored.is_expected) else { return Ok(()) };
         let path = self.dir.file(PARTITION_METADATA_FILE);
@@ -97,7 +100,8 @@ impl LogFlusher<'_> {
         Ok(())
     }
 
-    /// Whether a write has succeeded. A full disk is no error, and any other ends the directory's service.
+    /// Returns whether a write has succeeded. A full disk is no error, and any other failure takes the
+    /// directory out of service.
     fn unless_full(&self, written: Result<(), StorageError>) -> Result<bool, StorageError> {
         match written {
             Ok(()) => Ok(true),

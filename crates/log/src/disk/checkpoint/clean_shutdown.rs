@@ -30,8 +30,8 @@ impl CleanShutdown {
         dir.join(Self::FILE)
     }
 
-    /// Reads the marker of `dir` and durably removes it, so that a crash during this start is detected (KAFKA-10471).
-    /// An invalid marker counts as missing.
+    /// Reads the marker of `dir` and durably removes it, so that a crash during this start is detected
+    /// (KAFKA-10471). An invalid marker counts as missing.
     pub fn take(fs: &dyn LogFs, dir: &Path) -> Result<Option<Self>, LogError> {
         let path = Self::path(dir);
         let text = match read_text(fs, &path) {

@@ -18,11 +18,12 @@ pub struct MetaProperties {
     pub node_id: BrokerId,
     /// The directory itself: a wiped and formatted disk gets another one.
     pub directory_id: Uuid,
-    /// The metadata quorum to which the directory's content belongs (`quorum.id`, which Kafka does not have); `None`
-    /// until the node has applied any metadata.
+    /// The metadata quorum to which the directory's content belongs (`quorum.id`, which Kafka does not have);
+    /// `None` until the node has applied any metadata.
     pub quorum_id: Option<QuorumId>,
-    /// Whether the version that created the directory refused open listeners by default (`closed.by.default`, which
-    /// Kafka does not have). A node with an older directory keeps its open listeners when it is upgraded.
+    /// Whether the version that created the directory refused open listeners by default (`closed.by.default`,
+    /// which Kafka does not have). A node with an older directory keeps its open listeners when it is
+    /// upgraded.
     pub is_closed_by_default: bool,
 }
 

@@ -9,8 +9,8 @@ use super::table;
 use crate::disk::fs::{LogFs, replace_file};
 use crate::error::{Describe as _, LogError};
 
-/// Marks the row with the checksum. Kafka and older versions take it for a deleted partition, and drop it when they
-/// write the file.
+/// Marks the row with the checksum. Kafka and older versions take it for a deleted partition, and drop it
+/// when they write the file.
 const CHECKSUM_PARTITION: PartitionId = PartitionId(-1);
 
 /// The content of one of the directory-level checkpoints.
@@ -41,8 +41,8 @@ impl OffsetCheckpoint {
         Ok(replace_file(fs, path, text.as_bytes()).describe("replace", path)?)
     }
 
-    /// Like [`write`](Self::write), with a checksum in a last row. A wrong digit in a log start would otherwise delete
-    /// records on all replicas.
+    /// Like [`write`](Self::write), with a checksum in a last row. A wrong digit in a log start would
+    /// otherwise delete records on all replicas.
     pub(crate) fn write_checked(&self, fs: &dyn LogFs, path: &Path) -> Result<(), LogError> {
         let mut rows: Vec<_> = self.rows().collect();
         if !rows.is_empty() {

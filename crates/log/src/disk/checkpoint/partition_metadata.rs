@@ -1,4 +1,5 @@
-//! `partition.metadata`: the topic id of a partition's directory, the partition's index, and whether it has a segment list.
+//! `partition.metadata`: the topic id of a partition's directory, the partition's index, and whether it has a
+//! segment list.
 
 use std::path::Path;
 
@@ -30,8 +31,8 @@ pub(crate) fn parse_topic_id(text: &str, path: &Path) -> Result<TopicId, LogErro
         .next()
         .and_then(|line| line.strip_prefix("topic_id: "))
         .ok_or_else(|| damaged("the second line is not 'topic_id: '".to_owned()))?;
-    // Only a complete line counts: the first write of the file may be torn. With a wrong id the log would be set aside
-    // as that of another topic, and an empty one would take its place.
+    // Only a complete line counts: the first write of the file may be torn. With a wrong id the log would be
+    // set aside as that of another topic, and an empty one would take its place.
     let checksum =
         text.split_inclusive('\n').find_map(|line| line.strip_prefix("checksum: ")?.strip_suffix('\n'));
     if checksum.is_some_and(|checksum| checksum.trim_end().parse() != Ok(crc32c::crc32c(id.as_bytes()))) {
@@ -46,7 +47,8 @@ pub(crate) fn parse_topic_id(text: &str, path: &Path) -> Result<TopicId, LogErro
     }
 }
 
-/// Fails if `text`, that of the file at `path`, was written for another partition. Kafka and older versions write no index.
+/// Fails if `text`, that of the file at `path`, was written for another partition. Kafka and older versions
+/// write no index.
 pub(crate) fn check_partition(text: &str, path: &Path, partition: PartitionId) -> Result<(), LogError> {
     // Only a complete line counts: the first write of the file may be torn.
     let index = |line: &str| line.strip_prefix("partition: ")?.strip_suffix('\n')?.parse().ok();

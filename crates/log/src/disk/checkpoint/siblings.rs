@@ -12,8 +12,8 @@ use crate::error::{Describe as _, LogError};
 
 /// The ids of all log directories that a broker had when it last registered, stored in each of them.
 ///
-/// A replaced disk is empty and gets a new id, just like an added one. Only the records in the other directories
-/// distinguish the two, and so lost logs from logs that never existed.
+/// A replaced disk is empty and gets a new id, just like an added one. Only the records in the other
+/// directories distinguish the two, and so lost logs from logs that never existed.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Siblings(pub(crate) BTreeSet<Uuid>);
 
@@ -21,8 +21,8 @@ impl Siblings {
     /// The name of the file in a log directory. Kafka ignores it.
     const FILE: &str = "directory-siblings";
 
-    /// Reads the file of `dir`; empty if there is none. An unreadable file yields the id of a directory that does not
-    /// exist, because it is then unknown whether one is missing.
+    /// Reads the file of `dir`; empty if there is none. An unreadable file yields the id of a directory that
+    /// does not exist, because it is then unknown whether one is missing.
     pub(crate) fn read(fs: &dyn LogFs, dir: &Path) -> Result<Self, LogError> {
         let path = dir.join(Self::FILE);
         match read(fs, &path, parse_id) {
@@ -32,8 +32,8 @@ impl Siblings {
         }
     }
 
-    /// Records that logs are lost, by the id of a directory that does not exist. A full disk is no error: the loss is
-    /// then known to this process only.
+    /// Records that logs are lost, by the id of a directory that does not exist. A full disk is no error: the
+    /// loss is then known to this process only.
     pub(crate) fn note_loss(&mut self, fs: &dyn LogFs, dir: &Path) -> Result<(), LogError> {
         self.0.insert(Uuid::nil());
         match self.write(fs, dir) {

@@ -1,8 +1,8 @@
 //! Shares the file descriptors of the process, so that connections cannot take those that the logs need.
 //!
-//! A new descriptor has the lowest free number (open(2)), so its number shows how many are left. The highest numbers
-//! are a reserve that connections do not get. Cached files may use its lower half, and the upper half is for files
-//! that are open for a moment.
+//! A new descriptor has the lowest free number (open(2)), so its number shows how many are left. The highest
+//! numbers are a reserve that connections do not get. Cached files may use its lower half, and the upper half
+//! is for files that are open for a moment.
 
 use std::io;
 use std::os::fd::{AsFd, AsRawFd as _};
@@ -33,7 +33,8 @@ fn is_within(descriptor: impl AsFd, part: impl FnOnce(u64) -> u64) -> bool {
     limit.is_some_and(|limit| number >= limit - part(RESERVE_MAX.min(limit / 4)))
 }
 
-/// Repeats `open` while the process or the system has no descriptor left. For calls whose failure would be final.
+/// Repeats `open` while the process or the system has no descriptor left. For calls whose failure would be
+/// final.
 pub(super) fn wait_for_descriptor<T>(mut open: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     loop {
         match open() {

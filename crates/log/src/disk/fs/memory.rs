@@ -1,25 +1,28 @@
 //! An in-memory disk that tracks what is durable, loses the rest on demand, fills up and fails.
 //!
-//! [`MemoryFs`] is deterministic: it uses no clock, threads or randomness, and the caller chooses every fault. It has
-//! the state that a running process sees, and a journal of every change and every sync. A [`CrashPoint`] is one
-//! instant of that journal, from which [`CrashPoint::power_cut`] builds the disk as the next boot finds it.
+//! [`MemoryFs`] is deterministic: it uses no clock, threads or randomness, and the caller chooses every
+//! fault. It has the state that a running process sees, and a journal of every change and every sync. A
+//! [`CrashPoint`] is one instant of that journal, from which [`CrashPoint::power_cut`] builds the disk as the
+//! next boot finds it.
 //!
 //! # What a power cut may leave
-//! - **Data.** All changes of a file before its last successful `sync_data` survive. Of those after it, any subset
-//!   may survive: each write and each `set_len` by itself survives or not; of a write, any subset of its 512-byte
-//!   sectors may survive. The file's length may or may not cover what is lost; what lies inside it and was lost reads
-//!   as the older bytes, or as zeros where there were none. (This allows more than a page cache does, which writes a
-//!   page with all changes up to some moment; a log that survives this survives that.)
-//! - **Names.** All changes of names in a directory before its last successful `sync_dir` survive. Of those after it,
-//!   a prefix survives, as on a journalling file system; directories are independent of each other. A rename is
-//!   atomic, also over an existing file. A rename between two directories belongs to both.
-//! - A name and the file's data are independent: the name may survive with none of the data, and a file whose name
-//!   did not survive is lost with all its data, synced or not. The same applies to a directory and its content.
-//! - A **failed** `sync_data` marks the file's pending changes clean: they stay visible, no later `sync_data` makes
-//!   them durable, and a power cut loses them ("Can applications recover from fsync failures?", ATC'20). After a
-//!   failed `sync_dir`, later ones of that directory succeed and make nothing durable.
-//! - When only the process is killed ([`CrashPoint::process_kill`]), everything visible remains, and pending changes
-//!   stay pending: a later power cut may still lose them.
+//! - **Data.** All changes of a file before its last successful `sync_data` survive. Of those after it, any
+//!   subset may survive: each write and each `set_len` by itself survives or not; of a write, any subset of
+//!   its 512-byte sectors may survive. The file's length may or may not cover what is lost; what lies inside
+//!   it and was lost reads as the older bytes, or as zeros where there were none. (This allows more than a
+//!   page cache does, which writes a page with all changes up to some moment; a log that survives this
+//!   survives that.)
+//! - **Names.** All changes of names in a directory before its last successful `sync_dir` survive. Of those
+//!   after it, a prefix survives, as on a journalling file system; directories are independent of each other.
+//!   A rename is atomic, also over an existing file. A rename between two directories belongs to both.
+//! - A name and the file's data are independent: the name may survive with none of the data, and a file whose
+//!   name did not survive is lost with all its data, synced or not. The same applies to a directory and its
+//!   content.
+//! - A **failed** `sync_data` marks the file's pending changes clean: they stay visible, no later `sync_data`
+//!   makes them durable, and a power cut loses them ("Can applications recover from fsync failures?",
+//!   ATC'20). After a failed `sync_dir`, later ones of that directory succeed and make nothing durable.
+//! - When only the process is killed ([`CrashPoint::process_kill`]), everything visible remains, and pending
+//!   changes stay pending: a later power cut may still lose them.
 //!
 //! # What it does not model
 //! Read faults by place (use a [`FaultRule`] by path, or [`MemoryFs::flip`]), links, permissions, times.
@@ -114,8 +117,8 @@ impl MemoryFs {
         self.state().faults.injected()
     }
 
-    /// Limits the space that files may take together, in bytes; `None` for no limit. Space is taken in blocks of
-    /// 4096 bytes that hold written bytes. A write that does not fit is short, then fails with `ENOSPC`.
+    /// Limits the space that files may take together, in bytes; `None` for no limit. Space is taken in blocks
+    /// of 4096 bytes that hold written bytes. A write that does not fit is short, then fails with `ENOSPC`.
     pub fn set_capacity(&self, capacity: Option<u64>) {
         self.state().capacity = capacity;
     }
@@ -125,8 +128,8 @@ impl MemoryFs {
         self.state().used
     }
 
-    /// Flips the bits of `mask` in the byte at `position` of a file, on disk and in the page cache, like a decayed
-    /// disk.
+    /// Flips the bits of `mask` in the byte at `position` of a file, on disk and in the page cache, like a
+    /// decayed disk.
     ///
     /// # Errors
     /// `NotFound` if there is no such file; `InvalidInput` if it is shorter.
@@ -145,7 +148,8 @@ impl MemoryFs {
         self.state().disk.position()
     }
 
-    /// Keeps the journal from here on, for [`crash_points`](Self::crash_points). Memory grows by what is written.
+    /// Keeps the journal from here on, for [`crash_points`](Self::crash_points). Memory grows by what is
+    /// written.
     pub fn record(&self) {
         let mut state = self.state();
         state.recording = Some(Recording { start: state.disk.clone(), changes: Vec::new() });

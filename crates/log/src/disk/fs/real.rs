@@ -17,7 +17,8 @@ use super::{DirEntry, FileStat, LogFile, LogFs, OpenMode, Space};
 /// The most parts that Linux and macOS write in one call (`IOV_MAX`).
 const PARTS_MAX: usize = 1024;
 
-/// Files of the operating system. Data files are created readable by their owner alone (mode 0600, directories 0700).
+/// Files of the operating system. Data files are created readable by their owner alone (mode 0600,
+/// directories 0700).
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RealFs;
 
@@ -92,7 +93,8 @@ impl LogFs for RealFs {
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         // A failed sync is final, and a lack of descriptors is not.
         match klamm_os::sync_all(&wait_for_descriptor(|| File::open(dir))?) {
-            // The file system does not support syncing directories (fsync(2)), so there is nothing more to do.
+            // The file system does not support syncing directories (fsync(2)), so there is nothing more to
+            // do.
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(()),
             synced => synced,
         }
@@ -108,7 +110,8 @@ impl LogFs for RealFs {
         let found = rustix::fs::statvfs(dir)?;
         let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
         let space = Space { available: bytes(found.f_bavail), total: bytes(found.f_blocks) };
-        // File systems without a fixed size report no blocks at all: ramfs, and FUSE without a `statfs` of its own.
+        // File systems without a fixed size report no blocks at all: ramfs, and FUSE without a `statfs` of
+        // its own.
         Ok((space.total > 0).then_some(space))
     }
 
@@ -158,7 +161,8 @@ impl LogFile for RealFile {
     }
 }
 
-/// Moves the files of a directory to a new one, one after the other. The next call continues an interrupted move.
+/// Moves the files of a directory to a new one, one after the other. The next call continues an interrupted
+/// move.
 fn move_files(from: &Path, to: &Path) -> io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(to)?;
     for entry in fs::read_dir(from)? {

@@ -22,8 +22,8 @@ pub const CLEANED_FILE: &str = "cleaner-offset-checkpoint";
 /// The file with the fingerprints of the last segments of a directory's partitions.
 pub const FINGERPRINT_FILE: &str = "segment-fingerprint-checkpoint";
 
-/// The offset checkpoints of a directory, one file each. Each is cached as last read or written. Its lock is held
-/// from determining the new content until that is durable.
+/// The offset checkpoints of a directory, one file each. Each is cached as last read or written. Its lock is
+/// held from determining the new content until that is durable.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum OffsetKind {
     RecoveryPoint,
@@ -72,7 +72,8 @@ impl LogDir {
 
     /// Reads one of the checkpoints; empty if there is no such file.
     pub(crate) fn load_offsets(&self, kind: OffsetKind) -> Result<OffsetCheckpoint, LogError> {
-        // Decisions will be based on this content, so make it durable: a power cut must not restore an older file.
+        // Decisions will be based on this content, so make it durable: a power cut must not restore an older
+        // file.
         self.sync()?;
         let mut stored = self.lock_offsets(kind);
         let read = OffsetCheckpoint::read(self.fs.as_ref(), &self.path.join(kind.file()))?;
@@ -127,8 +128,8 @@ impl LogDir {
     }
 
     /// Raises the stored recovery point of `partition` to `point` if it is lower. `point` is called under the
-    /// checkpoint's lock, since a truncation may lower it concurrently. If the file of recovery points is lost,
-    /// nothing is written: without it, the next start recovers everything.
+    /// checkpoint's lock, since a truncation may lower it concurrently. If the file of recovery points is
+    /// lost, nothing is written: without it, the next start recovers everything.
     ///
     /// # Errors
     /// If the file could not be replaced; the old one then remains.
@@ -145,7 +146,8 @@ impl LogDir {
         })
     }
 
-    /// Reads up to where the directory's partitions are compacted. Needed once, before the first log is compacted.
+    /// Reads up to where the directory's partitions are compacted. Needed once, before the first log is
+    /// compacted.
     pub fn load_cleaned_offsets(&self) -> Result<OffsetCheckpoint, LogError> {
         self.load_offsets(OffsetKind::Cleaned)
     }
@@ -177,8 +179,8 @@ impl LogDir {
         })
     }
 
-    /// Replaces a checkpoint by the result of `next`, if any. Durable on return. `next` runs under the checkpoint's
-    /// lock, so that its values are not older than those that another caller has just written.
+    /// Replaces a checkpoint by the result of `next`, if any. Durable on return. `next` runs under the
+    /// checkpoint's lock, so that its values are not older than those that another caller has just written.
     ///
     /// # Errors
     /// If the file could not be replaced; the old one then remains.
@@ -195,7 +197,8 @@ impl LogDir {
         }
     }
 
-    /// Like [`update_offsets`](Self::update_offsets), for one partition. `next` gets its stored offset, if any.
+    /// Like [`update_offsets`](Self::update_offsets), for one partition. `next` gets its stored offset, if
+    /// any.
     pub(crate) fn update_offset(
         &self,
         kind: OffsetKind,
@@ -244,8 +247,8 @@ impl LogDir {
         Ok(())
     }
 
-    /// Removes the partitions selected by `stale` from all checkpoints, so that their offsets are never applied to a
-    /// new partition of the same name. Durable on return.
+    /// Removes the partitions selected by `stale` from all checkpoints, so that their offsets are never
+    /// applied to a new partition of the same name. Durable on return.
     ///
     /// # Errors
     /// If a file could not be replaced; the old one then remains.

@@ -8,8 +8,8 @@
 //!         position in the segment (8), length of the bytes (4), bytes
 //! ```
 //!
-//! A frame is one write, and is synced before the next one begins. Its checksum covers its position in the file, its
-//! length and its entries.
+//! A frame is one write, and is synced before the next one begins. Its checksum covers its position in the
+//! file, its length and its entries.
 
 use std::io::Write as _;
 
@@ -28,8 +28,8 @@ const CRC_POLYNOMIAL: u32 = 0x82f6_3b78;
 /// So many bytes of a frame do not differ by just one bit from the former bytes of their sector.
 const DISTINCT_LEN: usize = 16;
 
-/// Marks the frames since the last reset. It is random, because older frames contain records, and a producer could
-/// otherwise send a record that looks like a future frame.
+/// Marks the frames since the last reset. It is random, because older frames contain records, and a producer
+/// could otherwise send a record that looks like a future frame.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Salt([u8; 8]);
 
@@ -158,8 +158,8 @@ pub(super) fn parse_frame(file: &[u8], position: usize, salt: Salt) -> Option<Pa
     Some(ParsedFrame { entries, end })
 }
 
-/// Whether a frame at `position` is valid except for one bit. Such a frame was not torn: that leaves whole sectors with
-/// their former bytes.
+/// Whether a frame at `position` is valid except for one bit. Such a frame was not torn: that leaves whole
+/// sectors with their former bytes.
 pub(super) fn has_flipped_bit(file: &[u8], position: usize, salt: Salt) -> bool {
     find_flipped_byte(file, position, salt).is_some_and(|(byte, end)| {
         let sector = byte - byte % SECTOR_LEN;

@@ -19,7 +19,8 @@ const FILE_BYTES_MAX: u64 = 1 << 30;
 pub struct JournalReplay {
     /// The number of segments with bytes in the journal.
     pub segments: usize,
-    /// Synced parts of the journal were missing or unreadable, so any log of the directory may lack flushed records.
+    /// Synced parts of the journal were missing or unreadable, so any log of the directory may lack flushed
+    /// records.
     pub is_damaged: bool,
 }
 

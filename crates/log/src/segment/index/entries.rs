@@ -43,7 +43,8 @@ impl OffsetEntry {
         base_offset.0.saturating_add(i64::from(self.relative_offset)) == header.last_offset().0
     }
 
-    /// Whether the entry is right for the batch at `position`. The node and `log verify` both judge an index by this.
+    /// Whether the entry is right for the batch at `position`. The node and `log verify` both judge an index
+    /// by this.
     pub(crate) fn describes(self, header: &BatchHeader, position: u64, base_offset: Offset) -> bool {
         u64::from(self.position) == position && self.has_offset_of(header, base_offset)
     }

@@ -1,5 +1,5 @@
-//! What is known about a batch before it is read. No checksum covers its base offset and leader epoch, so a scan past
-//! damage compares them with these expectations.
+//! What is known about a batch before it is read. No checksum covers its base offset and leader epoch, so a
+//! scan past damage compares them with these expectations.
 
 use klamm_record::BatchHeader;
 use klamm_types::{LeaderEpoch, Offset};

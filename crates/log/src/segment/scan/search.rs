@@ -1,9 +1,9 @@
-//! Finds the next sound batch after invalid bytes, for the node ([`SoundScanner`](super::SoundScanner)) and for the
-//! tools that [inspect](crate::inspect) its files.
+//! Finds the next sound batch after invalid bytes, for the node ([`SoundScanner`](super::SoundScanner)) and
+//! for the tools that [inspect](crate::inspect) its files.
 //!
-//! The node continues where the damaged batch would end according to its length, or to its length with one bit flipped.
-//! Only if both fail does it search every byte, since a record may contain bytes that look like a batch. The tools show
-//! every batch that a file has, so they take the first one.
+//! The node continues where the damaged batch would end according to its length, or to its length with one
+//! bit flipped. Only if both fail does it search every byte, since a record may contain bytes that look like
+//! a batch. The tools show every batch that a file has, so they take the first one.
 
 use std::io;
 
@@ -42,8 +42,8 @@ pub(crate) struct BatchSearch<'f> {
     file: &'f dyn LogFile,
     size: u64,
     promise: Promise,
-    /// The bytes that may still be read. Without a limit, bytes that look like many large batches could keep the search
-    /// busy forever.
+    /// The bytes that may still be read. Without a limit, bytes that look like many large batches could keep
+    /// the search busy forever.
     budget: u64,
 }
 
@@ -123,8 +123,8 @@ impl<'f> BatchSearch<'f> {
         Ok(computed == u32::from_be_bytes(stored))
     }
 
-    /// Searches byte by byte. Continues at the first batch found, unless the batches after it contradict it, since it
-    /// is then part of a record.
+    /// Searches byte by byte. Continues at the first batch found, unless the batches after it contradict it,
+    /// since it is then part of a record.
     fn search(
         &mut self,
         mut position: u64,
@@ -203,7 +203,8 @@ impl<'f> BatchSearch<'f> {
     }
 }
 
-/// Checks a batch's checksum. A file that has become too short for it, as a truncation makes it, has no such batch.
+/// Checks a batch's checksum. A file that has become too short for it, as a truncation makes it, has no such
+/// batch.
 pub(super) fn verify(scanner: &mut BatchScanner<'_>, batch: &Scanned) -> Result<(), ScanError> {
     match scanner.verify_crc(batch) {
         Err(ScanError::Io(error)) if error.kind() == io::ErrorKind::UnexpectedEof => {

@@ -1,8 +1,10 @@
-//! Reads a segment file that may be damaged: decides which batches are valid, and where to continue after damage.
+//! Reads a segment file that may be damaged: decides which batches are valid, and where to continue after
+//! damage.
 //!
-//! A batch's checksum does not cover its base offset, length, leader epoch and magic byte. A batch is therefore
-//! accepted only once its successor is consistent with it; if two neighbours contradict each other, the following
-//! ones decide. After invalid bytes, a [`BatchSearch`] finds the batch at which reading continues.
+//! A batch's checksum does not cover its base offset, length, leader epoch and magic byte. A batch is
+//! therefore accepted only once its successor is consistent with it; if two neighbours contradict each other,
+//! the following ones decide. After invalid bytes, a [`BatchSearch`] finds the batch at which reading
+//! continues.
 
 use std::collections::VecDeque;
 use std::io;
@@ -78,8 +80,8 @@ impl<'f> SoundScanner<'f> {
         }
     }
 
-    /// Verifies checksums, and uses `promise` to distinguish damage from a torn tail. `epochs` are the log's stored
-    /// leader epochs.
+    /// Verifies checksums, and uses `promise` to distinguish damage from a torn tail. `epochs` are the log's
+    /// stored leader epochs.
     pub(crate) fn promised(mut self, promise: Promise, epochs: Option<&'f LeaderEpochCache>) -> Self {
         self.verify = true;
         self.promise = promise;
@@ -88,7 +90,8 @@ impl<'f> SoundScanner<'f> {
         self
     }
 
-    /// Relies on the stored leader epochs only below `end`: an interrupted truncation may have removed later ones.
+    /// Relies on the stored leader epochs only below `end`: an interrupted truncation may have removed later
+    /// ones.
     pub(crate) fn with_epochs_below(mut self, end: Offset) -> Self {
         self.epochs_end = end;
         self
@@ -100,8 +103,8 @@ impl<'f> SoundScanner<'f> {
         self
     }
 
-    /// Takes a last batch after the flush point for a torn one if it follows a gap. No neighbour confirms its base
-    /// offset, and with a wrong one this would be the longest log of its partition.
+    /// Takes a last batch after the flush point for a torn one if it follows a gap. No neighbour confirms its
+    /// base offset, and with a wrong one this would be the longest log of its partition.
     pub(crate) fn dense(mut self, is_dense: bool) -> Self {
         self.is_dense = is_dense;
         self
@@ -183,8 +186,8 @@ impl<'f> SoundScanner<'f> {
         self.ready.push_back(Sound::Damage { position: batch.position, reason });
     }
 
-    /// Whether the last batch contradicts the flush point (with one bit less it would end right there) or the stored
-    /// leader epochs, which are durable before any batch below the flush point.
+    /// Whether the last batch contradicts the flush point (with one bit less it would end right there) or the
+    /// stored leader epochs, which are durable before any batch below the flush point.
     fn is_displaced(&self, header: &BatchHeader) -> bool {
         let Promise::Below(promised) = self.promise else { return false };
         let (base, expected) = (header.base_offset(), self.fit.expected);
@@ -251,8 +254,8 @@ impl<'f> SoundScanner<'f> {
         Ok(())
     }
 
-    /// Whether `held` is wrong and not `next`, which contradicts it: more of the following batches agree with `next`,
-    /// or equally many do and `held` does not continue the batches before it.
+    /// Whether `held` is wrong and not `next`, which contradicts it: more of the following batches agree with
+    /// `next`, or equally many do and `held` does not continue the batches before it.
     fn is_wrong(&mut self, held: &Scanned, next: &Scanned) -> io::Result<bool> {
         if !self.fit.takes(&next.header) {
             return Ok(false);

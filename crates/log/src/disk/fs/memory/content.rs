@@ -72,8 +72,8 @@ impl Content {
         self.len = self.len.max(position + bytes.len() as u64);
     }
 
-    /// Writes only the sectors of a write that `sectors` selects: bit `i % 64` stands for its `i`th sector. The file
-    /// grows to the end of the write if `extends`, otherwise to the end of the last selected sector.
+    /// Writes only the sectors of a write that `sectors` selects: bit `i % 64` stands for its `i`th sector.
+    /// The file grows to the end of the write if `extends`, otherwise to the end of the last selected sector.
     pub(super) fn write_torn(&mut self, bytes: &[u8], position: u64, sectors: u64, extends: bool) {
         let end = position + bytes.len() as u64;
         let first = position / SECTOR_LEN;
@@ -105,8 +105,8 @@ impl Content {
     }
 }
 
-/// Cuts `len` bytes from `position` at the borders of blocks: where each piece starts in the file, and its range
-/// among the bytes.
+/// Cuts `len` bytes from `position` at the borders of blocks: where each piece starts in the file, and its
+/// range among the bytes.
 fn pieces(position: u64, len: usize) -> impl Iterator<Item = (u64, std::ops::Range<usize>)> {
     let mut done = 0;
     std::iter::from_fn(move || {

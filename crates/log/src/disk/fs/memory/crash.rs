@@ -32,8 +32,8 @@ impl CrashPoint {
         MemoryFs::from_disk(self.disk.after_power_cut(&self.pending, plan), self.capacity)
     }
 
-    /// The disk as the next process finds it if this one is killed here: all is visible, and what was pending still
-    /// is.
+    /// The disk as the next process finds it if this one is killed here: all is visible, and what was pending
+    /// still is.
     pub fn process_kill(&self) -> MemoryFs {
         MemoryFs::from_disk(self.disk.after_process_kill(), self.capacity)
     }

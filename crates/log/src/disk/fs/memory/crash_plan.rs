@@ -6,7 +6,8 @@ use std::sync::Arc;
 /// What a power cut does to a pending operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Fate {
-    /// It never reached the disk. After a lost name operation, all later ones in the same directory are lost as well.
+    /// It never reached the disk. After a lost name operation, all later ones in the same directory are lost
+    /// as well.
     Lost,
     /// It reached the disk completely, if the operations it depends on did.
     Kept,
@@ -14,14 +15,15 @@ pub enum Fate {
     Torn {
         /// Bit `i % 64` is set if the `i`th sector (of 512 bytes, aligned in the file) reached the disk.
         sectors: u64,
-        /// Whether the file's length covers the whole write, or ends with the last sector that did. What is inside
-        /// the length and did not reach the disk reads as the bytes that were there before, or as zeros.
+        /// Whether the file's length covers the whole write, or ends with the last sector that did. What is
+        /// inside the length and did not reach the disk reads as the bytes that were there before, or as
+        /// zeros.
         extends: bool,
     },
 }
 
-/// Which operations survive a power cut: a fate for each one, in the order of [`CrashPoint::pending`]. Every plan is
-/// valid.
+/// Which operations survive a power cut: a fate for each one, in the order of [`CrashPoint::pending`]. Every
+/// plan is valid.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CrashPlan {
     fates: Vec<Fate>,

@@ -251,8 +251,8 @@ impl Disk {
         }
     }
 
-    /// Makes the names in `dir` durable, and all changes they depend on: a rename between two directories is one
-    /// transaction, so earlier changes in the other directory become durable as well.
+    /// Makes the names in `dir` durable, and all changes they depend on: a rename between two directories is
+    /// one transaction, so earlier changes in the other directory become durable as well.
     fn sync_dir(&mut self, dir: InodeId) {
         if self.dir(dir).is_none_or(|dir| dir.journal_aborted) {
             return;

@@ -78,8 +78,8 @@ pub enum FaultKind {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FaultRule {
     pub operation: Operation,
-    /// Only calls whose path contains this text match; an empty text matches all. The path of an open file is the one
-    /// that it was opened with.
+    /// Only calls whose path contains this text match; an empty text matches all. The path of an open file is
+    /// the one that it was opened with.
     pub path_contains: String,
     /// The number of the first failing call, from 1, among matching calls since the rule was added.
     pub first: u64,
@@ -132,8 +132,8 @@ impl Faults {
         self.injected
     }
 
-    /// Counts a call for all rules. The first rule that applies decides. `Ok` has the number of bytes that the call
-    /// may transfer.
+    /// Counts a call for all rules. The first rule that applies decides. `Ok` has the number of bytes that
+    /// the call may transfer.
     pub(super) fn on_call(&mut self, operation: Operation, path: &Path) -> io::Result<usize> {
         self.calls[operation as usize] += 1;
         let mut struck = None;
