@@ -1,4 +1,6 @@
-//! The log on a disk that forgets, tears, fills up and fails.
+//! The log through its public interface, mostly on a disk that forgets, tears, fills up and fails.
+//!
+//! A test needs a program of its own only if it replaces the allocator.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
@@ -6,14 +8,22 @@ mod batches;
 mod cleaning;
 mod compacted;
 mod crash;
+mod damaged_fields;
 mod faults;
+mod foreign_segments;
+mod inspect;
+mod journal;
+mod log;
+mod manager;
 mod model;
 mod moves;
 mod node;
 mod oracle;
 mod plain_log;
+mod races;
 mod repair;
 mod rot;
+mod small_logs;
 mod tiered;
 mod timeline;
 mod workload;

@@ -169,7 +169,7 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         name: "follower-forgets-producers",
         package: LOG,
         bug: "Redpanda #3039: a new leader does not know the producers whose batches it copied",
-        tests: Tests { programs: &["log"], names: &["a_follower_that_leads"] },
+        tests: Tests { programs: &["storage"], names: &["a_follower_that_leads"] },
     },
     // Transactions
     Mutant {

@@ -6,7 +6,7 @@ use klamm_log::fs::{LogFs as _, Operation};
 use klamm_log::{AppendError, LogConfig};
 use klamm_types::Offset;
 
-use crate::bed::{Disk, FIRST_SEGMENT, NOW, append, append_many, batch, large_batch, small_segments};
+use super::bed::{Disk, FIRST_SEGMENT, NOW, append, append_many, batch, large_batch, small_segments};
 
 /// Retention flushed first, and the flush had to write a producer snapshot. So the only operation that frees space
 /// failed because there was none.

@@ -1,7 +1,5 @@
 //! Damage below the flush point, in every field of a batch: nothing is cut on its account, and the log stays usable.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
-
 use std::path::Path;
 use std::sync::Arc;
 

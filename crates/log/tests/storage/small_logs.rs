@@ -1,7 +1,5 @@
 //! What a partition with few records costs, of which a node may have a hundred thousand.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
-
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 

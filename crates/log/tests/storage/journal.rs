@@ -1,8 +1,6 @@
 //! The journal of a log directory, with many logs and the threads that flush them. The crash enumeration of `storage`
 //! covers it with one log.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
-
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;

@@ -7,10 +7,10 @@ use klamm_log::fs::{CrashPlan, FaultKind, FaultRule, LogFs as _, OpenMode, Opera
 use klamm_log::{AppendOrigin, DamagedRange, FetchIsolation, Log, LogConfig, ReadError};
 use klamm_types::{LeaderEpoch, Offset, ProducerId};
 
-use crate::bed::{
+use super::bed::{
     Disk, FIRST_SEGMENT, NOW, abort, append, append_many, batch, create, last_shown, produced, store,
 };
-use crate::hooked_fs::Moment;
+use super::hooked_fs::Moment;
 
 /// The recovery point was lowered on disk before it was in memory: a checkpoint in between wrote the old one back,
 /// and after a crash the records that had been cut counted as damage.

@@ -17,7 +17,7 @@ use klamm_types::{
     TopicId, TopicName, TopicPartition,
 };
 
-use crate::hooked_fs::{HookedFs, Hooks};
+use super::hooked_fs::{HookedFs, Hooks};
 
 pub(crate) const NOW: Timestamp = Timestamp(1_700_000_000_000);
 

@@ -6,11 +6,11 @@ use klamm_log::{FetchIsolation, LogConfig, ReadError};
 use klamm_record::Batches;
 use klamm_types::Offset;
 
-use crate::bed::{
+use super::bed::{
     Disk, FIRST_SEGMENT, NOW, abort, append, append_many, batch, large_batch, last_shown, produced,
     small_segments,
 };
-use crate::hooked_fs::Moment;
+use super::hooked_fs::Moment;
 
 /// A reader looked up where the high watermark is; before it remembered the position, the log was cut and grown
 /// again. The next reader took the old position for the new one and saw past its bound.

@@ -3,7 +3,7 @@
 use klamm_log::{AppendError, AppendOrigin, FetchIsolation, LogConfig, ProducerError};
 use klamm_types::{Offset, ProducerEpoch, ProducerId};
 
-use crate::bed::{Disk, NOW, abort, append, append_from, append_many, batch, produced};
+use super::bed::{Disk, NOW, abort, append, append_from, append_many, batch, produced};
 
 /// The truncation rebuilt the producer state from a snapshot, which has only open transactions. So a transaction
 /// whose marker was above the high watermark counted as decided.

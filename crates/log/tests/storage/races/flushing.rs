@@ -10,10 +10,10 @@ use klamm_log::{FileCache, FlushListener, JOURNAL_FILE, LogConfig, LogDir};
 use klamm_types::Offset;
 use parking_lot::Mutex;
 
-use crate::bed::{
+use super::bed::{
     Disk, NOW, append, append_many, batch, create, eventually, large_batch, open_in, produced, small_segments,
 };
-use crate::hooked_fs::Moment;
+use super::hooked_fs::Moment;
 
 const LONG: Duration = Duration::from_secs(30);
 

@@ -1,7 +1,5 @@
 //! Sound segments of another log that were copied over a log's own.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
-
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 

@@ -1,22 +1,21 @@
 //! Looking at the files of a log, sound and damaged, without opening it.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
-
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use klamm_log::fs::{CrashPlan, LogFs, MemoryFs, OpenMode, RealFs, read_file, write_all_at};
 use klamm_log::inspect::{
-    ContentKind, Finding, IndexFile, InspectError, Problem, SegmentFile, SegmentItem, Severity, StateFile,
-    VerifyReport, read_state, verify,
+    ContentKind, Finding, FoundBatch, IndexFile, InspectError, Problem, SegmentFile, SegmentItem, Severity,
+    StateFile, VerifyReport, read_state, verify,
 };
 use klamm_log::{AppendOrigin, Log, LogConfig, LogManager, ManagerOptions};
 use klamm_record::{
     BatchBuilder, BatchError, Codec, Compression, EndTxnMarker, NewRecord, TransactionResult,
 };
 use klamm_types::{
-    BrokerEpoch, BrokerId, CoordinatorEpoch, LeaderEpoch, PartitionId, ProducerEpoch, ProducerId, Timestamp,
-    TopicId, TopicName, TopicPartition,
+    BrokerEpoch, BrokerId, CoordinatorEpoch, LeaderEpoch, Offset, PartitionId, ProducerEpoch, ProducerId,
+    SplitMix64, Timestamp, TopicId, TopicName, TopicPartition,
 };
 use proptest::prelude::*;
 
@@ -193,6 +192,75 @@ fn a_flipped_bit_anywhere_in_a_binary_file_is_found() {
         }
     }
     assert!(check(&fs).is_sound());
+}
+
+/// The batches with a right checksum that `log dump` shows of all segments.
+fn dumped_batches(fs: &MemoryFs) -> Vec<FoundBatch> {
+    let mut batches = Vec::new();
+    for path in files(fs, ContentKind::Batches) {
+        let file = SegmentFile::open(fs, &path).unwrap();
+        let mut walk = file.walk();
+        while let Some(item) = walk.next_item().unwrap() {
+            match item {
+                SegmentItem::Batch(batch) if batch.crc_error.is_none() => batches.push(batch),
+                SegmentItem::Batch(_) | SegmentItem::Damage(_) => {}
+            }
+        }
+    }
+    batches
+}
+
+/// Flips a bit, zeroes or overwrites up to 200 bytes, or cuts the file.
+fn damage_randomly(fs: &MemoryFs, path: &Path, random: &mut SplitMix64) {
+    let mut bytes = read_file(fs, path, u64::MAX).unwrap();
+    let start = random.index(bytes.len());
+    let end = bytes.len().min(start + 1 + random.index(200));
+    match random.below(4) {
+        0 => bytes[start] ^= 1 << random.below(8),
+        1 => bytes[start..end].fill(0),
+        2 => bytes[start..end].copy_from_slice(&random.bytes(end - start)),
+        _ => bytes.truncate(start),
+    }
+    replace(fs, path, &bytes);
+}
+
+/// Opens the log, and lets the scrub examine all its segments.
+fn scrubbed(fs: &MemoryFs) -> Arc<Log> {
+    let log = manager(fs).logs().remove(0);
+    let mut next = Some(Offset::ZERO);
+    while let Some(from) = next {
+        next = log.scrub(from, Timestamp(i64::MAX), &mut ()).unwrap();
+    }
+    log
+}
+
+#[test]
+fn the_node_and_the_tools_agree_on_randomly_damaged_segments() {
+    let sound = closed();
+    let written = dumped_batches(&sound);
+    let mut same_damage = 0;
+    for seed in 0..400 {
+        let mut random = SplitMix64::new(seed);
+        let fs = sound.crash_point().power_cut(&CrashPlan::everything_pending());
+        let mut segments = files(&fs, ContentKind::Batches);
+        segments.retain(|path| len(&fs, path) > 0);
+        damage_randomly(&fs, &segments[random.index(segments.len())], &mut random);
+        // The tools run first, because opening the log changes its files.
+        let report = check(&fs);
+        let dumped = dumped_batches(&fs);
+        let log = scrubbed(&fs);
+        assert_eq!(report.is_sound(), !log.needs_repair(), "seed {seed}: {:?}", report.findings);
+        let lost = written.iter().filter(|batch| !dumped.contains(batch));
+        let for_tools: BTreeSet<_> =
+            lost.flat_map(|batch| batch.header.base_offset().0..batch.header.next_offset().0).collect();
+        let for_node: BTreeSet<_> =
+            log.damage().iter().flat_map(|range| range.start.0..range.end.0).collect();
+        assert!(for_tools.is_subset(&for_node), "seed {seed}: {for_node:?}, {:?}", report.findings);
+        same_damage += usize::from(!for_node.is_empty() && for_node == for_tools);
+    }
+    // The node may give up sound batches too. It continues where a destroyed length, with one bit flipped,
+    // happens to point to a later batch, while the tools continue at the first sound one.
+    assert!(same_damage > 360, "{same_damage}");
 }
 
 #[test]
