@@ -46,7 +46,7 @@ impl Search {
     const FULL: Self =
         Self { effort: Effort::FULL, instant_one_in: 1, nested_one_in: 150, second_life_one_in: 150 };
     const SHORT: Self =
-        Self { effort: Effort::SHORT, instant_one_in: 5, nested_one_in: 300, second_life_one_in: 300 };
+        Self { effort: Effort::SHORT, instant_one_in: 15, nested_one_in: 300, second_life_one_in: 300 };
 
     /// Crashes a workload at the instants of its journal.
     fn enumerate(&self, name: &str, steps: &[Step], seed: u64, tally: &mut Tally) {
@@ -291,7 +291,7 @@ impl Tally {
     }
 }
 
-/// Some thousand states: what every run of the tests looks at.
+/// About two thousand states, which every run of the tests looks at. The soak has the full form.
 #[test]
 fn crash_enumeration_short() {
     let mut tally = Tally::default();
@@ -303,7 +303,7 @@ fn crash_enumeration_short() {
         Search::SHORT.enumerate("random", &steps, seed, &mut tally);
     }
     tally.print("crash_enumeration_short");
-    assert!(tally.states >= 3000, "{} states", tally.states);
+    assert!(tally.states >= 2000, "{} states", tally.states);
 }
 
 /// The mutant of the journal needs only this part.

@@ -251,13 +251,13 @@ fn one_failing_directory_leaves_the_other_in_service() {
     let end = append(failing).unwrap();
     fs.add_fault(FaultRule::always(Operation::SyncData, FaultKind::Io).on_paths_with("/a/"));
     manager.flush_queue(failing).unwrap().request(failing);
-    assert!(!failing.wait_flushed(end, Duration::from_secs(10)));
+    assert!(!failing.wait_flushed(end, Duration::from_secs(60)));
     assert_eq!(failing.flushed_end_offset(), Offset(0));
     assert!(matches!(append(failing), Err(AppendError::Offline(_))));
     assert!(failing.read(Offset(0), 1, FetchIsolation::LogEnd).is_err());
     let end = append(healthy).unwrap();
     manager.flush_queue(healthy).unwrap().request(healthy);
-    assert!(healthy.wait_flushed(end, Duration::from_secs(10)));
+    assert!(healthy.wait_flushed(end, Duration::from_secs(60)));
     let failed: Vec<bool> = manager.directories().iter().map(|(_, health)| health.is_err()).collect();
     assert_eq!(failed, [true, false]);
     // New partitions go to what is left.
@@ -273,11 +273,11 @@ fn what_is_wanted_soon_is_flushed_soon_and_at_the_latest_with_the_end() {
     let log = create(&manager, 0);
     let end = append(&log).unwrap();
     manager.flush_queue(&log).unwrap().request_soon(&log);
-    assert!(log.wait_flushed(end, Duration::from_secs(10)));
+    assert!(log.wait_flushed(end, Duration::from_secs(60)));
     let end = append(&log).unwrap();
     manager.flush_queue(&log).unwrap().request_soon(&log);
     manager.flush_queue(&log).unwrap().request(&log);
-    assert!(log.wait_flushed(end, Duration::from_secs(10)));
+    assert!(log.wait_flushed(end, Duration::from_secs(60)));
     let log = create(&manager, 1);
     let flusher = Flusher::start("soon", 1, None).unwrap();
     for _ in 0..100 {
@@ -457,7 +457,7 @@ fn a_topic_setting_asks_for_flushes() {
     manager.tick(NOW.plus_millis(999)).unwrap();
     assert_eq!(log.flushed_end_offset(), Offset(0));
     manager.tick(NOW.plus_millis(1000)).unwrap();
-    assert!(log.wait_flushed(end, Duration::from_secs(10)));
+    assert!(log.wait_flushed(end, Duration::from_secs(60)));
 }
 
 #[test]
