@@ -1,16 +1,16 @@
-//! Compares the files of a log with its segment list when it is opened.
+//! Compares the files of a log with its segment list, and examines those that differ. This is the last pass
+//! of [recovery](crate::recovery).
 
 use std::sync::Arc;
 
 use klamm_types::Offset;
 
 use super::segment_list::SegmentList;
-use super::{GapIndex, TxnDigest};
 use crate::cleanup::compaction::CleaningError;
 use crate::disk::partition_dir::PartitionDir;
 use crate::error::LogError;
 use crate::log::Log;
-use crate::read::offsets::Offsets;
+use crate::segment::txn_digest::TxnDigest;
 use crate::segment::{Segment, floor_segment};
 
 /// The segment list of a log that is being opened.
@@ -26,13 +26,13 @@ pub(crate) enum FoundList {
 #[derive(Clone, Copy)]
 pub(crate) struct StoredStarts {
     pub(crate) log_start: Offset,
-    /// Segments below it were left to the object store.
+    /// The segments below this offset were left to the object store.
     pub(crate) trimmed_end: Offset,
 }
 
 /// Creates an empty first segment if the real one is lost, so that the log start stays where it was
-/// (`lost-file-keeps-log-start`). Returns its base offset. `first` is the oldest segment on the disk; everything below
-/// `flushed_end` had been flushed.
+/// (`lost-file-keeps-log-start`). Returns its base offset. `first` is the oldest segment on the disk;
+/// everything below `flushed_end` had been flushed.
 pub(crate) fn restore_first_segment(
     dir: &Arc<PartitionDir>,
     list: &FoundList,
@@ -48,7 +48,8 @@ pub(crate) fn restore_first_segment(
         }
         (FoundList::Lost, _) => log_start.max(trimmed_end),
         (FoundList::Absent, None) => trimmed_end,
-        // Written by Kafka or an older version, which may have deleted segments without storing the log start.
+        // Kafka or an older version wrote this log, and may have deleted segments without storing the log
+        // start.
         (FoundList::Absent, Some(_)) => return Ok(None),
     };
     if base.max(log_start) >= first.map_or(flushed_end, |first| first.min(flushed_end)) {
@@ -78,7 +79,7 @@ impl Log {
             if (segment.base_offset(), segment.size()) == (listed.base_offset, listed.size) {
                 segment.set_max_timestamp(listed.max_timestamp);
                 let checksum = list.gaps.get(&listed.base_offset);
-                *segment.condition.gap_index.lock() = checksum.map(|sum| GapIndex::listed(*sum, listed.end));
+                segment.expect_gap_checksum(checksum.copied(), listed.end);
                 segment.expect_txns(digest_of(listed.base_offset))?;
             } else {
                 segment.condition.suspect();
@@ -97,22 +98,26 @@ impl Log {
             let overlapping = segments[floor_segment(&segments, range.start)..].iter();
             overlapping.take_while(|next| next.base_offset() < range.end).for_each(|s| s.condition.suspect());
         }
-        *self.incomplete_from.lock() = list.incomplete_from;
-        Offsets::store(&self.offsets.removed_end, list.removed_end.min(self.log_end_offset()));
-        Offsets::store(&self.offsets.outdated_end, list.outdated_end);
+        if let Some(from) = list.incomplete_from {
+            self.damage.mark_incomplete(from);
+        }
+        self.note_removed(list.removed_end.min(self.log_end_offset()));
+        self.damage.raise_outdated_end(list.outdated_end);
         uninterrupted(self.examine_all_suspects(true))
     }
 
-    /// Examines all segments, and rebuilds the transaction indexes: at once, or after the repair of any damage.
+    /// Examines all segments, and rebuilds the transaction indexes: at once, or after the repair of any
+    /// damage.
     pub(crate) fn examine_without_list(&self) -> Result<(), LogError> {
         let segments = self.segments();
         segments.iter().for_each(|segment| segment.condition.suspect());
         uninterrupted(self.examine_all_suspects(true))?;
-        *self.incomplete_from.lock() = Some(segments[0].base_offset());
+        self.damage.mark_incomplete(segments[0].base_offset());
         self.complete_producers()
     }
 
-    /// Reads the fingerprint that the next checkpoint needs, and examines its segment if the list has another one.
+    /// Reads the fingerprint that the next checkpoint needs, and examines its segment if the list has another
+    /// one.
     pub(crate) fn learn_fingerprint(&self) -> Result<(), LogError> {
         let segments = self.segments();
         let last = segments.iter().rev().find(|segment| segment.base_offset() < self.recovery_point());
@@ -123,7 +128,8 @@ impl Log {
         }
     }
 
-    /// Finds out whether the stored leader epochs are wrong, since the flushed batch at `offset` contradicts them.
+    /// Finds out whether the stored leader epochs are wrong, since the flushed batch at `offset` contradicts
+    /// them.
     pub(crate) fn check_stored_epochs(&self, offset: Offset) -> Result<(), LogError> {
         uninterrupted(self.check_epochs_at(offset))
     }

@@ -32,7 +32,8 @@ struct FileState {
     used: bool,
     /// Written since the last sync began.
     dirty: bool,
-    /// Whether it was opened in a mode that creates missing files since the last [`CachedFile::take_created`].
+    /// Whether it was opened in a mode that creates missing files since the last
+    /// [`CachedFile::take_created`].
     created: bool,
     ending: Ending,
 }
@@ -94,14 +95,20 @@ impl CachedFile {
         }
     }
 
-    /// Notes that `file`, an open handle of this file, was changed, so that no sync has covered all of it. To be called
-    /// after the change: a sync that began before may not have seen it.
-    pub(crate) fn mark_written(&self, file: &Arc<dyn LogFile>) {
+    /// Notes that `file`, an open handle of this file, was changed, so that no sync has covered all of it. To
+    /// be called after the change: a sync that began before may not have seen it.
+    pub(crate) fn mark_written(self: &Arc<Self>, file: &Arc<dyn LogFile>) {
         let mut state = self.lock();
         state.dirty = true;
-        // The cache may have closed it meanwhile. Keep the handle that wrote, since that one reports lost pages.
+        // The cache may have closed it meanwhile. Keep the handle that wrote, since that one reports lost
+        // pages.
+        let was_closed = state.handle.is_none();
         state.handle.get_or_insert_with(|| Arc::clone(file));
         drop(state);
+        if was_closed {
+            let file: Arc<dyn Closable> = Arc::<Self>::clone(self);
+            self.dir.log_dir().files().reopened(&file);
+        }
         if self.kind != FileKind::Log {
             self.note_changed();
         }
@@ -129,8 +136,8 @@ impl CachedFile {
         self.lock().created = true;
     }
 
-    /// Whether the file may have been created since the last call. Its name is then not durable until the directory
-    /// is synced.
+    /// Whether the file may have been created since the last call. Its name is then not durable until the
+    /// directory is synced.
     pub(crate) fn take_created(&self) -> bool {
         std::mem::take(&mut self.lock().created)
     }
@@ -250,4 +257,34 @@ fn sync(handle: &dyn LogFile) -> io::Result<()> {
         return handle.sync_data();
     }
     synced
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use klamm_types::{PartitionId, TopicName, TopicPartition};
+
+    use super::*;
+    use crate::disk::file_cache::FileCache;
+    use crate::disk::fs::{LogFs as _, MemoryFs};
+    use crate::disk::log_dir::LogDir;
+
+    #[test]
+    fn a_file_that_was_closed_during_a_write_is_closed_again() {
+        let fs = MemoryFs::new();
+        fs.create_dir_all(Path::new("/data/orders-0")).unwrap();
+        let log_dir = LogDir::new(Arc::new(fs), Path::new("/data"), FileCache::new(1));
+        let partition = TopicPartition::new(TopicName::new("orders").unwrap(), PartitionId(0));
+        let dir = PartitionDir::new(log_dir, partition);
+        let [written, second, third] =
+            [0, 1, 2].map(|base| CachedFile::new(Arc::clone(&dir), Offset(base), FileKind::Log));
+        let handle = written.open(OpenMode::Create).unwrap();
+        second.open(OpenMode::Create).unwrap();
+        assert!(!written.is_open());
+        written.mark_written(&handle);
+        assert!(written.is_open());
+        third.open(OpenMode::Create).unwrap();
+        assert!(!written.is_open());
+    }
 }

@@ -1,0 +1,62 @@
+//! What is known about the health of one segment: the checksums with which its files were written, and
+//! whether it awaits an examination or a repair. Readers set these marks, and [`damage`](crate::damage) acts
+//! on them.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use klamm_types::Offset;
+use parking_lot::Mutex;
+
+use super::fingerprint::Fingerprint;
+use super::gaps::GapIndex;
+use super::txn_digest::TxnDigest;
+
+/// The marks and checksums of one segment.
+#[derive(Debug, Default)]
+pub(crate) struct Condition {
+    /// A read has failed, and the segment has not been examined since.
+    is_suspect: AtomicBool,
+    /// All records are readable, but the files are not as they should be.
+    needs_rewrite: AtomicBool,
+    /// The checksum of the transaction index as it was written; `None` if it is unknown.
+    pub(super) txn_digest: Mutex<Option<TxnDigest>>,
+    /// The checksum of the offset index; `None` if the index may lack an entry after a gap.
+    pub(super) gap_index: Mutex<Option<GapIndex>>,
+    /// The fingerprint of the first batch as it was written; `None` if it is unknown or the batch has none.
+    pub(super) fingerprint: Mutex<Option<Fingerprint>>,
+}
+
+impl Condition {
+    /// The condition of a segment without batches.
+    pub(super) fn of_new(base_offset: Offset) -> Self {
+        Self { gap_index: Mutex::new(Some(GapIndex::starting_at(base_offset))), ..Self::default() }
+    }
+
+    /// Marks the segment for the next [`Log::examine_suspects`](crate::Log::examine_suspects).
+    pub(crate) fn suspect(&self) {
+        self.is_suspect.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn is_suspect(&self) -> bool {
+        self.is_suspect.load(Ordering::Acquire)
+    }
+
+    /// Returns whether the segment is suspect, and clears that mark: the caller examines the segment.
+    pub(crate) fn take_suspect(&self) -> bool {
+        self.is_suspect.swap(false, Ordering::AcqRel)
+    }
+
+    pub(crate) fn set_needs_rewrite(&self, is_needed: bool) {
+        self.needs_rewrite.store(is_needed, Ordering::Release);
+    }
+
+    pub(crate) fn needs_rewrite(&self) -> bool {
+        self.needs_rewrite.load(Ordering::Acquire)
+    }
+
+    /// Drops the checksums of the indexes, which are about to be truncated.
+    pub(crate) fn forget_checksums(&self) {
+        *self.txn_digest.lock() = None;
+        *self.gap_index.lock() = None;
+    }
+}
