@@ -27,11 +27,12 @@ pub const BATCH_BYTES_MAX: usize = 16 << 20;
 /// The first version of every type, and of most the only one.
 const VERSION_1: u32 = 1;
 
-/// For partitions with the epoch of an unclean election. Written only in that case, which `control` allows from
-/// `metadata.version` 2 on.
+/// For partitions with the epoch of an unclean election. Written only in that case, which `control` allows
+/// from `metadata.version` 2 on.
 const VERSION_2: u32 = 2;
 
-/// For partitions with an unverified ELR or the planner's marks, or a change of them. `control` allows that from `metadata.version` 8 on.
+/// For partitions with an unverified ELR or the planner's marks, or a change of them. `control` allows that
+/// from `metadata.version` 8 on.
 const VERSION_3: u32 = 3;
 
 /// Why bytes cannot be decoded as metadata records.

@@ -68,7 +68,8 @@ fn broker() -> impl Strategy<Value = BrokerRegistration> {
         })
 }
 
-/// Replicas 0..n, each in at most one of ISR, ELR and last known ELR, and in at most one of adding and removing.
+/// Replicas 0..n, each in at most one of ISR, ELR and last known ELR, and in at most one of adding and
+/// removing.
 fn partition() -> impl Strategy<Value = PartitionRegistration> {
     let replicas = prop::collection::vec((0..4u8, 0..3u8), 1..6);
     (replicas, any::<bool>(), 0..i32::MAX, 0..i32::MAX, recovery(), prop::option::of(0..i32::MAX)).prop_map(

@@ -1,108 +1,21 @@
-//! The step from one image to the next.
+//! Applies metadata records to an image, and tracks what they changed. Controllers and brokers both build
+//! their images here.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use klamm_types::{
-    BrokerEpoch, BrokerId, PartitionId, ProducerId, QuorumId, TierPointer, TopicId, TopicName,
-};
+use klamm_types::{BrokerId, PartitionId, TierPointer, TopicId};
 
 use crate::image::TopicImage;
 use crate::{
-    ConfigResource, MetadataImage, MetadataProvenance, MetadataRecord, PartitionError, PartitionRegistration,
+    ConfigResource, MetadataImage, MetadataProvenance, MetadataRecord, PartitionRegistration, ReplayError,
     ReplicasOffline,
 };
 
-/// A record that contradicts those before it.
-///
-/// This only results from a bug or a damaged log. The caller must stop, since its image would be wrong.
-#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum ReplayError {
-    /// The broker is not registered.
-    #[error("broker {broker} is not registered")]
-    UnknownBroker { broker: BrokerId },
-    /// The record has a broker epoch that is not the current one, or a new one that is not higher.
-    #[error("broker {broker}: epoch {found} does not fit epoch {known}")]
-    BrokerEpoch {
-        broker: BrokerId,
-        /// The epoch in the record.
-        found: BrokerEpoch,
-        /// The epoch of the registration.
-        known: BrokerEpoch,
-    },
-    /// Another topic has this id, or it is the reserved zero id.
-    #[error("topic id {topic} is taken")]
-    TopicIdTaken { topic: TopicId },
-    /// Another topic has this name, or one that differs only in `.` and `_`.
-    #[error("topic name {name} is taken by {topic}")]
-    TopicNameTaken {
-        name: TopicName,
-        /// The other topic.
-        topic: TopicId,
-    },
-    /// There is no such topic.
-    #[error("topic {topic} does not exist")]
-    UnknownTopic { topic: TopicId },
-    /// Settings of a topic that does not exist.
-    #[error("topic {name} does not exist")]
-    UnknownTopicName { name: TopicName },
-    /// There is no such partition.
-    #[error("partition {partition} of topic {topic} does not exist")]
-    UnknownPartition { topic: TopicId, partition: PartitionId },
-    /// A new partition does not have the next number.
-    #[error("partition {partition} of topic {topic} does not follow its {next} partitions")]
-    PartitionGap {
-        topic: TopicId,
-        partition: PartitionId,
-        /// The number that it should have.
-        next: usize,
-    },
-    /// `epochs-only-grow`: the epochs of a change do not follow those before it.
-    #[error("partition {partition} of topic {topic}: epochs {found:?} do not follow {known:?}")]
-    PartitionEpochs {
-        topic: TopicId,
-        partition: PartitionId,
-        /// Leader epoch and partition epoch in the record.
-        found: crate::image::EpochPair,
-        /// The current epochs.
-        known: crate::image::EpochPair,
-    },
-    /// The partition would be in an invalid state.
-    #[error("partition {partition} of topic {topic} would be invalid")]
-    BadPartition {
-        topic: TopicId,
-        partition: PartitionId,
-        /// The violated rule.
-        source: PartitionError,
-    },
-    /// A replica is marked as offline on a broker that does not have it.
-    #[error("broker {broker} has no replica of partition {partition} of topic {topic}")]
-    NoReplica { broker: BrokerId, topic: TopicId, partition: PartitionId },
-    /// A pointer is invalid, or does not follow the one before it.
-    #[error("partition {partition} of topic {topic} cannot have the tier pointer {sequence}")]
-    BadPointer { topic: TopicId, partition: PartitionId, sequence: u64 },
-    /// Producer ids would be allocated twice.
-    #[error("producer ids up to {found} overlap those already allocated, up to {known}")]
-    ProducerIds {
-        /// The end in the record.
-        found: ProducerId,
-        /// The end before it.
-        known: ProducerId,
-    },
-    /// The quorum has an id already.
-    #[error("the quorum is {known} and cannot become {found}")]
-    QuorumId {
-        /// The id in the record.
-        found: QuorumId,
-        /// The id before it.
-        known: QuorumId,
-    },
-}
-
 /// An image, the records applied to it, and what they changed.
 ///
-/// The new image is updated with each record, so that a decision with several steps sees the result of the previous
-/// ones. A rejected record leaves the delta unchanged.
+/// The new image is updated with each record, so that a decision with several steps sees the result of the
+/// previous ones. A rejected record leaves the delta unchanged.
 #[derive(Clone, Debug)]
 pub struct MetadataDelta {
     base: MetadataImage,
@@ -177,8 +90,8 @@ impl MetadataDelta {
         }
     }
 
-    /// Applies one record. This is the only code that changes an image (`deterministic-replay`), on controllers and
-    /// brokers alike.
+    /// Applies one record. This is the only code that changes an image (`deterministic-replay`), on
+    /// controllers and brokers alike.
     ///
     /// # Errors
     /// [`ReplayError`] if the record contradicts the image; nothing has changed then.
@@ -244,7 +157,9 @@ impl MetadataDelta {
             }
             MetadataRecord::TierTombstone { topic, exists } => self.replay_tombstone(*topic, *exists)?,
         }
-        self.image.history.count(record);
+        if !matches!(record, MetadataRecord::TimelineStarted(_) | MetadataRecord::ImageRestored(_)) {
+            self.image.history.count(record.is_edit());
+        }
         Ok(())
     }
 
@@ -286,7 +201,7 @@ impl MetadataDelta {
         Ok(())
     }
 
-    /// A tombstone for a topic that exists would have its objects deleted.
+    /// Refuses a tombstone for a topic that exists, since the topic's objects would be deleted.
     fn replay_tombstone(&mut self, topic: TopicId, exists: bool) -> Result<(), ReplayError> {
         if exists && self.image.topics.topic(topic).is_some() {
             return Err(ReplayError::TopicIdTaken { topic });
@@ -355,8 +270,8 @@ impl MetadataDelta {
         self.image
     }
 
-    /// The partitions that were created or changed and still exist, with their state before and after. If only a
-    /// replica went offline or came back, both states are equal.
+    /// The partitions that were created or changed and still exist, with their state before and after. If
+    /// only a replica went offline or came back, both states are equal.
     pub fn changed_partitions(&self) -> impl Iterator<Item = PartitionStep<'_>> {
         self.partitions.iter().filter_map(|&(topic, partition)| {
             let image = self.image.topics.topic(topic)?;
@@ -396,7 +311,8 @@ impl MetadataDelta {
         self.features.iter().map(String::as_str)
     }
 
-    /// Whether the step leads to a snapshot or a restored image. Then no record says that a missing replica was deleted.
+    /// Whether the step leads to a snapshot or a restored image. Then no record says that a missing replica
+    /// was deleted.
     pub fn skips_records(&self) -> bool {
         self.skips_records
     }
@@ -413,9 +329,9 @@ pub struct PartitionStep<'a> {
     /// The topic after the step.
     pub topic: &'a Arc<TopicImage>,
     pub partition: PartitionId,
-    /// Its state in the base; `None` if it is new.
+    /// The partition's state in the base, or `None` if it is new.
     pub old: Option<&'a Arc<PartitionRegistration>>,
-    /// Its state after the step.
+    /// The partition's state after the step.
     pub new: &'a Arc<PartitionRegistration>,
 }
 

@@ -1,4 +1,4 @@
-use klamm_types::{LeaderEpoch, Offset, PartitionEpoch};
+use klamm_types::{BrokerEpoch, LeaderEpoch, Offset, PartitionEpoch, ProducerId, TopicName};
 
 use super::*;
 use crate::{BrokerChanged, BrokerRegistration, DirectoryId, IncarnationId, PartitionChanged};

@@ -25,7 +25,6 @@ use klamm_types::{Offset, QuorumId};
 pub use offline::OfflineReplicasImage;
 pub use producer_ids::ProducerIdsImage;
 pub use tiers::{REMOTE_STORAGE_ENABLE, TiersImage, is_always_copied, is_tiered};
-pub(crate) use topics::EpochPair;
 pub use topics::{BrokerLoad, TopicImage, TopicsImage};
 pub use wishes::{NodeWish, Wish};
 
@@ -51,8 +50,8 @@ impl Default for MetadataProvenance {
 
 /// Everything known about the cluster at one offset. Immutable; a copy costs a few pointers.
 ///
-/// It changes only by [`MetadataDelta::replay`](crate::MetadataDelta::replay) (`deterministic-replay`). Two images with
-/// equal provenance are equal, and so are the bytes of their snapshots.
+/// It changes only by [`MetadataDelta::replay`](crate::MetadataDelta::replay) (`deterministic-replay`). Two
+/// images with equal provenance are equal, and so are the bytes of their snapshots.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct MetadataImage {
     pub provenance: MetadataProvenance,
@@ -62,16 +61,17 @@ pub struct MetadataImage {
     pub offline: OfflineReplicasImage,
     pub configs: ConfigurationsImage,
     pub features: FeaturesImage,
-    /// Producer ids given away.
+    /// The producer ids that have been allocated to brokers.
     pub producer_ids: ProducerIdsImage,
-    /// The id of the metadata quorum; `None` only before its first records, or below level 3 of `metadata.version`.
+    /// The id of the metadata quorum; `None` only before its first records, or below level 3 of
+    /// `metadata.version`.
     pub quorum_id: Option<QuorumId>,
     pub history: HistoryImage,
     pub tiers: TiersImage,
 }
 
 impl MetadataImage {
-    /// The view of an empty log.
+    /// Returns the image of an empty log.
     pub fn empty() -> Self {
         Self::default()
     }

@@ -12,8 +12,10 @@
 //!
 //! **Called by:** `control`, `controller`, `broker`, `kafka-api`. **Calls:** `pb`, `types`.
 //!
-//! **Invariants** (`docs/internals/invariants.md`): `epochs-only-grow`, `deterministic-replay`, `valid-replica-sets`.
+//! **Invariants** (`docs/internals/invariants.md`): `epochs-only-grow`, `deterministic-replay`,
+//! `valid-replica-sets`.
 
+mod config_resource;
 mod convert;
 mod delta;
 mod image;
@@ -22,16 +24,19 @@ mod partition;
 mod persistent_map;
 mod record;
 mod registration;
+mod replay_error;
 mod shown_level;
 mod snapshot;
+mod snapshot_records;
 
+pub use config_resource::ConfigResource;
 pub use convert::history::{position_from_pb, position_to_pb};
 pub use convert::tiers::{pointer_from_pb, pointer_to_pb};
 pub use convert::{
     BATCH_BYTES_MAX, RecordError, decode_batch, encode_batch, endpoint_from_pb, endpoint_to_pb,
     feature_from_pb, feature_to_pb, from_batch, recovery_from_pb, recovery_to_pb, to_batch,
 };
-pub use delta::{MetadataDelta, PartitionStep, ReplayError};
+pub use delta::{MetadataDelta, PartitionStep};
 pub use image::{
     AclIndex, BrokerLoad, ClusterImage, ConfigurationsImage, DEAD_LETTERS_LEVEL, FeaturesImage,
     GROUP_VERSION, IndexedPattern, METADATA_VERSION, METADATA_VERSION_LEVELS, MetadataImage,
@@ -43,11 +48,15 @@ pub use image::{HISTORY_LEVEL, HistoryImage, HistoryPosition, Timeline};
 pub use image::{NodeWish, PLANNER_LEVEL, Wish};
 pub use image::{REMOTE_STORAGE_ENABLE, TIER_LEVEL, TiersImage, is_always_copied, is_tiered};
 pub use local_changes::{DeletedReplica, LocalReplicaChanges, ReplicaChange};
-pub use partition::{LeaderRecovery, MoveReason, PartitionError, PartitionRegistration, PlannerMarks};
-pub use persistent_map::PersistentMap;
-pub use record::{BrokerChanged, ConfigResource, MetadataRecord, PartitionChanged, ReplicasOffline};
-pub use registration::{
-    BrokerRegistration, DirectoryId, Endpoint, FeatureRange, IncarnationId, SecurityProtocol,
+pub use partition::{
+    LeaderRecovery, MoveReason, PartitionChanged, PartitionError, PartitionRegistration, PlannerMarks,
 };
+pub use persistent_map::PersistentMap;
+pub use record::{MetadataRecord, ReplicasOffline};
+pub use registration::{
+    BrokerChanged, BrokerRegistration, DirectoryId, Endpoint, FeatureRange, IncarnationId, SecurityProtocol,
+};
+pub use replay_error::ReplayError;
 pub use shown_level::{meant_level, shown_level};
-pub use snapshot::{SnapshotError, SnapshotReader, SnapshotWriter, snapshot_records};
+pub use snapshot::{SnapshotError, SnapshotReader, SnapshotWriter};
+pub use snapshot_records::snapshot_records;

@@ -7,7 +7,8 @@ use klamm_types::{BrokerId, PartitionId, TopicId, TopicName};
 use crate::delta::PartitionStep;
 use crate::{MetadataDelta, PartitionRegistration};
 
-/// The changes in a [`MetadataDelta`] that affect one broker's replicas; brokers never compare metadata by hand.
+/// The changes in a [`MetadataDelta`] that affect one broker's replicas; brokers never compare metadata by
+/// hand.
 ///
 /// A partition is in at most one of the lists. All are ordered by topic id and partition.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -43,8 +44,8 @@ pub struct ReplicaChange {
 }
 
 impl ReplicaChange {
-    /// Whether a new leader epoch has begun. If not, the replica keeps its role, possibly with another ISR. A replica
-    /// that was removed and added again within one step also gets a new epoch.
+    /// Whether a new leader epoch has begun. If not, the replica keeps its role, possibly with another ISR. A
+    /// replica that was removed and added again within one step also gets a new epoch.
     pub fn is_new_leader_epoch(&self) -> bool {
         self.old.as_ref().is_none_or(|old| old.leader_epoch != self.new.leader_epoch)
     }

@@ -1,39 +1,40 @@
-//! The registration of a partition.
+//! What the metadata stores about a partition, the rules that this state must obey, and its changes.
 
-use klamm_types::{BrokerId, LeaderEpoch, PartitionEpoch};
+use klamm_types::{BrokerId, LeaderEpoch, PartitionEpoch, PartitionId, TopicId};
 
 /// Whether a leader's log is known to hold everything that was acknowledged before it led.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum LeaderRecovery {
-    /// It was elected from the ISR or the ELR, or has confirmed its log since.
+    /// The leader was elected from the ISR or the ELR, or has confirmed its log since.
     Recovered,
-    /// It was elected uncleanly and has not confirmed its log. Until then the ISR cannot grow (KIP-704).
+    /// The leader was elected uncleanly and has not confirmed its log. Until it does, the ISR cannot grow
+    /// (KIP-704).
     Recovering,
 }
 
 /// Why the planner moves a partition, the most urgent first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum MoveReason {
-    /// A broker is to have no replicas.
+    /// A broker is being drained.
     Drain,
     /// A broker has been down for too long.
     Rebuild,
-    /// The topic is to have another replication factor.
+    /// The topic's replication factor is being changed.
     Factor,
     /// Replicas share a rack needlessly.
     Rack,
     /// A disk is too full.
     Disk,
-    /// Brokers have unequal shares.
+    /// Brokers have unequal numbers of replicas, bytes or preferred leaders.
     Balance,
 }
 
-/// What the planner remembers about a partition. The default while `metadata.version` is below 8.
+/// What the planner stores about a partition. It is the default value while `metadata.version` is below 8.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct PlannerMarks {
-    /// An operator has chosen its replicas, which stay unless their broker leaves.
+    /// Whether an operator has chosen the replicas. They then move only if their broker leaves.
     pub is_pinned: bool,
-    /// Set while a reassignment is under way that the planner has begun.
+    /// The reason for the reassignment under way, if the planner has started it.
     pub planned_move: Option<MoveReason>,
 }
 
@@ -56,10 +57,12 @@ pub struct PartitionRegistration {
     pub isr: Vec<BrokerId>,
     /// Replicas outside the ISR that nevertheless hold everything committed (KIP-966).
     pub elr: Vec<BrokerId>,
-    /// Members of the ELR that have restarted after a crash since they were last in the ISR. Damage to the end of
-    /// their logs would look like a torn write, so they lead only after a comparison with the other replicas.
+    /// Members of the ELR that have restarted after a crash since they were last in the ISR. Damage to the
+    /// end of their logs would look like a torn write, so they lead only after a comparison with the other
+    /// replicas.
     pub unverified_elr: Vec<BrokerId>,
-    /// Replicas that were in one of the two above when the ISR fell below the minimum, and may have lost something.
+    /// Replicas that were in the ISR or the ELR when the ISR fell below the minimum, and may have lost
+    /// records since.
     pub last_known_elr: Vec<BrokerId>,
     /// Replicas that a reassignment adds.
     pub adding: Vec<BrokerId>,
@@ -67,15 +70,16 @@ pub struct PartitionRegistration {
     pub removing: Vec<BrokerId>,
     /// `None` if no replica can lead.
     pub leader: Option<BrokerId>,
-    /// Grows with every change of leader and with every removal of a replica; never falls (`epochs-only-grow`).
+    /// Grows with every change of leader and with every removal of a replica; never falls
+    /// (`epochs-only-grow`).
     pub leader_epoch: LeaderEpoch,
     /// Grows by one with every change; never falls (`epochs-only-grow`).
     pub partition_epoch: PartitionEpoch,
     /// Whether the leader was elected cleanly.
     pub recovery: LeaderRecovery,
-    /// The newest leader epoch that began with an unclean election. Committed records of older epochs may be lost,
-    /// and a replica that was down must learn that, so this outlives `recovery`. `None` if there was none, or if
-    /// `metadata.version` was below 2 then.
+    /// The newest leader epoch that began with an unclean election. Committed records of older epochs may be
+    /// lost, and a replica that was down must learn that, so this outlives `recovery`. `None` if there was
+    /// none, or if `metadata.version` was below 2 then.
     pub last_unclean_epoch: Option<LeaderEpoch>,
     pub marks: PlannerMarks,
 }
@@ -91,27 +95,13 @@ pub enum PartitionError {
     BadBroker { broker: BrokerId },
     /// A broker is twice in one set.
     #[error("broker {broker} is named twice in {set}")]
-    Duplicate {
-        broker: BrokerId,
-        /// The set's name.
-        set: &'static str,
-    },
+    Duplicate { broker: BrokerId, set: &'static str },
     /// A member of a set is no replica.
     #[error("broker {broker} is in {set} but is not a replica")]
-    NotAReplica {
-        broker: BrokerId,
-        /// The set's name.
-        set: &'static str,
-    },
+    NotAReplica { broker: BrokerId, set: &'static str },
     /// Two sets that must be disjoint share a broker.
     #[error("broker {broker} is in {first} and in {second}")]
-    Overlap {
-        broker: BrokerId,
-        /// One set's name.
-        first: &'static str,
-        /// The other's.
-        second: &'static str,
-    },
+    Overlap { broker: BrokerId, first: &'static str, second: &'static str },
     #[error("broker {broker} is in the unverified elr but not in the elr")]
     UnverifiedNotEligible { broker: BrokerId },
     #[error("leader {leader} is not in the isr")]
@@ -164,8 +154,8 @@ impl PartitionRegistration {
         self.is_lost() || (self.isr.is_empty() && !self.unverified_elr.is_empty())
     }
 
-    /// Whether the partition has had no leader since its metadata was restored. Only a restore sets the epoch of an
-    /// unclean election without electing a leader.
+    /// Whether the partition has had no leader since its metadata was restored. Only a restore sets the epoch
+    /// of an unclean election without electing a leader.
     pub fn is_restored_without_leader(&self) -> bool {
         self.is_lost() && self.last_unclean_epoch == Some(self.leader_epoch)
     }
@@ -180,7 +170,7 @@ impl PartitionRegistration {
         configured.min(self.replicas.len()).max(1)
     }
 
-    /// Checks everything that needs no other knowledge.
+    /// Checks the invariants that do not depend on settings or on other metadata.
     pub fn check(&self) -> Result<(), PartitionError> {
         if self.replicas.is_empty() {
             return Err(PartitionError::NoReplicas);
@@ -234,5 +224,89 @@ impl PartitionRegistration {
             }
         }
         Ok(())
+    }
+}
+
+/// Changes of a partition; `None` means unchanged. The epochs are the new ones.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct PartitionChanged {
+    pub topic: TopicId,
+    pub partition: PartitionId,
+    /// See [`PartitionRegistration::replicas`].
+    pub replicas: Option<Vec<BrokerId>>,
+    /// See [`PartitionRegistration::isr`].
+    pub isr: Option<Vec<BrokerId>>,
+    /// See [`PartitionRegistration::elr`].
+    pub elr: Option<Vec<BrokerId>>,
+    /// See [`PartitionRegistration::unverified_elr`].
+    pub unverified_elr: Option<Vec<BrokerId>>,
+    /// See [`PartitionRegistration::last_known_elr`].
+    pub last_known_elr: Option<Vec<BrokerId>>,
+    /// See [`PartitionRegistration::adding`].
+    pub adding: Option<Vec<BrokerId>>,
+    /// See [`PartitionRegistration::removing`].
+    pub removing: Option<Vec<BrokerId>>,
+    /// The new leader; `Some(None)` if there is none any more.
+    pub leader: Option<Option<BrokerId>>,
+    /// The leader epoch from now on: as before, or one more.
+    pub leader_epoch: LeaderEpoch,
+    /// The partition epoch from now on: one more than before.
+    pub partition_epoch: PartitionEpoch,
+    /// See [`PartitionRegistration::recovery`].
+    pub recovery: Option<LeaderRecovery>,
+    /// See [`PartitionRegistration::last_unclean_epoch`]; it is never unset.
+    pub last_unclean_epoch: Option<LeaderEpoch>,
+    /// See [`PartitionRegistration::marks`].
+    pub marks: Option<PlannerMarks>,
+}
+
+impl PartitionChanged {
+    /// The change from `old` to `new`: the fields that differ, and the new epochs.
+    pub fn between(
+        topic: TopicId,
+        partition: PartitionId,
+        old: &PartitionRegistration,
+        new: &PartitionRegistration,
+    ) -> Self {
+        let changed = |old: &Vec<BrokerId>, new: &Vec<BrokerId>| (old != new).then(|| new.clone());
+        Self {
+            topic,
+            partition,
+            replicas: changed(&old.replicas, &new.replicas),
+            isr: changed(&old.isr, &new.isr),
+            elr: changed(&old.elr, &new.elr),
+            unverified_elr: changed(&old.unverified_elr, &new.unverified_elr),
+            last_known_elr: changed(&old.last_known_elr, &new.last_known_elr),
+            adding: changed(&old.adding, &new.adding),
+            removing: changed(&old.removing, &new.removing),
+            leader: (old.leader != new.leader).then_some(new.leader),
+            leader_epoch: new.leader_epoch,
+            partition_epoch: new.partition_epoch,
+            recovery: (old.recovery != new.recovery).then_some(new.recovery),
+            last_unclean_epoch: new
+                .last_unclean_epoch
+                .filter(|_| old.last_unclean_epoch != new.last_unclean_epoch),
+            marks: (old.marks != new.marks).then_some(new.marks),
+        }
+    }
+
+    /// The registration that follows `old`; the inverse of [`between`](Self::between).
+    pub fn merge_into(&self, old: &PartitionRegistration) -> PartitionRegistration {
+        let merged = |new: &Option<Vec<BrokerId>>, old: &Vec<BrokerId>| new.as_ref().unwrap_or(old).clone();
+        PartitionRegistration {
+            replicas: merged(&self.replicas, &old.replicas),
+            isr: merged(&self.isr, &old.isr),
+            elr: merged(&self.elr, &old.elr),
+            unverified_elr: merged(&self.unverified_elr, &old.unverified_elr),
+            last_known_elr: merged(&self.last_known_elr, &old.last_known_elr),
+            adding: merged(&self.adding, &old.adding),
+            removing: merged(&self.removing, &old.removing),
+            leader: self.leader.unwrap_or(old.leader),
+            leader_epoch: self.leader_epoch,
+            partition_epoch: self.partition_epoch,
+            recovery: self.recovery.unwrap_or(old.recovery),
+            last_unclean_epoch: self.last_unclean_epoch.or(old.last_unclean_epoch),
+            marks: self.marks.unwrap_or(old.marks),
+        }
     }
 }

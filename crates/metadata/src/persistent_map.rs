@@ -4,8 +4,8 @@ use std::borrow::Borrow;
 use std::fmt;
 use std::sync::Arc;
 
-/// An ordered map with a cheap copy: cloning it copies one pointer, and a change to a copy copies the chunk that
-/// it touches and the list of chunks, nothing else.
+/// An ordered map with a cheap copy: cloning it copies one pointer, and a change to a copy copies the chunk
+/// that it touches and the list of chunks, nothing else.
 ///
 /// Two levels are enough for the sizes that a metadata image has: at a million entries the list of chunks is
 /// 100 kB. Iteration is in key order, so that what is derived from a map does not depend on its history.
@@ -172,7 +172,8 @@ impl<K: Ord + Clone, V: Clone> PersistentMap<K, V> {
     }
 }
 
-/// Joins a thin chunk with the one after it if both fit into one, so that many removals do not leave many tiny chunks.
+/// Joins a thin chunk with the one after it if both fit into one, so that many removals do not leave many
+/// tiny chunks.
 fn merge_with_next<K: Clone, V: Clone>(root: &mut Vec<Arc<Chunk<K, V>>>, at: usize) {
     let fits = match (root.get(at), root.get(at + 1)) {
         (Some(thin), Some(next)) => thin.len() + next.len() <= CHUNK_ENTRIES_MAX / 2,

@@ -1,4 +1,4 @@
-//! The registration of a broker.
+//! What the metadata stores about a broker, and its changes.
 
 use std::fmt;
 
@@ -90,9 +90,9 @@ pub struct BrokerRegistration {
     pub epoch: BrokerEpoch,
     /// The process that registered.
     pub incarnation: IncarnationId,
-    /// The log directory it serves from.
+    /// The log directory from which the broker serves.
     pub directory: DirectoryId,
-    /// Its endpoints in the order of the broker's configuration.
+    /// The endpoints, in the order of the broker's configuration.
     pub endpoints: Vec<Endpoint>,
     /// `broker.rack`, for rack-aware placement.
     pub rack: Option<String>,
@@ -100,12 +100,13 @@ pub struct BrokerRegistration {
     pub features: Vec<FeatureRange>,
     /// A fenced broker serves no client, leads nothing and is in no ISR.
     pub fenced: bool,
-    /// Whether it is in a controlled shutdown. It may keep leading partitions that no other replica can lead, and is
-    /// not elected to any more.
+    /// Whether the broker is in a controlled shutdown. It may keep leading partitions that no other replica
+    /// can lead, but it is not elected any more.
     pub shutting_down: bool,
-    /// No new replica is placed on it (KIP-1066).
+    /// Whether the broker gets no new replicas (KIP-1066).
     pub cordoned: bool,
-    /// The start of the newest timeline in which this process has caused a change of its registration.
+    /// The start of the newest timeline in which the broker's process has changed its registration. A restore
+    /// concludes from it that the broker ran in that timeline.
     pub heard_in: Option<Offset>,
 }
 
@@ -122,5 +123,31 @@ impl BrokerRegistration {
     /// The supported range of `feature`; `None` if the binary does not support it.
     pub fn feature(&self, feature: &str) -> Option<&FeatureRange> {
         self.features.iter().find(|range| range.name == feature)
+    }
+}
+
+/// Changes of a broker's registration; `None` means unchanged.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct BrokerChanged {
+    pub broker: BrokerId,
+    /// The registration that changes.
+    pub epoch: BrokerEpoch,
+    pub fenced: Option<bool>,
+    /// Whether the broker is in a controlled shutdown.
+    pub shutting_down: Option<bool>,
+    /// Whether the broker gets no new replicas.
+    pub cordoned: Option<bool>,
+}
+
+impl BrokerChanged {
+    /// A change of this registration that changes nothing yet.
+    pub fn of(registration: &BrokerRegistration) -> Self {
+        Self {
+            broker: registration.id,
+            epoch: registration.epoch,
+            fenced: None,
+            shutting_down: None,
+            cordoned: None,
+        }
     }
 }

@@ -1,8 +1,8 @@
 //! The levels of features as clients, messages and the manual show them.
 //!
-//! Klamm numbers the levels of `metadata.version` from 1, since its records are unrelated to Kafka's. Kafka's tools
-//! print a level as the release that introduced it, and know no level below 7. Clients therefore see shifted levels:
-//! our newest level appears as that of Kafka 4.4, and levels in requests are shifted back.
+//! Klamm numbers the levels of `metadata.version` from 1, since its records are unrelated to Kafka's. Kafka's
+//! tools print a level as the release that introduced it, and know no level below 7. Clients therefore see
+//! shifted levels: our newest level appears as that of Kafka 4.4, and levels in requests are shifted back.
 
 use crate::METADATA_VERSION;
 
@@ -20,8 +20,8 @@ pub fn shown_level(feature: &str, level: u16) -> i16 {
     if is_shifted { level.saturating_add(shift) } else { level }
 }
 
-/// Converts a level from a request. `None` if the feature has no such level, for example if it is one of Kafka's
-/// levels of `metadata.version` that is older than any of ours.
+/// Converts a level from a request. `None` if the feature has no such level, for example if it is one of
+/// Kafka's levels of `metadata.version` that is older than any of ours.
 pub fn meant_level(feature: &str, level: i16) -> Option<u16> {
     let shift =
         METADATA_SHIFT - i16::from(level >= shown_level(METADATA_VERSION, SHARED_LEVEL.unsigned_abs()));

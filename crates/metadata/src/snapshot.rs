@@ -1,4 +1,5 @@
-//! An image as records, and back.
+//! Writes an image as a snapshot, and reads it back. A snapshot consists of a header, chunks of the records
+//! that rebuild the image, and a trailer with their number.
 
 use bytes::Bytes;
 use klamm_pb::metadata::v1 as pb;
@@ -6,8 +7,8 @@ use klamm_types::Offset;
 use prost::Message;
 
 use crate::{
-    BATCH_BYTES_MAX, MetadataDelta, MetadataImage, MetadataProvenance, MetadataRecord, RecordError,
-    ReplayError, ReplicasOffline, from_batch, to_batch,
+    BATCH_BYTES_MAX, MetadataDelta, MetadataImage, MetadataProvenance, RecordError, ReplayError, from_batch,
+    snapshot_records, to_batch,
 };
 
 /// The version of the framing. This binary reads no other one.
@@ -21,27 +22,19 @@ const CHUNK_RECORDS: usize = 1_000;
 pub enum SnapshotError {
     /// A part is longer than any that is written.
     #[error("a snapshot part of {bytes} bytes is longer than the {BATCH_BYTES_MAX} allowed")]
-    TooLong {
-        /// The number of bytes.
-        bytes: usize,
-    },
-    /// The bytes are no snapshot part.
+    TooLong { bytes: usize },
+    /// The bytes are not a snapshot part.
     #[error("malformed snapshot part")]
     Malformed(#[source] prost::DecodeError),
-    /// Framing from a newer binary.
+    /// A newer binary has written the snapshot.
     #[error("unknown snapshot version {version}")]
     UnknownVersion { version: u32 },
-    /// A part where it cannot be: a chunk before the header, a second header, anything after the trailer.
+    /// A part is out of order: a chunk before the header, a second header, or anything after the trailer.
     #[error("a snapshot part is out of place")]
     OutOfPlace,
     /// The number of records differs from that in the trailer.
     #[error("the snapshot has {found} records and should have {expected}")]
-    Incomplete {
-        /// How many came.
-        found: u64,
-        /// How many the trailer counts.
-        expected: u64,
-    },
+    Incomplete { found: u64, expected: u64 },
     /// A record cannot be decoded.
     #[error("a record of the snapshot cannot be decoded")]
     Record(#[from] RecordError),
@@ -50,68 +43,17 @@ pub enum SnapshotError {
     Replay(#[from] ReplayError),
 }
 
-/// The records that rebuild `image` from an empty one, in an order that depends on `image` alone.
-pub fn snapshot_records(image: &MetadataImage) -> impl Iterator<Item = MetadataRecord> {
-    let features = image.features.levels();
-    let features =
-        features.map(|(name, level)| MetadataRecord::FeatureLevelSet { name: name.to_owned(), level });
-    let brokers = image.cluster.brokers().map(|b| MetadataRecord::BrokerRegistered(b.as_ref().clone()));
-    let topics = image.topics.topics().flat_map(|topic| {
-        let created = MetadataRecord::TopicCreated { id: topic.id, name: topic.name.clone() };
-        let partitions =
-            topic.partitions().map(|(partition, registration)| MetadataRecord::PartitionCreated {
-                topic: topic.id,
-                partition,
-                registration: registration.as_ref().clone(),
-            });
-        std::iter::once(created).chain(partitions)
-    });
-    let configs = image.configs.resources().flat_map(|(resource, settings)| {
-        settings.iter().map(|(key, value)| MetadataRecord::ConfigChanged {
-            resource: resource.clone(),
-            key: key.clone(),
-            value: Some(value.clone()),
-        })
-    });
-    let producer_ids = image.producer_ids.newest();
-    let producer_ids =
-        producer_ids.map(|(broker, epoch, end)| MetadataRecord::ProducerIdsAllocated { broker, epoch, end });
-    let quorum = image.quorum_id.map(|id| MetadataRecord::QuorumFounded { id });
-    let offline = image.cluster.brokers().flat_map(|broker| {
-        let mut replicas = image.offline.of_broker(broker.id);
-        std::iter::from_fn(move || {
-            let replicas: Vec<_> = replicas.by_ref().take(ReplicasOffline::REPLICAS_MAX).collect();
-            (!replicas.is_empty()).then_some((broker.id, broker.epoch, replicas))
-        })
-    });
-    let offline = offline.map(|(broker, epoch, replicas)| {
-        MetadataRecord::ReplicasOffline(ReplicasOffline { broker, epoch, replicas })
-    });
-    let pointers = image.tiers.pointers();
-    let pointers = pointers.map(|(topic, partition, pointer)| MetadataRecord::PartitionTiered {
-        topic,
-        partition,
-        pointer: *pointer,
-    });
-    let tombstones =
-        image.tiers.tombstones().map(|topic| MetadataRecord::TierTombstone { topic, exists: true });
-    let facts = features.chain(quorum).chain(brokers).chain(topics).chain(offline);
-    let facts = facts.chain(pointers).chain(tombstones);
-    // Last, or the records of the snapshot would be counted as new ones.
-    let timelines = image.history.timelines().copied().map(MetadataRecord::TimelineStarted);
-    facts.chain(configs).chain(producer_ids).chain(timelines)
-}
-
-/// Writes an image as encoded [`pb::SnapshotPart`]s, one at a time, so that a large image needs no large buffer.
+/// Writes an image as encoded [`pb::SnapshotPart`]s, one at a time, so that a large image needs no large
+/// buffer.
 ///
-/// A controller that continues to make decisions passes a clone of the image, which is cheap and never changes.
+/// A controller that continues to make decisions passes a clone of the image, which is cheap and never
+/// changes.
 #[derive(Debug)]
 pub struct SnapshotWriter<'a> {
     image: &'a MetadataImage,
 }
 
 impl<'a> SnapshotWriter<'a> {
-    /// A writer of `image`.
     pub fn new(image: &'a MetadataImage) -> Self {
         Self { image }
     }
@@ -148,7 +90,6 @@ pub struct SnapshotReader {
 }
 
 impl SnapshotReader {
-    /// A reader that expects a header.
     pub fn new() -> Self {
         Self { delta: MetadataDelta::new(MetadataImage::empty()), header: None, records: 0, complete: false }
     }
@@ -175,7 +116,7 @@ impl SnapshotReader {
         self.push_message(part)
     }
 
-    /// The same for a part that came inside another message.
+    /// Does the same as [`push`](Self::push) for a part that arrived inside another message.
     pub fn push_message(&mut self, part: pb::SnapshotPart) -> Result<Option<MetadataImage>, SnapshotError> {
         use pb::snapshot_part::Part;
         match (part.part, self.header) {

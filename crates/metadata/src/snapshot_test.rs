@@ -1,7 +1,10 @@
 use klamm_types::{BrokerEpoch, BrokerId, PartitionId, TopicId, TopicName};
 
 use super::*;
-use crate::{BrokerRegistration, ConfigResource, DirectoryId, IncarnationId, PartitionRegistration};
+use crate::{
+    BrokerRegistration, ConfigResource, DirectoryId, IncarnationId, MetadataRecord, PartitionRegistration,
+    ReplicasOffline,
+};
 
 /// A snapshot of several chunks.
 fn image() -> MetadataImage {

@@ -1,4 +1,4 @@
-//! Converts timelines, positions and restored images.
+//! Converts timelines, positions in the history, and restored images to and from their protobuf messages.
 
 use klamm_pb::metadata::v1 as pb;
 use klamm_types::{Offset, QuorumId};
@@ -48,13 +48,12 @@ pub(super) fn from_image(batch: pb::RecordBatch) -> Result<MetadataRecord, Recor
     Ok(MetadataRecord::ImageRestored(Box::new(delta.image().clone())))
 }
 
-/// A position as calls carry it.
+/// Converts a position to the message that calls between nodes carry.
 pub fn position_to_pb(position: HistoryPosition) -> pb::HistoryPosition {
     let HistoryPosition { timeline, sequence, records } = position;
     pb::HistoryPosition { timeline_id: to_bytes(timeline), sequence, records }
 }
 
-/// The position in a call.
 pub fn position_from_pb(message: &pb::HistoryPosition) -> Result<HistoryPosition, RecordError> {
     let timeline = identity("timeline_id", &message.timeline_id)?;
     Ok(HistoryPosition { timeline, sequence: message.sequence, records: message.records })

@@ -1,4 +1,4 @@
-//! The planner's marks of a partition, to and from their message.
+//! Converts the planner's marks of a partition to and from their protobuf message.
 
 use klamm_pb::metadata::v1 as pb;
 

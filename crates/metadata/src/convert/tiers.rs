@@ -1,4 +1,4 @@
-//! Converts the pointers and tombstones of tiered storage.
+//! Converts the pointers and tombstones of tiered storage to and from their protobuf messages.
 
 use klamm_pb::metadata::v1 as pb;
 use klamm_types::{
@@ -34,7 +34,7 @@ pub(super) fn from_tombstone(message: &pb::TierTombstone) -> Result<MetadataReco
     Ok(MetadataRecord::TierTombstone { topic: topic_id(&message.topic_id)?, exists: message.exists })
 }
 
-/// A pointer as records and proposals carry it.
+/// Converts a pointer to the message that metadata records and leaders' proposals carry.
 pub fn pointer_to_pb(pointer: &TierPointer) -> pb::TierPointer {
     let newest = pointer.newest.map(|segment| pb::RemoteSegment {
         sequence: segment.name.sequence,
@@ -57,7 +57,7 @@ pub fn pointer_to_pb(pointer: &TierPointer) -> pb::TierPointer {
     }
 }
 
-/// The pointer in a record or a proposal.
+/// Converts a pointer from its message, and refuses one whose offsets contradict each other.
 pub fn pointer_from_pb(message: &pb::TierPointer) -> Result<TierPointer, RecordError> {
     let newest = message.newest.map(|segment| SegmentRef {
         name: SegmentName {

@@ -1,7 +1,7 @@
-//! A hash index of the ACLs, whose look-ups take the same time for any number of them.
+//! A hash index of the ACLs, so that the authorizer's look-ups take the same time for any number of ACLs.
 //!
-//! The ACLs of a pattern are the settings of a resource with a name such as `TOPIC/PREFIXED/orders-`. Each key starts with
-//! a principal and a NUL character.
+//! The ACLs of a pattern are the settings of a resource with a name such as `TOPIC/PREFIXED/orders-`. Each
+//! key starts with a principal and a NUL character.
 
 use std::fmt;
 use std::sync::Arc;
@@ -76,7 +76,7 @@ impl AclIndex {
         self.entries.remove(Hash::of(name).extended(principal_of(key).as_bytes()), (name.into(), key.into()));
     }
 
-    /// To be called once the last ACL of the pattern is removed.
+    /// Removes a pattern. The caller must have removed its last ACL.
     pub(super) fn remove_pattern(&mut self, name: &str) {
         if self.patterns.remove(Hash::of(name), name.into())
             && is_prefixed(name)
@@ -101,7 +101,8 @@ fn principal_of(key: &str) -> &str {
     key.split_once(PRINCIPAL_END).map_or(key, |(principal, _)| principal)
 }
 
-/// FNV-1a, which can be continued from the hash of a prefix. It needs no secret key: only administrators add ACLs.
+/// FNV-1a, which can be continued from the hash of a prefix. It needs no secret key: only administrators add
+/// ACLs.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct Hash(u64);
 
@@ -125,7 +126,7 @@ impl Hash {
 #[derive(Clone, PartialEq, Eq)]
 struct Table<V>(Level<Level<Level<Bucket<V>>>>);
 
-/// Ordered, so that equal sets have equal tables.
+/// The values of one bucket. They are sorted, so that equal sets have equal tables.
 type Bucket<V> = Vec<(Hash, V)>;
 
 impl<V> Default for Table<V> {
@@ -160,7 +161,7 @@ impl<V: Ord + Clone> Table<V> {
     }
 }
 
-/// Takes no memory while all of its slots are empty.
+/// One level of a [`Table`]. It takes no memory while all of its slots are empty.
 #[derive(Clone, PartialEq, Eq, Default)]
 struct Level<T>(Option<Arc<[T; FANOUT]>>);
 

@@ -1,10 +1,10 @@
-//! The brokers of the cluster.
+//! The part of the image that holds the registrations of brokers.
 
 use std::sync::Arc;
 
 use klamm_types::{BrokerEpoch, BrokerId, Offset};
 
-use crate::delta::ReplayError;
+use crate::replay_error::ReplayError;
 use crate::{BrokerChanged, BrokerRegistration, PersistentMap};
 
 /// All registered brokers.
@@ -42,7 +42,7 @@ impl ClusterImage {
         Ok(())
     }
 
-    /// `timeline` is the start of the current one.
+    /// Applies a change of a registration. `timeline` is the offset at which the current timeline began.
     pub(crate) fn change(
         &mut self,
         change: &BrokerChanged,

@@ -1,4 +1,5 @@
-//! Settings that differ from what brokers were started with.
+//! The part of the image that holds dynamic settings: those of topics, and those that override what brokers
+//! were started with.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,7 +36,7 @@ impl ConfigurationsImage {
         self.resources.iter()
     }
 
-    /// The same from `first` on. Resources of one kind are adjacent.
+    /// The resources that have settings, from `first` on. Resources of one kind are adjacent.
     pub fn resources_from<'a>(
         &'a self,
         first: &ConfigResource,

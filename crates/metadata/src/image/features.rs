@@ -15,7 +15,7 @@ pub const METADATA_VERSION: &str = "metadata.version";
 /// | 4 | [`MetadataRecord::ReplicasOffline`](crate::MetadataRecord::ReplicasOffline) |
 /// | 5 | settings of users, ACLs, quotas and delegation tokens ([`ConfigResource::is_about_security`](crate::ConfigResource::is_about_security)) |
 /// | 6 and 7 | nothing: Kafka 4.4 has three levels more than 4.3, and clients see ours by Kafka's names |
-/// | 8 | the records that recovery from damage and loss needs, the planner's wishes and marks, and tiered storage |
+/// | 8 | the records that recovery from damage and loss needs, the planner's goals and marks, and tiered storage |
 pub const METADATA_VERSION_LEVELS: (u16, u16) = (1, 8);
 
 /// The feature whose level determines which group protocols are allowed: 1 allows that of KIP-848.
@@ -39,23 +39,27 @@ pub const UNCLEAN_EPOCH_LEVEL: u16 = 2;
 /// The level of `metadata.version` from which the quorum has an id.
 pub const QUORUM_ID_LEVEL: u16 = 3;
 
-/// The level of `metadata.version` from which a broker can be known to serve some of its replicas and not others.
+/// The level of `metadata.version` from which a broker can be known to serve some of its replicas and not
+/// others.
 pub const OFFLINE_REPLICAS_LEVEL: u16 = 4;
 
 /// The level of `metadata.version` from which there are users, ACLs, quotas and delegation tokens.
 pub const SECURITY_LEVEL: u16 = 5;
 
-/// The level of `metadata.version` from which an image has a [history](crate::HistoryImage), and can be restored.
+/// The level of `metadata.version` from which an image has a [history](crate::HistoryImage), and can be
+/// restored.
 pub const HISTORY_LEVEL: u16 = 8;
 
 /// The level of `metadata.version` from which a partition has an
 /// [unverified ELR](crate::PartitionRegistration::unverified_elr).
 pub const UNVERIFIED_ELR_LEVEL: u16 = 8;
 
-/// The level of `metadata.version` from which there are [wishes](crate::Wish) and [marks](crate::PlannerMarks).
+/// The level of `metadata.version` from which the planner's [goals](crate::Wish) and
+/// [marks](crate::PlannerMarks) can be stored.
 pub const PLANNER_LEVEL: u16 = 8;
 
-/// The level of `metadata.version` from which partitions can have [records in an object store](crate::TiersImage).
+/// The level of `metadata.version` from which partitions can have [records in an object
+/// store](crate::TiersImage).
 pub const TIER_LEVEL: u16 = 8;
 
 /// The features that this binary supports, for its registration, ordered by name.

@@ -1,47 +1,47 @@
-//! The history that led to an image.
+//! Records which history led to an image, so that the controller can tell whether a broker has metadata that
+//! the quorum has lost.
 //!
-//! Offsets and terms do not identify metadata: a quorum that was restored from an older copy uses the same ones again.
-//! So each active controller starts a *timeline* with a random id, and an image counts the records of each timeline
-//! that it includes. This is a version vector (Parker et al., 1983).
+//! Offsets and terms do not identify metadata: a quorum that was restored from an older copy uses the same
+//! ones again. So each active controller starts a *timeline* with a random id, and an image counts the
+//! records of each timeline that it includes. This is a version vector (Parker et al., 1983).
 
 use std::sync::Arc;
 
 use klamm_types::{Offset, QuorumId};
 
-use crate::MetadataRecord;
-
 /// How many past timelines an image remembers.
 const PAST_MAX: usize = 1_000;
 
-/// The records of one active controller, or those since a restored image.
+/// A stretch of the metadata log that begins when a controller becomes active or an image is restored.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Timeline {
-    /// Random.
+    /// A random id.
     pub id: [u8; 16],
-    /// Higher than that of every timeline before it.
+    /// A number that is higher than that of every earlier timeline.
     pub sequence: u64,
-    /// How many of its records the image includes.
+    /// How many records of the timeline the image includes.
     pub records: u64,
-    /// How many of these are edits: changes of topics, assignments or settings.
+    /// How many of those records are edits: changes of topics, assignments or settings.
     pub edits: u64,
-    /// The offset at which an active controller began it; `None` if it began with a restored image.
+    /// The offset at which an active controller began the timeline, or `None` if it began with a restored
+    /// image.
     pub started_at: Option<Offset>,
-    /// The offset of the restored image with which it began, if any.
+    /// The offset of the restored image with which the timeline began, if any.
     pub restored_at: Option<Offset>,
-    /// The lost quorum that this one replaced with that image, if any.
+    /// The lost quorum that the restored image replaced, if any.
     pub replaced_quorum: Option<QuorumId>,
 }
 
 /// How much of the history a node has applied.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct HistoryPosition {
-    /// The id of its newest timeline.
+    /// The id of the node's newest timeline.
     pub timeline: [u8; 16],
     pub sequence: u64,
     pub records: u64,
 }
 
-/// The timelines of an image. Empty below [`HISTORY_LEVEL`](crate::HISTORY_LEVEL).
+/// The timelines of an image. There are none below [`HISTORY_LEVEL`](crate::HISTORY_LEVEL).
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct HistoryImage {
     past: Arc<Vec<Timeline>>,
@@ -72,8 +72,8 @@ impl HistoryImage {
         self.current.and_then(|current| current.started_at.or(current.restored_at))
     }
 
-    /// Whether this history has everything up to `position`. A timeline that is too old to be remembered counts as
-    /// included.
+    /// Whether this history has everything up to `position`. A timeline that is too old to be remembered
+    /// counts as included.
     pub fn includes(&self, position: Option<HistoryPosition>) -> bool {
         position.is_none_or(|position| match self.timeline(position.timeline) {
             Some(known) => known.records >= position.records,
@@ -81,7 +81,8 @@ impl HistoryImage {
         })
     }
 
-    /// The offset of the first timeline that `other` lacks. The records from there on are only in this history.
+    /// The offset of the first timeline that `other` lacks. The records from there on are only in this
+    /// history.
     pub fn diverged_at(&self, other: &Self) -> Option<Offset> {
         let start = |&Timeline { id, sequence, .. }: &Timeline| HistoryPosition {
             timeline: id,
@@ -91,12 +92,13 @@ impl HistoryImage {
         self.timelines().find(|timeline| !other.includes(Some(start(timeline))))?.started_at
     }
 
-    /// The offset of the newest restored image. Entries before it may differ from those that a broker has applied.
+    /// The offset of the newest restored image. Entries before it may differ from those that a broker has
+    /// applied.
     pub fn restored_at(&self) -> Option<Offset> {
         self.timelines().rev().find_map(|timeline| timeline.restored_at)
     }
 
-    /// The lost quorums that this one has replaced.
+    /// The ids of the lost quorums that the present quorum has replaced.
     pub fn replaced_quorums(&self) -> Vec<QuorumId> {
         self.timelines().filter_map(|timeline| timeline.replaced_quorum).collect()
     }
@@ -109,17 +111,8 @@ impl HistoryImage {
         }
     }
 
-    /// Counts a record that was replayed.
-    pub(crate) fn count(&mut self, record: &MetadataRecord) {
-        let is_edit = match record {
-            MetadataRecord::TimelineStarted(_) | MetadataRecord::ImageRestored(_) => return,
-            MetadataRecord::TopicCreated { .. }
-            | MetadataRecord::TopicDeleted { .. }
-            | MetadataRecord::PartitionCreated { .. }
-            | MetadataRecord::ConfigChanged { .. } => true,
-            MetadataRecord::PartitionChanged(change) => change.replicas.is_some(),
-            _ => false,
-        };
+    /// Counts a replayed record in the current timeline.
+    pub(crate) fn count(&mut self, is_edit: bool) {
         if let Some(current) = &mut self.current {
             current.records = current.records.saturating_add(1);
             current.edits = current.edits.saturating_add(u64::from(is_edit));
@@ -137,14 +130,13 @@ mod tests {
 
     #[test]
     fn a_copy_that_goes_on_does_not_include_what_the_original_did() {
-        let record = MetadataRecord::FeatureLevelSet { name: "f".to_owned(), level: 1 };
         let mut original = HistoryImage::default();
         original.start(timeline(0));
         let mut copy = original.clone();
-        original.count(&record);
+        original.count(false);
         assert!(original.includes(copy.position()) && !copy.includes(original.position()));
         copy.start(timeline(1));
-        (0..5).for_each(|_| copy.count(&record));
+        (0..5).for_each(|_| copy.count(false));
         assert!(!copy.includes(original.position()) && !original.includes(copy.position()));
         assert!(copy.includes(None));
     }

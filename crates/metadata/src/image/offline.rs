@@ -1,4 +1,5 @@
-//! Replicas that their brokers cannot serve.
+//! The part of the image that lists the replicas that their brokers cannot serve, for example after a disk
+//! has failed. Elections skip these replicas.
 
 use klamm_types::{BrokerId, PartitionId, TopicId};
 
@@ -6,8 +7,8 @@ use crate::PersistentMap;
 
 /// The replicas that are offline under their broker's current registration. Usually empty.
 ///
-/// Each belongs to an existing partition and a registered broker. Like a replica on a fenced broker, it may neither
-/// lead nor be in an ISR.
+/// Each belongs to an existing partition and a registered broker. Like a replica on a fenced broker, it may
+/// neither lead nor be in an ISR.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct OfflineReplicasImage {
     replicas: PersistentMap<(BrokerId, TopicId, PartitionId), ()>,
@@ -28,7 +29,7 @@ impl OfflineReplicasImage {
         self.replicas.is_empty()
     }
 
-    /// All of them, ordered by broker, topic id and partition.
+    /// All offline replicas, ordered by broker, topic id and partition.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = (BrokerId, TopicId, PartitionId)> {
         self.replicas.keys().copied()
     }

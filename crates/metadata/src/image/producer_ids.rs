@@ -1,8 +1,8 @@
-//! The allocated producer ids.
+//! The part of the image that says which producer ids have been allocated.
 
 use klamm_types::{BrokerEpoch, BrokerId, ProducerId};
 
-use crate::delta::ReplayError;
+use crate::replay_error::ReplayError;
 
 /// The end of the allocated producer ids, and who got the last block.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

@@ -1,4 +1,5 @@
-//! What the object store holds of each partition.
+//! The part of the image that says what the object store holds of each partition. `klamm-control` decides on
+//! its changes, and brokers read it to find, upload and delete remote segments.
 
 use klamm_types::{PartitionId, TierPointer, TopicId, TopicName};
 
@@ -7,10 +8,10 @@ use crate::{ConfigResource, MetadataImage, PersistentMap, ReplayError};
 /// The topic setting that turns tiering on. It has no default among the settings of brokers.
 pub const REMOTE_STORAGE_ENABLE: &str = "remote.storage.enable";
 
-/// The pointers of partitions, and the deleted topics that may still have objects. Empty without tiering.
+/// The tier pointers of partitions, and the *tombstones* of deleted topics that may still have objects.
 ///
-/// A partition gets its pointer before its first object, and keeps it as long as its topic exists. So every object
-/// belongs to a pointer or a tombstone.
+/// A partition gets its pointer before its first object, and keeps it as long as its topic exists. So every
+/// object belongs to a pointer or a tombstone.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct TiersImage {
     pointers: PersistentMap<(TopicId, PartitionId), TierPointer>,
@@ -43,7 +44,8 @@ impl TiersImage {
         self.tombstones.contains_key(&topic)
     }
 
-    /// Enforces TIER-2 as far as pointers show it: the sequence rises, and the start never falls.
+    /// Replaces a partition's pointer. It refuses one whose sequence does not rise or whose start falls,
+    /// which is the part of the invariant TIER-2 that pointers can show.
     pub(crate) fn set(
         &mut self,
         topic: TopicId,
@@ -83,7 +85,8 @@ pub fn is_tiered(image: &MetadataImage, topic: &TopicName) -> bool {
     value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
 }
 
-/// Whether a cluster with an object store copies the topic whatever its settings say, since a restore needs it.
+/// Whether a cluster with an object store copies the topic whatever its settings say, since a restore needs
+/// it.
 pub fn is_always_copied(topic: &TopicName) -> bool {
     matches!(topic.as_str(), "__consumer_offsets" | "_schemas")
 }

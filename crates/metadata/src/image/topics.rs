@@ -1,11 +1,12 @@
-//! Topics and partitions.
+//! The part of the image that holds topics and partitions, with the number of replicas and leaders on each
+//! broker.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-use klamm_types::{BrokerId, LeaderEpoch, PartitionEpoch, PartitionId, TopicId, TopicName};
+use klamm_types::{BrokerId, PartitionId, TopicId, TopicName};
 
-use crate::delta::ReplayError;
+use crate::replay_error::ReplayError;
 use crate::{PartitionChanged, PartitionRegistration, PersistentMap};
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -35,11 +36,11 @@ impl TopicImage {
 /// How much one broker carries.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct BrokerLoad {
-    /// Partitions that it has a replica of.
+    /// The number of partitions of which the broker has a replica.
     pub replicas: u32,
-    /// Partitions that it leads.
+    /// The number of partitions that the broker leads.
     pub leaders: u32,
-    /// The number of partitions whose preferred leader it is.
+    /// The number of partitions whose preferred leader is the broker.
     pub preferred: u32,
 }
 
@@ -52,8 +53,8 @@ pub struct TopicsImage {
     partition_count: usize,
 }
 
-/// A name ordered as if `.` and `_` were the same character. Two colliding names (see [`TopicName::collides_with`])
-/// are one key, so that one lookup finds both the topic and a collision.
+/// A name ordered as if `.` and `_` were the same character. Two colliding names (see
+/// [`TopicName::collides_with`]) are one key, so that one lookup finds both the topic and a collision.
 #[derive(Clone, Debug)]
 struct FoldedName(TopicName);
 
@@ -155,8 +156,8 @@ impl TopicsImage {
         Ok(())
     }
 
-    /// `epochs-only-grow` is enforced here: the partition epoch grows by one, the leader epoch never falls, and a
-    /// change of leader or a removal of a replica raises it.
+    /// `epochs-only-grow` is enforced here: the partition epoch grows by one, the leader epoch never falls,
+    /// and a change of leader or a removal of a replica raises it.
     pub(crate) fn change_partition(&mut self, change: &PartitionChanged) -> Result<(), ReplayError> {
         let &PartitionChanged { topic, partition, partition_epoch, leader_epoch, .. } = change;
         let image = self.topic_mut(topic)?;
@@ -224,9 +225,6 @@ impl TopicsImage {
         }
     }
 }
-
-/// The epochs of a partition, for [`ReplayError::PartitionEpochs`].
-pub(crate) type EpochPair = (LeaderEpoch, PartitionEpoch);
 
 fn fold(name: &str) -> impl Iterator<Item = u8> + '_ {
     name.bytes().map(|b| if b == b'.' { b'_' } else { b })

@@ -1,6 +1,6 @@
-//! What operators want the planner to bring about.
+//! The goals that operators give the planner, and how they are stored.
 //!
-//! Wishes are the settings of [`ConfigResource::Planner`], which Kafka's tools neither list nor replace.
+//! Goals are the settings of [`ConfigResource::Planner`], which Kafka's tools neither list nor replace.
 //!
 //! | key | values |
 //! | --- | --- |
@@ -15,30 +15,34 @@ use klamm_types::{BrokerId, TopicId};
 
 use crate::{ConfigResource, MetadataImage};
 
-/// What is to become of a node.
+/// An operator's goal for one node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum NodeWish {
-    /// It is to have no replicas.
+    /// Move all replicas off the node.
     Drain,
-    /// It is drained, and then loses its vote and its registration.
+    /// Drain the node, and then remove its vote and its registration.
     Remove,
-    /// It is removed, and this broker gets its replicas.
+    /// Remove the node, and give its replicas to this broker.
     Replace(BrokerId),
 }
 
+/// A goal that the planner works towards until it is reached or withdrawn.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Wish {
     Node(BrokerId, NodeWish),
-    /// Balance the cluster once, and with `unpins` also the replicas that were placed by hand.
+    /// Balance the cluster once. With `unpins`, replicas that an operator has placed may move too.
     Balance {
         unpins: bool,
     },
+    /// Give the topic this replication factor.
     Replicas(TopicId, u16),
+    /// Run the planner automatically unless `klamm.planner.enable` says otherwise.
     AutomaticByDefault,
 }
 
 impl Wish {
-    /// `None` unless the two are exactly what [`key`](Self::key) and [`value`](Self::value) return.
+    /// Parses a stored goal. Only the exact spelling of [`key`](Self::key) and [`value`](Self::value) is
+    /// accepted.
     pub fn parse(key: &str, value: &str) -> Option<Self> {
         let broker = |text: &str| text.parse().ok().filter(|id| *id >= 0).map(BrokerId);
         let wish = match key.split_once('/') {
@@ -93,7 +97,7 @@ impl MetadataImage {
         stored.filter_map(|(key, value)| Wish::parse(key, value))
     }
 
-    /// Whether `broker` is registered and may get new replicas: it is not cordoned, and not to be drained.
+    /// Whether `broker` may get new replicas: it is registered, not cordoned, and no goal drains it.
     pub fn takes_replicas(&self, broker: BrokerId) -> bool {
         let has_wish = || {
             self.configs.value(&ConfigResource::Planner, &Wish::Node(broker, NodeWish::Drain).key()).is_some()

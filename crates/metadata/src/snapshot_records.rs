@@ -1,0 +1,55 @@
+//! Lists the records that rebuild an image. Snapshots and restored images are stored as these records.
+
+use crate::{MetadataImage, MetadataRecord, ReplicasOffline};
+
+/// The records that rebuild `image` from an empty one, in an order that depends on `image` alone.
+pub fn snapshot_records(image: &MetadataImage) -> impl Iterator<Item = MetadataRecord> {
+    let features = image.features.levels();
+    let features =
+        features.map(|(name, level)| MetadataRecord::FeatureLevelSet { name: name.to_owned(), level });
+    let brokers = image.cluster.brokers().map(|b| MetadataRecord::BrokerRegistered(b.as_ref().clone()));
+    let topics = image.topics.topics().flat_map(|topic| {
+        let created = MetadataRecord::TopicCreated { id: topic.id, name: topic.name.clone() };
+        let partitions =
+            topic.partitions().map(|(partition, registration)| MetadataRecord::PartitionCreated {
+                topic: topic.id,
+                partition,
+                registration: registration.as_ref().clone(),
+            });
+        std::iter::once(created).chain(partitions)
+    });
+    let configs = image.configs.resources().flat_map(|(resource, settings)| {
+        settings.iter().map(|(key, value)| MetadataRecord::ConfigChanged {
+            resource: resource.clone(),
+            key: key.clone(),
+            value: Some(value.clone()),
+        })
+    });
+    let producer_ids = image.producer_ids.newest();
+    let producer_ids =
+        producer_ids.map(|(broker, epoch, end)| MetadataRecord::ProducerIdsAllocated { broker, epoch, end });
+    let quorum = image.quorum_id.map(|id| MetadataRecord::QuorumFounded { id });
+    let offline = image.cluster.brokers().flat_map(|broker| {
+        let mut replicas = image.offline.of_broker(broker.id);
+        std::iter::from_fn(move || {
+            let replicas: Vec<_> = replicas.by_ref().take(ReplicasOffline::REPLICAS_MAX).collect();
+            (!replicas.is_empty()).then_some((broker.id, broker.epoch, replicas))
+        })
+    });
+    let offline = offline.map(|(broker, epoch, replicas)| {
+        MetadataRecord::ReplicasOffline(ReplicasOffline { broker, epoch, replicas })
+    });
+    let pointers = image.tiers.pointers();
+    let pointers = pointers.map(|(topic, partition, pointer)| MetadataRecord::PartitionTiered {
+        topic,
+        partition,
+        pointer: *pointer,
+    });
+    let tombstones =
+        image.tiers.tombstones().map(|topic| MetadataRecord::TierTombstone { topic, exists: true });
+    let facts = features.chain(quorum).chain(brokers).chain(topics).chain(offline);
+    let facts = facts.chain(pointers).chain(tombstones);
+    // Timelines come last, or replay would count the snapshot's other records as new ones.
+    let timelines = image.history.timelines().copied().map(MetadataRecord::TimelineStarted);
+    facts.chain(configs).chain(producer_ids).chain(timelines)
+}
