@@ -65,7 +65,8 @@ fn brokers() -> MetadataImage {
     delta.apply(MetadataProvenance { last_offset: Offset(9), last_epoch: 1 })
 }
 
-/// One request after the other, as an administrator would send them: each is decided and replayed before the next.
+/// One request after the other, as an administrator would send them: each is decided and replayed before the
+/// next.
 fn create_all(config: &ControlConfig) -> MetadataImage {
     let mut image = brokers();
     let mut chance = SplitMix64::new(1);
@@ -111,8 +112,8 @@ fn change_a_copy(bencher: Bencher<'_, '_>) {
     });
 }
 
-/// The decision after a broker's failure: a sixth of 100,000 partitions elect a leader, half of them shrink their
-/// ISR.
+/// The decision after a broker's failure: a sixth of 100,000 partitions elect a leader, half of them shrink
+/// their ISR.
 #[divan::bench(sample_count = 10)]
 fn decide_to_fence_a_broker() -> usize {
     fence(&ControlConfig::default()).records.len()
@@ -135,7 +136,8 @@ fn look_for_the_silent() -> usize {
     Liveness::take_over(image(), &config, Timestamp(0)).expired_sessions(image(), Timestamp(100)).len()
 }
 
-/// One step of the planner, which knows all sizes: with nothing to do, with a new broker, and with one to drain.
+/// One step of the planner, which knows all sizes: with nothing to do, with a new broker, and with one to
+/// drain.
 #[divan::bench(sample_count = 20, args = ["at rest", "filling", "draining"])]
 fn plan_one_step(bencher: Bencher<'_, '_>, case: &str) {
     let config = ControlConfig { planner_settle_ms: 0, ..ControlConfig::default() };

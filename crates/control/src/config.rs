@@ -2,7 +2,8 @@
 
 use klamm_metadata::FeatureRange;
 
-/// Settings of the active controller. All are static; dynamic settings of topics and brokers are in the image.
+/// Settings of the active controller. All are static; dynamic settings of topics and brokers are in the
+/// image.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ControlConfig {
     /// `num.partitions`: for topics created without a number of partitions. Default 1, from 1.
@@ -17,18 +18,19 @@ pub struct ControlConfig {
     pub write_caching: bool,
     /// `delete.topic.enable`. Default true.
     pub delete_topic_enable: bool,
-    /// `broker.session.timeout.ms`: time without a heartbeat after which a broker is fenced. Default 3000, from 1.
+    /// `broker.session.timeout.ms`: time without a heartbeat after which a broker is fenced. Default 3000,
+    /// from 1.
     pub session_timeout_ms: u32,
-    /// The maximum to which long pauses of a broker may raise its session timeout. Default 9000, at least the timeout
-    /// itself.
+    /// The maximum to which long pauses of a broker may raise its session timeout. Default 9000, at least the
+    /// timeout itself.
     pub session_timeout_max_ms: u32,
     /// `broker.heartbeat.interval.ms`. Default 500, from 1, below the session timeout.
     pub heartbeat_interval_ms: u32,
-    /// `klamm.broker.silence.timeout.ms`: time without a heartbeat after which a broker is fenced if another broker
-    /// reports it as unresponsive. `None` ignores such reports. Default 600.
+    /// `klamm.broker.silence.timeout.ms`: time without a heartbeat after which a broker is fenced if another
+    /// broker reports it as unresponsive. `None` ignores such reports. Default 600.
     pub silence_timeout_ms: Option<u32>,
-    /// If the time between two ticks is longer than this, the controller itself was paused, and the gap does not
-    /// count against brokers. Default 200 ms, from 1.
+    /// If the time between two ticks is longer than this, the controller itself was paused, and the gap does
+    /// not count against brokers. Default 200 ms, from 1.
     pub tick_gap_max_ms: u32,
     /// How long a broker must have been in every ISR before leaderships move back to it. Default 30,000 ms.
     pub rebalance_settle_ms: u32,

@@ -14,13 +14,14 @@ use crate::{ControlConfig, ControlResult, HasErrorCode, ReplicationControl, tier
 /// The longest value, as in Kafka.
 const VALUE_BYTES_MAX: usize = 32_767;
 
-/// Which settings exist and which values are valid. Implemented by the caller, since this crate does not know the
-/// settings.
+/// Which settings exist and which values are valid. Implemented by the caller, since this crate does not know
+/// the settings.
 pub trait ConfigSchema {
     /// Checks a value of a setting of `resource`.
     fn validate(&self, resource: &ConfigResource, key: &str, value: &str) -> Result<(), ConfigValueError>;
 
-    /// Checks rules between the settings of a resource, each of which is valid by itself. By default there are none.
+    /// Checks rules between the settings of a resource, each of which is valid by itself. By default there
+    /// are none.
     fn validate_together(
         &self,
         _resource: &ConfigResource,
@@ -29,8 +30,8 @@ pub trait ConfigSchema {
         Ok(())
     }
 
-    /// Checks the rules that depend on the cluster, or on the values that the resource has in `image`, which it may
-    /// not be in yet. By default there are none.
+    /// Checks the rules that depend on the cluster, or on the values that the resource has in `image`, which
+    /// it may not be in yet. By default there are none.
     fn validate_change(
         &self,
         _image: &klamm_metadata::MetadataImage,
@@ -40,7 +41,8 @@ pub trait ConfigSchema {
         Ok(())
     }
 
-    /// Whether the setting is a comma-separated list to which values can be added and from which they can be removed.
+    /// Whether the setting is a comma-separated list to which values can be added and from which they can be
+    /// removed.
     fn is_list(&self, resource: &ConfigResource, key: &str) -> bool;
 
     /// The default of a list setting. Additions and removals start from it if the setting has no value yet.
@@ -92,7 +94,8 @@ pub enum ConfigError {
     /// `INVALID_REQUEST`: a group or a subscription without a name.
     #[error("the resource has no name")]
     NoName,
-    /// `UNSUPPORTED_VERSION`: nodes of an earlier version may still be in the cluster, and could not read the change.
+    /// `UNSUPPORTED_VERSION`: nodes of an earlier version may still be in the cluster, and could not read the
+    /// change.
     #[error(
         "users, ACLs and quotas need metadata.version {}; raise it with `klamm cluster upgrade`",
         klamm_metadata::shown_level(METADATA_VERSION, SECURITY_LEVEL)
@@ -158,12 +161,12 @@ impl<'a> ConfigurationControl<'a> {
         Self { control, schema }
     }
 
-    /// Changes settings. Resources are independent; of each, all changes are applied or none. When the effective
-    /// `min.insync.replicas` of a partition changes, its ELR is cleared, since it was chosen under the old minimum
-    /// (KIP-966).
+    /// Changes settings. Resources are independent; of each, all changes are applied or none. When the
+    /// effective `min.insync.replicas` of a partition changes, its ELR is cleared, since it was chosen under
+    /// the old minimum (KIP-966).
     ///
-    /// If the ISR is empty, the ELR stays: without a leader no high watermark moves, and only the ELR can still
-    /// provide a leader without data loss.
+    /// If the ISR is empty, the ELR stays: without a leader no high watermark moves, and only the ELR can
+    /// still provide a leader without data loss.
     pub fn alter_configs(&self, wanted: &[AlterResource]) -> ControlResult<Vec<Result<(), ConfigError>>> {
         let mut draft = Draft::new(self.control.image);
         let mut named = BTreeSet::new();
@@ -229,7 +232,7 @@ impl<'a> ConfigurationControl<'a> {
             ConfigResource::Broker(id) => (image.cluster.broker(*id).is_some(), ConfigError::UnknownBroker),
             ConfigResource::BrokerDefault => (true, ConfigError::UnknownBroker),
             ConfigResource::Planner => {
-                (crate::planner::is_available(self.control.image), ConfigError::NoPlanner)
+                (crate::goals::is_available(self.control.image), ConfigError::NoPlanner)
             }
             _ if resource.is_about_security() && image.features.level(METADATA_VERSION) < SECURITY_LEVEL => {
                 (false, ConfigError::MetadataVersion)
@@ -298,8 +301,8 @@ fn split(list: &str) -> impl Iterator<Item = &str> {
     list.split(',').map(str::trim).filter(|item| !item.is_empty())
 }
 
-/// Writes the changed settings. ELRs that were kept under another minimum are cleared first, so that no image has the
-/// new minimum with an old ELR.
+/// Writes the changed settings. ELRs that were kept under another minimum are cleared first, so that no image
+/// has the new minimum with an old ELR.
 fn apply(draft: &mut Draft, resource: &ConfigResource, values: NewValues, config: &ControlConfig) {
     let before = draft.image().clone();
     let mut after = Draft::new(&before);

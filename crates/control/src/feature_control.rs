@@ -63,7 +63,8 @@ pub enum FeatureError {
         /// The requested level.
         level: u16,
     },
-    /// `FEATURE_UPDATE_FAILED`: the log may contain records of the higher level, which the lower one cannot read.
+    /// `FEATURE_UPDATE_FAILED`: the log may contain records of the higher level, which the lower one cannot
+    /// read.
     #[error("{METADATA_VERSION} cannot go back from {} to {}", shown_level(METADATA_VERSION, *.current), shown_level(METADATA_VERSION, *.level))]
     MetadataDowngrade {
         /// The finalized level.
@@ -93,14 +94,15 @@ pub struct FeatureControl<'a> {
 }
 
 impl<'a> FeatureControl<'a> {
-    /// Decisions on `image`, which must be the newest one. `config` lists the features that this binary supports.
+    /// Decisions on `image`, which must be the newest one. `config` lists the features that this binary
+    /// supports.
     pub fn new(image: &'a MetadataImage, config: &'a ControlConfig) -> Self {
         Self { image, config }
     }
 
-    /// The first records of a new cluster: all features at the highest level of this binary, the planner's default, and `drawn` as the
-    /// quorum id, which must never have been used. If a quorum without an id has reached level 3 of
-    /// `metadata.version`, it gets one. Otherwise there are no records.
+    /// The first records of a new cluster: all features at the highest level of this binary, the planner's
+    /// default, and `drawn` as the quorum id, which must never have been used. If a quorum without an id has
+    /// reached level 3 of `metadata.version`, it gets one. Otherwise there are no records.
     pub fn bootstrap(&self, drawn: QuorumId) -> ControlResult<()> {
         let mut level = self.image.features.level(METADATA_VERSION);
         let mut records = Vec::new();
@@ -115,7 +117,7 @@ impl<'a> FeatureControl<'a> {
                 });
             }
             if level >= PLANNER_LEVEL {
-                records.push(crate::planner::store(Wish::AutomaticByDefault));
+                records.push(crate::goals::store(Wish::AutomaticByDefault));
             }
         }
         if self.image.quorum_id.is_none() && level >= QUORUM_ID_LEVEL {

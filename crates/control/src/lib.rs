@@ -1,8 +1,8 @@
 //! The decisions of the active controller.
 //!
-//! **For:** turning a request into metadata records. Each decision takes the newest image, the brokers' liveness, the
-//! request, the time and a source of randomness, and returns a [`ControlResult`]: records to append, and the response
-//! to send once they are committed. Equal inputs give equal results, byte for byte.
+//! **For:** turning a request into metadata records. Each decision takes the newest image, the brokers'
+//! liveness, the request, the time and a source of randomness, and returns a [`ControlResult`]: records to
+//! append, and the response to send once they are committed. Equal inputs give equal results, byte for byte.
 //!
 //! **Not for:** changing an image (only `MetadataDelta::replay` does), clocks, sockets, the quorum.
 //!
@@ -24,6 +24,7 @@ mod config;
 mod configuration_control;
 mod decision;
 mod feature_control;
+mod goals;
 mod partitions;
 pub mod planner;
 mod producer_id_control;
@@ -51,10 +52,11 @@ pub use partitions::alter_partition::{
 pub use partitions::balancer::LeaderBalancer;
 pub use partitions::election::{ElectionError, ElectionKind, ElectionOutcomes};
 pub use partitions::invariants::{check_image, check_partition};
+pub use partitions::log_report::{LogReport, RecoveryKind};
 pub use partitions::offline_replicas::{OfflineReplica, OfflineReport, OfflineReportError};
 pub use partitions::placement::{Placement, PlacementError, ReplicaPlacer, UsableBroker};
 pub use partitions::reassignment::{Reassignment, ReassignmentError};
-pub use partitions::recovery::{LogReport, LogReports, LostLog, LostLogs, Recovered, RecoveryKind};
+pub use partitions::recovery::{LogReports, LostLog, LostLogs, Recovered};
 pub use partitions::replication_control::ReplicationControl;
 pub use partitions::settings::{
     DEFAULT_WRITE_CACHING, MIN_INSYNC_REPLICAS, UNCLEAN_LEADER_ELECTION_ENABLE, WRITE_CACHING,

@@ -1,13 +1,13 @@
 //! Decides which replicas move, and where to (`docs/internals/protocols/planner.md`).
 //!
-//! ```text
-//!   image (replicas, wishes) ─┐
-//!   Loads (sizes, disks) ─────┼─▶ Layout ─▶ required moves ─▶ racks ─▶ disks ─▶ counts ─▶ bytes ─▶ leaders
-//!   Presence (who is down) ───┘                └─▶ step: the moves that may begin now; forecast: all of them
-//! ```
+//! An operator states *goals*: drain a broker, change a replication factor, balance the cluster. The active
+//! controller calls [`Planner::step`] regularly. Each step builds a `Layout` of the cluster, applies the
+//! rules of `rules.rs` to it, and starts the resulting moves as ordinary reassignments. [`Planner::forecast`]
+//! applies the same rules without limits, to show all moves that are still to come.
 //!
-//! The metadata stores wishes and the moves under way, never a plan. So a new active controller needs no state of its
-//! predecessor.
+//! The inputs are the metadata image (replicas and goals), `Loads` (sizes of logs and disks) and `Presence`
+//! (how long each broker has been up or down). The metadata stores the goals and the moves under way, but
+//! never a plan, so a new active controller needs no state from its predecessor.
 
 mod counts;
 mod disks;
@@ -17,15 +17,13 @@ mod leaders;
 mod loads;
 mod pace;
 mod required;
+mod rules;
 mod situation;
 mod under_way;
 
 use std::collections::BTreeMap;
 
-use klamm_metadata::{
-    ConfigResource, METADATA_VERSION, MetadataImage, MetadataRecord, MoveReason, NodeWish, PLANNER_LEVEL,
-    PlannerMarks, Wish,
-};
+use klamm_metadata::{MetadataRecord, MoveReason, NodeWish, PlannerMarks, Wish};
 use klamm_types::{BrokerId, PartitionId, Timestamp, TopicId};
 
 use self::layout::{Layout, Progress, Slots};
@@ -33,28 +31,29 @@ use self::loads::Loads;
 use self::pace::Pace;
 use self::situation::{Presence, Situation};
 use crate::decision::draft::Draft;
+use crate::goals::{store, withdraw};
 use crate::partitions::reassignment::cancelled;
 use crate::{ControlResult, ENTRY_RECORDS_MAX, ReplicationControl, Voters};
 
 pub use self::forecast::{Forecast, NodeForecast};
-pub use self::layout::Move;
 pub use self::loads::{Latencies, LoadReport};
 pub use self::situation::Wait;
-pub use self::under_way::{Blocked, Obstacle};
+pub use self::under_way::{Blocked, Move, Obstacle};
+pub use crate::goals::is_available;
 
-/// How long a partition stays where it is after a move for its size, in milliseconds. Sizes change, so such moves could
-/// otherwise go back and forth.
+/// How long a partition stays where it is after a move for its size, in milliseconds. Sizes change, so such
+/// moves could otherwise go back and forth.
 const COOL_DOWN_MS: i64 = 3_600_000;
 
 type Key = (TopicId, PartitionId);
 
-/// What the active controller remembers for planning. All of it is in memory only.
+/// The state that the active controller keeps between steps. It is in memory only.
 #[derive(Clone, Debug, Default)]
 pub struct Planner {
     loads: Loads,
     pace: Pace,
     presence: Presence,
-    /// When partitions were moved for their size.
+    /// The time at which each partition was last moved because of its size, during its cool-down.
     cooling: BTreeMap<Key, Timestamp>,
 }
 
@@ -62,10 +61,11 @@ pub struct Planner {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Step {
     pub started: Vec<Move>,
-    /// The planner's own moves that are no longer wanted, or cannot end.
+    /// The number of the planner's own moves that were cancelled because they are no longer wanted or cannot
+    /// end.
     pub cancelled: usize,
     pub fulfilled: Vec<Wish>,
-    /// The caller removes this voter.
+    /// A voter that the caller must remove from the quorum.
     pub vote_to_remove: Option<BrokerId>,
     /// Whether the next step should follow soon.
     pub is_busy: bool,
@@ -78,13 +78,13 @@ impl Planner {
         self.pace.on_report(report, now)
     }
 
-    /// Whether `broker` has reported the sizes of all its partitions.
+    /// Whether `broker` has reported the sizes of all partitions that it leads.
     pub fn knows_load_of(&self, broker: BrokerId) -> bool {
         self.loads.disk(broker).is_some()
     }
 
-    /// Cancels moves, or else begins those for which there is room and ends the wishes that are fulfilled. `now` is
-    /// monotonic.
+    /// Cancels unwanted moves. If there are none, starts the moves that have a free slot and removes the
+    /// goals that are reached. `now` is monotonic.
     pub fn step(
         &mut self,
         control: ReplicationControl<'_>,
@@ -106,7 +106,7 @@ impl Planner {
             unpin(&mut draft, control);
         }
         if draft.records.is_empty() {
-            let progress = layout.improve(situation.may_balance() && situation.wait.is_none());
+            let progress = rules::improve(&mut layout, situation.may_balance() && situation.wait.is_none());
             step.started = layout.take_moves();
             step.started.iter().for_each(|planned| start(&mut draft, control, planned));
             end_wishes(&mut draft, &mut step, &situation, progress, voters);
@@ -116,7 +116,7 @@ impl Planner {
         ControlResult::stepwise(draft.records, step)
     }
 
-    /// Everything that the steps from now on would do, if no load changed.
+    /// Predicts all moves that the coming steps would start if no load changed.
     pub fn forecast(&self, control: ReplicationControl<'_>, now: Timestamp) -> Forecast {
         let situation = Situation::new(control, self, now);
         let mut draft = Draft::new(control.image);
@@ -125,24 +125,12 @@ impl Planner {
     }
 }
 
-/// The record that stores `wish`.
-pub(crate) fn store(wish: Wish) -> MetadataRecord {
-    MetadataRecord::ConfigChanged {
-        resource: ConfigResource::Planner,
-        key: wish.key(),
-        value: Some(wish.value()),
-    }
-}
-
-pub(crate) fn withdraw(wish: Wish) -> MetadataRecord {
-    MetadataRecord::ConfigChanged { resource: ConfigResource::Planner, key: wish.key(), value: None }
-}
-
+/// Adds the records that cancel unwanted moves to the empty `draft`, and returns their number.
 fn cancel_unwanted(draft: &mut Draft, situation: &Situation<'_>, layout: &Layout) -> usize {
     let control = situation.control;
     let unwanted = layout.under_way.iter().filter(|one| one.is_unwanted);
     for located in unwanted.filter_map(|one| control.locate_id(one.planned.topic, one.planned.partition)) {
-        // If only new replicas are in sync, the move has to go on.
+        // A move cannot be cancelled if only its new replicas are in sync.
         let target = cancelled(located.registration).ok();
         let record = target.and_then(|target| control.change_to(located, target, located.registration.marks));
         record.into_iter().for_each(|record| draft.push(record));
@@ -150,7 +138,8 @@ fn cancel_unwanted(draft: &mut Draft, situation: &Situation<'_>, layout: &Layout
     draft.records.len()
 }
 
-/// Removes some pins. Once none is left, the wish becomes an ordinary one.
+/// Removes as many pins as fit into one log entry. When none is left, the goal "unpin and balance" becomes
+/// "balance".
 fn unpin(draft: &mut Draft, control: ReplicationControl<'_>) {
     if !draft.records.is_empty() {
         return;
@@ -174,6 +163,8 @@ fn start(draft: &mut Draft, control: ReplicationControl<'_>, planned: &Move) {
     control.change_to(located, target, marks).into_iter().for_each(|record| draft.push(record));
 }
 
+/// Removes the goals that are reached. For a node that is being removed, also removes its vote and then its
+/// registration.
 fn end_wishes(
     draft: &mut Draft,
     step: &mut Step,
@@ -194,7 +185,8 @@ fn end_wishes(
             }),
             Wish::Node(id, NodeWish::Drain) => is_empty(id) && image.cluster.broker(id).is_none(),
             Wish::Node(id, _) if voters.all.contains(&id) => {
-                // A dead voter weakens the quorum, so its removal does not wait until its replicas have moved.
+                // A dead voter weakens the quorum, so its removal does not wait until its replicas have
+                // moved.
                 let is_dead = !voters.up_to_date.contains(&id) && !image.cluster.is_active(id);
                 if (is_empty(id) || is_dead) && voters.obstacle_to_removal(id).is_none() {
                     step.vote_to_remove.get_or_insert(id);
@@ -210,7 +202,8 @@ fn end_wishes(
     }
 }
 
-/// Returns whether the empty broker has no registration now. One that still runs would only register again.
+/// Unregisters an empty broker that has stopped, and returns whether it is unregistered now. A broker that
+/// still runs would only register again.
 fn unregister_if_stopped(draft: &mut Draft, situation: &Situation<'_>, broker: BrokerId) -> bool {
     let Some(registration) = situation.control.image.cluster.broker(broker) else { return true };
     let has_stopped = registration.fenced && (registration.shutting_down || situation.is_long_down(broker));
@@ -220,7 +213,7 @@ fn unregister_if_stopped(draft: &mut Draft, situation: &Situation<'_>, broker: B
     has_stopped
 }
 
-/// The name of a reason in the manual and in logs.
+/// Returns the name that the manual and the logs use for the reason of a move.
 pub fn reason_name(planned: &Move) -> &'static str {
     match planned.reason {
         None => "operator",
@@ -232,14 +225,4 @@ pub fn reason_name(planned: &Move) -> &'static str {
         Some(MoveReason::Balance) if planned.only_reorders() => "leader",
         Some(MoveReason::Balance) => "balance",
     }
-}
-
-/// Whether the metadata can store wishes and marks.
-pub fn is_available(image: &MetadataImage) -> bool {
-    image.features.level(METADATA_VERSION) >= PLANNER_LEVEL
-}
-
-/// The marks of a partition whose replicas an operator has chosen.
-pub(crate) fn pinned(image: &MetadataImage) -> PlannerMarks {
-    PlannerMarks { is_pinned: is_available(image), planned_move: None }
 }

@@ -53,8 +53,8 @@ impl<'a> ProducerIdControl<'a> {
         Self { image }
     }
 
-    /// Allocates the next block to `broker`. A repeated call gets another block; the first stays unused, which is
-    /// harmless.
+    /// Allocates the next block to `broker`. A repeated call gets another block; the first stays unused,
+    /// which is harmless.
     pub fn allocate(
         &self,
         broker: BrokerId,

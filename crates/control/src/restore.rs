@@ -1,8 +1,14 @@
-//! Recovers metadata that the quorum has lost, from the image of a broker.
+//! Recovers metadata that the quorum has lost, from the image that a broker has kept.
 //!
-//! Every broker keeps the newest image that it has applied. A quorum whose history lacks that image serves none of the
-//! broker's calls until it has adopted it. The image may still lack the last changes, so counters jump, and each
-//! partition gets its leader by comparing the logs (`election`).
+//! Every broker stores the newest image that it has applied. If the controllers come back with older disks,
+//! their history lacks that image. The broker then offers it, and the quorum serves none of the broker's
+//! calls until it has *adopted* the image, that is, merged it with its own (`merge`).
+//!
+//! Even the broker's image may lack the last changes. So epochs and producer ids jump ahead, and each
+//! partition gets its leader by a comparison of the replicas' logs (`election`).
+//!
+//! Histories are compared by their *timelines*: each active controller and each restore starts one, with a
+//! random id.
 
 mod election;
 mod from_backup;
@@ -17,8 +23,8 @@ use crate::{
 pub(crate) use election::MEMBERS_WAIT_MS;
 use merge::Merge;
 
-/// How many offsets after an adopted image stay unused. Broker epochs are offsets, and the image may lack the last
-/// registrations.
+/// How many offsets after an adopted image stay unused. Broker epochs are offsets, and the image may lack the
+/// last registrations.
 const OFFSET_GAP: i64 = 100;
 /// A new timeline skips at least this many blocks of producer ids, and at most a thousand times as many.
 const SKIPPED_BLOCKS_MIN: usize = 1_000_000;
@@ -26,24 +32,26 @@ const SKIPPED_BLOCKS_MIN: usize = 1_000_000;
 /// The result of offering an image.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Adoption {
-    /// The quorum has everything in it.
+    /// The quorum's history already includes the image.
     NotNeeded,
-    /// The log must first be filled with empty entries, until the next one has this offset.
+    /// The metadata log must first be padded with empty entries, until the next entry has this offset.
     AfterPadding(Offset),
-    /// It is adopted, and this many partitions wait for the reports of their replicas.
+    /// The image is adopted, and this many partitions wait for their replicas to report their logs.
     Adopted { leaderless: usize },
 }
 
 /// Why an image is not adopted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RestoreError {
-    /// Adopting it could truncate everything that the cluster has acknowledged since the restore.
+    /// Most brokers already serve the quorum's own history. Adopting the image could truncate everything that
+    /// they have acknowledged since the restore.
     #[error(
         "{serving} of {brokers} brokers already serve another history of the metadata; stop them and try again, \
          or run `klamm quorum recover` if they are also most of the voters"
     )]
     AnotherHistory { serving: usize, brokers: usize },
-    /// Adopting it could truncate what this leader has acknowledged since the restore, even if it has ended.
+    /// This leader has served the quorum's own history. Adopting the image could truncate what the leader has
+    /// acknowledged since the restore, even if its process has ended.
     #[error(
         "broker {leader} and its in-sync followers were started to serve another history of the metadata, and may \
          have acknowledged records in it"
@@ -71,15 +79,18 @@ pub struct RestoreControl<'a> {
 }
 
 impl<'a> RestoreControl<'a> {
-    /// Decisions on `image`, which must be the newest one. Their records are appended at `next_offset`.
+    /// Creates the decisions on `image`, which must be the newest one. Their records are appended at
+    /// `next_offset`.
     pub fn new(image: &'a MetadataImage, next_offset: Offset) -> Self {
         Self { image, next_offset }
     }
 
-    /// The first records of an active controller; `None` if `metadata.version` does not allow them.
+    /// Returns the first records of a new active controller, or `None` if `metadata.version` does not allow
+    /// them.
     ///
-    /// It cannot know whether its disk is an older copy, so it skips a random number of producer ids. That protects
-    /// producers even before a broker has returned the lost metadata, or if none has it.
+    /// The controller cannot know whether its disk is an older copy, so it skips a random number of producer
+    /// ids. No id is then given out twice, even before a broker has returned the lost metadata, or if no
+    /// broker has it.
     pub fn start_timeline(&self, randomness: &mut dyn Randomness) -> Option<ControlResult<()>> {
         let image = self.image;
         if image.features.level(METADATA_VERSION) < HISTORY_LEVEL {
@@ -93,7 +104,8 @@ impl<'a> RestoreControl<'a> {
         Some(ControlResult::atomic(records, ()))
     }
 
-    /// Adopts what the quorum lacks of `offered`, the newest image of a broker.
+    /// Merges `offered`, the newest image of a broker, into the quorum's image, unless the quorum's history
+    /// includes it.
     pub fn adopt(
         &self,
         offered: &MetadataImage,
@@ -123,6 +135,7 @@ impl<'a> RestoreControl<'a> {
         Ok(ControlResult::atomic(vec![record], Adoption::Adopted { leaderless }))
     }
 
+    /// Refuses an adoption if brokers may have acknowledged records under the quorum's own history.
     fn check_not_serving(
         &self,
         offered: &MetadataImage,
@@ -130,14 +143,15 @@ impl<'a> RestoreControl<'a> {
         config: &ControlConfig,
     ) -> Result<(), RestoreError> {
         let cluster = &self.image.cluster;
-        // The copy may list brokers as active that this controller has never heard from.
+        // An image from an old disk may list brokers as active that this controller has never heard from.
         let is_heard = |broker| liveness.applied(broker).is_some_and(|applied| applied >= Offset::ZERO);
         let serving = cluster.brokers().filter(|broker| broker.is_active() && is_heard(broker.id)).count();
         let brokers = cluster.broker_count().max(offered.cluster.broker_count());
         if serving * 2 > brokers {
             return Err(RestoreError::AnotherHistory { serving, brokers });
         }
-        // A broker epoch is the offset of a registration, so both outlast the broker's process and this controller's.
+        // A broker epoch is the offset of the broker's registration. So the image shows whether a broker ran
+        // after the histories diverged, even if the broker or the controller has restarted since.
         let diverged_at = self.image.history.diverged_at(&offered.history);
         let has_run = |broker: &BrokerId| {
             let registered = cluster.broker(*broker).zip(diverged_at);
@@ -151,12 +165,14 @@ impl<'a> RestoreControl<'a> {
             let Some(theirs) = offered.topics.partition(located.topic.id, located.partition) else {
                 continue;
             };
-            // A commit needs an ISR of running brokers that is at its minimum. From then on, these sets have no others.
+            // Records are committed only by an ISR of running brokers that has the minimum size. After that,
+            // these three sets contain only brokers that have run.
             let members = [&ours.isr[..], &ours.elr[..], &ours.last_known_elr[..]].concat();
             let Some(leader) = ours.leader.or(members.first().copied()) else { continue };
             let may_have_committed =
                 members.len() >= ours.effective_min_isr(located.min_isr) && members.iter().all(has_run);
-            // One of these may be elected after the adoption, without the records that were committed here.
+            // A candidate that is no member here could be elected after the adoption, without the records
+            // that were committed here.
             let mut candidates = theirs.isr.iter().chain(&theirs.elr).chain(&theirs.last_known_elr);
             if may_have_committed && candidates.any(|candidate| !members.contains(candidate)) {
                 return Err(RestoreError::AnotherLeader { leader });
@@ -165,7 +181,7 @@ impl<'a> RestoreControl<'a> {
         Ok(())
     }
 
-    /// The first image of a quorum that replaces the lost one of this image. It has a new id.
+    /// Returns the first image of a new quorum, with a new id, that replaces the lost quorum of this image.
     pub fn recover(&self, randomness: &mut dyn Randomness) -> Result<MetadataImage, RestoreError> {
         for broker in self.image.cluster.brokers() {
             if broker.feature(METADATA_VERSION).is_none_or(|range| range.level_max < HISTORY_LEVEL) {
@@ -186,14 +202,15 @@ fn random_id(randomness: &mut dyn Randomness) -> [u8; 16] {
     (u128::from(randomness.next_u64()) << 64 | u128::from(randomness.next_u64())).to_be_bytes()
 }
 
-/// A timeline that follows those of all `images`.
+/// Returns a new timeline whose sequence is higher than those of all `images`.
 fn next_timeline(images: &[&MetadataImage], randomness: &mut dyn Randomness) -> Timeline {
     let positions = images.iter().filter_map(|image| image.history.position());
     let sequence = positions.map(|position| position.sequence.saturating_add(1)).max().unwrap_or(0);
     Timeline { id: random_id(randomness), sequence, ..Timeline::default() }
 }
 
-/// Leaves 10^9 to 10^12 ids after `end` unused, which 2^63 ids allow millions of times.
+/// Returns the record that leaves 10^9 to 10^12 ids after `end` unused. There are enough ids to do this
+/// millions of times.
 fn skip_producer_ids(end: ProducerId, randomness: &mut dyn Randomness) -> Option<MetadataRecord> {
     let blocks = SKIPPED_BLOCKS_MIN + randomness.scaled_below(999 * SKIPPED_BLOCKS_MIN);
     let end = end.0.checked_add(i64::try_from(blocks).ok()? * i64::from(PRODUCER_ID_BLOCK))?;

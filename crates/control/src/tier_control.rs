@@ -1,7 +1,12 @@
-//! Commits of uploads to the object store, and turning tiering on and off.
+//! The controller's decisions about tiered storage: it commits uploads, and checks the settings that turn
+//! tiering on and off.
 //!
-//! An upload counts once its pointer is in the metadata log. Only the current leader can put it there, and only on
-//! top of the current pointer. That is all the fencing that the store needs.
+//! A partition's *tier pointer* names its newest segment in the object store and the range of offsets stored
+//! there. An upload counts only once its pointer is in the metadata log. Only the current leader can commit a
+//! pointer, and only as the successor of the current one, so the object store needs no fencing of its own.
+//!
+//! A pointer with `is_copy` describes a mere backup, whose records the replicas keep too. A *tombstone* marks
+//! a deleted topic whose objects still have to be deleted.
 
 use std::collections::BTreeMap;
 
@@ -19,25 +24,25 @@ use crate::{AlterPartitionError, ConfigValueError, ControlResult, HasErrorCode};
 const DELETE_ON_DISABLE: &str = "remote.log.delete.on.disable";
 const CLEANUP_POLICY: &str = "cleanup.policy";
 
-/// What one broker has changed in the object store.
+/// A broker's request to commit what it has changed in the object store.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CommitTiersRequest {
     pub broker: BrokerId,
     pub broker_epoch: BrokerEpoch,
-    /// Decided one after the other; each is accepted or rejected independently.
+    /// The proposals are decided in order, and each is accepted or rejected independently.
     pub proposals: Vec<TierProposal>,
     /// Deleted topics that have no objects left.
     pub cleared_topics: Vec<TopicId>,
 }
 
-/// The next pointer of a partition.
+/// A leader's proposal for the next pointer of its partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TierProposal {
     pub topic: TopicId,
     pub partition: PartitionId,
     pub leader_epoch: LeaderEpoch,
     pub pointer: TierPointer,
-    /// If the pointer has a new segment: the offset from which it was uploaded.
+    /// The offset at which the upload began, if the pointer names a new segment.
     pub uploaded_from: Option<Offset>,
 }
 
@@ -83,8 +88,8 @@ impl<'a> TierControl<'a> {
         Self { image }
     }
 
-    /// Commits pointers and removes tombstones. A proposal of the current pointer is accepted without a record, so a
-    /// request can be repeated.
+    /// Commits pointers and removes tombstones. A proposal of the current pointer is accepted without a
+    /// record, so a request can be repeated.
     pub fn commit(
         &self,
         request: &CommitTiersRequest,
@@ -136,7 +141,7 @@ fn check(image: &MetadataImage, broker: BrokerId, proposal: &TierProposal) -> Re
     if !is_on && (is_first || proposal.uploaded_from.is_some()) {
         return Err(TierError::Off);
     }
-    // The policy may have changed during the first upload.
+    // The topic may have become compacted during its first upload.
     let policy = image.configs.value(&ConfigResource::Topic(known.name.clone()), CLEANUP_POLICY);
     if current.is_empty() && !pointer.is_empty() && !pointer.is_copy && policy.is_some_and(is_compacted) {
         return Err(TierError::Off);
@@ -153,18 +158,21 @@ fn check(image: &MetadataImage, broker: BrokerId, proposal: &TierProposal) -> Re
     }
 }
 
+/// Checks the rules that hold between any pointer and its successor.
 fn check_succession(current: &TierPointer, next: &TierPointer) -> Result<(), TierError> {
     require(next.is_valid(), "its offsets do not fit each other")?;
     let drops_copy = current.is_copy && next.is_empty();
     require(next.start >= current.start && (next.end >= current.end || drops_copy), "an offset falls")?;
     require(next.discarded_end == current.discarded_end, "only turning tiering off discards records")?;
-    // Replicas delete tiered records, and a copy has records that they have compacted.
+    // A copy must not turn into tiered records or back: replicas delete tiered records locally, and a copy
+    // may hold records that the replicas have since compacted away.
     require(
         next.is_copy == current.is_copy || current.is_empty() || next.is_empty(),
         "its records change their kind",
     )
 }
 
+/// Checks that the new segment, which begins at `from`, belongs to this proposal and leaves no gap.
 fn check_upload(current: &TierPointer, proposal: &TierProposal, from: Offset) -> Result<(), TierError> {
     let pointer = &proposal.pointer;
     let name = pointer.newest.map(|segment| (segment.name.sequence, segment.name.leader_epoch));
@@ -184,7 +192,7 @@ fn require(holds: bool, otherwise: &'static str) -> Result<(), TierError> {
     if holds { Ok(()) } else { Err(TierError::Invalid(otherwise)) }
 }
 
-/// Checks the rules for a topic's new `settings` that depend on the image.
+/// Checks those rules for a topic's new `settings` that depend on the image.
 pub(crate) fn check_settings(
     image: &MetadataImage,
     topic: &TopicName,
@@ -220,8 +228,9 @@ pub(crate) fn check_settings(
     Ok(())
 }
 
-/// Empties the pointers of a topic that was tiered `before` and is not in `draft`. The higher sequence fences uploads
-/// that are under way, even if tiering is turned on again at once. A topic that is always copied starts a new copy.
+/// Empties the pointers of a topic that is tiered in `before` and no longer in `draft`. The new pointers have
+/// a higher sequence, which fences uploads that are under way, even if tiering is turned on again at once. A
+/// topic that is always copied starts a new copy.
 pub(crate) fn empty_if_turned_off(draft: &mut Draft, before: &MetadataImage, topic: &TopicName) {
     if !is_tiered(before, topic) || is_tiered(draft.image(), topic) {
         return;

@@ -107,7 +107,8 @@ pub enum TopicError {
     /// `INVALID_REQUEST`: both assignments and numbers are given.
     #[error("replica assignments cannot be combined with a number of partitions or a replication factor")]
     AssignedTwice,
-    /// `INVALID_REPLICA_ASSIGNMENT`: the assigned partition numbers must continue the existing ones without gaps.
+    /// `INVALID_REPLICA_ASSIGNMENT`: the assigned partition numbers must continue the existing ones without
+    /// gaps.
     #[error("assignments must be consecutive: expected partition {expected}")]
     AssignmentGap {
         /// The first missing number.
@@ -160,8 +161,8 @@ impl HasErrorCode for TopicError {
 type Outcome<T> = Result<T, TopicError>;
 
 impl ReplicationControl<'_> {
-    /// Creates topics. Each succeeds or fails independently, and all new topics appear at once. `schema` defines the
-    /// settings. For a validation-only request, the caller drops the records.
+    /// Creates topics. Each succeeds or fails independently, and all new topics appear at once. `schema`
+    /// defines the settings. For a validation-only request, the caller drops the records.
     pub fn create_topics(
         &self,
         wanted: &[NewTopic],
@@ -303,7 +304,7 @@ impl ReplicationControl<'_> {
                 return Err(TopicError::NoActiveReplica { partition });
             }
             partitions.push(PartitionRegistration {
-                marks: crate::planner::pinned(self.image),
+                marks: crate::goals::pinned(self.image),
                 ..PartitionRegistration::new(replicas, isr)
             });
         }
@@ -412,8 +413,8 @@ fn push_partitions(draft: &mut Draft, topic: TopicId, first: usize, partitions: 
 /// A random unused id whose text does not look like a command-line option.
 fn draw_topic_id(draft: &Draft, randomness: &mut dyn Randomness) -> TopicId {
     let drawn = u128::from(randomness.next_u64()) << 64 | u128::from(randomness.next_u64());
-    // If the drawn id cannot be used, a generator that visits all 2^128 values (an LCG with odd increment, after
-    // Knuth) continues from it, so that the loop ends even if the source of randomness repeats itself.
+    // If the drawn id cannot be used, a generator that visits all 2^128 values (an LCG with odd increment,
+    // after Knuth) continues from it, so that the loop ends even if the source of randomness repeats itself.
     let mut bits = drawn;
     loop {
         let id = TopicId(bits.to_be_bytes());

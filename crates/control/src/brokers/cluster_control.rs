@@ -116,7 +116,8 @@ pub enum LifecycleError {
     /// `INVALID_REQUEST`.
     #[error("{broker} is not a valid broker id")]
     BadId { broker: BrokerId },
-    /// `UNSUPPORTED_VERSION`: the cluster uses a feature at a level that the broker's binary does not support.
+    /// `UNSUPPORTED_VERSION`: the cluster uses a feature at a level that the broker's binary does not
+    /// support.
     #[error("broker {broker} does not support {feature} at level {}", klamm_metadata::shown_level(.feature, *.level))]
     UnsupportedFeature {
         broker: BrokerId,
@@ -145,8 +146,8 @@ impl HasErrorCode for LifecycleError {
 }
 
 impl<'a> ClusterControl<'a> {
-    /// Decisions on `image`, which must be the newest one, at `now` (monotonic). Their records are appended from
-    /// `next_offset` on.
+    /// Decisions on `image`, which must be the newest one, at `now` (monotonic). Their records are appended
+    /// from `next_offset` on.
     pub fn new(
         image: &'a MetadataImage,
         config: &'a ControlConfig,
@@ -156,12 +157,12 @@ impl<'a> ClusterControl<'a> {
         Self { image, config, next_offset, now }
     }
 
-    /// Registers a broker as fenced, with a new epoch. First it leaves every ISR, and also every ELR if its log may
-    /// have lost records. A repeated request of the same process gets the same epoch.
+    /// Registers a broker as fenced, with a new epoch. First it leaves every ISR, and also every ELR if its
+    /// log may have lost records. A repeated request of the same process gets the same epoch.
     ///
     /// # Errors
-    /// [`LifecycleError`]. After [`LifecycleError::Duplicate`] a retry succeeds once the other process's session has
-    /// expired.
+    /// [`LifecycleError`]. After [`LifecycleError::Duplicate`] a retry succeeds once the other process's
+    /// session has expired.
     pub fn register(
         &self,
         liveness: &mut Liveness,
@@ -173,8 +174,8 @@ impl<'a> ClusterControl<'a> {
             if previous.incarnation == request.incarnation && is_same(previous, request) {
                 return Ok(ControlResult::stepwise(Vec::new(), Registered { epoch: previous.epoch }));
             }
-            // A process holds the lock of its log directory until it exits. So if the new process has the same
-            // directory, the old one has ended, unless it is still heard: then the directory is a copy.
+            // A process holds the lock of its log directory until it exits. So if the new process has the
+            // same directory, the old one has ended, unless it is still heard: then the directory is a copy.
             let other_directory = previous.directory != request.directory;
             let living = liveness.has_session(request.broker, self.now)
                 && (other_directory || liveness.is_running(request.broker, self.now));
@@ -257,8 +258,8 @@ impl<'a> ClusterControl<'a> {
         Ok(ControlResult::stepwise(draft.records, response))
     }
 
-    /// Handles the heartbeat of a broker to which no other broker responds. It keeps the session alive, but neither
-    /// refutes a report that the broker is unresponsive nor unfences it.
+    /// Handles the heartbeat of a broker to which no other broker responds. It keeps the session alive, but
+    /// neither refutes a report that the broker is unresponsive nor unfences it.
     pub fn heartbeat_of_isolated(
         &self,
         liveness: &mut Liveness,
@@ -293,9 +294,9 @@ impl<'a> ClusterControl<'a> {
 
     /// One step of a controlled shutdown. Returns whether the broker may exit now.
     ///
-    /// Its leaderships move to other replicas where one can lead; the others stay until it exits. It may exit when no
-    /// leadership is left to move and every other active broker has applied that metadata: until then they still
-    /// direct clients to it.
+    /// Its leaderships move to other replicas where one can lead; the others stay until it exits. It may exit
+    /// when no leadership is left to move and every other active broker has applied that metadata: until then
+    /// they still direct clients to it.
     fn shut_down(
         &self,
         draft: &mut Draft,
@@ -325,8 +326,8 @@ impl<'a> ClusterControl<'a> {
         true
     }
 
-    /// Removes a broker that is shutting down from every ISR that does not need it. That moves every leadership that
-    /// another replica can take over.
+    /// Removes a broker that is shutting down from every ISR that does not need it. That moves every
+    /// leadership that another replica can take over.
     fn move_leaderships(&self, draft: &mut Draft, liveness: &Liveness, broker: BrokerId) {
         let newcomers = liveness.newcomers(self.now);
         let image = draft.image().clone();
@@ -337,9 +338,9 @@ impl<'a> ClusterControl<'a> {
         }
     }
 
-    /// Fences `broker`, which is dead, silent or requested it. It leaves every ISR, new leaders are elected, and only
-    /// then it is marked as fenced, so that no prefix of the records has a fenced member in an ISR. Does nothing if
-    /// the broker is fenced already or not registered.
+    /// Fences `broker`, which is dead, silent or requested it. It leaves every ISR, new leaders are elected,
+    /// and only then it is marked as fenced, so that no prefix of the records has a fenced member in an ISR.
+    /// Does nothing if the broker is fenced already or not registered.
     pub fn fence(&self, liveness: &Liveness, broker: BrokerId) -> ControlResult<()> {
         let mut draft = Draft::new(self.image);
         self.fence_into(&mut draft, liveness, broker);
@@ -364,8 +365,8 @@ impl<'a> ClusterControl<'a> {
         draft.push(MetadataRecord::BrokerChanged(change));
     }
 
-    /// Removes the registration of `broker`. It leaves every ISR and every ELR, since it is not expected to return,
-    /// and remains a replica of its partitions until they are reassigned.
+    /// Removes the registration of `broker`. It leaves every ISR and every ELR, since it is not expected to
+    /// return, and remains a replica of its partitions until they are reassigned.
     pub fn unregister(
         &self,
         liveness: &mut Liveness,
@@ -382,7 +383,8 @@ impl<'a> ClusterControl<'a> {
     }
 }
 
-/// The broker's report about its log, as far as it is credible. A repeated request of the same process means no loss.
+/// The broker's report about its log, as far as it is credible. A repeated request of the same process means
+/// no loss.
 fn verdict(previous: &BrokerRegistration, request: &RegisterRequest) -> RecoveryVerdict {
     let same_directory = previous.directory == request.directory;
     match request.verdict {
@@ -394,9 +396,9 @@ fn verdict(previous: &BrokerRegistration, request: &RegisterRequest) -> Recovery
     }
 }
 
-/// Whether the request repeats the current registration. This includes a process that is shutting down: it never
-/// registers again, so its request must be a delayed one, and a new epoch would differ from the one in its
-/// clean-shutdown marker.
+/// Whether the request repeats the current registration. This includes a process that is shutting down: it
+/// never registers again, so its request must be a delayed one, and a new epoch would differ from the one in
+/// its clean-shutdown marker.
 fn is_same(previous: &BrokerRegistration, request: &RegisterRequest) -> bool {
     let again = registration(request, previous.epoch);
     let BrokerRegistration { fenced, shutting_down, heard_in, .. } = *previous;

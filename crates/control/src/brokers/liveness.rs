@@ -1,7 +1,7 @@
 //! Detects dead brokers, by missed heartbeats, by closed connections and by the reports of other brokers.
 //!
-//! Safety does not depend on it: fencing is a metadata record, and epochs enforce it. A wrong detection costs one
-//! election.
+//! Safety does not depend on it: fencing is a metadata record, and epochs enforce it. A wrong detection costs
+//! one election.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -23,7 +23,8 @@ pub enum Evidence {
     PeerStreamEnded,
     /// The broker has not responded to the pings of `reporter` within the silence timeout.
     Unresponsive { reporter: BrokerId },
-    /// The broker's stream is back. A successful probe does not count: a new process may already listen on the port.
+    /// The broker's stream is back. A successful probe does not count: a new process may already listen on
+    /// the port.
     Reconnected,
 }
 
@@ -51,14 +52,15 @@ const PEER_REPORT_MS: i64 = 1_000;
 const HEARTBEAT_SLACK_MS: u32 = 100;
 /// A broker's session timeout is at least its longest recent pause times this factor.
 const PAUSE_FACTOR: i64 = 4;
-/// How long a broker counts as newly registered. A client that failed to connect before may wait up to ten seconds
-/// before it retries (librdkafka's `reconnect.backoff.max.ms`).
+/// How long a broker counts as newly registered. A client that failed to connect before may wait up to ten
+/// seconds before it retries (librdkafka's `reconnect.backoff.max.ms`).
 const NEWCOMER_MS: i64 = 15_000;
 /// How long a pause is remembered, in buckets of one minute.
 const PAUSE_MINUTES: usize = 10;
 
-/// What the active controller has observed of the brokers since it became active. The state is in memory only: a new
-/// active controller grants every broker a new session. Times are of one monotonic clock that includes suspension.
+/// What the active controller has observed of the brokers since it became active. The state is in memory
+/// only: a new active controller grants every broker a new session. Times are of one monotonic clock that
+/// includes suspension.
 #[derive(Clone, Debug)]
 pub struct Liveness {
     config: ControlConfig,
@@ -73,9 +75,11 @@ struct Session {
     /// When it registered, if this controller saw it.
     registered: Option<Timestamp>,
     last_heartbeat: Timestamp,
-    /// Whether the last heartbeat shows that the broker can be reached. False if this controller has had none yet.
+    /// Whether the last heartbeat shows that the broker can be reached. False if this controller has had none
+    /// yet.
     is_heard: bool,
-    /// The last time at which the broker was known to be cut off from this controller or from all other brokers.
+    /// The last time at which the broker was known to be cut off from this controller or from all other
+    /// brokers.
     cut_off_at: Option<Timestamp>,
     applied: Offset,
     /// The longest gap between heartbeats in each recent minute, as (minute, milliseconds).
@@ -86,8 +90,8 @@ struct Session {
     last_refusal: Option<Timestamp>,
     peer_report: Option<Timestamp>,
     dead: bool,
-    /// The metadata offset that all other active brokers must have applied before this one may exit; set during its
-    /// shutdown.
+    /// The metadata offset that all other active brokers must have applied before this one may exit; set
+    /// during its shutdown.
     shutdown_offset: Option<Offset>,
 }
 
@@ -119,7 +123,8 @@ impl Session {
         self.peer_report = None;
     }
 
-    /// Records a pause of `millis` that ended at `now`. Keeps the longest one of each of the last ten minutes.
+    /// Records a pause of `millis` that ended at `now`. Keeps the longest one of each of the last ten
+    /// minutes.
     fn note_pause(&mut self, now: Timestamp, millis: i64) {
         let minute = now.0.div_euclid(60_000);
         match self.pauses.back_mut() {
@@ -139,8 +144,8 @@ impl Session {
 }
 
 impl Liveness {
-    /// The state of a controller that becomes active at `now`: every registered, unfenced broker gets a full session.
-    /// Evidence collected before must be passed in afterwards, and counts at once.
+    /// The state of a controller that becomes active at `now`: every registered, unfenced broker gets a full
+    /// session. Evidence collected before must be passed in afterwards, and counts at once.
     pub fn take_over(image: &MetadataImage, config: &ControlConfig, now: Timestamp) -> Self {
         let unfenced = image.cluster.brokers().filter(|broker| !broker.fenced);
         let sessions = unfenced.map(|broker| (broker.id, Session::new(broker.epoch, now))).collect();
@@ -195,7 +200,8 @@ impl Liveness {
         }
     }
 
-    /// After how many milliseconds without a heartbeat a report fences a broker; `None` if reports are ignored.
+    /// After how many milliseconds without a heartbeat a report fences a broker; `None` if reports are
+    /// ignored.
     fn overdue_ms(&self) -> Option<i64> {
         let least = self.config.heartbeat_interval_ms.saturating_add(HEARTBEAT_SLACK_MS);
         self.config.silence_timeout_ms.map(|timeout| i64::from(timeout.max(least)))
@@ -231,9 +237,9 @@ impl Liveness {
                     return Suspicion::None;
                 }
             }
-            // A missing response alone may be a network problem. But if this controller and another broker both saw
-            // their streams closed, the host was still sending packets then. If it is silent now, the process has
-            // ended and its address is gone.
+            // A missing response alone may be a network problem. But if this controller and another broker
+            // both saw their streams closed, the host was still sending packets then. If it is silent now,
+            // the process has ended and its address is gone.
             Evidence::ProbeUnanswered => {
                 session.unanswered |= session.stream_ended;
                 if !session.stream_ended || !reported(session) {
@@ -245,7 +251,8 @@ impl Liveness {
                 return Suspicion::Probe { at: now };
             }
             Evidence::ProbeRefused => {
-                // Without an ended stream, a failed probe proves nothing: the broker may have closed its listener.
+                // Without an ended stream, a failed probe proves nothing: the broker may have closed its
+                // listener.
                 if !session.stream_ended {
                     return Suspicion::None;
                 }
@@ -263,8 +270,9 @@ impl Liveness {
         self.classify(image, broker, now)
     }
 
-    /// Two witnesses must agree: an unfenced broker gets no response, and this controller gets no heartbeat. The
-    /// process may still run, so its session goes on and keeps other processes from registering with its id.
+    /// Two witnesses must agree: an unfenced broker gets no response, and this controller gets no heartbeat.
+    /// The process may still run, so its session goes on and keeps other processes from registering with its
+    /// id.
     fn on_unresponsive(
         &mut self,
         image: &MetadataImage,
@@ -278,8 +286,8 @@ impl Liveness {
         if !self.is_witness(image, reporter, overdue, now) {
             return Suspicion::None;
         }
-        // A broker that receives nothing reports all others. Its word must not count against one that has merely not
-        // found this controller yet.
+        // A broker that receives nothing reports all others. Its word must not count against one that has
+        // merely not found this controller yet.
         let is_reporter_heard = self.sessions.get(&reporter).is_some_and(|reporter| reporter.is_heard);
         let is_missed =
             (!session.is_heard && is_reporter_heard) || now.millis_since(session.last_heartbeat) >= overdue;
@@ -289,8 +297,9 @@ impl Liveness {
         if is_confirmed && self.may_fence(image, broker, now) { Suspicion::Dead } else { Suspicion::None }
     }
 
-    /// Whether the reports of `reporter` are about the present. One that is or was just cut off has missed all others, and
-    /// after a cut their connections come back one by one. Of two brokers, each is cut off from all others if one fails.
+    /// Whether the reports of `reporter` are about the present. One that is or was just cut off has missed
+    /// all others, and after a cut their connections come back one by one. Of two brokers, each is cut off
+    /// from all others if one fails.
     fn is_witness(&self, image: &MetadataImage, reporter: BrokerId, overdue: i64, now: Timestamp) -> bool {
         let Some(session) = self.sessions.get(&reporter) else { return false };
         let has_third = image.cluster.brokers().filter(|broker| broker.is_active()).count() > 2;
@@ -309,14 +318,15 @@ impl Liveness {
         if !is_fenced && !self.may_fence(image, broker, now) {
             return Suspicion::TooManyDown;
         }
-        // Also if it is fenced already: this lets a new process with the same id register without waiting for the
-        // session to expire.
+        // Also if it is fenced already: this lets a new process with the same id register without waiting for
+        // the session to expire.
         self.sessions.entry(broker).and_modify(|session| session.dead = true);
         if is_fenced { Suspicion::None } else { Suspicion::Dead }
     }
 
-    /// Limits mistakes: within a second, evidence fences at most a minority of the active brokers, but always at
-    /// least one. Those that are back do not count. Returns whether `broker` may be fenced too, and counts it.
+    /// Limits mistakes: within a second, evidence fences at most a minority of the active brokers, but always
+    /// at least one. Those that are back do not count. Returns whether `broker` may be fenced too, and counts
+    /// it.
     fn may_fence(&mut self, image: &MetadataImage, broker: BrokerId, now: Timestamp) -> bool {
         let is_back = |id, at| {
             image.cluster.broker(id).is_some_and(|known| !known.fenced)
@@ -333,8 +343,9 @@ impl Liveness {
         may
     }
 
-    /// The unfenced brokers whose session has expired, in order. Call this at least every `tick_gap_max_ms`: a longer
-    /// gap means that this process was paused and could not receive heartbeats, so every session is extended by it.
+    /// The unfenced brokers whose session has expired, in order. Call this at least every `tick_gap_max_ms`:
+    /// a longer gap means that this process was paused and could not receive heartbeats, so every session is
+    /// extended by it.
     pub fn expired_sessions(&mut self, image: &MetadataImage, now: Timestamp) -> Vec<BrokerId> {
         let gap = now.millis_since(self.last_tick);
         if gap > i64::from(self.config.tick_gap_max_ms) {
@@ -357,7 +368,8 @@ impl Liveness {
         !session.dead && silence <= i64::from(self.session_timeout_ms(broker, now))
     }
 
-    /// Whether the process of `broker` is evidently running: its stream is open, and its heartbeats are on time.
+    /// Whether the process of `broker` is evidently running: its stream is open, and its heartbeats are on
+    /// time.
     pub(crate) fn is_running(&self, broker: BrokerId, now: Timestamp) -> bool {
         let overdue = 2 * i64::from(self.config.heartbeat_interval_ms) + i64::from(HEARTBEAT_SLACK_MS);
         self.sessions.get(&broker).is_some_and(|session| {
@@ -372,8 +384,8 @@ impl Liveness {
         self.sessions.iter().filter(|(_, session)| is_newcomer(session)).map(|(broker, _)| *broker).collect()
     }
 
-    /// The session timeout of `broker`: the configured one, or four times its longest pause in the last ten minutes,
-    /// up to the configured maximum.
+    /// The session timeout of `broker`: the configured one, or four times its longest pause in the last ten
+    /// minutes, up to the configured maximum.
     pub fn session_timeout_ms(&self, broker: BrokerId, now: Timestamp) -> u32 {
         let pause = self.sessions.get(&broker).map_or(0, |session| session.longest_pause(now));
         let raised = u32::try_from(pause.saturating_mul(PAUSE_FACTOR)).unwrap_or(u32::MAX);

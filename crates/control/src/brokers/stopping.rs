@@ -122,7 +122,8 @@ impl StopRequests {
         checks
     }
 
-    /// `voters` without those that are about to stop. The death of a broker shows sooner than the silence of its vote.
+    /// `voters` without those that are about to stop. The death of a broker shows sooner than the silence of
+    /// its vote.
     fn staying(&self, control: ReplicationControl<'_>, voters: &Voters, now: Timestamp) -> Voters {
         let is_leaving = |voter: BrokerId| match control.image.cluster.broker(voter) {
             Some(broker) => !broker.is_active(),
@@ -132,7 +133,8 @@ impl StopRequests {
         Voters { all: voters.all.clone(), up_to_date }
     }
 
-    /// Returns why `node` should wait. If nothing, it counts as gone from now on, so that two stops cannot race.
+    /// Returns why `node` should wait. If nothing, it counts as gone from now on, so that two stops cannot
+    /// race.
     pub fn request(
         &mut self,
         control: ReplicationControl<'_>,

@@ -2,7 +2,8 @@
 
 use klamm_metadata::{MetadataDelta, MetadataImage, MetadataRecord};
 
-/// The records decided so far and the image that results from them. Later steps of the decision use that image.
+/// The records decided so far and the image that results from them. Later steps of the decision use that
+/// image.
 pub(crate) struct Draft {
     delta: MetadataDelta,
     pub(crate) records: Vec<MetadataRecord>,

@@ -7,8 +7,8 @@ pub trait Randomness {
     /// 64 random bits.
     fn next_u64(&mut self) -> u64;
 
-    /// A random number in `0..end`, or 0 if `end` is 0. The bias is below 2^-32 for every `end` that fits into 32
-    /// bits.
+    /// A random number in `0..end`, or 0 if `end` is 0. The bias is below 2^-32 for every `end` that fits
+    /// into 32 bits.
     fn scaled_below(&mut self, end: usize) -> usize {
         let product = u128::from(self.next_u64()) * end as u128;
         (product >> 64) as usize

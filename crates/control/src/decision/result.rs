@@ -8,8 +8,8 @@ pub const ENTRY_RECORDS_MAX: usize = 1_000;
 
 /// A decision: records to append, and the response to send once they are committed and applied.
 ///
-/// A response without records must wait too: the newest entry of the image that the decision was based on may not be
-/// committed yet.
+/// A response without records must wait too: the newest entry of the image that the decision was based on may
+/// not be committed yet.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[must_use = "a decision has no effect until its records are appended"]
 pub struct ControlResult<T> {
@@ -49,8 +49,8 @@ impl<T> ControlResult<T> {
     }
 }
 
-/// The offset of the last entry of a stepwise decision with `record_count` records, whose first entry gets the offset
-/// `next_offset`. Without records, the offset before that.
+/// The offset of the last entry of a stepwise decision with `record_count` records, whose first entry gets
+/// the offset `next_offset`. Without records, the offset before that.
 pub(crate) fn last_entry_offset(next_offset: Offset, record_count: usize) -> Offset {
     let entry_count = record_count.div_ceil(ENTRY_RECORDS_MAX) as i64;
     Offset(next_offset.0.saturating_add(entry_count).saturating_sub(1))

@@ -39,8 +39,8 @@ pub struct IsrProposal {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct IsrMember {
     pub broker: BrokerId,
-    /// The broker epoch under which it fetched. If the broker has restarted since, its log may differ, so the epoch
-    /// no longer matches.
+    /// The broker epoch under which it fetched. If the broker has restarted since, its log may differ, so the
+    /// epoch no longer matches.
     pub epoch: BrokerEpoch,
 }
 
@@ -59,9 +59,9 @@ pub enum IsrResponse {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PartitionState {
     pub registration: Arc<PartitionRegistration>,
-    /// The effective `min.insync.replicas` of this decision. The leader may not know yet that it was raised, and
-    /// would advance its high watermark past replicas that remain eligible. So it uses the larger of this and its own
-    /// value until it has applied the metadata of this partition epoch.
+    /// The effective `min.insync.replicas` of this decision. The leader may not know yet that it was raised,
+    /// and would advance its high watermark past replicas that remain eligible. So it uses the larger of this
+    /// and its own value until it has applied the metadata of this partition epoch.
     pub min_insync_replicas: usize,
 }
 
@@ -156,11 +156,13 @@ impl HasErrorCode for IsrError {
 }
 
 impl ReplicationControl<'_> {
-    /// Decides on a leader's proposals. Every accepted proposal becomes a record and increases the partition epoch,
-    /// even if it proposes the current ISR: the leader recognises the result of its proposal by the epoch.
+    /// Decides on a leader's proposals. Every accepted proposal becomes a record and increases the partition
+    /// epoch, even if it proposes the current ISR: the leader recognises the result of its proposal by the
+    /// epoch.
     ///
     /// # Errors
-    /// [`AlterPartitionError`] if the sender's broker epoch is not the registered one. No proposal is decided then.
+    /// [`AlterPartitionError`] if the sender's broker epoch is not the registered one. No proposal is decided
+    /// then.
     pub fn alter_partition(
         &self,
         request: &AlterPartitionRequest,
@@ -201,7 +203,8 @@ impl ReplicationControl<'_> {
         }
     }
 
-    /// The order of the checks matters: an outdated sender must learn that first, not that its proposal is invalid.
+    /// The order of the checks matters: an outdated sender must learn that first, not that its proposal is
+    /// invalid.
     fn validate(
         &self,
         sender: BrokerId,
@@ -258,8 +261,8 @@ impl ReplicationControl<'_> {
         }
     }
 
-    /// A leader that is shutting down may still shrink the ISR to itself. No other broker that is shutting down may
-    /// be a member.
+    /// A leader that is shutting down may still shrink the ISR to itself. No other broker that is shutting
+    /// down may be a member.
     fn is_eligible(&self, member: IsrMember, leader: BrokerId) -> bool {
         let Some(registration) = self.image.cluster.broker(member.broker) else { return false };
         let active = registration.is_active() || (member.broker == leader && !registration.fenced);

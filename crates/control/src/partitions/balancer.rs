@@ -10,12 +10,13 @@ use crate::{ControlConfig, ControlResult, ReplicationControl};
 
 /// Moves leaderships back to preferred leaders (`auto.leader.rebalance.enable`), a limited number per second.
 ///
-/// A broker must have been in the ISR of all its partitions for a while first: moving leaderships to a broker that
-/// still loads its coordinators disturbs consumers (KAFKA-20075). The state is in memory only; a new active
-/// controller starts without it.
+/// A broker must have been in the ISR of all its partitions for a while first: moving leaderships to a broker
+/// that still loads its coordinators disturbs consumers (KAFKA-20075). The state is in memory only; a new
+/// active controller starts without it.
 #[derive(Clone, Debug, Default)]
 pub struct LeaderBalancer {
-    /// Since when each active broker has been in the ISR of all its partitions, as far as this controller has seen.
+    /// Since when each active broker has been in the ISR of all its partitions, as far as this controller has
+    /// seen.
     whole_since: BTreeMap<BrokerId, Timestamp>,
     last_run: Option<Timestamp>,
 }
@@ -25,8 +26,8 @@ impl LeaderBalancer {
         Self::default()
     }
 
-    /// Moves as many leaderships as the time since the last call allows, at most those of one second. `now` is
-    /// monotonic.
+    /// Moves as many leaderships as the time since the last call allows, at most those of one second. `now`
+    /// is monotonic.
     pub fn tick(
         &mut self,
         control: &ReplicationControl<'_>,

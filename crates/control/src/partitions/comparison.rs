@@ -1,13 +1,15 @@
 //! Elects a leader for a partition whose available eligible replicas have all restarted after a crash.
 //!
-//! Damage to the newest records of such a replica looks like a torn write, so it may lack acknowledged records without
-//! knowing. The other replicas would drop them if it led. So the brokers report their logs, and the election waits
-//! until a majority of the replicas are eligible and have reported, or all have reported, or the wait has lasted too long.
-//! The wait does not begin while fewer replicas have reported than `acks=all` needs: a leader could acknowledge nothing.
+//! Damage to the newest records of such a replica looks like a torn write, so it may lack acknowledged
+//! records without knowing. The other replicas would drop them if it led. So the brokers report their logs,
+//! and the election waits until a majority of the replicas are eligible and have reported, or all have
+//! reported, or the wait has lasted too long. The wait does not begin while fewer replicas have reported than
+//! `acks=all` needs: a leader could acknowledge nothing.
 //!
-//! Eligible replicas agree on everything committed, so the longest log of the newest epoch among them has all committed
-//! records that any of them has. With `min.insync.replicas=1` only one replica is eligible, although others may have been
-//! in sync until the crash. Such a replica leads if its log continues that one. The election is clean in both cases.
+//! Eligible replicas agree on everything committed, so the longest log of the newest epoch among them has all
+//! committed records that any of them has. With `min.insync.replicas=1` only one replica is eligible,
+//! although others may have been in sync until the crash. Such a replica leads if its log continues that one.
+//! The election is clean in both cases.
 
 use std::collections::BTreeMap;
 
@@ -52,8 +54,8 @@ impl ComparedLog {
         (self.report.last_epoch, self.report.log_end_offset)
     }
 
-    /// Whether it has all records of `other`, and more. A newer epoch alone does not show that: a later leader may have
-    /// committed records of an older one.
+    /// Whether it has all records of `other`, and more. A newer epoch alone does not show that: a later
+    /// leader may have committed records of an older one.
     fn continues(&self, other: &Self) -> bool {
         let end = other.report.log_end_offset;
         let last = Offset(end.0 - 1);
@@ -100,8 +102,8 @@ impl ReplicationControl<'_> {
         Some((ControlResult::atomic(vec![record], leader), kind))
     }
 
-    /// Whether the report of `broker` is worth waiting for. One that was stopped in order and is not eligible had left
-    /// the ISR before the crash.
+    /// Whether the report of `broker` is worth waiting for. One that was stopped in order and is not eligible
+    /// had left the ISR before the crash.
     fn is_awaited(&self, broker: BrokerId, located: Located<'_>) -> bool {
         let was_stopped = self.image.cluster.broker(broker).is_some_and(|known| known.shutting_down);
         self.is_registered_replica(broker, located)

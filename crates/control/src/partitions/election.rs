@@ -1,4 +1,5 @@
-//! Preferred and unclean elections on request. Elections after fencing or ISR changes are part of those decisions.
+//! Preferred and unclean elections on request. Elections after fencing or ISR changes are part of those
+//! decisions.
 
 use klamm_metadata::MetadataRecord;
 use klamm_types::{BrokerId, ErrorCode, PartitionId, TopicName, TopicPartition};
@@ -24,7 +25,8 @@ pub enum ElectionError {
     /// `UNKNOWN_TOPIC_OR_PARTITION`.
     #[error("the partition does not exist")]
     UnknownPartition,
-    /// `ELECTION_NOT_NEEDED`: the preferred replica leads already, or, for an unclean election, any replica does.
+    /// `ELECTION_NOT_NEEDED`: the preferred replica leads already, or, for an unclean election, any replica
+    /// does.
     #[error("broker {leader} is already the leader")]
     NotNeeded { leader: BrokerId },
     /// `PREFERRED_LEADER_NOT_AVAILABLE`: the preferred replica is fenced, shutting down or not in sync.
@@ -135,8 +137,8 @@ impl ReplicationControl<'_> {
     }
 
     /// Elects a leader for every partition without one, cleanly or not as its topic allows. Called by a timer
-    /// (`unclean.leader.election.interval.ms`) and when unclean elections become allowed. Returns how many partitions
-    /// got a leader.
+    /// (`unclean.leader.election.interval.ms`) and when unclean elections become allowed. Returns how many
+    /// partitions got a leader.
     pub fn elect_leaderless(&self) -> ControlResult<usize> {
         let records = self.elect_where(|_| true);
         let elected = |record: &&MetadataRecord| match record {

@@ -5,7 +5,8 @@ use klamm_metadata::{MetadataImage, PartitionRegistration};
 use crate::ControlConfig;
 use crate::partitions::settings::min_insync_replicas;
 
-/// Asserts `valid-replica-sets` and `last-known-elr-kept` on one partition, given `min.insync.replicas` as configured.
+/// Asserts `valid-replica-sets` and `last-known-elr-kept` on one partition, given `min.insync.replicas` as
+/// configured.
 ///
 /// # Panics
 /// If one is violated: the decision was wrong and must not reach the log.
@@ -24,9 +25,9 @@ pub fn check_partition(partition: &PartitionRegistration, min_isr: usize) {
     assert!(!forgotten, "last-known-elr-kept: no replica is left to recover from: {partition:?}");
 }
 
-/// Asserts `valid-replica-sets` and `last-known-elr-kept` on a whole image, and what needs more than one partition: no
-/// ISR has a fenced or unregistered broker or an offline replica, and every leader is allowed to lead. For tests and
-/// the simulation, after every step.
+/// Asserts `valid-replica-sets` and `last-known-elr-kept` on a whole image, and what needs more than one
+/// partition: no ISR has a fenced or unregistered broker or an offline replica, and every leader is allowed
+/// to lead. For tests and the simulation, after every step.
 ///
 /// # Panics
 /// If one is violated.

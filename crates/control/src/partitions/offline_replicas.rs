@@ -1,7 +1,8 @@
 //! Replicas that a broker in service cannot serve: those of a log directory that has failed or is missing.
 //!
-//! Such a replica is treated like one on a fenced broker: it leaves the ISR, another leader is elected, and it may
-//! neither lead nor join the ISR until the broker registers again. The broker's other replicas are not affected.
+//! Such a replica is treated like one on a fenced broker: it leaves the ISR, another leader is elected, and
+//! it may neither lead nor join the ISR until the broker registers again. The broker's other replicas are not
+//! affected.
 
 use std::collections::BTreeSet;
 
@@ -17,12 +18,12 @@ use crate::{ControlResult, HasErrorCode, ReplicationControl};
 pub struct OfflineReport {
     pub broker: BrokerId,
     pub epoch: BrokerEpoch,
-    /// Replicas whose log has failed. Those already marked, and partitions of which the broker has no replica, are
-    /// ignored.
+    /// Replicas whose log has failed. Those already marked, and partitions of which the broker has no
+    /// replica, are ignored.
     pub replicas: Vec<OfflineReplica>,
-    /// Replicas whose disk is full, hung or slow, so that they cannot keep up. Leadership moves to another replica in sync, and
-    /// a follower leaves the ISR so that producers do not wait for it. They remain replicas and join again once
-    /// caught up.
+    /// Replicas whose disk is full, hung or slow, so that they cannot keep up. Leadership moves to another
+    /// replica in sync, and a follower leaves the ISR so that producers do not wait for it. They remain
+    /// replicas and join again once caught up.
     pub full: Vec<OfflineReplica>,
 }
 
@@ -31,8 +32,9 @@ pub struct OfflineReport {
 pub struct OfflineReplica {
     pub topic: TopicId,
     pub partition: PartitionId,
-    /// The leader epoch that the broker knows. If it is not the current one, the replica is ignored, since it may
-    /// have been removed and added again since. The broker reports it again once it knows the current epoch.
+    /// The leader epoch that the broker knows. If it is not the current one, the replica is ignored, since it
+    /// may have been removed and added again since. The broker reports it again once it knows the current
+    /// epoch.
     pub leader_epoch: LeaderEpoch,
 }
 
@@ -46,8 +48,8 @@ pub enum OfflineReportError {
         /// The epoch in the report.
         epoch: BrokerEpoch,
     },
-    /// `UNSUPPORTED_VERSION`: some nodes do not support offline replicas yet. The broker requests to be fenced
-    /// instead.
+    /// `UNSUPPORTED_VERSION`: some nodes do not support offline replicas yet. The broker requests to be
+    /// fenced instead.
     #[error("{METADATA_VERSION} is {level}, but offline replicas need level {OFFLINE_REPLICAS_LEVEL}")]
     UnsupportedLevel {
         /// The finalized level.
@@ -65,10 +67,10 @@ impl HasErrorCode for OfflineReportError {
 }
 
 impl ReplicationControl<'_> {
-    /// Marks replicas that cannot be served. Each first leaves its ISR, and another leader is elected if it led, so
-    /// that no prefix of the records has a marked member in an ISR. A leader whose disk is full hands over if another
-    /// replica can lead, a follower whose disk is full leaves the ISR, and neither is marked. `newcomers` are elected
-    /// last. Returns how many replicas are newly marked.
+    /// Marks replicas that cannot be served. Each first leaves its ISR, and another leader is elected if it
+    /// led, so that no prefix of the records has a marked member in an ISR. A leader whose disk is full hands
+    /// over if another replica can lead, a follower whose disk is full leaves the ISR, and neither is marked.
+    /// `newcomers` are elected last. Returns how many replicas are newly marked.
     ///
     /// # Errors
     /// [`OfflineReportError`]; nothing changes then.
@@ -95,8 +97,8 @@ impl ReplicationControl<'_> {
             }
             marked.insert((replica.topic, replica.partition));
         }
-        // A disk may fail after it was full. One change per partition is enough, and two in one decision would
-        // conflict.
+        // A disk may fail after it was full. One change per partition is enough, and two in one decision
+        // would conflict.
         let is_marked = |replica: &&OfflineReplica| marked.contains(&(replica.topic, replica.partition));
         for replica in full.iter().filter(|replica| !is_marked(replica)).collect::<BTreeSet<_>>() {
             let located = self.locate_replica(broker, replica);
@@ -120,9 +122,9 @@ impl ReplicationControl<'_> {
     ) -> Option<MetadataRecord> {
         match located.registration.leader? {
             leader if leader == broker => self.handed_over(located, broker, newcomers),
-            // Otherwise producers with `acks=all` would wait for its disk. If fewer than the minimum would remain,
-            // keep it: no producer could write, the high watermark would not move, and the replica, which has
-            // everything below it, would rejoin at once.
+            // Otherwise producers with `acks=all` would wait for its disk. If fewer than the minimum would
+            // remain, keep it: no producer could write, the high watermark would not move, and the replica,
+            // which has everything below it, would rejoin at once.
             _ if located.registration.isr.contains(&broker)
                 && located.registration.isr.len()
                     > located.registration.effective_min_isr(located.min_isr) =>

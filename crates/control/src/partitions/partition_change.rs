@@ -21,17 +21,18 @@ pub(crate) enum Election {
     Compared(BrokerId),
 }
 
-/// Computes one change of one partition: completes a reassignment if possible, elects a leader, updates the eligible
-/// leader replicas (ELR, KIP-966) and increases the epochs. `m` is the effective `min.insync.replicas`:
+/// Computes one change of one partition: completes a reassignment if possible, elects a leader, updates the
+/// eligible leader replicas (ELR, KIP-966) and increases the epochs. `m` is the effective
+/// `min.insync.replicas`:
 ///
 /// ```text
 ///   |ISR| >= m        ELR = last known ELR = {}
 ///   |ISR| <  m        ELR            = (old ISR + old ELR) - ISR - those that may have lost something
 ///                     last known ELR = (old ISR + old ELR + old last known ELR) - ISR - ELR
 /// ```
-/// While `|ISR| < m`, the leader does not advance its high watermark, so former members of the ISR still have all
-/// committed records. Together the sets therefore keep at least `m` members, whatever fails, until the ISR is large
-/// enough again (`last-known-elr-kept`).
+/// While `|ISR| < m`, the leader does not advance its high watermark, so former members of the ISR still have
+/// all committed records. Together the sets therefore keep at least `m` members, whatever fails, until the
+/// ISR is large enough again (`last-known-elr-kept`).
 pub(crate) struct PartitionChangeBuilder<'a> {
     pub(crate) topic: TopicId,
     pub(crate) partition: PartitionId,
@@ -45,17 +46,18 @@ pub(crate) struct PartitionChangeBuilder<'a> {
     pub(crate) lossy: Option<BrokerId>,
     /// A broker that has restarted after a crash. If it stays eligible, it is unverified.
     pub(crate) crashed: Option<BrokerId>,
-    /// A proposal was accepted: write the record and increase the partition epoch even if nothing else changes. The
-    /// leader recognises the result of its proposal by the epoch alone.
+    /// A proposal was accepted: write the record and increase the partition epoch even if nothing else
+    /// changes. The leader recognises the result of its proposal by the epoch alone.
     pub(crate) always: bool,
     /// Whether unclean elections are recorded: from `metadata.version` 2 on.
     pub(crate) remembers_unclean: bool,
-    /// Whether some leader epochs are [reserved](next_leader_epoch): from the level on that allows restoring a copy.
+    /// Whether some leader epochs are [reserved](next_leader_epoch): from the level on that allows restoring
+    /// a copy.
     pub(crate) reserves_epochs: bool,
     /// `min.insync.replicas` changed: clear the ELR, which was chosen under the old minimum (KIP-966).
     pub(crate) forget_elr: bool,
-    /// Brokers that serve already, but that clients may not reach for a moment. They are elected only if no other
-    /// replica can lead.
+    /// Brokers that serve already, but that clients may not reach for a moment. They are elected only if no
+    /// other replica can lead.
     pub(crate) newcomers: &'a [BrokerId],
     /// Replicas that are offline, whatever the state of their brokers.
     pub(crate) offline: Vec<BrokerId>,
@@ -82,8 +84,8 @@ impl PartitionChangeBuilder<'_> {
         Some(MetadataRecord::PartitionChanged(change))
     }
 
-    /// A reassignment is complete when all added replicas are in sync and the ISR without the removed ones is large
-    /// enough for writes. So the replication factor never falls below its target in between.
+    /// A reassignment is complete when all added replicas are in sync and the ISR without the removed ones is
+    /// large enough for writes. So the replication factor never falls below its target in between.
     fn maybe_complete_reassignment(&mut self) {
         let target = &mut self.target;
         if !target.is_reassigning() {
@@ -148,8 +150,8 @@ impl PartitionChangeBuilder<'_> {
         !self.offline.contains(&broker)
     }
 
-    /// If the ISR is empty, a member of the ELR may lead, and becomes the ISR. An unverified one waits for the
-    /// comparison of the logs, unless even an incomplete replica may lead.
+    /// If the ISR is empty, a member of the ELR may lead, and becomes the ISR. An unverified one waits for
+    /// the comparison of the logs, unless even an incomplete replica may lead.
     fn elect_eligible_replica(&mut self) {
         let mut eligible = self.eligible_replicas();
         eligible.retain(|broker| self.may_be_elected(*broker));
@@ -163,15 +165,16 @@ impl PartitionChangeBuilder<'_> {
         self.old.unverified_elr.contains(&broker) || self.crashed == Some(broker)
     }
 
-    /// The replicas that have all committed records: members of the ISR or the ELR that have lost nothing. In replica
-    /// order.
+    /// The replicas that have all committed records: members of the ISR or the ELR that have lost nothing. In
+    /// replica order.
     fn eligible_replicas(&self) -> Vec<BrokerId> {
         let complete = |broker: &BrokerId| self.old.isr.contains(broker) || self.old.elr.contains(broker);
         let kept = |broker: &BrokerId| complete(broker) && Some(*broker) != self.lossy;
         self.target.replicas.iter().copied().filter(kept).collect()
     }
 
-    /// Prefers one of the last known replicas. The log of the elected replica then defines the partition's content.
+    /// Prefers one of the last known replicas. The log of the elected replica then defines the partition's
+    /// content.
     fn elect_uncleanly(&mut self) -> bool {
         let remembered = |broker: &BrokerId| {
             self.old.last_known_elr.contains(broker)
@@ -219,7 +222,8 @@ impl PartitionChangeBuilder<'_> {
         self.target.elr = elr;
     }
 
-    /// Increases the epochs (`epochs-only-grow`). `None` if nothing else would change and no proposal requires it.
+    /// Increases the epochs (`epochs-only-grow`). `None` if nothing else would change and no proposal
+    /// requires it.
     pub(crate) fn count_epochs(&mut self) -> Option<()> {
         let (old, target) = (self.old, &mut self.target);
         target.leader_epoch = old.leader_epoch;
@@ -244,10 +248,12 @@ impl PartitionChangeBuilder<'_> {
     }
 }
 
-/// The epoch after `old`. A leader whose ISR is below its minimum, `alone`, gets one that is reserved for its broker id.
+/// The epoch after `old`. A leader whose ISR is below its minimum, `alone`, gets one that is reserved for its
+/// broker id.
 ///
-/// A controller that runs from an older copy of its disk may elect such a leader, which then takes `acks=1` writes.
-/// If another broker had led in the same epoch in the lost history, replication could not tell their records apart.
+/// A controller that runs from an older copy of its disk may elect such a leader, which then takes `acks=1`
+/// writes. If another broker had led in the same epoch in the lost history, replication could not tell their
+/// records apart.
 fn next_leader_epoch(old: LeaderEpoch, alone: Option<BrokerId>) -> Option<LeaderEpoch> {
     let half = EPOCH_BLOCK / 2;
     let next = old.next()?.0;

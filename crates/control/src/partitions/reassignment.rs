@@ -5,8 +5,8 @@
 //!           4 and 5 catch up and join the ISR, and enough of the ISR remains without 1 and 2
 //!           --> replicas [3,4,5]
 //! ```
-//! Replicas are removed only in the last step, so the replication factor never falls below the smaller of the old and
-//! the new one.
+//! Replicas are removed only in the last step, so the replication factor never falls below the smaller of the
+//! old and the new one.
 
 use std::collections::BTreeSet;
 
@@ -68,7 +68,8 @@ impl HasErrorCode for ReassignmentError {
 }
 
 impl ReplicationControl<'_> {
-    /// Starts, changes or cancels reassignments. Each partition succeeds or fails independently, and is pinned then.
+    /// Starts, changes or cancels reassignments. Each partition succeeds or fails independently, and is
+    /// pinned then.
     pub fn alter_reassignments(
         &self,
         wanted: &[Reassignment],
@@ -101,7 +102,7 @@ impl ReplicationControl<'_> {
         trial
             .records
             .into_iter()
-            .chain(control.change_to(located, target, crate::planner::pinned(&image)))
+            .chain(control.change_to(located, target, crate::goals::pinned(&image)))
             .for_each(|record| draft.push(record));
         Ok(())
     }
@@ -154,7 +155,7 @@ fn end_drains(draft: &mut Draft, brokers: &[BrokerId]) {
         if draft.image().topics.load(broker).replicas == 0
             && draft.image().wishes().any(|known| known == wish)
         {
-            draft.push(crate::planner::withdraw(wish));
+            draft.push(crate::goals::withdraw(wish));
         }
     }
 }

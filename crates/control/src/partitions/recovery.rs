@@ -1,11 +1,12 @@
 //! Balanced recovery (KIP-966): elects a leader for a *lost* partition, whose ISR and ELR are both empty.
 //!
-//! Each broker that has a replica of the partition repeatedly reports how far its log reaches. Once all needed reports
-//! are there, the replica with the longest log of the newest epoch becomes leader. The controller waits without a limit
-//! for the replicas of the last known ELR, and for 30 seconds for other replicas whose brokers may still be starting.
+//! Each broker that has a replica of the partition repeatedly reports how far its log reaches. Once all
+//! needed reports are there, the replica with the longest log of the newest epoch becomes leader. The
+//! controller waits without a limit for the replicas of the last known ELR, and for 30 seconds for other
+//! replicas whose brokers may still be starting.
 //!
-//! Acknowledged records may be lost. Kafka elects the last known leader without checking its log, which may be empty
-//! while another replica still has nearly everything.
+//! Acknowledged records may be lost. Kafka elects the last known leader without checking its log, which may
+//! be empty while another replica still has nearly everything.
 //!
 //! The same reports decide which replica leads if the eligible ones have crashed (`comparison`).
 
@@ -19,6 +20,7 @@ use klamm_types::{
 
 use crate::partitions::comparison::ComparedLogs;
 use crate::partitions::election::ElectionError;
+use crate::partitions::log_report::{LogReport, RecoveryKind};
 use crate::partitions::partition_change::Election;
 use crate::partitions::replication_control::{LeaderEligibility, Located};
 use crate::restore::MEMBERS_WAIT_MS;
@@ -27,20 +29,8 @@ use crate::{ControlResult, LifecycleError, ReplicationControl};
 /// How long to wait for replicas on inactive brokers that are not in the last known ELR, in milliseconds.
 const OTHER_REPLICAS_WAIT_MS: i64 = 30_000;
 
-/// A broker's report about its log of a partition.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct LogReport {
-    /// The partition's leader epoch at the time of the report. In a later one, the log may have changed.
-    pub leader_epoch: LeaderEpoch,
-    /// The broker's epoch at the time of the report. After a restart, the broker must report again.
-    pub broker_epoch: BrokerEpoch,
-    /// The newest leader epoch in the log; [`LeaderEpoch::NONE`] if it has none.
-    pub last_epoch: LeaderEpoch,
-    pub log_end_offset: Offset,
-}
-
-/// The reports about the logs of partitions without a leader. They are only kept in memory, since brokers repeat them
-/// until there is one.
+/// The reports about the logs of partitions without a leader. They are only kept in memory, since brokers
+/// repeat them until there is one.
 #[derive(Clone, Default, Debug)]
 pub struct LogReports(BTreeMap<(TopicId, PartitionId), PartitionLogReports>);
 
@@ -54,13 +44,14 @@ struct PartitionLogReports {
     compared: ComparedLogs,
 }
 
-/// A broker's report about its logs of partitions that [need reports](PartitionRegistration::needs_log_reports).
+/// A broker's report about its logs of partitions that [need
+/// reports](PartitionRegistration::needs_log_reports).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LostLogs {
     pub broker: BrokerId,
     pub epoch: BrokerEpoch,
-    /// Entries are ignored if the broker has no replica of the partition, if the partition needs no reports, or if they
-    /// are of another leader epoch.
+    /// Entries are ignored if the broker has no replica of the partition, if the partition needs no reports,
+    /// or if they are of another leader epoch.
     pub logs: Vec<LostLog>,
 }
 
@@ -88,22 +79,9 @@ pub struct Recovered {
     pub kind: RecoveryKind,
 }
 
-/// Why the logs had to decide which replica leads.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum RecoveryKind {
-    /// All complete replicas were lost.
-    Lost,
-    /// The metadata was restored.
-    Restored,
-    /// The eligible replicas had crashed, and enough logs were compared.
-    Compared,
-    /// The eligible replicas had crashed, and others did not report in time.
-    TimedOut,
-}
-
 impl ReplicationControl<'_> {
-    /// Adds a broker's report to `reports` at the monotonic time `now`, and elects a leader for each partition whose
-    /// needed reports are all there. Returns these partitions.
+    /// Adds a broker's report to `reports` at the monotonic time `now`, and elects a leader for each
+    /// partition whose needed reports are all there. Returns these partitions.
     ///
     /// # Errors
     /// [`LifecycleError::StaleEpoch`] and [`LifecycleError::NotRegistered`]; nothing changes then.
@@ -174,13 +152,13 @@ impl ReplicationControl<'_> {
         Some((self.recover_partition(name, &received.by_broker, wait_for_all).ok()?, kind))
     }
 
-    /// Elects the replica with the longest log of the newest epoch, and returns its broker. Needs the reports of all
-    /// replicas in the last known ELR and of all others on active brokers; if `wait_for_all`, also of those on brokers
-    /// that are registered but not active.
+    /// Elects the replica with the longest log of the newest epoch, and returns its broker. Needs the reports
+    /// of all replicas in the last known ELR and of all others on active brokers; if `wait_for_all`, also of
+    /// those on brokers that are registered but not active.
     ///
     /// # Errors
-    /// [`ElectionError::EligibleNotAvailable`] while a needed report is missing or from an earlier epoch; the other
-    /// variants if the partition does not exist or is not lost.
+    /// [`ElectionError::EligibleNotAvailable`] while a needed report is missing or from an earlier epoch; the
+    /// other variants if the partition does not exist or is not lost.
     pub fn recover_partition(
         &self,
         wanted: &TopicPartition,
@@ -229,34 +207,6 @@ impl ReplicationControl<'_> {
             }
         }
         best.map(|(_, leader)| leader)
-    }
-
-    /// Whether the broker is registered, active or not, and has not reported its replica as offline.
-    pub(super) fn is_registered_replica(&self, broker: BrokerId, located: Located<'_>) -> bool {
-        let offline = self.image.offline.contains(broker, located.topic.id, located.partition);
-        !offline && self.image.cluster.broker(broker).is_some()
-    }
-
-    /// Whether the broker is active and has not reported its replica as offline.
-    fn is_active_replica(&self, broker: BrokerId, located: Located<'_>) -> bool {
-        self.is_registered_replica(broker, located) && self.image.cluster.is_active(broker)
-    }
-
-    /// The report of `broker`, if it is active, its replica is online, and the report is of its current registration
-    /// and the current leader epoch.
-    pub(crate) fn current_report(
-        &self,
-        broker: BrokerId,
-        located: Located<'_>,
-        reports: &BTreeMap<BrokerId, LogReport>,
-    ) -> Option<LogReport> {
-        reports.get(&broker).copied().filter(|report| self.is_current(broker, located, report))
-    }
-
-    pub(super) fn is_current(&self, broker: BrokerId, located: Located<'_>, report: &LogReport) -> bool {
-        self.is_active_replica(broker, located)
-            && self.image.cluster.broker(broker).is_some_and(|known| known.epoch == report.broker_epoch)
-            && report.leader_epoch == located.registration.leader_epoch
     }
 }
 

@@ -15,8 +15,8 @@ use crate::partitions::settings::{min_insync_replicas, unclean_election_enabled,
 
 /// Decisions about topics and partitions, on one image.
 ///
-/// Its methods are in one file per operation: creation and deletion in `topics`, ISR changes in `alter_partition`,
-/// elections in `election`, reassignment in `reassignment`.
+/// Its methods are in one file per operation: creation and deletion in `topics`, ISR changes in
+/// `alter_partition`, elections in `election`, reassignment in `reassignment`.
 #[derive(Clone, Copy, Debug)]
 pub struct ReplicationControl<'a> {
     pub(crate) image: &'a MetadataImage,
@@ -43,8 +43,8 @@ pub(crate) struct LeaderEligibility<'a> {
 pub(crate) enum Loss {
     Nothing,
     /// The end of its logs, in a crash. It stays eligible, but is unverified. Topics with `write.caching` had
-    /// acknowledged unflushed records, so there it stays only if no other replica is complete: with that setting, losing
-    /// the last records is better than having no leader.
+    /// acknowledged unflushed records, so there it stays only if no other replica is complete: with that
+    /// setting, losing the last records is better than having no leader.
     Tail,
     Anything,
 }
@@ -79,7 +79,8 @@ impl<'a> ReplicationControl<'a> {
     ) -> PartitionChangeBuilder<'b> {
         let Located { topic, partition, registration, min_isr } = located;
         let is_offline = |broker: &BrokerId| self.image.offline.contains(*broker, topic.id, partition);
-        // After a restore no replica is lost, so the first one that returns must not replace the complete ones.
+        // After a restore no replica is lost, so the first one that returns must not replace the complete
+        // ones.
         let unclean = unclean_election_enabled(self.image, self.config, &topic.name)
             && !registration.is_restored_without_leader();
         PartitionChangeBuilder {
@@ -102,8 +103,8 @@ impl<'a> ReplicationControl<'a> {
         }
     }
 
-    /// Removes `broker` from every ISR and, if it may have lost records, from every ELR, and elects new leaders;
-    /// `newcomers` last.
+    /// Removes `broker` from every ISR and, if it may have lost records, from every ELR, and elects new
+    /// leaders; `newcomers` last.
     pub(crate) fn remove_from_isr(
         draft: &mut Draft,
         config: &ControlConfig,
@@ -113,7 +114,8 @@ impl<'a> ReplicationControl<'a> {
     ) {
         let image = draft.image().clone();
         let control = ReplicationControl::new(&image, config);
-        // Many records take several entries. Until its record, a partition that the broker leads serves no client at all.
+        // Many records take several entries. Until its record, a partition that the broker leads serves no
+        // client at all.
         let is_led = |located: &Located<'_>| located.registration.leader == Some(broker);
         let others = control.partitions().filter(|located| !is_led(located));
         for located in control.partitions().filter(is_led).chain(others) {
@@ -127,7 +129,8 @@ impl<'a> ReplicationControl<'a> {
         }
     }
 
-    /// Removes `broker` from one ISR and, depending on `loss`, from the ELR, and elects a new leader; `newcomers` last.
+    /// Removes `broker` from one ISR and, depending on `loss`, from the ELR, and elects a new leader;
+    /// `newcomers` last.
     pub(crate) fn without_member(
         self,
         located: Located<'_>,
@@ -157,8 +160,8 @@ impl<'a> ReplicationControl<'a> {
         builder.build()
     }
 
-    /// Removes `broker` from one ISR although it could still lead, and elects a new leader, `newcomers` last. `None`
-    /// if no other replica can lead.
+    /// Removes `broker` from one ISR although it could still lead, and elects a new leader, `newcomers` last.
+    /// `None` if no other replica can lead.
     pub(crate) fn handed_over(
         self,
         located: Located<'_>,
@@ -180,7 +183,8 @@ impl<'a> ReplicationControl<'a> {
         })
     }
 
-    /// Elects a leader for every partition without one that has a replica on `broker`, which has just become active.
+    /// Elects a leader for every partition without one that has a replica on `broker`, which has just become
+    /// active.
     pub(crate) fn elect_for_newcomer(draft: &mut Draft, config: &ControlConfig, broker: BrokerId) {
         let image = draft.image().clone();
         let control = ReplicationControl::new(&image, config);

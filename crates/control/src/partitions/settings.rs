@@ -17,14 +17,15 @@ pub const WRITE_CACHING: &str = "write.caching";
 /// The broker setting with the default of `write.caching`.
 pub const DEFAULT_WRITE_CACHING: &str = "klamm.write.caching";
 
-/// The value of `key` for `topic`: its own, else the dynamic default of all brokers; `None` means the static default.
+/// The value of `key` for `topic`: its own, else the dynamic default of all brokers; `None` means the static
+/// default.
 fn value<'a>(image: &'a MetadataImage, topic: &TopicName, key: &str) -> Option<&'a str> {
     let own = image.configs.value(&ConfigResource::Topic(topic.clone()), key);
     own.or_else(|| image.configs.value(&ConfigResource::BrokerDefault, key))
 }
 
-/// `min.insync.replicas` of `topic`, at least 1, not limited to the number of replicas. Validation accepts only
-/// numbers; for anything else the static default applies.
+/// `min.insync.replicas` of `topic`, at least 1, not limited to the number of replicas. Validation accepts
+/// only numbers; for anything else the static default applies.
 pub(crate) fn min_insync_replicas(image: &MetadataImage, config: &ControlConfig, topic: &TopicName) -> usize {
     let own = value(image, topic, MIN_INSYNC_REPLICAS).and_then(|text| text.trim().parse::<u16>().ok());
     usize::from(own.unwrap_or(config.min_insync_replicas).max(1))

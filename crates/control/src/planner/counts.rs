@@ -1,4 +1,5 @@
-//! Gives all brokers equal numbers of replicas: first of each topic, so that no broker runs hot, and then in all.
+//! The planner's rules that give all brokers equal numbers of replicas: first of each topic, so that a busy
+//! topic does not overload one broker, and then of all topics together.
 
 use std::cmp::Reverse;
 use std::ops::Range;
@@ -23,8 +24,9 @@ pub(super) fn level_totals(layout: &mut Layout) -> Progress {
     level(layout, 0..layout.partitions.len(), None)
 }
 
-/// Moves replicas among `partitions` from the fullest node to the emptiest, until they differ by one at most. If the
-/// best move has to wait, no other is taken instead: it would have to be corrected later.
+/// Moves replicas of `partitions` from the node with the most to the node with the fewest, until the counts
+/// differ by one at most. Only the replicas of `topic` count, if it is given. If the best move has to wait,
+/// no other is taken in its place, because that one would have to be corrected later.
 fn level(layout: &mut Layout, partitions: Range<usize>, topic: Option<usize>) -> Progress {
     let count = |layout: &Layout, node: usize| {
         topic.map_or(layout.nodes[node].replicas, |topic| layout.topic_count(topic, node))
@@ -62,17 +64,21 @@ fn level(layout: &mut Layout, partitions: Range<usize>, topic: Option<usize>) ->
 }
 
 enum Found {
+    /// This partition can move now.
     Ready(usize),
-    /// Only partitions that are moving or not in sync could go.
+    /// The only suitable partitions are moving or not in sync.
     Later,
 }
 
-/// The partitions that could leave each node, and how far they have been searched for each other node.
+/// The partitions that could leave each node. It remembers where each search stopped, so that no list is
+/// searched twice for the same target.
 struct Candidates {
     by_node: Vec<Vec<usize>>,
-    /// For each pair of nodes: the next position in the list of the first, and whether one before it can go later.
+    /// For each source and target node: the next position in the source's list, and whether a partition
+    /// before that position could move later.
     cursors: Vec<(usize, bool)>,
-    /// For each node and rack: the first position of a partition that may go to the rack. Saves a search for each of its nodes.
+    /// For each source node and rack: the position of the first partition that may move to the rack. This
+    /// saves repeating the search for each node of the rack.
     rack_starts: Vec<Option<usize>>,
 }
 
@@ -80,12 +86,13 @@ impl Candidates {
     fn new(layout: &Layout, partitions: Range<usize>) -> Self {
         let nodes = layout.nodes.len();
         let mut by_node = vec![Vec::new(); nodes];
-        for index in partitions.filter(|index| !layout.partitions[*index].stays) {
+        for index in partitions.filter(|index| !layout.partitions[*index].is_fixed) {
             layout.partitions[index].replicas.iter().for_each(|node| by_node[*node].push(index));
         }
         Self { by_node, cursors: vec![(0, false); nodes * nodes], rack_starts: vec![None; nodes * nodes] }
     }
 
+    /// Finds a partition whose replica can move from the node `from` to the node `to`.
     fn find(&mut self, layout: &Layout, from: usize, to: usize) -> Option<Found> {
         let list = &self.by_node[from];
         let rack = layout.nodes[to].rack;
@@ -102,7 +109,7 @@ impl Candidates {
                 && layout.topic_count(partition.topic, from) > layout.topic_count(partition.topic, to)
                 && keeps_racks(index)
                 && may_balance_onto(&layout.nodes[from], &layout.nodes[to], partition.bytes());
-            if may_go && partition.condition == Condition::Whole {
+            if may_go && partition.condition == Condition::InSync {
                 return Some(Found::Ready(index));
             }
             *has_later |= may_go;

@@ -1,6 +1,8 @@
-//! The cluster as it will be when the moves under way have ended, in a form that is cheap to change.
+//! The planner's working copy of the cluster, as it will be when the moves under way have ended.
 //!
-//! Nodes, racks, topics and partitions are named by their indexes.
+//! The rules read the counts and sizes here and call `Layout::try_start`, which updates them at once, so each
+//! move takes the earlier ones into account. To keep that cheap, nodes, racks, topics and partitions are
+//! identified by indexes, not by ids.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -8,39 +10,20 @@ use std::ops::Range;
 use klamm_metadata::{MoveReason, TopicImage};
 use klamm_types::{BrokerId, PartitionId, TopicId};
 
+use super::Key;
 use super::situation::Situation;
-use super::under_way::{Blocked, UnderWay, copied_bytes};
-use super::{Key, counts, disks, leaders, required};
+use super::under_way::{Blocked, Move, UnderWay, copied_bytes};
 use crate::partitions::replication_control::Located;
 use crate::partitions::settings::min_insync_replicas;
 
-/// The moves into a broker may weigh this much together, and so may those out of it.
+/// The highest total weight of the moves into one broker, and also of the moves out of it. A move that fits
+/// within these limits *has a slot*.
 const WEIGHT_PER_BROKER: u32 = 256;
-/// A move weighs one for each MiB, up to this. So four large partitions move at a time, or many small ones.
+/// A move weighs one for each MiB, up to this limit. So a broker copies four large partitions at a time, or
+/// many small ones.
 const WEIGHT_MAX: u32 = 64;
 /// The most moves that one step begins.
 const MOVES_PER_STEP: usize = 1_000;
-
-/// One change of the replicas of a partition.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Move {
-    pub topic: TopicId,
-    pub partition: PartitionId,
-    pub from: Vec<BrokerId>,
-    pub to: Vec<BrokerId>,
-    /// `None` for an operator's reassignment.
-    pub reason: Option<MoveReason>,
-    /// For all new replicas together.
-    pub bytes: u64,
-    pub copied_bytes: u64,
-}
-
-impl Move {
-    /// Whether it changes only the preferred leader.
-    pub fn only_reorders(&self) -> bool {
-        self.from.len() == self.to.len() && self.to.iter().all(|broker| self.from.contains(broker))
-    }
-}
 
 /// Whether the number of moves at a time is limited. A forecast has no limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -49,6 +32,7 @@ pub(super) enum Slots {
     Unlimited,
 }
 
+/// The result of applying a rule.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Progress {
     /// No move improves anything.
@@ -60,20 +44,24 @@ pub(super) enum Progress {
 #[derive(Clone, Debug)]
 pub(super) struct Node {
     pub(super) id: BrokerId,
-    /// Brokers without a rack share one.
+    /// The index of the rack. All brokers without a rack count as one rack.
     pub(super) rack: usize,
     pub(super) is_active: bool,
-    /// It is active and takes new replicas.
+    /// Whether the broker is active and may get new replicas.
     pub(super) is_target: bool,
+    /// Why the broker must lose its replicas, if it must.
     pub(super) leaving: Option<MoveReason>,
+    /// The node that an operator has named to take over this node's replicas.
     pub(super) replacement: Option<usize>,
-    /// 0 if unknown.
+    /// The size of the node's disks in bytes, or 0 if it is unknown.
     pub(super) capacity: u64,
-    /// Of its disks, by anything.
+    /// Bytes used on the node's disks, including other programs' files.
     pub(super) used: u64,
     pub(super) log_bytes: u64,
     pub(super) replicas: u32,
+    /// The number of partitions whose preferred leader is this node.
     pub(super) preferred: u32,
+    /// The total weights of the moves into and out of the node.
     incoming: u32,
     outgoing: u32,
 }
@@ -81,7 +69,7 @@ pub(super) struct Node {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Condition {
     /// All replicas are in sync.
-    Whole,
+    InSync,
     Degraded,
     Leaderless,
     Moving,
@@ -96,9 +84,11 @@ pub(super) struct Partition {
     pub(super) lagging: Vec<usize>,
     bytes: Option<u64>,
     pub(super) condition: Condition,
-    /// It moves only if it must: it is pinned, or has fewer replicas than `min.insync.replicas`. One more replica raises
-    /// the effective minimum of the latter, so `acks=all` fails while it is copied.
-    pub(super) stays: bool,
+    /// Whether balancing leaves the partition alone, because it is pinned or has fewer replicas than
+    /// `min.insync.replicas`. In the second case an added replica would raise the effective minimum, so
+    /// `acks=all` would fail during the copy.
+    pub(super) is_fixed: bool,
+    /// Whether the partition was recently moved because of its size.
     pub(super) is_cooling: bool,
 }
 
@@ -123,18 +113,19 @@ pub(super) struct Topic {
 
 #[derive(Clone, Debug)]
 pub(super) struct Layout {
-    /// By id.
+    /// The nodes, sorted by broker id.
     pub(super) nodes: Vec<Node>,
     pub(super) topics: Vec<Topic>,
     pub(super) partitions: Vec<Partition>,
     /// The nodes that take new replicas.
     pub(super) targets: Vec<usize>,
-    /// The replicas of each topic on each node.
+    /// The number of replicas of each topic on each node, in one row per topic.
     topic_counts: Vec<u32>,
     pub(super) slots: Slots,
     pub(super) under_way: Vec<UnderWay>,
     pub(super) blocked: Vec<Blocked>,
     pub(super) moved_for_size: Vec<Key>,
+    /// The moves that rules have started on this layout.
     moves: Vec<Move>,
 }
 
@@ -160,7 +151,7 @@ impl Layout {
 
     fn add_topic(&mut self, situation: &Situation<'_>, topic: &std::sync::Arc<TopicImage>) {
         let min_isr = min_insync_replicas(situation.control.image, situation.control.config, &topic.name);
-        let sizes = situation.memory.loads.sizes(topic.id);
+        let sizes = situation.planner.loads.sizes(topic.id);
         let first = self.partitions.len();
         for (index, (id, known)) in topic.partitions().enumerate() {
             let staying = || known.replicas.iter().filter(|broker| !known.removing.contains(broker));
@@ -170,19 +161,19 @@ impl Layout {
                 _ if known.is_reassigning() => Condition::Moving,
                 None => Condition::Leaderless,
                 Some(_) if known.isr.len() < known.replicas.len() => Condition::Degraded,
-                Some(_) => Condition::Whole,
+                Some(_) => Condition::InSync,
             };
             let lagging =
                 staying().filter(|broker| condition == Condition::Degraded && !known.isr.contains(broker));
             self.partitions.push(Partition {
                 topic: self.topics.len(),
                 id,
-                stays: (known.marks.is_pinned && !situation.unpins) || replicas.len() < min_isr,
+                is_fixed: (known.marks.is_pinned && !situation.unpins) || replicas.len() < min_isr,
                 replicas,
                 lagging: lagging.map(|broker| self.index_of(*broker)).collect(),
                 bytes: sizes.get(index).copied().flatten(),
                 condition,
-                is_cooling: situation.memory.cooling.contains_key(&(topic.id, id)),
+                is_cooling: situation.planner.cooling.contains_key(&(topic.id, id)),
             });
             self.count(first + index, 1);
             if condition == Condition::Moving {
@@ -197,7 +188,8 @@ impl Layout {
         self.topics.push(Topic { id: topic.id, partitions: first..self.partitions.len(), wished_factor });
     }
 
-    /// A move that is blocked takes no slot, so that it holds up no other.
+    /// Accounts for a reassignment that is under way. A blocked move takes no slot, so that it delays no
+    /// other move.
     fn add_under_way(&mut self, situation: &Situation<'_>, located: Located<'_>, partition: usize) {
         let bytes = self.partitions[partition].bytes();
         let under_way = UnderWay::new(situation, located, bytes);
@@ -235,24 +227,6 @@ impl Layout {
         }
     }
 
-    /// Begins moves, the most urgent first. Each rule is applied only when those before it have nothing left to do, and
-    /// worsens nothing that they care about. So the moves come to an end.
-    pub(super) fn improve(&mut self, may_balance: bool) -> Progress {
-        let optional: [fn(&mut Self) -> Progress; 6] = [
-            required::spread_over_racks,
-            disks::relieve,
-            counts::level_topics,
-            counts::level_totals,
-            disks::level_bytes,
-            leaders::level,
-        ];
-        let is_done = required::begin(self) == Progress::Balanced
-            && may_balance
-            && optional.into_iter().all(|rule| rule(self) == Progress::Balanced)
-            && !self.is_moving();
-        if is_done { Progress::Balanced } else { Progress::Pending }
-    }
-
     /// Whether the planner has moves under way.
     pub(super) fn is_moving(&self) -> bool {
         !self.moves.is_empty() || self.under_way.iter().any(|one| one.planned.reason.is_some())
@@ -262,19 +236,20 @@ impl Layout {
         self.topic_counts[topic * self.nodes.len() + node]
     }
 
-    /// How many of `replicas` are in `rack`, without the one on `except`.
+    /// Counts the `replicas` that are in `rack`, apart from the one on the node `except`.
     pub(super) fn in_rack(&self, replicas: &[usize], rack: usize, except: usize) -> usize {
         replicas.iter().filter(|node| **node != except && self.nodes[**node].rack == rack).count()
     }
 
-    /// Whether the replica on `from` can go to `rack` without sharing a rack with more of the others than now.
+    /// Whether the replica on `from` can move to `rack` without sharing a rack with more of the partition's
+    /// other replicas than it does now.
     pub(super) fn keeps_racks(&self, partition: usize, from: usize, rack: usize) -> bool {
         let replicas = &self.partitions[partition].replicas;
         let own = self.nodes[from].rack;
         own == rack || self.in_rack(replicas, rack, from) <= self.in_rack(replicas, own, from)
     }
 
-    /// The replicas of a partition with `to` in the place of `from`.
+    /// Returns the replicas of a partition with `to` in the place of `from`.
     pub(super) fn replaced(&self, partition: usize, from: usize, to: usize) -> Vec<usize> {
         self.partitions[partition]
             .replicas
@@ -297,7 +272,8 @@ impl Layout {
                 && removed.all(|node| fits(node.outgoing) || node.leaving == Some(MoveReason::Rebuild)))
     }
 
-    /// Begins a move if there is a slot for it, and returns whether there was.
+    /// Starts moving the partition `index` to the replicas `to` if the move has a slot. Returns whether it
+    /// started.
     pub(super) fn try_start(&mut self, index: usize, to: Vec<usize>, reason: MoveReason) -> bool {
         if !self.has_slot(index, &to) {
             return false;
@@ -336,8 +312,8 @@ impl Layout {
         true
     }
 
-    /// Keeps a partition from being moved for its size again.
-    pub(super) fn cool(&mut self, partition: usize) {
+    /// Keeps a partition from being moved because of its size again soon.
+    pub(super) fn start_cool_down(&mut self, partition: usize) {
         self.partitions[partition].is_cooling = true;
         self.moved_for_size.push(self.key(partition));
     }
@@ -355,7 +331,7 @@ impl Layout {
         std::mem::take(&mut self.moves)
     }
 
-    /// Assumes that all moves have ended.
+    /// Changes the layout as if all moves had ended, for the next round of a forecast.
     pub(super) fn end_moves(&mut self) {
         self.under_way.clear();
         self.blocked.clear();
@@ -364,12 +340,13 @@ impl Layout {
         {
             partition.lagging.retain(|node| partition.replicas.contains(node));
             partition.condition =
-                if partition.lagging.is_empty() { Condition::Whole } else { Condition::Degraded };
+                if partition.lagging.is_empty() { Condition::InSync } else { Condition::Degraded };
         }
     }
 }
 
-/// The registered brokers, and those that only have replicas or are named as a replacement.
+/// Returns the registered brokers, and also unregistered ones that have replicas or are named as a
+/// replacement.
 fn nodes(situation: &Situation<'_>) -> Vec<Node> {
     let image = situation.control.image;
     let registered = image.cluster.brokers().map(|broker| broker.id);
@@ -380,7 +357,7 @@ fn nodes(situation: &Situation<'_>) -> Vec<Node> {
     let rack_of = |id: BrokerId| image.cluster.broker(id).and_then(|broker| broker.rack.as_deref());
     let racks: BTreeSet<_> = ids.iter().map(|id| rack_of(*id)).collect();
     let node = |&id: &BrokerId| {
-        let disk = situation.memory.loads.disk(id).unwrap_or_default();
+        let disk = situation.planner.loads.disk(id).unwrap_or_default();
         Node {
             id,
             rack: racks.range(..rack_of(id)).count(),

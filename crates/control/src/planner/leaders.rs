@@ -1,5 +1,5 @@
-//! Gives all brokers equal numbers of preferred leaders. This only reorders replicas; the
-//! [`LeaderBalancer`](crate::LeaderBalancer) then moves the leaderships.
+//! The planner's rule that makes each broker the preferred leader of equally many partitions. It only
+//! reorders replicas; the [`LeaderBalancer`](crate::LeaderBalancer) then moves the leaderships.
 
 use std::cmp::Reverse;
 use std::collections::VecDeque;
@@ -8,7 +8,8 @@ use klamm_metadata::MoveReason;
 
 use super::layout::{Condition, Layout, Progress};
 
-/// For each pair of nodes, the partitions that prefer the first and have a replica on the second.
+/// For each pair of nodes, the partitions whose preferred leader is the first node and that have a replica on
+/// the second.
 struct Handovers {
     nodes: usize,
     partitions: Vec<Vec<usize>>,
@@ -19,7 +20,7 @@ impl Handovers {
         let nodes = layout.nodes.len();
         let mut partitions = vec![Vec::new(); nodes * nodes];
         for (index, partition) in
-            layout.partitions.iter().enumerate().filter(|(_, partition)| !partition.stays)
+            layout.partitions.iter().enumerate().filter(|(_, partition)| !partition.is_fixed)
         {
             if let Some((first, others)) = partition.replicas.split_first() {
                 others.iter().for_each(|other| partitions[first * nodes + other].push(index));
@@ -30,12 +31,13 @@ impl Handovers {
 
     fn next(&mut self, layout: &Layout, from: usize, to: usize) -> Option<usize> {
         let list = &mut self.partitions[from * self.nodes + to];
-        while list.pop_if(|index| layout.partitions[*index].condition != Condition::Whole).is_some() {}
+        while list.pop_if(|index| layout.partitions[*index].condition != Condition::InSync).is_some() {}
         list.last().copied()
     }
 
-    /// The shortest chain of handovers from `source` to a node with at least two fewer, as partitions and their new
-    /// leaders. The nodes in between keep their counts. A direct handover is not always possible.
+    /// Finds the shortest chain of handovers from `source` to a node that is the preferred leader of at least
+    /// two partitions fewer. Returns each partition of the chain with its new leader. A chain is needed when
+    /// the two nodes share no partition; the nodes in between keep their counts.
     fn chain(
         &mut self,
         layout: &Layout,

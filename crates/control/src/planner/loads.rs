@@ -1,4 +1,4 @@
-//! The sizes of logs and disks, as brokers report them.
+//! Keeps the sizes of logs and disks that brokers report to the active controller, for the planner's rules.
 
 use std::collections::BTreeMap;
 
@@ -7,32 +7,32 @@ use klamm_types::{BrokerId, PartitionId, Timestamp, TopicId};
 
 use super::Key;
 
-/// How long a broker's rate of copying counts, in milliseconds. It reports every second while replicas move.
+/// How long a broker's reported copy rate stays valid. Brokers report every second while replicas move.
 const RATE_LIFETIME_MS: i64 = 3_000;
 
-/// How long the Produce requests of some time took.
+/// A histogram of the durations of Produce requests.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Latencies {
     /// The number of requests in each bucket, the fastest first.
     pub counts: Vec<u64>,
-    /// Of all together.
+    /// The sum of the durations of all requests.
     pub micros: u64,
 }
 
-/// One report of a broker.
+/// A broker's periodic report about its disks, logs and latencies.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LoadReport {
     pub broker: BrokerId,
-    /// 0 if unknown.
+    /// The size of the broker's disks, or 0 if it is unknown.
     pub capacity_bytes: u64,
     pub free_bytes: u64,
-    /// Whether `sizes` has every partition that it leads.
+    /// Whether `sizes` includes every partition that the broker leads.
     pub is_complete: bool,
-    /// The logs that it leads, and those that moves add to it.
+    /// The sizes of the logs that the broker leads, and of those that it is copying for moves.
     pub sizes: Vec<(TopicId, PartitionId, u64)>,
-    /// The time since its last report, which the fields below are about.
+    /// The time since the broker's last report. The fields below cover this time.
     pub window_ms: u32,
-    /// What it has fetched for moves.
+    /// The bytes that the broker has fetched for moves.
     pub copied_bytes: u64,
     pub latencies: Latencies,
 }
@@ -49,20 +49,21 @@ pub(super) struct Disk {
     pub(super) free: u64,
 }
 
-/// The log of a replica that a move adds.
+/// How much of a partition a new replica has copied, and when that last changed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Copy {
+pub(super) struct CopyProgress {
     pub(super) bytes: u64,
     pub(super) changed_at: Timestamp,
 }
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Loads {
-    /// Only of brokers that have sent a complete report.
+    /// The disks of the brokers that have sent a complete report.
     disks: BTreeMap<BrokerId, Disk>,
-    /// The size of each partition on its leader, by number.
+    /// The size of each partition on its leader, indexed by the partition's number.
     sizes: BTreeMap<TopicId, Vec<Option<u64>>>,
-    copies: BTreeMap<(Key, BrokerId), Copy>,
+    copies: BTreeMap<(Key, BrokerId), CopyProgress>,
+    /// Each broker's copy rate in bytes a second, and when the broker reported it.
     rates: BTreeMap<BrokerId, (u64, Timestamp)>,
 }
 
@@ -76,7 +77,7 @@ impl Loads {
         for &(topic, partition, bytes) in &report.sizes {
             let Some(known) = image.topics.partition(topic, partition) else { continue };
             if known.adding.contains(&broker) {
-                let new = Copy { bytes, changed_at: now };
+                let new = CopyProgress { bytes, changed_at: now };
                 let copy = self.copies.entry(((topic, partition), broker)).or_insert(new);
                 if copy.bytes != bytes {
                     *copy = new;
@@ -90,6 +91,7 @@ impl Loads {
         }
     }
 
+    /// Forgets the brokers, topics and moves that `image` no longer has.
     pub(super) fn forget_gone(&mut self, image: &MetadataImage) {
         self.disks.retain(|broker, _| image.cluster.broker(*broker).is_some());
         self.rates.retain(|broker, _| image.cluster.broker(*broker).is_some());
@@ -107,11 +109,11 @@ impl Loads {
         self.sizes.get(&topic).map_or(&[], Vec::as_slice)
     }
 
-    pub(super) fn copy(&self, key: Key, broker: BrokerId) -> Option<Copy> {
+    pub(super) fn copy(&self, key: Key, broker: BrokerId) -> Option<CopyProgress> {
         self.copies.get(&(key, broker)).copied()
     }
 
-    /// How fast all brokers together copy.
+    /// Returns how fast all brokers together are copying.
     pub(super) fn bytes_per_second(&self, now: Timestamp) -> u64 {
         let recent = self.rates.values().filter(|(_, at)| now.millis_since(*at) <= RATE_LIFETIME_MS);
         recent.fold(0, |sum, (rate, _)| sum.saturating_add(*rate))

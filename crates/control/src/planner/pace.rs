@@ -1,8 +1,9 @@
-//! How fast moves may copy: as fast as they can without slowing producers down.
+//! Chooses how fast moves may copy: as fast as possible without slowing producers down.
 //!
-//! Every broker reports how long its Produce requests take. While nothing is copied, that is its *baseline*. During
-//! moves, one rate applies to every target. It falls while the requests of one broker, or of all together, are much slower
-//! than their baseline, and rises otherwise.
+//! Every broker reports how long its Produce requests take. The latencies while nothing is copied are the
+//! broker's *baseline*. During moves, one rate limit applies to every target broker. The rate falls while the
+//! requests of one broker, or of all brokers together, are much slower than their baseline. Otherwise it
+//! rises.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -10,16 +11,16 @@ use klamm_types::{BrokerId, Timestamp};
 
 use super::{Latencies, LoadReport};
 
-/// The rate in bytes a second at which moves begin, and the lowest one.
+/// The rate in bytes a second at which moves start.
 const RATE_FIRST: u64 = 8 << 20;
 const RATE_MIN: u64 = 4 << 20;
 /// The rate changes at most once in this time, so that each change shows in the reports before the next one.
 const CHANGE_GAP_MS: i64 = 1_500;
-/// After this long without copying, the moves are over.
+/// The moves count as finished when no broker has copied anything for this long.
 const QUIET_AFTER_MS: i64 = 3_000;
-/// A report with fewer requests says too little.
+/// The latencies of a report with fewer requests are ignored.
 const REQUESTS_MIN: u64 = 10;
-/// Fewer additional slow requests happen by chance: one slow sync delays several.
+/// Fewer additional slow requests than this can be chance, since one slow sync delays several.
 const SLOW_REQUESTS_MIN: u64 = 4;
 const BASELINE_REPORTS: usize = 16;
 
@@ -28,12 +29,14 @@ pub(super) struct Pace {
     rate: u64,
     changed_at: Timestamp,
     copied_at: Option<Timestamp>,
-    /// Until producers have suffered once, the rate doubles.
+    /// Whether the rate has been lowered once. Until then it doubles, and afterwards it grows by an eighth.
     has_backed_off: bool,
-    /// What the reports since the last change have shown.
+    /// Each broker's latencies since the last change of the rate.
     strains: BTreeMap<BrokerId, Strain>,
+    /// Whether a broker has copied at half the rate or more. A limit that is not reached is not raised.
     is_rate_used: bool,
-    /// Whether the strain was high at the last change. A single time can be a hiccup of a disk.
+    /// Whether the strain was high at the last change. The rate falls only the second time in a row, since a
+    /// disk may stall once for other reasons.
     was_strained: bool,
     baselines: BTreeMap<BrokerId, Baseline>,
 }
@@ -54,7 +57,7 @@ impl Default for Pace {
 }
 
 impl Pace {
-    /// Returns the rate from now on.
+    /// Takes a broker's report, and returns the rate that applies from now on.
     pub(super) fn on_report(&mut self, report: &LoadReport, now: Timestamp) -> u64 {
         if report.copied_bytes > 0 {
             self.copied_at = Some(now);
@@ -64,7 +67,7 @@ impl Pace {
         if count_from(&report.latencies, 0) >= REQUESTS_MIN {
             let baseline = self.baselines.entry(report.broker).or_default();
             match baseline.latencies() {
-                // At the lowest rate, moves are not the cause: the load itself has changed.
+                // At the lowest rate the moves cannot be the cause, so the report goes into the baseline.
                 Some(baseline) if !is_quiet && self.rate > RATE_MIN => {
                     let strain = self.strains.entry(report.broker).or_default();
                     *strain = strain.plus(&Strain::new(&report.latencies, &baseline));
@@ -98,13 +101,13 @@ impl Pace {
     }
 }
 
-/// Requests during moves, beside what the baseline predicts for as many.
+/// The latencies of requests during moves, and what the baseline predicts for the same number of requests.
 #[derive(Clone, Copy, Debug, Default)]
 struct Strain {
     requests: u64,
-    /// Those in buckets beyond that of the baseline's p99.
+    /// The number of requests in buckets beyond the one that holds the baseline's p99.
     slow: u64,
-    /// A report usually has less than one.
+    /// The number of slow requests that the baseline predicts, in hundredths because it is usually below one.
     usual_slow_hundredths: u64,
     micros: u64,
     usual_micros: u64,
@@ -140,19 +143,21 @@ impl Strain {
         }
     }
 
-    /// Whether the p99 or the mean has about doubled. The more requests are usually slow, the nearer is the p99 to the
-    /// end of its bucket, and the more may pass that end.
+    /// Whether the p99 or the mean has about doubled. The allowance grows with the usual number of slow
+    /// requests: the higher that is, the nearer the p99 lies to the end of its bucket, and the more requests
+    /// a small delay pushes past that end.
     fn is_high(&self) -> bool {
         let more_slow = self.slow.saturating_sub(self.usual_slow_hundredths.saturating_mul(3) / 100);
         more_slow >= SLOW_REQUESTS_MIN.max(self.requests / 100) || self.micros / 2 > self.usual_micros
     }
 }
 
+/// Counts the requests in `bucket` and in all slower buckets.
 fn count_from(latencies: &Latencies, bucket: usize) -> u64 {
     latencies.counts.iter().skip(bucket).fold(0, |sum, count| sum.saturating_add(*count))
 }
 
-/// A broker's last reports without moves. A single one has too few requests to show their tail.
+/// A broker's last reports from times without moves. A single report has too few requests to show the p99.
 #[derive(Clone, Debug, Default)]
 struct Baseline(VecDeque<Latencies>);
 
@@ -162,7 +167,8 @@ impl Baseline {
         self.0.truncate(BASELINE_REPORTS);
     }
 
-    /// Their sum, without those whose mean is half as high again as the lowest: a hiccup would allow any harm.
+    /// Sums the reports, except those whose mean is more than 1.5 times the lowest. One stall in the baseline
+    /// would otherwise make any slowdown look normal.
     fn latencies(&self) -> Option<Latencies> {
         let mean = |latencies: &Latencies| latencies.micros / count_from(latencies, 0).max(1);
         let lowest = self.0.iter().map(mean).min()?;
@@ -194,7 +200,8 @@ mod tests {
         }
     }
 
-    /// A broker that copies at the allowed rate for `seconds`, with the latency that `micros_at` gives for a rate.
+    /// Simulates a broker that copies at the allowed rate for `seconds`, with the latency that `micros_at`
+    /// gives for a rate.
     fn run(
         pace: &mut Pace,
         seconds: std::ops::Range<i64>,

@@ -1,4 +1,5 @@
-//! The moves that single partitions need: off brokers that leave, to another replication factor, and out of shared racks.
+//! The planner's rules that look at one partition at a time: they move replicas off brokers that leave,
+//! change the replication factor, and separate replicas that share a rack.
 
 use std::cmp::Reverse;
 
@@ -8,12 +9,13 @@ use super::disks::{added_overflow, has_room};
 use super::layout::{Condition, Layout, Progress};
 use super::under_way::{Blocked, Obstacle};
 
-/// A step looks no further once this many moves have found no slot.
+/// A rule stops searching once this many of its moves have found no slot.
 const QUEUED_MAX: usize = 2_000;
-/// Stands for no node.
-const NONE: usize = usize::MAX;
+/// An index that matches no node.
+const NO_NODE: usize = usize::MAX;
 
-/// Begins the moves that wishes and dead brokers need. Partitions that are blocked leave the result balanced.
+/// Starts the moves that goals and dead brokers require. A blocked partition does not make the result
+/// `Pending`, so it does not hold up the later rules.
 pub(super) fn begin(layout: &mut Layout) -> Progress {
     let has_leaving = layout.nodes.iter().any(|node| node.leaving.is_some() && node.replicas > 0);
     let mut progress = Progress::Balanced;
@@ -54,8 +56,9 @@ fn block(layout: &mut Layout, index: usize, obstacle: Obstacle) {
     layout.blocked.push(Blocked { topic, partition, leaving, obstacle });
 }
 
-/// The next replicas of a partition, or why it cannot come closer to `factor` replicas on brokers that stay. All leaving
-/// replicas are replaced in one move: with two dead ones, a move for only one might never have enough replicas in sync.
+/// Chooses the next replicas of a partition, or says why it cannot come closer to `factor` replicas on
+/// brokers that stay. One move replaces all leaving replicas: if two are dead, a move that replaces only one
+/// might never have enough replicas in sync.
 fn choose(layout: &Layout, index: usize, factor: usize) -> Result<Vec<usize>, Obstacle> {
     let partition = &layout.partitions[index];
     if partition.condition == Condition::Leaderless {
@@ -80,7 +83,7 @@ fn choose(layout: &Layout, index: usize, factor: usize) -> Result<Vec<usize>, Ob
         if old.is_some_and(|node| layout.nodes[node].leaving.is_none()) {
             continue;
         }
-        match (best_target(layout, index, &to, old.unwrap_or(NONE), factor), old) {
+        match (best_target(layout, index, &to, old.unwrap_or(NO_NODE), factor), old) {
             (Ok(node), Some(_)) => to[position] = node,
             (Ok(node), None) => to.push(node),
             (Err(found), _) => obstacle = Some(found),
@@ -89,11 +92,14 @@ fn choose(layout: &Layout, index: usize, factor: usize) -> Result<Vec<usize>, Ob
     obstacle.filter(|_| to == partition.replicas).map_or(Ok(to), Err)
 }
 
+/// Returns the node's number of replicas of the partition's topic, and of all topics.
 fn load(layout: &Layout, partition: usize, node: usize) -> (u32, u32) {
     (layout.topic_count(layout.partitions[partition].topic, node), layout.nodes[node].replicas)
 }
 
-/// The node to add to `replicas` in the place of `old`, for a partition that needs `factor` replicas.
+/// Chooses the node to add to `replicas` in the place of `old`, for a partition that needs `factor` replicas.
+/// It prefers, in this order, a rack with few of the replicas, the named replacement, a disk that does not
+/// get too full, and few replicas.
 fn best_target(
     layout: &Layout,
     index: usize,
@@ -134,7 +140,7 @@ fn best_target(
     })
 }
 
-/// Moves replicas out of racks that they share, if another rack has fewer of their partition.
+/// Moves a replica out of a rack that it shares, if another rack has fewer replicas of its partition.
 pub(super) fn spread_over_racks(layout: &mut Layout) -> Progress {
     let mut progress = Progress::Balanced;
     let mut one_per_rack = layout.targets.clone();
@@ -147,9 +153,9 @@ pub(super) fn spread_over_racks(layout: &mut Layout) -> Progress {
         let shared = |node: usize| layout.in_rack(replicas, layout.nodes[node].rack, node);
         let most = replicas.iter().map(|node| shared(*node)).max().unwrap_or(0);
         let has_better_rack = || {
-            one_per_rack.iter().any(|node| layout.in_rack(replicas, layout.nodes[*node].rack, NONE) < most)
+            one_per_rack.iter().any(|node| layout.in_rack(replicas, layout.nodes[*node].rack, NO_NODE) < most)
         };
-        if partition.stays || most == 0 || !has_better_rack() {
+        if partition.is_fixed || most == 0 || !has_better_rack() {
             continue;
         }
         let rank = |node: &usize| Reverse((shared(*node), load(layout, index, *node)));
@@ -159,7 +165,7 @@ pub(super) fn spread_over_racks(layout: &mut Layout) -> Progress {
             continue;
         };
         progress = Progress::Pending;
-        let has_begun = partition.condition == Condition::Whole
+        let has_begun = partition.condition == Condition::InSync
             && layout.try_start(index, layout.replaced(index, from, to), MoveReason::Rack);
         queued += usize::from(!has_begun);
         if queued >= QUEUED_MAX {

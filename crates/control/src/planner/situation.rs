@@ -1,4 +1,5 @@
-//! What the planner is asked and allowed to do at one moment: wishes, settings, and the brokers that are down.
+//! Collects what the planner must and may do at one moment, from the goals, the settings and the brokers that
+//! are down. Each step and each forecast starts by building a `Situation`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -13,8 +14,8 @@ const ENABLE: &str = "klamm.planner.enable";
 const SETTLE_MS: &str = "klamm.planner.settle.ms";
 const REBUILD_AFTER_MS: &str = "klamm.planner.rebuild.after.ms";
 
-/// Since when each registered broker has been active or not. A new controller counts from its first step, so that it
-/// takes no broker for dead that it has not watched (Redpanda's issue 5894).
+/// Whether each registered broker is active, and since when. A new controller counts from its first step, so
+/// it never gives up a broker that it has not watched for the full time (Redpanda's issue 5894).
 #[derive(Clone, Debug, Default)]
 pub(super) struct Presence(BTreeMap<BrokerId, (bool, Timestamp)>);
 
@@ -28,19 +29,22 @@ impl Presence {
         }
     }
 
-    /// For how long `broker` has been as active as it is in `image`.
-    fn millis(&self, image: &MetadataImage, broker: BrokerId, now: Timestamp) -> i64 {
+    /// Returns how long `broker` has been in the state, active or not, that it has in `image`.
+    fn unchanged_for_ms(&self, image: &MetadataImage, broker: BrokerId, now: Timestamp) -> i64 {
         let known =
             self.0.get(&broker).filter(|(was_active, _)| *was_active == image.cluster.is_active(broker));
         known.map_or(0, |(_, since)| now.millis_since(*since))
     }
 }
 
-/// Why moves that only improve the cluster do not begin.
+/// Why optional moves, which only improve the balance, do not start yet.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Wait {
+    /// A broker is down and may come back.
     Down(BrokerId),
+    /// A broker has not reported the sizes of its logs yet.
     Unreported(BrokerId),
+    /// A broker started recently, and more may be about to join.
     Settling { broker: BrokerId, left_ms: i64 },
 }
 
@@ -58,13 +62,15 @@ impl fmt::Display for Wait {
 
 pub(super) struct Situation<'a> {
     pub(super) control: ReplicationControl<'a>,
-    pub(super) memory: &'a Planner,
+    pub(super) planner: &'a Planner,
     pub(super) now: Timestamp,
     pub(super) is_automatic: bool,
     is_balance_wished: bool,
+    /// Whether the operator has asked to balance pinned partitions too.
     pub(super) unpins: bool,
+    /// The replication factors that goals ask for.
     pub(super) factors: BTreeMap<TopicId, usize>,
-    /// The brokers that are to lose their replicas.
+    /// The brokers that must lose their replicas, with the reason.
     pub(super) leaving: BTreeMap<BrokerId, MoveReason>,
     pub(super) replacements: BTreeMap<BrokerId, BrokerId>,
     pub(super) wait: Option<Wait>,
@@ -72,14 +78,14 @@ pub(super) struct Situation<'a> {
 }
 
 impl<'a> Situation<'a> {
-    pub(super) fn new(control: ReplicationControl<'a>, memory: &'a Planner, now: Timestamp) -> Self {
+    pub(super) fn new(control: ReplicationControl<'a>, planner: &'a Planner, now: Timestamp) -> Self {
         let ReplicationControl { image, config } = control;
         let setting = |key| image.configs.value(&ConfigResource::BrokerDefault, key).map(str::trim);
         let millis = |key, default| setting(key).and_then(|text| text.parse().ok()).unwrap_or(default);
         let enable = setting(ENABLE).map(|text| text.eq_ignore_ascii_case("true")).or(config.planner_enable);
         let mut this = Self {
             control,
-            memory,
+            planner,
             now,
             is_automatic: enable
                 .unwrap_or_else(|| image.wishes().any(|wish| wish == Wish::AutomaticByDefault)),
@@ -113,7 +119,9 @@ impl<'a> Situation<'a> {
         }
     }
 
-    /// If half of the brokers are down and they are not one rack, the cause is likely to be another than their disks.
+    /// Marks as leaving the brokers that are unregistered or have been down for `after_ms`, so that their
+    /// replicas are rebuilt elsewhere. If half of the brokers are down and they are not all in one rack, none
+    /// of them is given up, since the cause is unlikely to be their disks.
     fn give_up_brokers(&mut self, after_ms: i64) {
         let image = self.control.image;
         let unregistered = image.topics.loaded_brokers().filter(|id| image.cluster.broker(*id).is_none());
@@ -126,14 +134,14 @@ impl<'a> Situation<'a> {
         if down.is_empty() || (down.len() * 2 >= image.cluster.brokers().count() && !is_one_rack) {
             return;
         }
-        // A predecessor of this controller has waited for these already.
+        // An earlier active controller has already waited for the brokers whose rebuild has begun.
         let rebuilt = image
             .topics
             .partitions()
             .filter(|(_, _, known)| known.marks.planned_move == Some(MoveReason::Rebuild));
         let begun: BTreeSet<_> = rebuilt.flat_map(|(_, _, known)| known.removing.iter().copied()).collect();
         for broker in down {
-            if begun.contains(&broker.id) || self.millis(broker.id) >= after_ms {
+            if begun.contains(&broker.id) || self.unchanged_for_ms(broker.id) >= after_ms {
                 self.leaving.insert(broker.id, MoveReason::Rebuild);
             }
         }
@@ -143,10 +151,10 @@ impl<'a> Situation<'a> {
         let image = self.control.image;
         let staying = image.cluster.brokers().filter(|broker| !self.leaving.contains_key(&broker.id));
         let wait_for = |broker: BrokerId| {
-            let left_ms = self.settle_ms - self.millis(broker);
+            let left_ms = self.settle_ms - self.unchanged_for_ms(broker);
             if !image.cluster.is_active(broker) {
                 (image.topics.load(broker).replicas > 0 || left_ms > 0).then_some(Wait::Down(broker))
-            } else if !self.memory.knows_load_of(broker) {
+            } else if !self.planner.knows_load_of(broker) {
                 Some(Wait::Unreported(broker))
             } else {
                 (left_ms > 0 && !self.is_balance_wished).then_some(Wait::Settling { broker, left_ms })
@@ -159,18 +167,20 @@ impl<'a> Situation<'a> {
         })
     }
 
-    fn millis(&self, broker: BrokerId) -> i64 {
-        self.memory.presence.millis(self.control.image, broker, self.now)
+    fn unchanged_for_ms(&self, broker: BrokerId) -> i64 {
+        self.planner.presence.unchanged_for_ms(self.control.image, broker, self.now)
     }
 
-    /// Whether moves are wanted that only improve the cluster.
+    /// Whether optional moves, which only improve the balance, are wanted.
     pub(super) fn may_balance(&self) -> bool {
         self.is_automatic || self.is_balance_wished
     }
 
-    /// Whether `broker` is down for longer than a restart takes.
+    /// Whether `broker` has been down for longer than a restart takes.
     pub(super) fn is_long_down(&self, broker: BrokerId) -> bool {
         let cluster = &self.control.image.cluster;
-        cluster.broker(broker).is_none_or(|known| known.fenced && self.millis(broker) >= self.settle_ms)
+        cluster
+            .broker(broker)
+            .is_none_or(|known| known.fenced && self.unchanged_for_ms(broker) >= self.settle_ms)
     }
 }

@@ -1,15 +1,36 @@
-//! The moves that are under way: how far they are, why they do not end, and whether they are still wanted.
+//! Describes a move, and examines those that are under way: how much they have copied, what keeps them from
+//! ending, and whether they are still wanted. The planner cancels unwanted moves and reports obstacles.
 
 use klamm_metadata::{MoveReason, PartitionRegistration};
 use klamm_types::{BrokerId, PartitionId, TopicId};
 
-use super::Move;
 use super::situation::Situation;
 use crate::partitions::reassignment::without;
 use crate::partitions::replication_control::Located;
 
-/// A copy that has not grown for this long is stalled, in milliseconds.
+/// A copy counts as stalled when it has not grown for this long.
 const STALLED_AFTER_MS: i64 = 60_000;
+
+/// One change of the replicas of a partition.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Move {
+    pub topic: TopicId,
+    pub partition: PartitionId,
+    pub from: Vec<BrokerId>,
+    pub to: Vec<BrokerId>,
+    /// The planner's reason, or `None` for an operator's reassignment.
+    pub reason: Option<MoveReason>,
+    /// The bytes to copy, for all new replicas together.
+    pub bytes: u64,
+    pub copied_bytes: u64,
+}
+
+impl Move {
+    /// Whether the move keeps the same brokers, and so changes only the preferred leader.
+    pub fn only_reorders(&self) -> bool {
+        self.from.len() == self.to.len() && self.to.iter().all(|broker| self.from.contains(broker))
+    }
+}
 
 /// Why a partition does not move, or its move does not end.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -33,7 +54,7 @@ pub enum Obstacle {
 }
 
 impl Obstacle {
-    /// A stable name.
+    /// Returns the obstacle's name for scripts, which must not change.
     pub fn code(self) -> &'static str {
         match self {
             Self::NoTarget { .. } => "no-target",
@@ -59,12 +80,12 @@ impl Obstacle {
     }
 }
 
-/// A partition that has to move and does not.
+/// A partition that has to move but cannot.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Blocked {
     pub topic: TopicId,
     pub partition: PartitionId,
-    /// The brokers that it has to leave.
+    /// The brokers that the partition has to leave.
     pub leaving: Vec<BrokerId>,
     pub obstacle: Obstacle,
 }
@@ -73,12 +94,12 @@ pub struct Blocked {
 pub(super) struct UnderWay {
     pub(super) planned: Move,
     pub(super) obstacle: Option<Obstacle>,
-    /// The planner has begun it, and would not any more.
+    /// Whether the planner started this move and would no longer start it now.
     pub(super) is_unwanted: bool,
 }
 
 impl UnderWay {
-    /// The reassignment of `located`, whose log has `bytes`.
+    /// Examines the reassignment of `located`, a partition whose log has the size `bytes`.
     pub(super) fn new(situation: &Situation<'_>, located: Located<'_>, bytes: u64) -> Self {
         let known = located.registration;
         let copied = known.adding.iter().map(|broker| copied_bytes(situation, located, *broker, bytes));
@@ -99,14 +120,14 @@ impl UnderWay {
     }
 }
 
-/// How much of `bytes` the new replica on `broker` has.
+/// Returns how much of the partition's `bytes` the new replica on `broker` has copied.
 pub(super) fn copied_bytes(
     situation: &Situation<'_>,
     located: Located<'_>,
     broker: BrokerId,
     bytes: u64,
 ) -> u64 {
-    let copy = situation.memory.loads.copy((located.topic.id, located.partition), broker);
+    let copy = situation.planner.loads.copy((located.topic.id, located.partition), broker);
     copy.map_or(0, |copy| copy.bytes.min(bytes))
 }
 
@@ -119,13 +140,13 @@ fn obstacle(situation: &Situation<'_>, located: Located<'_>) -> Option<Obstacle>
     let key = (located.topic.id, located.partition);
     let behind = without(&known.adding, &known.isr);
     if behind.is_empty() {
-        // The move would have ended if enough of the others were in sync.
+        // All new replicas are in sync, so the move would have ended if enough of the old ones were.
         return without(&known.target_replicas(), &known.isr)
             .first()
             .map(|&broker| Obstacle::TooFewInSync { broker });
     }
     behind.into_iter().find_map(|broker| {
-        let copy = situation.memory.loads.copy(key, broker);
+        let copy = situation.planner.loads.copy(key, broker);
         if !image.cluster.is_active(broker) {
             Some(Obstacle::TargetDown { broker })
         } else if image.offline.contains(broker, key.0, key.1) {

@@ -1,8 +1,10 @@
-//! Chooses the first leader of a partition after its metadata was restored.
+//! Chooses the first leader of a partition after its metadata was restored. `partitions/recovery.rs` calls
+//! this whenever a replica reports its log.
 //!
-//! The *members* are the replicas that were complete according to the restored image. That image may be a little old,
-//! so their logs are compared. Another replica leads only if all members have lost their logs: the restored quorum may
-//! have elected it before it learned of the loss, and then its newer epoch says nothing about its records.
+//! The *members* are the replicas that had all committed records according to the restored image. That image
+//! may be a little old, so their logs are compared. Another replica leads only if all members have lost their
+//! logs: the restored quorum may have elected that replica before it learned of the loss, and then its newer
+//! epoch says nothing about its records.
 
 use std::collections::BTreeMap;
 
@@ -15,8 +17,8 @@ use crate::{LogReport, ReplicationControl};
 pub(crate) const MEMBERS_WAIT_MS: i64 = 15_000;
 
 impl ReplicationControl<'_> {
-    /// The leader; `None` while reports are missing. Once `wait_for_all` is false, fewer reports suffice if one of them
-    /// must have every acknowledged record.
+    /// Returns the leader, or `None` while reports are missing. Once `wait_for_all` is false, fewer reports
+    /// suffice if one of the reported logs must have every acknowledged record.
     pub(crate) fn leader_after_restore(
         &self,
         located: Located<'_>,
@@ -31,11 +33,12 @@ impl ReplicationControl<'_> {
         let is_trusted = |(broker, report): &(BrokerId, LogReport)| is_member(broker) && has_records(report);
         let has_all_members = partition.last_known_elr.iter().all(|member| report_of(member).is_some());
         let has_all = logs.len() == partition.replicas.len();
-        // An acknowledged record is on `min_isr` replicas. An empty log beside others may be on a new disk.
+        // An acknowledged record is on `min_isr` replicas, so enough reports must include one of them. An
+        // empty log does not count if others have records, since it may be on a new disk.
         let filled = logs.iter().filter(|(_, report)| has_records(report)).count();
         let witnesses = if filled == 0 { logs.len() } else { filled };
         let has_witness = witnesses + partition.effective_min_isr(located.min_isr) > partition.replicas.len();
-        // The minimum may have been lower when a record was acknowledged, but then a member has it.
+        // The minimum may have been lower when a record was acknowledged, but then a member has the record.
         let has_member = logs.iter().any(|log| is_trusted(log) || (filled == 0 && is_member(&log.0)));
         let is_decided = has_all
             || (has_all_members && logs.iter().any(is_trusted))

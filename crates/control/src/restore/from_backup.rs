@@ -1,4 +1,5 @@
-//! The first image of a cluster that is rebuilt from a backup in the object store, on empty disks.
+//! Builds the first metadata image of a cluster that is rebuilt on empty disks from a backup in the object
+//! store. The node's restore (`klamm_node::restore`) calls this before any controller runs.
 
 use std::collections::BTreeSet;
 
@@ -22,11 +23,12 @@ const STALE_SETTINGS: [&str; 3] = [
 ];
 
 impl RestoreControl<'_> {
-    /// The first image of the new quorum `quorum`, from this backup.
+    /// Returns the first image of the new quorum `quorum`, taking this image as the backup.
     ///
-    /// It has no lineage, so it accepts no broker with a disk of the lost cluster, and it knows no broker until one
-    /// registers. Partitions have no leader, and their epochs and the producer ids are far ahead. Replicas stay where
-    /// they were if `brokers` is empty; otherwise they are spread over these, at most one on each.
+    /// The result has none of the backup's timelines, so the quorum accepts no broker with a disk of the lost
+    /// cluster. It lists no broker until one registers. Partitions have no leader, and their epochs and the
+    /// producer ids jump far ahead. If `brokers` is empty, replicas keep their broker ids. Otherwise they are
+    /// spread over `brokers`, with at most one replica of a partition on each.
     pub fn found_from_backup(
         &self,
         quorum: QuorumId,
@@ -60,13 +62,14 @@ impl RestoreControl<'_> {
     }
 }
 
+/// Whether a record of the backup still holds in a cluster with new disks.
 fn outlives_the_disks(record: &MetadataRecord) -> bool {
     use MetadataRecord as R;
     match record {
         R::QuorumFounded { .. } | R::BrokerRegistered(_) | R::ReplicasOffline(_) | R::TimelineStarted(_) => {
             false
         }
-        // Those of one broker name its files and directories.
+        // The settings of a single broker name its files and directories, and goals concern the lost cluster.
         R::ConfigChanged { resource: ConfigResource::Broker(_) | ConfigResource::Planner, .. } => false,
         R::ConfigChanged { key, .. } => !STALE_SETTINGS.contains(&key.as_str()),
         _ => true,

@@ -1,4 +1,5 @@
-//! Builds the image that includes both the quorum's history and a broker's.
+//! Merges the quorum's metadata image with a broker's, when the quorum has lost part of its history. The
+//! result replaces the quorum's image in one record.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +13,8 @@ use super::skip_producer_ids;
 use crate::Randomness;
 use crate::decision::draft::Draft;
 
-/// How far the epochs of a partition jump: beyond all changes that a broker may have acted on without storing them.
+/// How far the epochs of a partition jump. The jump must exceed all changes that a broker may have acted on
+/// without storing them.
 const EPOCH_JUMP: i32 = 1_000;
 
 pub(super) struct Merge<'a> {
@@ -30,13 +32,13 @@ impl<'a> Merge<'a> {
         Self { ours, theirs, is_repeated }
     }
 
-    /// Whether the quorum has recovered from this loss before, with an image that was a little older. Brokers and
-    /// partitions that serve again then go on undisturbed.
+    /// Whether the quorum has already recovered from this loss, with an image that was a little older.
+    /// Brokers and partitions that serve again are then left undisturbed.
     pub(super) fn is_repeated(&self) -> bool {
         self.is_repeated
     }
 
-    /// The merged image, in which `timeline` has begun.
+    /// Returns the merged image, with `timeline` as its newest timeline.
     pub(super) fn image(&self, timeline: Timeline, randomness: &mut dyn Randomness) -> MetadataImage {
         let mut draft = Draft::new(&MetadataImage::empty());
         let mut levels = BTreeMap::from([(METADATA_VERSION, HISTORY_LEVEL)]);
@@ -68,8 +70,9 @@ impl<'a> Merge<'a> {
         draft.image().clone()
     }
 
-    /// Usually only one history has edits that the other lacks, and that one decides. If both have, the other one adds
-    /// its topics, partitions and replicas, so that no log is left out.
+    /// Adds the topics and settings. Usually only one history has edits that the other lacks, and that
+    /// history decides. If both have, the second adds its topics, partitions and replicas, so that no log is
+    /// left out.
     fn add_topics_and_settings(&self, draft: &mut Draft) {
         let are_ours_first = self.is_repeated && has_own_edits(self.ours, self.theirs);
         let (first, second) =
@@ -92,8 +95,9 @@ impl<'a> Merge<'a> {
         }
     }
 
-    /// Takes the newer pointer of each partition: replicas may have deleted the records below its end. A topic that is
-    /// left out gets no tombstone, since no record has said that it was deleted.
+    /// Adds the newer tier pointer of each partition, because replicas may have deleted the records below its
+    /// end. A topic that the merge leaves out gets no tombstone, since no record has said that it was
+    /// deleted.
     fn add_tiers(&self, draft: &mut Draft) {
         let mut newest = BTreeMap::new();
         for (topic, partition, pointer) in self.ours.tiers.pointers().chain(self.theirs.tiers.pointers()) {
@@ -130,7 +134,9 @@ impl<'a> Merge<'a> {
         }
     }
 
-    /// The state of a partition with the replicas of `assignment`.
+    /// Returns the merged state of a partition, with the replicas of `assignment`. Unless the partition
+    /// already serves again, it has no leader, and its last known ELR holds the replicas whose logs the
+    /// election compares.
     fn partition(
         &self,
         topic: TopicId,
@@ -169,7 +175,7 @@ impl<'a> Merge<'a> {
         }
     }
 
-    /// The timelines of both, each as far as either has it.
+    /// Returns the timelines of both images. Of a timeline that both have, it takes the longer version.
     fn timelines(&self) -> Vec<Timeline> {
         let mut all: BTreeMap<_, Timeline> = BTreeMap::new();
         for timeline in self.ours.history.timelines().chain(self.theirs.history.timelines()) {
@@ -196,7 +202,8 @@ fn add_settings(draft: &mut Draft, source: &MetadataImage, resource: &ConfigReso
     }
 }
 
-/// `image` with what the brokers of `source` have reported about their replicas.
+/// Returns `image` with the remaining records of `source`, such as the replicas that brokers have reported as
+/// offline.
 fn with_marks(image: &MetadataImage, source: &MetadataImage) -> MetadataImage {
     use MetadataRecord as R;
     let mut delta = MetadataDelta::new(image.clone());
@@ -212,7 +219,7 @@ fn with_marks(image: &MetadataImage, source: &MetadataImage) -> MetadataImage {
             | R::PartitionTiered { .. }
             | R::TierTombstone { .. }
             | R::TimelineStarted(_) => {}
-            // An error means that a replica no longer exists. The broker reports the others again.
+            // Replay fails if a replica no longer exists. The broker then reports the other replicas again.
             mark => _ = delta.replay(&mark),
         }
     }

@@ -179,7 +179,8 @@ fn a_controlled_shutdown_moves_leaderships_and_waits_for_the_others() {
     let response = cluster.heartbeat_as(1, epoch, false, true).expect("it is registered");
     assert!(response.may_shut_down && response.fenced);
     assert_eq!(state(&cluster.partition("u", 0)), (None, vec![], vec![1], vec![]));
-    // It repeats the request because the response was lost, then sends heartbeats without it: it stays fenced.
+    // It repeats the request because the response was lost, then sends heartbeats without it: it stays
+    // fenced.
     assert!(cluster.heartbeat_as(1, epoch, false, true).expect("it is registered").may_shut_down);
     assert!(cluster.heartbeat(1).fenced);
     cluster.now = cluster.now.plus_millis(60_000);
@@ -215,8 +216,8 @@ fn a_broker_that_has_just_returned_leads_only_where_no_other_replica_can() {
     }
 }
 
-/// Otherwise the clean-shutdown marker would not match at the next start, and a clean shutdown would count as a
-/// crash.
+/// Otherwise the clean-shutdown marker would not match at the next start, and a clean shutdown would count as
+/// a crash.
 #[test]
 fn a_late_request_of_a_process_that_has_gone_does_not_outdate_the_mark_that_it_left() {
     let mut cluster = Cluster::empty();

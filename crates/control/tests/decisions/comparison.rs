@@ -25,8 +25,8 @@ impl Reports {
         self.cluster.restart(id, RecoveryVerdict::CrashedDurable);
     }
 
-    /// Reports a log with these epochs and their first offsets. Returns the leader that this elects. The election is
-    /// not committed: the context does not know that the log of another replica can be complete.
+    /// Reports a log with these epochs and their first offsets. Returns the leader that this elects. The
+    /// election is not committed: the context does not know that the log of another replica can be complete.
     fn report(&mut self, id: i32, epochs: &[(i32, i64)], end: i64) -> Option<(i32, RecoveryKind)> {
         self.decide(id, epochs, end).response.pop().map(|recovered| (recovered.leader.0, recovered.kind))
     }

@@ -66,7 +66,8 @@ pub struct Cluster {
     pub chance: SplitMix64,
     pub log: Vec<Vec<MetadataRecord>>,
     incarnations: u8,
-    /// The replicas that have everything ever acknowledged, assuming that a record was committed whenever possible.
+    /// The replicas that have everything ever acknowledged, assuming that a record was committed whenever
+    /// possible.
     complete: BTreeMap<(TopicId, PartitionId), BTreeSet<BrokerId>>,
     /// Whether the current state was proposed by a leader, which has seen the members of its ISR catch up.
     vouched: bool,
@@ -89,7 +90,8 @@ pub fn topic_partition(topic: &str, partition: i32) -> TopicPartition {
 }
 
 impl Cluster {
-    /// Brokers 1 to `brokers`, registered and active; brokers 1, 4, ... on rack a, 2, 5, ... on b, 3, 6, ... on c.
+    /// Brokers 1 to `brokers`, registered and active; brokers 1, 4, ... on rack a, 2, 5, ... on b, 3, 6, ...
+    /// on c.
     pub fn new(brokers: i32) -> Self {
         let mut cluster = Self::empty();
         for id in 1..=brokers {
@@ -116,8 +118,8 @@ impl Cluster {
         ReplicationControl::new(&self.image, &self.config)
     }
 
-    /// Appends and replays a decision: encoded and decoded, record by record, checking all invariants after every
-    /// prefix that a controller failure could leave.
+    /// Appends and replays a decision: encoded and decoded, record by record, checking all invariants after
+    /// every prefix that a controller failure could leave.
     pub fn commit<T>(&mut self, result: ControlResult<T>) -> T {
         let atomic = result.atomic;
         let (entries, response) = result.into_entries();
@@ -187,8 +189,8 @@ impl Cluster {
         }
     }
 
-    /// `candidates-complete`: every replica that may be elected cleanly has all acknowledged records. A leader with a
-    /// large enough ISR commits another record at once, which no replica outside the ISR has.
+    /// `candidates-complete`: every replica that may be elected cleanly has all acknowledged records. A
+    /// leader with a large enough ISR commits another record at once, which no replica outside the ISR has.
     fn commit_writes(&mut self) {
         for (topic, id, partition) in self.image.topics.partitions() {
             let complete = self.complete.entry((topic.id, id)).or_default();
@@ -282,7 +284,8 @@ impl Cluster {
         assert!(response.caught_up && !response.fenced);
     }
 
-    /// The streams of a process to the controller and to another broker end, and its port refuses connections.
+    /// The streams of a process to the controller and to another broker end, and its port refuses
+    /// connections.
     pub fn find_dead(&mut self, id: i32, epoch: BrokerEpoch) -> Suspicion {
         let mut report = |evidence| self.liveness.on_evidence(&self.image, b(id), epoch, evidence, self.now);
         let _ = report(Evidence::StreamEnded);

@@ -45,8 +45,8 @@ fn a_partition_waits_for_its_eligible_replicas() {
     assert_eq!(state(&cluster.partition("t", 0)), (Some(2), vec![2], vec![1], vec![]));
 }
 
-/// With acknowledgements from the page cache, a crash may lose acknowledged records. So a crashed replica is eligible
-/// only after it has caught up, unless no other replica is complete either.
+/// With acknowledgements from the page cache, a crash may lose acknowledged records. So a crashed replica is
+/// eligible only after it has caught up, unless no other replica is complete either.
 #[test]
 fn a_crash_ends_the_eligibility_for_topics_that_are_acknowledged_from_the_page_cache() {
     for (resource, key) in [

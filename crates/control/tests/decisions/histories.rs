@@ -1,6 +1,6 @@
 //! Random histories of a small cluster. After every step the context checks `candidates-complete`,
-//! `valid-replica-sets`, `last-known-elr-kept` and `epochs-only-grow`, record by record; at the end the log is replayed
-//! twice and the snapshot is read back (`deterministic-replay`).
+//! `valid-replica-sets`, `last-known-elr-kept` and `epochs-only-grow`, record by record; at the end the log
+//! is replayed twice and the snapshot is read back (`deterministic-replay`).
 
 use klamm_control::*;
 use klamm_metadata::*;
@@ -182,7 +182,8 @@ impl History {
         }
     }
 
-    /// A broker reports some of a topic's partitions as offline, possibly including some of which it has no replica.
+    /// A broker reports some of a topic's partitions as offline, possibly including some of which it has no
+    /// replica.
     fn lose(&mut self, id: i32, topic: usize, partitions: u8, stale: bool) {
         let image = &self.cluster.image;
         let known = image.cluster.broker(b(id)).map(|known| known.epoch);

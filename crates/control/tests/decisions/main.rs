@@ -12,6 +12,7 @@ mod features;
 mod histories;
 mod offline;
 mod placement;
+mod planner;
 mod reassignments;
 mod restore;
 mod tiers;

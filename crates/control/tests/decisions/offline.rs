@@ -97,8 +97,8 @@ fn an_unclean_election_ignores_replicas_that_are_offline() {
     assert_eq!(cluster.partition("t", 0).leader, Some(b(3)));
 }
 
-/// A partition that has lost all complete replicas waits for every last known one, and an offline replica cannot
-/// report.
+/// A partition that has lost all complete replicas waits for every last known one, and an offline replica
+/// cannot report.
 #[test]
 fn a_recovery_waits_for_offline_replicas() {
     let mut cluster = cluster(1);

@@ -221,7 +221,11 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         name: "plans",
         what: "10,000 random clusters under the planner; one with 300,000 replicas loses a rack",
         minutes: 3,
-        work: tests("klamm-control", &["planner"], &[]),
+        work: tests(
+            "klamm-control",
+            &["decisions"],
+            &["ten_thousand_random_clusters", "a_lost_rack_of_300_000"],
+        ),
     },
     Campaign {
         name: "scaling",

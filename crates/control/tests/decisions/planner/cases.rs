@@ -5,7 +5,7 @@ use klamm_control::{ConfigError, NewTopic, Reassignment, Voters};
 use klamm_metadata::{ConfigResource, METADATA_VERSION, MetadataRecord, MoveReason, NodeWish, Wish};
 use klamm_types::{BrokerId, PartitionId, TopicName, TopicPartition};
 
-use crate::world::{GIB, World, copies, ids, spread};
+use super::world::{GIB, World, copies, ids, spread};
 
 fn drain(id: i32) -> Wish {
     Wish::Node(BrokerId(id), NodeWish::Drain)
@@ -23,8 +23,8 @@ fn reassign(world: &mut World, partition: i32, replicas: &[i32]) -> bool {
     world.commit(result)[0].is_ok()
 }
 
-/// RP 29241: moves under way were not counted. RP 9261: a new node got the partitions of one topic. CC 233: a restart
-/// forgot the rest.
+/// RP 29241: moves under way were not counted. RP 9261: a new node got the partitions of one topic. CC 233: a
+/// restart forgot the rest.
 #[test]
 fn two_new_brokers_get_their_share_of_each_topic_with_no_needless_copy() {
     let mut world = World::new(1, &["", "", ""]);

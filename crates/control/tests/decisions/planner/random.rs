@@ -5,7 +5,7 @@ use klamm_control::planner::Planner;
 use klamm_metadata::{NodeWish, Wish};
 use klamm_types::BrokerId;
 
-use crate::world::{GIB, World, copies, spread};
+use super::world::{GIB, World, copies, spread};
 
 fn below(world: &mut World, end: i32) -> i32 {
     i32::try_from(world.chance.below(end.unsigned_abs().into())).unwrap()

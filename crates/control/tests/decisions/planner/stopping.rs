@@ -3,7 +3,7 @@
 use klamm_control::{StopCheck, StopRequests, Voters};
 use klamm_types::BrokerId;
 
-use crate::world::{World, ids};
+use super::world::{World, ids};
 
 /// Three combined nodes with `min.insync.replicas=2`.
 fn world(assignments: &[&[i32]]) -> World {

@@ -1,0 +1,31 @@
+//! How the planner's goals and pins are written to the metadata. The planner and operators' reassignments
+//! both change them.
+
+use klamm_metadata::{
+    ConfigResource, METADATA_VERSION, MetadataImage, MetadataRecord, PLANNER_LEVEL, PlannerMarks, Wish,
+};
+
+/// Whether `metadata.version` is high enough to store goals and [`PlannerMarks`].
+pub fn is_available(image: &MetadataImage) -> bool {
+    image.features.level(METADATA_VERSION) >= PLANNER_LEVEL
+}
+
+/// Returns the record that stores a goal.
+pub(crate) fn store(wish: Wish) -> MetadataRecord {
+    MetadataRecord::ConfigChanged {
+        resource: ConfigResource::Planner,
+        key: wish.key(),
+        value: Some(wish.value()),
+    }
+}
+
+/// Returns the record that removes a goal.
+pub(crate) fn withdraw(wish: Wish) -> MetadataRecord {
+    MetadataRecord::ConfigChanged { resource: ConfigResource::Planner, key: wish.key(), value: None }
+}
+
+/// Returns the marks of a partition whose replicas an operator has chosen. The planner moves such a *pinned*
+/// partition only if it must.
+pub(crate) fn pinned(image: &MetadataImage) -> PlannerMarks {
+    PlannerMarks { is_pinned: is_available(image), planned_move: None }
+}
