@@ -1,7 +1,8 @@
-//! Avro: schemas, their compatibility, and values as JSON text.
+//! Avro schemas: parses, prints and compares them, and converts their values to and from JSON text.
 //!
-//! Schemas are read and printed by the rules of `org.apache.avro`, since producers register what that library accepts.
-//! `apache-avro` parses their structure and decodes values; see `docs/internals/decisions/0023-avro-as-java-reads-it.md`.
+//! Schemas are read and printed by the rules of `org.apache.avro`, since producers register what that library
+//! accepts. `apache-avro` parses their structure and decodes values; see
+//! `docs/internals/decisions/0023-avro-as-java-reads-it.md`.
 
 mod comparer;
 mod decoder;
@@ -18,10 +19,10 @@ use self::model::Model;
 use self::parser::Checks;
 use self::printer::Form;
 use crate::compatibility::Incompatibility;
-use crate::decoder::References;
 use crate::error::{EncodeError, InvalidSchema};
 use crate::json;
 use crate::limits::SCHEMA_BYTES_MAX;
+use crate::references::References;
 
 #[derive(Debug)]
 pub(crate) struct AvroSchema {
@@ -44,7 +45,8 @@ impl AvroSchema {
         Self::new(parser::parse(text, references, Checks::Structure)?)
     }
 
-    /// A type is printed where it is first used, so the printed text can be deeper than the one that was parsed.
+    /// Prints the model and checks the depth of the result. A type is printed where it is first used, so the
+    /// printed text can be nested more deeply than the parsed one.
     fn new(model: Model) -> Result<Self, InvalidSchema> {
         let text = printer::print(&model, Form::AsWritten).compact();
         json::check_nesting(&text).map_err(|error| {

@@ -1,4 +1,5 @@
-//! The terms of a compatibility check, for all formats.
+//! The policy and the result of a compatibility check, shared by all formats. The *writer* is the schema with
+//! which data was written, and the *reader* is the one with which it is to be read.
 
 use std::fmt;
 
@@ -16,11 +17,11 @@ pub enum Policy {
 /// One reason why a reader's schema cannot read all data of a writer's schema.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Incompatibility {
-    /// Such as `READER_FIELD_MISSING_DEFAULT_VALUE`.
+    /// The kind of difference, such as `READER_FIELD_MISSING_DEFAULT_VALUE`.
     pub kind: &'static str,
-    /// Names the field. Empty if the schemas differ as a whole.
+    /// The path to the field. It is empty if the schemas differ as a whole.
     pub path: String,
-    /// Calls the two schemas "reader" and "writer".
+    /// An explanation for people, which calls the two schemas "reader" and "writer".
     pub description: String,
 }
 

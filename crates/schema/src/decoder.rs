@@ -1,7 +1,5 @@
 //! Turns keys and values of any format into JSON text.
 
-use std::collections::BTreeMap;
-
 use serde::de::IgnoredAny;
 
 use crate::avro::AvroDecoder;
@@ -9,9 +7,7 @@ use crate::error::{DecodeError, SchemaError};
 use crate::format::SchemaFormat;
 use crate::framing::Framed;
 use crate::protobuf::ProtobufDecoder;
-
-/// The texts of the schemas that a schema uses, directly or indirectly, by the name of their reference.
-pub type References = BTreeMap<String, String>;
+use crate::references::References;
 
 /// Reads data of one schema.
 #[derive(Debug)]

@@ -41,7 +41,7 @@ impl fmt::Display for Position {
 pub struct InvalidSchema {
     pub message: String,
     pub position: Option<Position>,
-    /// The text, or the texts of its references, exceed the limit on size.
+    /// Whether the text, or the texts of its references, exceed the limit on size.
     pub is_too_large: bool,
 }
 
@@ -58,7 +58,8 @@ impl InvalidSchema {
         Self { is_too_large: true, ..Self::new(message) }
     }
 
-    /// Moves the position into the message, since it is not a position in the text that the caller has.
+    /// Marks the error as one in the reference `name`. The position moves into the message, since it does not
+    /// refer to the caller's text.
     pub(crate) fn in_reference(self, name: &str) -> Self {
         Self { message: format!("in the reference {name}: {self}"), position: None, ..self }
     }
@@ -75,7 +76,7 @@ impl fmt::Display for InvalidSchema {
 
 impl std::error::Error for InvalidSchema {}
 
-/// Why JSON text is not a value of a schema. Names the field.
+/// Why JSON text is not a value of a schema. The message names the field.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct EncodeError(pub String);

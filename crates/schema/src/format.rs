@@ -13,7 +13,7 @@ pub enum SchemaFormat {
 }
 
 impl SchemaFormat {
-    /// The `schemaType` of a registry.
+    /// The format's name in the `schemaType` field of a registry's API.
     pub fn schema_type(self) -> &'static str {
         match self {
             Self::Avro => "AVRO",

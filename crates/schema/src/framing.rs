@@ -7,7 +7,7 @@ use crate::id::SchemaId;
 /// The name and the value of a record's header.
 pub type Header = (Bytes, Option<Bytes>);
 
-/// The key and the value of a record each have their own schema.
+/// The key or the value of a record. Each has its own schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecordPart {
     Key,
@@ -27,14 +27,16 @@ impl RecordPart {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Framed<'a> {
     pub schema: SchemaId,
-    /// Begins with the indexes that Protobuf needs; the data follow, unless the id is in a header.
+    /// The bytes after the schema id. They begin with Protobuf's message indexes, if any. The data follows,
+    /// unless the id is in a header.
     pub(crate) indexes: &'a [u8],
     /// The data, if the id is in a header.
     pub(crate) data: Option<&'a [u8]>,
 }
 
 impl<'a> Framed<'a> {
-    /// Returns `None` if `bytes` names no schema. A header takes precedence, as in the deserialisers.
+    /// Finds the schema id of `bytes`, or returns `None` if it has none. An id in a header takes precedence,
+    /// as in Confluent's deserializers.
     pub fn find(part: RecordPart, bytes: &'a [u8], headers: &'a [Header]) -> Option<Self> {
         let named = headers.iter().rev().find(|(name, _)| name.as_ref() == part.header_name());
         if let Some((schema, indexes)) = named.and_then(|(_, value)| SchemaId::split(value.as_ref()?)) {

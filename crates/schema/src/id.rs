@@ -27,10 +27,12 @@ impl SchemaId {
         }
     }
 
-    /// The wire format of schema registries: 0 and a number, or 1 and a GUID. Returns what follows as well.
+    /// Splits `bytes` into a schema id and the rest. The wire format is a 0 followed by a 32-bit number, or a
+    /// 1 followed by a GUID.
     pub fn split(bytes: &[u8]) -> Option<(Self, &[u8])> {
         match bytes {
-            // Ids begin at 1, and every small 64-bit number begins with these bytes.
+            // Ids begin at 1. These bytes are more likely the start of a small 64-bit number without a
+            // schema.
             [0, 0, 0, 0, 0, ..] => None,
             [0, a, b, c, d, data @ ..] => Some((Self::Number(u32::from_be_bytes([*a, *b, *c, *d])), data)),
             [1, rest @ ..] => rest.split_first_chunk::<16>().map(|(guid, data)| (Self::Guid(*guid), data)),

@@ -1,6 +1,7 @@
-//! JSON as it was written: with the order of keys, the spelling of numbers, and the position of every value.
+//! A JSON tree that keeps the order of keys, the spelling of numbers and the position of every value. Avro
+//! and JSON Schema need these to print a schema as Confluent's registry does, and to locate errors.
 //!
-//! `serde_json` checks the syntax and decodes the strings. Its `Value` keeps none of the three.
+//! `serde_json` checks the syntax and decodes the strings, but its `Value` keeps none of the three.
 
 use std::fmt::Write as _;
 
@@ -9,7 +10,8 @@ use serde::de::IgnoredAny;
 use crate::error::{InvalidSchema, Position};
 use crate::limits::NESTING_MAX;
 
-/// A value, and where it begins. Equality ignores positions, but not the order of keys or the spelling of numbers.
+/// A value, and where it begins. Equality ignores positions, but not the order of keys or the spelling of
+/// numbers.
 #[derive(Clone, Debug)]
 pub(crate) struct Json {
     pub(crate) value: Value,
@@ -20,11 +22,12 @@ pub(crate) struct Json {
 pub(crate) enum Value {
     Null,
     Bool(bool),
-    /// As it was spelled.
+    /// A number, as it was spelled.
     Number(String),
     String(String),
     Array(Vec<Json>),
-    /// Keys are unique: a repeated key has its first place and its last value, as in Java's Jackson.
+    /// The members, with unique keys. A repeated key keeps its first place and its last value, as in Java's
+    /// Jackson.
     Object(Vec<(String, Json)>),
 }
 
@@ -36,7 +39,7 @@ impl PartialEq for Json {
 
 impl Eq for Json {}
 
-/// A value that is in no text.
+/// Wraps a value that was built and not parsed, and so has no real position.
 impl From<Value> for Json {
     fn from(value: Value) -> Self {
         Self { value, position: Position::START }
@@ -44,7 +47,7 @@ impl From<Value> for Json {
 }
 
 impl Json {
-    /// Skips a byte-order mark, and refuses more than [`NESTING_MAX`] levels.
+    /// Parses a text. It skips a byte-order mark, and refuses more than [`NESTING_MAX`] levels.
     pub(crate) fn parse(text: &str) -> Result<Self, InvalidSchema> {
         let text = text.strip_prefix('\u{feff}').unwrap_or(text);
         check_nesting(text)?;
@@ -53,7 +56,7 @@ impl Json {
         Reader { rest: text, position: Position::START }.value()
     }
 
-    /// The value of a key of an object. Takes time in proportion to the number of keys.
+    /// Returns the value under `key` if this is an object. The search is linear in the number of keys.
     pub(crate) fn get(&self, key: &str) -> Option<&Self> {
         self.as_object()?.iter().find(|(name, _)| name == key).map(|(_, value)| value)
     }
@@ -79,12 +82,12 @@ impl Json {
         if let Value::Object(members) = &self.value { Some(members) } else { None }
     }
 
-    /// An error at this value.
+    /// Returns an error with the position of this value.
     pub(crate) fn invalid(&self, message: impl Into<String>) -> InvalidSchema {
         InvalidSchema::at(self.position, message)
     }
 
-    /// A copy with the keys of all objects in order.
+    /// Returns a copy with the keys of all objects sorted.
     pub(crate) fn sorted(&self) -> Self {
         let value = match &self.value {
             Value::Array(items) => Value::Array(items.iter().map(Self::sorted).collect()),
@@ -153,7 +156,8 @@ fn start_line(text: &mut String, level: Option<usize>) {
     }
 }
 
-/// Escapes as Jackson does, so that a text and its GUID are the same as in Confluent's registry.
+/// Writes a string with Jackson's escapes, so that a schema's text and its GUID are the same as in
+/// Confluent's registry.
 fn write_string(text: &mut String, string: &str) {
     text.push('"');
     for character in string.chars() {
@@ -195,7 +199,8 @@ pub(crate) fn check_nesting(text: &str) -> Result<(), InvalidSchema> {
     Ok(())
 }
 
-/// `text` begins at `start`. `serde_json` counts columns in bytes, and appends the position to its message.
+/// Converts an error of `serde_json` in `text`, which begins at `start`. That library counts columns in bytes
+/// and appends the position to its message; both are corrected here.
 fn syntax_error(error: &serde_json::Error, text: &str, start: Position) -> InvalidSchema {
     let line_start: usize =
         text.split_inclusive('\n').take(error.line().saturating_sub(1)).map(str::len).sum();
@@ -223,7 +228,7 @@ fn merge_repeated_keys(members: &mut Vec<(String, Json)>) {
     members.retain(|_| is_repeated.next() == Some(false));
 }
 
-/// Walks over a text whose syntax is valid.
+/// Builds the tree from a text whose syntax `serde_json` has already checked.
 struct Reader<'a> {
     rest: &'a str,
     position: Position,
@@ -269,7 +274,7 @@ impl<'a> Reader<'a> {
         Ok(members)
     }
 
-    /// Fails for half of a surrogate pair, which the check of the syntax lets pass.
+    /// Reads a string. It fails on half of a surrogate pair, which the check of the syntax lets pass.
     fn string(&mut self) -> Result<String, InvalidSchema> {
         let length = self.rest.bytes().skip(1).position(|byte| matches!(byte, b'"' | b'\\'));
         // Most strings have no escapes.

@@ -1,10 +1,10 @@
 //! The formats of schemas (Avro, Protobuf, JSON Schema), and how a record names its schema.
 //!
-//! **For:** finding the schema id in a key or value ([`Framed`]), turning the data into JSON text ([`Decoder`]), and
-//! parsing, printing and comparing schemas and encoding values for them ([`Schema`]).
+//! **For:** finding the schema id in a key or value ([`Framed`]), turning the data into JSON text
+//! ([`Decoder`]), and parsing, printing and comparing schemas and encoding values for them ([`Schema`]).
 //!
-//! **Not for:** fetching or storing schemas. The caller passes the text of a schema and of all its references; an
-//! import is never read from a file or from the network.
+//! **Not for:** fetching or storing schemas. The caller passes the text of a schema and of all its
+//! references; an import is never read from a file or from the network.
 //!
 //! **Called by:** `console`, `registry`, `cli`. **Calls:** no other crate of the workspace.
 
@@ -19,12 +19,14 @@ mod json;
 mod json_schema;
 pub mod limits;
 mod protobuf;
+mod references;
 mod schema;
 
 pub use compatibility::{Incompatibility, Policy};
-pub use decoder::{Decoder, References};
+pub use decoder::Decoder;
 pub use error::{DecodeError, EncodeError, InvalidSchema, Position, SchemaError};
 pub use format::SchemaFormat;
 pub use framing::{Framed, Header, RecordPart};
 pub use id::SchemaId;
+pub use references::References;
 pub use schema::Schema;

@@ -1,30 +1,31 @@
 //! Limits on schemas. They are checked before any recursive code sees a text.
 
-/// The size of the text of one schema.
+/// The most bytes in the text of one schema.
 pub const SCHEMA_BYTES_MAX: usize = 1 << 20;
-/// The levels of brackets in a text. An optional Avro record inside another takes four.
+/// The deepest nesting of brackets in a text. An optional Avro record inside another takes four levels.
 pub const NESTING_MAX: usize = 128;
-/// The size of the name of an Avro type with its namespace, which is repeated in every name inside it.
+/// The longest name of an Avro type, with its namespace. The namespace is repeated in every name inside the
+/// type.
 pub const NAME_BYTES_MAX: usize = 512;
-/// The schemas that one schema uses, directly or indirectly.
+/// The most schemas that one schema may use, directly or indirectly.
 pub const REFERENCES_MAX: usize = 1_000;
-/// The size of the texts of all these schemas together.
+/// The most bytes in the texts of all referenced schemas together.
 pub const REFERENCED_BYTES_MAX: usize = 8 << 20;
-/// The pairs of types that one compatibility check compares.
+/// The most pairs of types that one compatibility check compares.
 pub const COMPARISONS_MAX: usize = 200_000;
-/// The subschemas of a JSON schema, with those of its references.
+/// The most subschemas of a JSON schema, including those of its references.
 pub const SUBSCHEMAS_MAX: usize = 50_000;
-/// The `$id` of a JSON schema, once it is resolved against the ids around it.
+/// The longest `$id` of a JSON schema, once it is resolved against the ids around it.
 pub const SCHEMA_URI_BYTES_MAX: usize = 1_024;
-/// The levels of subschemas that a comparison or a validation follows. Each `$ref` is a level too.
+/// The most levels of subschemas that a comparison or a validation follows. Each `$ref` is a level too.
 pub const JSON_SCHEMA_DEPTH_MAX: usize = 400;
-/// The levels of braces in a Protobuf schema, with the values of its options.
+/// The deepest nesting of braces in a Protobuf schema, including the values of its options.
 pub const PROTOBUF_NESTING_MAX: usize = 48;
-/// The levels of messages and groups, as in `protoc` and `protox`.
+/// The deepest nesting of messages and groups, as in `protoc` and `protox`.
 pub const PROTOBUF_MESSAGE_NESTING_MAX: usize = 31;
-/// The full name of a Protobuf package, message, enum or service.
+/// The longest full name of a Protobuf package, message, enum or service.
 pub const PROTOBUF_NAME_BYTES_MAX: usize = 512;
-/// The reserved ranges and extension ranges of one Protobuf message or enum.
+/// The most reserved ranges and extension ranges of one Protobuf message or enum.
 pub const PROTOBUF_RANGES_MAX: usize = 1_000;
 
 #[cfg(test)]

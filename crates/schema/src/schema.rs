@@ -1,13 +1,13 @@
-//! A parsed schema of any format.
+//! A parsed schema of any format. This is the registry's entry to parsing, printing, comparing and encoding.
 
 use crate::avro::AvroSchema;
 use crate::compatibility::{Incompatibility, Policy};
-use crate::decoder::References;
 use crate::error::{EncodeError, InvalidSchema};
 use crate::format::SchemaFormat;
 use crate::json_schema::JsonSchema;
 use crate::limits::{REFERENCED_BYTES_MAX, REFERENCES_MAX, SCHEMA_BYTES_MAX};
 use crate::protobuf::ProtobufSchema;
+use crate::references::References;
 
 /// A valid schema, with all that it uses from its references.
 #[derive(Debug)]
@@ -21,7 +21,8 @@ enum Parsed {
 }
 
 impl Schema {
-    /// Accepts a byte-order mark and CRLF, and for Protobuf also a `FileDescriptorProto` in base64.
+    /// Parses and checks a schema. The text may have a byte-order mark and CRLF line ends, and for Protobuf
+    /// it may be a `FileDescriptorProto` in base64.
     pub fn parse(format: SchemaFormat, text: &str, references: &References) -> Result<Self, InvalidSchema> {
         check_sizes(text, references)?;
         let text = text.strip_prefix('\u{feff}').unwrap_or(text);
@@ -32,8 +33,8 @@ impl Schema {
         }))
     }
 
-    /// Parses a schema that a registry already holds. Registries have accepted Avro schemas with invalid names and
-    /// defaults, and the subjects of such schemas must still get new versions.
+    /// Parses a schema that a registry already holds. Registries have accepted Avro schemas with invalid
+    /// names and defaults, and the subjects of such schemas must still get new versions.
     pub fn parse_stored(
         format: SchemaFormat,
         text: &str,
@@ -54,8 +55,8 @@ impl Schema {
         }
     }
 
-    /// The text that a registry stores. It is equal for schemas that differ only in what never counts, such as
-    /// white space.
+    /// Returns the text that a registry stores. It is equal for schemas that differ only in insignificant
+    /// ways, such as white space.
     pub fn text(&self) -> String {
         match &self.0 {
             Parsed::Avro(schema) => schema.text(),
@@ -90,12 +91,13 @@ impl Schema {
         }
     }
 
-    /// The text with the types of its references written out, as Java's serializers send it. Only Avro has one.
+    /// Returns the text with the types of its references written out, as Java's serializers send it. Only
+    /// Avro has such a text.
     pub fn self_contained(&self) -> Option<String> {
         if let Parsed::Avro(schema) = &self.0 { Some(schema.self_contained()) } else { None }
     }
 
-    /// Empty if this schema reads all data of `writer`.
+    /// Returns the reasons why this schema cannot read all data of `writer`, or nothing if it can.
     pub fn problems_reading(&self, writer: &Self, policy: Policy) -> Vec<Incompatibility> {
         match (&self.0, &writer.0) {
             (Parsed::Avro(reader), Parsed::Avro(writer)) => reader.problems_reading(writer),
@@ -113,8 +115,8 @@ impl Schema {
         }
     }
 
-    /// Turns JSON, as [`crate::Decoder`] prints it, into the bytes that follow the schema id. For Protobuf these
-    /// are the indexes and the data of the message with the name `message`, or of the first message.
+    /// Turns JSON, as [`crate::Decoder`] prints it, into the bytes that follow the schema id. For Protobuf
+    /// these are the indexes and the data of the message with the name `message`, or of the first message.
     pub fn encode(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>, EncodeError> {
         match &self.0 {
             Parsed::Avro(schema) => schema.encode(json),

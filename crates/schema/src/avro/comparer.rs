@@ -1,7 +1,9 @@
-//! Finds out whether a reader's schema reads all data of a writer's, by the rules of Java's `SchemaCompatibility`.
+//! Checks whether a reader's Avro schema can read all data of a writer's, by the rules of Java's
+//! `SchemaCompatibility`.
 //!
-//! A pair of types counts as compatible while it is being compared, and every result is kept. So, like Java, the check
-//! can miss a problem in recursive types if a union has two branches that match the same name and the first one fails.
+//! A pair of types counts as compatible while it is being compared, and every result is cached. So, like
+//! Java, the check can miss a problem in recursive types if a union has two branches that match the same name
+//! and the first one fails.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -49,16 +51,17 @@ struct Comparer<'a> {
     reader: &'a Model,
     writer: &'a Model,
     problems: Vec<Problem<'a>>,
-    /// The names of the reader's fields, with `[]` for the items of an array and the values of a map.
+    /// The path to the types being compared: names of the reader's fields, with `[]` for the items of an
+    /// array and the values of a map.
     path: Vec<&'a str>,
-    /// The first problem of each pair of definitions, with the path from there.
+    /// The cached result for each pair of named types: their first problem, with a path relative to the pair.
     seen: BTreeMap<(usize, usize), Option<Problem<'a>>>,
     steps: usize,
     depth: usize,
 }
 
 impl<'a> Comparer<'a> {
-    /// Counts work. Returns whether the comparison goes on.
+    /// Adds `steps` to the work done, and returns whether the comparison may go on.
     fn spend(&mut self, steps: usize) -> bool {
         self.steps += steps;
         self.steps <= COMPARISONS_MAX && self.problems.len() < PROBLEMS_MAX
@@ -95,6 +98,7 @@ impl<'a> Comparer<'a> {
         self.depth -= 1;
     }
 
+    /// Checks that the reader's union has a branch for each type that the writer may write.
     fn union(&mut self, union: &Type, branches: &'a [Type], writer: &'a Type) {
         let mut by_name: BTreeMap<&str, Vec<&Type>> = BTreeMap::new();
         let mut unnamed = Vec::new();
@@ -125,7 +129,8 @@ impl<'a> Comparer<'a> {
         }
     }
 
-    /// If no candidate reads `written`, the problems of the last one are reported: they name the inner field.
+    /// Checks that one of `candidates` reads `written`. If none does, it reports the problems of the last
+    /// one, because they name the inner field.
     fn any_of(&mut self, union: &Type, candidates: &[&'a Type], written: &'a Type) {
         let Some((last, others)) = candidates.split_last() else {
             let union = self.reader.describe(union);
@@ -146,7 +151,7 @@ impl<'a> Comparer<'a> {
         self.compare(last, written);
     }
 
-    /// Whether two types that are not unions match, without a look inside.
+    /// Whether two types that are not unions match by kind and name, without comparing their contents.
     fn may_read(&self, reader: &Type, writer: &Type) -> bool {
         match (reader, writer) {
             (Type::Primitive(to, _), Type::Primitive(from, _)) => is_promotable(*from, *to),
@@ -260,7 +265,8 @@ impl<'a> Comparer<'a> {
     }
 
     fn report(&mut self, kind: &'static str, description: String) {
-        // The path has a part for each level, and a failed attempt in a union discards its reports.
+        // Copying the path counts as work, because failed attempts in a union can create and discard many
+        // problems.
         self.steps += self.path.len();
         self.problems.push(Problem { kind, path: self.path.clone(), description });
     }
@@ -279,7 +285,8 @@ fn is_promotable(from: Primitive, to: Primitive) -> bool {
         )
 }
 
-/// Namespaces count only in aliases. In Java, an alias cannot lead from a namespace to a name without one.
+/// Whether the reader's type has the writer's short name, or an alias with its full name. In Java, a type in
+/// a namespace cannot have an alias without a namespace.
 fn names_match(reader: &Definition, writer: &Definition) -> bool {
     let may_use_alias = reader.name.namespace().is_empty() || !writer.name.namespace().is_empty();
     reader.name.short() == writer.name.short() || (may_use_alias && reader.aliases.contains(&writer.name))

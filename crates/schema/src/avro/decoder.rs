@@ -1,4 +1,4 @@
-//! Avro values as JSON text.
+//! Decodes Avro's binary encoding with `apache-avro`, and prints the value as JSON text.
 
 use std::collections::BTreeMap;
 use std::fmt::{Display, Write as _};
@@ -14,11 +14,11 @@ use num_bigint::BigInt;
 use super::logical::{Decimal, Logical};
 use super::model::{Body, Model, Type};
 use super::parser::{self, Checks};
-use crate::decoder::References;
 use crate::error::{DecodeError, InvalidSchema, SchemaError};
 use crate::limits::NESTING_MAX;
+use crate::references::References;
 
-/// The memory for one decoded value. A few bytes can declare an array of millions of items.
+/// The most memory that one decoded value may take. A few bytes can declare an array of millions of items.
 const DECODED_BYTES_MAX: usize = 64 << 20;
 
 /// Reads values of one schema.
@@ -47,7 +47,8 @@ impl AvroDecoder {
     }
 }
 
-/// A schema with the same binary encoding: without properties, and with numbers for the names of types.
+/// Builds an `apache-avro` schema with the same binary encoding as `of`. It has no properties, so the library
+/// applies no logical types, and its types have numbers in place of names.
 fn structure(model: &Model, of: &Type, is_defined: &mut [bool], depth: usize) -> Result<Avro, SchemaError> {
     if depth > NESTING_MAX {
         return Err(
@@ -187,7 +188,8 @@ impl JsonText<'_> {
     }
 }
 
-/// The bytes as text if possible, otherwise as hex. Text that begins like hex could not be encoded again.
+/// Returns the bytes as text if possible, and otherwise as hex. Text that begins with `0x` becomes hex too,
+/// since the encoder would misread it.
 fn text_or_hex(bytes: &[u8]) -> String {
     match std::str::from_utf8(bytes) {
         Ok(text) if !text.chars().any(char::is_control) && !text.starts_with("0x") => text.to_owned(),
@@ -198,7 +200,7 @@ fn text_or_hex(bytes: &[u8]) -> String {
     }
 }
 
-/// The unscaled number as `bytes`, and the scale as a `long`.
+/// Decodes a `big-decimal`, which holds the unscaled number as `bytes` and then the scale as a `long`.
 fn big_decimal(mut bytes: &[u8]) -> Option<Decimal> {
     let mut read = |of| GenericDatumReader::builder(&of).build().ok()?.read_value(&mut bytes).ok();
     match (read(Avro::Bytes)?, read(Avro::Long)?) {

@@ -1,4 +1,4 @@
-//! Checks that the default of a field has the field's type.
+//! Checks that the default of each field of an Avro schema is a value of the field's type.
 
 use super::model::{Body, DEPTH_MAX, Definition, Field, Model, Primitive, Record, Type};
 use crate::error::InvalidSchema;
@@ -29,7 +29,7 @@ pub(super) fn check(model: &Model, definitions: &[Definition]) -> Result<(), Inv
 
 struct Checker<'a> {
     model: &'a Model,
-    /// Unions and the defaults of inner fields multiply the work.
+    /// The work done so far. It is limited, because unions and the defaults of inner fields multiply it.
     steps: usize,
 }
 
@@ -40,7 +40,8 @@ impl Checker<'_> {
         (is_not_finite && field.of.is_floating_point()) || self.fits(&field.of, default, depth)
     }
 
-    /// As in Java, any branch of a union will do, and any string for an enum or a fixed type.
+    /// Whether `json` is a valid default for the type. As in Java, it may fit any branch of a union, and any
+    /// string fits an enum or a fixed type.
     fn fits(&mut self, of: &Type, json: &Json, depth: usize) -> bool {
         self.steps += 1;
         if self.steps > COMPARISONS_MAX || depth > DEPTH_MAX {

@@ -1,7 +1,7 @@
 //! Turns JSON into Avro's binary encoding.
 //!
-//! The JSON is what the decoder prints. The value of a union may also be in Avro's own form, `{"string": "a"}`, and
-//! a field with a default may be left out.
+//! The JSON is what the decoder prints. The value of a union may also be in Avro's own form,
+//! `{"string": "a"}`, and a field with a default may be left out.
 
 use num_bigint::Sign;
 
@@ -10,9 +10,10 @@ use super::model::{Body, DEPTH_MAX, Model, Primitive, Record, Type};
 use crate::error::EncodeError;
 use crate::json::{Json, Value};
 
-/// Defaults and fixed sizes can make a large value of a short text.
+/// The largest encoded value. Defaults and fixed sizes can make a large value from a short text.
 const ENCODED_BYTES_MAX: usize = 64 << 20;
-/// Defaults and unions multiply the work. A longer text gets more steps.
+/// The steps that any encoding may take; a longer text gets more. Without a limit, defaults and unions could
+/// multiply the work.
 const STEPS_MIN: usize = 200_000;
 const STEPS_PER_BYTE: usize = 16;
 const SHOWN_CHARACTERS_MAX: usize = 40;
@@ -32,10 +33,10 @@ pub(super) fn encode(model: &Model, text: &str) -> Result<Vec<u8>, EncodeError> 
 
 /// Why a value does not fit.
 struct Fault {
-    /// From the innermost part outwards.
+    /// The path to the part that does not fit, from the innermost step outwards.
     path: Vec<String>,
     message: String,
-    /// The JSON type was right, so this branch of a union is probably the intended one.
+    /// Whether the JSON type was right. In a union, this branch is then probably the intended one.
     is_close: bool,
 }
 
@@ -61,7 +62,8 @@ struct Encoder<'a> {
     bytes: Vec<u8>,
     steps_left: usize,
     depth: usize,
-    /// The value is a default of the schema: its bytes are code points, and logical types do not apply.
+    /// Whether the value being encoded is a default from the schema. A default writes bytes as code points,
+    /// and logical types do not apply to it.
     is_default: bool,
 }
 
@@ -135,7 +137,7 @@ impl Encoder<'_> {
         Ok(())
     }
 
-    /// `bytes`, or a fixed type of `size`.
+    /// Encodes a value of the type `bytes`, or of a fixed type if `size` is given.
     fn binary(&mut self, of: &Type, size: Option<usize>, json: &Json) -> Result<(), Fault> {
         let bytes = match (self.logical(of), &json.value) {
             (Some(Logical::Decimal { precision, scale }), Value::Number(text) | Value::String(text)) => {
@@ -225,7 +227,8 @@ impl Encoder<'_> {
         Ok(())
     }
 
-    /// Takes the first branch that the value fits. Avro's own form is tried last, since it can be a map or a record.
+    /// Encodes the value as the first branch that it fits. Avro's own form, `{"type": value}`, is tried last,
+    /// since such an object could also be a map or a record.
     fn union(&mut self, of: &Type, branches: &[Type], json: &Json) -> Result<(), Fault> {
         let mut attempts: Vec<_> =
             branches.iter().enumerate().map(|(at, branch)| (at, branch, json)).collect();
@@ -255,7 +258,8 @@ impl Encoder<'_> {
         Err(best.unwrap_or_else(|| self.mismatch(of, json)))
     }
 
-    /// Among branches that take the same JSON, those that lose nothing or say more come first.
+    /// Orders the branches of a union that accept the same JSON. Exact and specific types come first: `long`
+    /// before `double`, an enum before `string`.
     fn rank(&self, branch: &Type) -> u8 {
         match branch {
             Type::Primitive(Primitive::Int | Primitive::Long, _) => 0,

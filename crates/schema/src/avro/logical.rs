@@ -1,4 +1,4 @@
-//! Logical types, and decimals as text.
+//! Recognizes Avro's logical types, and converts decimals to and from text without rounding.
 
 use num_bigint::BigInt;
 
@@ -6,7 +6,7 @@ use super::model::{Body, Model, Primitive, Properties, Type};
 
 /// Decimals with a larger scale are written with an exponent.
 const PLAIN_SCALE_MAX: usize = 100;
-/// The digits of a decimal that is read from text. An exponent could ask for billions.
+/// The most digits of a decimal that is read from text. An exponent could otherwise ask for billions.
 const DIGITS_MAX: usize = 10_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,7 +23,8 @@ pub(super) enum Logical {
 }
 
 impl Logical {
-    /// The specification says to ignore a logical type that is unknown or does not fit its type.
+    /// Returns the logical type of `of`. As the specification says, one that is unknown or does not fit its
+    /// type is ignored.
     pub(super) fn of(model: &Model, of: &Type) -> Option<Self> {
         let (primitive, size, properties) = match of {
             Type::Primitive(primitive, properties) => (Some(*primitive), None, properties),
@@ -68,7 +69,8 @@ pub(super) struct Decimal {
 }
 
 impl Decimal {
-    /// Reads `-12.30` or `1.5e3`. With a scale, the result has that scale; digits other than 0 are never dropped.
+    /// Parses a text such as `-12.30` or `1.5e3`. If `scale` is given, the result has that scale. Returns
+    /// `None` if that would drop a digit other than 0.
     pub(super) fn parse(text: &str, scale: Option<usize>) -> Option<Self> {
         let (number, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
         let (sign, number) = number.strip_prefix('-').map_or(("", number), |number| ("-", number));

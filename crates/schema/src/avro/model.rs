@@ -1,11 +1,13 @@
-//! The types of a parsed schema.
+//! The model of a parsed Avro schema. The parser builds it; the printer, comparer, encoder and decoder read
+//! it.
 
 use std::collections::BTreeMap;
 
 use crate::json::{Json, Value};
 use crate::limits::NESTING_MAX;
 
-/// How deep a walk follows types. Names can chain types more deeply than any text is nested.
+/// The greatest depth to which code follows types. References by name can chain types more deeply than any
+/// text is nested.
 pub(super) const DEPTH_MAX: usize = 2 * NESTING_MAX;
 
 /// A schema and the named types that it can use.
@@ -13,12 +15,13 @@ pub(super) const DEPTH_MAX: usize = 2 * NESTING_MAX;
 pub(super) struct Model {
     pub(super) root: Type,
     pub(super) definitions: Vec<Definition>,
-    /// The definitions that are the whole of a reference. They are printed by name.
+    /// The indexes of the definitions that are the top-level type of a referenced schema. They are printed by
+    /// name only.
     pub(super) referenced: Vec<usize>,
 }
 
 impl Model {
-    /// The name that identifies a type in a union.
+    /// Returns the name that identifies a type in a union.
     pub(super) fn name_of<'a>(&'a self, of: &'a Type) -> &'a str {
         of.name(|index| &self.definitions[index].name.full)
     }
@@ -149,7 +152,7 @@ impl Body {
 
 #[derive(Debug)]
 pub(super) struct Record {
-    /// Its type is spelled `error`, as in Avro's protocols.
+    /// Whether the schema says `error` in place of `record`, as Avro's protocols do.
     pub(super) is_error: bool,
     pub(super) fields: Vec<Field>,
     /// The index of each field, by name.
@@ -157,7 +160,7 @@ pub(super) struct Record {
 }
 
 impl Record {
-    /// The value of each field among the members of an object.
+    /// Returns the value of each field among the members of a JSON object, in the order of the fields.
     pub(super) fn values<'a>(&self, members: &'a [(String, Json)]) -> Vec<Option<&'a Json>> {
         let mut values = vec![None; self.fields.len()];
         for (key, value) in members {
@@ -175,14 +178,14 @@ pub(super) struct Field {
     pub(super) of: Type,
     pub(super) doc: Option<String>,
     pub(super) default: Option<Json>,
-    /// In lower case; `None` is ascending.
+    /// The field's sort order in lower case, or `None` for ascending.
     pub(super) order: Option<String>,
     pub(super) aliases: Vec<String>,
     pub(super) properties: Properties,
 }
 
 impl Field {
-    /// The default with sorted keys, and with a point if it is a floating-point number.
+    /// Returns the default with sorted keys, and with a decimal point if its type is `float` or `double`.
     pub(super) fn normalized_default(&self) -> Option<Json> {
         let default = self.default.as_ref()?;
         let is_floating_point = self.of.branches().first().is_some_and(Type::is_floating_point);
@@ -211,7 +214,7 @@ pub(super) struct Name {
 }
 
 impl Name {
-    /// A name with a dot has its own namespace. The empty namespace is none.
+    /// Builds a full name. A `name` with a dot brings its own namespace, and an empty `namespace` means none.
     pub(super) fn new(name: &str, namespace: &str) -> Self {
         let (namespace, short) = name.rsplit_once('.').unwrap_or((namespace, name));
         Self { full: if namespace.is_empty() { short.to_owned() } else { format!("{namespace}.{short}") } }
@@ -226,7 +229,8 @@ impl Name {
     }
 }
 
-/// The keys that Avro does not reserve, such as `logicalType`. Their order counts in print, but not for equality.
+/// The attributes that Avro does not reserve, such as `logicalType`. Printing keeps their order; equality
+/// ignores it.
 #[derive(Debug, Default)]
 pub(super) struct Properties(pub(super) Vec<(String, Json)>);
 
@@ -248,7 +252,7 @@ impl PartialEq for Properties {
     }
 }
 
-/// A number as Java prints it.
+/// Formats a number as Java's `Double.toString` does.
 pub(super) fn java_double(number: f64) -> Value {
     if number.is_nan() {
         return Value::String("NaN".to_owned());

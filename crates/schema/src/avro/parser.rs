@@ -1,4 +1,5 @@
-//! Reads a schema and its references with `apache-avro`, and adds what Java's `Schema.Parser` keeps and checks beyond it.
+//! Parses an Avro schema and its references into a [`Model`]. `apache-avro` parses the structure (`library`).
+//! This file adds what Java's `Schema.Parser` keeps and checks beyond that.
 
 mod attributes;
 mod library;
@@ -15,18 +16,20 @@ use self::attributes::{
 use self::library::{Document, within};
 use super::defaults;
 use super::model::{Body, Definition, Enum, Field, Model, Name, Primitive, Record, Type};
-use crate::decoder::References;
 use crate::error::InvalidSchema;
 use crate::json::Json;
+use crate::references::References;
 
 const TYPE_KEYS: &[&str] =
     &["type", "name", "namespace", "doc", "fields", "items", "values", "size", "symbols", "aliases"];
 const FIELD_KEYS: &[&str] = &["type", "name", "doc", "default", "order", "aliases"];
 
+/// How strictly a schema is checked.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Checks {
     All,
-    /// Not the characters of names, and not defaults.
+    /// Skip the checks of defaults and of the characters in names, for schemas that a registry has already
+    /// stored.
     Structure,
 }
 
@@ -53,7 +56,8 @@ pub(super) fn parse(text: &str, references: &References, checks: Checks) -> Resu
     Ok(model)
 }
 
-/// Joins the library's types with the docs, aliases, defaults and properties of the text.
+/// Builds the model from the types that `apache-avro` has parsed, and from the docs, aliases, defaults and
+/// properties in the JSON text.
 struct Builder {
     checks: Checks,
     indexes: BTreeMap<String, usize>,

@@ -22,7 +22,7 @@ pub(super) fn print(model: &Model, form: Form) -> Json {
     Printer { model, form, is_known }.any(&model.root, "", 0)
 }
 
-/// As written, and with the definitions of the types that come from references.
+/// Prints the schema as written, but with the definitions of the types that come from references.
 pub(super) fn print_self_contained(model: &Model) -> Json {
     let is_known = vec![false; model.definitions.len()];
     Printer { model, form: Form::AsWritten, is_known }.any(&model.root, "", 0)
@@ -31,7 +31,8 @@ pub(super) fn print_self_contained(model: &Model) -> Json {
 struct Printer<'a> {
     model: &'a Model,
     form: Form,
-    /// For each definition, whether its name is enough.
+    /// For each definition, whether it was already printed or comes from a reference, so that its name
+    /// suffices.
     is_known: Vec<bool>,
 }
 
@@ -118,7 +119,8 @@ impl Printer<'_> {
         Value::Object(members).into()
     }
 
-    /// Normalized, the properties of a valid logical type come first.
+    /// Returns the properties in the order of printing. The normalized form sorts them, with those of a valid
+    /// logical type first.
     fn properties(&self, properties: &Properties, logical: Option<Logical>) -> Members {
         if self.form == Form::AsWritten {
             return properties.0.clone();
@@ -135,7 +137,8 @@ impl Printer<'_> {
     }
 }
 
-/// The short name inside its own namespace, unless that could be taken for a keyword.
+/// Returns the short name if the type is in `namespace` and the name is no keyword, and otherwise the full
+/// name.
 fn relative<'a>(name: &'a Name, namespace: &str) -> &'a str {
     let short = name.short();
     let is_keyword = Primitive::named(short).is_some()

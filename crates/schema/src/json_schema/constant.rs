@@ -31,7 +31,7 @@ impl Constant {
         }
     }
 
-    /// About the number of steps that reading all of it takes.
+    /// Estimates the number of steps that reading the whole value takes.
     pub(super) fn weight(&self) -> usize {
         match self {
             Self::String(text) => 1 + text.len() / 256,
@@ -61,7 +61,7 @@ impl From<&Json> for Constant {
     }
 }
 
-/// A short form for messages.
+/// Prints a short form for messages.
 impl fmt::Display for Constant {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -1,12 +1,15 @@
-//! JSON numbers as decimals. In binary floating point, 19.99 is no multiple of 0.01.
+//! Represents JSON numbers as exact decimals. Binary floating point would not do: there, 19.99 is not a
+//! multiple of 0.01.
 
 use std::cmp::Ordering;
 use std::fmt;
 
-/// Later digits are dropped. Ten times the largest mantissa still fits its type.
+/// The most digits that are kept; later ones are dropped. Ten times the largest mantissa still fits into an
+/// `i128`.
 const DIGITS_MAX: u32 = 36;
 
-/// `mantissa * 10^exponent`. The mantissa has no trailing zeros, so equal numbers have equal fields.
+/// The number `mantissa * 10^exponent`. The mantissa has no trailing zeros, so equal numbers have equal
+/// fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Decimal {
     mantissa: i128,
@@ -17,7 +20,7 @@ impl Decimal {
     pub(super) const ZERO: Self = Self { mantissa: 0, exponent: 0 };
     pub(super) const ONE: Self = Self { mantissa: 1, exponent: 0 };
 
-    /// `text` has the syntax of a JSON number.
+    /// Parses `text`, which must have the syntax of a JSON number.
     pub(super) fn from_json(text: &str) -> Self {
         let (digits, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
         let overflow = if exponent.starts_with('-') { i32::MIN } else { i32::MAX };
@@ -56,7 +59,7 @@ impl Decimal {
         self.exponent >= 0
     }
 
-    /// `divisor` is not zero.
+    /// Whether the number is a whole multiple of `divisor`, which must not be zero.
     pub(super) fn is_multiple_of(self, divisor: Self) -> bool {
         if self.exponent < divisor.exponent {
             return self.mantissa == 0;
@@ -66,7 +69,8 @@ impl Decimal {
         (0..powers).fold(self.mantissa % divisor.mantissa, |rest, _| rest * 10 % divisor.mantissa) == 0
     }
 
-    /// The place of the first digit, and the digits aligned at it.
+    /// Returns a key that orders absolute values: the power of ten of the first digit, and the digits padded
+    /// to a fixed length.
     fn magnitude(self) -> (i64, u128) {
         let mantissa = self.mantissa.unsigned_abs();
         let place = mantissa.checked_ilog10().unwrap_or(0);

@@ -1,4 +1,5 @@
-//! A schema of any draft in one form: nodes with their own rules, and edges to their subschemas.
+//! The form into which JSON schemas of all drafts are parsed: a graph with a node for each subschema. A node
+//! holds the keywords without subschemas as [`Rules`], and has an [`Edge`] to each of its subschemas.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -9,7 +10,8 @@ use super::decimal::Decimal;
 
 pub(super) type NodeId = usize;
 
-/// Every cycle passes into a property or an item, so validating a value ends.
+/// A schema with its references. Every cycle passes into a property or an item, so validating a value always
+/// ends.
 #[derive(Debug)]
 pub(super) struct Graph {
     pub(super) nodes: Vec<Node>,
@@ -30,9 +32,9 @@ impl Index<NodeId> for Graph {
 #[derive(Debug, Default)]
 pub(super) struct Node {
     pub(super) rules: Rules,
-    /// Sorted by slot and name. Edges without a name keep the order of the text.
+    /// The edges, sorted by slot and name. Edges without a name keep the order of the text.
     pub(super) edges: Vec<Edge>,
-    /// It has a `default`, or refers to a schema that has one.
+    /// Whether the schema has a `default`, or refers to a schema that has one.
     pub(super) has_default: bool,
 }
 
@@ -56,15 +58,17 @@ impl Node {
         !self.all(slot).is_empty()
     }
 
+    /// Whether the schema accepts every value, like the schema `true`.
     pub(super) fn is_true(&self) -> bool {
         self.edges.is_empty() && self.rules == Rules::default()
     }
 
-    /// It is only a `$ref`.
+    /// Whether the schema consists only of a `$ref`.
     pub(super) fn is_alias(&self) -> bool {
         self.edges.len() == 1 && self.has(Slot::Ref) && self.rules == Rules::default()
     }
 
+    /// Whether the schema accepts no value, like the schema `false`.
     pub(super) fn is_false(&self) -> bool {
         self.rules.types == Types::NONE
     }
@@ -83,11 +87,11 @@ impl Node {
 /// The keywords that have no subschema.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Rules {
-    /// Without the types that no member of `values` has.
+    /// The allowed types. If `values` is set, only the types of those values remain.
     pub(super) types: Types,
-    /// `enum` and `const`.
+    /// The values that `enum` and `const` allow.
     pub(super) values: Option<BTreeSet<Constant>>,
-    /// Sorted.
+    /// The bounds with their limits, sorted.
     pub(super) bounds: Vec<(Bound, Decimal)>,
     pub(super) multiple_of: Option<Decimal>,
     pub(super) pattern: Option<String>,
@@ -99,7 +103,7 @@ pub(super) struct Rules {
 #[derive(Debug)]
 pub(super) struct Edge {
     pub(super) slot: Slot,
-    /// The name of the property or the pattern, else empty.
+    /// The name of the property or the pattern. It is empty for other slots.
     pub(super) name: String,
     pub(super) to: NodeId,
 }
@@ -128,12 +132,12 @@ pub(super) enum Slot {
 }
 
 impl Slot {
-    /// The subschema applies to the same value as its parent.
+    /// Whether the subschema applies to the same value as its parent.
     pub(super) fn is_in_place(self) -> bool {
         self <= Self::DependentSchemas
     }
 
-    /// Every value of the parent is a value of the subschema.
+    /// Whether every value of the parent must also fit the subschema, as with `$ref` and `allOf`.
     pub(super) fn is_conjunct(self) -> bool {
         self <= Self::AllOf
     }
@@ -156,7 +160,8 @@ pub(super) enum Bound {
 }
 
 impl Bound {
-    /// The keyword, the types that it limits, and the kinds of difference if it is added and if it is tightened.
+    /// The keyword, the types that it limits, and the kinds of difference if it is added and if it is
+    /// tightened.
     fn row(self) -> (&'static str, Types, [&'static str; 2]) {
         match self {
             Self::Maximum => ("maximum", Types::NUMBER, ["MAXIMUM_ADDED", "MAXIMUM_DECREASED"]),

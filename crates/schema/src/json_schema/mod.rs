@@ -1,9 +1,9 @@
 //! JSON Schema, drafts 4 to 2020-12. A schema that names no known draft is read as draft 7, as in Confluent's
 //! registry.
 //!
-//! Parsing turns all drafts into one [`graph::Graph`], on which comparing and validating work. `format` and the
-//! `content` keywords are annotations. Validation is our own because it needs limits on work and depth, and exact
-//! decimals for `multipleOf`; the tests hold it against the crate `boon`.
+//! Parsing turns all drafts into one [`graph::Graph`], on which comparing and validating work. `format` and
+//! the `content` keywords are annotations. Validation is our own because it needs limits on work and depth,
+//! and exact decimals for `multipleOf`; the tests hold it against the crate `boon`.
 
 mod compare;
 mod constant;
@@ -21,9 +21,9 @@ use self::graph::Graph;
 use self::validate::Validator;
 use self::work::Work;
 use crate::compatibility::{Incompatibility, Policy};
-use crate::decoder::References;
 use crate::error::{EncodeError, InvalidSchema};
 use crate::json::Json;
+use crate::references::References;
 
 #[derive(Debug)]
 pub(crate) struct JsonSchema {
@@ -54,7 +54,7 @@ impl JsonSchema {
         compare::problems(&self.graph, &writer.graph, policy)
     }
 
-    /// Returns a valid value without its white space.
+    /// Validates the JSON `text` against the schema, and returns it without white space.
     pub(crate) fn encode(&self, text: &str) -> Result<Vec<u8>, EncodeError> {
         let json = Json::parse(text).map_err(|error| EncodeError(error.to_string()))?;
         let mut work = Work::new();
@@ -67,7 +67,7 @@ impl JsonSchema {
     }
 }
 
-/// Cuts a name or a value for a message.
+/// Shortens a name or a value so that it fits into a message.
 fn shorten(text: &str) -> String {
     const CHARACTERS_MAX: usize = 100;
     match text.char_indices().nth(CHARACTERS_MAX) {

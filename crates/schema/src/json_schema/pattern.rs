@@ -1,10 +1,12 @@
-//! Translates the regular expressions of ECMA-262 for the crate `regex`.
+//! Translates the regular expressions of JSON Schema, which follow ECMA-262, into the syntax of the crate
+//! `regex`.
 
 /// A pattern in the syntax of `regex`. It may still use what that crate lacks, such as look-around.
 pub(super) struct Pattern(pub(super) String);
 
 impl Pattern {
-    /// Finds only unbalanced brackets. Compiling every pattern would make parsing a schema slow.
+    /// Translates a pattern. The only errors that it finds are unbalanced brackets and a final backslash,
+    /// since compiling every pattern would make parsing a schema slow.
     pub(super) fn parse(pattern: &str) -> Result<Self, &'static str> {
         let mut out = String::new();
         let mut groups = 0_usize;
@@ -16,7 +18,7 @@ impl Pattern {
                     push_escape(&mut out, characters.next().ok_or("it ends with a backslash")?, is_in_class);
                     continue;
                 }
-                // These nest and combine classes in `regex`.
+                // In `regex` these characters nest and combine classes, so they must be escaped.
                 ('[' | '&' | '~', true) => out.push('\\'),
                 ('[', false) => is_in_class = true,
                 (']', true) => is_in_class = false,
@@ -36,7 +38,7 @@ impl Pattern {
     }
 }
 
-/// In ECMA-262, digits and words are ASCII.
+/// Translates one escape. In ECMA-262, `\d` and `\w` match only ASCII.
 fn push_escape(out: &mut String, escaped: char, is_in_class: bool) {
     match escaped {
         'd' => out.push_str("[0-9]"),

@@ -1,4 +1,5 @@
-//! Validates a value, and finds the field at fault.
+//! Validates a value against a JSON schema, and names the field that is wrong. Encoding uses it, and so does
+//! the comparison when a writer lists its values.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -13,9 +14,9 @@ const STEPS_PER_MESSAGE: usize = 12;
 
 /// Why a value is invalid.
 pub(super) struct Fault {
-    /// The kind of difference, for a comparison that finds this value in the writer's `enum`.
+    /// The kind of difference that a comparison reports if the invalid value comes from the writer's `enum`.
     pub(super) kind: &'static str,
-    /// `.name` and `[index]`, the innermost first.
+    /// The path to the invalid part, as steps `.name` and `[index]`, the innermost first.
     steps: Vec<String>,
     pub(super) reason: String,
 }
@@ -26,7 +27,7 @@ fn fail(kind: &'static str, reason: fmt::Arguments<'_>) -> Outcome {
     Err(Box::new(Fault { kind, steps: Vec::new(), reason: reason.to_string() }))
 }
 
-/// Moves the fault of a member into its parent.
+/// Adds `step` to the path of a member's fault, so that the path starts at the parent.
 fn inside(mut outcome: Outcome, step: fmt::Arguments<'_>) -> Outcome {
     if let Err(fault) = &mut outcome {
         fault.steps.push(step.to_string());
@@ -35,7 +36,8 @@ fn inside(mut outcome: Outcome, step: fmt::Arguments<'_>) -> Outcome {
 }
 
 impl Fault {
-    /// Higher for the branch that the value was more likely meant for: the right type, then the right tag.
+    /// Ranks how likely the value was meant for the branch that has this fault: a wrong type ranks lowest,
+    /// then a wrong tag, and then faults deeper inside.
     fn closeness(&self) -> usize {
         match (self.kind, self.steps.len()) {
             ("TYPE_CHANGED", 0) => 0,
@@ -60,7 +62,7 @@ pub(super) struct Validator<'a> {
     work: &'a mut Work,
     /// The indexes of the properties or items that the schemas in progress have evaluated.
     evaluated: Vec<usize>,
-    /// A pattern could not be run, and was taken to match.
+    /// Whether a pattern could not be run and was assumed to match.
     pub(super) has_guessed: bool,
 }
 
@@ -76,7 +78,8 @@ impl<'a> Validator<'a> {
         outcome
     }
 
-    /// Also notes what a schema that accepts the value has evaluated.
+    /// Validates `value` against the node `id`. On success, the members that were evaluated stay in
+    /// `evaluated`, for `unevaluatedProperties` and `unevaluatedItems`.
     fn apply(&mut self, id: NodeId, value: &Constant) -> Outcome {
         let node = &self.graph[id];
         if !self.work.enter(3) {
@@ -147,7 +150,7 @@ impl<'a> Validator<'a> {
         }
     }
 
-    /// What bounds limit.
+    /// Returns the quantity of a value that bounds limit, with its name for messages.
     fn measure(&mut self, value: &Constant) -> (&'static str, Decimal) {
         match value {
             Constant::Number(number) => ("number", *number),
@@ -245,7 +248,7 @@ impl<'a> Validator<'a> {
         self.validate(id, member)
     }
 
-    /// `None` if the node does not evaluate the property.
+    /// Returns the schemas that apply to the property `name`, or `None` if the node does not evaluate it.
     fn schemas_of_member(&mut self, node: &Node, name: &str, rest: Option<NodeId>) -> Option<Vec<NodeId>> {
         let mut schemas = Vec::from_iter(node.named(Slot::Properties, name));
         let mut is_declared = !schemas.is_empty();
@@ -272,7 +275,8 @@ impl<'a> Validator<'a> {
         Ok(())
     }
 
-    /// The schema in `slot`, and what has been evaluated since `start`.
+    /// Returns the node's schema in `slot`, and the indexes of the members that have been evaluated since
+    /// `start`.
     fn unevaluated(&mut self, node: &Node, slot: Slot, start: usize) -> Option<(NodeId, BTreeSet<usize>)> {
         let id = node.one(slot)?;
         self.work.spend(self.evaluated.len() - start);

@@ -1,4 +1,5 @@
-//! Bounds the time and the stack of one comparison or validation. References let a small schema describe a huge one.
+//! Limits the time and the stack depth of one comparison or validation of JSON schemas. Without limits, a
+//! small schema could use references to describe a huge one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,15 +9,17 @@ use super::graph::{Graph, NodeId, Slot};
 use super::pattern::Pattern;
 use crate::limits::{COMPARISONS_MAX, JSON_SCHEMA_DEPTH_MAX};
 
-/// What comparing one pair of schemas costs. A step is about one look-up of a name.
+/// The steps that comparing one pair of schemas costs. A step is about one look-up of a name.
 pub(super) const STEPS_PER_COMPARISON: usize = 25;
-/// The sizes in bytes with which compiling a pattern is tried. Each try costs steps in proportion.
+/// The size limits, in bytes, with which a pattern is compiled in turn. Each attempt costs steps in
+/// proportion to its limit.
 const REGEX_SIZES: [usize; 2] = [128 << 10, 16 << 20];
-/// Compiling a pattern recurses, on top of the levels of the schema.
+/// The deepest nesting of a pattern. Compiling recurses, on top of the stack that the schema's levels already
+/// use.
 const REGEX_NESTING_MAX: u32 = 48;
 
 pub(super) struct Work {
-    /// `None` once a limit has been reached. All results are then meaningless.
+    /// The remaining steps, or `None` once a limit has been reached. All results are meaningless then.
     steps_left: Option<usize>,
     depth: usize,
     regexes: BTreeMap<String, Option<Regex>>,
@@ -31,7 +34,7 @@ impl Work {
         self.steps_left.is_none()
     }
 
-    /// Returns whether the work may go on.
+    /// Deducts `steps`, and returns whether the work may go on.
     pub(super) fn spend(&mut self, steps: usize) -> bool {
         self.steps_left = self.steps_left.and_then(|left| left.checked_sub(steps));
         !self.is_exhausted()
@@ -51,7 +54,7 @@ impl Work {
         self.depth -= 1;
     }
 
-    /// `starts`, and the nodes that the wanted edges lead to in place.
+    /// Returns `starts`, and all nodes that can be reached from them over wanted edges that apply in place.
     pub(super) fn closure(
         &mut self,
         graph: &Graph,
@@ -71,7 +74,8 @@ impl Work {
         found
     }
 
-    /// `None` if the pattern needs backtracking (look-around, back-references) or is too large.
+    /// Whether `text` matches `pattern`. Returns `None` if the pattern needs backtracking (look-around,
+    /// back-references) or is too large, or if the steps are used up.
     pub(super) fn is_match(&mut self, pattern: &str, text: &str) -> Option<bool> {
         if !self.spend(1 + (1 + pattern.len() / 16) * (1 + text.len() / 64)) {
             return None;

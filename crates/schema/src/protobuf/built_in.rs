@@ -1,9 +1,9 @@
-//! The imports that need no reference.
+//! The Protobuf files that a schema may import without a reference, as in Confluent's registry.
 
 use prost_reflect::DescriptorPool;
 use prost_reflect::prost_types::FileDescriptorProto;
 
-/// Declares the options `confluent.field_meta` and the like.
+/// The file that declares `confluent.field_meta` and similar options.
 pub(super) const CONFLUENT_META: &str = "confluent/meta.proto";
 
 const CONFLUENT: [(&str, &str); 4] = [
@@ -28,7 +28,7 @@ const CONFLUENT: [(&str, &str); 4] = [
         "confluent/type/variant.proto",
         "package confluent.type; message Variant { bytes metadata = 1; bytes value = 2; }",
     ),
-    // The name of the file in Confluent's client for JavaScript.
+    // Confluent's client for JavaScript uses this name for the file.
     ("confluent/types/decimal.proto", r#"import public "confluent/type/decimal.proto";"#),
 ];
 
@@ -105,7 +105,7 @@ const GOOGLE_TYPES: [(&str, &str); 17] = [
     ("timeofday", "message TimeOfDay { int32 hours = 1; int32 minutes = 2; int32 seconds = 3; int32 nanos = 4; }"),
 ];
 
-/// A file of `confluent/` or `google/type/`.
+/// Returns the text of a built-in file under `confluent/` or `google/type/`.
 pub(super) fn text(name: &str) -> Option<String> {
     if let Some(short_name) = name.strip_prefix("google/type/").and_then(|name| name.strip_suffix(".proto")) {
         let (_, body) = GOOGLE_TYPES.iter().find(|(known, _)| *known == short_name)?;
@@ -115,7 +115,7 @@ pub(super) fn text(name: &str) -> Option<String> {
     Some(format!("syntax = \"proto3\"; {body}"))
 }
 
-/// A file of `google/protobuf/`.
+/// Returns the descriptor of a built-in file under `google/protobuf/`.
 pub(super) fn well_known(name: &str) -> Option<FileDescriptorProto> {
     let file = DescriptorPool::global().get_file_by_name(name)?;
     Some(FileDescriptorProto { source_code_info: None, ..file.file_descriptor_proto().clone() })

@@ -1,4 +1,5 @@
-//! Whether one schema reads the data of another, by the rules of Confluent's registry.
+//! Checks whether a reader's Protobuf schema can read the data of a writer's, by the rules of Confluent's
+//! registry.
 //!
 //! Messages are paired by name and fields by number. Enums, services, options and extensions never conflict.
 
@@ -36,7 +37,8 @@ pub(super) fn problems(reader: &FileDescriptor, writer: &FileDescriptor) -> Vec<
 struct Comparison {
     /// The reader's and the writer's message of each pair that is still to be compared.
     queue: VecDeque<(MessageDescriptor, MessageDescriptor)>,
-    /// The full names of all pairs that have been queued, so that recursive messages end.
+    /// The full names of all pairs that have been queued. Each is compared once, so recursive messages do not
+    /// loop.
     queued: BTreeSet<(String, String)>,
     problems: Vec<Incompatibility>,
 }
@@ -129,7 +131,8 @@ impl Comparison {
         }
     }
 
-    /// A reader cannot tell an unknown member of its oneof from none. A member may leave for the top level.
+    /// Reports members that the reader has removed from a oneof, since it could not tell such a member from
+    /// an unset oneof. A member may become a plain field, though.
     fn oneof_members_removed(&mut self, reader: &MessageDescriptor, writer: &MessageDescriptor) {
         let kept: BTreeSet<_> = reader.fields().filter_map(|field| oneof_name(&field)).collect();
         for written in writer.fields() {
@@ -145,7 +148,8 @@ impl Comparison {
         }
     }
 
-    /// A reader keeps one member of a oneof, so the writer must not be able to set two of them.
+    /// Reports a reader's oneof that combines fields which the writer can set together, since the reader
+    /// would keep only one of them.
     fn fields_moved_into_oneofs(&mut self, reader: &MessageDescriptor, writer: &MessageDescriptor) {
         for oneof in reader.oneofs() {
             let written: Vec<_> = oneof.fields().filter_map(|read| writer.get_field(read.number())).collect();
@@ -168,7 +172,7 @@ impl Comparison {
     }
 }
 
-/// Types with the same encoding may replace each other.
+/// How a type is encoded on the wire. Types with the same encoding may replace each other.
 #[derive(PartialEq, Eq)]
 enum Encoding {
     Varint,

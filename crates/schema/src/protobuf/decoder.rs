@@ -1,10 +1,10 @@
-//! Protobuf messages as JSON text.
+//! Decodes Protobuf messages and prints them as JSON text.
 
 use prost_reflect::{DynamicMessage, FileDescriptor, MessageDescriptor, SerializeOptions, Value};
 
 use super::load::load;
-use crate::decoder::References;
 use crate::error::{DecodeError, SchemaError};
+use crate::references::References;
 
 /// Reads messages of one schema.
 #[derive(Debug)]
@@ -17,7 +17,8 @@ impl ProtobufDecoder {
         Ok(Self { file: load(schema, references)?.file })
     }
 
-    /// `indexes` begins with the path to the message's type; `data` follows it, or is separate.
+    /// Decodes a message. `indexes` begins with the path to its type. The message follows the path, unless
+    /// `data` holds it.
     pub(crate) fn decode(&self, indexes: &[u8], data: Option<&[u8]>) -> Result<String, DecodeError> {
         let (path, rest) = path(indexes).ok_or(DecodeError::DamagedMessagePath)?;
         let message = self.message(path, data.unwrap_or(rest))?;
@@ -38,8 +39,10 @@ impl ProtobufDecoder {
         Ok(text)
     }
 
-    /// Python's serializer counts the entry types of maps among the nested messages. JavaScript's does not, nor does
-    /// Java's with `normalize.schemas`. If a path leads to two types, the data decides; the first way wins a tie.
+    /// Decodes `data` as the type at `path`. Serializers disagree about the indexes: Python's counts the
+    /// entry types of maps among the nested messages, but JavaScript's does not, nor does Java's with
+    /// `normalize.schemas`. If the two ways lead to different types, the one with fewer unknown fields wins,
+    /// and Python's on a tie.
     fn message(&self, path: Vec<usize>, data: &[u8]) -> Result<DynamicMessage, DecodeError> {
         let mut types: Vec<_> =
             [true, false].into_iter().filter_map(|counts_entries| self.find(&path, counts_entries)).collect();
@@ -55,7 +58,7 @@ impl ProtobufDecoder {
         inner.iter().try_fold(outer, |message, index| {
             let mut counted =
                 message.child_messages().filter(|child| counts_entries || !child.is_map_entry());
-            // No record is an entry.
+            // A record never has the type of a map's entry.
             counted.nth(*index).filter(|child| !child.is_map_entry())
         })
     }
@@ -73,7 +76,8 @@ fn unknown_fields(message: &DynamicMessage) -> usize {
     message.unknown_fields().count() + message.fields().map(|(_, value)| within(value)).sum::<usize>()
 }
 
-/// The path to a message's type: the number of indexes and the indexes, as zigzag varints. A single 0 is the first message.
+/// Splits off the path to a message's type: the number of indexes and then the indexes, as zigzag varints. A
+/// single 0 means the first message.
 fn path(bytes: &[u8]) -> Option<(Vec<usize>, &[u8])> {
     let (count, mut rest) = varint(bytes)?;
     if count == 0 {

@@ -1,4 +1,4 @@
-//! JSON text as a Protobuf message, behind the indexes of its type.
+//! Encodes JSON text as a Protobuf message, preceded by the indexes that identify its type.
 
 use prost_reflect::prost::Message;
 use prost_reflect::prost::encoding::encode_varint;
@@ -24,7 +24,7 @@ pub(super) fn encode(file: &FileDescriptor, json: &str, name: Option<&str>) -> R
     Ok(bytes)
 }
 
-/// `name` may leave out the package.
+/// Finds the message `name`, which may leave out the package. Without a name, it returns the first message.
 fn find_message(file: &FileDescriptor, name: Option<&str>) -> Result<MessageDescriptor, EncodeError> {
     let Some(name) = name else {
         return file.messages().next().ok_or_else(|| EncodeError("the schema has no messages".to_owned()));
@@ -37,7 +37,8 @@ fn find_message(file: &FileDescriptor, name: Option<&str>) -> Result<MessageDesc
     })
 }
 
-/// The number of indexes and the indexes, as zigzag varints. A single 0 is the first message.
+/// Encodes the path to a message's type: the number of indexes and then the indexes, as zigzag varints. A
+/// single 0 means the first message.
 fn indexes(message: &MessageDescriptor) -> Vec<u8> {
     let indexes: Vec<_> = message.path().chunks(2).map(|step| u64::from(step[1].cast_unsigned())).collect();
     if indexes == [0] {
@@ -51,7 +52,8 @@ fn indexes(message: &MessageDescriptor) -> Vec<u8> {
     bytes
 }
 
-/// The errors of the JSON mapping name no field, so this tries the members of `json` one by one.
+/// Returns the path to the part of `json` that does not fit. The library's errors name no field, so this
+/// tries the members one by one.
 fn path_to_fault(message: &MessageDescriptor, json: &Json) -> Option<String> {
     // The JSON of these types has a form of its own.
     if message.package_name() == "google.protobuf" {
@@ -83,7 +85,7 @@ fn path_to_fault(message: &MessageDescriptor, json: &Json) -> Option<String> {
     Some(format!(".{name}{}", rest.unwrap_or_default()))
 }
 
-/// The path to the first required field that is not set. Other readers refuse such a message.
+/// Returns the path to the first required field that is not set. Other readers would refuse such a message.
 pub(super) fn missing_field(message: &DynamicMessage) -> Option<String> {
     fn within(value: &Value) -> Option<String> {
         match value {

@@ -1,4 +1,5 @@
-//! Turns a schema and its imports into descriptors.
+//! Loads a Protobuf schema and its imports into a pool of descriptors. Each file may be a `.proto` text or a
+//! descriptor in base64, and is checked by `scan` and `shape` before the libraries see it.
 
 use std::collections::BTreeMap;
 
@@ -7,28 +8,24 @@ use base64::prelude::BASE64_STANDARD;
 use prost_reflect::prost::Message;
 use prost_reflect::prost_types::FileDescriptorProto;
 use prost_reflect::prost_types::source_code_info::Location;
-use prost_reflect::{DescriptorPool, DynamicMessage, FileDescriptor, ReflectMessage, Value};
+use prost_reflect::{DescriptorPool, DynamicMessage, ReflectMessage, Value};
 use protox::file::File;
 
+use super::Loaded;
 use super::built_in::{self, CONFLUENT_META};
 use super::print::{Style, print};
 use super::scan::scan;
 use super::shape::{ExtensionNumbers, check_file, check_serialized, tag};
 use super::undeclared::Undeclared;
-use crate::decoder::References;
 use crate::error::{InvalidSchema, Position};
 use crate::limits::REFERENCES_MAX;
+use crate::references::References;
 
 /// The name of the schema among its files, as in Confluent's registry.
 const ROOT: &str = "default";
 
-/// Errors quote tokens, which may be as long as the schema.
+/// The longest error message. The libraries' errors quote tokens, which may be as long as the schema.
 const MESSAGE_BYTES_MAX: usize = 400;
-
-pub(super) struct Loaded {
-    pub(super) file: FileDescriptor,
-    pub(super) undeclared: Undeclared,
-}
 
 pub(super) fn load(text: &str, references: &References) -> Result<Loaded, InvalidSchema> {
     if text.trim().is_empty() {
@@ -39,7 +36,8 @@ pub(super) fn load(text: &str, references: &References) -> Result<Loaded, Invali
     if root.serialized.is_none() {
         return root.add_to(&mut pool);
     }
-    // A registry stores the text. Parsing it refuses a descriptor that no text can express.
+    // A registry stores the printed text. Parsing that text again refuses a descriptor that no text can
+    // express.
     let text = print(&root.add_to(&mut pool.clone())?, Style::Plain);
     Source::parse(ROOT, &text)
         .and_then(|root| root.add_to(&mut pool))
@@ -51,7 +49,8 @@ fn load_imports(root: &Source, references: &References) -> Result<DescriptorPool
     let mut pool = DescriptorPool::new();
     let mut public_paths = BTreeMap::new();
     let mut numbers = ExtensionNumbers::default();
-    // The imports that wait for their own, each with the number of those that are loaded.
+    // The stack holds the files that wait for their own imports, each with the number of imports handled so
+    // far.
     let mut stack: Vec<(Source, usize)> = Vec::new();
     let mut loaded_by_root = 0;
     loop {
@@ -89,7 +88,8 @@ fn load_imports(root: &Source, references: &References) -> Result<DescriptorPool
     }
 }
 
-/// The pool follows every path of public imports, and their number can double with each file.
+/// Refuses a file with too many paths of public imports. The pool follows every path, and their number can
+/// double with each file.
 fn count_public_paths(source: &Source, counts: &mut BTreeMap<String, usize>) -> Result<(), InvalidSchema> {
     let file = &source.descriptor;
     let names =
@@ -109,7 +109,8 @@ struct Source {
     /// The descriptor with its custom options, if the file came serialized.
     serialized: Option<Vec<u8>>,
     text: String,
-    /// Kept from the pool, which would search them once for each of any number of errors.
+    /// The positions of the file's elements. The pool does not get them, because it would search them once
+    /// for each error, and there may be any number of errors.
     locations: Vec<Location>,
 }
 
@@ -138,7 +139,8 @@ impl Source {
     fn decode(name: &str, bytes: &[u8]) -> Result<Self, String> {
         let damaged = |error| format!("the base64 text is not a FileDescriptorProto: {error}");
         let mut descriptor = FileDescriptorProto::decode(bytes).map_err(damaged)?;
-        // As in Confluent's registry, a file of an edition becomes one of proto2, with its features as options.
+        // As in Confluent's registry, a file of an edition becomes one of proto2, with its features as
+        // options.
         let is_edition = descriptor.syntax.take_if(|syntax| syntax == "editions").is_some();
         check_file(&descriptor).map_err(|flaw| flaw.message)?;
         descriptor.name = Some(name.to_owned());
@@ -193,14 +195,15 @@ impl Source {
         numbers.claim(&self.descriptor).map_err(|flaw| self.error(&flaw.path, &flaw.message))
     }
 
-    /// An error for the caller, who has only the text of the schema itself.
+    /// Like `own_error`, but names the reference if this file is one, since the caller has only the text of
+    /// the root schema.
     fn error(&self, path: &[i32], message: &str) -> InvalidSchema {
         let error = self.own_error(path, message);
         let name = self.descriptor.name();
         if name == ROOT { error } else { error.in_reference(name) }
     }
 
-    /// An error at the element with the descriptor path `path`, or at the nearest one around it.
+    /// Returns an error at the element with the descriptor path `path`, or at the nearest element around it.
     fn own_error(&self, path: &[i32], message: &str) -> InvalidSchema {
         let around = self.locations.iter().filter(|location| path.starts_with(&location.path));
         let position = around.max_by_key(|location| location.path.len()).and_then(|location| {
@@ -211,7 +214,8 @@ impl Source {
     }
 }
 
-/// `protox` gives a position only in its `Debug` text, `NAME:LINE:COLUMN: MESSAGE`, and none for the end of a file.
+/// Converts an error of `protox`, which gives the position only in its `Debug` text, as
+/// `NAME:LINE:COLUMN: MESSAGE`, and gives none for the end of a file.
 fn syntax_error(name: &str, text: &str, error: &protox::Error) -> InvalidSchema {
     let debug = format!("{error:?}");
     let mut parts = debug.strip_prefix(name).unwrap_or_default().split(':').skip(1);
@@ -232,7 +236,7 @@ fn syntax_error(name: &str, text: &str, error: &protox::Error) -> InvalidSchema 
     InvalidSchema::at(Position::at(text, offset), shortened(message))
 }
 
-/// `line` and `byte` count from 0.
+/// Returns the offset in `text` of a byte of a line. Both count from 0.
 fn offset(text: &str, line: usize, byte: usize) -> usize {
     text.split_inclusive('\n').take(line).map(str::len).sum::<usize>() + byte
 }

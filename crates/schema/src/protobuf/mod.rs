@@ -18,10 +18,17 @@ use prost_reflect::{FieldDescriptor, FileDescriptor, OneofDescriptor};
 
 pub(crate) use self::decoder::ProtobufDecoder;
 use self::print::Style;
+use self::undeclared::Undeclared;
 use crate::compatibility::Incompatibility;
-use crate::decoder::References;
 use crate::error::{EncodeError, InvalidSchema};
 use crate::limits::SCHEMA_BYTES_MAX;
+use crate::references::References;
+
+/// A file whose names are resolved, with the options that its descriptor cannot hold.
+struct Loaded {
+    file: FileDescriptor,
+    undeclared: Undeclared,
+}
 
 /// A `.proto` file with its imports.
 #[derive(Debug)]
@@ -32,7 +39,8 @@ pub(crate) struct ProtobufSchema {
 }
 
 impl ProtobufSchema {
-    /// `text` and each reference is a `.proto` file, or a `FileDescriptorProto` in base64.
+    /// Parses a schema. `text` and each reference may be a `.proto` file, or a `FileDescriptorProto` in
+    /// base64.
     pub(crate) fn parse(text: &str, references: &References) -> Result<Self, InvalidSchema> {
         let loaded = load::load(text, references)?;
         let text = print::print(&loaded, Style::Plain);
@@ -46,7 +54,7 @@ impl ProtobufSchema {
         Ok(Self { file: loaded.file, text, normalized })
     }
 
-    /// Indented and without comments.
+    /// Returns the schema as an indented text without comments.
     pub(crate) fn text(&self) -> String {
         self.text.clone()
     }
@@ -85,7 +93,7 @@ fn scopes(scope: &str) -> impl Iterator<Item = &str> {
     std::iter::once(scope).chain(outer).chain([""])
 }
 
-/// The field's oneof, unless that only stands for the label `optional` of proto3.
+/// Returns the field's oneof, unless it is the synthetic one that stands for proto3's label `optional`.
 fn declared_oneof(field: &FieldDescriptor) -> Option<OneofDescriptor> {
     field.containing_oneof().filter(|_| !field.field_descriptor_proto().proto3_optional())
 }

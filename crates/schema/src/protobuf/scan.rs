@@ -1,12 +1,14 @@
-//! Prepares a text for the parser in one pass without recursion: blanks its comments and checks its nesting.
+//! Prepares a `.proto` text for the parser, in one pass without recursion. It blanks the comments, and
+//! refuses texts whose nesting or names would make the parser overflow its stack or use too much memory.
 
 use crate::error::{InvalidSchema, Position};
 use crate::limits::{PROTOBUF_MESSAGE_NESTING_MAX, PROTOBUF_NAME_BYTES_MAX, PROTOBUF_NESTING_MAX};
 
-/// The parser copies the options of an `extensions` statement to each of its ranges.
+/// The most ranges in an `extensions` statement with options. The parser copies the options to each range.
 const RANGES_WITH_OPTIONS_MAX: usize = 8;
 
-/// Leaves room for a label before a full name, and for the name of an extension after one.
+/// The longest name in a text. It leaves room for a label before a full name, and for the name of an
+/// extension after one.
 const NAME_BYTES_MAX: usize = 2 * PROTOBUF_NAME_BYTES_MAX;
 
 /// Returns `text` with spaces in place of its comments. All other bytes keep their offsets and lines.
@@ -37,7 +39,7 @@ pub(super) fn scan(text: &str) -> Result<String, InvalidSchema> {
     Ok(String::from_utf8(blanked).expect("comments consist of whole characters"))
 }
 
-/// Returns the end of the comment.
+/// Replaces a comment by spaces, except for its line ends, and returns its end.
 fn blank(bytes: &mut [u8], start: usize, length: usize) -> usize {
     for line in bytes[start..start + length].split_mut(|byte| *byte == b'\n') {
         line.fill(b' ');
@@ -71,7 +73,7 @@ fn token_end(bytes: &[u8], start: usize) -> usize {
     end
 }
 
-/// How much has been read of what begins a message or a group.
+/// How much of `message NAME` or `group NAME` has been read.
 #[derive(Clone, Copy, Default)]
 enum Header {
     #[default]
@@ -87,15 +89,17 @@ struct Nesting {
     /// The first byte of the last token.
     previous: u8,
     is_in_parentheses: bool,
-    /// The dots of the current name. `(a).b.c = 1` nests as deeply as `(a) = { b: { c: 1 } }`.
+    /// The number of dots in the current name. They count as levels, since `(a).b.c = 1` nests as deeply as
+    /// `(a) = { b: { c: 1 } }`.
     dots: usize,
-    /// The letters of the current name. The parser copies the name after `extend` to each extension.
+    /// The length of the current name. It is limited because the parser copies the name after `extend` to
+    /// each extension.
     name_bytes: usize,
-    /// The dots of the option whose value is being read.
+    /// The number of dots in the name of the option whose value is being read.
     option_dots: usize,
-    /// The braces around that option.
+    /// The value of `braces` where that option began.
     option_braces: usize,
-    /// The ranges so far, inside an `extensions` statement.
+    /// The number of ranges so far, while an `extensions` statement is being read.
     ranges: Option<usize>,
     /// The value of `braces` inside each open message or group.
     messages: Vec<usize>,
@@ -136,7 +140,8 @@ impl Nesting {
         self.count_ranges(token)
     }
 
-    /// The parser has this limit too, but reads a large text for much longer before it says so.
+    /// Limits the nesting of messages. The parser has the same limit, but takes much longer to report it for
+    /// a large text.
     fn count_messages(&mut self, token: &[u8]) -> Result<(), String> {
         self.messages.pop_if(|inside| *inside > self.braces);
         self.header = match (token, self.header) {

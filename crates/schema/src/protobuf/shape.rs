@@ -1,7 +1,7 @@
-//! Checks that a descriptor needs before it enters a pool.
+//! Checks a Protobuf descriptor before it enters a `DescriptorPool`.
 //!
-//! The pool assumes a descriptor that `protoc` has accepted. It panics on some others, and takes quadratic time or
-//! memory for long names and for many ranges.
+//! The pool assumes a descriptor that `protoc` has accepted. It panics on some others, and takes quadratic
+//! time or memory for long names and for many ranges.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use prost_reflect::{DescriptorPool, DynamicMessage, Kind, ReflectMessage, Value}
 use super::qualified;
 use crate::limits::{PROTOBUF_NAME_BYTES_MAX, PROTOBUF_NESTING_MAX, PROTOBUF_RANGES_MAX};
 
-/// Field numbers of `descriptor.proto`, of which paths consist.
+/// The field numbers in `descriptor.proto`. The path to an element consists of these and of indexes.
 pub(super) mod tag {
     pub(in crate::protobuf) const FILE_PACKAGE: i32 = 2;
     pub(in crate::protobuf) const FILE_IMPORT: i32 = 3;
@@ -113,7 +113,7 @@ fn full_name(scope: &str, name: &str) -> Result<String, String> {
     Ok(name)
 }
 
-/// Each range is its first and its last number.
+/// Checks that the ranges are few, not empty and disjoint. Each is given as its first and its last number.
 fn check_ranges(name: &str, mut ranges: Vec<(i32, i32)>) -> Result<(), String> {
     if ranges.len() > PROTOBUF_RANGES_MAX {
         return Err(format!("{name} has {} ranges; the limit is {PROTOBUF_RANGES_MAX}", ranges.len()));
@@ -128,7 +128,8 @@ fn check_ranges(name: &str, mut ranges: Vec<(i32, i32)>) -> Result<(), String> {
     }
 }
 
-/// A text defines the type of a group at its field, so no other field can be a group of that type.
+/// Checks that each group has a type of its own. A text defines the type of a group at its field, so it could
+/// not express a shared one.
 fn check_groups(
     scope: &str,
     fields: &[FieldDescriptorProto],
@@ -146,7 +147,8 @@ fn check_groups(
     Ok(())
 }
 
-/// Confluent's registry writes the option `map_entry` into texts.
+/// Whether the message is the entry type of a map. Confluent's registry writes the option `map_entry` into
+/// texts, so it may still be uninterpreted.
 fn is_map_entry(message: &DescriptorProto) -> bool {
     message.options.as_ref().is_some_and(|options| {
         let mut written = options.uninterpreted_option.iter();
@@ -168,8 +170,9 @@ fn has_key_and_value(entry: &DescriptorProto) -> bool {
     entry.field.len() == 2 && field(1).is_some_and(is_key) && field(2).is_some()
 }
 
-/// Clients may register their own `descriptor.proto`. The pool writes options by that definition and reads them
-/// by the standard one, so the two must agree where both define a number.
+/// Whether a redefinition of one of the `...Options` messages agrees with the standard one wherever both
+/// define a number. Clients may register their own `descriptor.proto`, and the pool writes options by that
+/// definition but reads them by the standard one.
 fn keeps_standard_options(name: &str, message: &DescriptorProto) -> bool {
     let standard = name.ends_with("Options").then(|| DescriptorPool::global().get_message_by_name(name));
     let Some(standard) = standard.flatten() else { return true };
@@ -194,8 +197,8 @@ fn keeps_standard_options(name: &str, message: &DescriptorProto) -> bool {
         })
 }
 
-/// The extension numbers that the files of a schema use. The pool accepts a number twice, and then panics when it
-/// takes one extension for the other.
+/// The extension numbers that the files of a schema use. The pool accepts a number twice, and then panics
+/// when it takes one extension for the other.
 #[derive(Default)]
 pub(super) struct ExtensionNumbers {
     /// The extended messages as they are written, with a leading dot, by number and simple name.
@@ -203,7 +206,8 @@ pub(super) struct ExtensionNumbers {
 }
 
 impl ExtensionNumbers {
-    /// Bounds the search among messages of different packages that share a simple name and a number.
+    /// The most messages of different packages that may share a simple name and an extension number. This
+    /// bounds the search among them.
     const NAMESAKES_MAX: usize = 100;
 
     pub(super) fn claim(&mut self, file: &FileDescriptorProto) -> Result<(), Flaw> {

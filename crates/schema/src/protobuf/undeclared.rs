@@ -1,7 +1,7 @@
-//! Options that neither `descriptor.proto` nor an `extend` in reach declares.
+//! Handles the Protobuf options that neither `descriptor.proto` nor a visible `extend` declares.
 //!
-//! Confluent's registry does not look up options, so its schemas may have these. The pool refuses them. They are taken
-//! out of the descriptor and kept for the printer.
+//! Confluent's registry does not look up options, so its schemas may have these. The pool refuses them. They
+//! are taken out of the descriptor and kept for the printer.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,12 +13,13 @@ use prost_reflect::prost_types::{
 use super::shape::tag;
 use super::{qualified, scopes};
 
-/// The options of each element, by its path in the file's descriptor. Each has its index among all of that element.
+/// The undeclared options of each element, by the element's path in the file's descriptor. Each option comes
+/// with its index among all options of that element.
 #[derive(Default)]
 pub(super) struct Undeclared(BTreeMap<Vec<i32>, Vec<(i32, UninterpretedOption)>>);
 
 impl Undeclared {
-    /// `pool` has the imports of `file`.
+    /// Takes the undeclared options out of `file`. `pool` must hold the file's imports.
     pub(super) fn take(file: &mut FileDescriptorProto, pool: &DescriptorPool) -> Self {
         let imports = file.dependency.clone();
         let mut walk = Walk::default();
@@ -65,7 +66,8 @@ impl Undeclared {
         self.0.get(path).into_iter().flatten().map(|(_, option)| option)
     }
 
-    /// The path that an element had before the options were taken out.
+    /// Translates a path in the descriptor to the one that it had before the options were taken out, for the
+    /// position of an error.
     pub(super) fn original_path(&self, path: &[i32]) -> Vec<i32> {
         let mut path = path.to_vec();
         if let [element @ .., _, tag::UNINTERPRETED_OPTION, index] = path.as_mut_slice() {
@@ -90,7 +92,7 @@ fn visible_files(mut imports: Vec<String>, pool: &DescriptorPool) -> BTreeSet<St
 
 /// A part of a file that has options.
 struct Element<'a> {
-    /// As in the name of the type of its options.
+    /// The kind of element as it appears in the type of its options, such as `Field` in `FieldOptions`.
     kind: &'static str,
     path: Vec<i32>,
     scope: String,
@@ -104,7 +106,7 @@ struct Walk<'a> {
     extensions: BTreeSet<String>,
 }
 
-/// Notes an element. The types of options share no trait.
+/// Records an element and its options. This is a macro because the types of options share no trait.
 macro_rules! note {
     ($walk:expr, $kind:literal, $element:expr, $path:expr, $scope:expr) => {
         if let Some(options) = &mut $element.options {

@@ -1,4 +1,5 @@
-//! Reads the text of a schema, and its attributes as Java keeps them.
+//! Reads the JSON text of an Avro schema, and extracts attributes such as aliases and defaults in the form
+//! that Java keeps.
 
 use std::collections::BTreeSet;
 
@@ -38,7 +39,7 @@ pub(super) fn required_array<'a>(
     at.as_array().ok_or_else(|| at.invalid(format!("\"{key}\" of {owner} must be an array")))
 }
 
-/// A value that is not a string counts as absent.
+/// Returns the string under `key`. A value that is not a string counts as absent.
 pub(super) fn optional_text<'a>(json: &'a Json, key: &str) -> Option<&'a str> {
     json.get(key)?.as_str()
 }
@@ -57,7 +58,7 @@ pub(super) fn order(json: &Json) -> Result<Option<String>, InvalidSchema> {
     }
 }
 
-/// Each alias once.
+/// Returns the aliases without duplicates, each with its JSON value for the position of errors.
 pub(super) fn aliases(json: &Json) -> Result<Vec<(&str, &Json)>, InvalidSchema> {
     let Some(list) = json.get("aliases") else { return Ok(Vec::new()) };
     let mut aliases = Vec::new();
@@ -77,7 +78,8 @@ pub(super) fn properties(json: &Json, reserved: &[&str]) -> Properties {
     Properties(others.map(|(key, value)| (key.clone(), with_java_numbers(value))).collect())
 }
 
-/// The default of a `float` or `double` may be a string, such as `"NaN"`.
+/// Returns a field's default as Java keeps it. The default of a `float` or `double` may be written as a
+/// string, such as `"NaN"`.
 pub(super) fn default_of(of: &Type, json: &Json) -> Json {
     let text = json.as_str().filter(|_| of.is_floating_point()).map(str::trim);
     let number = text.and_then(|text| text.strip_suffix(['f', 'F', 'd', 'D']).unwrap_or(text).parse().ok());
@@ -87,7 +89,7 @@ pub(super) fn default_of(of: &Type, json: &Json) -> Json {
     }
 }
 
-/// Java keeps the value of a number, not its spelling.
+/// Respells all numbers as Java prints them, since Java keeps a number's value and not its spelling.
 fn with_java_numbers(json: &Json) -> Json {
     let value = match &json.value {
         Value::Number(text) if text == "-0" => Value::Number("0".to_owned()),
@@ -103,7 +105,7 @@ fn with_java_numbers(json: &Json) -> Json {
     Json { value, position: json.position }
 }
 
-/// Reads JSON that may have comments. They become spaces, so that positions stay.
+/// Parses JSON that may have comments. Comments become spaces first, so that positions in errors stay right.
 pub(super) fn read(text: &str) -> Result<Json, InvalidSchema> {
     let bytes = text.as_bytes();
     let mut plain = String::new();

@@ -1,4 +1,7 @@
-//! Has `apache-avro` parse the structure of a schema, and finds the position of its errors.
+//! Lets `apache-avro` parse the structure of a schema, and finds the positions of its errors.
+//!
+//! The library differs from Java in names, logical types and defaults. So it gets only an *outline* of the
+//! schema, reduced to the parts that it reads as Java does.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +14,7 @@ use crate::avro::model::Primitive;
 use crate::error::{InvalidSchema, Position};
 use crate::json::{Json, Value};
 
-/// A text, with the name of its reference.
+/// The JSON of a schema, with the name of its reference if it is one.
 pub(super) type Document<'a> = (Option<&'a str>, Json);
 
 pub(super) fn within(reference: Option<&str>, error: InvalidSchema) -> InvalidSchema {
@@ -21,7 +24,7 @@ pub(super) fn within(reference: Option<&str>, error: InvalidSchema) -> InvalidSc
     }
 }
 
-/// The type of each document. They may use each other's names, and the `known` ones.
+/// Returns the type of each document. The documents may use each other's type names, and those in `known`.
 pub(super) fn parse(
     documents: &[Document<'_>],
     known: &BTreeSet<String>,
@@ -31,7 +34,8 @@ pub(super) fn parse(
     let mut whole = outline(usize::MAX);
     let types = whole.documents(documents)?;
     parse_all(&whole.defined, types).map_err(|mut error| {
-        // The library reports no position. The shortest start that it refuses ends at the fault.
+        // The library reports no position. So bisect for the shortest prefix of the schema that it refuses:
+        // that prefix ends at the fault.
         let mut steps = 1..usize::MAX - whole.steps_left;
         let mut last = whole.last;
         while !steps.is_empty() {
@@ -49,7 +53,8 @@ pub(super) fn parse(
     })
 }
 
-/// The library allows only ASCII, and stored schemas may have any names.
+/// A validator that accepts every name. The library's own allows only ASCII, but stored schemas may have any
+/// names.
 struct AnyName;
 
 impl AnyName {
@@ -86,7 +91,8 @@ impl validator::RecordFieldNameValidator for AnyName {
     }
 }
 
-/// Reduces texts to what the library reads as Java does. It can stop early, to find the value at fault.
+/// Reduces schemas to the parts that the library reads as Java does. It stops after `steps_left` values,
+/// which yields the prefixes for finding a fault.
 struct Outline<'a> {
     defined: BTreeSet<String>,
     steps_left: usize,
@@ -134,7 +140,8 @@ impl<'a> Outline<'a> {
         if self.step(json) { self.any(json, namespace) } else { Ok(json!("null")) }
     }
 
-    /// Java also finds a name without a namespace from inside one.
+    /// Returns the reference to a named type. Inside a namespace, Java also finds a type that has no
+    /// namespace; the library needs a leading dot for that.
     fn by_name(&self, name: &str, at: &Json, namespace: &str) -> Result<Plain, InvalidSchema> {
         let is_outside =
             !self.defined.contains(&full_name(name, namespace, at)?.full) && self.defined.contains(name);
@@ -186,7 +193,8 @@ fn size(json: &Json) -> Result<i32, InvalidSchema> {
     size.ok_or_else(|| json.invalid("\"size\" must be a number of bytes"))
 }
 
-/// The library knows no use before a definition, so each name is first defined as an empty type.
+/// Parses `types` as the fields of one record. The library cannot use a name before its definition, so each
+/// name is first defined as an empty fixed type.
 fn parse_all(names: &BTreeSet<String>, types: Vec<Plain>) -> AvroResult<Vec<Avro>> {
     let stubs = names.iter().map(|name| json!({"type": "fixed", "size": 0, "name": name}));
     let fields: Vec<_> = stubs

@@ -1,4 +1,4 @@
-//! Items, tuples and `contains`.
+//! Compares what two JSON schemas say about arrays: items, tuples, uniqueness and `contains`.
 
 use super::writer::Writer;
 use super::{Comparison, Place, Problems};
@@ -12,14 +12,14 @@ struct Tail {
     schema: NodeId,
 }
 
-/// What the writer says of its items.
+/// The writer's schemas for the items of an array.
 struct Items<'a> {
     tuples: Vec<&'a Node>,
     tails: Vec<Tail>,
 }
 
 impl Items<'_> {
-    /// From this index on, all items have the same schemas.
+    /// Returns the index from which all items have the same schemas.
     fn uniform_start(&self) -> usize {
         let ends = self.tuples.iter().map(|node| node.all(Slot::PrefixItems).len());
         ends.chain(self.tails.iter().map(|tail| tail.start)).max().unwrap_or(0)
@@ -67,7 +67,8 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    /// `unevaluatedItems` starts after the items that are certain to be evaluated.
+    /// Returns the reader's schema for the items after its tuple. `unevaluatedItems` starts after the items
+    /// that are certain to be evaluated.
     fn reader_tail(&mut self, id: NodeId) -> Option<Tail> {
         let graph = self.readers();
         if let Some(schema) = graph[id].one(Slot::Items) {
@@ -89,7 +90,8 @@ impl<'a> Comparison<'a> {
         Items { tuples, tails: writer.nodes.iter().filter_map(|id| self.writer_tail(*id)).collect() }
     }
 
-    /// `unevaluatedItems` starts after the items that may be evaluated.
+    /// Returns the writer's schema for the items after its tuple. `unevaluatedItems` starts after all items
+    /// that may be evaluated.
     fn writer_tail(&mut self, id: NodeId) -> Option<Tail> {
         let graph = self.writers();
         if let Some(schema) = graph[id].one(Slot::Items) {
@@ -122,7 +124,8 @@ impl<'a> Comparison<'a> {
             let mut comparable = None;
             for node in self.nodes_of(writer) {
                 let Some(other) = node.one(Slot::Contains) else { continue };
-                // The reader must count at least the writer's items for a minimum, and at most those for a maximum.
+                // The reader must count at least the writer's items for a minimum, and at most those for a
+                // maximum.
                 let is_comparable = match bound {
                     Bound::MinContains => self.reads_exactly(contains, other),
                     _ => self.is_read_back(contains, other),
@@ -145,17 +148,18 @@ impl<'a> Comparison<'a> {
     }
 }
 
-/// An item, as the writer sees it.
+/// The position of an item that the reader does not accept, and what the writer allows there.
 #[derive(Clone, Copy)]
 struct ItemPlace {
     index: usize,
     uniform_start: usize,
-    /// The writer allows any value there.
+    /// Whether the writer allows any value at this index.
     is_open: bool,
 }
 
 impl ItemPlace {
-    /// `is_false`: the reader allows no item there.
+    /// Adds the problems of this item under Confluent's name for the difference. `is_false` says that the
+    /// reader allows no item here.
     fn explain(self, reader: &Node, is_false: bool, inner: Problems, problems: &mut Problems) {
         let index = self.index;
         let is_read_by_name = index < reader.all(Slot::PrefixItems).len();

@@ -1,4 +1,5 @@
-//! The keywords whose subschemas apply to the same value: `$ref`, `allOf`, `anyOf`, `oneOf`, `not` and `if`.
+//! Compares the keywords of JSON Schema whose subschemas apply to the same value as their parent: `$ref`,
+//! `allOf`, `anyOf`, `oneOf`, `not` and `if`.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -7,7 +8,8 @@ use super::{Comparison, Mode, Place, Problems};
 use crate::json_schema::graph::{Edge, Node, NodeId, Slot, Types};
 
 impl<'a> Comparison<'a> {
-    /// Compares the reader with each branch of the writer's first choice. `None` if it has no choice.
+    /// Compares the reader with each branch of the writer's first `anyOf` or `oneOf`. Returns `None` if the
+    /// writer has none left.
     pub(super) fn compare_each_branch(&mut self, reader: NodeId, writer: &Writer) -> Option<Problems> {
         let choice = *writer.choices.first()?;
         for edge in self.writers()[choice.0].all(choice.1) {
@@ -20,7 +22,7 @@ impl<'a> Comparison<'a> {
         Some(Problems::default())
     }
 
-    /// All but `oneOf`.
+    /// Compares the reader's `$ref`, `allOf`, `anyOf`, `not` and `if`. `oneOf` is handled separately.
     pub(super) fn compare_in_place(&mut self, reader: &'a Node, writer: &Writer, problems: &mut Problems) {
         for edge in reader.all(Slot::Ref) {
             problems.nest(Place::Here, self.check(edge.to, writer));
@@ -53,7 +55,8 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    /// Returns whether the writer has a `oneOf` too, and the branches cannot be paired. That verdict is final.
+    /// Compares the reader's `oneOf`. Returns true if the writer has a `oneOf` too and the branches cannot be
+    /// paired. The caller must then not try the writer's branches one by one.
     pub(super) fn compare_one_of(
         &mut self,
         reader: &'a Node,
@@ -78,21 +81,23 @@ impl<'a> Comparison<'a> {
             self.find_branch(branches, "oneOf", writer, problems);
             return false;
         };
-        // The whole `oneOf` may have become one branch, for example beside `null`.
-        if branches.iter().any(|edge| has_branches(self, edge.to) && self.check(edge.to, writer).is_empty()) {
+        // The writer's whole `oneOf` may have become one branch of the reader, for example beside `null`.
+        if branches.iter().any(|edge| self.has_branches(edge.to) && self.check(edge.to, writer).is_empty()) {
             return false;
         }
         problems.nest(Place::Here, self.explain_unpaired(branches, writer, choice, branch));
         true
     }
 
-    /// Seeks a maximum matching by augmenting paths. Returns the index of a branch of the writer that stays alone.
+    /// Pairs each branch of the writer with its own branch of the reader, as a maximum matching by augmenting
+    /// paths. Returns the index of a writer's branch that finds no partner.
     fn find_unpaired(&mut self, branches: &[Edge], writer: &Writer, choice: (NodeId, Slot)) -> Option<usize> {
         let written = self.writers()[choice.0].all(Slot::OneOf);
-        // For each branch of the reader, its branch of the writer.
+        // This holds the writer's branch that each branch of the reader is paired with.
         let mut partners = vec![None; branches.len()];
         'pairing: for start in 0..written.len() {
-            // For each branch of the reader that the search has reached, the one whose partner it reads.
+            // This maps each reader's branch that the search has reached to the reader's branch whose partner
+            // it would take over.
             let mut reached = BTreeMap::new();
             let mut pending = VecDeque::from([(start, None)]);
             while let Some((wanted, held)) = pending.pop_front() {
@@ -142,7 +147,8 @@ impl<'a> Comparison<'a> {
         problems
     }
 
-    /// One branch must read the writer, or one for each of its types.
+    /// Checks that one branch reads all values of the writer, or else that one branch reads each of the
+    /// writer's types.
     fn find_branch(
         &mut self,
         branches: &[Edge],
@@ -170,7 +176,8 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    /// Most branches keep their order, so the search starts where the last one ended.
+    /// Whether one of `branches` reads the writer. Most branches keep their order between versions, so the
+    /// search starts where the last one ended.
     fn is_read_by_any(&mut self, branches: &[Edge], writer: &Writer) -> bool {
         let start = self.last_branches.get(&branches[0].to).copied().unwrap_or(0);
         let mut indexes = (0..branches.len()).map(|at| (start + at) % branches.len());
@@ -179,8 +186,9 @@ impl<'a> Comparison<'a> {
         found.is_some()
     }
 
-    /// Among the branches that have a type of the writer, the one with the fewest problems. A different tag
-    /// counts most.
+    /// Returns the branch that best explains a failure, with its problems. Among the branches that share a
+    /// type with the writer, it prefers one whose listed values (often a tag) match, and then the one with
+    /// the fewest problems.
     fn closest_branch(&mut self, branches: &[Edge], writer: &Writer) -> Option<(usize, Problems)> {
         let mut candidates = Vec::new();
         for (at, edge) in branches.iter().enumerate() {
@@ -191,6 +199,12 @@ impl<'a> Comparison<'a> {
         candidates.into_iter().min_by_key(|(_, problems)| {
             (problems.0.iter().any(|problem| problem.kind == "ENUM_ARRAY_CHANGED"), problems.0.len())
         })
+    }
+
+    fn has_branches(&mut self, reader: NodeId) -> bool {
+        let graph = self.readers();
+        let nodes = self.work.closure(graph, &[reader], Slot::is_conjunct);
+        nodes.into_iter().any(|id| graph[id].has(Slot::OneOf) || graph[id].has(Slot::AnyOf))
     }
 
     fn types_of_reader(&mut self, reader: NodeId) -> Types {
@@ -234,10 +248,4 @@ impl<'a> Comparison<'a> {
             problems.nest(Place::Keyword(keyword), inner);
         }
     }
-}
-
-fn has_branches(comparison: &mut Comparison<'_>, reader: NodeId) -> bool {
-    let graph = comparison.readers();
-    let nodes = comparison.work.closure(graph, &[reader], Slot::is_conjunct);
-    nodes.into_iter().any(|id| graph[id].has(Slot::OneOf) || graph[id].has(Slot::AnyOf))
 }

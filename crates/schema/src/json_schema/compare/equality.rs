@@ -1,4 +1,5 @@
-//! Finds the parts of a schema that have not changed. They are compatible whatever keywords they use.
+//! Finds the parts of a JSON schema that are equal in the reader and the writer. They are compatible whatever
+//! keywords they use, even ones that the comparison cannot reason about.
 
 use std::collections::BTreeMap;
 

@@ -1,18 +1,20 @@
-//! Decides whether a reader's schema accepts all values of a writer's schema.
+//! Decides whether a reader's JSON schema accepts all values of a writer's.
 //!
-//! Each keyword of the reader must follow from what is known of the writer's values ([`Writer`]). What cannot be shown
-//! is a problem, so `{"pattern": "a"}` does not read `{"pattern": "aa"}`. Three exceptions follow Confluent's
-//! registry, and can pass a reader that refuses some value:
+//! Each keyword of the reader must follow from what is known of the writer's values ([`Writer`]). What cannot
+//! be proved counts as a problem, so `{"pattern": "a"}` does not read `{"pattern": "aa"}`. Three exceptions
+//! follow Confluent's registry, and can accept a reader that refuses some value:
 //!
 //! 1. A property with a `default` may become required.
 //! 2. A value may match more than one branch of the reader's `oneOf`.
 //! 3. [`Policy::Lenient`] lets an open object gain optional properties, any object lose properties to
 //!    `"additionalProperties": false`, and an open object become closed.
 //!
-//! None of them applies under `not`, `if` and `contains`.
+//! No exception applies under `not`, `if` and `contains`. An object is *open* if it allows properties that it
+//! does not name.
 //!
-//! The kinds of difference are Confluent's, and name the step from the writer to the
-//! reader. It does not compare `if`, `contains` and `propertyNames`, so their kinds are our own.
+//! The kinds of difference have Confluent's names, which describe the change from the writer to the reader.
+//! Confluent's registry does not compare `if`, `contains` and `propertyNames`, so those kinds have names of
+//! our own.
 
 mod arrays;
 mod branches;
@@ -75,7 +77,8 @@ impl fmt::Display for Place<'_> {
     }
 }
 
-/// With paths that are relative to the schema that is being compared, so that they can be remembered.
+/// The problems of one comparison. Their paths are relative to the compared subschema, so that they can be
+/// cached.
 #[derive(Clone, Default)]
 struct Problems(Vec<Incompatibility>);
 
@@ -100,7 +103,7 @@ impl Problems {
         }
     }
 
-    /// The steps that a copy costs.
+    /// Returns the number of steps that copying the problems costs.
     fn weight(&self) -> usize {
         self.0.iter().map(|problem| 4 + problem.path.len() / 16).sum()
     }
@@ -108,17 +111,19 @@ impl Problems {
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Mode {
+    /// The three exceptions in the module's comment apply.
     Normal,
-    /// Without the exceptions.
+    /// No exception applies.
     Exact,
-    /// The same, and the two schemas have changed roles.
+    /// No exception applies, and the reader and the writer have changed roles.
     Swapped,
 }
 
 type Pair = (Mode, NodeId, Writer);
 
 enum Verdict {
-    /// A cycle that reaches the pair assumes that it is compatible.
+    /// The pair is being compared. A cycle that reaches it again assumes that it is compatible, and sets
+    /// `is_assumed`.
     InProgress {
         is_assumed: bool,
     },
@@ -131,11 +136,13 @@ struct Comparison<'a> {
     mode: Mode,
     work: Work,
     memo: BTreeMap<Pair, Verdict>,
-    /// The compatible pairs in the order of their verdicts. An assumption that fails takes those after it along.
+    /// The pairs found compatible, in order. If an assumption turns out wrong, the verdicts reached since are
+    /// discarded.
     successes: Vec<Pair>,
     /// Whether a node of the first graph and a node of the second are equal.
     equal: BTreeMap<[NodeId; 2], bool>,
-    /// By the first branch of an `anyOf` or `oneOf`, the index of the branch that last read a writer.
+    /// For each `anyOf` or `oneOf` of the reader, identified by its first branch, the index of the branch
+    /// that last read a writer.
     last_branches: BTreeMap<NodeId, usize>,
 }
 
@@ -152,7 +159,7 @@ impl<'a> Comparison<'a> {
         self.policy == Policy::Lenient && self.mode == Mode::Normal
     }
 
-    /// Checks the values that all of `writers` accept.
+    /// Checks that the reader accepts the values that all of `writers` accept.
     fn check_all(&mut self, reader: NodeId, writers: &[NodeId]) -> Problems {
         let writer = self.narrow(&Writer::ANY, writers);
         self.check(reader, &writer)
@@ -179,7 +186,8 @@ impl<'a> Comparison<'a> {
         problems.is_empty()
     }
 
-    /// All recursion passes through here.
+    /// Checks that the node `reader` accepts all values of `writer`. All recursion passes through here, so
+    /// this function applies the cache and the limits on work.
     fn check(&mut self, reader: NodeId, writer: &Writer) -> Problems {
         if writer.types == Types::NONE || !self.work.enter(STEPS_PER_COMPARISON + writer.nodes.len()) {
             return Problems::default();
@@ -195,7 +203,8 @@ impl<'a> Comparison<'a> {
         problems
     }
 
-    /// `None` if the pair has to be compared. It is then in progress.
+    /// Returns the verdict if it is known without a comparison. Otherwise it marks the pair as in progress
+    /// and returns `None`.
     fn recall(&mut self, reader: NodeId, writer: &Writer) -> Option<Problems> {
         let pair = (self.mode, reader, writer.clone());
         match self.memo.get_mut(&pair) {
@@ -213,7 +222,7 @@ impl<'a> Comparison<'a> {
         None
     }
 
-    /// `start` is the number of successes from before the pair.
+    /// Caches a verdict. `start` is the length that `successes` had before the pair was compared.
     fn remember(&mut self, pair: Pair, problems: &Problems, start: usize) {
         let earlier = self.memo.insert(pair.clone(), Verdict::Done(problems.clone()));
         if problems.is_empty() {
@@ -231,7 +240,7 @@ impl<'a> Comparison<'a> {
         }
         let reader = &self.readers()[id];
         let mut problems = Problems::default();
-        // One step for each pair of a keyword of the reader and a node of the writer.
+        // Charge one step for each pair of a keyword of the reader and a node of the writer.
         let names = reader.rules.required.len() + reader.rules.dependent_required.len();
         if !self.work.spend((reader.edges.len() + names) * writer.nodes.len()) {
             return problems;

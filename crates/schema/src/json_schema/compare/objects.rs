@@ -1,4 +1,5 @@
-//! Properties of open and closed objects, `required`, and dependencies.
+//! Compares what two JSON schemas say about objects: properties, `required`, dependencies and
+//! `propertyNames`.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +9,8 @@ use crate::json_schema::graph::{Edge, Graph, Node, NodeId, Slot, Types};
 use crate::json_schema::shorten;
 use crate::json_schema::work::Work;
 
-/// `additionalProperties` or `unevaluatedProperties`: the schema of all properties that some nodes do not declare.
+/// An `additionalProperties` or `unevaluatedProperties`: the schema of all properties that `declarers` do not
+/// declare.
 struct Rest<'a> {
     slot: Slot,
     schema: NodeId,
@@ -45,10 +47,28 @@ impl<'a> Comparison<'a> {
     }
 
     fn objects<'w>(&mut self, id: NodeId, writer: &'w Writer) -> Objects<'a, 'w> {
-        // The reader can count only on what is always evaluated. The writer must allow for all that may be.
+        // For `unevaluatedProperties`, the reader can count only on what is always evaluated, and the writer
+        // must allow for all that may be.
         let reader_rest = self.rest(id, true);
         let writer_rests = writer.nodes.iter().filter_map(|id| self.rest(*id, false)).collect();
         Objects { reader: &self.readers()[id], reader_rest, writer, writer_rests }
+    }
+
+    fn explain_removed(&self, rest: &Rest<'_>, name: &str, inner: Problems, problems: &mut Problems) {
+        let place = Place::Named("properties", name);
+        let shown = shorten(name);
+        if !self.readers()[rest.schema].is_false() {
+            let description = format_args!(
+                "the writer has the property {shown:?}, and the reader accepts less in properties that it does not name"
+            );
+            problems.add("PROPERTY_REMOVED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL", place, description);
+            problems.nest(place, inner);
+        } else if !self.is_lenient() {
+            let description = format_args!(
+                "the writer has the property {shown:?}, but the reader's object is closed and lacks it"
+            );
+            problems.add("PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL", place, description);
+        }
     }
 
     fn rest(&mut self, id: NodeId, is_reader: bool) -> Option<Rest<'a>> {
@@ -74,7 +94,7 @@ impl<'a> Comparison<'a> {
 }
 
 impl<'a> Objects<'a, '_> {
-    /// The properties of either side that the reader may limit.
+    /// Returns the names of the properties, of the reader or the writer, that the reader may restrict.
     fn names(&self, comparison: &mut Comparison<'a>) -> BTreeSet<&'a str> {
         let mut nodes = vec![self.reader];
         if self.reader_rest.is_some() || self.reader.has(Slot::PatternProperties) {
@@ -85,7 +105,7 @@ impl<'a> Objects<'a, '_> {
         edges.take_while(|_| comparison.work.spend(1)).map(|edge| edge.name.as_str()).collect()
     }
 
-    /// The schemas that the writer's property is certain to fit.
+    /// Returns the writer's schemas that the property `name` is certain to fit.
     fn written_schemas(&self, comparison: &mut Comparison<'a>, name: &str) -> Vec<NodeId> {
         let mut schemas = Vec::new();
         if !comparison.work.spend(self.writer.nodes.len()) {
@@ -127,7 +147,7 @@ impl<'a> Objects<'a, '_> {
         if declares(&mut comparison.work, &rest.declarers, name) != Some(true) {
             let inner = comparison.check_all(rest.schema, &written);
             if !inner.is_empty() {
-                explain_removed(comparison, rest, name, inner, problems);
+                comparison.explain_removed(rest, name, inner, problems);
             }
         }
     }
@@ -154,7 +174,7 @@ impl<'a> Objects<'a, '_> {
             return problems.nest(place, inner);
         }
         if self.is_missing(comparison, name)
-            || comparison.is_lenient() && !self.is_in_open_branch(comparison, name)
+            || comparison.is_lenient() && !self.is_named_in_branch(comparison, name)
         {
             return;
         }
@@ -171,7 +191,7 @@ impl<'a> Objects<'a, '_> {
         problems.add(kind, place, description);
     }
 
-    /// The properties that neither side names.
+    /// Compares the properties that neither side names.
     fn compare_unnamed(&self, comparison: &mut Comparison<'a>, problems: &mut Problems) {
         for edge in self.reader.all(Slot::PatternProperties) {
             let written = self.same_patterns(comparison, &edge.name);
@@ -190,7 +210,8 @@ impl<'a> Objects<'a, '_> {
         }
     }
 
-    /// Checks all unnamed properties of the writer, but for those that match a pattern of `declarers`.
+    /// Checks that `schema` accepts all properties that the writer does not name, except those that match a
+    /// pattern of `declarers`.
     fn check_rests(&self, comparison: &mut Comparison<'a>, schema: NodeId, declarers: &[&Node]) -> Problems {
         let mut problems = comparison.check_all(schema, &[]);
         for rest in &self.writer_rests {
@@ -232,7 +253,7 @@ impl<'a> Objects<'a, '_> {
         }
     }
 
-    /// The reader requires the property, the writer may leave it out, and no default stands in.
+    /// Whether the reader requires the property, the writer may leave it out, and no default replaces it.
     fn is_missing(&self, comparison: &Comparison<'a>, name: &str) -> bool {
         let has_default =
             self.reader.named(Slot::Properties, name).is_some_and(|id| comparison.readers()[id].has_default);
@@ -325,8 +346,9 @@ impl<'a> Objects<'a, '_> {
         comparison.nodes_of(self.writer).any(|node| node.named(Slot::Properties, name).is_some())
     }
 
-    /// Such a property is not new. Each branch has to be compared.
-    fn is_in_open_branch(&self, comparison: &mut Comparison<'a>, name: &str) -> bool {
+    /// Whether a branch of the writer's `anyOf` or `oneOf` names the property. Such a property is not new, so
+    /// each branch has to be compared.
+    fn is_named_in_branch(&self, comparison: &mut Comparison<'a>, name: &str) -> bool {
         let graph = comparison.writers();
         let branches = self.writer.choices.iter().flat_map(|(id, slot)| graph[*id].all(*slot));
         let starts: Vec<_> = branches.map(|edge| edge.to).collect();
@@ -346,7 +368,8 @@ impl<'a> Objects<'a, '_> {
     }
 }
 
-/// `None` if that depends on a pattern that cannot be run.
+/// Whether one of `nodes` declares the property, by name or by pattern. Returns `None` if that depends on a
+/// pattern that cannot be run.
 fn declares(work: &mut Work, nodes: &[&Node], name: &str) -> Option<bool> {
     let mut is_certain = true;
     for node in nodes {
@@ -365,30 +388,7 @@ fn declares(work: &mut Work, nodes: &[&Node], name: &str) -> Option<bool> {
     is_certain.then_some(false)
 }
 
-/// Whether these schemas of the writer accept anything.
+/// Whether these schemas of the writer accept every value.
 fn is_open(writers: &Graph, written: &[NodeId]) -> bool {
     written.iter().map(|id| &writers[*id]).all(Node::is_true)
-}
-
-fn explain_removed(
-    comparison: &Comparison<'_>,
-    rest: &Rest<'_>,
-    name: &str,
-    inner: Problems,
-    problems: &mut Problems,
-) {
-    let place = Place::Named("properties", name);
-    let shown = shorten(name);
-    if !comparison.readers()[rest.schema].is_false() {
-        let description = format_args!(
-            "the writer has the property {shown:?}, and the reader accepts less in properties that it does not name"
-        );
-        problems.add("PROPERTY_REMOVED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL", place, description);
-        problems.nest(place, inner);
-    } else if !comparison.is_lenient() {
-        let description = format_args!(
-            "the writer has the property {shown:?}, but the reader's object is closed and lacks it"
-        );
-        problems.add("PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL", place, description);
-    }
 }

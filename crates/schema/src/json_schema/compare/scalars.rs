@@ -1,4 +1,5 @@
-//! Types, listed values, bounds, and the keywords of numbers and strings.
+//! Compares the keywords of JSON Schema that have no subschemas: types, listed values, bounds, multiples and
+//! patterns.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +14,8 @@ use crate::json_schema::validate::Validator;
 static NULL_AND_BOOLEANS: [Constant; 3] = [Constant::Null, Constant::Bool(false), Constant::Bool(true)];
 
 impl<'a> Comparison<'a> {
-    /// Validates each value of a writer that has only a list of them. `None` if that gives no verdict.
+    /// If the writer has only a finite list of values, validates each of them against the reader. Returns
+    /// `None` if there is no such list, or if a pattern cannot be run.
     pub(super) fn compare_values(&mut self, reader: NodeId, writer: &Writer) -> Option<Problems> {
         let listed = self.nodes_of(writer).find_map(|node| node.rules.values.as_ref());
         let mut values: Vec<_> = match listed {
@@ -90,6 +92,7 @@ impl<'a> Comparison<'a> {
         }
     }
 
+    /// Whether the writer's own bounds guarantee that its values stay within the reader's `bound` of `limit`.
     pub(super) fn keeps_bound(&self, writer: &Writer, bound: Bound, limit: Decimal) -> bool {
         let keeps = |(written, end): &(Bound, Decimal)| match (bound, *written) {
             (Bound::Maximum | Bound::ExclusiveMaximum, Bound::ExclusiveMaximum) => *end <= limit,

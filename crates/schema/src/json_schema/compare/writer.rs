@@ -1,15 +1,17 @@
-//! What is known of the writer's values at one place.
+//! Describes the values that the writer's JSON schema allows at one place. The comparison narrows this
+//! description as it descends into subschemas and branches.
 
 use std::collections::BTreeSet;
 
 use super::Comparison;
 use crate::json_schema::graph::{Node, NodeId, Slot, Types};
 
-/// The values of these types that all these nodes accept.
+/// The values that have one of `types` and that all of `nodes` accept.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Writer {
     pub(super) types: Types,
-    /// Sorted, and with all that `$ref` and `allOf` lead to. Aliases are left out, so that a cycle meets itself.
+    /// The nodes, sorted, including all that `$ref` and `allOf` lead to. Nodes that are only a `$ref` are
+    /// left out, so that a recursive schema yields an equal `Writer` again and the cache ends the cycle.
     pub(super) nodes: Vec<NodeId>,
     /// The `anyOf` and `oneOf` of these nodes from which no branch has been taken yet.
     pub(super) choices: Vec<(NodeId, Slot)>,
@@ -29,7 +31,7 @@ impl<'a> Comparison<'a> {
         writer.nodes.iter().map(move |id| &graph[*id])
     }
 
-    /// The values of `writer` that `more` accept too.
+    /// Returns the values of `writer` that the nodes `more` accept too.
     pub(super) fn narrow(&mut self, writer: &Writer, more: &[NodeId]) -> Writer {
         let mut narrowed = writer.clone();
         for id in self.writer_closure(more, Slot::is_conjunct) {
@@ -45,7 +47,7 @@ impl<'a> Comparison<'a> {
         narrowed
     }
 
-    /// The values of `writer` in one branch of one of its choices.
+    /// Returns the values of `writer` that fall into one branch of one of its choices.
     pub(super) fn take_branch(&mut self, writer: &Writer, choice: (NodeId, Slot), branch: NodeId) -> Writer {
         let mut narrowed = self.narrow(writer, &[branch]);
         narrowed.choices.retain(|other| *other != choice);

@@ -1,11 +1,12 @@
-//! Resolves `$ref` among the texts that the caller has passed. Nothing is fetched or read from a file.
+//! Resolves the `$ref`s of a JSON schema among the texts that the caller has passed. Nothing is fetched or
+//! read from a file.
 //!
-//! `$dynamicRef` and `$recursiveRef` are resolved once: to the root schema's dynamic anchor if it has one of that
-//! name, else as a `$ref`.
+//! `$dynamicRef` and `$recursiveRef` are resolved once, while parsing: to the root schema's dynamic anchor if
+//! it has one of that name, and otherwise like a `$ref`.
 
 use std::collections::BTreeMap;
 
-use super::rules::not;
+use super::rules::wrong_form;
 use super::{Builder, Draft, uri};
 use crate::error::InvalidSchema;
 use crate::json::Json;
@@ -13,19 +14,19 @@ use crate::json_schema::graph::{Edge, Graph, Node, NodeId, Slot, Types};
 use crate::json_schema::shorten;
 use crate::limits::SCHEMA_URI_BYTES_MAX;
 
-/// A document, or a subschema with an id.
+/// Something that a URI can name: a whole document, or a subschema with an id.
 pub(super) struct Resource<'a> {
-    /// The name of the reference whose text holds it.
+    /// The name of the reference that contains the resource, or `None` for the root schema.
     reference: Option<&'a str>,
     json: &'a Json,
     base: String,
     pub(super) draft: Draft,
     anchors: BTreeMap<&'a str, NodeId>,
-    /// `$recursiveAnchor` has the empty name.
+    /// The dynamic anchors by name. A `$recursiveAnchor` has the empty name.
     dynamic_anchors: BTreeMap<&'a str, NodeId>,
 }
 
-/// A `$ref`.
+/// A `$ref` that is not resolved yet.
 #[derive(Clone, Copy)]
 pub(super) struct Link<'a> {
     from: NodeId,
@@ -63,7 +64,8 @@ impl<'a> Builder<'a> {
         self.resources.len() - 1
     }
 
-    /// Notes the id, the anchors and the links of a schema inside `parent`, and returns its resource.
+    /// Records the id, the anchors and the `$ref`s of a schema inside the resource `parent`. Returns the
+    /// resource that the schema belongs to.
     pub(super) fn identify(
         &mut self,
         json: &'a Json,
@@ -73,7 +75,7 @@ impl<'a> Builder<'a> {
         let resource = self.read_id(json, id, parent)?;
         let Resource { draft, anchors, dynamic_anchors, .. } = &mut self.resources[resource];
         for (keyword, value) in json.as_object().unwrap_or_default() {
-            let text = || value.as_str().ok_or_else(|| not(keyword, value, "a string"));
+            let text = || value.as_str().ok_or_else(|| wrong_form(keyword, value, "a string"));
             match (keyword.as_str(), *draft) {
                 ("$anchor", Draft::V2019 | Draft::V2020) => _ = anchors.insert(text()?, id),
                 ("$dynamicAnchor", Draft::V2020) => {
@@ -104,7 +106,8 @@ impl<'a> Builder<'a> {
         let keyword = if draft == Draft::V4 { "id" } else { "$id" };
         let is_ignored = !is_document && draft <= Draft::V7 && json.get("$ref").is_some();
         let Some(value) = json.get(keyword).filter(|_| !is_ignored) else { return Ok(parent) };
-        let (uri, anchor) = split_fragment(value.as_str().ok_or_else(|| not(keyword, value, "a string"))?);
+        let (uri, anchor) =
+            split_fragment(value.as_str().ok_or_else(|| wrong_form(keyword, value, "a string"))?);
         let mut resource = parent;
         if !uri.is_empty() {
             let base = resolve(&self.resources[parent].base, uri, value)?;
@@ -121,7 +124,8 @@ impl<'a> Builder<'a> {
     }
 
     pub(super) fn link(mut self) -> Result<Graph, InvalidSchema> {
-        // A pointer into an unknown keyword adds schemas, and these add links.
+        // The list grows during this loop: a pointer into an unknown keyword adds schemas, which may have
+        // links of their own.
         let mut targets = Vec::new();
         while let Some(link) = self.links.get(targets.len()).copied() {
             let to = self.follow(link)?;
@@ -180,7 +184,7 @@ impl<'a> Builder<'a> {
         find(&self.resources[from].base).or_else(|| find(""))
     }
 
-    /// Stands for a schema of schemas, or for a part of one, without their rules.
+    /// Adds a node that stands for a draft's meta-schema, or a part of one, without its rules.
     fn add_meta_schema(&mut self, fragment: &str) -> NodeId {
         let mut node = Node::default();
         if fragment.is_empty() {
@@ -211,7 +215,7 @@ impl<'a> Builder<'a> {
     }
 }
 
-/// A draft's schema of schemas, or that of one of its vocabularies.
+/// Whether `uri` names a draft's meta-schema, or that of one of its vocabularies.
 fn is_meta_schema(uri: &str) -> bool {
     let draft = uri.split_once("/meta/").map(|(draft, _)| format!("{draft}/schema"));
     Draft::from_uri(draft.as_deref().unwrap_or(uri)).is_some()
@@ -221,7 +225,8 @@ fn split_fragment(uri: &str) -> (&str, &str) {
     uri.split_once('#').unwrap_or((uri, ""))
 }
 
-/// The limit keeps many short ids under a long one from filling the memory.
+/// Resolves an id against its base. The limit on its length keeps many short ids under a long base from
+/// filling the memory.
 fn resolve(base: &str, uri: &str, place: &Json) -> Result<String, InvalidSchema> {
     let resolved = uri::join(base, uri);
     if resolved.len() > SCHEMA_URI_BYTES_MAX {
@@ -230,8 +235,9 @@ fn resolve(base: &str, uri: &str, place: &Json) -> Result<String, InvalidSchema>
     Ok(resolved)
 }
 
-/// Gives each node the default of its `$ref`. That takes a depth-first walk over the edges that apply in place, which
-/// fails at a cycle and returns the successor of each node on it.
+/// Marks each node whose `$ref` leads to a default as having one. The same depth-first walk, over the edges
+/// that apply in place, detects cycles. It fails at the first one, and returns the successor of each node on
+/// it.
 fn inherit_defaults(nodes: &mut [Node]) -> Result<(), BTreeMap<NodeId, NodeId>> {
     let mut next_edges = vec![0; nodes.len()];
     let mut is_on_path = vec![false; nodes.len()];

@@ -1,7 +1,7 @@
 //! Builds the graph of a schema and its references.
 //!
-//! Keywords that decide validity must have the right form. Annotations and unknown keywords may hold anything, since
-//! other registries store such schemas.
+//! Keywords that decide validity must have the right form. Annotations and unknown keywords may hold
+//! anything, since other registries store such schemas.
 
 mod links;
 mod rules;
@@ -10,12 +10,12 @@ mod uri;
 use std::collections::BTreeMap;
 
 use self::links::{Link, Resource};
-use self::rules::not;
+use self::rules::wrong_form;
 use super::graph::{Edge, Graph, Node, NodeId, Slot, Types};
-use crate::decoder::References;
 use crate::error::InvalidSchema;
 use crate::json::Json;
 use crate::limits::SUBSCHEMAS_MAX;
+use crate::references::References;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Draft {
@@ -69,18 +69,19 @@ pub(super) fn graph(root: &Json, references: &References) -> Result<Graph, Inval
 #[derive(Default)]
 struct Builder<'a> {
     nodes: Vec<Node>,
-    /// By the address of their JSON.
+    /// The nodes already built, by the address of their JSON.
     ids: BTreeMap<*const Json, NodeId>,
-    /// The first is the root.
+    /// The resources. The first is the root schema.
     resources: Vec<Resource<'a>>,
     by_uri: BTreeMap<String, usize>,
     links: Vec<Link<'a>>,
-    /// The members of the objects that pointers have passed, by the address of the object.
+    /// An index of the members of each object that a JSON pointer has passed through, by the object's
+    /// address.
     members: BTreeMap<*const Json, BTreeMap<&'a str, &'a Json>>,
 }
 
 impl<'a> Builder<'a> {
-    /// Recurses as deep as the text is nested.
+    /// Adds the node of a schema and those of its subschemas. The recursion is as deep as the text is nested.
     fn add_schema(&mut self, json: &'a Json, resource: usize) -> Result<NodeId, InvalidSchema> {
         if let Some(id) = self.ids.get(&std::ptr::from_ref(json)) {
             return Ok(*id);
@@ -158,7 +159,7 @@ fn slot(schema: &Json, keyword: &str, value: &Json, draft: Draft) -> Option<(Slo
     (draft >= since).then_some((slot, shape))
 }
 
-/// With their names, which are empty unless the shape is a map.
+/// Returns the subschemas of a keyword with their names, which are empty unless the shape is a map.
 fn subschemas<'a>(
     keyword: &str,
     value: &'a Json,
@@ -168,12 +169,12 @@ fn subschemas<'a>(
         Shape::One => Ok(vec![("", value)]),
         Shape::List => {
             let items = value.as_array().filter(|items| !items.is_empty() || !keyword.ends_with("Of"));
-            let items = items.ok_or_else(|| not(keyword, value, "an array of one or more schemas"))?;
+            let items = items.ok_or_else(|| wrong_form(keyword, value, "an array of one or more schemas"))?;
             Ok(items.iter().map(|item| ("", item)).collect())
         }
         Shape::Map => {
             let mut found = Vec::new();
-            for (name, member) in value.as_object().ok_or_else(|| not(keyword, value, "an object"))? {
+            for (name, member) in value.as_object().ok_or_else(|| wrong_form(keyword, value, "an object"))? {
                 if keyword == "patternProperties" {
                     rules::check_pattern(name, member)?;
                 }

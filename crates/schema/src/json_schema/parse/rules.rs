@@ -1,4 +1,4 @@
-//! Reads the keywords that have no subschema.
+//! Parses the keywords of JSON Schema that have no subschema into [`Rules`].
 
 use std::collections::BTreeSet;
 
@@ -17,15 +17,19 @@ pub(super) fn read(schema: &Json, draft: Draft) -> Result<Rules, InvalidSchema> 
         match keyword.as_str() {
             "type" => rules.types = rules.types & types(value)?,
             "enum" => {
-                limit_values(&mut rules, value.as_array().ok_or_else(|| not(keyword, value, "an array"))?);
+                limit_values(
+                    &mut rules,
+                    value.as_array().ok_or_else(|| wrong_form(keyword, value, "an array"))?,
+                );
             }
             "const" if draft >= Draft::V6 => limit_values(&mut rules, std::slice::from_ref(value)),
             "multipleOf" => {
                 let divisor = number(value).filter(|divisor| *divisor > Decimal::ZERO);
-                rules.multiple_of = Some(divisor.ok_or_else(|| not(keyword, value, "a number above 0"))?);
+                rules.multiple_of =
+                    Some(divisor.ok_or_else(|| wrong_form(keyword, value, "a number above 0"))?);
             }
             "pattern" => {
-                let pattern = value.as_str().ok_or_else(|| not(keyword, value, "a string"))?;
+                let pattern = value.as_str().ok_or_else(|| wrong_form(keyword, value, "a string"))?;
                 check_pattern(pattern, value)?;
                 rules.pattern = Some(pattern.to_owned());
             }
@@ -42,7 +46,7 @@ pub(super) fn read(schema: &Json, draft: Draft) -> Result<Rules, InvalidSchema> 
 }
 
 /// The error for a keyword whose value has the wrong form.
-pub(super) fn not(keyword: &str, value: &Json, expected: &str) -> InvalidSchema {
+pub(super) fn wrong_form(keyword: &str, value: &Json, expected: &str) -> InvalidSchema {
     value.invalid(format!("{keyword} must be {expected}"))
 }
 
@@ -72,7 +76,7 @@ fn limit_values(rules: &mut Rules, listed: &[Json]) {
 }
 
 fn read_dependencies(rules: &mut Rules, keyword: &str, value: &Json) -> Result<(), InvalidSchema> {
-    for (name, needed) in value.as_object().ok_or_else(|| not(keyword, value, "an object"))? {
+    for (name, needed) in value.as_object().ok_or_else(|| wrong_form(keyword, value, "an object"))? {
         // The other members of `dependencies` are schemas.
         if keyword != "dependencies" || needed.as_array().is_some() {
             rules.dependent_required.entry(name.clone()).or_default().extend(names(keyword, needed)?);
@@ -106,10 +110,10 @@ fn bound(
         _ => return Ok(None),
     };
     let limit = if bound.types() == Types::NUMBER {
-        number(value).ok_or_else(|| not(keyword, value, "a number"))?
+        number(value).ok_or_else(|| wrong_form(keyword, value, "a number"))?
     } else {
         let count = number(value).filter(|count| count.is_integer() && *count >= Decimal::ZERO);
-        count.ok_or_else(|| not(keyword, value, "an integer of at least 0"))?
+        count.ok_or_else(|| wrong_form(keyword, value, "an integer of at least 0"))?
     };
     Ok(Some((bound, limit)))
 }
@@ -119,11 +123,11 @@ fn number(value: &Json) -> Option<Decimal> {
 }
 
 fn flag(keyword: &str, value: &Json) -> Result<bool, InvalidSchema> {
-    value.as_bool().ok_or_else(|| not(keyword, value, "true or false"))
+    value.as_bool().ok_or_else(|| wrong_form(keyword, value, "true or false"))
 }
 
 fn names(keyword: &str, value: &Json) -> Result<BTreeSet<String>, InvalidSchema> {
-    let invalid = |place| not(keyword, place, "an array of names of properties");
+    let invalid = |place| wrong_form(keyword, place, "an array of names of properties");
     let names = value.as_array().ok_or_else(|| invalid(value))?;
     names.iter().map(|name| name.as_str().map(str::to_owned).ok_or_else(|| invalid(name))).collect()
 }

@@ -1,6 +1,7 @@
-//! Resolves a URI against a base, which may itself be relative: the name of a reference is often just `a.json`.
+//! Resolves a URI against a base, which may itself be relative: the name of a reference is often just
+//! `a.json`.
 
-/// Neither text has a fragment.
+/// Resolves `uri` against `base`. Neither may have a fragment.
 pub(super) fn join(base: &str, uri: &str) -> String {
     let (origin, path) = split_origin(uri);
     let (base_origin, base_path) = split_origin(base);
@@ -20,7 +21,7 @@ pub(super) fn join(base: &str, uri: &str) -> String {
     }
 }
 
-/// Splits after the scheme and the host.
+/// Splits a URI into its scheme and host, and its path.
 fn split_origin(uri: &str) -> (&str, &str) {
     let scheme_end = uri.find([':', '/']).filter(|at| uri[*at..].starts_with(':')).map_or(0, |at| at + 1);
     match uri[scheme_end..].strip_prefix("//") {

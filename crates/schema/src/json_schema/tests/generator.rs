@@ -1,4 +1,5 @@
-//! Seeded schemas of 2020-12, changes of them, and values. All draw on few names and numbers, so that they often meet.
+//! Seeded schemas of 2020-12, changes of them, and values. All draw on few names and numbers, so that they
+//! often meet.
 
 use serde_json::{Map, Value, json};
 
@@ -22,7 +23,8 @@ const ONE_SCHEMA: [&str; 10] = [
 const SCHEMA_LISTS: [&str; 4] = ["allOf", "anyOf", "oneOf", "prefixItems"];
 const SCHEMA_MAPS: [&str; 4] = ["properties", "patternProperties", "dependentSchemas", "$defs"];
 
-/// The keywords for objects, arrays, strings, numbers and all types. Those that are listed twice are more likely.
+/// The keywords for objects, arrays, strings, numbers and all types. Those that are listed twice are more
+/// likely.
 const KEYWORDS: [&str; 5] = [
     "properties properties properties required required additionalProperties additionalProperties \
      unevaluatedProperties patternProperties propertyNames minProperties maxProperties dependentRequired \

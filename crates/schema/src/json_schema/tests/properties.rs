@@ -1,8 +1,8 @@
 //! Holds verdicts and validation against the crate `boon`, which reads the same texts by itself.
 //!
-//! Where the verdict is compatible, every generated value of the writer must be valid for the reader. The rules of
-//! Confluent's registry demand two exceptions, which [`relax`] states: a required property may be missing if it has a
-//! `default`, and a value may match several branches of a `oneOf`.
+//! Where the verdict is compatible, every generated value of the writer must be valid for the reader. The
+//! rules of Confluent's registry demand two exceptions, which [`relax`] states: a required property may be
+//! missing if it has a `default`, and a value may match several branches of a `oneOf`.
 
 use boon::{Compiler, SchemaIndex, Schemas, SchemeUrlLoader};
 use serde_json::{Value, json};
@@ -36,8 +36,8 @@ impl Judge {
     }
 }
 
-/// The reader with the two exceptions. They do not hold under `not`, `if` and `contains`, where references lead to
-/// an unchanged copy.
+/// The reader with the two exceptions. They do not hold under `not`, `if` and `contains`, where references
+/// lead to an unchanged copy.
 fn relaxed(reader: &Value) -> Value {
     let mut unchanged = reader.clone();
     redirect(&mut unchanged);

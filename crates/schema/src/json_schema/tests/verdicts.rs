@@ -4,7 +4,8 @@ use super::{modern, parse, problems, try_parse};
 use crate::Policy;
 use crate::json::Json;
 
-/// `kinds` are those of the problems, between spaces. The verdict must not depend on how the texts were saved.
+/// `kinds` are those of the problems, between spaces. The verdict must not depend on how the texts were
+/// saved.
 #[track_caller]
 fn assert_kinds(policy: Policy, writer: &str, reader: &str, kinds: &str) {
     let found = parse(reader).problems_reading(&parse(writer), policy);

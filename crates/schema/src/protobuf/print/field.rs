@@ -1,4 +1,4 @@
-//! Fields and extensions, which are declared alike.
+//! Prints the declaration of a Protobuf field or extension. Both have the same syntax.
 
 use prost_reflect::prost_types::FieldDescriptorProto;
 use prost_reflect::prost_types::field_descriptor_proto::Label;
@@ -55,7 +55,7 @@ impl Field {
         Self { proto, kind, options: extension.options(), path: extension.path().to_vec(), default, implied }
     }
 
-    /// All that comes before the semicolon, or before the body of a group.
+    /// Returns the declaration up to its semicolon, or up to the body of a group.
     pub(super) fn declaration(
         &self,
         names: &Names,
@@ -92,7 +92,7 @@ impl Field {
     fn default_literal(&self) -> Option<String> {
         let default = self.default.as_ref()?;
         Some(match self.kind {
-            // A number may have several names.
+            // Use the name as written, since an enum's number may have several names.
             Kind::Enum(_) => self.proto.default_value().to_owned(),
             Kind::Float | Kind::Double => literal(&self.kind, default).replace("1e999", "inf"),
             _ => literal(&self.kind, default),

@@ -1,7 +1,7 @@
 //! Prints a descriptor as a `.proto` file.
 //!
-//! Records name their type by its index among the messages of its parent, so every style keeps these indexes. The
-//! types that maps and groups define have indexes too, so messages are printed between the fields.
+//! Records name their type by its index among the messages of its parent, so every style keeps these indexes.
+//! The types that maps and groups define have indexes too, so messages are printed between the fields.
 
 mod field;
 mod names;
@@ -18,18 +18,17 @@ use prost_reflect::{
 use self::field::{Field, Implied, bracketed};
 use self::names::Names;
 use self::options::{as_written, assignments, quoted};
-use super::declared_oneof;
-use super::load::Loaded;
 use super::shape::tag;
 use super::undeclared::Undeclared;
+use super::{Loaded, declared_oneof};
 
 const FIELD_NUMBER_MAX: i32 = (1 << 29) - 1;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Style {
-    /// In the order of the descriptor, with short names of types.
+    /// Keeps the order of the descriptor, and uses short names of types.
     Plain,
-    /// With full names of types, and with imports, fields, constants and reserved entries sorted.
+    /// Uses full names of types, and sorts imports, fields, constants and reserved entries.
     Normalized,
 }
 
@@ -48,7 +47,7 @@ struct Printer<'a> {
     style: Style,
     text: String,
     depth: usize,
-    /// The file's descriptor with all options, once an extension range has needed it.
+    /// The file's descriptor with all options. It is decoded when an extension range first needs it.
     whole_file: Option<DynamicMessage>,
 }
 
@@ -59,7 +58,7 @@ struct Pending {
     extensions: VecDeque<ExtensionDescriptor>,
 }
 
-/// What defines the message at one index.
+/// The declaration that defines the nested type at one index.
 enum Slot {
     Message(MessageDescriptor),
     /// The next map or group among the fields.
@@ -155,7 +154,8 @@ impl Printer<'_> {
         self.close();
     }
 
-    /// The single fields and the oneofs of a message. A oneof stands in the place of its first field.
+    /// Groups the fields of a message into single fields and oneofs. A oneof stands in the place of its first
+    /// field.
     fn blocks(&self, message: &MessageDescriptor) -> Vec<(Option<OneofDescriptor>, Vec<Field>)> {
         let mut fields: Vec<_> = message.fields().collect();
         fields.sort_by_key(|field| match self.style {
@@ -243,7 +243,8 @@ impl Printer<'_> {
         }
     }
 
-    /// The pool has no accessor for these options.
+    /// Returns the options of an extension range. The pool has no accessor for them, so they are read from
+    /// the encoded file.
     fn range_options(&mut self, message: &MessageDescriptor, index: i32) -> Option<DynamicMessage> {
         if self.whole_file.is_none() {
             let descriptor = self.file.file_descriptor_proto().descriptor();
@@ -269,7 +270,7 @@ impl Printer<'_> {
         self.reserved(ranges.collect(), i32::MAX, &proto.reserved_name);
         let mut constants: Vec<_> = enumeration.values().collect();
         constants.sort_by_key(|constant| constant.path().last().copied());
-        // The first constant is the default.
+        // The first constant is the default, so it keeps its place.
         if let (Style::Normalized, [_, others @ ..]) = (self.style, constants.as_mut_slice()) {
             others.sort_by_key(prost_reflect::EnumValueDescriptor::number);
         }
@@ -307,7 +308,8 @@ impl Printer<'_> {
         self.close();
     }
 
-    /// Each range is its first and its last number; `max` is the number that the word `max` stands for.
+    /// Prints the `reserved` statements. Each range is its first and its last number, and `max` is the number
+    /// that the word `max` stands for.
     fn reserved(&mut self, mut ranges: Vec<(i32, i32)>, max: i32, names: &[String]) {
         let mut names: Vec<_> = names.iter().map(|name| quoted(name)).collect();
         self.sort(&mut ranges);
@@ -320,7 +322,7 @@ impl Printer<'_> {
         }
     }
 
-    /// The options of the element at `path`. The undeclared ones come last.
+    /// Returns the options of the element at `path` as `NAME = VALUE`, with the undeclared ones last.
     fn assignments(&self, options: &DynamicMessage, path: &[i32], scope: &str) -> Vec<String> {
         let mut undeclared: Vec<_> = self.undeclared.of(path).map(as_written).collect();
         if self.style == Style::Normalized {

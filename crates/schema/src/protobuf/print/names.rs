@@ -1,4 +1,4 @@
-//! The names by which a text refers to types and extensions.
+//! Chooses the names by which a printed Protobuf schema refers to types and extensions.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use prost_reflect::{DescriptorPool, FileDescriptor, Kind};
 use super::Style;
 use crate::protobuf::{qualified, relative, scopes};
 
-/// At the start of a type's name, the parser takes these for something else.
+/// The words that a type's name must not begin with, because the parser would take them for keywords.
 const KEYWORDS: &str = "bool bytes double enum extend extensions fixed32 fixed64 float group int32 int64 map \
     message oneof option optional repeated required reserved sfixed32 sfixed64 sint32 sint64 stream string \
     uint32 uint64";
@@ -41,7 +41,8 @@ impl Names {
         }
     }
 
-    /// The shortest name that finds the type from `scope` without leaving out part of the package.
+    /// Returns the shortest name that resolves to the type from `scope` and does not leave out only a part of
+    /// the package.
     pub(super) fn of_type(&self, scope: &str, full_name: &str) -> String {
         let starts = scopes(scope).filter(|start| start.is_empty() || start.len() >= self.package.len());
         let mut short = starts
@@ -50,7 +51,8 @@ impl Names {
         short.next().map_or_else(|| format!(".{full_name}"), str::to_owned)
     }
 
-    /// Has no leading dot unless it needs one, since Confluent's serializers know options by their names.
+    /// Returns the name of an extension. It has a leading dot only if it needs one, since Confluent's
+    /// serializers recognize options by their names.
     pub(super) fn of_extension(&self, scope: &str, full_name: &str) -> String {
         if self.finds(scope, "", full_name) { full_name.to_owned() } else { format!(".{full_name}") }
     }

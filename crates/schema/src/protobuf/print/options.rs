@@ -1,4 +1,4 @@
-//! Options and their values as text.
+//! Prints Protobuf options and their values.
 
 use std::fmt::Write;
 
@@ -7,7 +7,8 @@ use prost_reflect::{DynamicMessage, Kind, Value};
 
 use super::names::Names;
 
-/// Each option as `NAME = VALUE`: the standard ones and then the custom ones, each by number.
+/// Returns each option as `NAME = VALUE`: first the standard ones and then the custom ones, both ordered by
+/// number.
 pub(super) fn assignments(options: &DynamicMessage, names: &Names, scope: &str) -> Vec<String> {
     let standard = options.fields().map(|(field, value)| (field.name().to_owned(), field.kind(), value));
     let custom = options.extensions().map(|(extension, value)| {
@@ -20,7 +21,7 @@ pub(super) fn assignments(options: &DynamicMessage, names: &Names, scope: &str) 
     assignments
 }
 
-/// An option whose type is not known, as its name and its value.
+/// Returns the name and the value of an undeclared option, whose type is not known.
 pub(super) fn as_written(option: &UninterpretedOption) -> (String, String) {
     let parts = option
         .name

@@ -8,7 +8,7 @@ mod property;
 mod rules;
 
 use super::ProtobufSchema;
-use crate::decoder::References;
+use crate::references::References;
 
 const ORDER: &str = include_str!("files/order.proto");
 const LEGACY: &str = include_str!("files/legacy.proto");

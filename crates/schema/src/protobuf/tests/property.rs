@@ -16,8 +16,8 @@ enum Gap {
     NotUtf8,
     /// An integer is outside the range of the reader's type, and is read as another number.
     OutOfRange,
-    /// A repeated field became single, and has several elements or is packed. The reader keeps the last element,
-    /// merges messages, and cannot read packed numbers.
+    /// A repeated field became single, and has several elements or is packed. The reader keeps the last
+    /// element, merges messages, and cannot read packed numbers.
     NoLongerRepeated,
 }
 
@@ -251,7 +251,8 @@ fn is_out_of_range(integer: i128, kind: &Kind) -> bool {
     }
 }
 
-/// Whether `reader` gets the values of all fields that it shares with `written`, and the gaps that `written` meets.
+/// Whether `reader` gets the values of all fields that it shares with `written`, and the gaps that `written`
+/// meets.
 fn is_read(written: &DynamicMessage, reader: &MessageDescriptor) -> (bool, Vec<Gap>) {
     let mut gaps = Vec::new();
     let expected = meaning(&Value::Message(written.clone()), &Kind::Message(reader.clone()), &mut gaps);
