@@ -1,4 +1,5 @@
-//! Logins and ACLs. The registry has no users or rules of its own: it applies those of the cluster.
+//! Authenticates the clients of the registry and checks their rights. The registry has no users or rules of
+//! its own: it applies the users and ACLs of the Kafka cluster.
 
 mod broker_users;
 mod logins;
@@ -20,7 +21,7 @@ pub use users::{BoxFuture, Credentials, LoginError, Permission, User, Users};
 /// The name of the registry's listener in the audit log and in settings.
 pub const LISTENER_NAME: &str = "REGISTRY";
 const DENIED: u32 = 40_301;
-/// The brokers could not be asked.
+/// The error code for a request whose login or rights could not be checked.
 const UNAVAILABLE: u32 = 50_001;
 
 /// What a request does to a subject, or to the whole registry.
@@ -35,7 +36,7 @@ pub(crate) enum Operation {
 /// The client of a request.
 #[derive(Clone)]
 pub(crate) struct Caller {
-    /// `None` if everyone may do everything.
+    /// The user, or `None` if the registry has no access control.
     user: Option<Arc<dyn User>>,
     peer: SocketAddr,
     audit: Option<AuditLog>,
@@ -47,7 +48,8 @@ impl Caller {
         Self { user: None, peer, audit }
     }
 
-    /// Refuses unless the client may do this. Without a subject, it concerns the whole registry.
+    /// Fails unless the client may do `operation` with `subject`, or with the whole registry if there is no
+    /// subject.
     pub(crate) async fn require(
         &self,
         operation: Operation,
@@ -69,7 +71,7 @@ impl Caller {
         ))
     }
 
-    /// Those of `subjects` that the client may read.
+    /// Returns those of `subjects` that the client may read.
     pub(crate) async fn readable(&self, subjects: Vec<String>) -> Result<Vec<String>, RegistryError> {
         let Some(user) = &self.user else { return Ok(subjects) };
         let needed: Vec<_> =
@@ -104,8 +106,9 @@ impl Caller {
     }
 }
 
-/// The subjects `t-key` and `t-value` follow the ACLs of the topic `t`, and all others those of the cluster. To read
-/// needs only DESCRIBE, since producers look schemas up as consumers do.
+/// Returns the ACL permission that an operation needs. The subjects `t-key` and `t-value` follow the ACLs of
+/// the topic `t`, and all others those of the cluster. Reading needs only DESCRIBE, since producers look
+/// schemas up just as consumers do.
 fn permission(operation: Operation, subject: Option<&str>) -> Permission<'_> {
     let subject = subject.map(|subject| subject.strip_prefix(":.:").unwrap_or(subject));
     let topic =

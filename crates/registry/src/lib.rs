@@ -4,8 +4,8 @@
 //!   server ─▶ access (who calls) ─▶ routes ─▶ state (decides) ─▶ store (appends, and reads back into the state)
 //! ```
 //!
-//! **For:** serving schemas from a topic of any Kafka cluster ([`RegistryServer`]), and calling any registry ([`client`]).
-//! **Not for:** the rules of the formats, which are in `schema`.
+//! **For:** serving schemas from a topic of any Kafka cluster ([`RegistryServer`]), and calling any registry
+//! ([`client`]). **Not for:** the rules of the formats, which are in `schema`.
 //!
 //! **Called by:** `node`, `cli`, `console`. **Calls:** `client`, `schema`.
 
@@ -15,6 +15,7 @@ mod routes;
 mod server;
 mod state;
 mod store;
+mod tasks;
 
 pub use access::{BoxFuture, BrokerUsers, Credentials, LISTENER_NAME, LoginError, Permission, User, Users};
 pub use server::{Monitor, RegistryOptions, RegistryServer, RegistryTls, Sample, SampleKind, THREAD_NAME};

@@ -1,6 +1,7 @@
-//! The REST API of Confluent's schema registry.
+//! The REST API of Confluent's schema registry. This file passes each request to its handler.
 //!
-//! A handler checks the caller's rights, asks the state and shapes the response. Every rule is in `state`.
+//! A handler checks the caller's rights, asks the state and shapes the response. All rules about schemas are
+//! in `state`.
 
 mod call;
 mod response;
@@ -25,7 +26,7 @@ use target::Target;
 
 type Reply = Result<Response, RegistryError>;
 
-/// Needs an `Extension<Caller>`.
+/// Returns the router. Each request must carry its [`Caller`] as an extension.
 pub(crate) fn router(store: Store) -> Router {
     Router::new().fallback(serve).with_state(store)
 }

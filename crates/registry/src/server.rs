@@ -1,4 +1,4 @@
-//! A running registry: its threads, its listener, and what it shows to monitoring.
+//! Starts a registry: its threads, its listener, and its metrics. A node and `klamm registry` both call this.
 
 mod connections;
 mod metrics;
@@ -14,13 +14,14 @@ use tokio::runtime::{Builder, Runtime};
 
 use crate::access::{Logins, Users};
 use crate::store::Store;
+use crate::tasks;
 pub use metrics::{Monitor, Sample, SampleKind};
 use requests::Service;
 
 pub const THREAD_NAME: &str = "klamm-registry";
-/// Two, so that schemas are served while a long list is encoded.
+/// The async threads. There are two, so that schemas are served while a long list is encoded.
 const THREADS: usize = 2;
-/// Threads that parse and compare schemas, or check passwords.
+/// The most threads that parse and compare schemas, or check passwords.
 const BLOCKING_THREADS_MAX: usize = 16;
 
 /// Where a registry keeps its schemas, and how it protects them.
@@ -31,7 +32,7 @@ pub struct RegistryOptions {
     pub security: ClientSecurity,
     pub topic: String,
     pub tls: Option<RegistryTls>,
-    /// `None` if everyone may do everything.
+    /// The users and their rights, or `None` if every client may do everything.
     pub users: Option<Arc<dyn Users>>,
     pub audit: Option<AuditLog>,
 }
@@ -46,7 +47,7 @@ impl RegistryOptions {
     /// The topic that Confluent's registry and Karapace use by default.
     pub const TOPIC: &'static str = "_schemas";
 
-    /// Without TLS and logins, for a cluster that has neither.
+    /// Returns options without TLS and logins, for a cluster that has neither.
     pub fn open(bootstrap: Vec<NodeAddress>) -> Self {
         let security = ClientSecurity::default();
         Self { bootstrap, security, topic: Self::TOPIC.to_owned(), tls: None, users: None, audit: None }
@@ -56,11 +57,12 @@ impl RegistryOptions {
 #[derive(Clone, Debug)]
 pub struct RegistryTls {
     pub server: Arc<ServerTls>,
-    /// From the subject of a client's certificate to its name.
+    /// The rules that map the subject of a client's certificate to a user's name.
     pub names: NameRules,
 }
 
-/// Serves on threads of its own until it is dropped, so that a large schema delays no other part of the process.
+/// A running registry, which serves until it is dropped. It has its own threads, so that a large schema
+/// delays no other part of the process.
 #[derive(Debug)]
 pub struct RegistryServer {
     runtime: Option<Runtime>,
@@ -87,7 +89,7 @@ impl RegistryServer {
         for socket in sockets {
             socket.set_nonblocking(true)?;
             let socket = tokio::net::TcpListener::from_std(socket)?;
-            handle.spawn(connections::accept(socket, tls.clone(), Arc::clone(&service)));
+            tasks::spawn(Box::pin(connections::accept(socket, tls.clone(), Arc::clone(&service))));
         }
         Ok(server)
     }
@@ -98,7 +100,8 @@ impl RegistryServer {
 }
 
 impl Drop for RegistryServer {
-    /// Does not wait, so that async code may drop it. A change that is cut off is appended completely or not at all.
+    /// Stops without waiting, so that async code may drop the server. A change that is cut off is appended
+    /// completely or not at all.
     fn drop(&mut self) {
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_background();

@@ -1,8 +1,12 @@
-//! The registry as a pure state machine over the records of `_schemas`.
+//! The registry as a pure state machine over the records of the topic `_schemas`.
 //!
-//! Only [`State::apply`] changes the state. A request for a change reads it and returns a [`Decision`]: the records to
-//! append. The state is the same whether or not the topic was compacted before it was read, and every prefix of a
-//! decision's records leaves a valid state.
+//! A *subject* is a named series of *versions* of a schema. A *context* is a namespace of subjects with its
+//! own series of *ids*; versions with the same schema share an id. A *soft deletion* hides a version but
+//! keeps serving its id, and a *hard deletion* removes it.
+//!
+//! Only [`State::apply`] changes the state. A request for a change reads the state and returns a
+//! [`Decision`]: the records to append. The state is the same whether or not the topic was compacted before
+//! it was read, and every prefix of a decision's records leaves a valid state.
 //!
 //! Applying a record parses no schema. Stored schemas are parsed when a request is compared with them.
 
@@ -44,16 +48,16 @@ pub(crate) struct Decision<T> {
     pub outcome: T,
 }
 
-/// Sizes, for metrics.
+/// The sizes of the state, for metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Counts {
     /// Subjects with a version that is not deleted.
     pub subjects: usize,
     /// Versions that are not deleted.
     pub versions: usize,
-    /// Ids, of all contexts.
+    /// The number of ids in all contexts.
     pub schemas: usize,
-    /// The texts of those.
+    /// The total size of the schemas' texts.
     pub schema_bytes: usize,
 }
 
@@ -63,7 +67,7 @@ pub(crate) struct Version {
     pub subject: Name,
     pub number: u32,
     pub id: u32,
-    /// Soft-deleted. A hard-deleted version is not in the state.
+    /// Whether the version is soft-deleted. A hard-deleted version is not in the state.
     pub is_deleted: bool,
     pub content: Arc<Content>,
 }
@@ -73,16 +77,17 @@ type VersionKey = (Name, u32);
 
 #[derive(Debug, Default)]
 struct Subject {
-    /// In ascending order, and never empty.
+    /// The versions in ascending order. There is at least one.
     versions: Vec<Version>,
     live_count: usize,
 }
 
-/// What the records of `_schemas` say.
+/// The result of applying the records of `_schemas`.
 #[derive(Debug, Default)]
 pub(crate) struct State {
     subjects: BTreeMap<Name, Subject>,
-    /// By the name of the context. An entry outlives its context, so that no id is given twice.
+    /// The ids of each context, by its name. An entry outlives the deletion of its context, so that no id is
+    /// given twice.
     contexts: BTreeMap<Box<str>, ids::Context>,
     /// For each version that is referred to, the versions that refer to it.
     referrers: BTreeMap<VersionKey, Vec<VersionKey>>,

@@ -1,14 +1,15 @@
-//! The registry's state on one node: a copy of the topic in memory, and changes that are appended to the topic.
+//! Keeps the registry's state on one node: reads the topic into a local copy, and appends changes to the
+//! topic.
 //!
-//! Every node may write. It decides on its copy, and appends on the condition that the topic still ends where the copy
-//! does. If another node was first, it reads that node's records and decides again. See
-//! `docs/internals/decisions/0022-every-registry-writes.md`.
+//! Every node may write. A node decides on its local copy, and appends on the condition that the topic still
+//! ends where the copy does (`batch`). If another node was first, it reads that node's records and decides
+//! again. See `docs/internals/decisions/0022-every-registry-writes.md`.
 
 mod batch;
 mod error;
+mod local_copy;
 mod partition;
 mod reader;
-mod replica;
 mod topic;
 
 use std::ops::Deref;
@@ -23,9 +24,9 @@ use tokio::time::{Instant, sleep, timeout_at};
 use crate::state::{Decision, Record, RegistryError, State};
 pub(crate) use batch::wall_clock;
 use error::{STORE_FAILED, TIMED_OUT};
+use local_copy::{LocalCopy, LogEnd};
 use partition::Partition;
 use reader::Reader;
-use replica::{LogEnd, Replica};
 
 /// How long a read waits for the end of the topic. That covers the election of another leader.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
@@ -34,20 +35,20 @@ const OPERATION_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause before an append or the creation of the topic is repeated.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
-/// Clones share one state.
+/// A handle to the state and its topic. Clones share both.
 #[derive(Clone)]
 pub(crate) struct Store(Arc<Shared>);
 
 struct Shared {
     partition: Arc<Partition>,
-    replica: Arc<Replica>,
+    local: Arc<LocalCopy>,
     reader: Reader,
-    /// Held during a change. It has the id of the topic whose settings were checked.
+    /// The lock that is held during a change. It guards the id of the topic whose settings have been checked.
     writing: tokio::sync::Mutex<Option<klamm_protocol::Uuid>>,
     conflicts: AtomicU64,
 }
 
-/// What a store has done so far.
+/// The progress of a store, for metrics and health checks.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct StoreStatus {
     /// The offset after the last record that was read.
@@ -63,16 +64,16 @@ impl Store {
     /// Starts to read `topic`, on the current runtime. The cluster need not run yet.
     pub(crate) fn open(bootstrap: Vec<NodeAddress>, options: ClientOptions, topic: String) -> Self {
         let partition = Arc::new(Partition::new(bootstrap, options, topic));
-        let replica = Arc::new(Replica::default());
-        let reader = Reader::start(Arc::clone(&partition), Arc::clone(&replica));
+        let local = Arc::new(LocalCopy::default());
+        let reader = Reader::start(Arc::clone(&partition), Arc::clone(&local));
         let writing = tokio::sync::Mutex::default();
-        Self(Arc::new(Shared { partition, replica, reader, writing, conflicts: AtomicU64::new(0) }))
+        Self(Arc::new(Shared { partition, local, reader, writing, conflicts: AtomicU64::new(0) }))
     }
 
-    /// The state as far as this node has read. No record is applied while the guard lives, so a second call must not
-    /// be made meanwhile.
+    /// Returns the state as far as this node has read the topic. No record is applied while the guard lives,
+    /// and a second call before it is dropped can deadlock.
     pub(crate) fn read(&self) -> impl Deref<Target = State> + '_ {
-        RwLockReadGuard::map(self.0.replica.read(), |copy| &copy.state)
+        RwLockReadGuard::map(self.0.local.read(), |copy| &copy.state)
     }
 
     /// The id of the Kafka cluster, once a broker has responded.
@@ -81,18 +82,18 @@ impl Store {
     }
 
     pub(crate) fn status(&self) -> StoreStatus {
-        let copy = self.0.replica.read();
+        let copy = self.0.local.read();
         StoreStatus {
             offset: copy.end.offset,
             skipped_records: copy.skipped_records,
             conflicts: self.0.conflicts.load(Ordering::Relaxed),
-            is_current: self.0.replica.is_loaded() && self.0.reader.failing_for() < CATCH_UP_TIMEOUT,
+            is_current: self.0.local.is_loaded() && self.0.reader.failing_for() < CATCH_UP_TIMEOUT,
         }
     }
 
     /// Waits until the whole topic has been read once. Before that, the state lacks schemas.
     pub(crate) async fn loaded(&self) -> Result<(), RegistryError> {
-        if self.0.replica.is_loaded() {
+        if self.0.local.is_loaded() {
             return Ok(());
         }
         self.0.reader.catch_up(Instant::now() + OPERATION_TIMEOUT).await
@@ -104,8 +105,8 @@ impl Store {
         self.0.reader.catch_up(Instant::now() + patience).await
     }
 
-    /// Makes a change, and returns once its records are committed and applied here. `decide` runs on a thread that
-    /// may block, and runs again if another node has written first.
+    /// Makes a change, and returns once its records are committed and applied here. `decide` runs on a thread
+    /// that may block, and runs again if another node has written first.
     pub(crate) async fn write<T: Send + 'static>(
         &self,
         decide: impl Fn(&State) -> Result<Decision<T>, RegistryError> + Send + Sync + 'static,
@@ -116,11 +117,12 @@ impl Store {
         self.0.reader.catch_up(deadline).await?;
         loop {
             let decide = Arc::clone(&decide);
-            let replica = Arc::clone(&self.0.replica);
+            let local = Arc::clone(&self.0.local);
             let deciding = tokio::task::spawn_blocking(move || {
-                let copy = replica.read();
-                // While the topic is read again, the copy ends at an old offset, which brokers may no longer refuse.
-                let decided = replica.is_loaded().then(|| decide(&copy.state)).transpose();
+                let copy = local.read();
+                // Do not decide while the topic is being read again from its start. The copy then ends at an
+                // old offset, and brokers may no longer refuse a batch for that offset.
+                let decided = local.is_loaded().then(|| decide(&copy.state)).transpose();
                 decided.map(|decided| Some((copy.state.with_repairs(decided?), copy.end.clone())))
             });
             let Some((decision, end)) = deciding.await.map_err(|error| RegistryError::new(500, error))??
@@ -141,7 +143,8 @@ impl Store {
         }
     }
 
-    /// Appends `records` if the topic still ends at `end`, and reads to its end. Returns whether they were appended.
+    /// Appends `records` if the topic still ends at `end`, and reads to its end. Returns whether they were
+    /// appended.
     async fn append(
         &self,
         end: &LogEnd,
@@ -149,7 +152,7 @@ impl Store {
         checked: &mut Option<klamm_protocol::Uuid>,
         deadline: Instant,
     ) -> Result<bool, RegistryError> {
-        let Shared { partition, replica, reader, conflicts, .. } = &*self.0;
+        let Shared { partition, local, reader, conflicts, .. } = &*self.0;
         let Some(mut leader) = end.leader.clone() else {
             partition.unless_retryable(topic::create(partition).await)?;
             sleep(RETRY_PAUSE).await;
@@ -164,7 +167,7 @@ impl Store {
             *checked = Some(leader.topic_id);
         }
         let batch = batch::encode(end.offset, records).map_err(|error| partition.explain(&error.into()))?;
-        while replica.watch(end, records.len()) {
+        while local.watch(end, records.len()) {
             let appending = partition.while_leading(&leader, partition.append(&leader, batch.clone())).await;
             if let Some(offset) = partition.unless_retryable(appending)?.flatten()
                 && offset != end.offset
@@ -176,15 +179,16 @@ impl Store {
                 );
                 return Err(RegistryError::new(STORE_FAILED, "Another kind of registry writes to the topic"));
             }
-            // The response does not say whose batch is in the log, since all writers are one producer.
+            // The response does not say whose batch is in the log, since all writers use the same producer
+            // id. So read the records back and compare them.
             reader.catch_up(deadline).await?;
-            let now = replica.read().end.clone();
+            let now = local.read().end.clone();
             if let Some(current) = now.leader.clone().filter(|_| now.is_at(end)) {
                 leader = current;
                 sleep(RETRY_PAUSE).await;
             }
         }
-        let is_appended = replica.take_watched(end) == records;
+        let is_appended = local.take_watched(end) == records;
         conflicts.fetch_add(u64::from(!is_appended), Ordering::Relaxed);
         Ok(is_appended)
     }

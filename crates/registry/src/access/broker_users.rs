@@ -1,4 +1,5 @@
-//! The users of any Kafka cluster: the registry logs in to a broker as its client, and asks what that user may do.
+//! Checks users for a standalone registry, against any Kafka cluster. The registry logs in to a broker with
+//! the client's credentials, and asks the broker what that user may do.
 
 use std::collections::{BTreeSet, HashMap};
 use std::net::IpAddr;
@@ -21,7 +22,7 @@ pub struct BrokerUsers {
 }
 
 impl BrokerUsers {
-    /// Of `security` only TLS is used.
+    /// Only the TLS settings of `security` are used; each login brings its own credentials.
     pub fn new(bootstrap: Vec<NodeAddress>, security: ClientSecurity) -> Self {
         Self { bootstrap, security }
     }
@@ -66,7 +67,8 @@ impl Users for BrokerUsers {
     }
 }
 
-/// The claim `sub` of a token that a broker has accepted. Brokers do not say under which name; this one is only shown.
+/// Returns the claim `sub` of a token that a broker has accepted. Brokers do not say which name they gave the
+/// user, so this name serves only for messages and the audit log.
 fn subject_of(token: &Secret) -> Option<String> {
     let claims = URL_SAFE_NO_PAD.decode(token.expose().split(|byte| *byte == b'.').nth(1)?).ok()?;
     Some(serde_json::from_slice::<serde_json::Value>(&claims).ok()?.get("sub")?.as_str()?.to_owned())
@@ -74,12 +76,13 @@ fn subject_of(token: &Secret) -> Option<String> {
 
 struct BrokerUser {
     name: String,
-    /// Logged in as this user.
+    /// A client that is logged in as this user.
     cluster: Cluster,
 }
 
 impl BrokerUser {
-    /// The operations that are allowed on each resource, one bit each (KIP-430). Topics need not exist.
+    /// Asks the brokers which operations are allowed on each resource, one bit each (KIP-430). The key `None`
+    /// is the cluster. Topics need not exist.
     async fn operations<'a>(
         &self,
         needed: &[Permission<'a>],
@@ -112,7 +115,7 @@ impl BrokerUser {
     }
 }
 
-/// So that a response arrives within the timeout.
+/// The most topics in one request, so that the response arrives within the timeout.
 const TOPICS_PER_REQUEST: usize = 200;
 
 impl User for BrokerUser {
@@ -124,7 +127,7 @@ impl User for BrokerUser {
         true
     }
 
-    /// The brokers see the registry's address, not `host`.
+    /// Ignores the client's address, since the brokers see only that of the registry.
     fn has<'a>(
         &'a self,
         _host: IpAddr,

@@ -1,4 +1,5 @@
-//! Finds the user of a request. Logins are remembered, since each request has the password and a check is expensive.
+//! Finds the user of a request, and limits failed logins. Successful logins are cached for a minute, since
+//! every HTTP request carries the password and checking it is expensive.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
@@ -18,7 +19,7 @@ use crate::state::RegistryError;
 const REMEMBERED_FOR: Duration = Duration::from_secs(60);
 /// The most logins, and the most addresses with failures, that are remembered.
 const ENTRIES_MAX: usize = 10_000;
-/// Logins that are checked at a time.
+/// The most logins that are checked at the same time.
 const CHECKS_MAX: usize = 4;
 /// A failed login is answered after this time, which hides how long its check took.
 const FAILURE_DELAY: Duration = Duration::from_millis(100);
@@ -32,7 +33,7 @@ type Session = (Arc<dyn User>, Instant);
 pub(crate) struct Logins {
     users: Option<Arc<dyn Users>>,
     audit: Option<AuditLog>,
-    /// By the header `Authorization`.
+    /// The cached logins, by the value of the header `Authorization`.
     sessions: Mutex<HashMap<Vec<u8>, Session>>,
     failures: Mutex<HashMap<IpAddr, TokenBucket>>,
     checks: Semaphore,
@@ -52,7 +53,7 @@ impl Logins {
         }
     }
 
-    /// `certified` is the name from the client's certificate.
+    /// Returns the caller of a request, or refuses it. `certified` is the name from the client's certificate.
     pub(crate) async fn admit(
         &self,
         peer: SocketAddr,
@@ -73,7 +74,8 @@ impl Logins {
         Ok(Caller { user: Some(user), ..caller })
     }
 
-    /// The limit on failures comes first, or passwords could be tried against the remembered logins without a limit.
+    /// Returns the cached login for `header`. It checks the limit on failures first, or a client could guess
+    /// passwords against the cache without a limit.
     fn remembered(&self, address: IpAddr, header: &[u8]) -> Result<Option<Arc<dyn User>>, RegistryError> {
         if self.failures.lock().get_mut(&address).is_some_and(|failures| self.is_overdrawn(failures, 0.0)) {
             return Err(RegistryError::new(429, "Too many failed logins from this address; try again later"));
@@ -96,7 +98,8 @@ impl Logins {
             return Ok(user);
         }
         let started = Instant::now();
-        // Counted in advance, since the check is cancelled if the client leaves.
+        // Count a failure in advance and take it back later, since the check is cancelled if the client
+        // disconnects.
         self.count_failure(address, 1.0);
         let credentials = Credentials::parse(header);
         let checked = match &credentials {
@@ -139,7 +142,7 @@ impl Logins {
         self.is_overdrawn(failures.entry(address).or_default(), amount);
     }
 
-    /// Takes `amount` from the bucket first.
+    /// Takes `amount` from an address's bucket, and returns whether the address is over its limit.
     fn is_overdrawn(&self, failures: &mut TokenBucket, amount: f64) -> bool {
         !failures.take(self.started.elapsed(), FAILURE_WINDOW, FAILURE_RATE_MAX, amount).is_zero()
     }

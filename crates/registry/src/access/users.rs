@@ -1,4 +1,5 @@
-//! What the registry needs to know about the users of a cluster.
+//! The interface through which the registry checks users and their rights. A node implements it with its own
+//! listeners and ACLs, and a standalone registry with `BrokerUsers`.
 
 use std::future::Future;
 use std::net::IpAddr;
@@ -30,7 +31,7 @@ impl Credentials {
         scheme.eq_ignore_ascii_case("basic").then_some(credentials)
     }
 
-    /// The SASL logins that these may stand for. One of them must succeed.
+    /// Returns the SASL logins that these credentials may stand for. It is enough that one of them succeeds.
     pub fn logins(&self) -> Vec<Login> {
         match self {
             Self::Basic { user, password } => {
@@ -69,8 +70,8 @@ pub trait Users: Send + Sync + 'static {
     fn log_in<'a>(&'a self, credentials: &'a Credentials)
     -> BoxFuture<'a, Result<Arc<dyn User>, LoginError>>;
 
-    /// The user of a request without credentials, with the name from its client certificate if it has one. `None` if
-    /// it must log in.
+    /// Returns the user of a request without credentials, or `None` if the client must log in. `certified` is
+    /// the name from the client's certificate.
     fn without_login(&self, certified: Option<&str>) -> Option<Arc<dyn User>>;
 
     /// Whether there are users who can log in. If not, credentials are ignored.
@@ -78,10 +79,10 @@ pub trait Users: Send + Sync + 'static {
 }
 
 pub trait User: Send + Sync + 'static {
-    /// The principal without its type.
+    /// The user's name, without the prefix `User:`.
     fn name(&self) -> &str;
 
-    /// `false` if the login is known to have ended, as with the expiry of its token.
+    /// Whether the login still holds. It ends, for example, when its token expires.
     fn is_valid(&self) -> bool;
 
     /// For each of `needed`, whether the ACLs allow it to this user at `host`.

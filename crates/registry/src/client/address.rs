@@ -10,11 +10,11 @@ use base64::prelude::BASE64_STANDARD;
 use klamm_client::{ClientSecurity, HttpsTrust, SaslMechanism, Secret, Store, TlsError};
 use ureq::http;
 
-/// Where a registry is, and how to log in: `http://[USER:PASSWORD@]HOST:PORT`. Commas separate the addresses of
-/// several nodes.
+/// Where a registry is, and how to log in: `http://[USER:PASSWORD@]HOST:PORT`. Commas separate the addresses
+/// of several nodes.
 #[derive(Clone)]
 pub struct RegistryAddress {
-    /// Without the login, and without a slash at the end.
+    /// The URL, without the login and without a final slash.
     pub(super) url: String,
     pub(super) host: String,
     pub(super) authorization: Option<String>,
@@ -24,7 +24,8 @@ pub struct RegistryAddress {
 }
 
 impl RegistryAddress {
-    /// With a trust store, its certificates are trusted in place of the public authorities.
+    /// Parses `url`. If a trust store is given, its certificates are trusted in place of the public
+    /// authorities.
     pub fn new(
         url: &str,
         trust_store: Option<PathBuf>,
@@ -38,13 +39,13 @@ impl RegistryAddress {
         Ok(address)
     }
 
-    /// Whether every node has one.
+    /// Whether the address of every node includes a login.
     pub fn has_login(&self) -> bool {
         self.authorization.is_some() && self.others.iter().all(Self::has_login)
     }
 
-    /// Logs in as a Kafka client does. A password that the client protects with TLS is not sent over a network
-    /// without it.
+    /// Adds the login of a Kafka client. If that client uses TLS and this address would send the password
+    /// over a network in plain text, the login is left out.
     pub(super) fn with_login_of(self, security: &ClientSecurity) -> Self {
         let is_exposed = security.tls.is_some() && self.is_exposed();
         let authorization = security.login.as_ref().filter(|_| !is_exposed).map(|login| {
@@ -84,7 +85,7 @@ impl FromStr for RegistryAddress {
     type Err = RegistryAddressError;
 
     fn from_str(mut text: &str) -> Result<Self, RegistryAddressError> {
-        // A password may have commas too.
+        // A password may contain commas too, so only a comma before a scheme separates addresses.
         let starts_address =
             |rest: &str| ["http://", "https://"].iter().any(|scheme| rest.starts_with(scheme));
         let mut others = Vec::new();
@@ -120,7 +121,7 @@ impl RegistryAddress {
     }
 }
 
-/// A `%` without two hexadecimal digits after it stands for itself.
+/// Decodes `%XX` escapes. A `%` without two hexadecimal digits after it stands for itself.
 fn percent_decoded(text: &str) -> Vec<u8> {
     let mut parts = text.split('%');
     let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
@@ -133,7 +134,7 @@ fn percent_decoded(text: &str) -> Vec<u8> {
     bytes
 }
 
-/// Without the password.
+/// Prints only the URL, never the password.
 impl fmt::Debug for RegistryAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.url)

@@ -16,20 +16,20 @@ use super::transport::{RegistryClient, RequestError};
 const FAILURE_AGE_MAX: Duration = Duration::from_secs(10);
 /// The most cached schemas. Beyond that the cache is cleared, and each schema is requested again.
 const KNOWN_MAX: usize = 1_000;
-/// How many unknown ids of a topic's keys, or of its values, are requested within [`FAILURE_AGE_MAX`]. Many 64-bit
-/// numbers look like an id and data, and each would cost a request.
+/// How many unknown ids are requested for a topic's keys, or for its values, within [`FAILURE_AGE_MAX`]. Many
+/// plain 64-bit numbers look like a schema id followed by data, and each would cost a request.
 const MISSES_MAX: usize = 100;
 
-/// A key or value that seems to name a schema.
+/// The result of decoding a key or value that seems to name a schema.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Decoding {
     pub schema: SchemaId,
-    /// `None` if the schema could not be loaded.
+    /// The schema's format, or `None` if the schema could not be loaded.
     pub format: Option<SchemaFormat>,
     pub json: Result<String, Undecoded>,
 }
 
-/// Why there is no JSON.
+/// Why a key or value could not be decoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Undecoded {
     #[error(transparent)]
@@ -51,7 +51,7 @@ impl Undecoded {
     }
 }
 
-/// The schemas that were needed so far.
+/// A cache of decoders for the schemas that have been needed so far.
 #[derive(Debug, Default)]
 pub struct Decoders(Mutex<Cache>);
 
@@ -61,9 +61,9 @@ struct Cache {
     /// The fields below are cleared [`FAILURE_AGE_MAX`] after this time.
     first_failure: Option<Instant>,
     failures: BTreeMap<SchemaId, RequestError>,
-    /// Without this, each id would wait for its own timeout.
+    /// An error that affects the whole registry. Without it, each id would wait for its own timeout.
     outage: Option<RequestError>,
-    /// By topic, and by whether they are of keys.
+    /// The number of unknown ids, by topic and by whether they were in keys.
     misses: BTreeMap<(TopicName, bool), usize>,
 }
 
@@ -73,7 +73,7 @@ impl Decoders {
         framed(record, part).is_some()
     }
 
-    /// `None` if this part of the record names no schema.
+    /// Decodes the key or the value of a record. Returns `None` if it names no schema.
     pub async fn decode(
         &self,
         registry: &RegistryClient,
@@ -115,7 +115,7 @@ async fn load(registry: &RegistryClient, id: SchemaId) -> Result<Arc<Decoder>, R
 }
 
 impl Cache {
-    /// `None` if the registry is to be asked.
+    /// Returns the cached decoder or failure, or `None` if the registry must be asked.
     fn get(&mut self, id: SchemaId, source: &(TopicName, bool)) -> Option<Result<Arc<Decoder>, Undecoded>> {
         if let Some(decoder) = self.decoders.get(&id) {
             return Some(Ok(Arc::clone(decoder)));

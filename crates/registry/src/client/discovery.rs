@@ -16,10 +16,11 @@ use super::transport::RegistryClient;
 pub const LISTENER_SETTING: &str = "klamm.registry.listener";
 /// How many brokers are asked at the same time.
 const BROKERS_AT_ONCE: usize = 5;
-/// How long the other brokers are waited for once one has responded. A broker that hangs costs no more than this.
+/// How long to wait for the other brokers once one has responded. A broker that hangs costs no more than
+/// this.
 const STRAGGLER_WAIT: Duration = Duration::from_millis(500);
 
-/// Why it is unknown where the registry is.
+/// Why the registry could not be found.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum DiscoveryError {
     #[error("cannot read {LISTENER_SETTING} from the brokers: {0}")]
@@ -28,10 +29,11 @@ pub enum DiscoveryError {
     LoopbackOnly { host: String, listener: String },
 }
 
-/// The registry at `address`, or else the one that the brokers serve; `None` if they serve none.
+/// Returns a client of the registry at `address`, or else of the one that the brokers serve. Returns `None`
+/// if they serve none.
 ///
-/// The cluster's login is used for a registry on the host of a broker, unless `address` has its own. It is never sent
-/// to another host.
+/// The cluster's login is used for a registry on the host of a broker, unless `address` has its own. It is
+/// never sent to another host.
 pub async fn find_registry(
     cluster: &Cluster,
     address: Option<RegistryAddress>,
@@ -55,7 +57,8 @@ pub async fn find_registry(
         .await?
         .into_iter()
         .map(|node| RegistryAddress { trust: trust.clone(), ..node }.with_login_of(security));
-    // A proxy of the environment is not used, as for the connections to the same hosts' brokers.
+    // Ignore a proxy in the environment, since the connections to the brokers on the same hosts do not use it
+    // either.
     Ok(nodes.next().map(|first| RegistryClient::from_nodes(first, nodes.collect(), request_timeout, None)))
 }
 
@@ -64,7 +67,8 @@ async fn brokers(cluster: &Cluster) -> Result<Vec<(BrokerId, NodeAddress)>, Clie
     Ok(cluster.brokers())
 }
 
-/// Some nodes of the registry. Fails only if none was found and an error may be the reason.
+/// Returns the addresses of some nodes of the registry. It fails only if it found none and an error may be
+/// the reason.
 async fn nodes(cluster: &Cluster) -> Result<Vec<RegistryAddress>, DiscoveryError> {
     let admin = Admin::new(cluster.clone());
     let mut nodes = Vec::new();
@@ -97,7 +101,7 @@ async fn nodes(cluster: &Cluster) -> Result<Vec<RegistryAddress>, DiscoveryError
 }
 
 async fn node_of(admin: &Admin, id: BrokerId, host: &str) -> Result<Option<RegistryAddress>, DiscoveryError> {
-    // Every user may ask for this setting alone.
+    // Request only this setting, since every user may read it.
     let listener = ConfigEntry::of_broker(admin, id, LISTENER_SETTING).await?;
     listener.and_then(|entry| entry.value).map_or(Ok(None), |listener| address_of(&listener, host))
 }
@@ -111,7 +115,8 @@ fn address_of(listener: &str, host: &str) -> Result<Option<RegistryAddress>, Dis
     if is_loopback(bound) && !is_loopback(host) {
         return Err(DiscoveryError::LoopbackOnly { host: host.to_owned(), listener: listener.to_owned() });
     }
-    // A certificate has the advertised name, so it is kept unless it is another address of the loopback device.
+    // Keep the advertised host, because the certificate has that name. The exception is a registry on another
+    // loopback address.
     let is_other_address =
         is_loopback(bound) && [bound, host].iter().all(|text| text.parse::<IpAddr>().is_ok());
     let host = if is_other_address { bound } else { host };

@@ -1,4 +1,5 @@
-//! Encodes JSON as a serializer does.
+//! Encodes JSON as a key or value with a registered schema, as Confluent's serializers do. The command line
+//! and the console use this to produce records.
 
 use klamm_schema::{EncodeError, RecordPart, Schema, SchemaId};
 
@@ -17,7 +18,7 @@ pub struct Encoder {
 }
 
 impl Encoder {
-    /// For the version with this number, or else the latest one.
+    /// Loads the given version of `subject`, or the latest one.
     pub async fn load(
         registry: &RegistryClient,
         subject: &str,
@@ -28,7 +29,8 @@ impl Encoder {
         Ok(Self { id: SchemaId::Number(id), schema: registry.parsed(&stored).await? })
     }
 
-    /// The schema id and the data. `message` names a Protobuf message; the default is the first one.
+    /// Returns the schema id followed by the encoded data. `message` names a Protobuf message; the default is
+    /// the first one.
     pub fn encode(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>, EncodeError> {
         Ok([self.id.prefix(), self.schema.encode(json, message)?].concat())
     }

@@ -1,7 +1,7 @@
 //! Copies one registry into another, with the same ids and version numbers.
 //!
-//! All is read and compared before the first change, so a conflict leaves the target as it was. What the target
-//! already has is skipped, so an import can be repeated.
+//! Both registries are read and compared before the first change, so a conflict leaves the target as it was.
+//! What the target already has is skipped, so an import can be repeated.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -44,14 +44,15 @@ pub struct Import {
     versions: BTreeMap<Key, StoredSchema>,
     /// The versions that are soft-deleted in the source.
     deleted: BTreeSet<Key>,
+    /// The versions that the target lacks.
     missing: BTreeSet<Key>,
     /// The versions that are soft-deleted in the target.
     deleted_here: BTreeSet<Key>,
-    /// By subject or context; `None` is the whole registry.
+    /// The source's configs, by subject or context. `None` stands for the whole registry.
     configs: Vec<(Option<String>, Fields)>,
-    /// Each subject, with its own mode after the import.
+    /// Each subject, with the mode that it must have after the import, or `None` to inherit one.
     modes: BTreeMap<String, Option<String>>,
-    /// The subjects whose mode in the target is not that of `modes`.
+    /// The subjects whose mode in the target differs from that in `modes`.
     other_modes: BTreeSet<String>,
 }
 
@@ -85,7 +86,8 @@ impl Import {
         self.missing.len()
     }
 
-    /// Changes the target. The modes of its subjects are set back after an error, too.
+    /// Copies what the target lacks. Subjects are in the mode `IMPORT` meanwhile, and leave it even after an
+    /// error.
     pub async fn run(&self, target: &RegistryClient) -> Result<(), ImportError> {
         let mut changed_modes = self.other_modes.clone();
         let mut result = self.copy(target, &mut changed_modes).await;
@@ -154,7 +156,7 @@ impl Import {
         }
         match source.parsed(schema).await {
             Err(RequestError::Unusable { reason }) => Err(invalid(format!("version {version}: {reason}"))),
-            // Only the target has a reference.
+            // "Not found" means that a reference exists only in the target, which was checked above.
             parsed => found(parsed).map(drop).map_err(ImportError::Source),
         }
     }
@@ -192,17 +194,18 @@ impl Import {
             }
         }
         let current = own_mode(target, &subject).await?;
-        let has_news =
+        let has_missing =
             self.missing.range((subject.clone(), 0)..=(subject.clone(), u32::MAX)).next().is_some();
         let wanted = self.modes.entry(subject.clone()).or_default();
-        // The subject's mode IMPORT would lift the protection. One that an earlier import has copied is no protection.
-        if has_news && (current.is_none() || current != *wanted) {
+        // The mode IMPORT would override a read-only mode, so refuse. A mode that an earlier import copied
+        // from the source does not count.
+        if has_missing && (current.is_none() || current != *wanted) {
             let (mode, _) = target.setting(Setting::Mode, Some(&subject)).await?;
             if mode.starts_with("READONLY") {
                 return Err(ImportError::ReadOnly { subject });
             }
         }
-        // An import that was interrupted has left the mode IMPORT.
+        // An interrupted import may have left the mode IMPORT behind; it must not be kept.
         *wanted = wanted.take().or_else(|| current.clone().filter(|mode| mode != IMPORT));
         if *wanted != current {
             self.other_modes.insert(subject);
@@ -253,7 +256,7 @@ impl Import {
         Ok(())
     }
 
-    /// All versions, each after those that it refers to.
+    /// Returns all versions in an order in which each comes after those that it refers to.
     fn in_order(&self) -> Vec<Key> {
         let mut order = Vec::new();
         let mut visited = BTreeSet::new();
@@ -281,7 +284,8 @@ fn referenced(schema: &StoredSchema) -> impl Iterator<Item = Key> {
     })
 }
 
-/// Confluent's registry can be set to cut its list off, and other registries ignore `offset`.
+/// Lists all subjects. It asks until a page brings nothing new, because Confluent's registry can be set to
+/// cut its list off, and other registries ignore `offset`.
 async fn all_subjects(registry: &RegistryClient) -> Result<BTreeSet<String>, RequestError> {
     let mut subjects = BTreeSet::new();
     loop {
@@ -316,7 +320,8 @@ async fn has_config(
     }))
 }
 
-/// Registries print the same schema in different ways.
+/// Whether two stored schemas are the same. Texts that differ are parsed, since registries print the same
+/// schema in different ways.
 async fn is_same_schema(
     source: &RegistryClient,
     original: &StoredSchema,

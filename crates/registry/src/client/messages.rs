@@ -1,10 +1,10 @@
-//! The bodies of requests and responses.
+//! The JSON bodies that the client sends to a registry and receives from it.
 
 use klamm_schema::{SchemaError, SchemaFormat};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// A schema as the registry has it. Which fields it sends depends on the route.
+/// A schema as a registry returns it. Which fields are set depends on the route.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct StoredSchema {
@@ -15,7 +15,7 @@ pub struct StoredSchema {
     #[serde(skip_serializing)]
     pub guid: Option<String>,
     pub schema: String,
-    /// Absent for Avro.
+    /// The format. It is absent for Avro.
     #[serde(skip_serializing_if = "Option::is_none")]
     schema_type: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -27,7 +27,7 @@ pub struct StoredSchema {
 }
 
 impl StoredSchema {
-    /// The `schemaType`.
+    /// Returns the `schemaType`, such as `AVRO`.
     pub fn kind(&self) -> &str {
         self.schema_type.as_deref().unwrap_or("AVRO")
     }
@@ -46,19 +46,21 @@ impl StoredSchema {
 pub struct Reference {
     pub name: String,
     pub subject: String,
-    /// -1 is the latest version.
+    /// The version's number, or -1 for the latest.
     pub version: i32,
 }
 
 impl Reference {
-    /// A subject without a context is in the context of `parent`, the subject that has the reference.
+    /// Returns the referenced subject with its context. If it names none, it is in the context of `parent`,
+    /// the subject that has the reference.
     pub fn qualified_subject(&self, parent: &str) -> String {
         let context = if context_of(&self.subject).is_empty() { context_of(parent) } else { "" };
         format!("{context}{}", self.subject)
     }
 }
 
-/// `:.name:` of the subject `:.name:orders-value`; empty if the subject names no context.
+/// Returns the context of a subject: `:.name:` for `:.name:orders-value`, or an empty string if it names
+/// none.
 pub(super) fn context_of(subject: &str) -> &str {
     let end = subject.strip_prefix(":.").and_then(|rest| rest.find(':'));
     end.map_or("", |end| &subject[..end + 3])

@@ -1,4 +1,4 @@
-//! The routes of the registry's API.
+//! The client's methods for the routes of a registry's API.
 
 use std::collections::BTreeMap;
 
@@ -25,20 +25,20 @@ impl Setting {
         if self == Self::Mode { "mode" } else { "compatibilityLevel" }
     }
 
-    /// Also the field that has the value in a request.
+    /// The setting's name, which is also the field that holds its value in a request.
     pub fn name(self) -> &'static str {
         if self == Self::Mode { "mode" } else { "compatibility" }
     }
 }
 
-/// Reading.
+/// Requests that only read.
 impl RegistryClient {
     pub async fn schema(&self, id: SchemaId) -> Result<StoredSchema, RequestError> {
         let kind = if matches!(id, SchemaId::Number(_)) { "ids" } else { "guids" };
         self.get(&format!("/schemas/{kind}/{id}")).await
     }
 
-    /// The texts of these references of `subject`, and of all that they reference, by name.
+    /// Fetches the texts of the `references` of `subject`, and of all that they refer to in turn, by name.
     pub async fn resolve(&self, subject: &str, references: &[Reference]) -> Result<References, RequestError> {
         let qualified = |parent: &str, reference: &Reference| Reference {
             subject: reference.qualified_subject(parent),
@@ -67,7 +67,7 @@ impl RegistryClient {
         Schema::parse_stored(format, &stored.schema, &references).map_err(RequestError::unusable)
     }
 
-    /// With `deleted`, also the subjects that are soft-deleted.
+    /// Lists the subjects. With `deleted`, soft-deleted ones are included.
     pub async fn subjects(&self, deleted: bool) -> Result<Vec<String>, RequestError> {
         self.get(&format!("/subjects?deleted={deleted}")).await
     }
@@ -90,7 +90,7 @@ impl RegistryClient {
                 break;
             }
         }
-        // Some registries list only the default context there.
+        // Some registries list only the default context under `/schemas`.
         for subject in self.subjects(false).await? {
             if !latest.contains_key(&subject)
                 && let Some(schema) = found(self.version(&subject, None).await)?
@@ -110,7 +110,8 @@ impl RegistryClient {
         Ok(found(self.versions(subject, false).await)?.unwrap_or_default())
     }
 
-    /// The version with this number, which may be soft-deleted, or else the latest one.
+    /// Fetches the version with this number, even if it is soft-deleted. Without a number, it fetches the
+    /// latest.
     pub async fn version(&self, subject: &str, number: Option<u32>) -> Result<StoredSchema, RequestError> {
         let version = number.map_or_else(|| "latest".to_owned(), |number| format!("{number}?deleted=true"));
         let mut schema: StoredSchema =
@@ -146,7 +147,8 @@ impl RegistryClient {
         Ok(referrers)
     }
 
-    /// The value that applies to a subject or to the registry, and whether it is set there and not inherited.
+    /// Returns the value that applies to a subject or to the registry, and whether it is set there and not
+    /// inherited.
     pub async fn setting(
         &self,
         setting: Setting,
@@ -187,7 +189,7 @@ impl RegistryClient {
         self.parse(&response?)
     }
 
-    /// The version of the subject that has this schema.
+    /// Finds the version of `subject` that has this schema.
     pub async fn look_up(
         &self,
         subject: &str,
@@ -199,9 +201,9 @@ impl RegistryClient {
     }
 }
 
-/// Changing.
+/// Requests that change the registry.
 impl RegistryClient {
-    /// Adds a version, and returns its id. The same schema again keeps its id.
+    /// Adds a version, and returns its id. A schema that is registered again keeps its id.
     pub async fn register(&self, subject: &str, schema: &NewSchema) -> Result<u32, RequestError> {
         self.add_version(subject, json(schema)).await
     }
@@ -218,7 +220,8 @@ impl RegistryClient {
         self.parse(&registered["id"].to_string())
     }
 
-    /// Deletes one version or all, and returns their numbers. Only what is soft-deleted can be deleted permanently.
+    /// Deletes one version or all, and returns their numbers. Only what is soft-deleted can be deleted
+    /// permanently.
     pub async fn delete(
         &self,
         subject: &str,
@@ -238,11 +241,11 @@ impl RegistryClient {
         value: &str,
     ) -> Result<(), RequestError> {
         let fields = Map::from_iter([(setting.name().to_owned(), value.into())]);
-        // Without `force`, this mode would remove soft-deleted versions.
+        // Without `force`, setting the mode IMPORT would remove the soft-deleted versions.
         self.put_settings(setting, subject, &fields, value == "IMPORT").await
     }
 
-    /// With `force`, a subject that has versions can get the mode `IMPORT`.
+    /// Sets several fields at once. With `force`, a subject that has versions can get the mode `IMPORT`.
     pub(super) async fn put_settings(
         &self,
         setting: Setting,
@@ -260,7 +263,7 @@ impl RegistryClient {
     }
 }
 
-/// `None` in place of the status 404.
+/// Turns the status 404 into `None`.
 pub(super) fn found<T>(result: Result<T, RequestError>) -> Result<Option<T>, RequestError> {
     match result {
         Err(error) if error.is_not_found() => Ok(None),

@@ -1,4 +1,5 @@
-//! Sends requests, to another node of the registry if one does not respond.
+//! Sends HTTP requests to a registry, repeats them after server errors, and tries another node if one does
+//! not respond.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -13,7 +14,8 @@ use ureq::http::{Method, Request};
 
 use super::address::RegistryAddress;
 
-/// The pause before a request is repeated that the registry could not serve, as during a change of its writer.
+/// The pause before a request is repeated that the registry could not serve, as during a change of its
+/// writer.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// The largest response that is read.
 const RESPONSE_BYTES_MAX: u64 = 256 << 20;
@@ -55,7 +57,7 @@ pub struct RegistryClient(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
-    /// Never empty.
+    /// The registry's nodes. There is at least one.
     nodes: Vec<RegistryAddress>,
     /// The index of the node that responded last.
     preferred: AtomicUsize,
@@ -64,13 +66,13 @@ struct Shared {
 }
 
 impl RegistryClient {
-    /// A request may take `timeout`.
+    /// Creates a client whose requests may each take `timeout`.
     pub fn new(mut address: RegistryAddress, timeout: Duration) -> Self {
         let others = std::mem::take(&mut address.others);
         Self::from_nodes(address, others, timeout, ureq::Proxy::try_from_env())
     }
 
-    /// All nodes are trusted as `first` is.
+    /// Creates a client of several nodes. The trusted certificates of `first` apply to all of them.
     pub(super) fn from_nodes(
         first: RegistryAddress,
         mut nodes: Vec<RegistryAddress>,
@@ -100,8 +102,8 @@ impl RegistryClient {
         })
     }
 
-    /// Returns the body of a successful response. A deletion is sent only once, since a second one would report that
-    /// there is nothing to delete.
+    /// Returns the body of a successful response. A deletion is sent only once, since a second one would
+    /// report that there is nothing to delete.
     pub(super) async fn send(
         &self,
         method: Method,
@@ -164,7 +166,7 @@ impl RegistryClient {
     }
 }
 
-/// A name as one segment of a path, or as a value of a query.
+/// Percent-encodes a name for a segment of a path or a value of a query.
 pub(super) fn encoded(name: &str) -> String {
     let byte = |byte: u8| match byte {
         b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' => char::from(byte).to_string(),

@@ -1,4 +1,4 @@
-//! What handlers need of a request: its parameters, its caller's rights, and the state.
+//! One request as a handler sees it: its parameters, its caller's rights, and access to a current state.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ use crate::store::Store;
 pub(super) struct Call {
     pub store: Store,
     pub caller: Caller,
-    /// From the path.
+    /// The context that the path names, if it starts with `/contexts/NAME/`.
     context: Option<Name>,
     query: Vec<(String, String)>,
     body: Bytes,
@@ -45,7 +45,7 @@ impl Call {
         if self.flag("deleted") { Deleted::Included } else { Deleted::Hidden }
     }
 
-    /// For the lists that also know `deletedOnly`.
+    /// Returns which versions a list shows, for the routes that also accept `deletedOnly`.
     pub(super) fn listed(&self) -> Deleted {
         if self.flag("deletedOnly") { Deleted::Only } else { self.deleted() }
     }
@@ -54,7 +54,7 @@ impl Call {
         self.parameters("format").any(|format| format.eq_ignore_ascii_case(wanted))
     }
 
-    /// The part of a list that `offset` and `limit` ask for. A negative limit is none.
+    /// Returns the part of a list that `offset` and `limit` ask for. A negative limit means no limit.
     pub(super) fn page<T>(&self, mut items: Vec<T>) -> Result<Vec<T>, RegistryError> {
         let count = |name: &str| {
             let Some(text) = self.parameters(name).next() else { return Ok(None) };
@@ -68,7 +68,7 @@ impl Call {
         Ok(items)
     }
 
-    /// A parameter that names a subject, or the start of one, qualified with the context of the path.
+    /// Returns a parameter that names a subject, or the start of one, qualified with the context of the path.
     pub(super) fn qualified(&self, name: &str) -> Option<String> {
         let text = self.parameters(name).next();
         match &self.context {
@@ -80,7 +80,7 @@ impl Call {
         }
     }
 
-    /// The start of the subjects to list.
+    /// Returns the prefix of the subjects to list. The default matches all subjects in all contexts.
     pub(super) fn prefix(&self) -> String {
         self.qualified("subjectPrefix").unwrap_or_else(|| ":*:".to_owned())
     }
@@ -90,22 +90,23 @@ impl Call {
         self.context.as_ref().map_or_else(|| Name::new(segment), |context| context.resolve(segment))
     }
 
-    /// The subject that a segment of the path leads to, if the caller may do `operation` with it.
+    /// Returns the subject that a segment of the path leads to, if the caller may do `operation` with it.
     pub(super) async fn subject(&self, segment: &str, operation: Operation) -> Result<Name, RegistryError> {
         let subject = self.unchecked_subject(segment).await;
         self.caller.require(operation, Some(subject.as_str())).await?;
         Ok(subject)
     }
 
-    /// The subject that a segment of the path leads to. The caller's rights are not checked.
+    /// Returns the subject that a segment of the path leads to, following an alias. It does not check the
+    /// caller's rights.
     pub(super) async fn unchecked_subject(&self, segment: &str) -> Name {
-        // A stale state may lack the alias.
+        // Catch up first, since a stale state may lack the alias.
         let _ = self.catch_up().await;
         self.store.read().settings().follow_alias(self.name(segment))
     }
 
-    /// Refuses unless the caller may read the subject, or a schema that refers to the version with this number.
-    /// Records cannot be decoded without the references of their schema.
+    /// Fails unless the caller may read the subject, or a schema that refers to this version of it. The
+    /// second case is needed because records cannot be decoded without the references of their schema.
     pub(super) async fn require_version(
         &self,
         subject: &Name,
@@ -118,10 +119,10 @@ impl Call {
             let used = subject.clone();
             let dependent = move |state: &State| {
                 let version = state.version(&used, Selector::Number(number), Deleted::Included);
-                Ok(version.map(|version| version.dependent_subjects(state)).unwrap_or_default())
+                Ok(version.map(|version| state.dependent_subjects(version)).unwrap_or_default())
             };
-            let users = self.ask_slowly(dependent).await?;
-            if !users.is_empty() && !self.caller.readable(users).await?.is_empty() {
+            let dependents = self.ask_blocking(dependent).await?;
+            if !dependents.is_empty() && !self.caller.readable(dependents).await?.is_empty() {
                 return Ok(());
             }
         }
@@ -146,7 +147,8 @@ impl Call {
         self.body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&self.body)
     }
 
-    /// The schema in the body. The caller must be able to read its references, since refusals quote them.
+    /// Parses the schema in the body. The caller must be allowed to read its references, since error messages
+    /// quote them.
     pub(super) async fn submission(&self, subject: &Name) -> Result<Submission, RegistryError> {
         let submission: Submission = serde_json::from_slice(self.body()).map_err(|error| {
             RegistryError::invalid_schema(format!(
@@ -160,12 +162,13 @@ impl Call {
         Ok(Submission { normalize: self.flag("normalize"), force: self.flag("force"), ..submission })
     }
 
-    /// Reads the topic to its end, once for a request.
+    /// Reads the topic to its end, at most once per request.
     pub(super) async fn catch_up(&self) -> Result<(), RegistryError> {
         self.caught_up.get_or_init(|| self.store.catch_up()).await.clone()
     }
 
-    /// Asks about something that never changes once it exists: reads the topic to its end only if it is not found.
+    /// Looks up something that never changes once it exists. The topic is read to its end only if the first
+    /// attempt fails.
     pub(super) async fn find<T>(
         &self,
         ask: impl Fn(&State) -> Result<T, RegistryError>,
@@ -177,7 +180,7 @@ impl Call {
         ask(&self.store.read())
     }
 
-    /// Asks about something that changes, after reading the topic to its end.
+    /// Looks up something that can change, after reading the topic to its end.
     pub(super) async fn ask<T>(
         &self,
         ask: impl FnOnce(&State) -> Result<T, RegistryError>,
@@ -186,8 +189,9 @@ impl Call {
         unless_stale(caught_up, ask(&self.store.read()))
     }
 
-    /// As [`Self::ask`], for questions that parse schemas.
-    pub(super) async fn ask_slowly<T: Send + 'static>(
+    /// Like [`Self::ask`], but on a thread that may block, for questions that parse schemas or scan all
+    /// subjects.
+    pub(super) async fn ask_blocking<T: Send + 'static>(
         &self,
         ask: impl FnOnce(&State) -> Result<T, RegistryError> + Send + 'static,
     ) -> Result<T, RegistryError> {
@@ -197,7 +201,8 @@ impl Call {
     }
 }
 
-/// A registry that cannot reach its topic serves what it has, but does not claim that something is missing.
+/// Replaces a 404 by the error of catching up, if there was one. A registry that cannot reach its topic
+/// serves what it has, but must not claim that something is missing.
 fn unless_stale<T>(
     caught_up: Result<(), RegistryError>,
     result: Result<T, RegistryError>,

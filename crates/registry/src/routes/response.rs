@@ -1,4 +1,4 @@
-//! The bodies of responses.
+//! Builds the bodies of the registry's responses.
 
 use axum::http::StatusCode;
 use axum::http::header::{CONTENT_TYPE, HeaderValue};
@@ -9,7 +9,8 @@ use serde::Serialize;
 use super::call::{Call, blocking};
 use crate::state::{Metadata, Reference, RegistryError, RuleSet, Version};
 
-/// A body as it is. Confluent's registry declares bare schemas as JSON too, also those of Protobuf.
+/// Returns a response with exactly this body. Like Confluent's registry, it declares even the text of a
+/// Protobuf schema as JSON.
 pub(super) fn bare(body: Vec<u8>) -> Response {
     let mut response = Response::new(body.into());
     let content_type = HeaderValue::from_static("application/vnd.schemaregistry.v1+json");
@@ -30,7 +31,8 @@ impl IntoResponse for RegistryError {
     }
 }
 
-/// A schema in a response. Older Java clients fail on fields that they do not know, so empty ones are left out.
+/// A schema in a response. Older Java clients fail on fields that they do not know, so empty ones are left
+/// out.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct SchemaBody<'a> {
@@ -73,25 +75,25 @@ impl<'a> SchemaBody<'a> {
         }
     }
 
-    /// Without what belongs to one subject.
+    /// Returns the body for a look-up by id, without the fields that belong to one subject.
     pub(super) fn of_id(version: &'a Version) -> Self {
         Self { subject: None, version: None, id: None, deleted: false, ..Self::of_version(version) }
     }
 
-    /// The response, with the text in the format that the request asks for.
+    /// Returns the response, with the schema's text in the format that the request asks for.
     pub(super) async fn respond(self, call: &Call, version: &Version) -> Result<Response, RegistryError> {
         let formatted = formatted(call, version).await?;
         Ok(json(&SchemaBody { schema: formatted.as_deref().unwrap_or(self.schema), ..self }))
     }
 }
 
-/// Only the text, in the format that the request asks for.
+/// Returns a response with only the schema's text, in the format that the request asks for.
 pub(super) async fn text(call: &Call, version: &Version) -> Result<Response, RegistryError> {
     let text = formatted(call, version).await?.unwrap_or_else(|| version.content.text.to_string());
     Ok(bare(text.into_bytes()))
 }
 
-/// `None` if the stored text is wanted.
+/// Prints the schema in the format that the request asks for. Returns `None` if the stored text is wanted.
 async fn formatted(call: &Call, version: &Version) -> Result<Option<String>, RegistryError> {
     let print: fn(&Schema) -> Option<String> = match version.content.format {
         SchemaFormat::Protobuf if call.wants_format("serialized") => Schema::serialized,

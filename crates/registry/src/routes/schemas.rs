@@ -1,4 +1,4 @@
-//! `/schemas`: schemas by id and by GUID, and all of them.
+//! Handles `/schemas`: look-ups by id and by GUID, and the list of all schemas.
 
 use serde_json::json;
 use uuid::Uuid;
@@ -59,7 +59,7 @@ async fn list(call: &Call) -> Reply {
         }
         Ok(versions)
     };
-    let versions = call.ask_slowly(matching).await?;
+    let versions = call.ask_blocking(matching).await?;
     let versions = call.page(call.readable(versions).await?)?;
     blocking(move || Ok(json(&versions.iter().map(SchemaBody::of_version).collect::<Vec<_>>()))).await
 }
@@ -73,7 +73,8 @@ fn sharing_id(state: &State, version: &Version) -> Vec<Version> {
     state.versions_with_id(version.subject.context(), version.id).cloned().collect()
 }
 
-/// Those of `versions` that the caller may read. An id is readable if one of its subjects is.
+/// Returns those of `versions` that the caller may read, and fails if there are none. An id is readable if
+/// one of its subjects is.
 async fn any_readable(call: &Call, versions: Vec<Version>) -> Result<Vec<Version>, RegistryError> {
     let first = versions.first().cloned().ok_or_else(|| RegistryError::new(40403, "Schema not found"))?;
     let readable = call.readable(versions).await?;
@@ -82,7 +83,7 @@ async fn any_readable(call: &Call, versions: Vec<Version>) -> Result<Vec<Version
     }
     call.caller.require(Operation::Read, Some(first.subject.as_str())).await.map_err(|mut error| {
         if error.status() == 403 {
-            // The denial would name a topic that the caller may not see.
+            // Replace the usual message, which would name a topic that the caller may not see.
             "The user may read no subject that has this schema".clone_into(&mut error.message);
         }
         error
@@ -90,11 +91,11 @@ async fn any_readable(call: &Call, versions: Vec<Version>) -> Result<Vec<Version
     Ok(vec![first])
 }
 
-/// The first version with this id.
+/// Returns the first version with this id, if the caller may read any subject that has the id.
 async fn by_id(call: &Call, id: &str) -> Result<Version, RegistryError> {
     let first = call.find(|state| first_with_id(call, state, id)).await?;
     if call.caller.readable(vec![first.subject.to_string()]).await?.is_empty() {
-        // The caller's own subject may have got the id a moment ago.
+        // Catch up before refusing: a subject that the caller may read may have got the id a moment ago.
         let all = || sharing_id(&call.store.read(), &first);
         if call.readable(all()).await?.is_empty() {
             call.catch_up().await?;
@@ -104,7 +105,7 @@ async fn by_id(call: &Call, id: &str) -> Result<Version, RegistryError> {
     Ok(first)
 }
 
-/// Sorted by subject and version.
+/// Returns the readable versions with this id, sorted by subject and version.
 async fn versions_with_id(call: &Call, id: &str) -> Result<Vec<Version>, RegistryError> {
     let mut versions = call.ask(|state| Ok(sharing_id(state, &first_with_id(call, state, id)?))).await?;
     versions.sort_by(|one, other| (&one.subject, one.number).cmp(&(&other.subject, other.number)));
@@ -113,7 +114,7 @@ async fn versions_with_id(call: &Call, id: &str) -> Result<Vec<Version>, Registr
     Ok(versions)
 }
 
-/// The readable versions with this GUID, sorted by context and id. Never empty.
+/// Returns the readable versions with this GUID, sorted by context and id. There is at least one.
 async fn by_guid(call: &Call, text: &str) -> Result<Vec<Version>, RegistryError> {
     let guid = Uuid::try_parse(text).map_err(|_| RegistryError::id_not_found(text))?.into_bytes();
     let all = |state: &State| {

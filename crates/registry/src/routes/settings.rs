@@ -1,4 +1,4 @@
-//! `/config`, `/mode` and `/contexts`.
+//! Handles `/config`, `/mode` and `/contexts`.
 
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
@@ -10,7 +10,8 @@ use super::{Reply, method_not_allowed};
 use crate::access::Operation;
 use crate::state::{Config, Level, Mode, Name, RegistryError, State};
 
-/// The subject or the context of the path, if the caller may read or change its settings. Aliases are not followed.
+/// Returns the subject or the context that the path names, if the caller may read or change its settings.
+/// Aliases are not followed.
 async fn scope(call: &Call, method: &str, segment: Option<&str>) -> Result<Name, RegistryError> {
     let operation = match method {
         "GET" => Operation::Read,
@@ -22,13 +23,13 @@ async fn scope(call: &Call, method: &str, segment: Option<&str>) -> Result<Name,
     Ok(scope)
 }
 
-/// The body of a PUT. `code` is the error if it is not an object.
+/// Parses the body of a PUT. `code` is the error code if the body is not a JSON object.
 fn fields(call: &Call, code: u32) -> Result<Map<String, Value>, RegistryError> {
     serde_json::from_slice(call.body())
         .map_err(|error| RegistryError::new(code, format!("The body must be a JSON object: {error}")))
 }
 
-/// Levels and modes may come in lower case.
+/// Converts a level or a mode to upper case, since clients may send it in lower case.
 fn upper_case(value: &Value) -> Value {
     value.as_str().map_or_else(|| value.clone(), |name| name.to_ascii_uppercase().into())
 }
@@ -46,7 +47,8 @@ pub(super) async fn config(call: &Call, method: &str, segment: Option<&str>) -> 
     Ok(json(&config))
 }
 
-/// The level is `compatibility` in a PUT and its response, and `compatibilityLevel` everywhere else.
+/// Handles `PUT /config`. The level's field is `compatibility` in this request and its response, and
+/// `compatibilityLevel` everywhere else.
 async fn set_config(call: &Call, scope: Name) -> Reply {
     let mut fields = fields(call, 42203)?;
     let names = [fields.remove("compatibility"), fields.remove("compatibilityLevel")];
@@ -79,7 +81,7 @@ pub(super) async fn mode(call: &Call, method: &str, segment: Option<&str>) -> Re
             })?;
             let force = call.flag("force");
             if mode == Mode::Import && !force {
-                // It removes the soft-deleted versions.
+                // Without `force`, this mode removes the soft-deleted versions.
                 call.caller
                     .require(Operation::Delete, Some(scope.as_str()).filter(|_| !scope.is_context()))
                     .await?;

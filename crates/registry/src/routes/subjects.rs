@@ -1,4 +1,4 @@
-//! `/subjects` and `/compatibility`: versions, and what reads or changes them.
+//! Handles `/subjects` and `/compatibility`: the requests that register, read, check and delete versions.
 
 use std::collections::BTreeSet;
 
@@ -53,7 +53,7 @@ async fn list(call: &Call) -> Reply {
         });
         Ok(subjects.map(|all| all[0].subject.to_string()).collect())
     };
-    let names = call.ask_slowly(matching).await?;
+    let names = call.ask_blocking(matching).await?;
     Ok(json(&call.page(call.caller.readable(names).await?)?))
 }
 
@@ -114,8 +114,8 @@ async fn look_up(call: &Call, subject: &str) -> Reply {
     let submission = call.submission(&subject).await?;
     let deleted = call.deleted();
     let searched = subject.clone();
-    let found = call.ask_slowly(move |state| state.look_up(&searched, submission, deleted)).await;
-    // Serializers look up the references of their schema.
+    let found = call.ask_blocking(move |state| state.look_up(&searched, submission, deleted)).await;
+    // Serializers look up the references of their schema, so the right to read a referring schema suffices.
     call.require_version(&subject, found.as_ref().ok().map(|version| version.number)).await?;
     let version = found?;
     SchemaBody::of_version(&version).respond(call, &version).await
@@ -125,11 +125,12 @@ async fn register(call: &Call, subject: &str) -> Reply {
     let subject = call.subject(subject, Operation::Write).await?;
     let submission = call.submission(&subject).await?;
     if submission.force {
-        // It has the effect of the level NONE.
+        // `force` has the same effect as setting the level NONE, so it needs the same right.
         call.caller.require(Operation::Configure, Some(subject.as_str())).await?;
     }
     if submission.id > 0 {
-        // All subjects of a context share its ids, and after the highest one there is no next.
+        // Choosing an id needs the right for the whole registry: all subjects of a context share its ids, and
+        // taking the highest one would block them all.
         call.caller.require(Operation::Write, None).await?;
     }
     let version = call.store.write(move |state| state.register(&subject, submission.clone())).await?;
@@ -153,7 +154,7 @@ pub(super) async fn check_compatibility(call: &Call, subject: &str, version: Opt
     let subject = call.subject(subject, Operation::Read).await?;
     let submission = call.submission(&subject).await?;
     let reasons =
-        call.ask_slowly(move |state| state.check_compatibility(&subject, selector, submission)).await?;
+        call.ask_blocking(move |state| state.check_compatibility(&subject, selector, submission)).await?;
     let mut body = json!({ "is_compatible": reasons.is_empty() });
     if call.flag("verbose") {
         body["messages"] = reasons.into();

@@ -1,4 +1,5 @@
-//! `/subjects/S/versions/V/tags`: a new version with the same text and other tags, metadata or rules.
+//! Handles `/subjects/S/versions/V/tags`, which adds a version with the same text and other tags, metadata or
+//! rules.
 
 use std::collections::BTreeSet;
 
@@ -36,7 +37,8 @@ struct Entity {
 }
 
 impl Change {
-    /// Tags go into the metadata, by the path of their field. The text stays as it is.
+    /// Returns the submission of the changed version. Tags go into the metadata, by the path of their field,
+    /// and the text stays as it is.
     fn applied_to(self, version: &Version) -> Submission {
         let content = &version.content;
         let attributes = content.attributes.clone();

@@ -1,12 +1,12 @@
-//! The path of a request.
+//! Splits the path of a request into its context and its decoded segments.
 
 use crate::state::{Name, RegistryError};
 
-/// A path, decoded. It is split first, so a subject can have `%2F` in its name.
+/// A decoded path. It is split before it is decoded, so a subject can have `%2F` in its name.
 pub(super) struct Target {
-    /// From a path that starts with `/contexts/NAME/`.
+    /// The context, if the path starts with `/contexts/NAME/`.
     pub context: Option<Name>,
-    /// What follows the context.
+    /// The segments after the context.
     segments: Vec<String>,
 }
 
@@ -27,7 +27,7 @@ impl Target {
     }
 }
 
-/// A `%` without two hexadecimal digits stands for itself.
+/// Decodes `%XX` escapes. A `%` without two hexadecimal digits after it stands for itself.
 fn decode(segment: &str) -> Option<String> {
     let digit = |byte: u8| u8::try_from(char::from(byte).to_digit(16)?).ok();
     let mut bytes = Vec::with_capacity(segment.len());

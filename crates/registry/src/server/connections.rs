@@ -19,18 +19,19 @@ use tokio_rustls::TlsAcceptor;
 
 use super::RegistryTls;
 use super::requests::{Client, Service};
+use crate::tasks;
 
-/// Connections of a socket at a time; more wait to be accepted.
+/// The most open connections per socket. Further ones wait to be accepted.
 const CONNECTIONS_MAX: usize = 4_096;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a connection may be without the complete head of a request.
+/// How long a connection may stay open without sending the complete head of a request.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
-/// The size of a request's head, which may have a large token.
+/// The largest head of a request. It may hold a large token.
 const HEAD_BYTES_MAX: usize = 64 << 10;
 /// The pause after a failed `accept`.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// A connection with or without TLS. As a trait object, it needs one copy of the code for HTTP.
+/// A connection with or without TLS. Using it as a trait object compiles the HTTP server only once.
 trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
@@ -48,12 +49,12 @@ pub(super) async fn accept(socket: TcpListener, tls: Option<RegistryTls>, servic
         };
         let tls = tls.clone();
         let service = Arc::clone(&service);
-        tokio::spawn(async move {
-            if let Err(error) = Box::pin(serve(stream, peer, tls, service)).await {
+        tasks::spawn(Box::pin(async move {
+            if let Err(error) = serve(stream, peer, tls, service).await {
                 tracing::debug!(%peer, error = describe_tls_error(&error), "connection to the schema registry ended");
             }
             drop(slot);
-        });
+        }));
     }
 }
 

@@ -1,4 +1,4 @@
-//! The metrics of a registry.
+//! Counts the registry's requests and samples its sizes. The node exports these samples as metrics.
 
 use std::fmt;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ pub enum SampleKind {
 /// The value of a metric.
 #[derive(Clone, Copy, Debug)]
 pub struct Sample {
-    /// Without the prefix of the program, and without the suffix of a counter.
+    /// The metric's name, without the program's prefix and without a counter's suffix.
     pub name: &'static str,
     pub help: &'static str,
     pub kind: SampleKind,
@@ -33,7 +33,7 @@ struct Counters {
     failed: AtomicU64,
 }
 
-/// A registry as monitoring sees it. Clones show the same one.
+/// A handle through which monitoring reads a registry's state. Clones refer to the same registry.
 #[derive(Clone)]
 pub struct Monitor {
     store: Store,

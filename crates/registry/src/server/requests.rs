@@ -21,22 +21,22 @@ use crate::access::{Caller, Logins};
 use crate::routes;
 use crate::state::RegistryError;
 
-/// The largest schema fits even if JSON escapes all of its characters that are not ASCII.
+/// The largest body. The largest schema fits even if JSON escapes all of its characters that are not ASCII.
 const BODY_BYTES_MAX: usize = 4 * SCHEMA_BYTES_MAX;
-/// The size of all bodies in progress; further requests wait.
+/// The most bytes in the bodies of all requests in progress. Further requests wait.
 const BODIES_BYTES_MAX: usize = 16 * BODY_BYTES_MAX;
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long the body of a refused request is still read. Unread bytes would reset the connection, and the client would
-/// not get the response.
+/// How long the body of a refused request is still read. Unread bytes would reset the connection, and the
+/// client would not get the response.
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(1);
-/// The part of a request's target that the audit log has.
+/// The most characters of a request's path and query in the audit log.
 const AUDITED_CHARS_MAX: usize = 1_000;
 
 /// The other end of a connection.
 #[derive(Clone)]
 pub(super) struct Client {
     pub peer: SocketAddr,
-    /// The name from its certificate.
+    /// The name from the client's certificate.
     pub certified: Option<Arc<str>>,
 }
 
@@ -58,7 +58,7 @@ impl Service {
         let authorization = request.headers().get(header::AUTHORIZATION).map(HeaderValue::as_bytes);
         let admitted = self.logins.admit(client.peer, client.certified.as_deref(), authorization).await;
         let mut response = match admitted {
-            // In a task, so that it reaches the audit log even if the client leaves.
+            // Run a change in its own task, so that it reaches the audit log even if the client disconnects.
             Ok(caller) if is_change => match tokio::spawn(Arc::clone(&self).change(caller, request)).await {
                 Ok(response) => response,
                 Err(error) => RegistryError::new(500, error).into_response(),
@@ -78,7 +78,8 @@ impl Service {
     async fn change(self: Arc<Self>, caller: Caller, request: Request) -> Response {
         let target = request.uri().path_and_query().map_or("", |target| target.as_str());
         let resources = [format!("{} {target:.AUDITED_CHARS_MAX$}", request.method())];
-        // Any page in a browser can post to this machine. The registry has no pages, so none of them is ours.
+        // Any web page can make a browser post to this machine. The registry has no pages, so a request with
+        // an Origin never comes from one of ours.
         let response = if request.headers().contains_key(header::ORIGIN) {
             let error =
                 RegistryError::new(40_301, "Changes from web pages are refused: the request has an Origin");
@@ -115,7 +116,8 @@ impl Service {
         response
     }
 
-    /// Replaces `body` with its bytes. Returns its share of the memory for bodies.
+    /// Reads the whole body into memory, and replaces `body` with the result. Returns the permit for that
+    /// memory.
     async fn receive(&self, body: &mut Body) -> Result<Option<SemaphorePermit<'_>>, RegistryError> {
         let too_large =
             || RegistryError::new(42_209, format_args!("The request is larger than {BODY_BYTES_MAX} bytes"));
@@ -140,6 +142,7 @@ impl Service {
     }
 }
 
+/// Reads and discards the body of a request, and then returns the error.
 async fn refuse(mut body: Body, error: RegistryError) -> Response {
     let discarding = async { while let Some(Ok(_)) = body.frame().await {} };
     // After the timeout the connection is closed.

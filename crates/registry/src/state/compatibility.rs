@@ -1,15 +1,16 @@
-//! Which versions a new schema is compared with, and in which direction.
+//! Applies a subject's compatibility level: chooses the versions that a new schema is compared with, and the
+//! direction. `klamm-schema` does the comparison itself.
 
 use super::content::Attributes;
 use super::identity::Candidate;
 use super::{Deleted, Level, Name, RegistryError, Selector, State, Submission, Version};
 
-/// The reasons that one response gives, at most.
+/// The most reasons that one response gives.
 const REASONS_MAX: usize = 100;
 
 impl State {
-    /// Why the schema is not compatible; empty if it is. It is compared with one version, or else with those that the
-    /// level of the subject names.
+    /// Returns the reasons why the submitted schema is not compatible, or nothing if it is. It is compared
+    /// with the version that `selector` names, or else with those that the subject's level requires.
     pub(crate) fn check_compatibility(
         &self,
         subject: &Name,
@@ -33,7 +34,8 @@ impl State {
 }
 
 impl Candidate<'_> {
-    /// The reasons against the newest incompatible version. `earlier` has the newest version first.
+    /// Returns the problems with the newest version that is incompatible. `earlier` must have the newest
+    /// version first.
     pub(super) fn incompatibilities(&self, attributes: &Attributes, earlier: &[&Version]) -> Vec<String> {
         let config = &self.config;
         let level = config.compatibility_level.unwrap_or_default();

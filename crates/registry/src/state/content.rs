@@ -1,4 +1,5 @@
-//! What an id stands for: a text, its references, its metadata and its rules.
+//! The content that an id stands for: a schema's text, references, metadata and rules. Also computes its
+//! GUID.
 
 pub(super) mod fingerprint;
 pub(super) mod rules;
@@ -14,15 +15,15 @@ use rules::{Metadata, RuleSet};
 /// Another schema that a schema uses.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Reference {
-    /// An Avro full name, the path of an import, or a `$ref`.
+    /// The name by which the schema uses it: an Avro full name, the path of an import, or a `$ref`.
     pub name: String,
-    /// Relative to the context of the schema that has the reference.
+    /// The subject, relative to the context of the schema that has the reference.
     pub subject: String,
-    /// In a request, -1 is the latest version.
+    /// The version's number. In a request, -1 means the latest.
     pub version: i32,
 }
 
-/// All of a schema besides its text.
+/// The parts of a schema other than its text.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Attributes {
     pub references: Vec<Reference>,
@@ -43,7 +44,8 @@ pub(crate) struct Content {
     pub text: Box<str>,
     pub attributes: Attributes,
     pub guid: [u8; 16],
-    /// Hashes of the printed and of the normalized text, from the first time that the schema was parsed.
+    /// Hashes of the printed and of the normalized text, cached when the schema is first parsed. They spare
+    /// parsing it again to find that it differs from a submitted one.
     pub(super) digests: OnceLock<[u32; 2]>,
 }
 
@@ -62,8 +64,8 @@ impl PartialEq for Content {
 
 impl Eq for Content {}
 
-/// The GUID that Confluent's registry gives the same schema. Records may name their schema by it, so it must not change
-/// when a topic is taken over.
+/// Computes the GUID that Confluent's registry gives the same schema. Records may name their schema by its
+/// GUID, so it must stay the same when this registry takes over another's topic.
 pub(super) fn guid(text: &str, attributes: &Attributes) -> [u8; 16] {
     let mut md5 = Md5::new();
     md5.update(text);

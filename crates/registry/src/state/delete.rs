@@ -1,17 +1,18 @@
-//! Soft and hard deletion.
+//! Decides on soft and hard deletions of versions, subjects and contexts, and completes the hard deletions
+//! that another registry has left unfinished in the topic.
 
 use std::collections::BTreeSet;
 
 use super::record::Key;
 use super::{Decision, Deleted, Name, Record, RegistryError, Selector, State, Version};
 
-/// Keeps the batch of one change small. Later changes carry the remaining repairs.
+/// The most repair records in one change, which keeps its batch small. Later changes carry the rest.
 const REPAIRS_MAX: usize = 1_000;
 const HOW_TO_DELETE: &str = "Set permanent=true to delete permanently";
 const NOT_SOFT_DELETED: &str = "was not deleted first before being permanently deleted";
 
 impl State {
-    /// Returns the number of the version. Its id is still served.
+    /// Soft-deletes a version, and returns its number. Its id is still served.
     pub(crate) fn soft_delete_version(
         &self,
         subject: &Name,
@@ -32,7 +33,7 @@ impl State {
         })
     }
 
-    /// Returns the number of the version.
+    /// Removes a soft-deleted version, and returns its number.
     pub(crate) fn hard_delete_version(
         &self,
         subject: &Name,
@@ -55,9 +56,10 @@ impl State {
         Ok(Decision { records, outcome: number })
     }
 
-    /// Returns the numbers of the versions that were live.
+    /// Soft-deletes all versions of a subject, and returns the numbers of those that were live.
     pub(crate) fn soft_delete_subject(&self, subject: &Name) -> Result<Decision<Vec<u32>>, RegistryError> {
-        // The highest of all versions: the record replaces any earlier one, and must cover what that one covered.
+        // Use the highest of all versions, deleted or not. Compaction lets this record replace an earlier
+        // one, so it must cover what that one covered.
         let last = self.version(subject, Selector::Latest, Deleted::Included)?.number;
         let live = self.versions(subject, Deleted::Hidden).map_err(|_| {
             RegistryError::new(40404, format!("Subject '{subject}' was soft deleted. {HOW_TO_DELETE}"))
@@ -72,7 +74,7 @@ impl State {
         Ok(Decision { records: vec![Record::delete_subject(subject, last)], outcome })
     }
 
-    /// Returns the numbers of the versions.
+    /// Removes a soft-deleted subject, and returns the numbers of its versions.
     pub(crate) fn hard_delete_subject(&self, subject: &Name) -> Result<Decision<Vec<u32>>, RegistryError> {
         let versions = self.versions(subject, Deleted::Included)?;
         if versions.iter().any(|version| !version.is_deleted) {
@@ -95,8 +97,9 @@ impl State {
         Ok(Decision { records: self.tombstones(&Key::Context(name.into())), outcome: () })
     }
 
-    /// Puts the records that finish the hard deletions of another registry before those of a change. Without them
-    /// compaction would bring back what was deleted in only one spelling, and lose the highest id.
+    /// Prepends to a change the records that finish another registry's hard deletions. Without them,
+    /// compaction would bring back what was deleted in only one spelling of its key (see `spellings`), and
+    /// would lose the highest id.
     pub(crate) fn with_repairs<T>(&self, mut decision: Decision<T>) -> Decision<T> {
         if !decision.records.is_empty() {
             decision.records.splice(..0, self.repairs());
@@ -111,20 +114,21 @@ impl State {
         highest_ids.chain(tombstones).take(REPAIRS_MAX).collect()
     }
 
-    /// Hard-deletes versions, which are given in ascending order.
+    /// Returns the records that hard-delete `versions`, which must be in ascending order.
     pub(super) fn purge(&self, versions: &[&Version]) -> Vec<Record> {
         let contexts: BTreeSet<&str> = versions.iter().map(|version| version.subject.context()).collect();
         let mut records: Vec<_> =
             contexts.into_iter().filter_map(|name| self.keep_highest_id(name)).collect();
-        // The newest first, since a version may refer to an earlier one of its subject.
+        // Delete the newest first, since a version may refer to an earlier one of its subject.
         for version in versions.iter().rev() {
             records.extend(self.tombstones(&Key::Schema(version.subject.clone(), version.number)));
         }
         records
     }
 
-    /// Writes a stored version again. If its id was given twice, the other schemas are written again behind it: else
-    /// one of them would be the first after compaction, and take the id.
+    /// Returns the records that write a stored version again. If another registry gave its id to several
+    /// schemas, the later ones are written again after it. Otherwise one of them would come first after
+    /// compaction, and take over the id.
     pub(super) fn rewrite(&self, version: &Version) -> Vec<Record> {
         let mut records = vec![Record::version(version)];
         let sharing: Vec<_> = self.versions_with_id(version.subject.context(), version.id).collect();
@@ -135,7 +139,7 @@ impl State {
         records
     }
 
-    /// Empty if the state does not hold the key.
+    /// Returns the tombstones for all spellings of `key`, or nothing if the state does not hold the key.
     pub(super) fn tombstones(&self, key: &Key) -> Vec<Record> {
         if self.has(key) { self.spellings.tombstones(key) } else { Vec::new() }
     }
@@ -154,12 +158,15 @@ impl State {
         Err(RegistryError::new(42206, message))
     }
 
+    /// Returns the record that preserves a context's highest id beyond the deletion of its schema, unless the
+    /// topic has it already.
     fn keep_highest_id(&self, context: &str) -> Option<Record> {
         let ids = self.contexts.get(context)?;
         (ids.recorded_highest_id < ids.highest_id).then(|| Record::highest_id(context, ids.highest_id))
     }
 
-    /// What ends with the last version of a subject.
+    /// Returns the tombstones for the records that end with a subject's last version: its deletion mark,
+    /// config and mode.
     fn subject_tombstones(&self, subject: &Name) -> Vec<Record> {
         let keys = [Key::DeleteSubject, Key::Config, Key::Mode].map(|key| key(subject.clone()));
         keys.iter().flat_map(|key| self.tombstones(key)).collect()

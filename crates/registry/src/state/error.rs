@@ -1,4 +1,4 @@
-//! Refusals, with the codes and the phrases that clients of Confluent's registry match.
+//! The registry's errors, with the codes and phrases that clients of Confluent's registry expect.
 
 use std::fmt::Display;
 

@@ -1,7 +1,7 @@
-//! Whether a submitted schema is one that the registry holds.
+//! Parses a submitted schema, and decides whether it equals one that the registry already holds.
 //!
-//! Texts are compared as our parser prints them, since a stored text may come from another registry. Responses always
-//! carry the stored text.
+//! Texts are compared as our parser prints them, since a stored text may come from another registry.
+//! Responses always carry the stored text.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::hash::{DefaultHasher, Hasher as _};
@@ -18,7 +18,7 @@ use super::{
     Config, Content, Deleted, Metadata, Name, Reference, RegistryError, RuleSet, Selector, State, Version,
 };
 
-/// The schemas of other subjects that one registration parses, at most.
+/// The most schemas with an equal fingerprint that one registration parses.
 const SIMILAR_SCHEMAS_MAX: usize = 64;
 
 /// The body of a request that registers, looks up or checks a schema.
@@ -33,15 +33,15 @@ pub(crate) struct Submission {
     pub references: Vec<Reference>,
     pub metadata: Option<Box<Metadata>>,
     pub rule_set: Option<Box<RuleSet>>,
-    /// 0 or less is none.
+    /// The id for an import. A value of 0 or less means none.
     #[serde(deserialize_with = "or_default")]
     pub id: i32,
-    /// 0 is any version; -1 is the latest, or else the next.
+    /// The wanted version. 0 means any; -1 means the latest if it has this schema, and otherwise the next.
     #[serde(deserialize_with = "or_default")]
     pub version: i32,
     #[serde(skip)]
     pub normalize: bool,
-    /// Skips the compatibility check.
+    /// Whether to skip the compatibility check.
     #[serde(skip)]
     pub force: bool,
 }
@@ -52,9 +52,9 @@ pub(super) struct Candidate<'a> {
     pub subject: &'a Name,
     pub config: Config,
     pub schema: Schema,
-    /// Why the schema may be found or imported, but not registered anew.
+    /// A flaw that prevents a new registration. The schema may still be looked up or imported.
     pub fault: Option<RegistryError>,
-    /// As submitted, with a number for every reference.
+    /// The attributes as submitted, with -1 in references replaced by the latest version.
     pub attributes: Attributes,
     submitted: String,
     printed: String,
@@ -63,7 +63,7 @@ pub(super) struct Candidate<'a> {
 }
 
 impl State {
-    /// The version of `subject` that has the submitted schema.
+    /// Finds the version of `subject` that has the submitted schema.
     pub(crate) fn look_up(
         &self,
         subject: &Name,
@@ -75,13 +75,34 @@ impl State {
         found.cloned().ok_or_else(|| RegistryError::new(40403, "Schema not found"))
     }
 
+    /// Fills in what a submission leaves to the registry: the latest version of a reference, and the text if
+    /// only the metadata or the rules change.
+    fn complete(&self, subject: &Name, submission: &mut Submission) -> Result<(), RegistryError> {
+        if submission.schema.trim().is_empty() {
+            let has_change = submission.metadata.is_some() || submission.rule_set.is_some();
+            let latest = self.live_versions(subject).next().filter(|_| has_change);
+            let empty = || RegistryError::invalid_schema("Empty schema: the field \"schema\" has no text");
+            let content = &latest.ok_or_else(empty)?.content;
+            submission.schema = content.text.to_string();
+            content.format.schema_type().clone_into(&mut submission.schema_type);
+            submission.references.clone_from(&content.attributes.references);
+        }
+        for reference in submission.references.iter_mut().filter(|reference| reference.version == -1) {
+            let latest =
+                self.version(&subject.resolve(&reference.subject), Selector::Latest, Deleted::Hidden);
+            reference.version = latest.map_err(|_| missing_reference(reference))?.number.cast_signed();
+        }
+        Ok(())
+    }
+
     /// Parses a schema that is stored under `subject`.
     pub(crate) fn parse(&self, subject: &Name, content: &Content) -> Result<Schema, RegistryError> {
         let references = self.referenced_texts(subject, &content.attributes.references)?;
         Ok(Schema::parse_stored(content.format, &content.text, &references)?)
     }
 
-    /// The texts that these references lead to, directly or indirectly. If two have one name, the nearer one counts.
+    /// Collects the texts that the references lead to, directly or indirectly. If two have the same name, the
+    /// nearer one counts.
     fn referenced_texts(
         &self,
         subject: &Name,
@@ -124,31 +145,12 @@ pub(super) fn missing_reference(reference: &Reference) -> RegistryError {
     ))
 }
 
-/// Fills in what a submission leaves to the registry: the latest version of a reference, and the text if only the
-/// metadata or the rules change.
-fn complete(state: &State, subject: &Name, submission: &mut Submission) -> Result<(), RegistryError> {
-    if submission.schema.trim().is_empty() {
-        let has_change = submission.metadata.is_some() || submission.rule_set.is_some();
-        let latest = state.live_versions(subject).next().filter(|_| has_change);
-        let empty = || RegistryError::invalid_schema("Empty schema: the field \"schema\" has no text");
-        let content = &latest.ok_or_else(empty)?.content;
-        submission.schema = content.text.to_string();
-        content.format.schema_type().clone_into(&mut submission.schema_type);
-        submission.references.clone_from(&content.attributes.references);
-    }
-    for reference in submission.references.iter_mut().filter(|reference| reference.version == -1) {
-        let latest = state.version(&subject.resolve(&reference.subject), Selector::Latest, Deleted::Hidden);
-        reference.version = latest.map_err(|_| missing_reference(reference))?.number.cast_signed();
-    }
-    Ok(())
-}
-
 fn with_remedy(fault: InvalidSchema, remedy: &str) -> RegistryError {
     let error = RegistryError::from(fault);
     RegistryError::new(error.code, format!("{error}; {remedy}"))
 }
 
-/// Whether a text that is no Avro schema looks like Protobuf or JSON Schema.
+/// Whether a text that failed to parse as Avro looks like Protobuf or JSON Schema.
 fn has_other_format(text: &str) -> bool {
     ["message ", "\"properties\"", "\"$schema\""].iter().any(|word| text.contains(word))
 }
@@ -159,7 +161,7 @@ fn digest(text: &str) -> u32 {
     u32::try_from(hasher.finish() >> 32).unwrap_or_default()
 }
 
-/// `layers` from the weakest to the strongest. `None` if none is set.
+/// Merges `layers`, of which later ones take precedence. Returns `None` if none is set.
 fn merged<T: Clone>(layers: [Option<&T>; 3], merge: fn(&mut T, &T)) -> Option<Box<T>> {
     let mut layers = layers.into_iter().flatten();
     let mut result = Box::new(layers.next()?.clone());
@@ -173,7 +175,7 @@ impl<'a> Candidate<'a> {
         subject: &'a Name,
         mut submission: Submission,
     ) -> Result<Self, RegistryError> {
-        complete(state, subject, &mut submission)?;
+        state.complete(subject, &mut submission)?;
         let Submission { schema: submitted, schema_type, mut references, metadata, rule_set, .. } =
             submission;
         let format = match schema_type.as_str() {
@@ -225,16 +227,16 @@ impl<'a> Candidate<'a> {
         if self.normalize { &self.normalized } else { &self.printed }
     }
 
-    /// The text that an import stores: as it was in the other registry, so that the GUID stays the same. Only a Protobuf
-    /// descriptor in base64 is printed.
+    /// Returns the text that an import stores. It is the submitted text, so that the GUID stays the same as
+    /// in the other registry. Only a Protobuf descriptor in base64 is printed.
     pub(super) fn imported_text(&self) -> &str {
         let is_descriptor =
             self.schema.format() == SchemaFormat::Protobuf && !self.submitted.contains([';', '{']);
         if is_descriptor { &self.printed } else { &self.submitted }
     }
 
-    /// The attributes of a new version. Metadata and rules that were not submitted come from the latest version, and
-    /// the config has defaults and overrides for them.
+    /// Returns the attributes of a new version. Metadata and rules that were not submitted come from the
+    /// latest version, and the config adds its defaults and overrides.
     pub(super) fn inherited_attributes(&self) -> Attributes {
         let latest = self.state.live_versions(self.subject).next().map(|version| &version.content.attributes);
         let metadata = self.attributes.metadata.as_deref().or_else(|| latest?.metadata.as_deref());
@@ -249,8 +251,8 @@ impl<'a> Candidate<'a> {
         }
     }
 
-    /// The newest of `versions`, which ascend, that has this schema with the submitted attributes, or else with the
-    /// inherited ones.
+    /// Finds the newest of `versions` that has this schema, with the submitted attributes or else with the
+    /// inherited ones. `versions` must be in ascending order.
     pub(super) fn find_among<'v>(&self, versions: &[&'v Version]) -> Option<&'v Version> {
         let find = |wanted: &Attributes| {
             let newest_first = || versions.iter().rev().copied();
@@ -271,7 +273,7 @@ impl<'a> Candidate<'a> {
         })
     }
 
-    /// The id that this schema has in the context of the subject with exactly these attributes, if it has one.
+    /// Finds the id that this schema already has in the subject's context, with exactly these attributes.
     pub(super) fn find_id(&self, attributes: &Attributes) -> Option<(u32, &'a Arc<Content>)> {
         let context = self.state.contexts.get(self.subject.context())?;
         let deleted = self.state.stored_versions(self.subject).iter().rev().filter(|held| held.is_deleted);
@@ -291,8 +293,8 @@ impl<'a> Candidate<'a> {
         self.has_attributes(stored, &self.attributes) && self.has_text(stored)
     }
 
-    /// The order of references never changes what a schema means. A version number in the stored metadata counts only
-    /// if `wanted` has one, since the registry puts it there.
+    /// Whether the stored schema has the `wanted` attributes. The order of references is ignored. A version
+    /// number in the stored metadata counts only if `wanted` has one, since the registry puts it there.
     fn has_attributes(&self, stored: &Content, wanted: &Attributes) -> bool {
         let stored = &stored.attributes;
         if stored == wanted {
@@ -310,8 +312,8 @@ impl<'a> Candidate<'a> {
             && targets(stored) == targets(wanted)
     }
 
-    /// Whether this is the stored schema with the types of its references written out. Java's serializers know an Avro
-    /// schema only in that form.
+    /// Whether this is the stored schema with the types of its references written out. Java's serializers
+    /// know an Avro schema only in that form.
     fn writes_out(&self, stored: &Content, wanted: &Attributes) -> bool {
         let references = &stored.attributes.references;
         let is_avro = [stored.format, self.schema.format()] == [SchemaFormat::Avro; 2];
@@ -328,7 +330,8 @@ impl<'a> Candidate<'a> {
             && (*stored.text == *self.text() || *stored.text == self.submitted)
     }
 
-    /// A schema that is stored in its normalized form matches every text with that form, also without `normalize`.
+    /// Whether the stored schema has this text, apart from printing. A schema that is stored in its
+    /// normalized form matches every text with that form, even without `normalize`.
     fn has_text(&self, stored: &Content) -> bool {
         if self.has_exact_text(stored) {
             return true;

@@ -1,4 +1,4 @@
-//! The ids of one context, and the indexes that find them.
+//! The schema ids of one context, with indexes that find an id by GUID or by fingerprint.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
@@ -10,26 +10,27 @@ use super::content::fingerprint::fingerprint;
 /// Pairs of a hash and an id.
 type Index = BTreeSet<(u64, u32)>;
 
+/// What one id stands for, and the versions that have it.
 #[derive(Debug)]
 pub(super) struct Entry {
     /// The content of the first of `versions`. The others differ only if another registry gave the id twice.
     pub content: Arc<Content>,
-    /// In the order of the topic, and never empty.
+    /// The versions in the order of the topic. There is at least one.
     pub versions: Vec<VersionKey>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Context {
-    /// The topic has a CONTEXT record for it.
+    /// Whether the topic has a CONTEXT record for this context.
     pub is_declared: bool,
-    /// Includes imported and hard-deleted ids.
+    /// The highest id ever used, including imported and hard-deleted ones.
     pub highest_id: u32,
     /// The highest id according to the record that outlives hard deletions.
     pub recorded_highest_id: u32,
     entries: BTreeMap<u32, Entry>,
     schema_bytes: usize,
     by_guid: Index,
-    /// Built by the first registration, so that a start does not wait for it.
+    /// The first registration builds this index, so that a start does not wait for it.
     by_fingerprint: OnceLock<Index>,
 }
 

@@ -1,4 +1,4 @@
-//! The names of subjects and contexts.
+//! Parses and checks the names of subjects and contexts.
 
 use std::borrow::Borrow;
 use std::fmt;
@@ -7,16 +7,16 @@ use std::sync::Arc;
 use super::error::RegistryError;
 
 const DEFAULT_CONTEXT: &str = ".";
-/// Holds the settings that apply where no context has its own.
+/// The context that holds the settings for all contexts without their own.
 const GLOBAL_CONTEXT: &str = ".__GLOBAL";
 const NAME_BYTES_MAX: usize = 1024;
 
-/// A subject (`orders-value`, `:.test:orders-value`) or a whole context (`:.test:`). The default context is never
-/// spelled out, so its own name is empty.
+/// A subject (`orders-value`, `:.test:orders-value`) or a whole context (`:.test:`). The default context is
+/// never spelled out, so its own name is empty.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Name(Arc<str>);
 
-/// The context and the rest, if the text names a context.
+/// Splits `:.context:rest` into the context and the rest. Returns `None` if the text names no context.
 fn split(text: &str) -> Option<(&str, &str)> {
     let rest = text.strip_prefix(':').filter(|rest| rest.starts_with('.'))?;
     Some(rest.split_once(':').unwrap_or((rest, "")))
@@ -47,7 +47,7 @@ impl Name {
         split(text).is_some()
     }
 
-    /// The subject that `text` names when it is read in the context of this one.
+    /// Returns the subject that `text` names, taking this name's context as the default.
     pub(crate) fn resolve(&self, text: &str) -> Self {
         if Self::is_qualified(text) || self.is_in_default_context() {
             Self::new(text)
@@ -60,7 +60,7 @@ impl Name {
         &self.0
     }
 
-    /// `.test`, or `.` for the default context.
+    /// Returns the context, such as `.test`, or `.` for the default context.
     pub(crate) fn context(&self) -> &str {
         split(&self.0).map_or(DEFAULT_CONTEXT, |(context, _)| context)
     }
@@ -82,7 +82,7 @@ impl Name {
         self.is_context() && self.context() == GLOBAL_CONTEXT
     }
 
-    /// Whether a setting of this subject or context reaches `subject`.
+    /// Whether a setting of this subject or context applies to `subject`.
     pub(super) fn covers(&self, subject: &Self) -> bool {
         self == subject || self.is_global() || (self.is_context() && self.context() == subject.context())
     }

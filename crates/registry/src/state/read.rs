@@ -1,4 +1,4 @@
-//! Questions about subjects, versions and ids.
+//! Look-ups of subjects, versions and ids in the state.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::{Content, NUMBER_MAX, Name, Reference, RegistryError, State, Version, VersionKey};
 
-/// Which versions a request sees.
+/// Whether a request sees soft-deleted versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Deleted {
     Hidden,
@@ -51,7 +51,7 @@ impl FromStr for Selector {
 }
 
 impl Reference {
-    /// The version that this reference of a schema under `subject` names.
+    /// Returns the version that this reference names, if it belongs to a schema under `subject`.
     pub(crate) fn target(&self, subject: &Name) -> VersionKey {
         (subject.resolve(&self.subject), u32::try_from(self.version).unwrap_or(0))
     }
@@ -62,27 +62,13 @@ impl Version {
         (self.subject.clone(), self.number)
     }
 
-    /// The subjects with a version that refers to this one, directly or indirectly. Soft-deleted versions count, since
-    /// their ids are still served.
-    pub(crate) fn dependent_subjects(&self, state: &State) -> Vec<String> {
-        let mut found = BTreeSet::new();
-        let mut unexpanded = vec![self.key()];
-        while let Some(key) = unexpanded.pop() {
-            let referrers = state.referrers.get(&key).into_iter().flatten();
-            unexpanded.extend(referrers.filter(|referrer| found.insert(*referrer)).cloned());
-        }
-        let mut subjects: Vec<_> = found.into_iter().map(|(subject, _)| subject.to_string()).collect();
-        subjects.dedup();
-        subjects
-    }
-
     pub(super) fn targets(&self) -> impl Iterator<Item = VersionKey> {
         self.content.attributes.references.iter().map(|reference| reference.target(&self.subject))
     }
 }
 
 impl State {
-    /// In ascending order, soft-deleted ones included.
+    /// Returns a subject's versions in ascending order, including soft-deleted ones.
     pub(crate) fn stored_versions(&self, subject: &Name) -> &[Version] {
         self.subjects.get(subject).map_or(&[], |subject| &subject.versions)
     }
@@ -97,7 +83,7 @@ impl State {
         self.stored_versions(subject).iter().rev().filter(|version| !version.is_deleted)
     }
 
-    /// The versions that a setting of `scope` reaches.
+    /// Returns the versions to which a setting of `scope` applies.
     pub(super) fn versions_within<'a>(&'a self, scope: &'a Name) -> impl Iterator<Item = &'a Version> {
         let prefix = if scope.is_global() { "" } else { scope.as_str() };
         self.starting_with(prefix).flatten().filter(|version| scope.covers(&version.subject))
@@ -110,8 +96,8 @@ impl State {
             .map(|(_, subject)| subject.versions.as_slice())
     }
 
-    /// The versions of each subject whose name starts with `prefix`, sorted by name. A prefix that starts with `:*:`
-    /// matches in all contexts.
+    /// The versions of each subject whose name starts with `prefix`, sorted by name. A prefix that starts
+    /// with `:*:` matches in all contexts.
     pub(crate) fn subjects_matching(&self, prefix: &str) -> Vec<&[Version]> {
         if let Some(local) = prefix.strip_prefix(":*:") {
             return self.starting_with("").filter(|all| all[0].subject.local().starts_with(local)).collect();
@@ -125,7 +111,7 @@ impl State {
             .collect()
     }
 
-    /// In ascending order, and never empty.
+    /// Returns a subject's versions in ascending order, and fails if there are none.
     pub(crate) fn versions(&self, subject: &Name, deleted: Deleted) -> Result<Vec<&Version>, RegistryError> {
         let versions: Vec<_> =
             self.stored_versions(subject).iter().filter(|one| deleted.admits(one)).collect();
@@ -149,13 +135,27 @@ impl State {
         }
     }
 
-    /// The version with this unqualified name in any context, if a schema refers to it. Clients ask for a reference
-    /// by the name that it has in the schema, without the context.
+    /// Finds a version by its unqualified subject in any context, provided that a schema refers to it.
+    /// Clients ask for a reference by the name that it has in the schema, without the context.
     pub(crate) fn referenced_elsewhere(&self, subject: &Name, number: u32) -> Option<&Version> {
         self.contexts.keys().find_map(|context| {
             let key = (Name::of_context(context).resolve(subject.as_str()), number);
             self.stored(&key.0, number).filter(|_| self.referrers.contains_key(&key))
         })
+    }
+
+    /// The subjects with a version that refers to `version`, directly or indirectly. Soft-deleted versions
+    /// count, since their ids are still served.
+    pub(crate) fn dependent_subjects(&self, version: &Version) -> Vec<String> {
+        let mut found = BTreeSet::new();
+        let mut unexpanded = vec![version.key()];
+        while let Some(key) = unexpanded.pop() {
+            let referrers = self.referrers.get(&key).into_iter().flatten();
+            unexpanded.extend(referrers.filter(|referrer| found.insert(*referrer)).cloned());
+        }
+        let mut subjects: Vec<_> = found.into_iter().map(|(subject, _)| subject.to_string()).collect();
+        subjects.dedup();
+        subjects
     }
 
     /// The versions that refer to this one, soft-deleted ones included.
@@ -164,8 +164,8 @@ impl State {
         keys.filter_map(|(subject, number)| self.stored(subject, *number))
     }
 
-    /// The first version with this id. A qualified `subject` names the context to search. Otherwise the default context
-    /// is searched, and then the subject with that name in the other contexts.
+    /// The first version with this id. A qualified `subject` names the context to search. Otherwise the
+    /// default context is searched, and then the subject with that name in the other contexts.
     pub(crate) fn by_id(&self, id: u32, subject: Option<&str>) -> Option<&Version> {
         let first_in = |context: &str| self.versions_with_id(context, id).next();
         let subject = subject.unwrap_or_default();
@@ -180,7 +180,7 @@ impl State {
         })
     }
 
-    /// In the order of the topic, soft-deleted ones included.
+    /// Returns the versions with this id in the order of the topic, including soft-deleted ones.
     pub(crate) fn versions_with_id(
         &self,
         context: &str,
@@ -205,7 +205,7 @@ impl State {
         self.contexts.get(context).map_or(0, |context| context.highest_id)
     }
 
-    /// Sorted, with the default context first.
+    /// Returns the names of the contexts, sorted, with the default context first.
     pub(crate) fn context_names(&self) -> Vec<&str> {
         let contexts = self.contexts.iter().filter(|(_, ids)| ids.is_declared || ids.schema_count() > 0);
         std::iter::once(".").chain(contexts.map(|(name, _)| &**name).filter(|name| *name != ".")).collect()

@@ -1,4 +1,5 @@
-//! The keys and values of `_schemas`, as Confluent's registry and Karapace write them.
+//! Encodes and parses the keys and values of `_schemas`, in the format that Confluent's registry and Karapace
+//! write.
 
 pub(super) mod spellings;
 
@@ -15,7 +16,7 @@ use super::content::rules::{Metadata, RuleSet, or_default};
 use super::content::{self, Attributes, Content, Reference};
 use super::{Config, Mode, Name, Version};
 
-/// A record of `_schemas`. No value is a tombstone.
+/// A record of `_schemas`. A record without a value is a tombstone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Record {
     pub key: Vec<u8>,
@@ -51,7 +52,7 @@ impl Record {
         Self::with_subject(&Key::Mode(scope.clone()), scope, json!({ "mode": mode }))
     }
 
-    /// Soft-deletes the versions up to and including `number`.
+    /// Returns the record that soft-deletes the versions up to and including `number`.
     pub(super) fn delete_subject(subject: &Name, number: u32) -> Self {
         Self::with_subject(&Key::DeleteSubject(subject.clone()), subject, json!({ "version": number }))
     }
@@ -85,8 +86,8 @@ pub(super) enum Key {
     DeleteSubject(Name),
     ClearSubject(Name),
     Context(Box<str>),
-    /// Keeps the highest id of a context when compaction has removed its schema. It is spelled as a NOOP with a further
-    /// field, since other registries know no such record.
+    /// A record that preserves the highest id of a context after compaction has removed its schema. It is
+    /// written as a NOOP with an extra field, so that other registries ignore it.
     HighestId(Box<str>),
     Noop,
 }
@@ -103,7 +104,7 @@ struct KeyFields<'a> {
 }
 
 impl Key {
-    /// `Err` inside `Ok` is the name of an unknown key type.
+    /// Parses a key. The outer error means bad JSON, and the inner one holds the name of an unknown key type.
     pub(super) fn parse(bytes: &[u8]) -> serde_json::Result<Result<Self, String>> {
         let fields: KeyFields<'_> = serde_json::from_slice(bytes)?;
         let missing = serde_json::Error::missing_field;
@@ -120,7 +121,7 @@ impl Key {
         }))
     }
 
-    /// Our spelling, which is that of Confluent's registry.
+    /// Encodes the key in our spelling, which is that of Confluent's registry.
     pub(super) fn to_bytes(&self) -> Vec<u8> {
         let mut text = String::with_capacity(128);
         let mut about = |keytype: &str, subject: &Name| {
@@ -150,7 +151,8 @@ impl Key {
     }
 }
 
-/// The subject and the version are read from the key.
+/// The value of a SCHEMA record. The subject and the version are only written; a reader takes them from the
+/// key.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct SchemaValue<'a> {
@@ -188,7 +190,8 @@ impl SchemaValue<'_> {
     }
 }
 
-/// The value of DELETE_SUBJECT, of MODE or of the highest id; also what is read of a damaged schema.
+/// The value of a DELETE_SUBJECT, MODE or highest-id record. It also reads the id of a SCHEMA record that is
+/// otherwise damaged.
 #[derive(Deserialize)]
 pub(super) struct SmallValue {
     pub id: Option<u32>,

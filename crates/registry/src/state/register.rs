@@ -1,4 +1,5 @@
-//! Gives a schema its version and its id, or imports it with the ones it has.
+//! Decides on a registration: gives a schema its version and its id, or imports it with the ones that it
+//! brings.
 
 use std::sync::Arc;
 
@@ -9,7 +10,8 @@ use super::record::Key;
 use super::{Content, Decision, NUMBER_MAX, Name, Record, RegistryError, State, Submission, Version};
 
 impl State {
-    /// A schema that the subject already has is returned in every mode, with no records.
+    /// Registers or imports a schema. If the subject already has it, that version is returned without
+    /// records, even in a read-only mode.
     pub(crate) fn register(
         &self,
         subject: &Name,
@@ -41,7 +43,8 @@ impl State {
 }
 
 impl Candidate<'_> {
-    /// The live version with this schema, if it is one that `wanted` asks for.
+    /// Finds the live version with this schema among those that `wanted` allows (see
+    /// [`Submission::version`]).
     fn find_live(&self, wanted: i32) -> Option<&Version> {
         let mut versions: Vec<&Version> = self.state.live_versions(self.subject).collect();
         match u32::try_from(wanted) {
@@ -76,7 +79,8 @@ impl Candidate<'_> {
         };
         let mut decision =
             self.append(Version { subject: subject.clone(), number, id, is_deleted: false, content });
-        // Behind the new version, so that the id never goes missing.
+        // Remove the soft-deleted versions with this id only after the new one is written, so that the id
+        // never goes missing.
         let replaced =
             self.state.stored_versions(subject).iter().filter(|old| old.is_deleted && old.id == id);
         let replaced: Vec<_> = replaced.filter(|old| self.state.referrers(old).next().is_none()).collect();
@@ -113,7 +117,8 @@ impl Candidate<'_> {
         Err(RegistryError::new(409, message))
     }
 
-    /// Compatibility is not checked, nothing is inherited, and references may be soft-deleted.
+    /// Imports the schema with the given id. Compatibility is not checked, nothing is inherited, and
+    /// references may be soft-deleted.
     fn import(&self, id: u32, wanted: i32) -> Result<Decision<Version>, RegistryError> {
         let subject = self.subject;
         let held = self.state.content_of(subject.context(), id);

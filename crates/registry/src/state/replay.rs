@@ -1,4 +1,5 @@
-//! Applies records to the state.
+//! Applies the records of `_schemas` to the state. The store's reader calls this for every record, whichever
+//! registry wrote it.
 
 use std::sync::Arc;
 
@@ -55,7 +56,7 @@ impl State {
             Key::Schema(subject, number) => match read_version(subject, *number, value) {
                 Ok(version) => self.put_version(version)?,
                 Err(error) => {
-                    // Data may carry the id, so it is not given again.
+                    // Records may carry the id of the unreadable schema, so that id must not be given again.
                     if let Ok(SmallValue { id: Some(id), .. }) = small() {
                         let context = self.context_mut(subject.context());
                         context.highest_id = context.highest_id.max(id);
@@ -124,7 +125,7 @@ impl State {
             self.remove_version(&version.subject, version.number);
         }
         if let Some((name, _)) = self.subjects.get_key_value(&version.subject) {
-            // One copy of the name for all versions.
+            // Share one allocation of the name among all versions.
             version.subject = name.clone();
         }
         let result = self.put_id(&mut version);
@@ -137,7 +138,7 @@ impl State {
         let subject = self.subjects.entry(name.clone());
         let subject = subject.or_insert_with(|| Subject { versions: Vec::with_capacity(1), live_count: 0 });
         let position = subject.versions.partition_point(|held| held.number < number);
-        // It enters as deleted, so that only `set_deleted` counts the live versions.
+        // Insert the version as deleted, so that only `set_deleted` has to count live versions.
         subject.versions.insert(position, Version { is_deleted: true, ..version });
         self.set_deleted(&name, number, is_deleted);
         result

@@ -1,4 +1,5 @@
-//! Configs and modes. A subject has its own, or those of its context, or those of `:.__GLOBAL:`.
+//! Looks up and changes configs and modes. A subject uses its own settings, or else those of its context, or
+//! else those of `:.__GLOBAL:`.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,7 +10,8 @@ use serde::{Deserialize, Serialize};
 use super::record::Key;
 use super::{Decision, Metadata, Name, Record, RegistryError, RuleSet, State, Version};
 
-/// What a new version must be able to do. Backward: it reads the data of earlier versions.
+/// A compatibility level. *Backward* means that a new version can read the data of the previous one, and
+/// *forward* the reverse. *Transitive* extends this to all earlier versions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 pub(crate) enum Level {
@@ -35,7 +37,7 @@ pub(crate) enum Mode {
     #[default]
     ReadWrite,
     ReadOnly,
-    /// Read-only, whatever mode the subjects or contexts below have.
+    /// Read-only, even if the subjects or contexts within have another mode.
     #[serde(rename = "READONLY_OVERRIDE")]
     ReadOnlyOverride,
     /// Registrations bring their own ids and versions.
@@ -69,17 +71,17 @@ macro_rules! config {
 }
 
 config! {
-    /// The subject that requests for this one reach instead.
+    /// Another subject, to which requests for this one are redirected.
     alias: String,
     normalize: bool,
-    /// `false` allows new Avro schemas with invalid names and defaults.
+    /// If false, new Avro schemas may have invalid names and defaults.
     validate_new_schemas: bool,
-    /// Stored for Confluent's tools, as is the next.
+    /// This field and the next have no effect here. They are stored for Confluent's tools.
     validate_fields: bool,
     validate_rules: bool,
     compatibility_level: Level,
     compatibility_policy: String,
-    /// A property of the metadata. Only versions with the same value of it are compared.
+    /// The name of a metadata property. Only versions with the same value of that property are compared.
     compatibility_group: String,
     default_metadata: Box<Metadata>,
     override_metadata: Box<Metadata>,
@@ -108,17 +110,18 @@ impl Config {
     }
 }
 
-/// Where the settings of `scope` come from, the nearest first.
+/// Returns the scopes from which `scope` takes its settings, the nearest first.
 fn sources(scope: &Name) -> [Name; 3] {
     [scope.clone(), Name::of_context(scope.context()), Name::global()]
 }
 
-/// These two always have settings: the defaults, if no others are set.
+/// Whether `scope` is the default context or the global one. These two always have settings: the defaults, if
+/// no others are set.
 fn is_top(scope: &Name) -> bool {
     scope.as_str().is_empty() || scope.is_global()
 }
 
-/// What is set, by subject or context.
+/// The configs and modes that are set, by subject or context.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Settings {
     pub(super) configs: BTreeMap<Name, Config>,
@@ -126,7 +129,7 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
-    /// The config that applies, with a level.
+    /// Returns the config that applies to `scope`, with inherited fields. Its level is always set.
     pub(crate) fn config(&self, scope: &Name) -> Config {
         let configs = sources(scope).into_iter().filter_map(|source| self.configs.get(&source));
         let mut config = configs.fold(Config::default(), Config::or);
@@ -147,7 +150,7 @@ impl Settings {
         Ok(Config { compatibility_level: applied.compatibility_level, ..own.clone() })
     }
 
-    /// The subject that requests for `subject` reach.
+    /// Returns the subject to which requests for `subject` are redirected, or `subject` itself.
     pub(crate) fn follow_alias(&self, subject: Name) -> Name {
         match self.configs.get(&subject).and_then(|config| config.alias.as_deref()) {
             Some(alias) if !alias.is_empty() => subject.resolve(alias),
@@ -200,14 +203,15 @@ impl State {
         Ok(Decision { records: vec![Record::config(scope, &config)], outcome: () })
     }
 
-    /// Returns the config as it was.
+    /// Deletes the config of a scope, and returns it.
     pub(crate) fn delete_config(&self, scope: &Name) -> Result<Decision<Config>, RegistryError> {
         let outcome = self.settings.own_config(scope).map_err(|_| RegistryError::subject_not_found(scope))?;
         self.settings.require_writable(scope)?;
         Ok(Decision { records: self.tombstones(&Key::Config(scope.clone())), outcome })
     }
 
-    /// Without `force`, an import begins with an empty scope: live versions refuse it, soft-deleted ones are removed.
+    /// Sets the mode of a scope. Without `force`, the mode IMPORT needs an empty scope: live versions make it
+    /// fail, and soft-deleted ones are removed.
     pub(crate) fn set_mode(
         &self,
         scope: &Name,
@@ -238,7 +242,8 @@ impl State {
         Ok(Decision { records, outcome: () })
     }
 
-    /// Returns the mode as it was. `recursive` also deletes the modes of the subjects of a context.
+    /// Deletes the mode of a scope, and returns it. `recursive` also deletes the modes of the subjects of a
+    /// context.
     pub(crate) fn delete_mode(&self, scope: &Name, recursive: bool) -> Result<Decision<Mode>, RegistryError> {
         let scopes =
             self.settings.modes.keys().filter(|other| *other == scope || (recursive && scope.covers(other)));

@@ -1,4 +1,5 @@
-//! A state with its topic. After every decision the topic is compacted and replayed, and must give the same state.
+//! A state with its topic. After every decision the topic is compacted and replayed, and must give the same
+//! state.
 
 mod deletion;
 mod random;

@@ -1,4 +1,5 @@
-//! Batches that a broker appends only at the offset for which they were made.
+//! Builds batches that a broker appends only at the offset for which they were made. This gives a conditional
+//! append on any Kafka cluster, by means of the checks for idempotent producers.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -8,21 +9,22 @@ use klamm_types::{ProducerEpoch, ProducerId, Timestamp};
 
 use crate::state::Record;
 
-/// Clusters assign producer ids from 0 upwards, and never get this far.
+/// The first producer id that registries use. Clusters assign ids from 0 upwards, and never get this far.
 const FIRST_PRODUCER_ID: i64 = 1 << 62;
-/// The offsets that share a producer id. Epochs end at 32,767.
+/// How many offsets share a producer id. Each has its own epoch, and epochs end at 32,767.
 const OFFSETS_PER_PRODUCER: i64 = 1 << 14;
 
-/// The producer of the batch at `offset`. Registries of different versions share a topic, so this must never change.
+/// The producer of the batch at `offset`. Registries of different versions share a topic, so this must never
+/// change.
 ///
-/// Each batch has the sequence number 0, which a broker accepts once for each epoch, and never for an epoch below the
-/// newest. So it appends only the first of all batches that were made for one offset.
+/// Each batch has the sequence number 0, which a broker accepts once for each epoch, and never for an epoch
+/// below the newest. So it appends only the first of all batches that were made for one offset.
 fn producer_at(offset: i64) -> (ProducerId, ProducerEpoch) {
     let epoch = i16::try_from(offset % OFFSETS_PER_PRODUCER).unwrap_or_default();
     (ProducerId(FIRST_PRODUCER_ID + offset / OFFSETS_PER_PRODUCER), ProducerEpoch(epoch))
 }
 
-/// The batch with `records`, for a topic that ends at `offset`.
+/// Builds the batch with `records` for a topic that ends at `offset`.
 pub(super) fn encode(offset: i64, records: &[Record]) -> Result<Bytes, BuildError> {
     let (producer, epoch) = producer_at(offset);
     let mut builder = BatchBuilder::new(Compression::NONE).producer(producer, epoch, 0);

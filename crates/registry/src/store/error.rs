@@ -1,4 +1,4 @@
-//! Why the topic cannot be read or written.
+//! The errors of reading and writing the registry's topic, and the codes under which clients see them.
 
 use klamm_client::{ApiError, ClientError};
 use klamm_protocol::ErrorCode;

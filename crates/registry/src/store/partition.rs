@@ -1,4 +1,5 @@
-//! Requests about the one partition of the topic.
+//! Talks to the brokers about the single partition of the registry's topic: finds its leader, fetches from it
+//! and appends to it.
 
 use std::collections::HashMap;
 use std::future::Future;
@@ -20,22 +21,23 @@ use tokio::time::{sleep, timeout};
 
 use super::error::{STORE_FAILED, StoreError, TOO_LARGE};
 use crate::state::RegistryError;
+use crate::tasks;
 
-/// How long a broker may take to say which one leads.
+/// How long a broker may take to answer a Metadata request.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(2);
 /// While a leader has not responded, the replicas are asked this often whether it still leads.
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// How long the leader may wait for its followers.
 const REPLICATION_TIMEOUT_MS: i32 = 5_000;
 const FETCH_BYTES_MAX: i32 = 1 << 20;
-/// The last version of Fetch and of Produce that names topics.
+/// The last version of Fetch and of Produce that identifies topics by name.
 const BY_NAME_MAX: i16 = 12;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Leader {
     pub address: NodeAddress,
     pub epoch: i32,
-    /// Zero if the brokers are too old to report it.
+    /// The topic's id, or zero if the brokers are too old to report it.
     pub topic_id: Uuid,
 }
 
@@ -46,7 +48,8 @@ pub(super) enum Bound {
     End = -1,
 }
 
-/// A broker responds in order on each connection, so requests that may wait have their own.
+/// What a connection is used for. A broker responds in order on each connection, so requests that may wait
+/// get their own.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 enum Purpose {
     Metadata,
@@ -54,14 +57,14 @@ enum Purpose {
     Write,
 }
 
-/// The brokers to ask which one leads, and how many of them must respond.
+/// The brokers to ask for the leader, and how many of them must respond.
 #[derive(Clone, PartialEq, Eq)]
 struct Witnesses {
     addresses: Vec<NodeAddress>,
     needed: usize,
 }
 
-/// What the last metadata has said.
+/// What the last Metadata response said.
 struct Known {
     witnesses: Witnesses,
     brokers: Vec<NodeAddress>,
@@ -73,7 +76,7 @@ pub(super) struct Partition {
     bootstrap: Vec<NodeAddress>,
     options: ClientOptions,
     known: Mutex<Known>,
-    /// Each of these knows one broker, and keeps a connection to it.
+    /// A client for each broker and purpose. Each knows only that broker, and keeps a connection to it.
     connections: Mutex<HashMap<(NodeAddress, Purpose), Cluster>>,
 }
 
@@ -92,7 +95,7 @@ impl Partition {
         self.known.lock().cluster_id.clone()
     }
 
-    /// A client that begins with `first`, or else with the brokers that have last been asked.
+    /// Returns a new client that tries `first`, and then the brokers that were last asked for the leader.
     pub(super) fn cluster(&self, first: Option<&NodeAddress>) -> Cluster {
         let known = self.known.lock().witnesses.addresses.clone();
         Cluster::new(first.cloned().into_iter().chain(known).collect(), self.options.clone())
@@ -102,7 +105,7 @@ impl Partition {
         self.connections.lock().clear();
     }
 
-    /// The error as a client of the registry gets it.
+    /// Converts an error to the form that the registry's clients get.
     pub(super) fn explain(&self, error: &StoreError) -> RegistryError {
         let is_too_large =
             matches!(error.code(), Some(ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge));
@@ -113,7 +116,7 @@ impl Partition {
         )
     }
 
-    /// `None` for an error after which the request is to be repeated.
+    /// Turns an error after which the request should be repeated into `None`.
     pub(super) fn unless_retryable<T>(
         &self,
         result: Result<T, StoreError>,
@@ -125,10 +128,11 @@ impl Partition {
         }
     }
 
-    /// Finds the leader; `None` if there is no topic.
+    /// Finds the leader, or returns `None` if the topic does not exist.
     ///
-    /// A leader that was paused does not know at once that it has been replaced, and would report an end before records
-    /// that its successor has acknowledged. These are on a majority of the replicas, so a majority is asked.
+    /// A leader that was paused does not know at once that it has been replaced, and would report a log end
+    /// before records that its successor has acknowledged. Those records are on a majority of the replicas,
+    /// so a majority is asked.
     pub(super) async fn locate(&self) -> Result<Option<Leader>, StoreError> {
         let asked = self.known.lock().witnesses.clone();
         let mut newest = self.newest_metadata(&asked).await?;
@@ -150,7 +154,8 @@ impl Partition {
         Ok(Some(Leader { address, epoch: partition.leader_epoch, topic_id: topic.topic_id }))
     }
 
-    /// The response with the highest leader epoch. If too few brokers respond, it is the best of those that do.
+    /// Asks `witnesses` and returns the response with the highest leader epoch. If too few respond, it takes
+    /// the best of those that do.
     async fn newest_metadata(&self, witnesses: &Witnesses) -> Result<MetadataResponse, StoreError> {
         let (sender, mut results) = mpsc::channel(witnesses.addresses.len().max(1));
         for address in &witnesses.addresses {
@@ -164,15 +169,16 @@ impl Partition {
                 ..MetadataRequest::default()
             };
             let sender = sender.clone();
-            // In a task, so that a slow broker's connection is still opened after enough others have responded.
-            tokio::spawn(async move {
+            // Ask in a task, so that a slow broker's connection is still opened after enough others have
+            // responded.
+            tasks::spawn(Box::pin(async move {
                 let asking =
                     async { broker.any_broker().await?.call_within(&request, METADATA_TIMEOUT).await };
                 if let Ok(result) = timeout(broker.options().connect_timeout + METADATA_TIMEOUT, asking).await
                 {
                     drop(sender.send(result).await);
                 }
-            });
+            }));
         }
         drop(sender);
         let mut responses = Vec::new();
@@ -197,7 +203,8 @@ impl Partition {
         })
     }
 
-    /// Returns the brokers to ask next: the replicas, or all brokers if there is no topic.
+    /// Remembers a Metadata response, and returns the brokers to ask next: the replicas, or all brokers if
+    /// there is no topic.
     fn learn(&self, metadata: &MetadataResponse) -> Witnesses {
         let partition = metadata.topics.first().and_then(|topic| topic.partitions.first());
         let replicas = partition.map(|partition| partition.replica_nodes.as_slice()).unwrap_or_default();
@@ -214,7 +221,8 @@ impl Partition {
         witnesses
     }
 
-    /// Runs `work`, unless `leader` is replaced first. A paused broker keeps its connections open and never responds.
+    /// Runs `work`, unless `leader` is replaced first. A paused broker keeps its connections open and never
+    /// responds.
     pub(super) async fn while_leading<T>(
         &self,
         leader: &Leader,
@@ -251,7 +259,7 @@ impl Partition {
         Ok(partition.offset)
     }
 
-    /// The batches from `offset` on, and the high watermark.
+    /// Fetches the batches from `offset` on, and the high watermark.
     pub(super) async fn fetch(&self, leader: &Leader, offset: i64) -> Result<(Bytes, i64), StoreError> {
         let partition = FetchPartition {
             current_leader_epoch: leader.epoch,
@@ -279,8 +287,9 @@ impl Partition {
         Ok((batches, partition.high_watermark))
     }
 
-    /// Sends a batch with acks=all. Returns its offset, or that of an earlier batch for the same offset which the
-    /// broker takes it for a repetition of. `None` if the broker has refused it because of such a batch.
+    /// Sends a batch with `acks=all`, and returns its offset. If another batch was made for the same offset
+    /// and came first, the broker either takes this one for a duplicate and returns that batch's offset, or
+    /// refuses it, which returns `None`.
     pub(super) async fn append(&self, leader: &Leader, batch: Bytes) -> Result<Option<i64>, StoreError> {
         let partition_data = vec![PartitionProduceData { index: 0, records: Some(Records::from(batch)) }];
         let topic_data =
@@ -308,7 +317,7 @@ impl Partition {
         }
     }
 
-    /// For Fetch and Produce.
+    /// Sends a Fetch or Produce request, in a version that names the topic if its id is unknown.
     async fn call<R: ApiRequest>(
         &self,
         leader: &Leader,

@@ -1,4 +1,5 @@
-//! The task that reads the topic into the copy in memory.
+//! The task that reads the topic into the local copy. It works in *rounds*: each finds the leader and reads
+//! to the end of the topic. Requests that need a current state ask for a round and wait for it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,32 +10,34 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::error::{STORE_FAILED, StoreError};
+use super::local_copy::{LocalCopy, LogEnd};
 use super::partition::{Bound, Leader, Partition};
-use super::replica::{LogEnd, Replica};
 use crate::state::RegistryError;
+use crate::tasks;
 
-/// How often an existing topic is read without a request. A deletion on another node takes effect here after this time.
+/// How often an existing topic is read when no request asks for it. A deletion on another node takes effect
+/// here within this time.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// The pauses between failed rounds grow with the outage, from the first to the second.
+/// The pause between failed rounds grows with the outage, from `PAUSE_MIN` to `PAUSE_MAX`.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
-/// A shorter outage is an election, and is not logged.
+/// A shorter outage is probably an election, and is not logged.
 const OUTAGE_LOGGED: Duration = Duration::from_secs(5);
-/// After a longer outage the topic is read from its start, since compaction may have removed tombstones that this node
-/// has not seen. It keeps them for `delete.retention.ms`, by default a day.
+/// After a longer outage the topic is read again from its start, since compaction may have removed tombstones
+/// that this node has not seen. Brokers keep tombstones for `delete.retention.ms`, by default a day.
 const OUTAGE_MAX: Duration = Duration::from_secs(3_600);
 
 /// The results of the rounds so far. A round serves all requests that were made before it began.
 #[derive(Default)]
 struct Progress {
-    /// The last request that was served.
+    /// The number of the last request that was served.
     served: u64,
     failure: Option<Failure>,
 }
 
 struct Failure {
     since: Instant,
-    /// The last request that cannot be served by waiting.
+    /// Requests up to this number fail at once, because their error is not retryable.
     refused: u64,
     error: RegistryError,
 }
@@ -52,16 +55,16 @@ pub(super) struct Reader {
 }
 
 impl Reader {
-    pub(super) fn start(partition: Arc<Partition>, replica: Arc<Replica>) -> Self {
+    pub(super) fn start(partition: Arc<Partition>, local: Arc<LocalCopy>) -> Self {
         let requests = Arc::new(Requests::default());
         let (sender, progress) = watch::channel(Progress::default());
-        tokio::spawn(
-            ReaderTask { partition, replica, requests: Arc::clone(&requests), progress: sender }.run(),
-        );
+        tasks::spawn(Box::pin(
+            ReaderTask { partition, local, requests: Arc::clone(&requests), progress: sender }.run(),
+        ));
         Self { requests, progress }
     }
 
-    /// For how long all rounds have failed; without an end if the task has panicked.
+    /// Returns how long all rounds have been failing, or the maximum duration if the task has panicked.
     pub(super) fn failing_for(&self) -> Duration {
         if self.progress.has_changed().is_err() {
             return Duration::MAX;
@@ -90,7 +93,7 @@ impl Reader {
 
 struct ReaderTask {
     partition: Arc<Partition>,
-    replica: Arc<Replica>,
+    local: Arc<LocalCopy>,
     requests: Arc<Requests>,
     progress: watch::Sender<Progress>,
 }
@@ -103,7 +106,7 @@ impl ReaderTask {
             let request = self.requests.last.load(Ordering::SeqCst);
             match self.round(&mut last_read).await {
                 Ok(has_topic) => {
-                    self.replica.set_loaded();
+                    self.local.set_loaded();
                     self.progress.send_replace(Progress { served: request, failure: None });
                     if std::mem::take(&mut is_logged) {
                         tracing::info!("schema registry reads its topic again");
@@ -123,7 +126,8 @@ impl ReaderTask {
         }
     }
 
-    /// Without a topic there is nothing that could become outdated, so a cluster that has no schemas gets no requests.
+    /// Waits for a request or for the next poll. Without a topic nothing can become outdated, so polling
+    /// stops, and a cluster that has no schemas gets no requests.
     async fn wait_for_request(&self, served: u64, has_topic: bool) {
         let requested = async {
             while self.requests.last.load(Ordering::SeqCst) == served {
@@ -138,7 +142,7 @@ impl ReaderTask {
         }
     }
 
-    /// Returns for how long rounds have failed.
+    /// Publishes a failed round, and returns how long rounds have been failing.
     fn on_failure(&self, request: u64, error: &StoreError) -> Duration {
         let since =
             self.progress.borrow().failure.as_ref().map_or_else(Instant::now, |failure| failure.since);
@@ -151,21 +155,21 @@ impl ReaderTask {
     /// Reads to the end of the topic. Returns whether it exists.
     async fn round(&self, last_read: &mut Instant) -> Result<bool, StoreError> {
         let leader = self.partition.locate().await?;
-        let known = self.replica.read().end.topic_id();
+        let known = self.local.read().end.topic_id();
         let is_replaced = known != leader.as_ref().map(|leader| leader.topic_id);
         if is_replaced && known.is_some() {
             tracing::warn!(topic = self.partition.topic(), "the topic of the schema registry was deleted");
         }
         let Some(leader) = leader else {
             if is_replaced {
-                self.replica.clear();
+                self.local.clear();
             }
             return Ok(false);
         };
         let reading = async {
             let end = self.partition.offset(&leader, Bound::End).await?;
-            if is_replaced || last_read.elapsed() > OUTAGE_MAX || end < self.replica.read().end.offset {
-                self.replica.clear();
+            if is_replaced || last_read.elapsed() > OUTAGE_MAX || end < self.local.read().end.offset {
+                self.local.clear();
             }
             *last_read = Instant::now();
             self.read_up_to(&leader, end).await
@@ -174,13 +178,13 @@ impl ReaderTask {
     }
 
     async fn read_up_to(&self, leader: &Leader, end: i64) -> Result<(), StoreError> {
-        let move_to = |offset| self.replica.set_end(LogEnd { offset, leader: Some(leader.clone()) });
-        let known = self.replica.read().end.clone();
+        let move_to = |offset| self.local.set_end(LogEnd { offset, leader: Some(leader.clone()) });
+        let known = self.local.read().end.clone();
         if known.leader.as_ref() != Some(leader) {
             move_to(known.offset);
         }
         loop {
-            let offset = self.replica.read().end.offset;
+            let offset = self.local.read().end.offset;
             if offset >= end {
                 return Ok(());
             }
@@ -188,8 +192,9 @@ impl ReaderTask {
                 // Compaction has left no record between here and the end.
                 Ok((batches, high_watermark)) if batches.is_empty() && high_watermark >= end => move_to(end),
                 Ok((batches, _)) if batches.is_empty() => return Err(ErrorCode::OffsetNotAvailable.into()),
-                // Not on another thread, where it would go on after a change of leader has ended this round.
-                Ok((batches, _)) => tokio::task::block_in_place(|| self.replica.apply(&batches))?,
+                // Apply on this thread. On another one, the work would go on after a change of leader has
+                // ended this round.
+                Ok((batches, _)) => tokio::task::block_in_place(|| self.local.apply(&batches))?,
                 Err(error) if error.code() == Some(ErrorCode::OffsetOutOfRange) => {
                     let start = self.partition.offset(leader, Bound::Start).await?;
                     if start <= offset {

@@ -1,4 +1,4 @@
-//! The settings of the topic.
+//! Creates the registry's topic, and checks the settings of an existing one.
 
 use klamm_client::{Admin, ConfigResource, NewTopic};
 use klamm_protocol::ErrorCode;
@@ -7,13 +7,14 @@ use super::error::StoreError;
 use super::partition::{Leader, Partition};
 
 const REPLICAS_MAX: usize = 3;
-/// Room for the largest request, and for the records that delete a large subject.
+/// The topic's limit on batches. It has room for the largest request, and for the records that delete a large
+/// subject.
 const BATCH_BYTES_MAX: usize = 16 << 20;
 
 /// Creates the topic, unless another node has been faster.
 pub(super) async fn create(partition: &Partition) -> Result<(), StoreError> {
     let admin = Admin::new(partition.cluster(None));
-    // Brokers that are down count, or the topic would keep too few replicas after they return.
+    // Count the brokers that are down too, or the topic would have too few replicas after they return.
     let replicas = admin.describe_cluster().await?.brokers.len().clamp(1, REPLICAS_MAX);
     let configs = [
         ("cleanup.policy", "compact".to_owned()),

@@ -1,4 +1,5 @@
-//! A hash of a schema that needs no parser and does not depend on which registry printed the text.
+//! Computes a schema's *fingerprint*: a hash that needs no parser and does not depend on which registry
+//! printed the text. A registration uses it to find the stored schemas that may equal the submitted one.
 
 use klamm_schema::SchemaFormat;
 
@@ -6,8 +7,9 @@ use klamm_schema::SchemaFormat;
 const OPTIONAL_WORDS: [&[u8]; 9] =
     [b"type", b"namespace", b"order", b"ascending", b"aliases", b"syntax", b"proto2", b"optional", b"0"];
 
-/// A hash of the set of words in a text. White space, order, punctuation, comments and repeated namespaces do not change
-/// it. Different schemas can share it, so it only finds the schemas that are worth parsing.
+/// Hashes the set of words in a text. White space, order, punctuation, comments and repeated namespaces do
+/// not change the result. Different schemas can share a fingerprint, so a match must still be parsed and
+/// compared.
 pub(in crate::state) fn fingerprint(format: SchemaFormat, text: &str) -> u64 {
     let is_in_word = |byte: &u8| byte.is_ascii_alphanumeric() || *byte == b'_';
     let has_comments = format == SchemaFormat::Protobuf;

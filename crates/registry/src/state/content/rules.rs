@@ -7,7 +7,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::state::RegistryError;
 
-/// The property of the metadata that holds the number of the version, where a client asks for that.
+/// The property of the metadata that holds the version's number, if a client asks for that.
 pub(in crate::state) const VERSION_PROPERTY: &str = "confluent:version";
 const RULE_NAME_BYTES_MAX: usize = 256;
 
@@ -23,12 +23,12 @@ where
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Metadata {
-    /// By the path of a field.
+    /// The tags of each field, by the field's path.
     #[serde(deserialize_with = "or_default", skip_serializing_if = "BTreeMap::is_empty")]
     pub tags: BTreeMap<String, BTreeSet<String>>,
     #[serde(deserialize_with = "or_default", skip_serializing_if = "BTreeMap::is_empty")]
     pub properties: BTreeMap<String, String>,
-    /// Names of properties.
+    /// The names of the properties that are sensitive.
     #[serde(deserialize_with = "or_default", skip_serializing_if = "BTreeSet::is_empty")]
     pub sensitive: BTreeSet<String>,
 }

@@ -1,7 +1,8 @@
-//! Which bytes stand for a key in the topic.
+//! Tracks the *spellings* of each key: the different byte strings that stand for it in the topic.
 //!
-//! Compaction compares bytes, and registries have spelled keys differently. A tombstone in one spelling deletes a
-//! schema only until compaction removes the tombstone: then the record in another spelling brings the schema back.
+//! Registries have written the same key with different JSON, but compaction compares bytes. A tombstone in
+//! one spelling deletes a schema only until compaction removes the tombstone; then the record in another
+//! spelling brings the schema back. So a deletion must write a tombstone for every spelling.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,10 +10,10 @@ use super::{Key, Record};
 
 #[derive(Debug, Default)]
 pub(in crate::state) struct Spellings {
-    /// For each key, the spellings whose last record has a value. A key is absent in the usual cases: if it is in the
-    /// state and has only our spelling, or if it is not in the state and has none.
+    /// For each key, the spellings whose last record has a value. The two usual cases have no entry: a key
+    /// that is in the state with only our spelling, and one that is not in the state and has no spelling.
     unusual: BTreeMap<Key, Vec<Box<[u8]>>>,
-    /// Those of `unusual` that were deleted, but not in every spelling.
+    /// The keys of `unusual` that were deleted, but not in every spelling.
     half_deleted: BTreeSet<Key>,
 }
 
@@ -52,7 +53,7 @@ impl Spellings {
         self.half_deleted.iter()
     }
 
-    /// A tombstone for every spelling of the key.
+    /// Returns a tombstone for every spelling of the key.
     pub(in crate::state) fn tombstones(&self, key: &Key) -> Vec<Record> {
         match self.unusual.get(key) {
             Some(spellings) => {

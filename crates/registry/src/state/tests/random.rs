@@ -1,4 +1,5 @@
-//! Random requests, with compaction, restarts, writers that fail within a decision, and keys in other spellings.
+//! Random requests, with compaction, restarts, writers that fail within a decision, and keys in other
+//! spellings.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

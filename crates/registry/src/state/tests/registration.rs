@@ -294,6 +294,6 @@ fn a_version_is_used_by_its_direct_and_indirect_referrers() {
     registry.register("c", referrer("C", "B", "b", 1)).unwrap();
     registry.soft_delete_subject("c").unwrap();
     let versions = registry.state.stored_versions(&Name::new("a"));
-    assert_eq!(versions[0].dependent_subjects(&registry.state), ["b", "c"]);
-    assert!(versions[1].dependent_subjects(&registry.state).is_empty());
+    assert_eq!(registry.state.dependent_subjects(&versions[0]), ["b", "c"]);
+    assert!(registry.state.dependent_subjects(&versions[1]).is_empty());
 }

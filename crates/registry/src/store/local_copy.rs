@@ -1,4 +1,5 @@
-//! The copy of the topic in memory.
+//! This node's copy of the topic: the state that its records have built, and how far it has been read. A
+//! writer can watch the offsets at which it tries to append, to learn whose records ended up there.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,16 +11,16 @@ use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use super::partition::Leader;
 use crate::state::{Record, State};
 
-/// The size of a batch after decompression.
+/// The largest size of a batch after decompression.
 const BATCH_BYTES_MAX: u64 = 256 << 20;
-/// Further records that are skipped are only counted.
+/// The most skipped records that are logged. Further ones are only counted.
 const SKIPPED_LOGGED_MAX: u64 = 100;
 
 /// How far the topic has been read.
 #[derive(Clone, Debug, Default)]
 pub(super) struct LogEnd {
     pub offset: i64,
-    /// The leader that was read last; `None` if there is no topic.
+    /// The leader that was last read from, or `None` if there is no topic.
     pub leader: Option<Leader>,
 }
 
@@ -33,7 +34,7 @@ impl LogEnd {
     }
 }
 
-/// The state, and the records that it results from.
+/// The state, and the end of the records that it results from.
 #[derive(Default)]
 pub(super) struct Contents {
     pub state: State,
@@ -49,14 +50,14 @@ struct Watched {
 }
 
 #[derive(Default)]
-pub(super) struct Replica {
+pub(super) struct LocalCopy {
     contents: RwLock<Contents>,
-    /// Locked after `contents`.
+    /// This lock is taken after that of `contents`.
     watched: Mutex<Watched>,
     is_loaded: AtomicBool,
 }
 
-impl Replica {
+impl LocalCopy {
     pub(super) fn read(&self) -> RwLockReadGuard<'_, Contents> {
         self.contents.read()
     }
@@ -81,7 +82,8 @@ impl Replica {
         self.contents.write().end = end;
     }
 
-    /// Keeps the next `count` records for [`Self::take_watched`]. Returns `false` if the copy no longer ends at `end`.
+    /// Keeps the next `count` records for [`Self::take_watched`]. Returns `false` if the copy no longer ends
+    /// at `end`.
     pub(super) fn watch(&self, end: &LogEnd, count: usize) -> bool {
         let contents = self.contents.read();
         let is_unchanged = contents.end.is_at(end);
@@ -98,7 +100,7 @@ impl Replica {
         if watched.offsets.start == end.offset { watched.records } else { Vec::new() }
     }
 
-    /// Applies the batches of a fetch response, which blocks. Readers see all records of a batch or none.
+    /// Applies the batches of a fetch response, and may block. Readers see all records of a batch or none.
     pub(super) fn apply(&self, batches: &[u8]) -> Result<(), BatchError> {
         for (index, batch) in Batches::new(batches).enumerate() {
             let batch = match batch {
