@@ -6,8 +6,8 @@
 //!   signal ─▶ leaderships handed over ─▶ clients drained ─▶ logs closed ─▶ controller ─▶ admin listener
 //! ```
 //!
-//! **For:** turning settings into a running process, and ending it in order. **Not for:** anything that a part of
-//! the node can do for itself.
+//! **For:** turning settings into a running process, and ending it in order. **Not for:** anything that a
+//! part of the node can do for itself.
 //!
 //! **Called by:** the binary. **Calls:** `controller`, `broker`, `kafka-api`, `registry`.
 //!
@@ -28,6 +28,7 @@ mod server;
 mod settings;
 mod signals;
 mod storage;
+mod tasks;
 
 pub use error::{ConfigErrors, ForeignDirectories, NodeError};
 pub use klamm_config::keys;

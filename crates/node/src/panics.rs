@@ -6,10 +6,10 @@ use klamm_broker::supervision::report_panic;
 pub(crate) const CONTROL_THREAD: &str = "klamm-control";
 pub(crate) const DATA_THREAD: &str = "klamm-data";
 
-/// The starts of the names of the threads that outlive a panic. On those of the runtimes it ends one task, see
-/// [`essential`](klamm_broker::supervision::essential). A flush takes its log directory out of service, and
-/// a write its partition. The cleaner marks its log as uncleanable. In the schema registry it fails one request,
-/// and in the object store one call.
+/// The starts of the names of the threads that outlive a panic. On those of the runtimes it ends one task,
+/// see [`essential`](klamm_broker::supervision::essential). A flush takes its log directory out of service,
+/// and a write its partition. The cleaner marks its log as uncleanable. In the schema registry it fails one
+/// request, and in the object store one call.
 const SURVIVORS: [&str; 7] = [
     CONTROL_THREAD,
     DATA_THREAD,
@@ -20,8 +20,8 @@ const SURVIVORS: [&str; 7] = [
     cleaner::THREAD_PREFIX,
 ];
 
-/// Logs panics like everything else. A panic on any thread but the [`SURVIVORS`] stops the node: such a thread has one
-/// job, like the audit log, which would be left undone.
+/// Logs panics like everything else. A panic on any thread but the [`SURVIVORS`] stops the node: such a
+/// thread has one job, like the audit log, which would be left undone.
 pub(crate) fn install_hook() {
     std::panic::set_hook(Box::new(|panic| {
         let thread = std::thread::current();

@@ -1,4 +1,4 @@
-//! The schema registry: as a part of a broker, or as a process of its own.
+//! Starts the schema registry of `klamm-registry`, either as a part of a broker or as a process of its own.
 
 mod settings;
 mod standalone;
@@ -13,14 +13,14 @@ use klamm_security::tls::{NameRules, ServerTls, TlsSettings};
 use crate::error::NodeError;
 use crate::roles::broker::BrokerRole;
 use crate::roles::sockets::{BACKLOG, ListenAt};
-use crate::security::listener_security::authorizer;
+use crate::security::authorizer::authorizer;
 use crate::security::refresh::keep_fresh;
 use crate::settings::node_config::NodeConfig;
 pub(crate) use settings::RegistrySettings;
 pub use standalone::{StandaloneRegistry, run_registry};
 use users::NodeUsers;
 
-/// Serves until it is dropped.
+/// A registry that serves until it is dropped.
 #[derive(Debug)]
 pub(crate) struct RunningRegistry {
     server: RegistryServer,
@@ -28,7 +28,8 @@ pub(crate) struct RunningRegistry {
 }
 
 impl RunningRegistry {
-    /// Starts the registry of a broker that serves; `None` if its settings want none.
+    /// Starts the registry of a broker whose listeners are open. Returns `None` if the settings ask for no
+    /// registry.
     pub(crate) async fn of_broker(
         config: &NodeConfig,
         broker: &BrokerRole,
@@ -78,7 +79,7 @@ impl RunningRegistry {
     }
 }
 
-/// Reads the stores, and again whenever their files change. `setting` is blamed for an error.
+/// Loads the key stores, and reloads them whenever their files change. An error names `setting` as its cause.
 fn load_tls(
     settings: TlsSettings,
     names: NameRules,

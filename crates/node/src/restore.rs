@@ -1,8 +1,9 @@
-//! Rebuilds a cluster from its object store: `klamm restore`.
+//! Rebuilds a cluster from its object store, for `klamm restore`.
 //!
-//! It claims the store, reads the newest backup, lowers the offsets of groups, and gives one empty controller the log
-//! of a new quorum. No record is copied: each leader finds its log empty and continues at the end of the remote ones.
-//! The log is written last, so a restore that was interrupted is simply run again.
+//! A restore takes over the store, reads the newest backup of the metadata (`plan`), lowers the committed
+//! offsets of groups (`offsets`), and writes the metadata log of a new quorum on one empty controller. No
+//! record is copied: each leader finds its log empty and continues at the end of the remote records. The
+//! metadata log is written last, so a restore that was interrupted can simply be run again.
 
 mod offsets;
 mod plan;
@@ -30,13 +31,14 @@ use crate::settings::sources::Sources;
 use crate::storage::metadata_tool::{self, MetadataToolError};
 use crate::storage::{controller_dir, directories, format_directories, keep_to_owner};
 
-/// How often a plan is made while a running cluster replaces its backup and deletes the objects of the older one.
+/// How many plans are tried. A cluster that still runs may replace its backup and delete the older one's
+/// objects, which makes a plan look damaged.
 const PLAN_ATTEMPTS: usize = 5;
 const READ_BYTES: usize = 2 << 20;
 
 #[derive(Clone, Debug, Default)]
 pub struct RestoreOptions {
-    /// The brokers of the new cluster; empty if they have the same ids as before.
+    /// The ids of the new cluster's brokers. It is empty if they have the same ids as before.
     pub brokers: Vec<i32>,
     /// The key of a backup to use in place of the newest.
     pub backup: Option<String>,
@@ -95,7 +97,7 @@ fn others(keys: &[String]) -> String {
 }
 
 impl RestoreError {
-    /// Whether the settings or the directories must change.
+    /// Whether the operator must change the settings or the directories.
     pub fn is_configuration(&self) -> bool {
         matches!(
             self,
@@ -111,7 +113,8 @@ impl RestoreError {
 /// What a restore has done.
 #[derive(Debug)]
 pub struct Restored {
-    /// Of a newer backup than the one announced, if the old cluster has made one since.
+    /// The plan that was carried out. It differs from the announced one if the old cluster has made a backup
+    /// since.
     pub plan: RestorePlan,
     pub cluster_id: String,
     /// How many committed offsets were beyond the restored records.
@@ -157,7 +160,7 @@ impl Restore {
         Ok(metadata_tool::check_lost(&voters)?)
     }
 
-    /// What a restore would bring back now. Changes nothing.
+    /// Returns what a restore would bring back now, and changes nothing.
     pub fn plan(&self) -> Result<RestorePlan, RestoreError> {
         self.runtime.block_on(self.plan_newest(None))
     }
@@ -169,7 +172,7 @@ impl Restore {
         let cluster_id = self.config.cluster_id.get_or_insert_with(|| announced.cluster_id.clone()).clone();
         let formatted = format_directories(&RealFs, &self.config).map_err(NodeError::from)?.formatted;
         formatted.iter().for_each(|dir| keep_to_owner(dir));
-        let (plan, image, lowered_offsets) = self.runtime.block_on(self.take_over(announced))?;
+        let (plan, image, lowered_offsets) = self.runtime.block_on(Box::pin(self.take_over(announced)))?;
         let dir = controller_dir(&self.config);
         let written = metadata_tool::replace_log(&self.config, &dir, image);
         written.map_err(metadata_tool::failed("write the metadata log in", &dir))?;
@@ -181,7 +184,8 @@ impl Restore {
         announced: RestorePlan,
     ) -> Result<(RestorePlan, MetadataImage, usize), RestoreError> {
         let quorum = QuorumId(*uuid::Uuid::new_v4().as_bytes());
-        // First the claim, then the backup: the old cluster may have deleted what an earlier backup needs.
+        // Take over the store before choosing the backup. Until then, the old cluster may delete objects that
+        // a backup needs.
         Ownership::new(self.tier.store.clone()).take_over(quorum).await?;
         let plan = self.plan_newest(Some(announced)).await?;
         self.check_damage(&plan)?;
@@ -193,7 +197,7 @@ impl Restore {
         Ok((plan, with_pointers(image, corrections.pointers)?, corrections.lowered))
     }
 
-    /// Whether an earlier restore has taken the store, and its cluster has made no backup yet.
+    /// Whether an earlier restore has taken over the store, and its cluster has made no backup yet.
     pub fn follows_another(&self) -> Result<bool, RestoreError> {
         self.runtime.block_on(async {
             let newest = backup::list(&self.tier.store).await?.pop();
@@ -202,7 +206,8 @@ impl Restore {
         })
     }
 
-    /// Fails if the ids of the new cluster seem to differ from the old ones, and the options do not name them.
+    /// Fails if the ids of the new cluster seem to differ from the old ones, and the options do not name
+    /// them.
     pub fn check_brokers(&self, plan: &RestorePlan) -> Result<(), RestoreError> {
         let id = self.config.node_id;
         let is_known = plan.brokers.is_empty() || plan.image.cluster.broker(id).is_some();
@@ -212,7 +217,7 @@ impl Restore {
         Ok(())
     }
 
-    /// Fails if the plan lacks partitions that the options do not give up.
+    /// Fails if the plan has damaged partitions and the options do not allow skipping them.
     pub fn check_damage(&self, plan: &RestorePlan) -> Result<(), RestoreError> {
         if plan.has_damage() && !self.options.skip_damaged { Err(RestoreError::Damaged) } else { Ok(()) }
     }

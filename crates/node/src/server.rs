@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use klamm_broker::broker::{Broker, BrokerFailure};
 use klamm_broker::controller::client::ControllerError;
-use klamm_broker::supervision::{essential, panicked_part};
+use klamm_broker::supervision::panicked_part;
 use klamm_config::keys;
 use klamm_log::fs::{LogFs, RealFs};
 use klamm_rpc::{Deadline, KnownQuorum, RpcError};
@@ -39,18 +39,20 @@ use crate::settings::sources::{LoadedSettings, Sources};
 use crate::settings::tier::log_probe;
 use crate::signals::stop_reason;
 use crate::storage::{StoredIdentity, format_directories, keep_quorum, keep_to_owner, take_back};
+use crate::tasks;
 use klamm_broker::controller::client::{ControllerClient, ControllerClientConfig};
 use klamm_rpc::NodeIdentity;
 
-/// Threads for the quorum, the broker's session and the admin listener. They have little to do, and must never wait
-/// for those that serve clients.
+/// Threads for the quorum, the broker's session and the admin listener. They have little to do, and must
+/// never wait for those that serve clients.
 const CONTROL_THREADS: usize = 2;
-/// Threads that may wait for disks at a time. Those beyond the share of clients are left to the node's own work.
+/// Threads that may wait for disks at a time. Those beyond the share of clients are left to the node's own
+/// work.
 const BLOCKING_THREADS_MAX: usize = klamm_kafka_api::CLIENT_BLOCKING_THREADS_MAX + 32;
 /// How long the runtimes may take to end after everything else has.
 const RUNTIME_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a node may take to stop after an essential part has failed. It serves no clients then, and other nodes
-/// take over as soon as its connections are closed.
+/// How long a node may take to stop after an essential part has failed. It serves no clients then, and other
+/// nodes take over as soon as its connections are closed.
 const FAILED_STOP: Duration = Duration::from_secs(1);
 /// The part of the shutdown time that remains after leaderships are handed over.
 const AFTER_HANDOVER: Duration = Duration::from_secs(5);
@@ -203,8 +205,8 @@ fn open_files_max() -> usize {
     (allowed / 2).clamp(64, OPEN_FILES_MAX)
 }
 
-/// Binds the admin listener. If its address is the default, uses another port if this one is taken, and IPv6 if there
-/// is no IPv4.
+/// Binds the admin listener. If its address is the default, uses another port if this one is taken, and IPv6
+/// if there is no IPv4.
 async fn bind_admin(admin: &AdminAddress) -> Result<Vec<TcpListener>, NodeError> {
     let AdminAddress { host, port, is_default } = admin;
     let at = |host, port| ListenAt { host, port, name: "admin", setting: "klamm.admin.listener" };
@@ -270,7 +272,7 @@ impl Node {
                 Err(source) => Err(NodeError::System { what: "catch signals", source }),
             },
             part = panicked_part() => Err(NodeError::Panicked { part }),
-            failure = self.work(&mut started) => {
+            failure = Box::pin(self.work(&mut started)) => {
                 tracing::error!(error = %failure, "stopping");
                 Err(failure)
             }
@@ -279,7 +281,7 @@ impl Node {
         let is_dead = outcome.as_ref().is_err_and(NodeError::is_of_a_dead_part);
         let time = if is_dead { FAILED_STOP.min(shutdown_timeout) } else { shutdown_timeout };
         let deadline = Deadline::after(time);
-        let stopping = self.stop(started, outcome.is_ok(), deadline);
+        let stopping = Box::pin(self.stop(started, outcome.is_ok(), deadline));
         if tokio::time::timeout_at(deadline.instant(), stopping).await.is_err() {
             let millis = time.as_millis();
             tracing::warn!(millis, "shutdown timed out; logs are recovered at the next start");
@@ -304,7 +306,10 @@ impl Node {
             let listener = listener.map_err(|source| NodeError::System { what: "name a socket", source })?;
             tracing::info!(address = %listener.address(), "serving metrics and health checks");
             let view: Arc<dyn NodeView> = Arc::new(self.observed.clone());
-            running.push(tokio::spawn(essential("the admin listener", listener.run(view, shutdown.clone()))));
+            running.push(tasks::spawn_essential(
+                "the admin listener",
+                Box::pin(listener.run(view, shutdown.clone())),
+            ));
         }
         Ok(Some(Admin { shutdown, running }))
     }
@@ -356,8 +361,8 @@ impl Node {
 
     /// Opens the listeners of a broker, and then that of its schema registry.
     async fn serve(&self, broker: &mut BrokerRole) -> Result<Option<RunningRegistry>, NodeError> {
-        broker.serve().await?;
-        let registry = RunningRegistry::of_broker(&self.config, broker).await?;
+        Box::pin(broker.serve()).await?;
+        let registry = Box::pin(RunningRegistry::of_broker(&self.config, broker)).await?;
         if let Some(registry) = &registry {
             self.observed.set_registry(registry.monitor());
         }
@@ -396,7 +401,7 @@ impl Node {
                 links: self.links.clone(),
                 audit: audit.clone(),
             };
-            let controller = ControllerRole::start(start).await?;
+            let controller = Box::pin(ControllerRole::start(start)).await?;
             tracing::info!(addresses = ?controller.addresses(), "controller joined the metadata quorum");
             let status = controller.status();
             let view = ControllerView { status: status.clone(), metrics: controller.metrics() };
@@ -419,8 +424,8 @@ impl Node {
         Ok(())
     }
 
-    /// Waits until this node's controller knows its quorum. With an empty disk it may find two quorums. A broker that
-    /// had already followed the wrong one would have bound the node to it.
+    /// Waits until this node's controller knows its quorum. With an empty disk it may find two quorums. A
+    /// broker that had already followed the wrong one would have bound the node to it.
     async fn until_quorum_known(
         &self,
         mut status: watch::Receiver<klamm_controller::ControllerStatus>,
@@ -438,7 +443,7 @@ impl Node {
     /// Writes the quorum id to the directories as soon as it is known, and when a new quorum replaces it.
     fn keep_quorum(&self) {
         let (quorum, config, fs) = (self.quorum.clone(), self.config.clone(), self.fs.clone());
-        tokio::spawn(async move {
+        tasks::spawn(Box::pin(async move {
             let mut kept = None;
             loop {
                 let quorum_id = quorum.changed_from(kept).await;
@@ -448,7 +453,7 @@ impl Node {
                 let _ = tokio::task::spawn_blocking(move || keep_quorum(&*fs, &config, quorum_id)).await;
                 kept = Some(quorum_id);
             }
-        });
+        }));
     }
 
     /// The parts of a broker spawn their tasks where they are made: on the data runtime.
@@ -459,7 +464,7 @@ impl Node {
         let (runtimes, telemetry) = (self.runtimes.clone(), self.telemetry.clone());
         let tier = self.tier.clone();
         if let Some(tier) = &tier {
-            tokio::spawn(log_probe(tier.store.clone()));
+            tasks::spawn(Box::pin(log_probe(tier.store.clone())));
         }
         let starting = self.runtimes.data.spawn(async move {
             let start = BrokerStart {
@@ -540,7 +545,7 @@ impl Node {
                 if controlled { deadline.remaining().saturating_sub(AFTER_HANDOVER) } else { Duration::ZERO };
             let handover = Deadline::after(time);
             // On the runtime of its parts: what they spawn while they end must outlive this call.
-            let stopping = self.runtimes.data.spawn(broker.shut_down(handover));
+            let stopping = tasks::spawn_on(&self.runtimes.data, Box::pin(broker.shut_down(handover)));
             if let Err(error) = stopping.await {
                 tracing::error!(
                     %error,

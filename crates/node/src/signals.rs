@@ -4,6 +4,8 @@ use std::process;
 
 use tokio::signal::unix::{SignalKind, signal};
 
+use crate::tasks;
+
 /// The exit code of a process that a second signal ended.
 pub const EXIT_FORCED: i32 = 130;
 
@@ -41,14 +43,14 @@ pub async fn stop_reason(follow_stdin: bool) -> std::io::Result<StopReason> {
         _ = terminate.recv() => StopReason::Terminate,
         () = end_of_stdin(follow_stdin) => StopReason::ParentGone,
     };
-    tokio::spawn(async move {
+    tasks::spawn(Box::pin(async move {
         tokio::select! {
             _ = interrupt.recv() => {}
             _ = terminate.recv() => {}
         }
         tracing::warn!("second signal received: exiting immediately; logs are recovered at the next start");
         process::exit(EXIT_FORCED);
-    });
+    }));
     Ok(reason)
 }
 
@@ -84,7 +86,8 @@ async fn end_of_stdin(follow: bool) {
         return std::future::pending().await;
     }
     let (ended, end) = tokio::sync::oneshot::channel();
-    // A thread of its own: a read of standard input cannot be cancelled, and must not keep a runtime from ending.
+    // A thread of its own: a read of standard input cannot be cancelled, and must not keep a runtime from
+    // ending.
     let reading = std::thread::Builder::new().name("stdin".to_owned()).spawn(move || {
         let read = std::io::copy(&mut std::io::stdin().lock(), &mut std::io::sink());
         if let Err(error) = read {

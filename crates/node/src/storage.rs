@@ -32,7 +32,8 @@ pub struct StoredIdentity {
     pub formatted: Vec<PathBuf>,
 }
 
-/// 16 random bytes in the form of Kafka's ids; none begins with a dash, which command lines would take for an option.
+/// 16 random bytes in the form of Kafka's ids; none begins with a dash, which command lines would take for an
+/// option.
 pub fn random_cluster_id() -> String {
     loop {
         let id = klamm_types::TopicId(*Uuid::new_v4().as_bytes()).to_string();
@@ -45,8 +46,8 @@ pub fn random_cluster_id() -> String {
 /// Reads `meta.properties` in all directories of the node, and creates missing ones.
 ///
 /// # Errors
-/// [`StorageError`]. An unreadable directory of a broker is not an error as long as another one works: the broker
-/// reports it as failed.
+/// [`StorageError`]. An unreadable directory of a broker is not an error as long as another one works: the
+/// broker reports it as failed.
 pub fn format_directories(fs: &dyn LogFs, config: &NodeConfig) -> Result<StoredIdentity, StorageError> {
     let metadata_dir = config.metadata_dir.as_path();
     let mut known = Vec::new();
@@ -91,8 +92,8 @@ pub fn format_directories(fs: &dyn LogFs, config: &NodeConfig) -> Result<StoredI
     Ok(identity)
 }
 
-/// Removes `meta.properties` from directories that were new at this start, if no controller has ever accepted the
-/// broker. They contain no data yet.
+/// Removes `meta.properties` from directories that were new at this start, if no controller has ever accepted
+/// the broker. They contain no data yet.
 pub(crate) fn take_back(fs: &dyn LogFs, formatted: &[PathBuf]) {
     for dir in formatted {
         let path = dir.join(MetaProperties::FILE);

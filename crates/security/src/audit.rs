@@ -1,8 +1,8 @@
 //! The audit log: one JSON object per line for each login, denial, administrative change and unclean
 //! election.
 //!
-//! Recording an event only appends to a bounded buffer, which a thread writes out. A slow or full disk therefore loses
-//! events instead of delaying requests, and the log then says how many.
+//! Recording an event only appends to a bounded buffer, which a thread writes out. A slow or full disk
+//! therefore loses events instead of delaying requests, and the log then says how many.
 
 use std::fs::OpenOptions;
 use std::io::{self, Write as _};

@@ -1,7 +1,8 @@
 //! Decides whether a principal may do something, by Kafka's rules (`StandardAuthorizer`).
 //!
-//! A decision looks up the literal name, `*`, and the prefixes of the name in a hash index of the metadata image, and of
-//! each of these patterns only the entries of the principal. So its cost does not depend on the number of ACLs.
+//! A decision looks up the literal name, `*`, and the prefixes of the name in a hash index of the metadata
+//! image, and of each of these patterns only the entries of the principal. So its cost does not depend on the
+//! number of ACLs.
 
 pub(crate) mod acl;
 
@@ -39,7 +40,8 @@ pub struct Authorizer {
 const EVERYONE: &str = "User:*";
 
 impl Authorizer {
-    /// A denial that matches wins over everything but a super user; then a permission; without either, access is denied.
+    /// A denial that matches wins over everything but a super user; then a permission; without either, access
+    /// is denied.
     pub fn allows(&self, image: &MetadataImage, request: &AccessRequest<'_>) -> bool {
         let principal = request.principal.to_string();
         if self.super_users.contains(&principal) {
@@ -75,7 +77,8 @@ impl Authorizer {
 
     /// Whether the principal may do `operation` to at least one resource of the kind (KIP-679).
     pub fn allows_any(&self, image: &MetadataImage, request: &AccessRequest<'_>) -> bool {
-        // No ACL names a resource with this character, so only wildcards and prefixes apply to a name that ends with it.
+        // No ACL names a resource with this character, so only wildcards and prefixes apply to a name that
+        // ends with it.
         let allows_below = |prefix: &str| {
             self.allows(
                 image,

@@ -195,7 +195,9 @@ fn login_modules(property: Option<&str>, file: Option<&Path>) -> Result<(String,
             Ok(("sasl.jaas.config".to_owned(), modules))
         }
         (None, Some(path)) => {
-            let modules = jaas::read_file(path).map_err(|error| error.to_string())?.remove(JAAS_SECTION);
+            let modules = crate::settings::read_jaas_file(path)
+                .map_err(|error| error.to_string())?
+                .remove(JAAS_SECTION);
             let path = path.display();
             let modules =
                 modules.ok_or_else(|| format!("the JAAS file {path} has no section {JAAS_SECTION}"))?;

@@ -1,8 +1,8 @@
 //! Delegation tokens (KIP-48, KIP-373): short-lived SCRAM credentials with the permissions of their owner.
 //!
-//! A token is a metadata resource with two settings: its terms, which never change, and its expiry time. A renewal writes
-//! only the second, so one that races with a removal cannot bring the token back. The password is not stored; each
-//! broker derives it from the id and `delegation.token.secret.key`.
+//! A token is a metadata resource with two settings: its terms, which never change, and its expiry time. A
+//! renewal writes only the second, so one that races with a removal cannot bring the token back. The password
+//! is not stored; each broker derives it from the id and `delegation.token.secret.key`.
 
 use std::num::NonZeroU32;
 

@@ -6,9 +6,6 @@
 //! ```
 
 use std::collections::BTreeMap;
-use std::path::Path;
-
-use crate::settings::{FileError, Writers, read_text};
 
 /// One login module with its options.
 #[derive(Clone, PartialEq, Eq)]
@@ -69,13 +66,6 @@ pub fn parse_file(text: &str) -> Result<BTreeMap<String, Vec<JaasModule>>, JaasE
         sections.insert(name, modules);
     }
     Ok(sections)
-}
-
-/// Reads the sections of a JAAS file.
-pub fn read_file(path: &Path) -> Result<BTreeMap<String, Vec<JaasModule>>, FileError> {
-    // Lines of old Macs end in a carriage return, and so do their comments.
-    let text = read_text(path, Writers::Any)?.replace('\r', "\n");
-    parse_file(&text).map_err(|source| FileError::Jaas { path: path.to_owned(), source })
 }
 
 type Tokens = std::iter::Peekable<std::vec::IntoIter<Token>>;

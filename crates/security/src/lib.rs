@@ -1,13 +1,14 @@
 //! Authentication and authorization of clients.
 //!
-//! **For:** TLS configurations from Kafka's key stores ([`tls`]), SASL exchanges ([`sasl`], [`scram`], [`oauth`],
-//! [`delegation`]), login settings in
-//! the form of JAAS ([`jaas`]), access control lists ([`Authorizer`]), client quotas ([`quota`]),
-//! the audit log ([`audit`]), files with settings and their references to secrets ([`settings`]), and the client side: [`ClientSecurity`].
+//! **For:** TLS configurations from Kafka's key stores ([`tls`]), SASL exchanges ([`sasl`], [`scram`],
+//! [`oauth`], [`delegation`]), login settings in the form of JAAS ([`jaas`]), access control lists
+//! ([`Authorizer`]), client quotas ([`quota`]), the audit log ([`audit`]), files with settings and their
+//! references to secrets ([`settings`]), and the client side: [`ClientSecurity`].
 //!
 //! **Not for:** sockets. `kafka-api` carries the messages, and `node` reads the settings.
 //!
-//! **Called by:** `kafka-api`, `node`, and `client` and `cli` for their own logins. **Calls:** `config`; `metadata`, which stores users and ACLs as settings of resources.
+//! **Called by:** `kafka-api`, `node`, and `client` and `cli` for their own logins. **Calls:** `config`;
+//! `metadata`, which stores users and ACLs as settings of resources.
 //!
 //! Secrets have no `Debug` or `Display` text ([`Secret`]), and are compared in constant time.
 #![forbid(unsafe_code)]

@@ -11,8 +11,8 @@ const ENTRIES_MAX: usize = 1 << 10;
 /// The most causes of each, since a peer can choose them.
 const CAUSES_MAX: usize = 16;
 
-/// The rejections that have been logged. Each cause is logged once per address, so that one client does not hide the
-/// mistake of another behind the same proxy.
+/// The rejections that have been logged. Each cause is logged once per address, so that one client does not
+/// hide the mistake of another behind the same proxy.
 #[derive(Debug, Default)]
 pub struct LoggedRejections {
     /// The hashes of the causes.

@@ -1,4 +1,5 @@
-//! OAUTHBEARER on the server (RFC 7628): validates signed JSON Web Tokens (RFC 7519) against the issuer's public keys.
+//! OAUTHBEARER on the server (RFC 7628): validates signed JSON Web Tokens (RFC 7519) against the issuer's
+//! public keys.
 
 mod keys;
 
@@ -109,7 +110,8 @@ impl ClaimRules {
         };
         let user = text(claims, &self.subject_claim).filter(|user| !user.trim().is_empty());
         let (user, expires) = user.zip(time("exp")?).ok_or(TokenError::MissingClaim)?;
-        // The clock skew does not apply here: the session ends with the token, so it would already have expired.
+        // The clock skew does not apply here: the session ends with the token, so it would already have
+        // expired.
         if expires <= now {
             return Err(TokenError::Expired);
         }

@@ -1,7 +1,7 @@
 //! Client quotas: to whom they apply, how the metadata stores them, and which one a client gets.
 //!
-//! The quotas of an entity are the settings of one metadata resource, with a name such as `user=alice,client-id`. A
-//! type without a name is the default for that type.
+//! The quotas of an entity are the settings of one metadata resource, with a name such as
+//! `user=alice,client-id`. A type without a name is the default for that type.
 
 mod usage;
 
@@ -194,7 +194,8 @@ pub struct Quota<'a> {
     pub client_id: Option<&'a str>,
 }
 
-/// The quotas of a client, one for each of `kinds`. The most specific entity wins, and users come before client ids.
+/// The quotas of a client, one for each of `kinds`. The most specific entity wins, and users come before
+/// client ids.
 pub fn of_client<'a, const N: usize>(
     image: &MetadataImage,
     kinds: [QuotaKind; N],

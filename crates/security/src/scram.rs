@@ -1,6 +1,8 @@
-//! SCRAM-SHA-256 and SCRAM-SHA-512 on the server (RFC 5802, RFC 7677), with Kafka's stored form of credentials.
+//! SCRAM-SHA-256 and SCRAM-SHA-512 on the server (RFC 5802, RFC 7677), with Kafka's stored form of
+//! credentials.
 //!
-//! Passwords are plain UTF-8: like the Java client and librdkafka, and unlike the RFC, they are not normalised (SASLprep).
+//! Passwords are plain UTF-8: like the Java client and librdkafka, and unlike the RFC, they are not
+//! normalised (SASLprep).
 
 mod client;
 mod salt;
@@ -64,9 +66,9 @@ impl ScramCredential {
         Ok(Self::of_password(mechanism, password, &random::<24>()?, iterations))
     }
 
-    /// A credential for a user that does not exist, which no password matches. Its salt depends only on `seed` and the
-    /// name, and its iterations and the form of its salt are those of one of the `real` credentials. So a challenge does not show
-    /// whether its user exists.
+    /// A credential for a user that does not exist, which no password matches. Its salt depends only on
+    /// `seed` and the name, and its iterations and the form of its salt are those of one of the `real`
+    /// credentials. So a challenge does not show whether its user exists.
     pub fn decoy(seed: &[u8], mechanism: ScramMechanism, user: &str, real: &[Self]) -> Self {
         /// Kafka's tools make salts of these characters.
         const DIGITS: &[u8; 36] = b"0123456789abcdefghijklmnopqrstuvwxyz";
@@ -197,7 +199,8 @@ impl ScramExchange {
         Self { mechanism, state: State::Start }
     }
 
-    /// Takes the client's next message. `find` returns the credential of a user, or a [decoy](ScramCredential::decoy).
+    /// Takes the client's next message. `find` returns the credential of a user, or a
+    /// [decoy](ScramCredential::decoy).
     ///
     /// # Errors
     /// [`SaslError`]; the login has then failed.

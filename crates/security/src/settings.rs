@@ -3,5 +3,5 @@
 mod file;
 mod providers;
 
-pub use file::{FileError, Writers, read_property_file, read_text};
+pub use file::{FileError, Writers, read_jaas_file, read_property_file, read_text};
 pub use providers::{ConfigProviders, ProviderError};

@@ -16,6 +16,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
+use crate::tasks;
+
 /// Connections at a time; more wait to be accepted.
 const CONNECTIONS_MAX: usize = 32;
 /// How long a request's head may take.
@@ -41,8 +43,8 @@ pub trait NodeView: Send + Sync + 'static {
     /// Whether the node can do its work now, and why not, as lines.
     fn readiness(&self) -> (bool, String);
 
-    /// The metadata offset that the broker has applied, and a digest of its image, as a line; `None` if the node is
-    /// not a broker. At the same offset, all nodes have the same digest.
+    /// The metadata offset that the broker has applied, and a digest of its image, as a line; `None` if the
+    /// node is not a broker. At the same offset, all nodes have the same digest.
     fn metadata(&self) -> Option<String>;
 }
 
@@ -79,10 +81,10 @@ impl AdminListener {
             };
             let Some((socket, permit)) = accepted else { continue };
             let view = view.clone();
-            tokio::spawn(async move {
+            tasks::spawn(Box::pin(async move {
                 serve(socket, view).await;
                 drop(permit);
-            });
+            }));
         }
     }
 

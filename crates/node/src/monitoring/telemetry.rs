@@ -27,9 +27,9 @@ const PARTS: [&str; 9] = [
     "klamm_replica",
     "klamm_rpc",
 ];
-/// Libraries that log too much for the operator of a node, with their minimum level. openraft warns about every
-/// failed heartbeat, which the controller logs once. Parts of openraft log an error when its core has ended, which
-/// happens in every normal shutdown; if the core fails, it logs the reason itself.
+/// Libraries that log too much for the operator of a node, with their minimum level. openraft warns about
+/// every failed heartbeat, which the controller logs once. Parts of openraft log an error when its core has
+/// ended, which happens in every normal shutdown; if the core fails, it logs the reason itself.
 const QUIET: [(&str, LevelFilter); 8] = [
     ("h2", LevelFilter::WARN),
     ("hyper", LevelFilter::WARN),
@@ -168,8 +168,8 @@ pub struct Telemetry {
 }
 
 impl Telemetry {
-    /// Sends all further log output to standard error. If the process already has another logger, as in tests, that
-    /// one stays.
+    /// Sends all further log output to standard error. If the process already has another logger, as in
+    /// tests, that one stays.
     pub fn start(format: LogFormat, levels: Levels) -> Self {
         let (filter, handle) = reload::Layer::new(levels.filter());
         let lines = match format {

@@ -1,4 +1,4 @@
-//! The settings of a broker's schema registry.
+//! Reads and checks the settings of a broker's schema registry.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -39,7 +39,7 @@ pub(super) enum Brokers {
 }
 
 impl Brokers {
-    /// `bound` has the names and the addresses of the node's listeners.
+    /// Returns the addresses to connect to. `bound` has the names and the addresses of the node's listeners.
     pub(super) fn resolve(self, bound: &[(String, SocketAddr)]) -> Vec<NodeAddress> {
         match self {
             Self::Given(addresses) => addresses,
@@ -53,7 +53,7 @@ impl Brokers {
 }
 
 impl RegistrySettings {
-    /// `None` if the node has no registry. Reads files.
+    /// Returns the settings, or `None` if the node has no registry. It blocks while it reads files.
     pub(crate) fn read(config: &NodeConfig) -> Result<Option<Self>, NodeError> {
         let text = config.settings.get(keys::KLAMM_REGISTRY_LISTENER);
         let Some(text) = text.filter(|text| config.roles.broker && !text.is_empty() && text != "none") else {
@@ -67,7 +67,7 @@ impl RegistrySettings {
         };
         let address = Endpoint { name: LISTENER_NAME.to_owned(), host, port };
         let tls = (scheme == "https").then(|| read_tls(config)).transpose()?;
-        if let Some(lack) = lack(config, tls.as_ref().map(|(settings, _)| settings.client_auth))
+        if let Some(lack) = missing_protection(config, tls.as_ref().map(|(settings, _)| settings.client_auth))
             && !address.is_loopback()
             && config.settings.get(open_listeners::SETTING) != "allow"
         {
@@ -89,7 +89,8 @@ impl RegistrySettings {
 fn read_tls(config: &NodeConfig) -> Result<(TlsSettings, NameRules), NodeError> {
     let listener = ListenerSettings::new(config, LISTENER_NAME);
     let mut settings = listener.tls_settings()?;
-    // As on a SASL listener, only its own setting makes users who log in show a certificate.
+    // As on a SASL listener, users who log in must show a certificate only if the listener's own setting says
+    // so.
     if has_logins(config) && config.settings.of_listener(LISTENER_NAME, None, keys::SSL_CLIENT_AUTH).is_none()
     {
         settings.client_auth = ClientAuth::None;
@@ -102,8 +103,9 @@ fn has_logins(config: &NodeConfig) -> bool {
     config.listeners.clients.iter().any(|listener| ListenerSettings::new(config, &listener.name).layers().1)
 }
 
-/// Why other machines must not reach the listener. `client_auth` is `None` without TLS.
-fn lack(config: &NodeConfig, client_auth: Option<ClientAuth>) -> Option<&'static str> {
+/// Returns what the listener lacks to be safe for other machines, if anything. `client_auth` is `None`
+/// without TLS.
+fn missing_protection(config: &NodeConfig, client_auth: Option<ClientAuth>) -> Option<&'static str> {
     match (client_auth, has_logins(config)) {
         (Some(_), true) | (Some(ClientAuth::Required), false) => None,
         (None, true) => Some("takes passwords without TLS (https:// has it)"),
@@ -113,8 +115,8 @@ fn lack(config: &NodeConfig, client_auth: Option<ClientAuth>) -> Option<&'static
     }
 }
 
-/// The registry is a client of the brokers. Without `bootstrap.servers` it uses a listener of this node that has its
-/// protocol, if possible the one for other brokers.
+/// Reads how the registry connects to the brokers. Without `bootstrap.servers`, it uses a listener of this
+/// node with the same security protocol, preferably the one for other brokers.
 fn read_client(config: &NodeConfig) -> Result<(ClientSecurity, Brokers), String> {
     let path = config.settings.get(keys::KLAMM_REGISTRY_CLIENT_CONFIG).filter(|path| !path.is_empty());
     let mut properties = Vec::new();

@@ -1,4 +1,4 @@
-//! `klamm registry`: a schema registry beside any Kafka cluster.
+//! Runs `klamm registry`: a schema registry in a process of its own, beside any Kafka cluster.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -21,6 +21,7 @@ use crate::roles::sockets::{BACKLOG, ListenAt};
 use crate::settings::endpoint::{Endpoint, host_and_port};
 use crate::settings::node_config::LogFormat;
 use crate::signals::stop_reason;
+use crate::tasks;
 
 /// The options of the command.
 #[derive(Clone, Debug)]
@@ -29,7 +30,7 @@ pub struct StandaloneRegistry {
     /// How the registry itself connects to the brokers.
     pub security: ClientSecurity,
     pub topic: String,
-    /// `host:port`, as is `admin`.
+    /// The registry's address as `host:port`. `admin` has the same form.
     pub listen: String,
     pub admin: Option<String>,
     /// Whether clients log in as users of the cluster.
@@ -42,9 +43,6 @@ pub struct StandaloneRegistry {
 }
 
 /// Runs a registry until the process is asked to stop. `on_ready` gets its address once it listens.
-///
-/// # Errors
-/// Why it did not start.
 pub fn run_registry(options: StandaloneRegistry, on_ready: impl FnOnce(SocketAddr)) -> Result<(), NodeError> {
     let levels =
         Levels::read("info").map_err(|error| NodeError::registry("the log level", error.to_string()))?;
@@ -63,9 +61,9 @@ pub fn run_registry(options: StandaloneRegistry, on_ready: impl FnOnce(SocketAdd
                 let listener = AdminListener::of_socket(socket);
                 let listener =
                     listener.map_err(|source| NodeError::System { what: "name a socket", source })?;
-                tokio::spawn(
+                tasks::spawn(Box::pin(
                     listener.run(Arc::new(RegistryView::new(registry.monitor())), CancellationToken::new()),
-                );
+                ));
             }
         }
         on_ready(registry.address);

@@ -1,4 +1,5 @@
-//! The users and the ACLs of this node, for its schema registry.
+//! Lets a broker's schema registry check logins and rights directly against the node's own listeners and
+//! ACLs.
 
 use std::future::ready;
 use std::net::IpAddr;
@@ -13,21 +14,21 @@ use klamm_security::sasl::{Credential, SaslConfig, SaslError, SaslExchange, Sasl
 use klamm_security::{AccessRequest, Authorizer, Login, Principal, ResourcePattern, ResourceType};
 use klamm_types::ErrorCode;
 
-/// A user may log in at the registry if any listener would accept it.
+/// The users of this node. A user may log in at the registry if any SASL listener would accept the login.
 pub(super) struct NodeUsers {
     listeners: Vec<Arc<ListenerSasl>>,
     acls: Arc<Acls>,
 }
 
 struct Acls {
-    /// `None` if everyone may do everything.
+    /// The authorizer, or `None` if every user may do everything.
     authorizer: Option<Authorizer>,
     metadata: Arc<dyn ClusterMetadata>,
 }
 
 struct NodeUser {
     principal: Principal,
-    /// What the user has logged in with, and the listener that has accepted it.
+    /// The user's credential, and the listener that accepted it.
     login: Option<(Credential, Arc<ListenerSasl>)>,
     acls: Arc<Acls>,
 }
@@ -47,7 +48,7 @@ impl Users for NodeUsers {
         &'a self,
         credentials: &'a Credentials,
     ) -> BoxFuture<'a, Result<Arc<dyn User>, LoginError>> {
-        // SCRAM hashes a password thousands of times.
+        // The check blocks, since SCRAM hashes a password thousands of times.
         Box::pin(async move { tokio::task::block_in_place(|| self.check(credentials)) })
     }
 

@@ -1,8 +1,9 @@
-//! Corrects the copy of `__consumer_offsets` for the records that a restore lacks.
+//! Corrects the backup of `__consumer_offsets` for the records that a restore cannot bring back.
 //!
-//! A group may have committed an offset beyond the restored end of a partition. New records get those offsets again,
-//! and the group would skip them. So each such offset is lowered to the end, by a further segment of the copy: the
-//! coordinators load it like any other record, before they serve a group.
+//! A group may have committed an offset beyond the restored end of a partition. New records get those offsets
+//! again, and the group would skip them. So each such offset is lowered to the end. The corrections go into a
+//! new segment in the object store, and the coordinators load them like any other record before they serve a
+//! group.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -29,7 +30,8 @@ pub(super) struct Corrections {
     pub(super) lowered: usize,
 }
 
-/// Stores the corrections for the restored `image`, with the timestamp `now`.
+/// Finds the offsets that are beyond the ends in the restored `image`, and uploads their corrections with the
+/// timestamp `now`.
 pub(super) async fn lower(
     image: &MetadataImage,
     remote: &Remote,
@@ -57,23 +59,24 @@ pub(super) async fn lower(
         if !records.is_empty() {
             corrections
                 .pointers
-                .push((key, append(Copy { key, pointer, remote, store }, &records, now).await?));
+                .push((key, append(StoredPartition { key, pointer, remote, store }, &records, now).await?));
         }
     }
     Ok(corrections)
 }
 
-/// What the log says last about each key that needs a correction.
+/// The keys of one partition of `__consumer_offsets` whose last record needs a correction.
 #[derive(Default)]
 struct StaleState {
-    /// With the lowered values.
+    /// The offsets that are too high, with their lowered values.
     offsets: BTreeMap<(GroupId, TopicName, PartitionId), CommittedOffset>,
-    /// Those that have state in `__share_group_state`, which a restore lacks.
+    /// The share groups that expect state in `__share_group_state`, which a restore does not bring back.
     share_groups: BTreeSet<GroupId>,
 }
 
 impl StaleState {
-    /// A segment ends below the last stable offset, so a transaction that is not among the `aborted` has committed.
+    /// Reads the committed records of a batch. A segment ends below the last stable offset, so a transaction
+    /// that is not among `aborted` has committed.
     fn replay(
         &mut self,
         image: &MetadataImage,
@@ -106,7 +109,8 @@ impl StaleState {
                 let end = end_of(&topic, partition);
                 let key = (group, topic, partition);
                 match value.filter(|value| value.offset > end) {
-                    // Its epoch may be of a lost record, and the consumer would then report a truncation.
+                    // Drop the leader epoch. It may be that of a lost record, and the consumer would then
+                    // report a truncation.
                     Some(value) => {
                         self.offsets.insert(key, CommittedOffset { offset: end, leader_epoch: None, ..value })
                     }
@@ -139,20 +143,21 @@ fn restored_end(image: &MetadataImage, topic: &TopicName, partition: PartitionId
 }
 
 /// A partition of `__consumer_offsets` in the store.
-struct Copy<'a> {
+struct StoredPartition<'a> {
     key: PartitionKey,
     pointer: &'a TierPointer,
     remote: &'a Remote,
     store: &'a Store,
 }
 
-/// Adds a segment with `records`, in the leader epoch of the last batch. Returns its pointer.
+/// Uploads a segment with `records`, in the leader epoch of the last batch. Returns the partition's new
+/// pointer.
 async fn append(
-    copy: Copy<'_>,
+    stored: StoredPartition<'_>,
     records: &[GroupRecord],
     now: Timestamp,
 ) -> Result<TierPointer, RestoreError> {
-    let Copy { key, pointer, remote, store } = copy;
+    let StoredPartition { key, pointer, remote, store } = stored;
     let newest = pointer.newest.ok_or_else(|| failed("the copy has no segment"))?;
     let previous = with_retries(|| remote.trailer(key, newest)).await?;
     let nonce = uuid::Uuid::new_v4().as_u64_pair().1;
@@ -170,7 +175,7 @@ async fn append(
         pieces.extend(writer.push(&batch.build().map_err(failed)?).map_err(failed)?);
     }
     let state = CutState::from_bytes(&previous.state).map_err(failed)?.continued_to(end).to_bytes();
-    // Those that are open at the old end are open at the new one.
+    // An aborted transaction that is still open at the old end is also open at the new one.
     let aborted =
         previous.index.aborted.iter().filter(|txn| txn.last_offset >= pointer.end).copied().collect();
     let segment_end = SegmentEnd { end, last_epoch: pointer.last_epoch, aborted, state, now };

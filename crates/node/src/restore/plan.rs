@@ -1,4 +1,5 @@
-//! What a backup and the objects in the store can bring back.
+//! Works out what a backup and the objects in the store can bring back. `klamm restore` shows this plan
+//! before it changes anything.
 
 use std::collections::BTreeSet;
 
@@ -17,15 +18,15 @@ const PARTITIONS_AT_ONCE: usize = 32;
 pub struct RestorePlan {
     pub backup: BackupName,
     pub made_at: Timestamp,
-    /// That of the lost cluster.
+    /// The id of the lost cluster.
     pub cluster_id: String,
-    /// Those that get replicas.
+    /// The brokers that get replicas.
     pub brokers: BTreeSet<BrokerId>,
-    /// The partitions of all topics that are in the store, by name and number.
+    /// The partitions of all topics that have records in the store, sorted by name and number.
     pub partitions: Vec<RestoredPartition>,
     /// The other topics, which come back empty.
     pub untiered_topics: Vec<TopicName>,
-    /// The topics that get fewer replicas than they had.
+    /// The topics that get fewer replicas than they had, because the new cluster has too few brokers.
     pub narrowed_topics: Vec<TopicName>,
     pub users: usize,
     pub acls: usize,
@@ -36,9 +37,9 @@ pub struct RestorePlan {
 pub struct RestoredPartition {
     pub topic: TopicName,
     pub key: PartitionKey,
-    /// Its records from `start` to `end` come back.
+    /// The partition's tier pointer. The records from its `start` to its `end` come back.
     pub pointer: TierPointer,
-    /// Why they do not.
+    /// Why the records cannot be read, if they cannot.
     pub damage: Option<String>,
 }
 
@@ -109,7 +110,8 @@ async fn check(
     Ok(RestoredPartition { topic: topic.name.clone(), key, pointer, damage })
 }
 
-/// Reads what the first leader needs: the newest trailer, and all of a compacted topic.
+/// Reads what the partition's first leader will need, to find damage now: the trailer of the newest segment,
+/// and all records if the store holds a copy of a compacted topic.
 async fn read_needed(key: PartitionKey, pointer: &TierPointer, remote: &Remote) -> Result<(), RemoteError> {
     let Some(newest) = pointer.newest else { return Ok(()) };
     with_retries(|| remote.trailer(key, newest)).await?;

@@ -23,6 +23,7 @@ use crate::roles::sockets::ListenAt;
 use crate::security::node_links::NodeLinks;
 use crate::settings::endpoint::Endpoint;
 use crate::settings::node_config::NodeConfig;
+use crate::tasks;
 
 /// Connections of other brokers that wait to be served.
 const INCOMING_MAX: usize = 64;
@@ -86,12 +87,13 @@ impl BoundSockets {
         let (sender, incoming) = mpsc::channel(INCOMING_MAX);
         let shutdown = CancellationToken::new();
         let until_shutdown = shutdown.clone().cancelled_owned();
-        let serving = runtime.spawn(essential("the server for other brokers", async move {
+        let server = async move {
             let incoming = ReceiverStream::new(incoming);
             if let Err(error) = serve(routes, incoming, until_shutdown, ServerConfig::default()).await {
                 tracing::error!(%error, "cannot serve requests from other brokers");
             }
-        }));
+        };
+        let serving = tasks::spawn_on(runtime, Box::pin(essential("the server for other brokers", server)));
         let mut running = Vec::new();
         for (name, socket, _) in self.sockets {
             let listener = Listener::of_socket(socket_server.clone(), socket);
@@ -126,9 +128,7 @@ impl ServedListeners {
                 tracing::warn!(listener = name, connections, "closed connections that did not drain in time");
             }
         });
-        let mut tasks = tokio::task::JoinSet::new();
-        draining.for_each(|drain| drop(tasks.spawn(drain)));
-        drop(tasks.join_all().await);
+        futures_util::future::join_all(draining).await;
         tracing::info!("client listeners closed");
         ServedCalls { shutdown: self.shutdown, serving: self.serving }
     }

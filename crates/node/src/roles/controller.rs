@@ -5,7 +5,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use klamm_broker::supervision::essential;
 use klamm_config::keys;
 use klamm_controller::{
     BootstrapServers, Controller, ControllerMetrics, ControllerOptions, ControllerStatus, Voter,
@@ -35,13 +34,14 @@ use crate::settings::endpoint::Endpoint;
 use crate::settings::node_config::NodeConfig;
 use crate::settings::schema::TableSchema;
 use crate::storage::controller_dir;
+use crate::tasks;
 
 /// How long to wait for the first bytes of a connection, which identify its protocol.
 pub(crate) const FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(5);
 /// The most connections that have not sent these bytes or are in their TLS handshake.
 const UNSORTED_MAX: usize = 1_024;
-/// How long connections of other nodes may take to end when the node stops, in addition to the gRPC server's grace
-/// period.
+/// How long connections of other nodes may take to end when the node stops, in addition to the gRPC server's
+/// grace period.
 pub(crate) const STOP_PATIENCE: Duration = Duration::from_secs(3);
 /// The pause after a failed `accept`.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
@@ -110,15 +110,16 @@ impl ControllerRole {
             addresses.extend(socket.local_addr());
             let (sender, incoming) = mpsc::channel(UNSORTED_MAX);
             let accepting = accept(socket, listener, links.clone(), sender, shutdown.clone());
-            serving.push(tokio::spawn(essential("the controller listener", accepting)));
+            serving.push(tasks::spawn_essential("the controller listener", Box::pin(accepting)));
             let until_shutdown = shutdown.clone().cancelled_owned();
             let routes = controller.routes();
-            serving.push(tokio::spawn(essential("the controller's server", async move {
+            let server = async move {
                 let incoming = ReceiverStream::new(incoming);
                 if let Err(error) = serve(routes, incoming, until_shutdown, ServerConfig::default()).await {
                     tracing::error!(%error, "cannot serve the controller listener");
                 }
-            })));
+            };
+            serving.push(tasks::spawn_essential("the controller's server", Box::pin(server)));
         }
         Ok(Self { controller, addresses, shutdown: shutdown.drop_guard(), serving })
     }
@@ -190,8 +191,8 @@ fn open_dir(fs: Arc<dyn LogFs>, path: &Path) -> Result<Arc<LogDir>, NodeError> {
     Ok(LogDir::new(fs, path, FileCache::new(OPEN_FILES_MAX)))
 }
 
-/// Accepts connections of other nodes until `shutdown`. Closes and logs connections with another protocol, since the
-/// metadata quorum has no Kafka clients.
+/// Accepts connections of other nodes until `shutdown`. Closes and logs connections with another protocol,
+/// since the metadata quorum has no Kafka clients.
 async fn accept(
     socket: TcpListener,
     listener: Arc<str>,
@@ -220,7 +221,7 @@ async fn accept(
             }
             None
         };
-        tokio::spawn(async move {
+        tasks::spawn(Box::pin(async move {
             let link = tokio::select! {
                 biased;
                 link = authenticate => link,
@@ -230,7 +231,7 @@ async fn accept(
                 // An error means that the server has stopped.
                 drop(sender.send(Ok(link)).await);
             }
-        });
+        }));
     }
 }
 

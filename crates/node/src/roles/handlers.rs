@@ -11,7 +11,7 @@ use klamm_kafka_api::{
 
 use crate::error::NodeError;
 use crate::monitoring::telemetry::{LevelError, Telemetry};
-use crate::security::listener_security::authorizer;
+use crate::security::authorizer::authorizer;
 use crate::settings::derived::DerivedSettings;
 use crate::settings::node_config::NodeConfig;
 

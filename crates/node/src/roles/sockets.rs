@@ -27,12 +27,12 @@ pub(crate) struct ListenAt<'a> {
 }
 
 impl ListenAt<'_> {
-    /// Binds all addresses of the host. A name may have both an IPv4 and an IPv6 address, and clients may try either
-    /// first.
+    /// Binds all addresses of the host. A name may have both an IPv4 and an IPv6 address, and clients may try
+    /// either first.
     ///
     /// # Errors
-    /// If the name does not resolve, or an address cannot be bound. An address that this machine does not have is
-    /// skipped if another one works.
+    /// If the name does not resolve, or an address cannot be bound. An address that this machine does not
+    /// have is skipped if another one works.
     pub(crate) async fn bind(&self, backlog: u32) -> Result<Vec<TcpListener>, NodeError> {
         if let Some(socket) = self.bind_every_address(backlog)? {
             return Ok(vec![socket]);
@@ -52,7 +52,8 @@ impl ListenAt<'_> {
         bound
     }
 
-    /// One socket for IPv4 and IPv6, as Kafka has it for no host, `0.0.0.0` and `::`. `None` for any other host.
+    /// One socket for IPv4 and IPv6, as Kafka has it for no host, `0.0.0.0` and `::`. `None` for any other
+    /// host.
     fn bind_every_address(&self, backlog: u32) -> Result<Option<TcpListener>, NodeError> {
         if !matches!(self.host, "" | "0.0.0.0" | "::") {
             return Ok(None);
@@ -82,8 +83,8 @@ impl ListenAt<'_> {
                 addresses.push(found.ip());
             }
         }
-        // The name means both loopback addresses (RFC 6761, 6.3), also where this machine's hosts file lists only one:
-        // some clients resolve it themselves, and some try only the first address.
+        // The name means both loopback addresses (RFC 6761, 6.3), also where this machine's hosts file lists
+        // only one: some clients resolve it themselves, and some try only the first address.
         if self.host.eq_ignore_ascii_case("localhost") {
             let both = [IpAddr::from(Ipv4Addr::LOCALHOST), Ipv6Addr::LOCALHOST.into()];
             addresses.retain(|address| !both.contains(address));

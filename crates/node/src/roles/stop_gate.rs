@@ -9,10 +9,12 @@ use klamm_types::BrokerEpoch;
 
 /// The time between two requests.
 const INTERVAL: Duration = Duration::from_millis(100);
-/// How long to look for an active controller. An election takes less time. Without a quorum, the node stops after this.
+/// How long to look for an active controller. An election takes less time. Without a quorum, the node stops
+/// after this.
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Returns when the controller allows the stop, when there is none, or at `deadline`. `epoch` is that of the node's broker.
+/// Returns when the controller allows the stop, when there is none, or at `deadline`. `epoch` is that of the
+/// node's broker.
 pub(crate) async fn until_allowed(controller: &ControllerClient, epoch: BrokerEpoch, deadline: Deadline) {
     let mut logged = Vec::new();
     loop {

@@ -32,8 +32,8 @@ pub(crate) struct FirstUser {
 }
 
 impl FirstUser {
-    /// From `klamm.bootstrap.scram`, in the form of `kafka-storage --add-scram`, or else the user with which brokers log in
-    /// to each other in Apache Kafka.
+    /// From `klamm.bootstrap.scram`, in the form of `kafka-storage --add-scram`, or else the user with which
+    /// brokers log in to each other in Apache Kafka.
     ///
     /// # Errors
     /// What is wrong with the setting.
@@ -93,7 +93,8 @@ impl FirstUser {
         Some(Self { credentials: credentials.collect(), name })
     }
 
-    /// Creates the user if the cluster has none. Brokers that start together may all do it: they set the same password.
+    /// Creates the user if the cluster has none. Brokers that start together may all do it: they set the same
+    /// password.
     pub(crate) async fn create(self, broker: &Broker) {
         let image = broker.metadata().image();
         if has_user(&image) || image.features.level(METADATA_VERSION) < SECURITY_LEVEL {

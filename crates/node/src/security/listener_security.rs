@@ -7,24 +7,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_broker::metadata::ClusterMetadata;
-use klamm_config::{Key, ServerSettings, keys};
+use klamm_config::{Key, keys};
 use klamm_kafka_api::{ListenerSasl, ListenerSecurity, ListenerTls, token_issuer};
 use klamm_metadata::ConfigResource;
 use klamm_rpc::KnownQuorum;
+use klamm_security::Secret;
 use klamm_security::delegation::DelegationToken;
 use klamm_security::sasl::{PlainUsers, SaslConfig, SaslMechanism, ScramUsers};
 use klamm_security::scram::{ScramCredential, ScramMechanism};
 use klamm_security::tls::ServerTls;
-use klamm_security::{Authorizer, Principal, Secret};
 
 use crate::error::NodeError;
 use crate::settings::listener_settings::ListenerSettings;
 
 pub(crate) use oauth::watch_issuer_keys;
 pub(crate) use renewal::Renewal;
-
-/// Kafka's authorizer, and the class that it replaced.
-const AUTHORIZERS: [&str; 2] = ["StandardAuthorizer", "AclAuthorizer"];
 
 /// The only callback handler class that is accepted, because what it does is built in.
 const CALLBACK_HANDLER: &str = "OAuthBearerValidatorCallbackHandler";
@@ -192,32 +189,4 @@ impl ListenerSettings<'_> {
             Ok(mechanisms)
         }
     }
-}
-
-/// The authorizer, if one is set.
-///
-/// # Errors
-/// A class that is not Kafka's own.
-pub(crate) fn authorizer(settings: &ServerSettings) -> Result<Option<Authorizer>, String> {
-    let class = settings.get(keys::AUTHORIZER_CLASS_NAME);
-    if class.is_empty() {
-        return Ok(None);
-    }
-    let name = class.rsplit('.').next().unwrap_or_default();
-    if !AUTHORIZERS.contains(&name) {
-        return Err(format!(
-            "is {class}, and only Kafka's own can be used: org.apache.kafka.metadata.authorizer.StandardAuthorizer"
-        ));
-    }
-    let users = settings.get(keys::SUPER_USERS).unwrap_or_default();
-    let users = users.split(';').map(str::trim).filter(|user| !user.is_empty());
-    let prefix = format!("{}:", Principal::TYPE);
-    if let Some(bad) = users.clone().find(|user| !user.starts_with(&prefix)) {
-        return Err(format!("needs super.users like User:admin, separated by semicolons, not {bad:?}"));
-    }
-    let super_users = users.map(str::to_owned).collect();
-    Ok(Some(Authorizer {
-        super_users,
-        allow_without_acl: settings.get(keys::ALLOW_EVERYONE_IF_NO_ACL_FOUND),
-    }))
 }

@@ -1,7 +1,8 @@
 //! The protection of links between nodes: which connections this node opens, and which it accepts.
 //!
-//! With a cluster secret, every link uses it. Without one, a link follows the listener that it enters: plain text on
-//! `PLAINTEXT`, the listener's certificates on `SSL`, and the password of its login module on a SASL listener.
+//! With a cluster secret, every link uses it. Without one, a link follows the listener that it enters: plain
+//! text on `PLAINTEXT`, the listener's certificates on `SSL`, and the password of its login module on a SASL
+//! listener.
 
 mod credentials;
 
@@ -92,7 +93,8 @@ enum LinkError {
 }
 
 impl LinkError {
-    /// Wrong credentials end the handshake with an error of TLS. A connection that only ends says nothing about them.
+    /// Wrong credentials end the handshake with an error of TLS. A connection that only ends says nothing
+    /// about them.
     fn from_handshake(error: io::Error, refused: fn(io::Error) -> Self) -> Self {
         match error.kind() {
             io::ErrorKind::ConnectionReset
@@ -197,8 +199,8 @@ impl NodeLinks {
         ChannelPool::new(ChannelConfig { tls, ..ChannelConfig::default() })
     }
 
-    /// Authenticates the connection of a node, or logs why it is closed. A listener that demands TLS or a login from
-    /// its clients never accepts plain text, since the calls of nodes can read every partition.
+    /// Authenticates the connection of a node, or logs why it is closed. A listener that demands TLS or a
+    /// login from its clients never accepts plain text, since the calls of nodes can read every partition.
     pub(crate) async fn accept(&self, socket: TcpStream, protocol: Protocol, listener: &str) -> Option<Link> {
         let peer = socket.peer_addr().ok()?;
         let accepted = match (protocol, &self.secret, self.listeners.get(listener)) {

@@ -1,4 +1,5 @@
-//! Closed by default: a listener that other machines can reach needs authentication, or `klamm.open.listeners=allow`.
+//! Closed by default: a listener that other machines can reach needs authentication, or
+//! `klamm.open.listeners=allow`.
 
 use klamm_config::{Key, Notice, keys};
 use klamm_security::sasl::SaslMechanism;
@@ -38,8 +39,8 @@ fn lack(config: &NodeConfig, endpoint: &Endpoint) -> Option<&'static str> {
     }
 }
 
-/// Refuses open listeners. One on all addresses that is advertised only to this machine, as in Kafka's example settings,
-/// is bound to its advertised address instead; a notice for each of these is returned.
+/// Refuses open listeners. One on all addresses that is advertised only to this machine, as in Kafka's
+/// example settings, is bound to its advertised address instead; a notice for each of these is returned.
 pub(crate) fn close(
     loaded: &LoadedSettings,
     config: &mut NodeConfig,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use klamm_broker::supervision::essential;
+use crate::tasks;
 
 /// How often key stores and key sets are checked for whether they must be read again.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
@@ -14,7 +14,7 @@ pub(crate) fn keep_fresh<T: Send + Sync + 'static>(
     mut refresh: impl FnMut(&T) + Send + 'static,
 ) {
     let target = Arc::downgrade(target);
-    tokio::spawn(essential("the refresh of keys", async move {
+    let repeat = async move {
         loop {
             tokio::time::sleep(REFRESH_INTERVAL).await;
             let Some(target) = target.upgrade() else { return };
@@ -29,5 +29,6 @@ pub(crate) fn keep_fresh<T: Send + Sync + 'static>(
                 Err(_) => return,
             };
         }
-    }));
+    };
+    tasks::spawn_essential("the refresh of keys", Box::pin(repeat));
 }

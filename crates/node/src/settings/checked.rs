@@ -7,8 +7,9 @@ use klamm_tier::TierConfig;
 use crate::error::NodeError;
 use crate::monitoring::telemetry::Levels;
 use crate::registry::RegistrySettings;
+use crate::security::authorizer::authorizer;
 use crate::security::first_user::FirstUser;
-use crate::security::listener_security::{Renewal, authorizer};
+use crate::security::listener_security::Renewal;
 use crate::security::node_links::NodeLinks;
 use crate::security::open_listeners;
 use crate::settings::derived::DerivedSettings;
@@ -45,8 +46,8 @@ impl CheckedSettings {
         Ok(Self { loaded, config, derived, levels })
     }
 
-    /// Also checks key stores, logins and open listeners, which reads files. May bind listeners to loopback. Returns
-    /// warnings about certificates that expire.
+    /// Also checks key stores, logins and open listeners, which reads files. May bind listeners to loopback.
+    /// Returns warnings about certificates that expire.
     ///
     /// # Errors
     /// The first error that was found.

@@ -72,7 +72,8 @@ impl<'a> ListenerSettings<'a> {
 
     pub(crate) fn client_auth(&self) -> ClientAuth {
         let (_, has_sasl) = self.layers();
-        // As in Kafka, a client certificate on a SASL listener is only asked for by the listener's own setting.
+        // As in Kafka, a client certificate on a SASL listener is only asked for by the listener's own
+        // setting.
         let own = self.settings.of_listener(self.name, None, keys::SSL_CLIENT_AUTH);
         let client_auth = if has_sasl { own } else { Some(self.get(keys::SSL_CLIENT_AUTH)) };
         match client_auth.as_deref() {

@@ -43,8 +43,8 @@ pub struct Quorum {
 pub struct AdminAddress {
     pub host: String,
     pub port: u16,
-    /// Whether it is the default. Then another port is used if this one is taken, for example by another node of this
-    /// machine.
+    /// Whether it is the default. Then another port is used if this one is taken, for example by another node
+    /// of this machine.
     pub is_default: bool,
 }
 

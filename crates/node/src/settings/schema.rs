@@ -99,8 +99,8 @@ impl ConfigSchema for TableSchema {
         read.map_err(|error| by_log(key, value, error))
     }
 
-    /// The minimum compaction lag must not exceed the maximum; each is the topic's value or else the node's default.
-    /// Settings of a group must be within what brokers allow.
+    /// The minimum compaction lag must not exceed the maximum; each is the topic's value or else the node's
+    /// default. Settings of a group must be within what brokers allow.
     fn validate_together(
         &self,
         resource: &ConfigResource,

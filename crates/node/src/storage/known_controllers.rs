@@ -1,8 +1,8 @@
-//! The addresses of the voters, as a broker last learned them. With them it finds the quorum after a restart, although
-//! all controllers of its settings have been replaced.
+//! The addresses of the voters, as a broker last learned them. With them it finds the quorum after a restart,
+//! although all controllers of its settings have been replaced.
 //!
-//! The file also has the addresses of the settings, and counts only while those stay the same. So a copy of the disk
-//! that is given other controllers never calls those of its origin.
+//! The file also has the addresses of the settings, and counts only while those stay the same. So a copy of
+//! the disk that is given other controllers never calls those of its origin.
 
 use std::path::{Path, PathBuf};
 

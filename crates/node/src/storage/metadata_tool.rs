@@ -94,8 +94,8 @@ pub fn back_up_metadata(sources: &Sources, file: &Path) -> Result<MetadataReport
     Ok(found.report(source, &newest.image))
 }
 
-/// Gives a stopped controller the log of a new quorum, which starts from the newest metadata on the node and in `files`.
-/// Its former log is kept beside it.
+/// Gives a stopped controller the log of a new quorum, which starts from the newest metadata on the node and
+/// in `files`. Its former log is kept beside it.
 pub fn recover_quorum(sources: &Sources, files: &[PathBuf]) -> Result<MetadataReport, MetadataToolError> {
     let mut config = CheckedSettings::read(sources)?.config;
     let new_voters = voters(&config);
@@ -150,7 +150,8 @@ impl Found {
         Ok(())
     }
 
-    /// The image with the highest offset. Without one, the error names a source that could not be read, or is `none`.
+    /// The image with the highest offset. Without one, the error names a source that could not be read, or is
+    /// `none`.
     fn newest(&self, none: MetadataToolError) -> Result<(PathBuf, ImageFile), MetadataToolError> {
         let newest = self.images.iter().max_by_key(|(_, file)| file.image.provenance.last_offset);
         newest.cloned().ok_or_else(|| match self.skipped.first() {

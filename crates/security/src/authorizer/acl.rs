@@ -1,8 +1,8 @@
 //! Access control lists, and how the metadata stores them.
 //!
-//! The ACLs of a resource pattern are the settings of one metadata resource. Its name is that of the pattern, such as
-//! `TOPIC/PREFIXED/orders-`. Each key is an entry, with the principal first, so that the entries of one principal lie next
-//! to each other.
+//! The ACLs of a resource pattern are the settings of one metadata resource. Its name is that of the pattern,
+//! such as `TOPIC/PREFIXED/orders-`. Each key is an entry, with the principal first, so that the entries of
+//! one principal lie next to each other.
 
 /// An enumeration with Kafka's numbers and names.
 macro_rules! kafka_enum {

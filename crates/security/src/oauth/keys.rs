@@ -8,8 +8,8 @@ use serde_json::{Map, Value};
 
 use crate::sasl::login_step::TokenError;
 
-/// Only asymmetric keys are kept, and the type of a key limits its algorithms. So a token cannot choose `none`, or
-/// have a public key used as an HMAC secret.
+/// Only asymmetric keys are kept, and the type of a key limits its algorithms. So a token cannot choose
+/// `none`, or have a public key used as an HMAC secret.
 #[derive(Debug, Default)]
 pub struct KeySet(Vec<Key>);
 

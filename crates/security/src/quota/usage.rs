@@ -1,9 +1,11 @@
-//! The arithmetic of quotas, as in Kafka. `now` is the time since any fixed instant, and limits are per second.
+//! The arithmetic of quotas, as in Kafka. `now` is the time since any fixed instant, and limits are per
+//! second.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// The longest throttle time. Without it, one large request under a tiny quota would block its client for years.
+/// The longest throttle time. Without it, one large request under a tiny quota would block its client for
+/// years.
 const THROTTLE_MAX: Duration = Duration::from_secs(300);
 
 fn throttle_time(seconds: f64) -> Duration {
@@ -122,7 +124,8 @@ mod tests {
             while now - sent[0] >= 11 * SECOND {
                 sent.pop_front();
             }
-            // In Kafka's formula, samples drift against the window after some minutes, until twelve of them count.
+            // In Kafka's formula, samples drift against the window after some minutes, until twelve of them
+            // count.
             let bytes_max = if now < 120 * SECOND { 11.5e6 } else { 12e6 };
             assert!(sent.len() as f64 * 1e4 < bytes_max, "{} requests before {now:?}", sent.len());
             now += rate.record(now, WINDOW, 1e6, 1e4) + Duration::from_millis(1);

@@ -1,11 +1,12 @@
 //! Reads a file with settings, or with the value of one.
 
+use std::collections::BTreeMap;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
 use klamm_config::{EncodingError, PropertiesError, Property, decode_text, read_properties};
 
-use crate::jaas::JaasError;
+use crate::jaas::{self, JaasError, JaasModule};
 
 /// The maximum size of a configuration file, in bytes. A larger file is probably not one.
 const FILE_BYTES_MAX: u64 = 1 << 20;
@@ -67,6 +68,13 @@ pub fn read_text(path: &Path, writers: Writers) -> Result<String, FileError> {
 pub fn read_property_file(path: &Path, writers: Writers) -> Result<Vec<Property>, FileError> {
     read_properties(&read_text(path, writers)?)
         .map_err(|source| FileError::Format { path: path.to_owned(), source })
+}
+
+/// Reads the sections of a JAAS file.
+pub fn read_jaas_file(path: &Path) -> Result<BTreeMap<String, Vec<JaasModule>>, FileError> {
+    // Lines of old Macs end in a carriage return, and so do their comments.
+    let text = read_text(path, Writers::Any)?.replace('\r', "\n");
+    jaas::parse_file(&text).map_err(|source| FileError::Jaas { path: path.to_owned(), source })
 }
 
 /// Everyone who can write the file can redirect the data of this node.

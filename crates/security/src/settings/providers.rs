@@ -1,7 +1,7 @@
 //! Kafka's `config.providers`: references such as `${file:/etc/secrets.properties:key}` in settings.
 //!
-//! Only the settings with which a node or a tool starts pass through here. A value that a client sets on a node is never
-//! resolved, or the client could read the node's files and environment (CVE-2024-31141).
+//! Only the settings with which a node or a tool starts pass through here. A value that a client sets on a
+//! node is never resolved, or the client could read the node's files and environment (CVE-2024-31141).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -14,7 +14,8 @@ const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
 const ALLOWED_PATHS: &str = "allowed.paths";
 const ALLOWLIST: &str = "allowlist.pattern";
 
-/// The end of a sentence that starts with the name of a setting. It has no part of a value that a provider has read.
+/// The end of a sentence that starts with the name of a setting. It has no part of a value that a provider
+/// has read.
 #[derive(Debug, thiserror::Error)]
 pub enum ProviderError {
     #[error(
@@ -50,7 +51,8 @@ enum Provider {
 /// The providers that the settings declare.
 pub struct ConfigProviders<'a> {
     providers: BTreeMap<String, Provider>,
-    /// The settings that configure them. Others with their prefix are misspelled, and must not pass unnoticed.
+    /// The settings that configure them. Others with their prefix are misspelled, and must not pass
+    /// unnoticed.
     options: BTreeSet<String>,
     variables: &'a [(String, String)],
     writers: Writers,
@@ -98,8 +100,8 @@ impl<'a> ConfigProviders<'a> {
         self.options.contains(name)
     }
 
-    /// The value with its references filled in; `None` if it has none. As in Kafka, text that names no declared provider
-    /// stays, and what was filled in is not searched again.
+    /// The value with its references filled in; `None` if it has none. As in Kafka, text that names no
+    /// declared provider stays, and what was filled in is not searched again.
     ///
     /// # Errors
     /// A reference has no value. Kafka would use its text instead, even as a password.

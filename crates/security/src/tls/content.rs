@@ -47,7 +47,8 @@ pub(super) struct Content {
 
 /// A private key of a store.
 pub(super) struct KeyEntry {
-    /// Each key of a JKS store has a password of its own, and only that of the key that is used must be right.
+    /// Each key of a JKS store has a password of its own, and only that of the key that is used must be
+    /// right.
     pub(super) key: Result<PrivateKeyDer<'static>, StoreError>,
     /// Its certificate, and the issuers of that.
     pub(super) chain: Vec<CertificateDer<'static>>,

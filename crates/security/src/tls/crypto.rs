@@ -23,8 +23,9 @@ static P521_SHA256: Ecdsa = Ecdsa { curve: Curve::P521, hash: &SHA256, id: alg_i
 static P521_SHA384: Ecdsa = Ecdsa { curve: Curve::P521, hash: &SHA384, id: alg_id::ECDSA_SHA384 };
 static P521_SHA512: Ecdsa = Ecdsa { curve: Curve::P521, hash: &SHA512, id: alg_id::ECDSA_SHA512 };
 
-/// The order of the key exchange groups matters only to clients. A server of rustls takes P-384 whenever it is offered,
-/// so a client that starts with X25519 only adds a round trip. See `docs/internals/decisions/0017-ring-and-webpki.md`.
+/// The order of the key exchange groups matters only to clients. A server of rustls takes P-384 whenever it
+/// is offered, so a client that starts with X25519 only adds a round trip. See
+/// `docs/internals/decisions/0017-ring-and-webpki.md`.
 pub fn provider() -> Arc<CryptoProvider> {
     static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
         #[expect(
@@ -41,7 +42,8 @@ pub fn provider() -> Arc<CryptoProvider> {
 /// Leaks its lists, which rustls needs as statics; it is called once.
 fn with_more_ecdsa(ring: WebPkiSupportedAlgorithms) -> WebPkiSupportedAlgorithms {
     let more: [Algorithm; 5] = [&P256_SHA512, &P384_SHA512, &P521_SHA256, &P521_SHA384, &P521_SHA512];
-    // In TLS 1.2 a scheme names only the hash. TLS 1.3 takes the first algorithm of its list, whose curve it names too.
+    // In TLS 1.2 a scheme names only the hash. TLS 1.3 takes the first algorithm of its list, whose curve it
+    // names too.
     let mut mapping = ring.mapping.to_vec();
     for (scheme, algorithms) in &mut mapping {
         let added: Algorithm = match scheme {

@@ -42,7 +42,8 @@ pub(super) fn distinguished_name(name: &X509Name<'_>) -> String {
     sets.join(",")
 }
 
-/// The value, if Java takes it as text (`AVA.isDerString`). Older authorities write T61 or UTF-16 for names beyond ASCII.
+/// The value, if Java takes it as text (`AVA.isDerString`). Older authorities write T61 or UTF-16 for names
+/// beyond ASCII.
 pub(super) fn attribute_text(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
     let bytes = attribute.as_slice();
     match attribute.attr_value().tag() {
@@ -103,8 +104,8 @@ enum Case {
     Upper,
 }
 
-/// `RULE:pattern/replacement/[L|U]` and `DEFAULT`, separated by commas. The first rule whose pattern matches the whole name
-/// applies.
+/// `RULE:pattern/replacement/[L|U]` and `DEFAULT`, separated by commas. The first rule whose pattern matches
+/// the whole name applies.
 #[derive(Clone, Debug)]
 pub struct NameRules(Vec<Rule>);
 

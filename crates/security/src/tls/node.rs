@@ -1,8 +1,9 @@
-//! Mutual TLS between the nodes of a cluster: from a secret that they share, or from the credentials of a listener.
+//! Mutual TLS between the nodes of a cluster: from a secret that they share, or from the credentials of a
+//! listener.
 //!
-//! Every node derives the same certificate authority from the secret, and issues itself a certificate with its node id.
-//! The key of that certificate exists only in the memory of the process. Certificates do not expire: a process that
-//! could leak its key also has the secret, and a wrong clock must not split a cluster.
+//! Every node derives the same certificate authority from the secret, and issues itself a certificate with
+//! its node id. The key of that certificate exists only in the memory of the process. Certificates do not
+//! expire: a process that could leak its key also has the secret, and a wrong clock must not split a cluster.
 
 use std::num::NonZeroU32;
 use std::sync::Arc;
@@ -54,8 +55,8 @@ impl NodeTls {
     /// The name in the certificates of all nodes. It is never resolved.
     pub const SERVER_NAME: &'static str = "node.klamm.invalid";
 
-    /// `secrets` has one secret per line. The first signs this node's certificate and all are trusted, so that a secret
-    /// can be replaced by rolling restarts.
+    /// `secrets` has one secret per line. The first signs this node's certificate and all are trusted, so
+    /// that a secret can be replaced by rolling restarts.
     pub fn new(secrets: &Secret, node: BrokerId) -> Result<Self, NodeSecretError> {
         let lines = secrets.expose().split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii);
         let authorities =
@@ -104,8 +105,9 @@ impl NodeTls {
 
     /// Checks that a node with the same stores would accept this one on that `side` of a link.
     ///
-    /// The other end may trust another authority than this node does, unless both are `alike`. It may also have this
-    /// node's self-signed certificate. A certificate that is not valid yet passes, since waiting mends that.
+    /// The other end may trust another authority than this node does, unless both are `alike`. It may also
+    /// have this node's self-signed certificate. A certificate that is not valid yet passes, since waiting
+    /// mends that.
     pub fn check_own(settings: &TlsSettings, side: Usage, alike: bool) -> Result<(), TlsError> {
         let trusted = settings.trust_store.as_ref().ok_or(TlsError::NoTrustStore)?;
         let chain = read_key(settings, side)?.chain;
@@ -126,7 +128,8 @@ impl NodeTls {
         }
     }
 
-    /// Encrypts, but authenticates neither end: anyone can issue these certificates. For use with a [`LinkPassword`].
+    /// Encrypts, but authenticates neither end: anyone can issue these certificates. For use with a
+    /// [`LinkPassword`].
     pub fn unauthenticated(node: BrokerId) -> Result<Self, NodeSecretError> {
         Self::new(&Secret::new("the public authority of links with a password"), node)
     }
@@ -137,8 +140,8 @@ impl NodeTls {
     }
 }
 
-/// Kafka's brokers show no certificate to a listener that asks for none, so theirs may be for servers only, as those of
-/// public authorities are. Here a caller always shows it.
+/// Kafka's brokers show no certificate to a listener that asks for none, so theirs may be for servers only,
+/// as those of public authorities are. Here a caller always shows it.
 fn usages_of_caller(settings: &TlsSettings) -> &'static [Usage] {
     match settings.client_auth {
         ClientAuth::None => &[Usage::Client, Usage::Server],
@@ -148,8 +151,8 @@ fn usages_of_caller(settings: &TlsSettings) -> &'static [Usage] {
 
 /// The password with which nodes log in to each other on a SASL listener.
 ///
-/// No certificate is derived from it, since anyone who connects could then test guesses offline. Instead, both ends of a
-/// TLS session sign a value that only that session has.
+/// No certificate is derived from it, since anyone who connects could then test guesses offline. Instead,
+/// both ends of a TLS session sign a value that only that session has.
 #[derive(Debug)]
 pub struct LinkPassword(hmac::Key);
 

@@ -10,7 +10,8 @@ const PREFIX: &str = "urn:klamm:node:";
 #[error("a certificate may have one subject alternative name {PREFIX}ID, with a node.id as ID")]
 pub struct NodeNameError;
 
-/// The id in the subject alternative name `URI:urn:klamm:node:ID`; `None` if the certificate has no such name.
+/// The id in the subject alternative name `URI:urn:klamm:node:ID`; `None` if the certificate has no such
+/// name.
 ///
 /// # Errors
 /// The certificate has several such names, or is malformed. It must not pass as one without an id.

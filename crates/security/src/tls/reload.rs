@@ -24,7 +24,8 @@ pub struct ServerTls {
     watch: StoreWatch,
 }
 
-/// Detects changes of a key store or trust store. Contents are compared, since Kubernetes swaps symbolic links.
+/// Detects changes of a key store or trust store. Contents are compared, since Kubernetes swaps symbolic
+/// links.
 #[derive(Debug)]
 pub struct StoreWatch {
     fingerprint: Mutex<Vec<u8>>,

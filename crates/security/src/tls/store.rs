@@ -41,8 +41,8 @@ pub(super) fn read_key(
     if chain.is_empty() { Err(StoreError::NoCertificate) } else { Ok(KeyMaterial { key: key?, chain }) }
 }
 
-/// All trusted certificates are in `certificates`, and there is at least one. As in Java, the certificate of a key is
-/// one of them, and its issuers are not (`TrustStoreUtil.getTrustedCerts`).
+/// All trusted certificates are in `certificates`, and there is at least one. As in Java, the certificate of
+/// a key is one of them, and its issuers are not (`TrustStoreUtil.getTrustedCerts`).
 pub(super) fn read_trusted(store: &Store) -> Result<Content, StoreError> {
     let mut content = read(store, Purpose::Trust)?;
     content.certificates.extend(content.keys.drain(..).filter_map(|entry| entry.chain.into_iter().next()));

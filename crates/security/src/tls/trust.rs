@@ -1,7 +1,8 @@
-//! Verifies the certificates of clients and servers against a trust store, and accepts none that Java refuses.
+//! Verifies the certificates of clients and servers against a trust store, and accepts none that Java
+//! refuses.
 //!
-//! `webpki` builds and verifies the path ([`path`], [`stand_in`]). [`rules`] adds what it leaves unchecked. See
-//! `docs/internals/decisions/0017-ring-and-webpki.md`.
+//! `webpki` builds and verifies the path ([`path`], [`stand_in`]). [`rules`] adds what it leaves unchecked.
+//! See `docs/internals/decisions/0017-ring-and-webpki.md`.
 
 mod flaw;
 mod path;
@@ -20,11 +21,11 @@ use super::settings::{ClientAuth, Store, TlsError};
 use path::Trust;
 use stand_in::{StandIn, SubjectNames};
 
-pub(super) use path::check_dates;
 pub use rules::Usage;
-pub(super) use rules::{check_usage, is_authority, parse};
+pub(super) use rules::{check_dates, check_usage, is_authority, parse};
 
-/// The certificate of a peer in a form that rustls reads, to check the host name and the signature of the handshake.
+/// The certificate of a peer in a form that rustls reads, to check the host name and the signature of the
+/// handshake.
 fn readable(leaf: &CertificateDer<'_>) -> Result<CertificateDer<'static>, Error> {
     Ok(StandIn::new(leaf, 0, SubjectNames::AsHost)?.der)
 }

@@ -10,14 +10,14 @@ use x509_parser::prelude::ASN1Time;
 use super::name_rules::distinguished_name;
 use super::trust::parse;
 
-/// A certificate expires soon in the last tenth of its lifetime, and at most this many seconds before its end. Tools
-/// that renew short-lived certificates do so earlier.
+/// A certificate expires soon in the last tenth of its lifetime, and at most this many seconds before its
+/// end. Tools that renew short-lived certificates do so earlier.
 const EXPIRY_NOTICE_MAX: i64 = 14 * 24 * 3_600;
 /// A server chooses the names in its certificate, so a message has only the first ones.
 const NAMES_SHOWN_MAX: usize = 10;
 
-/// The text of an error of TLS, or of an I/O or HTTP error that has one. It is the same each time a certificate is
-/// refused. Other errors keep their own text.
+/// The text of an error of TLS, or of an I/O or HTTP error that has one. It is the same each time a
+/// certificate is refused. Other errors keep their own text.
 pub fn describe(error: &(dyn Error + 'static)) -> String {
     let words = match tls_cause(error) {
         Some(rustls::Error::InvalidCertificate(refusal)) => describe_refusal(refusal),
@@ -46,7 +46,8 @@ fn tls_cause<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a rustls::Error> 
 
 fn describe_refusal(refusal: &CertificateError) -> Option<String> {
     let flaw = match refusal {
-        // The library's own errors come from HTTPS with the public authorities, which has the verifier of rustls.
+        // The library's own errors come from HTTPS with the public authorities, which has the verifier of
+        // rustls.
         CertificateError::Other(flaw) => match flaw.0.downcast_ref::<webpki::Error>() {
             Some(webpki::Error::CaUsedAsEndEntity) => {
                 "is self-signed or an authority's, and is not trusted".to_owned()

@@ -19,14 +19,14 @@ const GRACE: Duration = Duration::from_secs(10);
 /// How long the coordinator may take to count.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// The partitions whose last stable offset a transaction holds back: at which offset, and when that was first seen.
-/// Timestamps of records cannot tell the age of a transaction, since producers choose them.
+/// The partitions whose last stable offset a transaction holds back: at which offset, and when that was first
+/// seen. Timestamps of records cannot tell the age of a transaction, since producers choose them.
 #[derive(Default)]
 pub(super) struct HeldPartitions(Mutex<BTreeMap<TopicPartition, (Offset, Instant)>>);
 
 impl HeldPartitions {
-    /// Counts the partitions led here that one transaction has held back for longer than any may last. This includes
-    /// hanging transactions, which no coordinator knows.
+    /// Counts the partitions led here that one transaction has held back for longer than any may last. This
+    /// includes hanging transactions, which no coordinator knows.
     fn count_late(&self, broker: &Broker, coordinator: &TransactionCoordinator) -> usize {
         let (now, mut seen) = (Instant::now(), self.0.lock());
         let held = broker.replicas().partitions().into_iter().filter_map(|partition| {

@@ -1,4 +1,5 @@
-//! A logger is named by its module. Levels that operators have set for a module of a release follow it when it moves.
+//! A logger is named by its module. Levels that operators have set for a module of a release follow it when
+//! it moves.
 
 /// Modules that log: their path in a release, and their present one. A row includes the modules below it.
 const MOVED: &[(&str, &str)] = &[

@@ -25,7 +25,8 @@ const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(30);
 /// The node's start waits for the first download.
 const FIRST_DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(5);
 const KEY_SET_BYTES_MAX: u64 = 1 << 20;
-/// The least time between two downloads, since any client can cause one with a token that names an unknown key.
+/// The least time between two downloads, since any client can cause one with a token that names an unknown
+/// key.
 const DOWNLOAD_PAUSE: Duration = Duration::from_secs(10);
 
 enum KeySource {
@@ -45,8 +46,8 @@ enum KeySourceError {
     Content(#[from] KeySetError),
 }
 
-/// Loads the keys, and keeps them up to date. An issuer that is down does not stop the node: its partitions and its
-/// other logins do not depend on it.
+/// Loads the keys, and keeps them up to date. An issuer that is down does not stop the node: its partitions
+/// and its other logins do not depend on it.
 pub(super) fn validator(listener: &ListenerSettings<'_>) -> Result<Arc<TokenValidator>, NodeError> {
     let (source, rules) = (KeySource::new(listener)?, claim_rules(listener)?);
     let keys = match (source.load(FIRST_DOWNLOAD_TIMEOUT), &source) {
@@ -190,7 +191,8 @@ mod tests {
         with_listener(given, |listener| validator(listener).map(drop).map_err(|error| error.to_string()))
     }
 
-    /// Answers one request by HTTPS. Returns the URL and the certificate, which is as `openssl req -x509` makes it.
+    /// Answers one request by HTTPS. Returns the URL and the certificate, which is as `openssl req -x509`
+    /// makes it.
     fn serve_keys(status: &'static str) -> (String, String) {
         let mut params = rcgen::CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
         params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);

@@ -1,4 +1,5 @@
-//! Renews the certificates of a running broker: when their files change, or when `kafka-configs.sh` names other stores.
+//! Renews the certificates of a running broker: when their files change, or when `kafka-configs.sh` names
+//! other stores.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -58,8 +59,8 @@ impl Renewal {
 
     /// Loads the stores that the metadata names, before clients are served. Blocks.
     ///
-    /// Fails if a listener would keep the trust store of the settings: the newer one may have revoked a client. It may
-    /// keep their key store, as when the newer certificate has expired.
+    /// Fails if a listener would keep the trust store of the settings: the newer one may have revoked a
+    /// client. It may keep their key store, as when the newer certificate has expired.
     pub(crate) fn start(&self) -> Result<(), NodeError> {
         let dynamic = self.dynamic();
         let mut trust_stores = Dynamic::clone(&dynamic);
@@ -113,7 +114,8 @@ impl Renewal {
         self.about_certificates(expiry_warning)
     }
 
-    /// A certificate that is still valid raises no alarm: the rolling restart that replaces it waits for health.
+    /// A certificate that is still valid raises no alarm: the rolling restart that replaces it waits for
+    /// health.
     pub(crate) fn expiry_alarm(&self) -> Option<Alarm> {
         let message = self.about_certificates(expiry_error).join("; ");
         (!message.is_empty()).then_some(Alarm { code: AlarmCode::CertificateExpired, message })

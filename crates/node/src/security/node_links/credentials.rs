@@ -17,7 +17,7 @@ use parking_lot::{Mutex, RwLock};
 use rustls::pki_types::CertificateDer;
 use rustls::{ClientConfig, ServerConfig};
 
-use crate::security::listener_security::authorizer;
+use crate::security::authorizer::authorizer;
 use crate::security::refresh::keep_fresh;
 use crate::settings::listener_settings::ListenerSettings;
 use crate::settings::node_config::NodeConfig;

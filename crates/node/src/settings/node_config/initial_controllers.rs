@@ -1,6 +1,7 @@
 //! The first voters of a quorum, as `kafka-storage.sh format` takes them (KIP-853).
 //!
-//! They are stored next to `meta.properties`, and take the place of `controller.quorum.voters` if that is not set.
+//! They are stored next to `meta.properties`, and take the place of `controller.quorum.voters` if that is not
+//! set.
 
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -85,7 +86,8 @@ fn of_file(path: &Path, problem: &dyn std::fmt::Display) -> StorageError {
     StorageError::InitialControllers { origin: path.display().to_string(), problem: problem.to_string() }
 }
 
-/// This node at the address that its settings give: as the only bootstrap server, as advertised, or as it listens.
+/// This node at the address that its settings give: as the only bootstrap server, as advertised, or as it
+/// listens.
 fn own_voter(config: &NodeConfig) -> Voter {
     let id = config.node_id.0;
     if let Some(own) = config.quorum.voters.iter().find(|voter| voter.id == id) {

@@ -28,12 +28,12 @@ pub(super) fn read_jaas_file(
     let Some(path) = loaded.jaas_file.clone().filter(|_| listeners.protocols.values().any(is_sasl)) else {
         return Ok(JaasSections::default());
     };
-    Ok(JaasSections(jaas::read_file(&path)?))
+    Ok(JaasSections(klamm_security::settings::read_jaas_file(&path)?))
 }
 
 impl JaasSections {
-    /// The login module of a mechanism on a listener. As in Kafka, the first of these counts: the listener's own
-    /// `sasl.jaas.config`, the section `listener.KafkaServer` of the file, the section `KafkaServer`.
+    /// The login module of a mechanism on a listener. As in Kafka, the first of these counts: the listener's
+    /// own `sasl.jaas.config`, the section `listener.KafkaServer` of the file, the section `KafkaServer`.
     ///
     /// # Errors
     /// What is wrong with the setting, as the end of a sentence that starts with the listener.

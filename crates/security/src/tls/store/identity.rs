@@ -6,8 +6,8 @@ use crate::tls::content::KeyEntry;
 use crate::tls::crypto::provider;
 use crate::tls::trust::{Usage, check_dates, check_usage, is_authority, parse};
 
-/// A store that `keytool` has also issued certificates from has the authority's key beside the server's. Of keys that
-/// fit equally well, the first is taken.
+/// A store that `keytool` has also issued certificates from has the authority's key beside the server's. Of
+/// keys that fit equally well, the first is taken.
 pub(super) fn best_key(mut entries: Vec<KeyEntry>, usage: Usage) -> Option<KeyEntry> {
     let now = UnixTime::now();
     let leaves: Vec<_> = entries.iter().map(|entry| parse(entry.chain.first()?).ok()).collect();
@@ -32,8 +32,8 @@ pub(super) fn best_key(mut entries: Vec<KeyEntry>, usage: Usage) -> Option<KeyEn
     Some(entries.swap_remove(best))
 }
 
-/// For formats that do not say which certificate a key has. Certificates that start with it stay as they are, and so
-/// do those of which none fits, for the error that follows.
+/// For formats that do not say which certificate a key has. Certificates that start with it stay as they are,
+/// and so do those of which none fits, for the error that follows.
 pub(super) fn chain_of_key(
     key: &PrivateKeyDer<'_>,
     all: &[CertificateDer<'static>],

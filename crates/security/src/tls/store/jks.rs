@@ -1,7 +1,7 @@
 //! Java's older key store, JKS.
 //!
-//! The file has a header, entries, and a SHA-1 digest over password and content. Private keys are encrypted with a key
-//! stream of SHA-1 digests, so a store is only as secret as its file.
+//! The file has a header, entries, and a SHA-1 digest over password and content. Private keys are encrypted
+//! with a key stream of SHA-1 digests, so a store is only as secret as its file.
 
 use ring::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY as SHA1};
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
@@ -68,7 +68,8 @@ pub(super) fn read(
 ) -> Result<Content, StoreError> {
     let end = file.len().checked_sub(DIGEST_LEN).ok_or(StoreError::Malformed("end"))?;
     let (body, digest) = file.split_at_checked(end).ok_or(StoreError::Malformed("end"))?;
-    // As in Java, a store of certificates may be read without its password, which only protects against changes.
+    // As in Java, a store of certificates may be read without its password, which only protects against
+    // changes.
     if let Some(password) = password
         && sha1(&[&in_utf16(password), PHRASE, body]) != digest
     {

@@ -31,7 +31,8 @@ pub(super) fn read(bytes: &[u8], password: Option<&Secret>) -> Result<Content, S
         };
         KeyEntry { key: Ok(key), chain }
     };
-    // Java trusts only certificates with its mark. `openssl pkcs12 -nokeys` sets none, and can only mean a trust store.
+    // Java trusts only certificates with its mark. `openssl pkcs12 -nokeys` sets none, and can only mean a
+    // trust store.
     let trusted = archive.certs.iter().filter(|bag| bag.trusted || archive.keys.is_empty());
     Ok(Content {
         keys: archive.keys.iter().map(entry).collect(),
@@ -49,7 +50,8 @@ pub(super) fn decrypt_key(encrypted: &[u8], password: &Secret) -> Result<Private
         let key = info.decrypt(password.expose()).map_err(|_| StoreError::KeyPassword)?;
         return Ok(PrivatePkcs8KeyDer::from(key.as_bytes().to_vec()).into());
     }
-    // The library has the older schemes, such as PBE-SHA1-3DES, only for archives. So the key is put into one (RFC 7292).
+    // The library has the older schemes, such as PBE-SHA1-3DES, only for archives. So the key is put into one
+    // (RFC 7292).
     let typed = |id: &[u8], value: &[u8]| {
         element(SEQUENCE, &[&element(OBJECT_ID, &[id]), &element(EXPLICIT_0, &[value])])
     };

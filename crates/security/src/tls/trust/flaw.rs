@@ -13,7 +13,8 @@ use crate::tls::name_rules::distinguished_name;
 /// A peer chooses its subject, so the log gets only the start of it.
 const SUBJECT_CHARS_MAX: usize = 100;
 
-/// The reasons for which TLS has no error of its own, or none that names the certificate. The texts follow "the certificate".
+/// The reasons for which TLS has no error of its own, or none that names the certificate. The texts follow
+/// "the certificate".
 #[derive(Debug, thiserror::Error)]
 pub(in crate::tls) enum Flaw {
     #[error(
@@ -72,7 +73,8 @@ fn shortened(name: &X509Name<'_>) -> String {
     distinguished_name(name).chars().take(SUBJECT_CHARS_MAX).collect()
 }
 
-/// Adds the certificate of a client to the errors of TLS that name none, so that the log shows which client it was.
+/// Adds the certificate of a client to the errors of TLS that name none, so that the log shows which client
+/// it was.
 pub(super) fn of_client(error: CertificateError, leaf: &CertificateDer<'_>) -> CertificateError {
     match (error, parse(leaf)) {
         (CertificateError::Revoked, Ok(leaf)) => Flaw::Revoked.in_certificate(&leaf),

@@ -7,7 +7,7 @@ use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm, TrustAnchor, UnixTime};
 use rustls::{CertificateError, DistinguishedName};
 use webpki::{EndEntityCert, KeyUsage};
-use x509_parser::prelude::{ASN1Time, CertificateRevocationList, FromDer as _, X509Certificate};
+use x509_parser::prelude::{CertificateRevocationList, FromDer as _, X509Certificate};
 
 use super::flaw::{Flaw, from_library};
 use super::rules::{self, Usage, parse};
@@ -32,8 +32,9 @@ pub(super) struct Trust {
     pub(super) algorithms: WebPkiSupportedAlgorithms,
 }
 
-/// The lists count for being in the trust store, also when they are overdue. The library cannot check them, since it
-/// does not read lists of version 1, which `openssl ca` writes, and takes every trusted certificate as valid.
+/// The lists count for being in the trust store, also when they are overdue. The library cannot check them,
+/// since it does not read lists of version 1, which `openssl ca` writes, and takes every trusted certificate
+/// as valid.
 #[derive(Debug, Default)]
 struct Revocations {
     /// Issuer and serial number.
@@ -59,7 +60,8 @@ impl Revocations {
             || self.listed.contains(&(issuer.to_vec(), certificate.raw_serial().to_vec()))
     }
 
-    /// Removes the revoked certificates, and those below them. An authority that has a newer certificate stays.
+    /// Removes the revoked certificates, and those below them. An authority that has a newer certificate
+    /// stays.
     fn prune(&mut self, trusted: &mut Vec<(&CertificateDer<'static>, X509Certificate<'_>)>) {
         while let Some(at) = trusted.iter().position(|(_, certificate)| self.covers(certificate)) {
             let (_, revoked) = trusted.remove(at);
@@ -105,7 +107,8 @@ impl Trust {
         })
     }
 
-    /// Verifies the certificate of a peer, which must allow one of `usages` unless it is trusted itself, as in Java.
+    /// Verifies the certificate of a peer, which must allow one of `usages` unless it is trusted itself, as
+    /// in Java.
     pub(super) fn verify(
         &self,
         der: &CertificateDer<'_>,
@@ -121,7 +124,7 @@ impl Trust {
             return Err(CertificateError::Revoked);
         }
         if self.has(der) {
-            return check_dates(&leaf, now);
+            return rules::check_dates(&leaf, now);
         }
         let usable = usages.iter().map(|usage| rules::check_usage(&leaf, *usage)).reduce(Result::or);
         usable.ok_or(CertificateError::InvalidPurpose)?.map_err(|flaw| flaw.in_certificate(&leaf))?;
@@ -155,7 +158,8 @@ impl Trust {
     ) -> Result<(Vec<StandIn<'a>>, Option<CertificateError>), CertificateError> {
         let mut usable = vec![leaf.as_ref()];
         let mut left_out = None;
-        // Java ignores the constraints of a trusted certificate. The library applies them, but only to alternative names.
+        // Java ignores the constraints of a trusted certificate. The library applies them, but only to
+        // alternative names.
         let mut names = SubjectNames::None;
         for der in others.iter().filter(|der| !self.has(der)) {
             let other = parse(der)?;
@@ -218,20 +222,4 @@ impl Trust {
         let signer = issuers.find(|own| !rules::is_authority(own) && !rules::is_old_root(own))?;
         Some(Flaw::NotAuthority.in_certificate(&signer))
     }
-}
-
-/// For a certificate that is itself trusted. Java accepts it for ever.
-pub(in crate::tls) fn check_dates(
-    certificate: &X509Certificate<'_>,
-    time: UnixTime,
-) -> Result<(), CertificateError> {
-    let unix = |time: ASN1Time| {
-        UnixTime::since_unix_epoch(std::time::Duration::from_secs(time.timestamp().try_into().unwrap_or(0)))
-    };
-    let not_before = unix(certificate.validity().not_before);
-    let not_after = unix(certificate.validity().not_after);
-    if time < not_before {
-        return Err(CertificateError::NotValidYetContext { time, not_before });
-    }
-    if time > not_after { Err(CertificateError::ExpiredContext { time, not_after }) } else { Ok(()) }
 }

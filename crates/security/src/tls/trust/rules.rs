@@ -1,8 +1,11 @@
-//! What Java checks in a certificate and the library does not. The comments name classes of OpenJDK's `sun.security`.
+//! What Java checks in a certificate and the library does not. The comments name classes of OpenJDK's
+//! `sun.security`.
 
 use rustls::CertificateError;
+use rustls::pki_types::UnixTime;
 use x509_parser::prelude::{
-    FromDer as _, ParsedExtension, PolicyInformation, X509Certificate, X509Error, X509Extension, X509Version,
+    ASN1Time, FromDer as _, ParsedExtension, PolicyInformation, X509Certificate, X509Error, X509Extension,
+    X509Version,
 };
 
 use super::flaw::Flaw;
@@ -46,8 +49,8 @@ pub(in crate::tls) fn is_authority(certificate: &X509Certificate<'_>) -> bool {
     certificate.version() == X509Version::V3 && certificate.is_ca() && may_sign
 }
 
-/// Version 1 has no mark for authorities. `PKIXValidator.verifyTrustAnchor` lets every trusted one sign. Here it must
-/// have signed itself, since one that another has issued is a client's or a server's.
+/// Version 1 has no mark for authorities. `PKIXValidator.verifyTrustAnchor` lets every trusted one sign. Here
+/// it must have signed itself, since one that another has issued is a client's or a server's.
 pub(super) fn is_old_root(certificate: &X509Certificate<'_>) -> bool {
     certificate.version() == X509Version::V1
         && certificate.subject().as_raw() == certificate.issuer().as_raw()
@@ -125,8 +128,9 @@ fn check_extension(extension: &X509Extension<'_>) -> Result<(), Flaw> {
     }
 }
 
-/// Policies matter only if a certificate requires one (RFC 5280, section 6.1.5). In place of the policy tree, this
-/// accepts the case in which the tree cannot be empty: all certificates name the same policy, and none maps it.
+/// Policies matter only if a certificate requires one (RFC 5280, section 6.1.5). In place of the policy tree,
+/// this accepts the case in which the tree cannot be empty: all certificates name the same policy, and none
+/// maps it.
 pub(super) fn check_policies(path: &[&X509Certificate<'_>]) -> Result<(), Flaw> {
     let mut is_required = false;
     let mut is_mapped = false;
@@ -164,4 +168,20 @@ pub(super) fn names_authority(issued: &X509Certificate<'_>, authority: &X509Cert
         named.key_identifier.as_ref().zip(key_id).is_none_or(|(named, own)| named.0 == own)
             && serial.is_none_or(|serial| serial == authority.raw_serial())
     })
+}
+
+/// Checks the validity period of a certificate that is itself trusted. Java skips this check.
+pub(in crate::tls) fn check_dates(
+    certificate: &X509Certificate<'_>,
+    time: UnixTime,
+) -> Result<(), CertificateError> {
+    let unix = |time: ASN1Time| {
+        UnixTime::since_unix_epoch(std::time::Duration::from_secs(time.timestamp().try_into().unwrap_or(0)))
+    };
+    let not_before = unix(certificate.validity().not_before);
+    let not_after = unix(certificate.validity().not_after);
+    if time < not_before {
+        return Err(CertificateError::NotValidYetContext { time, not_before });
+    }
+    if time > not_after { Err(CertificateError::ExpiredContext { time, not_after }) } else { Ok(()) }
 }

@@ -1,8 +1,9 @@
 //! Lets the library build and verify paths of certificates that it would not read.
 //!
-//! The library follows the rules of browsers: it refuses version 1, a leaf with `CA:TRUE`, and critical policies. So it
-//! gets a stand-in for each certificate: one of version 3 with the same names, dates, key and signature, and with only
-//! the extensions that it is to check. It verifies that signature over the bytes of the original.
+//! The library follows the rules of browsers: it refuses version 1, a leaf with `CA:TRUE`, and critical
+//! policies. So it gets a stand-in for each certificate: one of version 3 with the same names, dates, key and
+//! signature, and with only the extensions that it is to check. It verifies that signature over the bytes of
+//! the original.
 
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -30,7 +31,8 @@ const IP_ADDRESS: u8 = 0x87;
 /// The library would check 100 signatures for a client that has not proven anything yet.
 const SIGNATURES_MAX: usize = 24;
 
-/// Which parts of the subject a stand-in has as alternative names. The library reads no names from the subject.
+/// Which parts of the subject a stand-in has as alternative names. The library reads no names from the
+/// subject.
 #[derive(Clone, Copy)]
 pub(super) enum SubjectNames {
     None,
@@ -48,8 +50,8 @@ pub(super) struct StandIn<'a> {
 }
 
 impl<'a> StandIn<'a> {
-    /// `position` is 0 for the leaf. It becomes the serial number, so that no two stand-ins of a chain are equal: a
-    /// changed copy of a certificate must not pass by the signature of the real one.
+    /// `position` is 0 for the leaf. It becomes the serial number, so that no two stand-ins of a chain are
+    /// equal: a changed copy of a certificate must not pass by the signature of the real one.
     pub(super) fn new(der: &'a [u8], position: u8, names: SubjectNames) -> Result<Self, CertificateError> {
         let original = parse(der)?;
         let parts =
