@@ -1,22 +1,48 @@
 //! Finds damage in a log, keeps it from readers, and repairs it from other replicas.
 //!
 //! ```text
-//!   opening, by the segment list ──┐
-//!   a read that fails its check ───┼─▶ examine the segment ─▶ damaged ranges ─▶ copy from peers ─▶ swap
-//!   the scrub ─────────────────────┘
+//!   a read fails its check ────────┐
+//!   a file differs from the list ──┼─▶ examine the segment ─▶ damaged ranges ─▶ copy from peers ─▶ swap
+//!   the scrub reaches the segment ─┘
 //! ```
+//!
+//! # The way of a damaged batch
+//! 1. **A check fails.** A read verifies the batches that it serves ([`checked_read`]). It ends before an
+//!    invalid batch, or fails if that batch is its first, and it marks the segment as *suspect*. Compaction,
+//!    an export and a replay of the producers do the same. When a log is opened, every segment that differs
+//!    from the [`segment_list`] is suspect ([`opening`]), and [recovery](crate::recovery) reports the damage
+//!    in the tail.
+//! 2. **The segment is examined.** The broker sees [`LogReader::has_suspects`] and calls
+//!    [`Log::examine_suspects`](crate::Log::examine_suspects), which reads the whole segment ([`examine`]).
+//!    The [`scrub`] examines every segment in turn, without a suspicion. The result is the ranges of offsets
+//!    that cannot be read. If only an index is wrong, there is no range, and the segment is marked for a
+//!    rewrite.
+//! 3. **The ranges are recorded,** in memory ([`known`]) and in the segment list. Reads of these offsets now
+//!    fail with [`ReadError::Damaged`](crate::ReadError::Damaged). The other offsets stay readable, unless
+//!    the damage may hide the marker of their transaction ([`transactions`]) or their tombstone
+//!    ([`outdated`]). Nothing is truncated.
+//! 4. **A copy is written.** The broker sees [`LogReader::needs_repair`] and calls
+//!    [`Log::repair`](crate::Log::repair) with a [`RepairSource`], through which the log reads from the other
+//!    replicas. The [`repair`] rolls the segment if it is the active one. It then writes a new segment from
+//!    the sound batches of the old one and from those of the peers ([`copy`]). A compacted log is copied
+//!    whole. If no replica has the batch, the range stays, until an operator accepts the loss.
+//! 5. **The copy replaces the segment,** by the same renames as after a compaction, and the range is dropped.
+//!    If the producers were replayed across the damage, they are replayed again ([`transactions`]).
+//!
+//! Two kinds of damage have right checksums. A segment may be a file of another log ([`fingerprint`]), and a
+//! compacted log may have missed the marker of a transaction ([`markers`]).
 //!
 //! # Invariants
 //! - `lost-file-keeps-log-start`: a lost file never raises the log start.
-//! - `reads-are-checked`: a read below the recovery point or in a sealed segment returns only checked batches, and
-//!   skips none.
+//! - `reads-are-checked`: a read below the recovery point or in a sealed segment returns only checked
+//!   batches, and skips none.
 //! - `repair-is-atomic`: repair replaces a segment only by a complete and durable copy.
 
 mod checked_read;
 mod copy;
 mod examine;
 mod fingerprint;
-mod gaps;
+mod known;
 mod markers;
 mod opening;
 mod outdated;
@@ -28,81 +54,22 @@ mod transactions;
 pub(crate) use checked_read::Checked;
 pub(crate) use copy::empty_batch;
 pub use copy::{RangeRead, RepairSource};
-pub(crate) use fingerprint::{Fingerprint, FirstBatch, SegmentFiles, set_aside};
-pub(crate) use gaps::{GapCheck, GapIndex};
+pub(crate) use fingerprint::{SegmentFiles, set_aside};
+pub(crate) use known::KnownDamage;
 pub use markers::StableOffsets;
 pub(crate) use opening::{FoundList, StoredStarts, restore_first_segment};
-pub use outdated::Freshness;
 pub use repair::{RepairError, Repaired};
 pub use scrub::{SCRUB_POSITION_FILE, ScrubPosition};
-pub(crate) use transactions::TxnDigest;
-
-use std::ops::Deref;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use klamm_types::Offset;
-use parking_lot::Mutex;
 
-use crate::log::Log;
-use crate::producers::Replayed;
+use crate::producers::replay::Replayed;
 use crate::read::offsets::DamagedRange;
 use crate::read::reader::LogReader;
 use crate::segment::floor_segment;
 
-/// The steps that examine and repair a log.
-pub(crate) struct Repairer<'a>(pub(crate) &'a Log);
-
-impl Deref for Repairer<'_> {
-    type Target = Log;
-
-    fn deref(&self) -> &Log {
-        self.0
-    }
-}
-
-/// What is known about the state of a segment's files.
-#[derive(Debug, Default)]
-pub(crate) struct Condition {
-    /// A read has failed, and the segment has not been examined since.
-    is_suspect: AtomicBool,
-    /// All records are readable, but the files are not as they should be.
-    needs_rewrite: AtomicBool,
-    /// The start of the transaction index as it was written.
-    txn_digest: Mutex<Option<TxnDigest>>,
-    /// `None` if the offset index may lack an entry after a gap.
-    pub(crate) gap_index: Mutex<Option<GapIndex>>,
-    /// That of the first batch as it was written; `None` if it is unknown or has none.
-    fingerprint: Mutex<Option<Fingerprint>>,
-}
-
-impl Condition {
-    /// That of a segment without batches.
-    pub(crate) fn of_new(base_offset: Offset) -> Self {
-        Self { gap_index: Mutex::new(Some(GapIndex::starting_at(base_offset))), ..Self::default() }
-    }
-
-    /// Has the segment examined by the next [`Log::examine_suspects`](crate::Log::examine_suspects).
-    pub(crate) fn suspect(&self) {
-        self.is_suspect.store(true, Ordering::Release);
-    }
-
-    fn is_suspect(&self) -> bool {
-        self.is_suspect.load(Ordering::Acquire)
-    }
-
-    fn needs_rewrite(&self) -> bool {
-        self.needs_rewrite.load(Ordering::Acquire)
-    }
-
-    /// Called before the indexes are truncated.
-    pub(crate) fn forget_checksums(&self) {
-        *self.txn_digest.lock() = None;
-        *self.gap_index.lock() = None;
-    }
-}
-
 impl LogReader {
-    /// Has the segment with `offset` examined, because a reader has found invalid bytes there.
+    /// Marks the segment with `offset` as suspect, because a reader has found invalid bytes there.
     pub fn suspect(&self, offset: Offset) {
         let segments = self.segments();
         segments[floor_segment(&segments, offset)].condition.suspect();
@@ -115,37 +82,28 @@ impl LogReader {
 
     /// Whether [`Log::repair`](crate::Log::repair) has work.
     pub fn needs_repair(&self) -> bool {
-        !self.damage.read().is_empty()
-            || self.incomplete_from.lock().is_some()
+        self.damage.needs_repair()
             || self.segments.read().iter().any(|segment| segment.condition.needs_rewrite())
     }
 
-    /// Whether the leader epochs were rebuilt since the last call. A copy of them is wrong then.
+    /// Whether the leader epochs were rebuilt since the last call. The caller must then replace its copy of
+    /// them.
     pub fn take_rebuilt_epochs(&self) -> bool {
-        self.has_rebuilt_epochs.swap(false, Ordering::AcqRel)
+        self.damage.take_rebuilt_epochs()
     }
 
     /// Whether any offset of `start..end` is damaged.
     pub(crate) fn is_damaged_in(&self, start: Offset, end: Offset) -> bool {
-        self.damage.read().iter().any(|range| range.start < end && start < range.end)
+        self.damage.find(|range| range.start < end && start < range.end).is_some()
     }
 
     /// Replaces the known damage within `start..end` by `found`.
     fn set_damage_in(&self, start: Offset, end: Offset, found: &[DamagedRange]) {
-        let mut damage = self.damage.write();
-        let outside = damage.iter().flat_map(|range| {
-            let before = DamagedRange { start: range.start, end: range.end.min(start) };
-            let after = DamagedRange { start: range.start.max(end), end: range.end };
-            [before, after]
-        });
-        let mut ranges: Vec<_> = outside.chain(found.iter().copied()).collect();
-        let local_start = self.local_start_offset();
-        ranges.retain(|range| range.end > range.start.max(local_start));
-        ranges.sort_unstable_by_key(|range| range.start);
-        *damage = ranges;
+        self.damage.replace_in(start..end, found, self.local_start_offset());
     }
 
-    /// Adds the damage that a replay has found to the known one. The log must not have been truncated since.
+    /// Adds the batches that a replay of the producers has skipped to the known damage. The log must not have
+    /// been truncated since the replay.
     pub(crate) fn note_skipped(&self, replayed: &Replayed) {
         let segments = self.segments();
         for &DamagedRange { start, end } in &replayed.damage {
@@ -158,11 +116,11 @@ impl LogReader {
         }
     }
 
-    /// Notes that the producer state was replayed from `from` on. It is incomplete if there is damage after that.
+    /// Records that the producer state was replayed from `from` on. The state is incomplete if there is
+    /// damage after that offset.
     pub(crate) fn note_replay(&self, from: Offset) {
         if self.is_damaged_in(from, self.log_end_offset()) {
-            let mut incomplete = self.incomplete_from.lock();
-            *incomplete = Some(incomplete.map_or(from, |earlier| earlier.min(from)));
+            self.damage.mark_incomplete(from);
         }
     }
 }

@@ -1,19 +1,23 @@
 //! The log of one partition.
 
-use std::ops::{Deref, Range};
+use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
 use klamm_types::{LeaderEpoch, LeaderEpochCache, Offset, ProducerId, Timestamp, TopicId};
 use parking_lot::{Mutex, RwLock};
 
+use crate::cleanup::compaction::CompactionProgress;
 use crate::config::LogConfig;
+use crate::damage::KnownDamage;
 use crate::disk::partition_dir::PartitionDir;
+use crate::flush::queues::Queues;
 use crate::flush::state::{Creation, FlushState};
 use crate::producers::{ProducerEntry, Producers};
-use crate::read::offsets::{DamagedRange, Offsets};
+use crate::read::offsets::Offsets;
 use crate::read::reader::LogReader;
 use crate::segment::Segment;
+use crate::tiered::TieredOffsets;
 use crate::write::active_segment::ActiveSegment;
 use crate::write::writer::{LogWriter, WriterState};
 
@@ -27,32 +31,33 @@ use crate::write::writer::{LogWriter, WriterState};
 ///                      | committed  | uncommitted      |                 | lost in a power cut
 /// ```
 ///
-/// Invariants (`offsets-in-order`): `log start <= last stable <= high watermark <= log end` and `flushed end <= log
-/// end`. An offset is never reused for another record within the same leader epoch history, even after a truncation and
-/// new appends.
+/// Invariants (`offsets-in-order`): `log start <= last stable <= high watermark <= log end` and
+/// `flushed end <= log end`. An offset is never reused for another record within the same leader epoch
+/// history, even after a truncation and new appends.
 ///
 /// # What a returned call promises
-/// - [`append_as_leader`](Self::append_as_leader), [`append_as_follower`](Self::append_as_follower): the records are
-///   readable up to the log end. Nothing is durable yet.
+/// - [`append_as_leader`](Self::append_as_leader), [`append_as_follower`](Self::append_as_follower): the
+///   records are readable up to the log end. Nothing is durable yet.
 /// - [`flush`](Self::flush): everything appended before the call is durable, and
 ///   [`flushed_end_offset`](crate::LogOffsets::flushed_end_offset) covers it.
 /// - [`truncate_to`](Self::truncate_to): the records are removed durably.
 ///
-/// One lock serialises appends, truncations and other changes. Readers never take it, so that reads and writes do not
-/// block each other.
+/// One lock serialises appends, truncations and other changes. Readers never take it, so that reads and
+/// writes do not block each other.
 ///
-/// A log dereferences to its [`LogReader`], which has all read-only methods. Changes are made by its `LogWriter`.
+/// A log dereferences to its [`LogReader`], which has all read-only methods. Changes are made by its
+/// `LogWriter`.
 #[derive(Debug)]
 pub struct Log {
     reader: Arc<LogReader>,
     pub(crate) flush: FlushState,
+    /// After a move, the queues of the new directory. Other flushers pass the log on to them.
+    pub(crate) moved_queues: Mutex<Option<Arc<Queues<Self>>>>,
     /// Segments are removed only if they are below the log start.
     keeps_all: AtomicBool,
-    /// Held by compaction and by repair, which write files of the same names. Has the offset for which the last repair
-    /// found no copy.
+    /// Compaction and repair hold this lock, because they write files of the same names. Its value is the
+    /// offset for which the last repair found no copy.
     pub(crate) rewriting: Mutex<Option<Offset>>,
-    /// The offsets of the [exports](crate::Export) under way, which limit compaction.
-    pub(crate) exports: Mutex<Vec<Range<Offset>>>,
     writer: Mutex<WriterState>,
 }
 
@@ -90,7 +95,7 @@ pub(crate) struct RecoveredState {
     pub(crate) active: ActiveSegment,
     pub(crate) epochs: LeaderEpochCache,
     pub(crate) producers: Producers,
-    pub(crate) damage: Vec<DamagedRange>,
+    pub(crate) damage: KnownDamage,
     pub(crate) stray_snapshot: Option<Offset>,
     pub(crate) log_start: Offset,
     pub(crate) trimmed_end: Offset,
@@ -110,33 +115,27 @@ impl Log {
             segments: RwLock::new(state.segments.into()),
             offsets: Offsets {
                 log_start: AtomicI64::new(state.log_start.0),
-                trimmed_end: AtomicI64::new(state.trimmed_end.0),
                 high_watermark: AtomicI64::new(state.high_watermark.0),
                 log_end: AtomicI64::new(state.log_end.0),
                 flushed_end: AtomicI64::new(state.log_end.0),
                 recovery_point: AtomicI64::new(state.recovery_point.0),
                 first_unstable: AtomicI64::new(unstable),
-                cleaned: AtomicI64::new(0),
-                cleaned_by_others: AtomicI64::new(0),
-                removed_end: AtomicI64::new(0),
-                outdated_end: AtomicI64::new(0),
-                sparse_end: AtomicI64::new(0),
                 last_append: AtomicI64::new(state.active.created.0),
                 unflushed_since: (AtomicI64::new(i64::MAX), AtomicI64::new(i64::MAX)),
                 truncations: AtomicU64::new(0),
             },
+            compaction: CompactionProgress::default(),
+            damage: state.damage,
+            tiered: TieredOffsets::new(state.trimmed_end),
             epochs: RwLock::new(state.epochs),
-            has_rebuilt_epochs: AtomicBool::new(false),
             bound: Mutex::default(),
-            damage: RwLock::new(state.damage),
-            incomplete_from: Mutex::default(),
         };
         let log = Self {
             reader: Arc::new(reader),
             flush,
+            moved_queues: Mutex::default(),
             keeps_all: AtomicBool::new(false),
             rewriting: Mutex::default(),
-            exports: Mutex::default(),
             writer: Mutex::new(WriterState {
                 producers: state.producers,
                 active: state.active,
@@ -157,8 +156,8 @@ impl Log {
         *self.reader.config.write() = config;
     }
 
-    /// Enables or disables deletion by age and size; initially enabled. It must be disabled in a follower's log,
-    /// whose start only follows that of its leader.
+    /// Enables or disables deletion by age and size; initially enabled. It must be disabled in a follower's
+    /// log, whose start only follows that of its leader.
     pub fn set_retention(&self, is_on: bool) {
         self.keeps_all.store(!is_on, Ordering::Relaxed);
     }
@@ -183,11 +182,12 @@ impl Log {
         true
     }
 
-    /// Records that `epoch` starts at the log end. A new leader must do this before its first append, even if it
-    /// never appends (KAFKA-7415). Returns whether the epoch is new.
+    /// Records that `epoch` starts at the log end. A new leader must do this before its first append, even if
+    /// it never appends (KAFKA-7415). Returns whether the epoch is new.
     ///
-    /// The epoch stays in memory until it has a batch, since an empty epoch matters only while its leader lives.
-    /// Otherwise a starting broker would write a file for each of its partitions before serving the first one.
+    /// The epoch stays in memory until it has a batch, since an empty epoch matters only while its leader
+    /// lives. Otherwise a starting broker would write a file for each of its partitions before serving the
+    /// first one.
     pub fn assign_epoch_start(&self, epoch: LeaderEpoch) -> bool {
         let mut writer = self.writer();
         let mut epochs = self.epochs.write();

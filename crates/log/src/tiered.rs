@@ -1,4 +1,4 @@
-//! The log's part in tiered storage. Nothing here calls the object store.
+//! The log's part in tiered storage. The broker calls these methods, and nothing here calls the object store.
 //!
 //! ```text
 //!   log start            local start          tiered end       last stable      log end
@@ -12,31 +12,31 @@
 //!
 //! # Invariants
 //! - `trim-keeps-log-start`: trimming never raises the log start, also not after a crash.
-//! - `trimmed-is-recorded`: a segment is absent on purpose only if [a file](local_start) said so before it was removed. Every
-//!   other missing segment is damage.
+//! - `trimmed-is-recorded`: a segment is absent on purpose only if [a file](local_start) said so before it
+//!   was removed. Every other missing segment is damage.
 //! - `trim-needs-agreement`: a log trims only offsets at which it has the history of the store.
 
 mod agreement;
 mod export;
 pub(crate) mod local_start;
+mod offsets;
 mod restart;
 mod state;
+mod state_at;
 mod takeover;
 mod trim;
 
 pub use agreement::Agreement;
 pub use export::{Export, ExportError, Exported};
-pub(crate) use state::OpenTransaction;
+pub(crate) use offsets::TieredOffsets;
 pub use state::{CutState, CutStateError};
 pub use takeover::TakeoverError;
 
-use std::ops::{Deref, Range};
+use std::ops::Range;
 
 use klamm_types::{Offset, Timestamp};
 
 use crate::error::ReadError;
-use crate::log::Log;
-use crate::read::offsets::Offsets;
 use crate::read::reader::LogReader;
 
 /// A segment on the local disk.
@@ -47,49 +47,31 @@ pub struct LocalSegment {
     pub end_offset: Offset,
     pub size: u64,
     pub max_timestamp: Timestamp,
-    /// Whether it has been rolled.
+    /// Whether the segment has been rolled.
     pub is_sealed: bool,
 }
 
-/// What a log does for tiered storage.
-#[derive(Clone, Copy, Debug)]
-pub struct Tiered<'a>(pub &'a Log);
-
-impl Deref for Tiered<'_> {
-    type Target = Log;
-
-    fn deref(&self) -> &Log {
-        self.0
-    }
-}
-
-impl Offsets {
-    /// The first offset on the local disk. It is above the log start only if the records in between are in the object
-    /// store.
+impl LogReader {
+    /// The first offset on the local disk. It is above the log start only if the records in between are in
+    /// the object store.
     pub fn local_start_offset(&self) -> Offset {
-        self.trimmed_end().max(self.log_start_offset())
+        self.tiered.trimmed_end().max(self.log_start_offset())
     }
 
     /// The offsets that are only in the object store; `None` if there are none.
     pub fn remote_offsets(&self) -> Option<Range<Offset>> {
-        Some(self.log_start_offset()..self.trimmed_end()).filter(|offsets| !offsets.is_empty())
+        Some(self.log_start_offset()..self.tiered.trimmed_end()).filter(|offsets| !offsets.is_empty())
     }
 
-    pub(crate) fn trimmed_end(&self) -> Offset {
-        Self::load(&self.trimmed_end)
-    }
-
-    /// Fails if `offset` is only in the object store. A reader must get its segments *before* this check: trimming
-    /// raises the local start first, so the segments then have the offset.
+    /// Fails if `offset` is only in the object store. A reader must get its segments *before* this check:
+    /// trimming raises the local start first, so the segments then have the offset.
     pub(crate) fn check_local(&self, offset: Offset) -> Result<(), ReadError> {
         match self.remote_offsets().filter(|remote| offset < remote.end) {
             Some(remote) => Err(ReadError::Remote { offset, local_start_offset: remote.end }),
             None => Ok(()),
         }
     }
-}
 
-impl LogReader {
     /// The segments on the local disk, oldest first. May read the time index of a segment once.
     pub fn local_segments(&self) -> Result<Vec<LocalSegment>, ReadError> {
         let log_end = self.log_end_offset();

@@ -1,7 +1,7 @@
 //! Dead letters on one node: their contents, their size, and what happens while they cannot be written.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use bytes::Bytes;
 use klamm_client::{
@@ -10,7 +10,8 @@ use klamm_client::{
 };
 use klamm_protocol::ErrorCode;
 use klamm_tests::cluster::{Cluster, wait_for};
-use klamm_types::{PartitionId, Timestamp, TopicName, TopicPartition};
+use klamm_tests::setup;
+use klamm_types::{PartitionId, TopicName, TopicPartition};
 
 use crate::session::{Member, Place, Verdict};
 use crate::{PATIENCE, nodes};
@@ -78,30 +79,26 @@ pub(crate) async fn read_letters(client: &Client, topic: &str) -> Vec<Letter> {
 }
 
 pub(crate) async fn create_topic(admin: &Admin, name: &str, partitions: i32, settings: &[(&str, &str)]) {
-    let configs = settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+    let configs = setup::configs(settings);
     let topic = NewTopic { partitions: Some(partitions), configs, ..NewTopic::named(name) };
-    for (_, created) in admin.create_topics(&[topic], false).await.unwrap() {
-        created.unwrap();
-    }
-    admin.wait_for_leaders(name).await.unwrap();
-}
-
-/// Milliseconds since 1970.
-#[expect(clippy::disallowed_methods, reason = "due times are compared with the brokers' clock")]
-pub(crate) fn wall() -> i64 {
-    i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis()).unwrap()
+    setup::create_topic(admin, topic).await;
 }
 
 /// A node whose topic has records with these values.
 async fn start(node_count: u16, values: &[Bytes]) -> Cluster {
     let cluster = Cluster::start(&nodes(node_count)).await.unwrap();
+    fill(&cluster, values).await;
+    cluster
+}
+
+/// Creates the topic with records of these values.
+async fn fill(cluster: &Cluster, values: &[Bytes]) {
     create_topic(&cluster.admin(), TOPIC, 1, &[]).await;
     let producer = Producer::new(cluster.client(), ProducerOptions::default());
     for value in values {
-        let record = OwnedRecord::of_value(Timestamp(wall()), value.clone());
+        let record = OwnedRecord::of_value(setup::now(), value.clone());
         producer.send(&source(), record).await.unwrap().wait().await.unwrap();
     }
-    cluster
 }
 
 fn source() -> TopicPartition {
@@ -169,10 +166,9 @@ async fn until_alarm(cluster: &Cluster, text: Option<&str>) {
     reached.await.unwrap();
 }
 
-#[tokio::test]
-async fn letters_fit_their_topic_and_lose_only_a_copy_that_is_too_large() {
+pub(crate) async fn letters_fit_their_topic_and_lose_only_a_copy_that_is_too_large(cluster: &Cluster) {
     let values = [600, 600, 5_000, 600, 10].map(|len| Bytes::from(vec![b'x'; len]));
-    let cluster = start(1, &values).await;
+    fill(cluster, &values).await;
     create_topic(
         &cluster.admin(),
         "dlq.small",
@@ -189,21 +185,17 @@ async fn letters_fit_their_topic_and_lose_only_a_copy_that_is_too_large() {
         value,
     };
 
-    reject(&cluster, "copying", "dlq.small", true, 5).await;
+    reject(cluster, "copying", "dlq.small", true, 5).await;
     let copies = values.into_iter().map(|value| (value.len() < 1_000).then_some(value));
     let expected: Vec<_> =
         (0..).zip(copies).map(|(offset, value)| letter("copying", offset, value)).collect();
-    assert_eq!(until_letters(&cluster, "dlq.small", 5).await, expected);
+    assert_eq!(until_letters(cluster, "dlq.small", 5).await, expected);
 
-    set(
-        &cluster,
-        ConfigResource::AllBrokers,
-        &[("errors.deadletterqueue.auto.create.topics.enable", "true")],
-    )
-    .await;
-    reject(&cluster, "bare", "dlq.new", false, 5).await;
+    set(cluster, ConfigResource::AllBrokers, &[("errors.deadletterqueue.auto.create.topics.enable", "true")])
+        .await;
+    reject(cluster, "bare", "dlq.new", false, 5).await;
     let expected: Vec<_> = (0..5).map(|offset| letter("bare", offset, None)).collect();
-    assert_eq!(until_letters(&cluster, "dlq.new", 5).await, expected);
+    assert_eq!(until_letters(cluster, "dlq.new", 5).await, expected);
 }
 
 #[tokio::test]

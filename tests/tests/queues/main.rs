@@ -13,6 +13,8 @@ use std::time::Duration;
 
 use klamm_client::{ConfigOperation, ConfigResource, NewTopic};
 use klamm_tests::cluster::{Cluster, ClusterSpec};
+use klamm_tests::setup;
+use klamm_tests::steps;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -30,19 +32,22 @@ fn nodes(count: u16) -> ClusterSpec {
         .with("share.coordinator.state.topic.min.isr", &min_in_sync)
 }
 
-/// The addresses of all nodes, as clients take them.
-fn bootstrap(cluster: &Cluster) -> String {
-    cluster.bootstrap().iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
-}
-
 /// Creates a topic, and lets the group of the same name begin at its first record.
 async fn create_queue(cluster: &Cluster, name: &str, partitions: i32) {
     let admin = cluster.admin();
     let topic = NewTopic { partitions: Some(partitions), ..NewTopic::named(name) };
-    for (_, created) in admin.create_topics(&[topic], false).await.unwrap() {
-        created.unwrap();
-    }
-    admin.wait_for_leaders(name).await.unwrap();
+    setup::create_topic(&admin, topic).await;
     let earliest = ("share.auto.offset.reset".to_owned(), ConfigOperation::Set("earliest".to_owned()));
     admin.alter_configs(&ConfigResource::Group(name.to_owned()), &[earliest]).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_single_node_keeps_the_rules_of_queues() {
+    let cluster = Cluster::start(&nodes(1)).await.unwrap();
+    // The first step counts the sessions of the whole node, and the last one changes a setting of the broker.
+    steps!(&cluster;
+        bad_input::invalid_requests_and_lost_connections_harm_no_other_member,
+        bad_input::the_session_of_a_former_member_cannot_undo_a_reset,
+        dead_letters::letters_fit_their_topic_and_lose_only_a_copy_that_is_too_large,
+    );
 }

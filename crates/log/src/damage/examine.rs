@@ -1,22 +1,22 @@
-//! Reads a whole segment to find out which of its offsets are damaged.
+//! Reads a whole segment to find out which of its offsets are damaged, and whether its indexes are right.
+//! This runs for suspect segments, when a log is opened, and in the scrub.
 
 use std::io;
 use std::iter::Peekable;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::vec::IntoIter;
 
 use klamm_record::{BatchError, BatchHeader};
 use klamm_types::{EpochEntry, LeaderEpoch, LeaderEpochCache, Offset};
 
 use super::checked_read::has_epoch_of;
-use super::{FirstBatch, GapCheck, Repairer};
 use crate::cleanup::compaction::{CleaningError, Throttle};
 use crate::disk::fs::LogFile;
 use crate::error::{Describe as _, LogError, StorageError};
 use crate::log::Log;
 use crate::read::offsets::DamagedRange;
-use crate::segment::index::{OffsetEntry, TimeEntry};
+use crate::segment::gaps::GapCheck;
+use crate::segment::index::{OffsetEntry, TimeEntry, or_none_if_unreadable};
 use crate::segment::scan::{BatchScanner, Fit, Promise, Scanned, Sound, SoundScanner};
 use crate::segment::{MaxTimestamp, Segment, floor_segment, is_out_of_reach};
 use crate::tiered::local_start::LocalStart;
@@ -40,32 +40,32 @@ struct Extent {
 struct Findings {
     damage: Vec<DamagedRange>,
     needs_rewrite: bool,
-    /// Several batches in a row contradict the log's leader epochs, so those are wrong.
+    /// Several batches in a row contradict the log's leader epochs, so the epochs are wrong.
     has_wrong_epochs: bool,
 }
 
 impl Log {
-    /// Examines the segments in which a read has failed, and updates [`damage`](crate::LogReader::damage). Reads them
-    /// completely. A wrong transaction index or history of leader epochs is rebuilt.
+    /// Reads the suspect segments completely, and updates [`damage`](crate::LogReader::damage). A wrong
+    /// transaction index or history of leader epochs is rebuilt.
     ///
     /// # Errors
-    /// The segment is examined again after the next failed read.
+    /// After an error the segment is no longer suspect, until another read fails in it.
     pub fn examine_suspects(&self) -> Result<(), CleaningError> {
-        Repairer(self).examine_all_suspects(false)?;
-        Ok(Repairer(self).store_segment_list()?)
+        self.examine_all_suspects(false)?;
+        Ok(self.store_segment_list()?)
     }
 }
 
-impl Repairer<'_> {
-    /// Has the next flush write the leader epochs, and the replica take them over.
+impl Log {
+    /// Makes the next flush write the rebuilt leader epochs, and the replica take them over.
     pub(crate) fn note_rebuilt_epochs(&self) {
-        self.has_rebuilt_epochs.store(true, Ordering::Release);
+        self.damage.mark_rebuilt_epochs();
         self.flush.lock().epochs_changed = true;
     }
 
     pub(super) fn examine_all_suspects(&self, must_reach_end: bool) -> Result<(), CleaningError> {
         for segment in self.segments().iter() {
-            if segment.condition.is_suspect.swap(false, Ordering::AcqRel) {
+            if segment.condition.take_suspect() {
                 self.examine(segment, must_reach_end, &mut ())?;
             }
         }
@@ -90,7 +90,7 @@ impl Repairer<'_> {
             return Err(CleaningError::Changed);
         }
         self.set_damage_in(segment.base_offset(), extent.end, &findings.damage);
-        segment.condition.needs_rewrite.store(findings.needs_rewrite, Ordering::Release);
+        segment.condition.set_needs_rewrite(findings.needs_rewrite);
         drop(writer);
         if findings.has_wrong_epochs {
             self.rebuild_epochs()?;
@@ -102,8 +102,8 @@ impl Repairer<'_> {
         Ok(())
     }
 
-    /// Rebuilds the leader epochs if several batches in a row contradict them, in the segment with `offset` or the one
-    /// before it.
+    /// Rebuilds the leader epochs if several batches in a row contradict them, in the segment with `offset`
+    /// or the one before it.
     pub(super) fn check_epochs_at(&self, offset: Offset) -> Result<(), CleaningError> {
         let segments = self.segments();
         let last = floor_segment(&segments, offset);
@@ -116,7 +116,7 @@ impl Repairer<'_> {
         Ok(())
     }
 
-    /// `None` if the segment is no longer part of the log.
+    /// The current extent of `segment`; `None` if it is no longer part of the log.
     fn extent_of(&self, segment: &Arc<Segment>) -> Option<Extent> {
         let segments = self.segments();
         let at = segments
@@ -136,8 +136,8 @@ impl Repairer<'_> {
         })
     }
 
-    /// Takes the leader epochs from the batches. Only those that begin in damage, after the batches or in the object
-    /// store are kept.
+    /// Rebuilds the leader epochs from the batches. An old entry is kept only if it begins in damage, after
+    /// the last batch or in the object store.
     pub(super) fn rebuild_epochs(&self) -> Result<(), CleaningError> {
         let truncations = self.truncations();
         let mut found = LeaderEpochCache::new();
@@ -196,7 +196,7 @@ fn scan(
         walk.findings.needs_rewrite |= !segment.confirm_gap_index()?;
     }
     if let Some(file) = file {
-        if FirstBatch(segment).compare(file.as_ref())?.is_some() {
+        if segment.compare_fingerprint(file.as_ref())?.is_some() {
             walk.is_in_damage = true;
             return Ok(walk.finish(extent));
         }
@@ -214,7 +214,8 @@ fn scan(
                         false => walk.on_batch(&batch, extent),
                     }
                 }
-                // Of two batches that contradict each other, the scanner may have blamed the one that is in place.
+                // Of two batches that contradict each other, the scanner may have blamed the one that is in
+                // place.
                 Sound::Damage { position, reason: BatchError::OffsetRange { .. } } => {
                     let mut blamed = BatchScanner::new(&file, position, len, BatchScanner::LOOKUP_BUFFER);
                     if let Ok(Some(batch)) = blamed.next() {
@@ -232,12 +233,12 @@ fn scan(
     Ok(walk.finish(extent))
 }
 
-/// What precedes a batch. No checksum covers a base offset, so only its neighbours confirm it. Outside of compacted
-/// logs, a batch with damage on one side and a gap in the offsets on the other counts as damaged.
+/// What precedes a batch. No checksum covers a base offset, so only its neighbours confirm it. Outside of
+/// compacted logs, a batch with damage on one side and a gap in the offsets on the other counts as damaged.
 #[derive(Clone, Copy)]
 enum Before {
     Batch,
-    /// A gap from this offset on.
+    /// A gap in the offsets, which starts at this one.
     Gap(Offset),
     /// Invalid bytes; the batch claims to begin at this offset.
     Damage(Offset),
@@ -263,7 +264,7 @@ struct Walk<'a> {
 
 impl<'a> Walk<'a> {
     fn new(segment: &Segment, epochs: &'a LeaderEpochCache) -> Result<Self, StorageError> {
-        // The lengths first: the indexes of the active segment grow.
+        // Read the lengths first, because the indexes of the active segment grow.
         let lengths = (segment.offsets.len()? as usize, segment.times.len()? as usize);
         let offsets = or_none_if_unreadable(segment.offsets.entries())?;
         let times = or_none_if_unreadable(segment.times.entries())?;
@@ -328,8 +329,7 @@ impl<'a> Walk<'a> {
         let last = self.base_offset.distance_to(header.last_offset());
         self.max_timestamp.include(header);
         while let Some(entry) = self.offsets.next_if(|entry| u64::from(entry.position) <= position) {
-            let is_right = (u64::from(entry.position), u64::from(entry.relative_offset)) == (position, last);
-            self.findings.needs_rewrite |= !is_right;
+            self.findings.needs_rewrite |= !entry.describes(header, position, self.base_offset);
         }
         while let Some(entry) = self.times.next_if(|entry| u64::from(entry.relative_offset) <= last) {
             let has_records = self.max_timestamp != MaxTimestamp::NONE;
@@ -346,15 +346,6 @@ impl<'a> Walk<'a> {
         let has_entries_left = self.offsets.peek().is_some() || self.times.peek().is_some();
         self.findings.needs_rewrite |= extent.is_sealed && has_entries_left;
         self.findings
-    }
-}
-
-pub(super) fn or_none_if_unreadable<E>(
-    entries: Result<Vec<E>, StorageError>,
-) -> Result<Vec<E>, StorageError> {
-    match entries {
-        Err(error) if klamm_os::is_corruption(&error.source) => Ok(Vec::new()),
-        entries => entries,
     }
 }
 

@@ -4,7 +4,6 @@ use std::num::NonZeroU64;
 
 use klamm_types::{Offset, Timestamp, TopicPartition};
 
-use super::Repairer;
 use crate::cleanup::compaction::{Aborted, CleaningError, Throttle};
 use crate::disk::fs::{LogFile, read_file, write_file};
 use crate::disk::log_dir::LogDir;
@@ -42,7 +41,7 @@ impl ScrubPosition {
     /// Writes the position without a sync: if a crash loses it, a round starts again.
     ///
     /// # Errors
-    /// The directory stays in service.
+    /// A failed write does not take the directory out of service.
     pub fn store(&self, dir: &LogDir) -> Result<(), LogError> {
         dir.check()?;
         let next = self.next.as_ref().map(|(partition, offset)| format!(" {partition} {offset}"));
@@ -53,9 +52,10 @@ impl ScrubPosition {
 }
 
 impl Log {
-    /// Examines the first segment that starts at or after `from`, as [`examine_suspects`](Self::examine_suspects)
-    /// does, but from the disk and not the page cache. Segments written since `written_before` are left alone, since
-    /// consumers probably need them cached. Returns where to continue; `None` at the end of the log.
+    /// Examines the first segment that starts at or after `from`, as
+    /// [`examine_suspects`](Self::examine_suspects) does, but from the disk and not the page cache. Segments
+    /// written since `written_before` are left alone, since consumers probably need them cached. Returns
+    /// where to continue; `None` at the end of the log.
     pub fn scrub(
         &self,
         from: Offset,
@@ -74,11 +74,11 @@ impl Log {
         let file = segment.log().open_existing()?;
         let mut evicting = Evicting { file: file.as_deref(), throttle, read: 0 };
         evicting.evict(None);
-        let examined = Repairer(self).examine(segment, false, &mut evicting);
+        let examined = self.examine(segment, false, &mut evicting);
         evicting.evict(None);
         match examined {
-            Ok(()) => Repairer(self).store_segment_list()?,
-            // Its records were removed, or read and written again.
+            Ok(()) => self.store_segment_list()?,
+            // The segment's records were removed, or were read and written again.
             Err(CleaningError::Changed) => {}
             Err(error) => return Err(error),
         }

@@ -1,4 +1,27 @@
-//! Truncates a log: its end, or all of it.
+//! Truncates a log: its end, when a follower has diverged from its leader, or all of it.
+//!
+//! A crash may come between any two steps. So every file that makes a claim about the removed records is
+//! corrected before the records go, or recovery would take their absence for damage. The writer's lock is
+//! held throughout.
+//!
+//! # The order for the end of a log
+//! 1. Sync the renames of an earlier compaction, and count the truncation, so that reads, compactions and
+//!    repairs in progress notice it.
+//! 2. Durably lower the recovery point with the stored fingerprint, then the cleaner's checkpoint, then the
+//!    high watermark.
+//! 3. Durably remove the leader epochs from the new end on.
+//! 4. Keep flushes out, and show readers the new offsets, segments and damage.
+//! 5. Durably write `segment-list` without the removed segments.
+//! 6. Rename those segments to `.deleted`, newest first, and sync the directory.
+//! 7. Take the last remaining segment out of the journal, cut its indexes and its file, and sync them.
+//! 8. Let flushes run again, durably remove the later producer snapshots, and replay the producers.
+//!
+//! # The order for a whole log
+//! Steps 1 to 6 are the same, except that all epochs and segments go, and that a lower log start is stored in
+//! step 4. Then:
+//!
+//! 7. Remove the producer snapshots, and then the `.local-start` file.
+//! 8. Create the empty segment, sync the directory, and write `segment-list` again with the new start.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -6,12 +29,11 @@ use std::sync::atomic::Ordering;
 use klamm_types::{LeaderEpoch, Offset, Timestamp};
 use parking_lot::MutexGuard;
 
-use crate::damage::Fingerprint;
 use crate::disk::checkpoint::{LEADER_EPOCH_FILE, write_epochs};
 use crate::disk::log_dir::OffsetKind;
 use crate::error::{Describe as _, LogError, ReadError, StorageError};
 use crate::log::Log;
-use crate::producers::rebuild_producers;
+use crate::producers::replay::rebuild_producers;
 use crate::read::offsets::Offsets;
 use crate::recovery::names::snapshots;
 use crate::segment::indexing::truncate_indexes;
@@ -21,22 +43,23 @@ use crate::write::active_segment::ActiveSegment;
 use crate::write::writer::LogWriter;
 
 impl Log {
-    /// Removes every batch with an offset at or after `offset`, and returns the new log end: `offset`, or the end of
-    /// the last batch below it. Durable on return. If the offset is at or after the log end, only leader epochs
-    /// without records are removed, since another leader may have written there.
+    /// Removes every batch with an offset at or after `offset`, and returns the new log end: `offset`, or the
+    /// end of the last batch below it. Durable on return. If the offset is at or after the log end, only
+    /// leader epochs without records are removed, since another leader may have written there.
     ///
-    /// Leader epochs, producer state, indexes and all published offsets are adjusted. The caller must make sure that
-    /// truncating below the high watermark is right. Below the local start, the log becomes empty at its log start.
+    /// Leader epochs, producer state, indexes and all published offsets are adjusted. The caller must make
+    /// sure that truncating below the high watermark is right. Below the local start, the log becomes empty
+    /// at its log start.
     ///
     /// # Errors
-    /// Errors of the disk. The log may then end anywhere between `offset` and its old end.
+    /// After an error of the disk, the log may end anywhere between `offset` and its old end.
     pub fn truncate_to(&self, offset: Offset, now: Timestamp) -> Result<Offset, LogError> {
         self.check_present()?;
         self.writer().truncate_to(offset, now)
     }
 
-    /// Removes everything and starts again, empty, at `offset`: log start, high watermark and log end are there.
-    /// Durable on return.
+    /// Removes everything and starts again, empty, at `offset`: log start, high watermark and log end are
+    /// there. Durable on return.
     pub fn truncate_fully_and_start_at(&self, offset: Offset, now: Timestamp) -> Result<(), LogError> {
         self.check_present()?;
         self.writer().restart_at(offset, now)
@@ -78,7 +101,8 @@ impl<'a> LogWriter<'a> {
             Place::Damage { position, .. } => (position, offset),
             Place::End => (active.size(), offset),
         };
-        // After a crash nothing on disk would show that the log ended in a gap, so it must end where its records do.
+        // After a crash nothing on disk would show that the log ended in a gap, so it must end where its
+        // records do.
         let end = active.end_before(position)?.map_or(end, |records_end| records_end.min(end));
         if end < self.log_start_offset() && active.size() == 0 {
             // The segment with the log start is lost.
@@ -96,7 +120,7 @@ impl<'a> LogWriter<'a> {
         self.lower_offsets(end);
         self.publish_segments(kept.to_vec());
         self.forget_bound_position();
-        self.clip_damage(end);
+        self.damage.truncate_ranges(end);
         active.condition.forget_checksums();
         self.flusher().sync_segment_list(Offset::ZERO)?;
         self.drop_segments(dropped, now)?;
@@ -126,32 +150,29 @@ impl<'a> LogWriter<'a> {
         self.lower_cleaned_offset(offset)?;
         self.lower_high_watermark(offset)?;
         let goes_back = offset < self.log_start_offset();
-        let was_trimmed = self.trimmed_end() > Offset::ZERO;
         self.cut_epochs(Offset::ZERO)?;
         let running = self.exclude_flushes();
         for published in [&self.offsets.flushed_end, &self.offsets.log_start, &self.offsets.high_watermark] {
             Offsets::store(published, offset);
         }
         Offsets::store(&self.offsets.log_end, offset);
-        Offsets::store(&self.offsets.trimmed_end, Offset::ZERO);
-        // Last, or the last stable offset would jump to the old high watermark.
+        let was_trimmed = self.tiered.clear_trimmed_end();
+        // Reset this offset last, or the last stable offset would jump to the old high watermark.
         Offsets::store(&self.offsets.first_unstable, Offset(Offsets::STABLE));
         if goes_back {
-            // Lower it on disk before records are written there, or the old log start would hide them after a crash.
-            // Lower it in memory first, or a concurrent checkpoint would write the old one again.
+            // Lower it on disk before records are written there, or the old log start would hide them after a
+            // crash. Lower it in memory first, or a concurrent checkpoint would write the old one again.
             self.dir.log_dir().lower_log_start(self.partition(), offset)?;
         }
         self.publish_segments(vec![Segment::create(&self.dir, offset)]);
         self.forget_bound_position();
-        self.damage.write().clear();
-        Offsets::store(&self.offsets.removed_end, Offset::ZERO);
-        Offsets::store(&self.offsets.outdated_end, Offset::ZERO);
-        *self.incomplete_from.lock() = None;
+        self.damage.clear();
+        self.compaction.truncate(Offset::ZERO);
         // A crash may leave the old segments, and nothing before them is lost then.
         self.flusher().sync_segment_list(segments[0].base_offset())?;
         self.drop_segments(&segments, now)?;
         self.remove_snapshots(|_| true)?;
-        // Only now: the old segments without this file would raise the log start.
+        // Remove the file only now: without it, the old segments would raise the log start after a crash.
         if was_trimmed {
             LocalStart::remove_all(&self.dir)?;
         }
@@ -171,15 +192,16 @@ impl<'a> LogWriter<'a> {
         Ok(())
     }
 
-    /// Keeps flushes out while files are truncated. The next flush syncs the active segment, whose length may change.
+    /// Keeps flushes out while files are truncated. The next flush syncs the active segment, whose length may
+    /// change.
     pub(crate) fn exclude_flushes(&self) -> MutexGuard<'a, ()> {
         let running = self.flush.exclude();
         *self.flush.tail.lock() = None;
         running
     }
 
-    /// Durably lowers the recovery point to `end` before any byte after `end` is removed. Otherwise, after a crash in
-    /// between, the missing bytes would look like damage (KAFKA-10101).
+    /// Durably lowers the recovery point to `end` before any byte after `end` is removed. Otherwise, after a
+    /// crash in between, the missing bytes would look like damage (KAFKA-10101).
     fn lower_recovery_point(&self, end: Offset) -> Result<(), LogError> {
         // Lower it in memory first, or a concurrent checkpoint would write the old one again.
         Offsets::store(&self.offsets.recovery_point, self.recovery_point().min(end));
@@ -190,7 +212,7 @@ impl<'a> LogWriter<'a> {
             }
             _ => false,
         })?;
-        Fingerprint::drop_truncated_entry(self)
+        self.drop_truncated_fingerprint()
     }
 
     /// Durably lowers the cleaner's checkpoint to `end`, since records appended after it are dirty.
@@ -200,8 +222,8 @@ impl<'a> LogWriter<'a> {
             .update_offset(OffsetKind::Cleaned, self.partition(), |cleaned| (cleaned? > end).then_some(end))
     }
 
-    /// Durably lowers the high watermark to `end`. After a crash, the records that are appended next would otherwise
-    /// count as committed.
+    /// Durably lowers the high watermark to `end`. After a crash, the records that are appended next would
+    /// otherwise count as committed.
     fn lower_high_watermark(&self, end: Offset) -> Result<(), LogError> {
         // Lower it in memory first, or a concurrent checkpoint would write the old one again.
         Offsets::store(&self.offsets.high_watermark, self.high_watermark().min(end));
@@ -209,8 +231,8 @@ impl<'a> LogWriter<'a> {
         self.dir.log_dir().update_offset(OffsetKind::HighWatermark, self.partition(), lowered)
     }
 
-    /// Syncs the renames of a compaction. Otherwise a crash would restore the old segments, including the records that
-    /// are about to be truncated.
+    /// Syncs the renames of a compaction. Otherwise a crash would restore the old segments, including the
+    /// records that are about to be truncated.
     fn settle_swap(&mut self) -> Result<(), LogError> {
         if self.state.has_unsynced_swap {
             self.dir.sync()?;
@@ -219,9 +241,9 @@ impl<'a> LogWriter<'a> {
         Ok(())
     }
 
-    /// Durably removes the leader epochs from `end` on, before any of their batches is removed. Otherwise an epoch
-    /// without records could reappear after a crash and contradict what other leaders write there. Epochs that are in
-    /// no file need no write.
+    /// Durably removes the leader epochs from `end` on, before any of their batches is removed. Otherwise an
+    /// epoch without records could reappear after a crash and contradict what other leaders write there.
+    /// Epochs that are in no file need no write.
     fn cut_epochs(&self, end: Offset) -> Result<(), LogError> {
         let _running = self.flush.exclude();
         let mut epochs = self.leader_epochs();
@@ -238,19 +260,13 @@ impl<'a> LogWriter<'a> {
         Ok(())
     }
 
-    /// Damage after `end` has been removed, and new records there are intact.
-    fn clip_damage(&self, end: Offset) {
-        let mut damage = self.damage.write();
-        damage.retain(|range| range.start < end);
-        damage.iter_mut().for_each(|range| range.end = range.end.min(end));
-    }
-
     fn lower_offsets(&self, end: Offset) {
         let Offsets { high_watermark, log_end, flushed_end, recovery_point, .. } = &self.offsets;
-        let Offsets { removed_end, outdated_end, .. } = &self.offsets;
-        for published in [recovery_point, flushed_end, high_watermark, log_end, removed_end, outdated_end] {
+        for published in [recovery_point, flushed_end, high_watermark, log_end] {
             Offsets::store(published, Offsets::load(published).min(end));
         }
+        self.compaction.truncate(end);
+        self.damage.lower_outdated_end(end);
     }
 
     /// Renames the files of segments, newest first, so that a crash leaves a log without a hole.
@@ -282,8 +298,8 @@ impl<'a> LogWriter<'a> {
     /// Rebuilds the writer's state from the files after a truncation at `end`.
     fn reload_writer(&mut self, end: Offset, now: Timestamp) -> Result<(), LogError> {
         if self.remove_snapshots(|offset| offset > end)? {
-            // These snapshots are of removed batches. They must not reappear after new batches were written at these
-            // offsets.
+            // These snapshots are of removed batches. They must not reappear after new batches were written
+            // at these offsets.
             self.dir.sync()?;
         }
         self.state.stray_snapshot = self.state.stray_snapshot.filter(|snapshot| *snapshot <= end);

@@ -47,10 +47,11 @@ fn main() -> ExitCode {
     let totals =
         run_seeds(arguments.first, arguments.seeds, arguments.threads, arguments.violations, &progress);
     println!(
-        "{} seeds: {} steps, {} records acknowledged, {} s of virtual time, {} violations",
+        "{} seeds: {} steps, {} records acknowledged, {} resumptions, {} s of virtual time, {} violations",
         totals.runs,
         totals.steps,
         totals.acknowledged,
+        totals.resumptions,
         totals.virtual_us / 1_000_000,
         totals.violations.len()
     );

@@ -83,8 +83,8 @@ impl ShareStep<'_, '_> {
         }
     }
 
-    /// Stores the member if it is new or has changed, and updates the group epoch. Fields that are not in the request
-    /// keep their values.
+    /// Stores the member if it is new or has changed, and updates the group epoch. Fields that are not in the
+    /// request keep their values.
     fn write_subscription(
         &mut self,
         member: &MemberId,
@@ -113,8 +113,8 @@ impl ShareStep<'_, '_> {
         new
     }
 
-    /// Gives `member` its target. The target may be older than the subscription and the metadata, so it loses the
-    /// topics that are deleted or no longer subscribed.
+    /// Makes the target assignment of `member` its current one. The target may be older than the subscription
+    /// and the metadata, so topics that are deleted or no longer subscribed are left out.
     fn reconcile(&mut self, member: &MemberId, subscription: &ShareMemberValue) -> ShareAssignmentValue {
         let group = self.group();
         let before = group.assignment(member);
@@ -133,18 +133,17 @@ impl ShareStep<'_, '_> {
     }
 
     fn heartbeat_interval(&self) -> i32 {
-        let usual = self.settings().heartbeat_interval_ms;
+        let usual = self.settings.heartbeat_interval_ms;
         let group = self.group();
-        let waits = group.pending.is_some() || group.epoch() > group.assignment_epoch();
+        let waits = group.pending.is_some() || group.needs_target();
         if waits { usual.min(WAITING_INTERVAL_MS) } else { usual }
     }
 
-    /// Writes the tombstones of `member`, in the order that Kafka requires when it reads this log.
+    /// Removes `member`. An empty group gets its target assignment at once, since no heartbeat will compute
+    /// it.
     pub(super) fn remove_member(&mut self, member: &MemberId) {
         self.cancel_timer(ShareTimer::Session(Arc::clone(member)));
-        self.write(ShareRecord::Assignment(Arc::clone(member), None));
-        self.write(ShareRecord::Target(Arc::clone(member), None));
-        self.write(ShareRecord::Member(Arc::clone(member), None));
+        self.write_member_tombstones(member);
         self.raise_epoch();
         if self.group().is_empty() {
             self.assign();
@@ -164,7 +163,7 @@ impl ShareGroup {
         Err(ApiError::new(ErrorCode::GroupMaxSizeReached, message))
     }
 
-    /// Accepts the current epoch, the previous one, and that of a member that leaves.
+    /// Accepts the member's current epoch, its previous one, and the epoch with which a member leaves.
     fn check_epoch(&self, member: &str, epoch: i32) -> Result<(), ApiError> {
         if !self.members.contains_key(member) {
             let message = format!("Member {member} is not a member of the group.");

@@ -1,4 +1,5 @@
-//! A coordinator with a Streams group, which checks the invariants after every heartbeat, and requests for it.
+//! A coordinator with a Streams group, which checks the invariants after every heartbeat, and requests for
+//! it.
 
 mod assignment;
 mod members;
@@ -15,8 +16,9 @@ use klamm_protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbe
 
 use super::record::{Role, Task, Tasks, listed_tasks, task_list};
 use super::topology::layout::Layout;
-use super::{StreamsConfig, StreamsGroup, StreamsHeartbeatOutcome};
+use super::{StreamsConfig, StreamsGroup};
 use crate::Shard;
+use crate::group::StreamsHeartbeatOutcome;
 use crate::group::consumer::tests::coordinator::{Coordinator, GROUP, types};
 use crate::group::test_shard::caller;
 use crate::group::{GroupConfig, GroupRecord, GroupRequest, GroupResponse, GroupShard};
@@ -46,7 +48,7 @@ impl Test {
         Self { coordinator, version: 1 }
     }
 
-    /// With the topics of [`counting`].
+    /// Creates a coordinator with the topics of [`counting`].
     fn counting(partitions: i32) -> Self {
         Self::new(&[("in", partitions), ("store", partitions)])
     }
@@ -149,7 +151,8 @@ fn internal(name: &str) -> TopicInfo {
     TopicInfo { name: name.to_owned(), ..TopicInfo::default() }
 }
 
-/// A subtopology with lists of topics, each separated by spaces: sources, repartition sources, sinks, changelogs.
+/// A subtopology with lists of topics, each separated by spaces: sources, repartition sources, sinks,
+/// changelogs.
 fn subtopology(id: &str, [sources, repartition, sinks, changelogs]: [&str; 4]) -> Subtopology {
     Subtopology {
         subtopology_id: id.to_owned(),

@@ -61,19 +61,19 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         name: "model",
         what: "the states of the replication model, and many seeds of it",
         minutes: 30,
-        work: tests("klamm-replica", &["search", "world"], &[]),
+        work: tests("klamm-replica", &["replica"], &["search::", "world::"]),
     },
     Campaign {
         name: "share-seeds",
         what: "3,000 simulated share groups",
         minutes: 5,
-        work: tests("klamm-coordinator", &["share_groups"], &["with_many_seeds"]),
+        work: tests("klamm-coordinator", &["simulations"], &["with_many_seeds"]),
     },
     Campaign {
         name: "waiting-records",
         what: "a million delayed records of a share group, each with its own due time",
         minutes: 1,
-        work: tests("klamm-coordinator", &["share_groups"], &["a_million_waiting_records"]),
+        work: tests("klamm-coordinator", &["simulations"], &["a_million_waiting_records"]),
     },
     Campaign {
         name: "brokers",
@@ -221,7 +221,11 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         name: "plans",
         what: "10,000 random clusters under the planner; one with 300,000 replicas loses a rack",
         minutes: 3,
-        work: tests("klamm-control", &["planner"], &[]),
+        work: tests(
+            "klamm-control",
+            &["decisions"],
+            &["ten_thousand_random_clusters", "a_lost_rack_of_300_000"],
+        ),
     },
     Campaign {
         name: "scaling",

@@ -1,0 +1,212 @@
+//! The journal of a log directory, with many logs and the threads that flush them. The crash enumeration of `storage`
+//! covers it with one log.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use klamm_log::checkpoint::{LEADER_EPOCH_FILE, read_epochs};
+use klamm_log::fs::{CrashPlan, LogFs as _, MemoryFs, OpenMode, Operation, read_file, write_file};
+use klamm_log::inspect::{Finding, Problem, verify};
+use klamm_log::{AppendOrigin, JOURNAL_FILE, JournalLimits, JournalReplay, Log, LogManager, ManagerOptions};
+use klamm_record::{BatchBuilder, Compression, NewRecord};
+use klamm_types::{
+    BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionId, Timestamp, TopicId, TopicName, TopicPartition,
+};
+
+const NOW: Timestamp = Timestamp(1_700_000_000_000);
+const DIR: &str = "/data";
+
+fn open(fs: &MemoryFs, journal: JournalLimits) -> (LogManager, JournalReplay) {
+    let options = ManagerOptions { journal, ..ManagerOptions::new(vec![DIR.into()], BrokerId(1), "cluster") };
+    let (manager, report) =
+        LogManager::open(Arc::new(fs.clone()), options, &|_| Arc::default(), NOW).unwrap();
+    let replayed = report.dirs[0].result.as_ref().unwrap().journal;
+    (manager, replayed)
+}
+
+fn partition(number: i32) -> TopicPartition {
+    TopicPartition::new(TopicName::new("orders").unwrap(), PartitionId(number))
+}
+
+/// A log with one record, after its first flush, which never uses the journal.
+fn create(manager: &LogManager, number: i32) -> Arc<Log> {
+    let log = manager.create(&partition(number), TopicId([1; 16]), Arc::default(), NOW).unwrap();
+    append_durably(manager, &[Arc::clone(&log)], 10);
+    log
+}
+
+/// Appends a record of `len` bytes to each log, and waits until the manager's threads have flushed them.
+fn append_durably(manager: &LogManager, logs: &[Arc<Log>], len: usize) {
+    let mut builder = BatchBuilder::new(Compression::NONE);
+    builder.append(&NewRecord::new(NOW, None, Some(&vec![b'v'; len]))).unwrap();
+    let batch = builder.build().unwrap();
+    for log in logs {
+        let epoch = log.leader_epochs().latest().map_or(LeaderEpoch(0), |latest| latest.epoch);
+        log.append_as_leader(&batch, epoch, AppendOrigin::Client, NOW).unwrap();
+        manager.flush_queue(log).unwrap().request(log);
+    }
+    for log in logs {
+        assert!(log.wait_flushed(log.log_end_offset(), Duration::from_secs(60)));
+    }
+}
+
+fn after_power_cut(fs: &MemoryFs) -> MemoryFs {
+    fs.crash_point().power_cut(&CrashPlan::nothing_pending())
+}
+
+fn ends(manager: &LogManager) -> Vec<i64> {
+    manager.logs().iter().map(|log| log.log_end_offset().0).collect()
+}
+
+fn has_journal(fs: &MemoryFs) -> bool {
+    fs.stat(&Path::new(DIR).join(JOURNAL_FILE)).unwrap().is_some()
+}
+
+#[test]
+fn small_flushes_survive_a_power_cut_although_their_segments_were_not_synced() {
+    let fs = MemoryFs::new();
+    let (manager, _) = open(&fs, JournalLimits::default());
+    let logs: Vec<_> = (0..20).map(|number| create(&manager, number)).collect();
+    (0..5).for_each(|_| append_durably(&manager, &logs, 100));
+
+    let (recovered, replayed) = open(&after_power_cut(&fs), JournalLimits::default());
+    assert_eq!(
+        (ends(&recovered), replayed),
+        (vec![6; 20], JournalReplay { segments: 20, is_damaged: false })
+    );
+
+    let disk = after_power_cut(&fs);
+    disk.remove_file(&Path::new(DIR).join(JOURNAL_FILE)).unwrap();
+    assert_eq!(ends(&open(&disk, JournalLimits::default()).0), [1; 20], "only the journal was synced");
+}
+
+/// After a failover, every partition has a new epoch, and a file for each would delay its first records.
+#[test]
+fn a_new_leader_epoch_costs_no_sync_until_the_next_checkpoint() {
+    let fs = MemoryFs::new();
+    let (manager, _) = open(&fs, JournalLimits::default());
+    let log = create(&manager, 0);
+    let checkpoint = || {
+        let point = log.checkpoint().unwrap();
+        log.log_dir().store_recovery_points([(partition(0), Some(point))]).unwrap();
+    };
+    let epochs_after_power_cut = || {
+        let disk = after_power_cut(&fs);
+        let stored = read_epochs(&disk, &Path::new(DIR).join("orders-0").join(LEADER_EPOCH_FILE)).unwrap();
+        (stored, open(&disk, JournalLimits::default()).0.logs()[0].leader_epochs())
+    };
+    append_durably(&manager, &[Arc::clone(&log)], 100);
+    checkpoint();
+    let (old, syncs) = (log.leader_epochs(), fs.calls(Operation::SyncData));
+    assert!(log.assign_epoch_start(LeaderEpoch(4)));
+    append_durably(&manager, &[Arc::clone(&log)], 100);
+    assert_eq!(fs.calls(Operation::SyncData) - syncs, 1);
+    assert_eq!(epochs_after_power_cut(), (old, log.leader_epochs()));
+    let findings = verify(&fs, Path::new(DIR)).unwrap().findings;
+    let disagrees = |finding: &Finding| matches!(finding.problem, Problem::EpochDisagrees { .. });
+    assert!(!findings.iter().any(disagrees), "{findings:?}");
+    checkpoint();
+    assert_eq!(epochs_after_power_cut(), (log.leader_epochs(), log.leader_epochs()));
+}
+
+#[test]
+fn large_flushes_are_written_once() {
+    let fs = MemoryFs::new();
+    let (manager, _) = open(&fs, JournalLimits::default());
+    let logs = [create(&manager, 0)];
+    let syncs = fs.calls(Operation::SyncData);
+    append_durably(&manager, &logs, 100_000);
+    assert_eq!((fs.calls(Operation::SyncData) - syncs, has_journal(&fs)), (1, false));
+}
+
+#[test]
+fn a_full_journal_is_reused_and_nothing_is_lost() {
+    let fs = MemoryFs::new();
+    let limits = JournalLimits { file_bytes_max: 8_000, ..JournalLimits::default() };
+    let (manager, _) = open(&fs, limits);
+    let logs: Vec<_> = (0..8).map(|number| create(&manager, number)).collect();
+    for end in 2..60 {
+        append_durably(&manager, &logs, 150);
+        let (recovered, replayed) = open(&after_power_cut(&fs), limits);
+        assert_eq!((ends(&recovered), replayed.is_damaged), (vec![end; 8], false));
+    }
+    assert!(fs.stat(&Path::new(DIR).join(JOURNAL_FILE)).unwrap().unwrap().len <= limits.file_bytes_max);
+}
+
+#[test]
+fn a_partition_that_is_created_again_gets_no_records_of_the_deleted_one() {
+    let fs = MemoryFs::new();
+    let (manager, _) = open(&fs, JournalLimits::default());
+    append_durably(&manager, &[create(&manager, 0), create(&manager, 1)], 100);
+    manager.delete(&partition(0), NOW).unwrap();
+    create(&manager, 0);
+    assert_eq!(ends(&open(&after_power_cut(&fs), JournalLimits::default()).0), [1, 2]);
+}
+
+#[test]
+fn a_stopped_node_has_all_records_in_its_segments_and_no_journal() {
+    let fs = MemoryFs::new();
+    let (manager, _) = open(&fs, JournalLimits::default());
+    append_durably(&manager, &[create(&manager, 0)], 100);
+    assert!(has_journal(&fs));
+    manager.shut_down(BrokerEpoch(1)).unwrap();
+    let disk = after_power_cut(&fs);
+    assert!(!has_journal(&disk));
+    assert_eq!(open(&disk, JournalLimits::default()).0.logs()[0].log_end_offset(), Offset(2));
+}
+
+#[test]
+fn a_flipped_bit_is_reported_in_every_frame() {
+    let fs = MemoryFs::new();
+    let (manager, _) = open(&fs, JournalLimits::default());
+    let logs = [create(&manager, 0)];
+    (0..3).for_each(|_| append_durably(&manager, &logs, 1_000));
+    let path = Path::new(DIR).join(JOURNAL_FILE);
+    // In the header, in each frame, and after the last one.
+    for (position, is_damaged) in [(12, true), (1_000, true), (2_000, true), (3_000, true), (9_000, false)] {
+        let disk = after_power_cut(&fs);
+        let mut bytes = read_file(&disk, &path, u64::MAX).unwrap();
+        bytes[position] ^= 1;
+        write_file(&disk, &path, &bytes).unwrap();
+        assert_eq!(open(&disk, JournalLimits::default()).1.is_damaged, is_damaged, "byte {position}");
+    }
+}
+
+#[test]
+fn a_journal_that_is_shortened_or_removed_is_reported_until_the_broker_has_registered() {
+    let fs = MemoryFs::new();
+    let (manager, _) = open(&fs, JournalLimits::default());
+    let logs = [create(&manager, 0)];
+    // Enough to extend the file a second time.
+    (0..10).for_each(|_| append_durably(&manager, &logs, 10_000));
+    let path = Path::new(DIR).join(JOURNAL_FILE);
+    for len in [None, Some(0), Some(512), Some(5_000), Some(70_000)] {
+        let disk = after_power_cut(&fs);
+        match len {
+            Some(len) => disk.open(&path, OpenMode::Write).unwrap().set_len(len).unwrap(),
+            None => disk.remove_file(&path).unwrap(),
+        }
+        let (recovered, replayed) = open(&disk, JournalLimits::default());
+        assert!(replayed.is_damaged && ends(&recovered)[0] < 11, "{len:?}");
+        let is_lossy_after_another_crash = || {
+            let options = ManagerOptions::new(vec![DIR.into()], BrokerId(1), "cluster");
+            let disk = Arc::new(after_power_cut(&disk));
+            LogManager::open(disk, options, &|_| Arc::default(), NOW).unwrap().1.lacks_dir
+        };
+        assert!(is_lossy_after_another_crash(), "{len:?}");
+        recovered.remember_dirs().unwrap();
+        assert!(!is_lossy_after_another_crash(), "{len:?}");
+    }
+}
+
+#[test]
+fn a_journal_without_a_recorded_length_is_replayed() {
+    let fs = MemoryFs::new();
+    let (manager, _) = open(&fs, JournalLimits::default());
+    append_durably(&manager, &[create(&manager, 0)], 100);
+    let disk = after_power_cut(&fs);
+    disk.remove_file(&Path::new(DIR).join("append-journal-length")).unwrap();
+    let (recovered, replayed) = open(&disk, JournalLimits::default());
+    assert_eq!((ends(&recovered), replayed.is_damaged), (vec![2], false));
+}
