@@ -9,6 +9,9 @@
 //! registration. It stops in reverse order and ends the session last, so that the controller does not consider it
 //! dead before its logs are closed.
 
+mod alarms;
+mod backup_age;
+mod ports;
 mod start;
 
 use std::collections::BTreeMap;
@@ -16,28 +19,30 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use futures_util::future::BoxFuture;
 use klamm_log::{LogError, ManagerError};
 use klamm_metadata::{Endpoint, FeatureRange, IncarnationId};
 use klamm_rpc::{ChannelPool, Deadline, KnownQuorum, NodeAddress};
-use klamm_types::Timestamp;
+use klamm_types::{DurationCounts, Timestamp};
 use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use crate::alarms::{Alarm, AlarmCode};
+use crate::alarms::AlarmCode;
 use crate::backup::BackupStatus;
 use crate::clock::Clock;
 use crate::config::BrokerConfig;
 use crate::controller::client::{ControllerClient, ControllerError};
 use crate::controller::lifecycle::{BrokerLifecycle, NotReleased};
+use crate::controller::load_reporter::LoadReporter;
 use crate::controller::producer_ids::ProducerIds;
 use crate::metadata::{ImageStore, LoaderFault, MetadataCache};
 use crate::partition::SessionLease;
 use crate::peers::BrokerPeers;
 use crate::peers::silence::Isolation;
 use crate::replica_manager::ReplicaManager;
-use crate::replication::fetcher::{FetcherConfig, MoveThrottle, ReplicaFetchers};
+use crate::replication::fetcher::{FetcherConfig, ReplicaFetchers};
 use crate::replication::service::ReplicaService;
 use crate::storage::repair::Repairs;
 use crate::tier::TierService;
@@ -125,10 +130,10 @@ pub struct Broker {
     replicas: Arc<ReplicaManager>,
     lifecycle: BrokerLifecycle,
     producer_ids: Arc<ProducerIds>,
-    pub(crate) peers: BrokerPeers,
+    peers: BrokerPeers,
     service: ReplicaService,
     fetchers: ReplicaFetchers,
-    pub(crate) repairs: Repairs,
+    repairs: Repairs,
     tiering: Option<Arc<TierService>>,
     clock: Clock,
     lease: SessionLease,
@@ -138,9 +143,9 @@ pub struct Broker {
     shutdown: CancellationToken,
     loader: tokio::sync::Mutex<Option<oneshot::Receiver<LoaderFault>>>,
     tasks: parking_lot::Mutex<JoinSet<()>>,
-    pub(crate) alarm_sources: parking_lot::Mutex<Vec<crate::alarms::AlarmSource>>,
-    pub(crate) alarm_starts: parking_lot::Mutex<BTreeMap<AlarmCode, Timestamp>>,
-    pub(crate) is_no_voter: AtomicBool,
+    alarm_sources: parking_lot::Mutex<Vec<alarms::AlarmSource>>,
+    alarm_starts: parking_lot::Mutex<BTreeMap<AlarmCode, Timestamp>>,
+    is_no_voter: AtomicBool,
 }
 
 impl fmt::Debug for Broker {
@@ -189,18 +194,33 @@ impl Broker {
         self.is_no_voter.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn move_throttle(&self) -> &MoveThrottle {
-        self.fetchers.move_throttle()
-    }
-
     /// How many bytes of old records this broker has fetched for replicas that moves add.
     pub fn move_copied_bytes(&self) -> u64 {
-        self.move_throttle().copied_bytes()
+        self.fetchers.move_throttle().copied_bytes()
     }
 
-    /// The alarms about links to other brokers.
-    pub(crate) fn link_alarms(&self) -> Vec<Alarm> {
-        [self.peers.links.alarms(), self.fetchers.alarms()].concat()
+    /// Reports this broker's load to the controller for as long as it is polled. `produce_durations` returns
+    /// the histogram of Produce requests since the start, and `on_voters` gets the addresses of the voters
+    /// after each report.
+    pub fn report_loads<'a>(
+        &'a self,
+        produce_durations: impl Fn() -> Option<DurationCounts> + Send + Sync + 'a,
+        mut on_voters: impl FnMut(Vec<NodeAddress>) + Send + 'a,
+    ) -> BoxFuture<'a, ()> {
+        let reporter = LoadReporter {
+            replicas: &self.replicas,
+            controller: &self.controller,
+            peers: &self.peers,
+            move_throttle: self.fetchers.move_throttle(),
+            produce_durations: Box::new(produce_durations),
+            // This records when each alarm began, even if no client asks for alarms.
+            search_alarms: Box::new(|| drop(self.alarms())),
+            on_voters: Box::new(move |voters, is_no_voter| {
+                self.is_no_voter.store(is_no_voter, Ordering::Relaxed);
+                on_voters(voters);
+            }),
+        };
+        reporter.start()
     }
 
     /// Whether the broker is fenced because a hung disk blocks the threads that serve clients. Their connections must

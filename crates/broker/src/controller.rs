@@ -3,7 +3,7 @@
 pub mod client;
 pub mod isr_proposer;
 pub mod lifecycle;
-pub mod load_reporter;
+pub(crate) mod load_reporter;
 pub(crate) mod log_reporter;
 pub(crate) mod offline_reporter;
 pub mod producer_ids;

@@ -12,6 +12,17 @@
 //!                     FollowerFetches, IsrProposals (ports) ◀───────────┘
 //! ```
 //!
+//! No module uses one in a row above its own:
+//!
+//! | modules | job |
+//! | --- | --- |
+//! | `broker` | starts and stops all parts, and hands each task what it uses |
+//! | `replication::service`, the reporters in `controller`, the tasks in `storage` | work on all replicas |
+//! | `replica_manager` | creates and removes replicas as the metadata says |
+//! | `tier`, `replication::fetcher`, `storage::moves`, `peers`, `controller::lifecycle` | serve replicas |
+//! | `partition`, `metadata`, `controller::client` | one replica; the cluster's metadata |
+//! | `storage::{log_dirs, disks, cleaner}`, `alarms`, `clock`, `metrics` | logs, disks and shared types |
+//!
 //! A [`PartitionHandle`] is one replica of one partition: its state machine, its log, and its pending requests.
 //! Callers run it inline under its lock. No call waits for a disk's sync or for another node.
 
@@ -24,9 +35,11 @@ pub mod controller;
 pub mod metadata;
 pub mod metrics;
 pub mod partition;
+mod partition_unavailable;
 pub mod peers;
 pub mod replica_manager;
 pub mod replication;
+mod scan_pause;
 pub mod storage;
 pub mod supervision;
 pub mod tier;

@@ -5,9 +5,10 @@ mod demotion;
 mod idleness;
 mod lags;
 mod maintenance;
+mod moves;
 mod offline;
 mod removed;
-mod scan_pause;
+mod requested_scrubs;
 mod settings;
 
 use std::collections::HashMap;
@@ -27,16 +28,14 @@ use crate::partition::{PartitionContext, PartitionHandle, PartitionTimers};
 use crate::storage::cleaner::LogCleaner;
 use crate::storage::log_dirs::LogDirs;
 use crate::storage::moves::DirMoves;
-use crate::storage::repair::RequestedScrubs;
 use crate::tier::Tier;
 
-pub(crate) use apply::delete_removed_log;
-pub(crate) use demotion::{is_applying, leave_in_sync_sets};
+pub use crate::partition_unavailable::PartitionUnavailable;
 use idleness::Idleness;
-pub use lags::{LaggingReplica, ReplicaLags, catching_up};
+pub use lags::{LaggingReplica, ReplicaLags};
 pub(crate) use offline::UnreportedReplica;
 use removed::RemovedLogs;
-pub(crate) use scan_pause::{ScanPause, rare_scan_pause};
+use requested_scrubs::RequestedScrubs;
 
 /// One partition, by identity.
 type Key = (TopicId, PartitionId);
@@ -53,7 +52,7 @@ pub struct ReplicaManager {
     hosted: RwLock<HashMap<Key, Hosted, foldhash::fast::FixedState>>,
     pub(crate) idleness: Idleness,
     pub(crate) removed: RemovedLogs,
-    pub(crate) moves: DirMoves,
+    moves: Arc<DirMoves>,
     pub(crate) requested_scrubs: RequestedScrubs,
     image: ArcSwap<MetadataImage>,
     /// The current broker epoch, which new replicas get.
@@ -82,23 +81,6 @@ enum Hosted {
     },
 }
 
-/// Why this broker cannot serve a partition.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum PartitionUnavailable {
-    /// This broker knows no topic with this id. Kafka: UNKNOWN_TOPIC_ID.
-    #[error("no topic has this id")]
-    UnknownTopicId,
-    /// This broker knows no such topic or partition. Kafka: UNKNOWN_TOPIC_OR_PARTITION.
-    #[error("there is no such topic or partition")]
-    UnknownTopicOrPartition,
-    /// The partition exists, and this broker has no replica of it. Kafka: NOT_LEADER_OR_FOLLOWER.
-    #[error("this broker has no replica of the partition")]
-    NotReplica,
-    /// The replica's log is out of service. Kafka: KAFKA_STORAGE_ERROR.
-    #[error("the log of this broker's replica is out of service")]
-    Offline,
-}
-
 impl ReplicaManager {
     /// A manager of the logs in `dirs`, without replicas: they come with the first image.
     pub fn new(config: BrokerConfig, dirs: Arc<LogDirs>, context: PartitionContext) -> Arc<Self> {
@@ -110,13 +92,13 @@ impl ReplicaManager {
                 context.clock,
                 Arc::clone(&context.metrics),
             )),
+            moves: Arc::new(DirMoves::new(Arc::clone(&dirs), context.clock, Arc::clone(&context.metrics))),
             tier: config.tier.clone().map(|tier| Arc::new(Tier::new(tier))),
             config,
             context: Arc::new(context),
             dirs,
             hosted: RwLock::default(),
             removed: RemovedLogs::default(),
-            moves: DirMoves::default(),
             requested_scrubs: RequestedScrubs::default(),
             image: ArcSwap::default(),
             broker_epoch: AtomicI64::new(BrokerEpoch::NONE.0),

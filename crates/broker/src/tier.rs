@@ -1,6 +1,5 @@
 //! Tiered storage on a broker: the object store, and the tasks that write to it.
 
-mod backup_age;
 mod bucket;
 mod damage;
 mod deleted_topics;

@@ -31,6 +31,7 @@ use crate::peers::links::PeerLinks;
 use crate::replica_manager::ReplicaManager;
 use crate::replication::fetcher::{MetadataPeers, ReplicaFetchers};
 use crate::replication::service::ReplicaService;
+use crate::storage::compaction_watch::follow_other_replicas;
 use crate::storage::log_dirs::LogDirs;
 use crate::storage::repair::Repairs;
 use crate::supervision::essential;
@@ -93,10 +94,7 @@ impl StartingBroker {
             .with_store(Arc::clone(&store));
         let links =
             Links { identity, clock, controller, metadata, replicas, peer_links: PeerLinks::default() };
-        let following = crate::storage::cleaner::follow_other_replicas(
-            Arc::clone(&links.replicas),
-            links.peers(&options),
-        );
+        let following = follow_other_replicas(Arc::clone(&links.replicas), links.peers(&options));
         tasks.spawn(essential("the watch of other replicas' compaction", following));
         Ok(Self { options, directory, links, store, loader, fetchers, lease, shutdown, tasks })
     }

@@ -32,11 +32,11 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
+use crate::Clock;
 use crate::controller::client::{ControllerClient, ControllerError};
 use crate::metadata::MetadataCache;
 use crate::partition::SessionLease;
 use crate::supervision::essential;
-use crate::{Clock, ReplicaManager};
 
 pub(crate) use confirmations::ConfirmationTask;
 use registration::Registrar;
@@ -76,16 +76,6 @@ pub trait RegistrationListener: Send + Sync + fmt::Debug + 'static {
     /// [`BrokerLifecycle::set_wants_fence`] is called: otherwise it would be elected as leader of partitions that it
     /// cannot serve.
     fn can_serve_all(&self) -> bool;
-}
-
-impl RegistrationListener for Arc<ReplicaManager> {
-    fn begin(&self, epoch: BrokerEpoch) -> BoxFuture<'_, ()> {
-        Box::pin(self.begin_incarnation(epoch))
-    }
-
-    fn can_serve_all(&self) -> bool {
-        self.log_dirs().can_serve_all()
-    }
 }
 
 #[derive(Debug)]

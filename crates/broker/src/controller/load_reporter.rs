@@ -2,19 +2,21 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use klamm_metadata::MetadataImage;
 use klamm_pb::controller::v1 as pb;
 use klamm_rpc::NodeAddress;
 use klamm_types::{DurationCounts, TopicId};
 use tokio::time::Instant;
 
-use crate::ReplicaManager;
-use crate::broker::Broker;
-use crate::replica_manager::rare_scan_pause;
+use super::client::ControllerClient;
+use crate::peers::BrokerPeers;
+use crate::replica_manager::ReplicaManager;
+use crate::replication::fetcher::MoveThrottle;
+use crate::scan_pause::rare_scan_pause;
 
 /// The time between two complete reports.
 const COMPLETE_INTERVAL: Duration = Duration::from_secs(10);
@@ -25,70 +27,85 @@ const IDLE_ALARMS_INTERVAL: Duration = Duration::from_secs(60);
 /// The timeout of a report, including the search for a controller.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What the report before has counted up to.
+/// The counters at the time of a report. The next report has the differences.
 struct Totals {
     at: Instant,
     copied_bytes: u64,
     produce: Option<DurationCounts>,
 }
 
-/// Reports for as long as it is polled. `produce_durations` gives the histogram of Produce requests since the start,
-/// and `on_voters` gets the addresses of the voters after each report.
-pub async fn report_loads(
-    broker: &Broker,
-    produce_durations: impl Fn() -> Option<DurationCounts>,
-    mut on_voters: impl FnMut(Vec<NodeAddress>),
-) {
-    let totals = || Totals {
-        at: Instant::now(),
-        copied_bytes: broker.move_copied_bytes(),
-        produce: produce_durations(),
-    };
-    let mut last = totals();
-    let mut complete_due = Instant::now();
-    let mut searched_alarms = None;
-    let node = broker.replicas().node_id();
-    loop {
-        let is_complete = Instant::now() >= complete_due;
-        let replicas = Arc::clone(broker.replicas());
-        let image = replicas.image();
-        // A disk that hangs keeps this broker from reporting, and so keeps the planner from counting on it.
-        let Ok(mut report) = tokio::task::spawn_blocking(move || sizes(&replicas, is_complete)).await else {
-            return;
+/// The task that sends the reports. Its rounds also serve the broker's other rare chores.
+pub(crate) struct LoadReporter<'a> {
+    pub(crate) replicas: &'a Arc<ReplicaManager>,
+    pub(crate) controller: &'a ControllerClient,
+    pub(crate) peers: &'a BrokerPeers,
+    pub(crate) move_throttle: &'a MoveThrottle,
+    /// Returns the histogram of Produce requests since the start.
+    pub(crate) produce_durations: Box<dyn Fn() -> Option<DurationCounts> + Send + Sync + 'a>,
+    pub(crate) search_alarms: Box<dyn Fn() + Send + 'a>,
+    /// Gets the addresses of the voters after each report, and whether this node has no vote.
+    pub(crate) on_voters: Box<dyn FnMut(Vec<NodeAddress>, bool) + Send + 'a>,
+}
+
+impl<'a> LoadReporter<'a> {
+    /// Reports for as long as the result is polled. The box keeps the task out of the caller's crate.
+    pub(crate) fn start(self) -> BoxFuture<'a, ()> {
+        Box::pin(self.run())
+    }
+
+    async fn run(mut self) {
+        let totals = || Totals {
+            at: Instant::now(),
+            copied_bytes: self.move_throttle.copied_bytes(),
+            produce: (self.produce_durations)(),
         };
-        let now = totals();
-        add_window(&mut report, &last, &now);
-        last = now;
-        if is_complete {
-            complete_due = last.at + COMPLETE_INTERVAL;
-        }
-        let is_idle = broker.replicas().idleness.is_idle();
-        if is_idle {
-            broker.controller().close_standby_connections();
-            broker.peers.close_unused_connections();
-        }
-        let alarms_interval = if is_idle { IDLE_ALARMS_INTERVAL } else { Duration::ZERO };
-        let alarms_interval = alarms_interval.max(rare_scan_pause(image.topics.load(node).replicas as usize));
-        if is_complete && searched_alarms.is_none_or(|at| last.at >= at + alarms_interval) {
-            searched_alarms = Some(last.at);
-            // This records when each alarm began, even if no client asks for alarms.
-            broker.alarms();
-        }
-        // A controller of an earlier release takes no reports. Others get the next one.
-        if let Ok(response) = broker.controller().call(report, REQUEST_TIMEOUT).await {
-            broker.move_throttle().set_rate(response.move_bytes_per_second);
-            complete_due = if response.wants_complete { last.at } else { complete_due };
-            let voters: Vec<_> = response.voters.iter().filter_map(|address| address.parse().ok()).collect();
-            broker.controller().learn_voters(&voters);
-            broker.is_no_voter.store(response.is_no_voter, Ordering::Relaxed);
-            on_voters(voters);
-        }
-        tokio::time::sleep_until(last.at + MOVING_INTERVAL).await;
-        if !has_moves(&image) {
-            broker.move_throttle().forget_partitions();
-            // New metadata may be the start of a move, a new topic or a new controller.
-            let changed = broker.metadata().applied_past(image.provenance.last_offset);
-            let _ = tokio::time::timeout_at(complete_due, changed).await;
+        let mut last = totals();
+        let mut complete_due = Instant::now();
+        let mut searched_alarms = None;
+        let node = self.replicas.node_id();
+        loop {
+            let is_complete = Instant::now() >= complete_due;
+            let replicas = Arc::clone(self.replicas);
+            let image = replicas.image();
+            // A disk that hangs keeps this broker from reporting, and so keeps the planner from counting on it.
+            let Ok(mut report) = tokio::task::spawn_blocking(move || sizes(&replicas, is_complete)).await
+            else {
+                return;
+            };
+            let now = totals();
+            add_window(&mut report, &last, &now);
+            last = now;
+            if is_complete {
+                complete_due = last.at + COMPLETE_INTERVAL;
+            }
+            let is_idle = self.replicas.idleness.is_idle();
+            if is_idle {
+                self.controller.close_standby_connections();
+                self.peers.close_unused_connections();
+            }
+            let alarms_interval = if is_idle { IDLE_ALARMS_INTERVAL } else { Duration::ZERO };
+            let alarms_interval =
+                alarms_interval.max(rare_scan_pause(image.topics.load(node).replicas as usize));
+            if is_complete && searched_alarms.is_none_or(|at| last.at >= at + alarms_interval) {
+                searched_alarms = Some(last.at);
+                (self.search_alarms)();
+            }
+            // A failed report is not retried, since the next one follows. Older controllers take none.
+            if let Ok(response) = self.controller.call(report, REQUEST_TIMEOUT).await {
+                self.move_throttle.set_rate(response.move_bytes_per_second);
+                complete_due = if response.wants_complete { last.at } else { complete_due };
+                let voters: Vec<_> =
+                    response.voters.iter().filter_map(|address| address.parse().ok()).collect();
+                self.controller.learn_voters(&voters);
+                (self.on_voters)(voters, response.is_no_voter);
+            }
+            tokio::time::sleep_until(last.at + MOVING_INTERVAL).await;
+            if !has_moves(&image) {
+                self.move_throttle.forget_partitions();
+                // New metadata may be the start of a move, a new topic or a new controller.
+                let changed = self.peers.metadata.applied_past(image.provenance.last_offset);
+                let _ = tokio::time::timeout_at(complete_due, changed).await;
+            }
         }
     }
 }

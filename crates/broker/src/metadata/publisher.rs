@@ -6,8 +6,6 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use klamm_metadata::{MetadataDelta, MetadataImage};
 
-use crate::ReplicaManager;
-
 /// Called for every step of the metadata, in order and one at a time.
 ///
 /// Publishers are called in the order in which they were passed to the loader, after the
@@ -20,14 +18,4 @@ pub trait MetadataPublisher: Send + Sync + fmt::Debug + 'static {
         delta: &'a Arc<MetadataDelta>,
         image: &'a Arc<MetadataImage>,
     ) -> BoxFuture<'a, ()>;
-}
-
-impl MetadataPublisher for Arc<ReplicaManager> {
-    fn publish<'a>(
-        &'a mut self,
-        delta: &'a Arc<MetadataDelta>,
-        image: &'a Arc<MetadataImage>,
-    ) -> BoxFuture<'a, ()> {
-        Box::pin(self.apply(Arc::clone(delta), Arc::clone(image)))
-    }
 }

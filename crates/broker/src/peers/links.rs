@@ -4,7 +4,6 @@
 //! stop waiting for followers on the other one, calls about transactions go by way of a third broker, and an alarm shows.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
@@ -16,10 +15,10 @@ use klamm_types::{BrokerEpoch, BrokerId, Timestamp};
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior};
 
+use crate::Clock;
 use crate::alarms::{Alarm, AlarmCode};
-use crate::partition::{SessionLease, set_unreachable};
+use crate::partition::{PartitionHandle, SessionLease, set_unreachable};
 use crate::peers::BrokerPeers;
-use crate::{Clock, ReplicaManager};
 
 /// The time between two pings of a broker.
 const PING_INTERVAL: Duration = Duration::from_millis(500);
@@ -118,7 +117,8 @@ pub(crate) struct LinkMonitor {
     pub(crate) brokers: BrokerPeers,
     pub(crate) clock: Clock,
     pub(crate) lease: SessionLease,
-    pub(crate) replicas: Arc<ReplicaManager>,
+    /// Returns the replicas of this broker.
+    pub(crate) partitions: Box<dyn Fn() -> Vec<PartitionHandle> + Send + Sync>,
     /// Without it, followers leave in-sync sets only after `replica.lag.time.max.ms`.
     pub(crate) silence_timeout_ms: Option<u32>,
 }
@@ -228,7 +228,7 @@ impl LinkMonitor {
                 links.iter().filter(|(_, link)| counts(link)).map(|(broker, _)| *broker).collect();
             if !unreachable.is_empty() || !informed.is_empty() {
                 informed.clone_from(&unreachable);
-                let partitions = self.replicas.partitions();
+                let partitions = (self.partitions)();
                 // A partition may be locked by a write that waits for its disk.
                 let inform = move || partitions.iter().for_each(|it| set_unreachable(it, &unreachable));
                 if let Err(error) = tokio::task::spawn_blocking(inform).await {

@@ -16,7 +16,6 @@ use super::removed::RemovedLog;
 use super::{Hosted, Key, ReplicaManager};
 use crate::partition::{PartitionHandle, Setup};
 use crate::storage::cordon;
-use crate::storage::moves::DirMoves;
 
 impl ReplicaManager {
     /// Applies a newer image: opens and creates logs, sets the replicas' roles and settings, deletes replicas that
@@ -33,6 +32,18 @@ impl ReplicaManager {
     pub async fn begin_incarnation(self: &Arc<Self>, epoch: BrokerEpoch) {
         let manager = Arc::clone(self);
         in_background(move || manager.begin_incarnation_blocking(epoch)).await;
+    }
+
+    /// Deletes the log of a removed replica, unless it has made way for a new replica meanwhile.
+    pub(crate) async fn delete_removed_log(self: &Arc<Self>, log: Arc<Log>) {
+        let manager = Arc::clone(self);
+        let delete = move || {
+            let _applying = manager.applying.lock();
+            if manager.removed.remove(&log) {
+                manager.delete_log(log.partition());
+            }
+        };
+        in_background(delete).await;
     }
 
     fn begin_incarnation_blocking(&self, epoch: BrokerEpoch) {
@@ -74,7 +85,7 @@ impl ReplicaManager {
         self.give_up_unassigned(image);
         self.step(&MetadataDelta::between(MetadataImage::empty(), image.clone()), image, true);
         self.set_strays_aside(image);
-        DirMoves::resume(self);
+        self.moves.resume(self);
         self.has_settings.store(true, Ordering::Release);
         self.look_for_offline();
     }
@@ -339,17 +350,6 @@ impl ReplicaManager {
         partition.set_tier_pointer(image.tiers.pointer(key.0, key.1).copied());
         partition.on_image(config, registration(new), broker_states(key, new, image));
     }
-}
-
-/// Deletes the log of a removed replica, unless it has made way for a new replica meanwhile.
-pub(crate) async fn delete_removed_log(manager: Arc<ReplicaManager>, log: Arc<Log>) {
-    let delete = move || {
-        let _applying = manager.applying.lock();
-        if manager.removed.remove(&log) {
-            manager.delete_log(log.partition());
-        }
-    };
-    in_background(delete).await;
 }
 
 /// Runs `work` on a blocking thread. A panic is propagated to the caller.

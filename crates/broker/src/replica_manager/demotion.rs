@@ -4,31 +4,34 @@ use super::ReplicaManager;
 use crate::partition::{awaits_disk, is_on};
 use crate::storage::disks::Disk;
 
-/// Has the replicas on `disk` that producers would wait for reported like those on a full disk.
-///
-/// A follower that has all records stays until it gets another one: its leader would add it again at once.
-pub(crate) fn leave_in_sync_sets(manager: &ReplicaManager, disk: &Disk) {
-    let image = manager.image();
-    let me = manager.node_id();
-    let health = disk.health();
-    let mut is_any = false;
-    for partition in manager.partitions().iter().filter(|partition| is_on(partition, disk)) {
-        let known = image.topics.partition(partition.topic_id(), partition.partition().partition);
-        let Some(known) = known.filter(|known| known.isr.contains(&me)) else { continue };
-        let minimum = partition.role().min_in_sync_replicas;
-        if health.should_leave(known.isr.len(), minimum)
-            && (known.leader == Some(me) || awaits_disk(partition))
-        {
-            partition.lack_room();
-            is_any = true;
+impl ReplicaManager {
+    /// Marks the replicas on `disk` that producers would wait for. They are then reported to the controller
+    /// like those on a full disk.
+    ///
+    /// A follower that has all records stays until it gets another one: its leader would add it again at once.
+    pub(crate) fn leave_in_sync_sets(&self, disk: &Disk) {
+        let image = self.image();
+        let me = self.node_id();
+        let health = disk.health();
+        let mut is_any = false;
+        for partition in self.partitions().iter().filter(|partition| is_on(partition, disk)) {
+            let known = image.topics.partition(partition.topic_id(), partition.partition().partition);
+            let Some(known) = known.filter(|known| known.isr.contains(&me)) else { continue };
+            let minimum = partition.role().min_in_sync_replicas;
+            if health.should_leave(known.isr.len(), minimum)
+                && (known.leader == Some(me) || awaits_disk(partition))
+            {
+                partition.lack_room();
+                is_any = true;
+            }
+        }
+        if is_any {
+            self.look_for_offline();
         }
     }
-    if is_any {
-        manager.look_for_offline();
-    }
-}
 
-/// Whether a change of the metadata is being applied.
-pub(crate) fn is_applying(manager: &ReplicaManager) -> bool {
-    manager.applying.is_locked()
+    /// Whether a change of the metadata is being applied.
+    pub(crate) fn is_applying(&self) -> bool {
+        self.applying.is_locked()
+    }
 }

@@ -8,7 +8,8 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::{ReplicaManager, rare_scan_pause};
+use super::ReplicaManager;
+use crate::scan_pause::rare_scan_pause;
 
 /// How often the broker checks whether it has had work.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);

@@ -60,23 +60,23 @@ impl ReplicaManager {
         lags.worst = named.collect();
         lags
     }
-}
 
-/// How many replicas of a broker have yet to catch up with their leader. Those that cannot, because of their disk, and those
-/// that a move adds do not count.
-pub fn catching_up(manager: &ReplicaManager) -> usize {
-    let image = manager.image();
-    let node = manager.node_id();
-    let full = manager.dirs.full();
-    let can_follow = |replica: PartitionHandle| {
-        let dir = replica.log().log_dir();
-        !replica.role().is_failed && !dir.is_avoided() && !full.contains_key(dir.path())
-    };
-    let behind = image.topics.partitions().filter(|(_, _, known)| {
-        known.leader.is_some()
-            && known.replicas.contains(&node)
-            && !known.isr.contains(&node)
-            && !known.adding.contains(&node)
-    });
-    behind.filter(|(topic, id, _)| manager.partition(topic.id, *id).is_ok_and(can_follow)).count()
+    /// The number of replicas here that have yet to catch up with their leader. Replicas that a move adds do
+    /// not count, nor do those whose disk keeps them from catching up.
+    pub fn catching_up(&self) -> usize {
+        let image = self.image();
+        let node = self.node_id();
+        let full = self.dirs.full();
+        let can_follow = |replica: PartitionHandle| {
+            let dir = replica.log().log_dir();
+            !replica.role().is_failed && !dir.is_avoided() && !full.contains_key(dir.path())
+        };
+        let behind = image.topics.partitions().filter(|(_, _, known)| {
+            known.leader.is_some()
+                && known.replicas.contains(&node)
+                && !known.isr.contains(&node)
+                && !known.adding.contains(&node)
+        });
+        behind.filter(|(topic, id, _)| self.partition(topic.id, *id).is_ok_and(can_follow)).count()
+    }
 }

@@ -9,9 +9,9 @@ use klamm_log::LogError;
 use tokio::task::coop::consume_budget;
 use tokio::time::{Interval, MissedTickBehavior};
 
-use super::{ReplicaManager, ScanPause};
+use super::ReplicaManager;
+use crate::scan_pause::ScanPause;
 use crate::storage::log_dirs::LogDirs;
-use crate::storage::moves;
 
 /// The interval of log maintenance.
 const TICK: Duration = Duration::from_secs(1);
@@ -28,11 +28,11 @@ impl ReplicaManager {
     pub async fn run(self: Arc<Self>) {
         tokio::join!(
             self.timers.run(),
-            maintain_logs(&self),
+            self.maintain_logs(),
             self.maintain_replicas(),
             self.watch_dirs(),
             self.track_idleness(),
-            moves::run(&self)
+            self.moves.run(Arc::clone(&self) as _)
         );
     }
 
@@ -41,9 +41,10 @@ impl ReplicaManager {
         let mut pause = ScanPause::default();
         let mut known_offline = 0;
         loop {
-            next_turn(self, &mut ticks).await;
+            self.next_turn(&mut ticks).await;
             self.cleaner.set_config(self.cleaner_config());
-            let (mut lacks_room, mut is_leaderless) = (false, false);
+            let mut lacks_room = false;
+            let mut is_leaderless = false;
             for partition in self.partitions() {
                 // The thread also serves clients and pings.
                 consume_budget().await;
@@ -60,7 +61,7 @@ impl ReplicaManager {
                 self.look_for_offline();
             }
             known_offline = offline;
-            pause.wait(self).await;
+            self.pause_after_scan(&mut pause).await;
         }
     }
 
@@ -87,8 +88,9 @@ impl ReplicaManager {
     /// after a crash.
     pub async fn shut_down(&self) -> Result<(), LogError> {
         self.context.lease.end();
-        let (logs, epoch, partitions) =
-            (Arc::clone(&self.dirs.manager), self.broker_epoch(), self.partitions());
+        let logs = Arc::clone(&self.dirs.manager);
+        let epoch = self.broker_epoch();
+        let partitions = self.partitions();
         let cleaner = Arc::clone(&self.cleaner);
         let closing = tokio::task::spawn_blocking(move || {
             cleaner.stop();
@@ -105,50 +107,56 @@ impl ReplicaManager {
             },
         }
     }
-}
 
-/// Each directory has its own turns, so that a hung disk does not delay the others.
-async fn maintain_logs(manager: &ReplicaManager) {
-    let of_dirs = manager.logs().directories().into_iter().map(|(dir, _)| {
-        let dir = Arc::clone(dir);
-        let clock = manager.context.clock;
-        repeat_blocking(manager, move |dirs| dirs.manager.tick_dir(&dir, clock.wall()))
-    });
-    let remember = |dirs: &LogDirs| {
-        dirs.try_remember();
-        Ok(())
-    };
-    tokio::join!(join_all(of_dirs), repeat_blocking(manager, remember));
-}
+    /// Each directory has its own turns, so that a hung disk does not delay the others.
+    async fn maintain_logs(&self) {
+        let of_dirs = self.logs().directories().into_iter().map(|(dir, _)| {
+            let dir = Arc::clone(dir);
+            let clock = self.context.clock;
+            self.repeat_blocking(move |dirs| dirs.manager.tick_dir(&dir, clock.wall()))
+        });
+        let remember = |dirs: &LogDirs| {
+            dirs.try_remember();
+            Ok(())
+        };
+        tokio::join!(join_all(of_dirs), self.repeat_blocking(remember));
+    }
 
-async fn repeat_blocking(
-    manager: &ReplicaManager,
-    work: impl Fn(&LogDirs) -> Result<(), LogError> + Clone + Send + 'static,
-) {
-    let mut ticks = ticks();
-    let mut pause = ScanPause::default();
-    loop {
-        next_turn(manager, &mut ticks).await;
-        let dirs = Arc::clone(&manager.dirs);
-        let work = work.clone();
-        match tokio::task::spawn_blocking(move || work(&dirs)).await {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::error!(%error, "log maintenance failed"),
-            Err(error) => tracing::error!(%error, "log maintenance panicked"),
-        }
-        if !manager.has_flush_limits.load(Ordering::Relaxed) {
-            pause.wait(manager).await;
+    async fn repeat_blocking(
+        &self,
+        work: impl Fn(&LogDirs) -> Result<(), LogError> + Clone + Send + 'static,
+    ) {
+        let mut ticks = ticks();
+        let mut pause = ScanPause::default();
+        loop {
+            self.next_turn(&mut ticks).await;
+            let dirs = Arc::clone(&self.dirs);
+            let work = work.clone();
+            match tokio::task::spawn_blocking(move || work(&dirs)).await {
+                Ok(Ok(())) => {}
+                Ok(Err(error)) => tracing::error!(%error, "log maintenance failed"),
+                Err(error) => tracing::error!(%error, "log maintenance panicked"),
+            }
+            if !self.has_flush_limits.load(Ordering::Relaxed) {
+                self.pause_after_scan(&mut pause).await;
+            }
         }
     }
-}
 
-async fn next_turn(manager: &ReplicaManager, ticks: &mut Interval) {
-    // The flush for `flush.ms` must not wait for the next scan of an idle broker.
-    if manager.has_flush_limits.load(Ordering::Relaxed) || !manager.wait_while_idle().await {
-        ticks.tick().await;
+    async fn next_turn(&self, ticks: &mut Interval) {
+        // The flush for `flush.ms` must not wait for the next scan of an idle broker.
+        if self.has_flush_limits.load(Ordering::Relaxed) || !self.wait_while_idle().await {
+            ticks.tick().await;
+        }
+        // Before the first image a log may have other settings than its topic's: retention must not act on them.
+        while !self.has_settings.load(Ordering::Acquire) {
+            ticks.tick().await;
+        }
     }
-    // Before the first image a log may have other settings than its topic's: retention must not act on them.
-    while !manager.has_settings.load(Ordering::Acquire) {
-        ticks.tick().await;
+
+    /// Waits after a scan of all replicas, if there are many.
+    pub(crate) async fn pause_after_scan(&self, pause: &mut ScanPause) {
+        let replicas = self.hosted.read().len();
+        pause.wait(replicas, &self.metrics().replica_faults).await;
     }
 }

@@ -12,6 +12,7 @@
 //! data. So no partition starves, and the memory for waiting responses is limited.
 
 mod lags;
+mod logs;
 mod reader;
 mod session;
 
@@ -36,7 +37,6 @@ use tonic::{Request, Response, Status, Streaming};
 use crate::partition::PartitionHandle;
 use crate::replica_manager::ReplicaManager;
 use crate::replication::fetcher::throttle::{self, Throttle};
-use crate::storage::cleaner::cleaned_offsets;
 use crate::storage::disks::Disk;
 
 pub use lags::measure_lags;
@@ -235,7 +235,7 @@ impl Replication for ReplicaService {
         let (peer, request) = LinkPeer::split(request);
         self.shared.identity.admit_node(peer, &request.cluster_id, request.from_broker)?;
         let Context { me, hosted, .. } = &*self.shared.context;
-        cleaned_offsets(*me, hosted.as_ref(), &request).map(Response::new)
+        logs::cleaned_offsets(*me, hosted.as_ref(), &request).map(Response::new)
     }
 
     async fn list_leader_epochs(
@@ -269,9 +269,7 @@ impl Replication for ReplicaService {
     ) -> Result<Response<pb::ReadRangeResponse>, Status> {
         let (peer, request) = LinkPeer::split(request);
         self.shared.identity.admit_node(peer, &request.cluster_id, request.from_broker)?;
-        crate::storage::repair::read_range(self.shared.context.hosted.as_ref(), &request)
-            .await
-            .map(Response::new)
+        logs::read_range(self.shared.context.hosted.as_ref(), &request).await.map(Response::new)
     }
 
     async fn check_logs(
@@ -281,7 +279,7 @@ impl Replication for ReplicaService {
         let (peer, request) = LinkPeer::split(request);
         self.shared.identity.admit_node(peer, &request.cluster_id, request.from_broker)?;
         let Context { me, hosted, .. } = &*self.shared.context;
-        crate::storage::repair::check_logs(*me, hosted.as_ref(), &request).map(Response::new)
+        logs::check_logs(*me, hosted.as_ref(), &request).map(Response::new)
     }
 
     async fn measure_disks(

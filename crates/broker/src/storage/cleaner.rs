@@ -6,7 +6,6 @@
 //! content of a log may cause it, so a restart would not help.
 
 mod config;
-mod replicas;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -23,12 +22,11 @@ use klamm_types::{BrokerId, Offset, Timestamp, TopicPartition};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
 pub use config::CleanerConfig;
-pub(crate) use replicas::{cleaned_offsets, follow_other_replicas};
 
 use crate::alarms::{Alarm, AlarmCode};
 use crate::clock::Clock;
 use crate::metrics::BrokerMetrics;
-use crate::replica_manager::rare_scan_pause;
+use crate::scan_pause::rare_scan_pause;
 use crate::supervision::ReportOnPanic;
 
 /// The start of the names of the cleaner's threads.
@@ -145,11 +143,11 @@ impl LogCleaner {
         self.shared.lock().held_back.clone()
     }
 
-    fn set_held_back(&self, held_back: BTreeMap<BrokerId, usize>) {
+    pub(super) fn set_held_back(&self, held_back: BTreeMap<BrokerId, usize>) {
         self.shared.lock().held_back = held_back;
     }
 
-    fn first_retained(&self, partition: &TopicPartition) -> Option<Offset> {
+    pub(super) fn first_retained(&self, partition: &TopicPartition) -> Option<Offset> {
         self.shared.lock().schedule.first_retained(partition)
     }
 
@@ -288,7 +286,7 @@ impl Shared {
 }
 
 /// The minimum time between two searches for a log to clean.
-const BACKOFF_MIN_MS: u64 = 100;
+pub(super) const BACKOFF_MIN_MS: u64 = 100;
 
 /// How often a throttled cleaning checks whether its log should still be compacted.
 const POLICY_CHECK: Duration = Duration::from_secs(1);

@@ -10,7 +10,6 @@
 mod calls;
 mod threads;
 mod timed_fs;
-mod watch;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -24,7 +23,6 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 pub(crate) use threads::{DiskThreads, wait_unless};
-pub(crate) use watch::DiskWatch;
 
 use crate::config::BrokerConfig;
 use calls::DiskCalls;
@@ -32,6 +30,16 @@ use timed_fs::TimedFs;
 
 /// The file that a probe writes, syncs and removes.
 const PROBE_FILE: &str = "disk-probe";
+/// After this many samples a write counts as stuck, if its disk is hung.
+const WRITE_SAMPLES_MAX: u64 = 4;
+
+/// What the monitor of a disk needs in order to decide on it.
+#[derive(Default)]
+pub(super) struct Wanted {
+    pub(super) probe: bool,
+    /// The latencies of other brokers' disks.
+    pub(super) comparison: bool,
+}
 
 /// The disk below one log directory.
 #[derive(Debug)]
@@ -117,6 +125,44 @@ impl Disk {
         self.threads.as_ref()
     }
 
+    /// The time between two samples; `None` if demotion is turned off.
+    pub(super) fn sample_interval(&self) -> Option<Duration> {
+        Some(Duration::from_millis(self.monitor.as_ref()?.lock().interval_ms()))
+    }
+
+    /// Gives the monitor a sample of the calls to this disk.
+    pub(super) fn take_sample(&self) -> Wanted {
+        let Some(monitor) = &self.monitor else { return Wanted::default() };
+        let (sample, oldest_write) = self.calls.sample();
+        let mut monitor = monitor.lock();
+        monitor.on_sample(sample);
+        let hangs = monitor.health().is_hung() && oldest_write >= WRITE_SAMPLES_MAX;
+        self.hangs_in_writes.store(hangs, Ordering::Relaxed);
+        Wanted { probe: monitor.wants_probe(), comparison: monitor.wants_comparison() }
+    }
+
+    pub(super) fn on_peer_latencies(&self, micros: &[Option<u64>]) {
+        if let Some(monitor) = &self.monitor {
+            monitor.lock().on_peer_latencies(micros);
+        }
+    }
+
+    /// Makes [`health`](Self::health) show the monitor's verdict. Returns that, and the length of the
+    /// probation in milliseconds.
+    pub(super) fn publish_health(&self) -> (DiskHealth, u64) {
+        let verdict = self.monitor.as_ref().map(|monitor| {
+            let monitor = monitor.lock();
+            (monitor.health(), monitor.probation_ms())
+        });
+        let (health, probation_ms) = verdict.unwrap_or_default();
+        self.is_troubled.store(health != DiskHealth::default(), Ordering::Relaxed);
+        (health, probation_ms)
+    }
+
+    pub(super) fn count_demotion(&self) {
+        self.demotions.fetch_add(1, Ordering::Relaxed);
+    }
+
     /// How long a sync takes, for the comparison with another broker's disk. Includes a probe, since an idle disk has
     /// no recent syncs. Does not return while the disk hangs.
     pub(crate) async fn latency_micros(self: Arc<Self>) -> u64 {
@@ -125,7 +171,7 @@ impl Disk {
     }
 
     /// Writes and syncs a small file, and returns how long that took. Concurrent callers share one probe.
-    async fn probe(self: Arc<Self>) -> Duration {
+    pub(super) async fn probe(self: Arc<Self>) -> Duration {
         let asked = Instant::now();
         let mut last = Arc::clone(&self.last_probe).lock_owned().await;
         if let Some((_, took)) = last.filter(|(ended, _)| *ended > asked) {

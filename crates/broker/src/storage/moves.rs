@@ -11,11 +11,12 @@ use klamm_types::TopicPartition;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
-pub(crate) use copying::run;
-
+use crate::clock::Clock;
+use crate::metrics::BrokerMetrics;
 use crate::partition::PartitionHandle;
-use crate::replica_manager::{PartitionUnavailable, ReplicaManager};
+use crate::partition_unavailable::PartitionUnavailable;
 use crate::storage::disks::{Disk, wait_unless};
+use crate::storage::log_dirs::LogDirs;
 
 /// The most replicas that do not exist yet and whose directory is remembered.
 const PREFERRED_MAX: usize = 100_000;
@@ -41,22 +42,36 @@ pub enum MoveRefused {
 pub struct FutureReplica {
     pub log_dir: PathBuf,
     pub size_bytes: u64,
-    /// How many offsets of the replica it lacks.
+    /// The number of offsets that the copy lacks.
     pub offset_lag: u64,
 }
 
 /// The moves of a broker at one moment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct MoveGauges {
-    /// Includes those that wait for their turn.
+    /// The number of moves, including those that wait for their turn.
     pub moves: usize,
     /// The bytes of segments that the copies lack.
     pub remaining_bytes: u64,
 }
 
+/// What the moves need to know of the broker's replicas.
+pub(crate) trait MoveHost: Send + Sync {
+    fn replica(&self, name: &TopicPartition) -> Result<PartitionHandle, PartitionUnavailable>;
+
+    /// Whether `replica` still is this broker's replica of its partition.
+    fn hosts(&self, replica: &PartitionHandle) -> bool;
+
+    /// The limit for all moves together; `None` if there is no limit.
+    fn move_bytes_per_second(&self) -> Option<u64>;
+}
+
 /// The moves of a broker.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct DirMoves {
+    dirs: Arc<LogDirs>,
+    clock: Clock,
+    metrics: Arc<BrokerMetrics>,
     moves: Mutex<BTreeMap<TopicPartition, Arc<Move>>>,
     preferred: Mutex<BTreeMap<TopicPartition, PathBuf>>,
     added: watch::Sender<()>,
@@ -77,20 +92,35 @@ impl Move {
         self.source.health().is_hung() || self.target.health().is_hung()
     }
 
-    /// `None` if a step is stuck on a disk.
+    /// Locks the files of the move. Returns `None` if a step is stuck on a disk.
     fn lock(&self) -> Option<MutexGuard<'_, Option<LogMove>>> {
         self.files.try_lock().or_else(|| wait_unless(|| self.is_hung(), |time| self.files.try_lock_for(time)))
     }
 }
 
 impl DirMoves {
-    /// Begins to move this broker's replica of `name` to the log directory `dir`. Cancels a move to another directory,
-    /// so the replica's current directory only cancels. Waits for the disk.
-    pub fn request(manager: &ReplicaManager, name: &TopicPartition, dir: &str) -> Result<(), MoveRefused> {
+    pub(crate) fn new(dirs: Arc<LogDirs>, clock: Clock, metrics: Arc<BrokerMetrics>) -> Self {
+        Self {
+            dirs,
+            clock,
+            metrics,
+            moves: Mutex::default(),
+            preferred: Mutex::default(),
+            added: watch::Sender::default(),
+        }
+    }
+
+    /// Begins to move the replica of `name` to `dir`, or remembers `dir` for a replica that does not exist yet.
+    pub(crate) fn request(
+        &self,
+        host: &dyn MoveHost,
+        name: &TopicPartition,
+        dir: &str,
+    ) -> Result<(), MoveRefused> {
         if !LogManager::can_name_copy(name) {
             return Err(MoveRefused::NameTooLong);
         }
-        let dirs = manager.log_dirs();
+        let dirs = &self.dirs;
         // The text is compared, as in Kafka: a path with a trailing slash is another one.
         let target = dirs.disks().iter().find(|disk| disk.path().as_os_str() == dir);
         let target = target.ok_or(MoveRefused::UnknownDirectory)?;
@@ -98,38 +128,29 @@ impl DirMoves {
         if has_failed || target.health().is_hung() {
             return Err(MoveRefused::Storage);
         }
-        let is_there = || {
-            manager
-                .partition_by_name(&name.topic, name.partition)
-                .is_ok_and(|replica| replica.log().log_dir().path() == target.path())
-        };
+        let is_there =
+            || host.replica(name).is_ok_and(|replica| replica.log().log_dir().path() == target.path());
         if dirs.is_dir_cordoned(target.path()) && !is_there() {
             return Err(MoveRefused::Cordoned);
         }
-        let this = &manager.moves;
-        // Before the lookup, since the replica may be created right after it.
-        this.prefer(name, target.path());
-        let found = manager.partition_by_name(&name.topic, name.partition);
+        // The directory is remembered before the lookup, since the replica may be created right after it.
+        self.prefer(name, target.path());
+        let found = host.replica(name);
         if matches!(found, Ok(_) | Err(PartitionUnavailable::Offline)) {
-            this.take_preferred(name);
+            self.take_preferred(name);
         }
         let partition = found?;
         partition.log().log_dir().check().map_err(|_| PartitionUnavailable::Offline)?;
-        this.move_to(manager, &partition, target)
+        self.move_to(&partition, target)
     }
 
-    fn move_to(
-        &self,
-        manager: &ReplicaManager,
-        partition: &PartitionHandle,
-        target: &Arc<Disk>,
-    ) -> Result<(), MoveRefused> {
+    fn move_to(&self, partition: &PartitionHandle, target: &Arc<Disk>) -> Result<(), MoveRefused> {
         let log = partition.log();
-        let begin = || manager.log_dirs().manager.begin_move(log, target.path());
+        let begin = || self.dirs.manager.begin_move(log, target.path());
         loop {
             let earlier = self.moves.lock().get(partition.partition()).cloned();
             let Some(earlier) = earlier else {
-                if log.log_dir().path() == target.path() || self.add(manager, partition, target, begin)? {
+                if log.log_dir().path() == target.path() || self.add(partition, target, begin)? {
                     return Ok(());
                 }
                 continue;
@@ -142,14 +163,13 @@ impl DirMoves {
             if files.is_some() {
                 tracing::info!(partition = %partition.partition(), to = %earlier.target.path().display(), "move cancelled");
             }
-            self.end(manager, &earlier, &mut files);
+            self.end(&earlier, &mut files);
         }
     }
 
     /// Adds the move that `begin` returns. Returns false, without calling that, if the partition has one.
     fn add(
         &self,
-        manager: &ReplicaManager,
         partition: &PartitionHandle,
         target: &Arc<Disk>,
         begin: impl FnOnce() -> Result<LogMove, klamm_log::MoveError>,
@@ -157,7 +177,7 @@ impl DirMoves {
         let name = partition.partition();
         let added = Arc::new(Move {
             partition: partition.clone(),
-            source: Arc::clone(manager.log_dirs().disk_of(partition.log()).ok_or(MoveRefused::Storage)?),
+            source: Arc::clone(self.dirs.disk_of(partition.log()).ok_or(MoveRefused::Storage)?),
             target: Arc::clone(target),
             files: Mutex::new(None),
             progress: Mutex::new(MoveProgress {
@@ -174,8 +194,8 @@ impl DirMoves {
             Ok(begun) => *files = Some(begun),
             Err(error) => {
                 tracing::error!(partition = %name, %to, %error, "cannot move the replica");
-                manager.metrics().failed_dir_moves.add(1);
-                self.end(manager, &added, &mut files);
+                self.metrics.failed_dir_moves.add(1);
+                self.end(&added, &mut files);
                 return Err(MoveRefused::Storage);
             }
         }
@@ -185,9 +205,9 @@ impl DirMoves {
     }
 
     /// Ends a move, whose locked `files` are passed, and deletes the copy unless the log uses it.
-    fn end(&self, manager: &ReplicaManager, ended: &Arc<Move>, files: &mut Option<LogMove>) {
+    fn end(&self, ended: &Arc<Move>, files: &mut Option<LogMove>) {
         if let Some(files) = files.take() {
-            end_files(manager, files);
+            self.end_files(files);
         }
         let name = ended.partition.partition();
         let mut moves = self.moves.lock();
@@ -197,28 +217,28 @@ impl DirMoves {
     }
 
     /// Continues the moves that were in progress when the broker stopped. The replicas must have been created.
-    pub(crate) fn resume(manager: &ReplicaManager) {
-        let dirs = manager.log_dirs();
+    pub(crate) fn resume(&self, host: &dyn MoveHost) {
+        let dirs = &self.dirs;
         for files in dirs.manager.take_interrupted_moves() {
             let name = files.log().partition();
-            let partition = manager.partition_by_name(&name.topic, name.partition).ok();
+            let partition = host.replica(name).ok();
             let partition = partition.filter(|partition| Arc::ptr_eq(partition.log(), files.log()));
             let target = dirs.disks().iter().find(|disk| disk.path() == files.target().path());
             let mut files = Some(files);
             if let Some((partition, target)) = partition.zip(target) {
                 let take = || files.take().ok_or(klamm_log::MoveError::NoSuchDirectory(target.path().into()));
                 // If it is not added, its copy is deleted below.
-                _ = manager.moves.add(manager, &partition, target, take);
+                _ = self.add(&partition, target, take);
             }
             if let Some(files) = files {
-                end_files(manager, files);
+                self.end_files(files);
             }
         }
     }
 
     /// The copy of `partition`, if that is moving.
-    pub fn future_of(manager: &ReplicaManager, partition: &PartitionHandle) -> Option<FutureReplica> {
-        let moving = manager.moves.moves.lock().get(partition.partition()).cloned()?;
+    pub fn future_of(&self, partition: &PartitionHandle) -> Option<FutureReplica> {
+        let moving = self.moves.lock().get(partition.partition()).cloned()?;
         let log = partition.log();
         let progress = *moving.progress.lock();
         (moving.partition.is_same(partition) && log.log_dir().path() != moving.target.path()).then(|| {
@@ -230,9 +250,9 @@ impl DirMoves {
         })
     }
 
-    /// Does not wait for a disk.
-    pub fn gauges(manager: &ReplicaManager) -> MoveGauges {
-        let moves: Vec<_> = manager.moves.moves.lock().values().cloned().collect();
+    /// Counts the moves without waiting for a disk.
+    pub fn gauges(&self) -> MoveGauges {
+        let moves: Vec<_> = self.moves.lock().values().cloned().collect();
         let remaining_bytes = moves.iter().map(|moving| {
             let copied_bytes = moving.progress.lock().size_bytes;
             moving.partition.log().size_bytes().saturating_sub(copied_bytes)
@@ -252,11 +272,11 @@ impl DirMoves {
     pub(crate) fn take_preferred(&self, name: &TopicPartition) -> Option<PathBuf> {
         self.preferred.lock().remove(name)
     }
-}
 
-fn end_files(manager: &ReplicaManager, files: LogMove) {
-    let partition = files.log().partition().clone();
-    if let Err(error) = manager.log_dirs().manager.end_move(files, manager.context.clock.wall()) {
-        tracing::error!(%partition, %error, "cannot clean up after a move");
+    fn end_files(&self, files: LogMove) {
+        let partition = files.log().partition().clone();
+        if let Err(error) = self.dirs.manager.end_move(files, self.clock.wall()) {
+            tracing::error!(%partition, %error, "cannot clean up after a move");
+        }
     }
 }

@@ -26,14 +26,13 @@ use crate::alarms::{Alarm, AlarmCode};
 use crate::clock::Clock;
 use crate::partition::PartitionHandle;
 use crate::peers::BrokerPeers;
-use crate::replica_manager::{ReplicaManager, ScanPause};
+use crate::replica_manager::ReplicaManager;
+use crate::scan_pause::ScanPause;
 use crate::supervision::essential;
 
 use peers::{PeerReplicas, ReplicaCalls};
-pub(crate) use peers::{check_logs, read_range};
-pub(crate) use requested::RequestedScrubs;
 use scrub::Scrubber;
-pub(crate) use settings::RepairSettings;
+use settings::RepairSettings;
 use store::Sources;
 use takeover::Takeovers;
 
@@ -161,7 +160,7 @@ impl Shared {
                     tracing::error!(%error, "the repair of a log panicked");
                 }
             }
-            self.stop.run_until_cancelled(pause.wait(&self.replicas)).await;
+            self.stop.run_until_cancelled(self.replicas.pause_after_scan(&mut pause)).await;
         }
     }
 

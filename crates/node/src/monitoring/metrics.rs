@@ -18,7 +18,7 @@ use klamm_broker::alarms::AlarmCode;
 use klamm_broker::broker::Broker;
 use klamm_broker::controller::lifecycle::BrokerPhase;
 use klamm_broker::partition::ReplicaLag;
-use klamm_broker::replica_manager::{LaggingReplica, ReplicaLags, catching_up};
+use klamm_broker::replica_manager::{LaggingReplica, ReplicaLags};
 use klamm_broker_coordinators::Coordinators;
 use klamm_controller::{ControllerMetrics, ControllerStatus, QuorumRole};
 use klamm_kafka_api::{ClientMetrics, SocketServer};
@@ -153,7 +153,7 @@ impl NodeView for Observed {
         let mut lines = Vec::new();
         // Only once: a node that falls behind later still serves its clients.
         if parts.is_serving && !parts.has_caught_up {
-            let behind = parts.broker.as_ref().map_or(0, |view| catching_up(view.broker.replicas()));
+            let behind = parts.broker.as_ref().map_or(0, |view| view.broker.replicas().catching_up());
             lines.extend((behind > 0).then(|| format!("broker: {behind} replicas are not in sync yet")));
             parts.has_caught_up = behind == 0;
         }

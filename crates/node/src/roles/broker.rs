@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use klamm_broker::broker::{Broker, BrokerOptions, StartingBroker};
 use klamm_broker::controller::lifecycle::BrokerPhase;
-use klamm_broker::controller::load_reporter::report_loads;
 use klamm_broker::{BrokerConfig, Isolation};
 use klamm_broker_coordinators::Coordinators;
 use klamm_kafka_api::{ApiKey, ClientMetrics, ListenerSecurity, SocketServer};
@@ -236,7 +235,7 @@ impl BrokerRole {
                 }
             });
         };
-        report_loads(&self.broker, produce_durations, on_voters).await;
+        self.broker.report_loads(produce_durations, on_voters).await;
         std::future::pending::<()>().await;
     }
 

@@ -12,7 +12,7 @@ use crate::controller::lifecycle::{BrokerLifecycle, ConfirmationTask};
 use crate::partition::SessionLease;
 use crate::peers::links::LinkMonitor;
 use crate::peers::silence::{Isolation, SilenceWatch};
-use crate::storage::disks::DiskWatch;
+use crate::storage::disk_watch::DiskWatch;
 use crate::supervision::essential;
 
 impl Links {
@@ -25,11 +25,12 @@ impl Links {
     ) {
         let brokers = self.peers(options);
         let clock = self.clock;
+        let replicas = Arc::clone(&self.replicas);
         let monitor = LinkMonitor {
             brokers: brokers.clone(),
             clock,
             lease: lease.clone(),
-            replicas: Arc::clone(&self.replicas),
+            partitions: Box::new(move || replicas.partitions()),
             silence_timeout_ms: options.silence_timeout_ms,
         };
         tasks.spawn_on(essential("the link monitor", async move { monitor.run().await }), &options.control);

@@ -1,6 +1,5 @@
 //! Both ends of the calls `ReadRange` and `CheckLogs`.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,76 +13,14 @@ use klamm_rpc::{Deadline, RpcError, TrafficClass};
 use klamm_types::{BrokerId, LeaderEpoch, Offset, PartitionId, TopicId};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
-use tonic::Status;
 
 use super::RepairSettings;
 use crate::partition::PartitionHandle;
 use crate::peers::BrokerPeers;
-use crate::replication::service::HostedPartitions;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// A broker responds to `CheckLogs` from memory.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
-
-fn topic_id(bytes: &[u8]) -> Result<TopicId, Status> {
-    bytes.try_into().map(TopicId).map_err(|_| Status::invalid_argument("a topic id has 16 bytes"))
-}
-
-/// Responds to another replica that repairs its log.
-pub(crate) async fn read_range(
-    hosted: &dyn HostedPartitions,
-    request: &pb::ReadRangeRequest,
-) -> Result<pb::ReadRangeResponse, Status> {
-    let topic = topic_id(&request.topic_id)?;
-    let partition = PartitionId(request.partition);
-    let offset = Offset(request.offset);
-    let log = hosted.hosted(topic, partition).map(|replica| Arc::clone(replica.log()));
-    let is_removed = log.is_none();
-    let log = log.or_else(|| hosted.removed(topic, partition));
-    let log = log.ok_or_else(|| Status::unavailable("this broker does not serve the partition"))?;
-    let read = move || {
-        // No repair task looks at the log of a removed replica, which would otherwise stay unavailable.
-        if is_removed && log.has_suspects() {
-            let _ = log.examine_suspects();
-        }
-        log.read_range(offset)
-    };
-    let read = tokio::task::spawn_blocking(read).await;
-    let outcome = match read.unwrap_or(RangeRead::Unavailable) {
-        RangeRead::Batches(batches) => Outcome::Batches(batches),
-        RangeRead::Lacks { until } => Outcome::LacksUntil(until.0),
-        RangeRead::Unavailable => return Err(Status::unavailable("the log cannot be read now")),
-    };
-    Ok(pb::ReadRangeResponse { outcome: Some(outcome) })
-}
-
-/// The response of the broker `me` to [`ReplicaCalls::check`].
-pub(crate) fn check_logs(
-    me: BrokerId,
-    hosted: &dyn HostedPartitions,
-    request: &pb::CheckLogsRequest,
-) -> Result<pb::CheckLogsResponse, Status> {
-    if request.to_broker != me.0 {
-        return Err(klamm_rpc::status::wrong_node(request.to_broker.unsigned_abs().into(), me));
-    }
-    let condition = |asked: &pb::CheckedPartition| {
-        let topic = topic_id(&asked.topic_id)?;
-        let partition = PartitionId(asked.partition);
-        let replica = hosted.hosted(topic, partition).filter(|replica| !replica.role().is_failed);
-        let is_unread = |epoch| !hosted.request_scrub(topic, partition, LeaderEpoch(epoch));
-        let condition = match replica.as_ref().map(PartitionHandle::log) {
-            // Before the look at the damage, which must include what the scrub has found.
-            Some(_) if asked.scrub_epoch.is_some_and(is_unread) => LogCondition::Damaged,
-            Some(log) if log.has_suspects() || !log.damage().is_empty() => LogCondition::Damaged,
-            Some(_) => LogCondition::Sound,
-            None if hosted.removed(topic, partition).is_some() => LogCondition::Removed,
-            None => LogCondition::Absent,
-        };
-        Ok(i32::from(condition))
-    };
-    let conditions = request.partitions.iter().map(condition).collect::<Result<_, Status>>()?;
-    Ok(pb::CheckLogsResponse { conditions })
-}
 
 /// A partition to check, and the leader epoch since which its log must have been scrubbed.
 pub(super) type Question = ((TopicId, PartitionId), Option<LeaderEpoch>);

@@ -9,7 +9,6 @@ use klamm_types::{BrokerId, PartitionId, TopicId};
 
 use super::peers::Question;
 use super::{Shared, TICK};
-use crate::replica_manager::delete_removed_log;
 
 pub(super) async fn delete_removed_logs(shared: Arc<Shared>) {
     let removed = &shared.replicas.removed;
@@ -21,7 +20,7 @@ pub(super) async fn delete_removed_logs(shared: Arc<Shared>) {
             let needed = needed(&shared, asked).await;
             logs.retain(|key, _| !needed.contains(key));
             for removed in logs.into_values() {
-                delete_removed_log(Arc::clone(&shared.replicas), removed.log).await;
+                shared.replicas.delete_removed_log(removed.log).await;
             }
         }
     };

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use klamm_broker::{DirMoves, MoveRefused, PartitionUnavailable, ReplicaManager};
+use klamm_broker::{MoveRefused, PartitionUnavailable, ReplicaManager};
 use klamm_protocol::messages::alter_replica_log_dirs_response::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
 };
@@ -73,7 +73,7 @@ pub(crate) fn respond(
 fn alter(replicas: &ReplicaManager, topic: &str, index: i32, dir: &str) -> ErrorCode {
     let Ok(topic) = TopicName::new(topic) else { return ErrorCode::UnknownTopicOrPartition };
     let partition = TopicPartition::new(topic, PartitionId(index));
-    match DirMoves::request(replicas, &partition, dir) {
+    match replicas.move_replica(&partition, dir) {
         Ok(()) => ErrorCode::None,
         Err(MoveRefused::NameTooLong) => ErrorCode::InvalidTopicException,
         Err(MoveRefused::Cordoned) => ErrorCode::InvalidReplicaAssignment,

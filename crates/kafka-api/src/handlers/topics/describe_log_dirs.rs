@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use klamm_broker::{DirMoves, LogDirStatus};
+use klamm_broker::LogDirStatus;
 use klamm_protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
@@ -72,7 +72,7 @@ fn describe(plane: &DataPlane, request: DescribeLogDirsRequest) -> DescribeLogDi
     for handle in handles {
         let (topic, partition) = (handle.partition().topic.as_str(), handle.partition().partition.0);
         // The copy first: after a switch in between, the replica's entry replaces it.
-        if let Some(future) = DirMoves::future_of(&plane.replicas, &handle) {
+        if let Some(future) = plane.replicas.dir_moves().future_of(&handle) {
             let entry = DescribeLogDirsPartition {
                 partition_index: partition,
                 partition_size: signed(future.size_bytes),

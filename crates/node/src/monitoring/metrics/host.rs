@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
 
-use klamm_broker::{Broker, DirMoves, Disk};
+use klamm_broker::{Broker, Disk};
 use prometheus_client::encoding::EncodeMetric as _;
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
@@ -95,7 +95,7 @@ pub(super) fn write_disks(broker: &Broker, samples: &mut Samples<'_, '_>) -> fmt
 }
 
 pub(super) fn write_moves(broker: &Broker, samples: &mut Samples<'_, '_>) -> fmt::Result {
-    let gauges = DirMoves::gauges(broker.replicas());
+    let gauges = broker.replicas().dir_moves().gauges();
     let help = "Replicas that move between log directories, or wait for their turn";
     samples.gauge("broker_log_dir_moves", help, as_gauge(gauges.moves))?;
     let help = "Bytes that moves between log directories have yet to copy";

@@ -2,15 +2,14 @@
 
 use std::time::Duration;
 
-use super::ReplicaManager;
 use crate::metrics::Counter;
 
-/// A broker with up to so many replicas does not pause.
+/// A broker with up to this many replicas does not pause.
 const REPLICAS_WITHOUT_PAUSE: usize = 10_000;
 /// The pause for each further replica.
 const PAUSE_PER_REPLICA: Duration = Duration::from_micros(200);
 const PAUSE_MAX: Duration = Duration::from_secs(18);
-/// The pause after a scan whose result nobody waits for is so many times as long.
+/// The pause after a scan whose result no client waits for is this many times as long.
 const RARE_FACTOR: u32 = 6;
 /// How often a pause looks for faults.
 const STEP: Duration = Duration::from_secs(1);
@@ -23,10 +22,9 @@ pub(crate) struct ScanPause {
 }
 
 impl ScanPause {
-    /// Called after each scan. Returns at once unless the broker has many replicas, and early if one of them has a fault.
-    pub(crate) async fn wait(&mut self, manager: &ReplicaManager) {
-        let pause = pause_for(manager.hosted.read().len());
-        self.wait_at_most(pause, &manager.metrics().replica_faults).await;
+    /// Waits after a scan of `replicas`. Returns at once unless they are many, and early if `faults` grows.
+    pub(crate) async fn wait(&mut self, replicas: usize, faults: &Counter) {
+        self.wait_at_most(pause_for(replicas), faults).await;
     }
 
     async fn wait_at_most(&mut self, mut rest: Duration, faults: &Counter) {

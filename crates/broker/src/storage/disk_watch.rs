@@ -3,33 +3,28 @@
 //! It waits for no disk and takes no lock of a partition, which could block the hand-over (cockroach#81100).
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use klamm_pb::replication::v1 as pb;
-use klamm_replica::{DiskHealth, DiskMonitor};
+use klamm_replica::DiskHealth;
 use klamm_rpc::stubs::replication::v1::replication_client::ReplicationClient;
 use klamm_rpc::{Deadline, RpcError, TrafficClass};
 use klamm_types::BrokerId;
-use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::MissedTickBehavior;
 use tracing::{info, warn};
 
-use super::Disk;
+use super::disks::Disk;
 use crate::ReplicaManager;
 use crate::controller::lifecycle::{BrokerLifecycle, BrokerPhase};
 use crate::peers::BrokerPeers;
-use crate::replica_manager::{is_applying, leave_in_sync_sets};
 
 /// How long another broker may take to probe its disks.
 const COMPARISON_TIMEOUT: Duration = Duration::from_secs(1);
-/// After this many samples a write counts as stuck, if its disk is hung.
-const WRITE_SAMPLES_MAX: u64 = 4;
-/// The same for the runtime of the clients, and for a change of the metadata.
+/// After this many samples the runtime of the clients, or a change of the metadata, counts as stuck.
 const STANDSTILL_SAMPLES_MAX: u64 = 8;
 
 pub(crate) struct DiskWatch {
@@ -56,13 +51,12 @@ impl DiskWatch {
     /// Runs until it is dropped, unless demotion is turned off.
     pub(crate) async fn run(self) {
         let disks = self.replicas.log_dirs().disks();
-        let watched = disks.iter().filter_map(|disk| Some(self.watch_disk(disk, disk.monitor.as_ref()?)));
-        let Some(monitor) = disks.first().and_then(|disk| disk.monitor.as_ref()) else { return };
-        tokio::join!(join_all(watched), self.fence_while_blocked(samples(monitor)));
+        let Some(interval) = disks.first().and_then(|disk| disk.sample_interval()) else { return };
+        let watched = disks.iter().map(|disk| self.watch_disk(disk, samples(interval)));
+        tokio::join!(join_all(watched), self.fence_while_blocked(samples(interval)));
     }
 
-    async fn watch_disk(&self, disk: &Arc<Disk>, monitor: &Mutex<DiskMonitor>) {
-        let mut samples = samples(monitor);
+    async fn watch_disk(&self, disk: &Arc<Disk>, mut samples: tokio::time::Interval) {
         let mut known = DiskHealth::default();
         // Neither delays the samples, and each runs once at a time.
         let mut probe = None;
@@ -70,26 +64,18 @@ impl DiskWatch {
         loop {
             tokio::select! {
                 _ = samples.tick() => {
-                    let (sample, oldest_write) = disk.calls.sample();
-                    let mut monitor = monitor.lock();
-                    monitor.on_sample(sample);
-                    let hangs = monitor.health().is_hung() && oldest_write >= WRITE_SAMPLES_MAX;
-                    disk.hangs_in_writes.store(hangs, Ordering::Relaxed);
-                    if monitor.wants_probe() {
+                    let wanted = disk.take_sample();
+                    if wanted.probe {
                         probe.get_or_insert_with(|| Box::pin(Arc::clone(disk).probe()));
                     }
-                    if monitor.wants_comparison() {
+                    if wanted.comparison {
                         comparison.get_or_insert_with(|| Box::pin(self.peer_latencies()));
                     }
                 }
                 _ = finish(&mut probe) => continue,
-                peers = finish(&mut comparison) => monitor.lock().on_peer_latencies(&peers),
+                peers = finish(&mut comparison) => disk.on_peer_latencies(&peers),
             }
-            let (health, probation_ms) = {
-                let monitor = monitor.lock();
-                (monitor.health(), monitor.probation_ms())
-            };
-            disk.is_troubled.store(health != DiskHealth::default(), Ordering::Relaxed);
+            let (health, probation_ms) = disk.publish_health();
             if health != known {
                 self.on_changed(disk, std::mem::replace(&mut known, health), health, probation_ms);
             }
@@ -98,7 +84,7 @@ impl DiskWatch {
                 self.replicas.idleness.note_work();
             }
             if health.is_demoted() {
-                leave_in_sync_sets(&self.replicas, disk);
+                self.replicas.leave_in_sync_sets(disk);
             }
         }
     }
@@ -113,7 +99,7 @@ impl DiskWatch {
         }
         match (was.demoted_for, is.demoted_for) {
             (None, Some(symptom)) => {
-                disk.demotions.fetch_add(1, Ordering::Relaxed);
+                disk.count_demotion();
                 warn!(
                     %dir, %symptom, probation_ms,
                     "disk demoted: other replicas take over; it returns by itself once it has worked for the probation"
@@ -158,13 +144,13 @@ impl DiskWatch {
             samples.tick().await;
             let hung = || disks.iter().filter(|disk| disk.health().is_hung());
             let stands_still = match hung().next() {
-                Some(_) => standstill.on_sample(&self.data, is_applying(&self.replicas)),
+                Some(_) => standstill.on_sample(&self.data, self.replicas.is_applying()),
                 None => {
                     standstill = Standstill::default();
                     false
                 }
             };
-            let blocks = |disk: &Disk| stands_still || (disk.threads.is_none() && disk.hangs_in_writes());
+            let blocks = |disk: &Disk| stands_still || (disk.threads().is_none() && disk.hangs_in_writes());
             let is_blocked = hung().any(|disk| disk.health().is_demoted() && blocks(disk));
             match (std::mem::replace(&mut was_blocked, is_blocked), is_blocked) {
                 (false, true) => {
@@ -195,8 +181,8 @@ impl Standstill {
     }
 }
 
-fn samples(monitor: &Mutex<DiskMonitor>) -> tokio::time::Interval {
-    let mut samples = tokio::time::interval(Duration::from_millis(monitor.lock().interval_ms()));
+fn samples(interval: Duration) -> tokio::time::Interval {
+    let mut samples = tokio::time::interval(interval);
     samples.set_missed_tick_behavior(MissedTickBehavior::Delay);
     samples
 }

@@ -1,9 +1,9 @@
-//! The age of what no backup of the metadata has, as a gauge and an alarm.
+//! How long changes of the metadata have been without a backup, as a gauge and as an alarm.
 
+use super::Broker;
 use crate::alarms::{Alarm, AlarmCode};
-use crate::broker::Broker;
 
-/// For how many intervals backups must fail before the alarm.
+/// The number of backup intervals for which backups must fail before they raise an alarm.
 const LATE_INTERVALS: i64 = 2;
 
 impl Broker {
@@ -14,7 +14,7 @@ impl Broker {
     }
 
     /// Without a failure there is no alarm: each broker makes the backup itself if the others do not.
-    pub(crate) fn backup_alarm(&self) -> Option<Alarm> {
+    pub(super) fn backup_alarm(&self) -> Option<Alarm> {
         let failure = self.backup_status()?.failure?;
         let interval_ms = self.replicas().tier()?.limits().backup_interval_ms;
         let age_ms = self.backup_age_ms();

@@ -18,20 +18,18 @@ use klamm_log::StableOffsets;
 use klamm_pb::replication::v1 as pb;
 use klamm_rpc::stubs::replication::v1::replication_client::ReplicationClient;
 use klamm_rpc::{Deadline, TrafficClass};
-use klamm_types::{BrokerId, LeaderEpoch, Offset, PartitionId, TopicId};
-use tonic::Status;
+use klamm_types::{BrokerId, LeaderEpoch, Offset};
 
 use crate::partition::PartitionHandle;
 use crate::peers::BrokerPeers;
 use crate::replica_manager::ReplicaManager;
-use crate::replica_manager::rare_scan_pause;
 use crate::replication::fetcher::wire::PartitionKey;
-use crate::replication::service::HostedPartitions;
+use crate::scan_pause::rare_scan_pause;
 
 /// How long another broker may take to respond.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// The limits of the time between two rounds, which is otherwise `log.cleaner.backoff.ms`.
-const PAUSE_MS: (u64, u64) = (super::BACKOFF_MIN_MS, 15_000);
+const PAUSE_MS: (u64, u64) = (super::cleaner::BACKOFF_MIN_MS, 15_000);
 
 /// What another replica has reported.
 #[derive(Clone, Copy, Debug)]
@@ -171,30 +169,4 @@ async fn ask(
         deadline.run(ReplicationClient::new(channel).cleaned_offsets(deadline.request(request))).await;
     let answer = answer.inspect_err(|error| tracing::debug!(%broker, %error, "cannot get cleaned offsets"));
     answer.ok()
-}
-
-/// The response of the broker `me` to [`ask`].
-pub(crate) fn cleaned_offsets(
-    me: BrokerId,
-    hosted: &dyn HostedPartitions,
-    request: &pb::CleanedOffsetsRequest,
-) -> Result<pb::CleanedOffsetsResponse, Status> {
-    if request.to_broker != me.0 {
-        return Err(klamm_rpc::status::wrong_node(request.to_broker.unsigned_abs().into(), me));
-    }
-    let mut response = pb::CleanedOffsetsResponse::default();
-    for asked in &request.partitions {
-        let topic = <[u8; 16]>::try_from(&asked.topic_id[..]);
-        let topic = topic.map_err(|_| Status::invalid_argument("a topic id has 16 bytes"))?;
-        let replica = hosted.hosted(TopicId(topic), PartitionId(asked.partition));
-        let log = replica.as_ref().map(PartitionHandle::log);
-        let stable = log.and_then(|log| log.stable_offsets()).unwrap_or_default();
-        response.offsets.push(log.map_or(0, |log| log.cleaned_offset().0));
-        response.stable.push(pb::StableOffsets {
-            log_start_offset: stable.log_start_offset.0,
-            last_stable_offset: stable.last_stable_offset.0,
-            high_watermark: stable.high_watermark.0,
-        });
-    }
-    Ok(response)
 }
