@@ -9,6 +9,7 @@ use klamm_tier::{Ownership, OwnershipError, StoreError, TierConfig};
 use klamm_types::{BrokerId, Offset, QuorumId, Timestamp};
 use tokio::sync::watch;
 
+use crate::blocking::run_blocking;
 use crate::clock::Clock;
 use crate::config::BrokerConfig;
 use crate::metadata::{ImageFile, MetadataCache};
@@ -127,9 +128,8 @@ impl BackupTask {
         let name = BackupName { owner, offset };
         let file = ImageFile { cluster_id: self.cluster_id.clone(), image: MetadataImage::clone(&image) };
         let key = self.tier.backup_key.clone();
-        let sealing = tokio::task::spawn_blocking(move || {
-            Backup { made_at, image: file.to_bytes().into() }.seal(name, key.as_ref())
-        });
+        let sealing =
+            run_blocking(move || Backup { made_at, image: file.to_bytes().into() }.seal(name, key.as_ref()));
         let bytes = sealing.await.map_err(|_| StoreError::Closed)??;
         tracing::debug!(%offset, bytes = bytes.len(), "backing up the metadata");
         backup::put(store, name, bytes, &listed).await?;

@@ -28,6 +28,7 @@
 
 pub mod alarms;
 pub mod backup;
+mod blocking;
 pub mod broker;
 pub mod clock;
 pub mod config;

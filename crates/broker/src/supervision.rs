@@ -8,15 +8,27 @@
 
 use std::sync::LazyLock;
 
+use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 
 /// The first essential part that has panicked.
 static PANICKED: LazyLock<watch::Sender<Option<String>>> = LazyLock::new(watch::Sender::default);
 
 /// Runs `work`. If it panics, the node stops with an error that names `part`.
-pub async fn essential<T>(part: &'static str, work: impl Future<Output = T>) -> T {
-    let _guard = ReportOnPanic(part);
-    work.await
+///
+/// The result is boxed, so that tokio's code for a task is compiled once and not for each kind of task.
+pub fn essential<'a, T: 'a>(
+    part: &'static str,
+    work: impl Future<Output = T> + Send + 'a,
+) -> BoxFuture<'a, T> {
+    report_panic_of(part, Box::pin(work))
+}
+
+fn report_panic_of<'a, T: 'a>(part: &'static str, work: BoxFuture<'a, T>) -> BoxFuture<'a, T> {
+    Box::pin(async move {
+        let _guard = ReportOnPanic(part);
+        work.await
+    })
 }
 
 /// Makes the node stop because `part` has panicked.

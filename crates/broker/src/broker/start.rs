@@ -4,6 +4,7 @@ mod watches;
 
 use std::sync::Arc;
 
+use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use klamm_log::fs::LogFs;
 use klamm_metadata::DirectoryId;
@@ -15,6 +16,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Broker, BrokerOptions, BrokerStartError};
 use crate::backup::BackupTask;
+use crate::blocking::run_blocking;
 use crate::clock::Clock;
 use crate::config::BrokerConfig;
 use crate::controller::client::{ControllerClient, ControllerClientConfig};
@@ -195,7 +197,7 @@ async fn open_dirs(
     config: BrokerConfig,
     clock: Clock,
 ) -> Result<Arc<LogDirs>, BrokerStartError> {
-    let opening = tokio::task::spawn_blocking(move || LogDirs::open(fs, &config, clock.wall()));
+    let opening = run_blocking(move || LogDirs::open(fs, &config, clock.wall()));
     match opening.await {
         Ok(opened) => Ok(Arc::new(opened?)),
         Err(failure) => match failure.try_into_panic() {
@@ -248,7 +250,7 @@ impl Links {
         let producer_ids = Arc::new(ProducerIds::new(Arc::new(blocks)));
         let ids = Arc::clone(&producer_ids);
         let lifecycle = lifecycle.clone();
-        tasks.spawn(async move { ids.prefetch(&lifecycle).await });
+        tasks.spawn(async move { ids.prefetch(&lifecycle).await }.boxed());
         producer_ids
     }
 

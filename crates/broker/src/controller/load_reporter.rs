@@ -13,6 +13,7 @@ use klamm_types::{DurationCounts, TopicId};
 use tokio::time::Instant;
 
 use super::client::ControllerClient;
+use crate::blocking::run_blocking;
 use crate::peers::BrokerPeers;
 use crate::replica_manager::ReplicaManager;
 use crate::replication::fetcher::MoveThrottle;
@@ -68,8 +69,7 @@ impl<'a> LoadReporter<'a> {
             let replicas = Arc::clone(self.replicas);
             let image = replicas.image();
             // A disk that hangs keeps this broker from reporting, and so keeps the planner from counting on it.
-            let Ok(mut report) = tokio::task::spawn_blocking(move || sizes(&replicas, is_complete)).await
-            else {
+            let Ok(mut report) = run_blocking(move || sizes(&replicas, is_complete)).await else {
                 return;
             };
             let now = totals();

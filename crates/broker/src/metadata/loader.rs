@@ -16,6 +16,7 @@ use tracing::{debug, error, info, warn};
 
 use super::feed::{Feed, FeedError, Step};
 use super::{ImageStore, MetadataCache, MetadataPublisher};
+use crate::blocking::run_blocking;
 use crate::controller::client::{ControllerClient, ControllerError};
 
 /// How long opening the stream may take.
@@ -250,7 +251,7 @@ impl Follower {
         let applied = image.provenance.last_offset;
         warn!(%applied, "the controllers have lost metadata that this broker has; sending it to them");
         self.needs_snapshot = true;
-        let parts = tokio::task::spawn_blocking(move || SnapshotWriter::new(&image).parts().collect()).await;
+        let parts = run_blocking(move || SnapshotWriter::new(&image).parts().collect()).await;
         let Ok(parts) = parts else { return Err(went_back) };
         match client.call(RestoreRequest { caller: None, parts }, RESTORE_TIMEOUT).await {
             Ok(()) => {}
@@ -344,7 +345,7 @@ async fn replay(mut feed: Feed, event: pb::FollowEvent) -> (Feed, Result<Option<
         let outcome = feed.on_event(event);
         return (feed, outcome);
     }
-    let replayed = tokio::task::spawn_blocking(move || {
+    let replayed = run_blocking(move || {
         let outcome = feed.on_event(event);
         (feed, outcome)
     });

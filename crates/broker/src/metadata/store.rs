@@ -18,6 +18,7 @@ use tokio::time::Instant;
 use tracing::warn;
 
 use super::ImageFile;
+use crate::blocking::run_blocking;
 use crate::storage::log_dirs::LogDirs;
 
 /// The shortest pause between two writes.
@@ -157,7 +158,7 @@ impl ImageStore {
     /// `None` if the runtime is shutting down.
     async fn in_background<T: Send + 'static>(self: &Arc<Self>, work: fn(&Self) -> T) -> Option<T> {
         let store = Arc::clone(self);
-        match tokio::task::spawn_blocking(move || work(&store)).await {
+        match run_blocking(move || work(&store)).await {
             Ok(result) => Some(result),
             Err(failure) => failure.try_into_panic().ok().map(|panic| std::panic::resume_unwind(panic)),
         }

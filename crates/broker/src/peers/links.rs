@@ -17,6 +17,7 @@ use tokio::time::{Instant, MissedTickBehavior};
 
 use crate::Clock;
 use crate::alarms::{Alarm, AlarmCode};
+use crate::blocking::run_blocking;
 use crate::partition::{PartitionHandle, SessionLease, set_unreachable};
 use crate::peers::BrokerPeers;
 
@@ -231,7 +232,7 @@ impl LinkMonitor {
                 let partitions = (self.partitions)();
                 // A partition may be locked by a write that waits for its disk.
                 let inform = move || partitions.iter().for_each(|it| set_unreachable(it, &unreachable));
-                if let Err(error) = tokio::task::spawn_blocking(inform).await {
+                if let Err(error) = run_blocking(inform).await {
                     tracing::error!(%error, "cannot pass dead links on to the replicas");
                 }
             }

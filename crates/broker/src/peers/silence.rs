@@ -9,6 +9,7 @@ mod detector;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use klamm_metadata::MetadataImage;
 use klamm_pb::controller::v1::{DeathEvidence, ReportDeathRequest};
@@ -110,7 +111,8 @@ impl SilenceWatch {
             Action::Report(peer) => {
                 tracing::warn!(broker = %peer.0, "broker does not respond to pings; reporting it to the controller");
                 let stop = CancellationToken::new();
-                tokio::spawn(stop.clone().run_until_cancelled_owned(report(self.controller.clone(), peer)));
+                let reporting = stop.clone().run_until_cancelled_owned(report(self.controller.clone(), peer));
+                tokio::spawn(reporting.map(drop).boxed());
                 calls.reports.insert(peer, stop.drop_guard());
             }
             Action::Paused { since } => {

@@ -14,6 +14,7 @@ use klamm_types::{BrokerEpoch, BrokerId, TopicName, TopicPartition};
 
 use super::removed::RemovedLog;
 use super::{Hosted, Key, ReplicaManager};
+use crate::blocking::run_blocking;
 use crate::partition::{PartitionHandle, Setup};
 use crate::storage::cordon;
 
@@ -354,7 +355,7 @@ impl ReplicaManager {
 
 /// Runs `work` on a blocking thread. A panic is propagated to the caller.
 async fn in_background(work: impl FnOnce() + Send + 'static) {
-    if let Err(failure) = tokio::task::spawn_blocking(work).await {
+    if let Err(failure) = run_blocking(work).await {
         match failure.try_into_panic() {
             Ok(panic) => std::panic::resume_unwind(panic),
             // The runtime is shutting down.

@@ -10,6 +10,7 @@ use tokio::task::coop::consume_budget;
 use tokio::time::{Interval, MissedTickBehavior};
 
 use super::ReplicaManager;
+use crate::blocking::run_blocking;
 use crate::scan_pause::ScanPause;
 use crate::storage::log_dirs::LogDirs;
 
@@ -92,7 +93,7 @@ impl ReplicaManager {
         let epoch = self.broker_epoch();
         let partitions = self.partitions();
         let cleaner = Arc::clone(&self.cleaner);
-        let closing = tokio::task::spawn_blocking(move || {
+        let closing = run_blocking(move || {
             cleaner.stop();
             // Close the replicas first: no record may be written after the clean-shutdown marker.
             partitions.iter().for_each(|partition| partition.close(None));
@@ -132,7 +133,7 @@ impl ReplicaManager {
             self.next_turn(&mut ticks).await;
             let dirs = Arc::clone(&self.dirs);
             let work = work.clone();
-            match tokio::task::spawn_blocking(move || work(&dirs)).await {
+            match run_blocking(move || work(&dirs)).await {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => tracing::error!(%error, "log maintenance failed"),
                 Err(error) => tracing::error!(%error, "log maintenance panicked"),

@@ -20,6 +20,7 @@ use klamm_rpc::stubs::replication::v1::replication_client::ReplicationClient;
 use klamm_rpc::{Deadline, TrafficClass};
 use klamm_types::{BrokerId, LeaderEpoch, Offset};
 
+use crate::blocking::run_blocking;
 use crate::partition::PartitionHandle;
 use crate::peers::BrokerPeers;
 use crate::replica_manager::ReplicaManager;
@@ -124,7 +125,7 @@ async fn check_markers(replicas: &ReplicaManager, reports: &Reports) {
             continue;
         }
         let broker = *broker;
-        let check = tokio::task::spawn_blocking(move || {
+        let check = run_blocking(move || {
             if let Some(offset) = replica.log().check_markers(stable) {
                 tracing::warn!(
                     partition = %replica.partition(), %offset, %broker,

@@ -24,6 +24,7 @@ use tokio::time::Instant;
 
 pub(crate) use threads::{DiskThreads, wait_unless};
 
+use crate::blocking::run_blocking;
 use crate::config::BrokerConfig;
 use calls::DiskCalls;
 use timed_fs::TimedFs;
@@ -177,7 +178,7 @@ impl Disk {
         if let Some((_, took)) = last.filter(|(ended, _)| *ended > asked) {
             return took;
         }
-        let probing = tokio::task::spawn_blocking(move || {
+        let probing = run_blocking(move || {
             let begun = Instant::now();
             // The logs report a disk that is full or fails. Such a probe has no sync, so it does not end a probation.
             let _ = self.write_probe();

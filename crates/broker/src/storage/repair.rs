@@ -23,6 +23,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::alarms::{Alarm, AlarmCode};
+use crate::blocking::run_blocking;
 use crate::clock::Clock;
 use crate::partition::PartitionHandle;
 use crate::peers::BrokerPeers;
@@ -156,7 +157,7 @@ impl Shared {
             });
             for partition in self.partitions_in(&dir).into_iter().filter(|partition| self.is_due(partition)) {
                 let shared = Arc::clone(&self);
-                if let Err(error) = tokio::task::spawn_blocking(move || shared.repair(&partition)).await {
+                if let Err(error) = run_blocking(move || shared.repair(&partition)).await {
                     tracing::error!(%error, "the repair of a log panicked");
                 }
             }

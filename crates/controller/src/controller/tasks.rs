@@ -1,5 +1,6 @@
 //! Runs the tasks of a controller and reports if one of them fails.
 
+use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
@@ -19,6 +20,11 @@ impl ControllerTasks {
         part: &'static str,
         work: impl Future<Output = ()> + Send + 'static,
     ) -> JoinHandle<()> {
+        self.spawn_boxed(part, Box::pin(work))
+    }
+
+    /// The box lets all tasks share one copy of tokio's code for a task.
+    fn spawn_boxed(&self, part: &'static str, work: BoxFuture<'static, ()>) -> JoinHandle<()> {
         let guard = FailsIfItPanics { part, status: self.status.clone() };
         tokio::spawn(async move {
             let _guard = guard;

@@ -13,6 +13,7 @@ use klamm_types::{BrokerId, LeaderEpoch, Offset, PartitionId, TopicId};
 use tonic::Status;
 
 use super::HostedPartitions;
+use crate::blocking::run_blocking;
 use crate::partition::PartitionHandle;
 
 fn topic_id(bytes: &[u8]) -> Result<TopicId, Status> {
@@ -38,7 +39,7 @@ pub(super) async fn read_range(
         }
         log.read_range(offset)
     };
-    let read = tokio::task::spawn_blocking(read).await;
+    let read = run_blocking(read).await;
     let outcome = match read.unwrap_or(RangeRead::Unavailable) {
         RangeRead::Batches(batches) => Outcome::Batches(batches),
         RangeRead::Lacks { until } => Outcome::LacksUntil(until.0),

@@ -8,6 +8,7 @@ use klamm_log::{LogError, LogMove};
 use tokio::time::Instant;
 
 use super::{DirMoves, Move, MoveHost};
+use crate::blocking::run_blocking;
 use crate::partition::switch_log;
 use crate::replication::fetcher::throttle::Throttle;
 use crate::storage::disks::Disk;
@@ -75,8 +76,7 @@ impl DirMoves {
             let moves = Arc::clone(self);
             let host = Arc::clone(host);
             let moving = Arc::clone(moving);
-            let stepped =
-                tokio::task::spawn_blocking(move || moves.step(host.as_ref(), &moving, bytes_max)).await;
+            let stepped = run_blocking(move || moves.step(host.as_ref(), &moving, bytes_max)).await;
             let (bytes, next) = match stepped.map_err(tokio::task::JoinError::try_into_panic) {
                 Ok(stepped) => stepped,
                 // It is unknown which directory has the log.

@@ -10,6 +10,7 @@ use klamm_types::{Offset, Timestamp};
 
 use super::Shared;
 use super::scrub::Pace;
+use crate::blocking::run_blocking;
 
 /// Serves the requests for the logs in `dir`.
 pub(super) async fn scrub_on_request(shared: Arc<Shared>, dir: Arc<LogDir>) {
@@ -24,7 +25,7 @@ pub(super) async fn scrub_on_request(shared: Arc<Shared>, dir: Arc<LogDir>) {
             }
             let worker = Arc::clone(&shared);
             let log = Arc::clone(partition.log());
-            match tokio::task::spawn_blocking(move || scrub_whole(&worker, &log)).await {
+            match run_blocking(move || scrub_whole(&worker, &log)).await {
                 Ok(Err(CleaningError::Aborted)) if shared.stop.is_cancelled() => return,
                 // Otherwise the scrub is aborted only because an operator has turned it off.
                 Ok(Ok(()) | Err(CleaningError::Aborted)) => requests.complete(key, request),

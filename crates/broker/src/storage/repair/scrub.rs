@@ -7,6 +7,7 @@ use klamm_log::{Aborted, CleaningError, LogDir, ScrubPosition, Throttle};
 use klamm_types::{Offset, Timestamp};
 
 use super::{RepairSettings, Shared};
+use crate::blocking::run_blocking;
 use crate::partition::PartitionHandle;
 
 /// Segments that were written this recently are probably still read from the page cache, and are left in it.
@@ -29,7 +30,7 @@ impl Scrubber {
 
     pub(super) async fn run(self) {
         let dir = Arc::clone(&self.dir);
-        let mut last = tokio::task::spawn_blocking(move || ScrubPosition::load(&dir)).await.ok().flatten();
+        let mut last = run_blocking(move || ScrubPosition::load(&dir)).await.ok().flatten();
         while self.shared.tick().await && self.dir.check().is_ok() {
             let now = self.shared.clock.wall();
             let interval_ms = self.shared.settings().scrub_interval_ms;
@@ -46,7 +47,7 @@ impl Scrubber {
                 continue;
             }
             let scrubber = self.clone();
-            let round = tokio::task::spawn_blocking(move || scrubber.round(position, partitions)).await;
+            let round = run_blocking(move || scrubber.round(position, partitions)).await;
             last = Some(round.unwrap_or_else(|error| {
                 tracing::error!(%error, "the scrub panicked");
                 ScrubPosition { started: now, next: None }

@@ -7,17 +7,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use klamm_log::{Agreement, CutState, CutStateError, Log, LogError, ReadError, TakeoverError, Tiered};
 use klamm_tier::segment::{PartitionKey, Selection};
 use klamm_tier::{Remote, RemoteError, RemoteRead, with_retries};
 use klamm_types::{PartitionId, TierPointer, Timestamp, TopicId};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
-use tokio::task::{JoinError, JoinSet, spawn_blocking};
+use tokio::task::{JoinError, JoinSet};
 use tokio::time::Instant;
 
 use super::{RETRY_PAUSE_MAX, Shared, TICK, key};
 use crate::alarms::{Alarm, AlarmCode};
+use crate::blocking::run_blocking;
 use crate::partition::{PartitionHandle, Progress, Takeover};
 
 /// How many partitions read from the store at once.
@@ -119,10 +121,11 @@ pub(super) async fn run(shared: Arc<Shared>) {
         for partition in partitions.into_iter().filter(|partition| shared.takeovers.try_begin(partition)) {
             let shared = Arc::clone(&shared);
             let permits = Arc::clone(&permits);
-            tasks.spawn(async move {
+            let task = async move {
                 let _permit = permits.acquire().await;
                 shared.stop.run_until_cancelled(attempt(&shared, &partition)).await;
-            });
+            };
+            tasks.spawn(task.boxed());
         }
     }
     while tasks.join_next().await.is_some() {}
@@ -146,7 +149,7 @@ async fn restore_epochs(partition: &PartitionHandle, remote: Option<Remote>) -> 
     let trailer = remote.ok_or(Error::NoStore)?.trailer(remote_key(partition), newest).await?;
     let state = CutState::from_bytes(&trailer.state)?;
     let log = Arc::clone(partition.log());
-    Ok(spawn_blocking(move || Tiered(&log).restore_remote_epochs(state.epochs())).await??)
+    Ok(run_blocking(move || Tiered(&log).restore_remote_epochs(state.epochs())).await??)
 }
 
 struct Attempt<'a> {
@@ -160,7 +163,7 @@ impl Attempt<'_> {
         let Takeover { epoch, tiered } = self.takeover;
         let log = Arc::clone(self.partition.log());
         let own_end = log.log_end_offset();
-        let agreement = spawn_blocking(move || log.confirmed_agreement(&tiered)).await??;
+        let agreement = run_blocking(move || log.confirmed_agreement(&tiered)).await??;
         // Before the log is touched: it may be the only other copy.
         let stored = match tiered.newest {
             Some(newest) => {
@@ -171,7 +174,7 @@ impl Attempt<'_> {
         };
         let is_copied = agreement != Agreement::Agrees && tiered.is_copy && stored.is_some();
         if is_copied {
-            self.download(tiered).await?;
+            self.download(tiered).boxed().await?;
         }
         self.change(move |log, now| {
             if agreement != Agreement::Agrees && !is_copied {
@@ -212,7 +215,7 @@ impl Attempt<'_> {
         }
         // Outside the partition's lock, for which the metadata of all partitions would wait.
         let log = Arc::clone(self.partition.log());
-        spawn_blocking(move || log.checkpoint()).await??;
+        run_blocking(move || log.checkpoint()).await??;
         Ok(())
     }
 
@@ -222,7 +225,7 @@ impl Attempt<'_> {
     ) -> Result<(), Error> {
         let partition = self.partition.clone();
         let takeover = self.takeover;
-        match spawn_blocking(move || takeover.change_log(&partition, change)).await?? {
+        match run_blocking(move || takeover.change_log(&partition, change)).await?? {
             true => Ok(()),
             false => Err(Error::Changed),
         }
