@@ -1,14 +1,11 @@
 //! A controller: starts and stops its tasks and services.
 
-pub(crate) mod options;
-pub(crate) mod status;
-pub(crate) mod tasks;
+mod tasks;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use klamm_log::LogDir;
 use klamm_metadata::MetadataImage;
 use klamm_rpc::{Deadline, LogLimiter, NodeIdentity};
 use openraft::{Config, Instant as _, SnapshotPolicy};
@@ -19,19 +16,20 @@ use tonic::service::Routes;
 
 use crate::active::{ActiveController, ActiveSettings, ControllerHandle};
 use crate::clock::Clock;
-use crate::controller::options::{ControllerOptions, RaftTiming};
-use crate::controller::status::{ControllerStatus, QuorumRole};
 use crate::controller::tasks::ControllerTasks;
-use crate::detection::{DeadLeader, LastContact, LeaderWatch};
+use crate::detection::LeaderWatch;
 use crate::discovery::discover_voters;
 use crate::error::StartError;
+use crate::last_contact::LastContact;
 use crate::metrics::{ControllerMetrics, ElectionCounter};
+use crate::options::{ControllerOptions, RaftTiming, raft_id};
 use crate::raft::transport::{CallTimeouts, RaftTransport};
 use crate::raft::{
-    ControllerNode, LogReader, LogStore, LogStoreOptions, LostRecord, MetadataStateMachine, Raft,
-    SnapshotStore, WatchReceiver as _, wait_until,
+    ControllerNode, DeadLeader, LogReader, LogStore, LostRecord, MetadataStateMachine, Raft, SnapshotStore,
+    WatchReceiver as _, wait_until,
 };
 use crate::service::{self, ServiceDependencies};
+use crate::status::{ControllerStatus, QuorumRole};
 use crate::voter_recovery::damaged_store::open_or_set_aside;
 use crate::voter_recovery::{self, VoterRecovery, VoterRecoveryOutcome, VoterRecoveryState};
 
@@ -66,7 +64,8 @@ impl Controller {
     pub async fn start(mut options: ControllerOptions) -> Result<Self, StartError> {
         options.validate()?;
         let identity = identity(&options);
-        let (dead_leader, responses) = (Arc::new(DeadLeader::default()), Arc::new(LastContact::default()));
+        let dead_leader = Arc::new(DeadLeader::default());
+        let responses = Arc::new(LastContact::default());
         let transport = transport(&options, &identity, &dead_leader);
         let (store, snapshots) = open_or_set_aside(&mut options, &transport).await?;
         let reader = store.reader();
@@ -195,22 +194,6 @@ impl Drop for Controller {
     }
 }
 
-pub(crate) fn open_store(
-    log_dir: Arc<LogDir>,
-    segment_bytes: u32,
-) -> Result<(LogStore, Arc<SnapshotStore>), StartError> {
-    let (store, report) = LogStore::open(LogStoreOptions { segment_bytes, log_dir: Arc::clone(&log_dir) })?;
-    tracing::info!(?report, "metadata log opened");
-    if report.cut_may_have_been_flushed {
-        tracing::warn!(
-            bytes = report.truncated_bytes,
-            "truncated a corrupt tail of the metadata log; this controller votes again once it has compared its log with the other voters"
-        );
-    }
-    let snapshots = SnapshotStore::open(log_dir, store.directory())?;
-    Ok((store, Arc::new(snapshots)))
-}
-
 async fn start_raft(
     options: &ControllerOptions,
     recovery_state: VoterRecoveryState,
@@ -235,11 +218,6 @@ fn state_machine(
 
 fn identity(options: &ControllerOptions) -> NodeIdentity {
     NodeIdentity::new(&options.cluster_id, options.node_id).of_quorum(options.quorum.clone())
-}
-
-/// A node id as Raft represents it. Options with negative ids are rejected earlier.
-pub(crate) fn raft_id(node_id: i32) -> u64 {
-    u64::from(node_id.unsigned_abs())
 }
 
 /// The state on this controller's own disk, and the channel on which the recovery publishes its result.
@@ -343,7 +321,9 @@ fn raft_config(
 /// Finds out whether this node has lost state that it had acknowledged, and creates the quorum if there is none.
 async fn recover_voter(mut recovery: VoterRecovery, status: watch::Sender<ControllerStatus>) {
     if recovery.founders.is_empty() {
-        recovery.founders = discover_voters(&recovery).await;
+        let VoterRecovery { raft, transport, bootstrap_servers, .. } = &recovery;
+        let on_awaited = |awaited| recovery.wait_for(awaited);
+        recovery.founders = discover_voters(raft, transport, bootstrap_servers, on_awaited).await;
     }
     let (raft, founders, this) = (recovery.raft.clone(), recovery.founders.clone(), recovery.this);
     match recovery.run().await {

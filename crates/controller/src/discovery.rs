@@ -5,7 +5,7 @@
 
 mod decision;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -16,12 +16,10 @@ use klamm_types::{Backoff, BrokerId};
 use tokio::time::Instant;
 
 use self::decision::{Identified, decide};
-use crate::controller::options::{ControllerOptions, Voter};
-use crate::controller::raft_id;
 use crate::error::VoterRecoveryError;
+use crate::options::{BootstrapServers, ControllerOptions, Voter, raft_id};
 use crate::raft::transport::RaftTransport;
 use crate::raft::{ControllerNode, Membership, Raft, wire};
-use crate::voter_recovery::VoterRecovery;
 
 /// How long a controller may take to respond.
 const CALL_TIMEOUT: Duration = Duration::from_secs(1);
@@ -29,21 +27,6 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 const PATIENCE: Duration = Duration::from_secs(5);
 /// How long a controller that has lost its log waits for the others, which may be starting too.
 const START_PATIENCE: Duration = Duration::from_secs(30);
-
-/// Addresses of controllers whose ids are unknown.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct BootstrapServers {
-    pub addresses: Vec<NodeAddress>,
-    /// Whether the controllers at these addresses create a quorum if there is none. Otherwise this one only joins.
-    pub may_found: bool,
-}
-
-impl BootstrapServers {
-    /// The addresses with which this controller would create a quorum, as `host:port`.
-    pub(crate) fn founders(&self) -> BTreeSet<String> {
-        self.addresses.iter().filter(|_| self.may_found).map(ToString::to_string).collect()
-    }
-}
 
 /// The voters in this node's own log; `None` if it has none.
 pub(crate) async fn known_membership(raft: &Raft) -> Result<Option<Membership>, VoterRecoveryError> {
@@ -56,18 +39,24 @@ fn voters_of(membership: &Membership) -> BTreeMap<u64, ControllerNode> {
 }
 
 /// The voters: from this node's log, or else from the bootstrap servers, however long that takes.
-pub(crate) async fn discover_voters(recovery: &VoterRecovery) -> BTreeMap<u64, ControllerNode> {
-    let servers = &recovery.bootstrap_servers;
+/// `on_awaited` gets the addresses that have not responded, after each round.
+pub(crate) async fn discover_voters(
+    raft: &Raft,
+    transport: &RaftTransport,
+    servers: &BootstrapServers,
+    on_awaited: impl Fn(Vec<String>),
+) -> BTreeMap<u64, ControllerNode> {
+    let this = raft_id(transport.identity.node_id().0);
     let mut pauses = Backoff::between_nodes();
     let mut last_logged = Instant::now();
     loop {
         // An error means that Raft has stopped, which stops the node.
-        if let Ok(Some(own)) = known_membership(&recovery.raft).await {
+        if let Ok(Some(own)) = known_membership(raft).await {
             return voters_of(&own);
         }
-        let asked = servers.addresses.iter().map(|address| identify(&recovery.transport, address));
+        let asked = servers.addresses.iter().map(|address| identify(transport, address));
         let responses = join_all(asked).await;
-        let obstacle = match decide(recovery.this, servers, &responses) {
+        let obstacle = match decide(this, servers, &responses) {
             Ok(voters) => {
                 tracing::info!(voters = ?voters.keys(), "found the voters through the bootstrap servers");
                 return voters;
@@ -77,7 +66,7 @@ pub(crate) async fn discover_voters(recovery: &VoterRecovery) -> BTreeMap<u64, C
         let failed = servers.addresses.iter().zip(&responses);
         let failed: Vec<_> =
             failed.filter_map(|(at, response)| Some((at, response.as_ref().err()?))).collect();
-        recovery.wait_for(failed.iter().map(|(at, _)| at.to_string()).collect());
+        on_awaited(failed.iter().map(|(at, _)| at.to_string()).collect());
         if last_logged.elapsed() >= PATIENCE {
             last_logged = Instant::now();
             let awaited: Vec<_> = failed.iter().map(|(at, error)| format!("{at}: {error}")).collect();

@@ -3,7 +3,7 @@
 use klamm_rpc::{ControllerLocation, status};
 use tonic::Status;
 
-use crate::controller::options::OptionsError;
+use crate::options::OptionsError;
 use crate::raft::{LogStoreError, SnapshotStoreError};
 
 /// Why a controller does not start.

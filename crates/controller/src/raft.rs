@@ -10,6 +10,7 @@
 //!       00..4711-0000000003.checkpoint    a snapshot of the image after index 4711, term 3
 //! ```
 
+mod dead_leader;
 mod entry;
 mod envelope;
 mod error;
@@ -24,6 +25,7 @@ mod types;
 mod vote;
 pub(crate) mod wire;
 
+pub(crate) use dead_leader::DeadLeader;
 pub use entry::{BLANK_CONTROL_TYPE, ENTRY_BYTES_MAX, MEMBERSHIP_CONTROL_TYPE};
 pub use error::{EntryError, EnvelopeError, LogStoreError};
 pub(crate) use io_thread::LostRecord;

@@ -36,11 +36,12 @@ use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 
 use crate::active::ControllerHandle;
-use crate::controller::status::ControllerStatus;
-use crate::detection::{DeadLeader, LastContact, is_acknowledged_within};
-use crate::discovery::BootstrapServers;
+use crate::detection::is_acknowledged_within;
+use crate::last_contact::LastContact;
+use crate::options::BootstrapServers;
 use crate::raft::transport::RaftTransport;
-use crate::raft::{LogReader, Raft, SnapshotStore};
+use crate::raft::{DeadLeader, LogReader, Raft, SnapshotStore};
+use crate::status::ControllerStatus;
 use crate::voter_recovery::VoterRecoveryWatch;
 
 /// The dependencies of the services.

@@ -14,13 +14,13 @@ use openraft::storage::RaftLogStorage as _;
 use openraft::type_config::alias::{SnapshotMetaOf, SnapshotOf, StoredMembershipOf};
 
 use crate::clock::SystemRandomness;
-use crate::controller::open_store;
-use crate::controller::options::Voter;
+use crate::options::Voter;
 use crate::raft::wire::new_vote;
 use crate::raft::{
     CommittedLeaderId, ControllerNode, EntryPayload, LogId, LogStoreOptions, Membership, TypeConfig,
     provenance_of,
 };
+use crate::store::open_store;
 
 /// How far the offsets of a recovered quorum start after those of its image: beyond every broker epoch since.
 const OFFSET_JUMP: i64 = 1_000_000_000;

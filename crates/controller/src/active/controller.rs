@@ -18,9 +18,9 @@ use super::sessions::SessionEvent;
 use super::settings::ActiveSettings;
 use crate::ControllerError;
 use crate::clock::{Clock, wall_clock};
-use crate::controller::status::ControllerStatus;
 use crate::detection::{Probe, is_acknowledged_within, probe_dying};
 use crate::raft::{LogId, Raft, ServerMetrics, WatchReceiver as _};
+use crate::status::ControllerStatus;
 
 /// How often expired sessions are checked; `klamm-control` requires at least every 200 ms.
 const TICK: Duration = Duration::from_millis(50);

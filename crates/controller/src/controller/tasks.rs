@@ -4,7 +4,7 @@ use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use crate::controller::status::ControllerStatus;
+use crate::status::ControllerStatus;
 
 /// Spawns the tasks of a controller. If one panics, the controller fails as a whole: otherwise it would remain a
 /// voter that does only part of its work.

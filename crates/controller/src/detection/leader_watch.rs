@@ -21,10 +21,13 @@ use openraft::raft::VoteRequest;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::{DeadLeader, LastContact, Probe, is_refused_twice, probe};
+use super::{Probe, is_refused_twice, probe};
+use crate::last_contact::LastContact;
 use crate::raft::transport::RaftTransport;
 use crate::raft::wire::new_vote;
-use crate::raft::{ControllerNode, Membership, Raft, ServerMetrics, WatchReceiver as _, wait_until};
+use crate::raft::{
+    ControllerNode, DeadLeader, Membership, Raft, ServerMetrics, WatchReceiver as _, wait_until,
+};
 use crate::voter_recovery::VoterRecoveryWatch;
 
 /// How long each follower waits for the previous one, in the order of ids.

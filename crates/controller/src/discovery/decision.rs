@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_rpc::NodeAddress;
 
-use super::BootstrapServers;
+use crate::options::BootstrapServers;
 use crate::raft::ControllerNode;
 
 /// The response of one controller.

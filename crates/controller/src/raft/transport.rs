@@ -25,9 +25,9 @@ use openraft::type_config::alias::SnapshotOf;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 
+use super::DeadLeader;
 use super::types::{ControllerNode, TypeConfig, Vote};
 use super::wire::{self, WireError};
-use crate::detection::DeadLeader;
 
 /// How many parts of a snapshot are encoded in advance of the network.
 const SNAPSHOT_PARTS_AHEAD: usize = 2;

@@ -22,8 +22,8 @@ use tonic::{Request, Response, Status};
 
 use super::restore::position_of;
 use super::{DeadLeader, LastContact, ServiceDependencies};
-use crate::controller::status::ControllerStatus;
 use crate::raft::{Entry, EntryPayload, LogReader, Raft, SnapshotStore, WatchReceiver as _};
+use crate::status::ControllerStatus;
 
 /// How many events may be queued for sending.
 const EVENTS_AHEAD: usize = 4;

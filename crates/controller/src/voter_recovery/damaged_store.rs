@@ -7,12 +7,12 @@ use std::sync::Arc;
 use klamm_log::{CleaningError, DamagedRange, LogDir, LogError, StorageError};
 use klamm_types::{Offset, Timestamp};
 
-use crate::controller::open_store;
-use crate::controller::options::ControllerOptions;
 use crate::discovery::ask_for_voters;
 use crate::error::StartError;
+use crate::options::ControllerOptions;
 use crate::raft::transport::RaftTransport;
 use crate::raft::{EnvelopeError, LogStore, LogStoreError, SnapshotStore, SnapshotStoreError, partition};
+use crate::store::open_store;
 
 type Opened = (LogStore, Arc<SnapshotStore>);
 

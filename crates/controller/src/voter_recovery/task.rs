@@ -14,12 +14,12 @@ use tokio::time::Instant;
 
 use super::VoterRecoveryState;
 use super::decision::{Decision, VoterMemory, decide, quorum_of_majority};
-use crate::controller::status::ControllerStatus;
-use crate::discovery::BootstrapServers;
 use crate::error::VoterRecoveryError;
+use crate::options::BootstrapServers;
 use crate::raft::transport::RaftTransport;
 use crate::raft::wire::{self, WireError};
 use crate::raft::{ControllerNode, LogId, LogReader, Lost, LostRecord, Raft, Vote, WatchReceiver as _};
+use crate::status::ControllerStatus;
 
 /// How long to wait for controllers that do not respond before logging it, and between repetitions.
 const PATIENCE: Duration = Duration::from_secs(5);

@@ -1,6 +1,6 @@
 //! The options of a controller.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +10,6 @@ use klamm_log::LogDir;
 use klamm_rpc::{ChannelPool, KnownQuorum, NodeAddress};
 use klamm_types::BrokerId;
 
-use crate::discovery::BootstrapServers;
 use crate::metrics::ElectionObserver;
 
 /// An initial voter: one element of `controller.quorum.voters`.
@@ -20,6 +19,26 @@ pub struct Voter {
     pub id: BrokerId,
     /// The address of its controller listener.
     pub address: NodeAddress,
+}
+
+/// Addresses of controllers whose ids are unknown.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct BootstrapServers {
+    pub addresses: Vec<NodeAddress>,
+    /// Whether the controllers at these addresses create a quorum if there is none. Otherwise this one only joins.
+    pub may_found: bool,
+}
+
+impl BootstrapServers {
+    /// The addresses with which this controller would create a quorum, as `host:port`.
+    pub(crate) fn founders(&self) -> BTreeSet<String> {
+        self.addresses.iter().filter(|_| self.may_found).map(ToString::to_string).collect()
+    }
+}
+
+/// A node id as Raft represents it. Options with negative ids are rejected earlier.
+pub(crate) fn raft_id(node_id: i32) -> u64 {
+    u64::from(node_id.unsigned_abs())
 }
 
 /// Raft's timeouts. A follower that hears nothing from the leader for the maximum timeout waits a random time between
