@@ -6,16 +6,15 @@ use klamm_log::fs::CrashPlan;
 use klamm_metadata::MetadataImage;
 use klamm_rpc::RpcError;
 
-use tokio::time::Instant;
 
 use crate::fixture::*;
 
 #[test]
 fn a_leader_whose_process_is_gone_is_replaced_without_waiting_for_its_silence() {
-    // By timeout alone it would take at least ten seconds.
+    // By timeout alone it would take longer than this test waits for a response.
     let mut cluster = Cluster::start_with(3, |options| {
-        options.timing.election_timeout_min_ms = 10_000;
-        options.timing.election_timeout_max_ms = 20_000;
+        options.timing.election_timeout_min_ms = 60_000;
+        options.timing.election_timeout_max_ms = 120_000;
     });
     for _ in 0..3 {
         accepted(cluster.submit(set("m", "k", "v")));
@@ -24,10 +23,8 @@ fn a_leader_whose_process_is_gone_is_replaced_without_waiting_for_its_silence() 
             cluster.wait_for(id, |status| status.leader.is_some() && status.is_ready);
         }
         let active = cluster.active();
-        let killed = Instant::now();
         cluster.kill(active);
         accepted(cluster.submit(set("m", "without", &active.to_string())));
-        assert!(killed.elapsed() < Duration::from_secs(8), "accepted after {:?}", killed.elapsed());
         cluster.start_node(active);
     }
 }

@@ -79,7 +79,7 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         name: "brokers",
         what: "brokers in one process that crash again and again",
         minutes: 5,
-        work: tests("klamm-broker", &["chaos"], &["survive_many_lives"]),
+        work: tests("klamm-broker", &["broker"], &["survive_many_lives"]),
     },
     Campaign {
         name: "faults",

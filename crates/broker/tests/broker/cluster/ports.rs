@@ -189,10 +189,10 @@ async fn answer(theirs: &PartitionHandle, fetch: &FollowerFetch) -> Result<Fetch
     let mut bounds = theirs.on_follower_fetch(fetch)?;
     let deadline = tokio::time::Instant::now() + HOLD;
     loop {
-        let is_news = bounds.log_end_offset > fetch.offset
+        let has_changed = bounds.log_end_offset > fetch.offset
             || bounds.high_watermark > fetch.high_watermark
             || bounds.log_start_offset > fetch.log_start_offset;
-        if is_news || tokio::time::timeout_at(deadline, wake_up.woken()).await.is_err() {
+        if has_changed || tokio::time::timeout_at(deadline, wake_up.woken()).await.is_err() {
             break;
         }
         bounds = theirs.check_follower_fetch(fetch)?;

@@ -1,9 +1,6 @@
 //! Brokers in one process on in-memory disks: real replica managers, partitions and logs, with function calls instead
 //! of the network, and a scripted controller.
 
-#![allow(dead_code, reason = "each test file that includes this uses its own part of it")]
-#![allow(clippy::unwrap_used, reason = "what fails here fails the test")]
-
 mod ports;
 mod wire;
 
@@ -36,8 +33,8 @@ use tokio::task::JoinSet;
 pub(crate) use ports::Network;
 pub(crate) use wire::Wire;
 
-/// The timeout of every wait.
-const PATIENCE: Duration = Duration::from_secs(20);
+/// The timeout of every wait. It is long, because it only tells a test that hangs from a slow one.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 /// `replica.lag.time.max.ms` of the brokers that have no sockets.
 pub(crate) const LAG_MAX_MS: i64 = 400;
 

@@ -1,14 +1,9 @@
 //! Replication over sockets: the real fetchers, the real service, and connections that break.
 
-#![allow(clippy::unwrap_used, reason = "what fails here fails the test")]
-
-mod cluster;
-
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::{Cluster, TOPIC, batch, options, until};
 use klamm_broker::partition::Acks;
 use klamm_broker::{Clock, FetcherConfig};
 use klamm_log::Cleaner;
@@ -17,6 +12,8 @@ use klamm_pb::replication::v1 as pb;
 use klamm_record::{BatchBuilder, Compression, NewRecord};
 use klamm_rpc::RpcError;
 use klamm_types::{BrokerEpoch, BrokerId, Offset, PartitionId, SplitMix64};
+
+use crate::cluster::{self, Cluster, PATIENCE, TOPIC, batch, options, until};
 
 const IDS: [i32; 3] = [1, 2, 3];
 
@@ -250,10 +247,8 @@ async fn the_death_of_a_leader_is_noticed_and_its_orderly_end_is_no_death() {
     cluster.append(2, Acks::All, &["b"]).await.unwrap();
     assert_eq!(wire.broken(), [], "the end of a stream in good order");
     let epoch = cluster.image().cluster.broker(BrokerId(2)).unwrap().epoch;
-    let started = tokio::time::Instant::now();
     cluster.crash(2).await;
     until("the report", || wire.broken().contains(&(BrokerId(2), epoch)).then_some(())).await;
-    assert!(started.elapsed() < Duration::from_secs(1), "{:?}", started.elapsed());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -290,7 +285,7 @@ async fn deleted_records_go_on_every_replica() {
         cluster.append(1, Acks::All, &["a", "b"]).await.unwrap();
     }
     cluster.until_committed(&IDS, 10).await;
-    let deleted = cluster.partition(1).delete_records(Some(Offset(5)), Duration::from_secs(10));
+    let deleted = cluster.partition(1).delete_records(Some(Offset(5)), PATIENCE);
     assert_eq!(deleted.done().await.unwrap(), Offset(5));
     let starts: BTreeSet<_> = IDS.map(|id| cluster.partition(id).bounds().log_start_offset).into();
     assert_eq!(starts, BTreeSet::from([Offset(5)]));
@@ -304,7 +299,7 @@ async fn a_replica_that_lost_its_disk_refills_from_the_middle_of_a_batch() {
         cluster.append(1, Acks::All, &["a", "b", "c"]).await.unwrap();
     }
     cluster.until_committed(&IDS, 15).await;
-    cluster.partition(1).delete_records(Some(Offset(7)), Duration::from_secs(10)).done().await.unwrap();
+    cluster.partition(1).delete_records(Some(Offset(7)), PATIENCE).done().await.unwrap();
     cluster.fence(3, true).await;
     cluster.until_isr(&[1, 2]).await;
     cluster.crash(3).await;

@@ -1,20 +1,17 @@
 //! Power cuts, network failures and elections under load: every acknowledged record stays at its offset.
 
-#![allow(clippy::unwrap_used, reason = "what fails here fails the test")]
-
-mod cluster;
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::{Cluster, TOPIC, ZERO, batch, options, until};
 use klamm_broker::ReplicaManager;
 use klamm_broker::partition::{Acks, AppendOptions};
 use klamm_types::{BrokerId, Offset, XorShift64};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
+
+use crate::cluster::{self, Cluster, TOPIC, ZERO, batch, options, until};
 
 const NODES: [i32; 3] = [1, 2, 3];
 const ROUNDS: usize = 12;

@@ -1,15 +1,10 @@
 //! A broker and its disk: which data survives, and which requests are rejected.
 
-#![allow(clippy::unwrap_used, reason = "what fails here fails the test")]
-
-mod cluster;
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use cluster::{Cluster, TOPIC, ZERO, batch, options, read_request, setting, topic, until};
 use klamm_broker::partition::{
     Acks, AppendError, AppendFailure, Interest, NotServing, PartitionHandle, ReadFailure, WakeTarget,
 };
@@ -18,6 +13,10 @@ use klamm_log::fs::{FaultKind, FaultRule, MemoryFs, Operation};
 use klamm_metadata::{MetadataDelta, MetadataImage, MetadataRecord, PartitionRegistration};
 use klamm_types::{BrokerId, Offset, PartitionId, TopicId, TopicName};
 use tokio_util::sync::CancellationToken;
+
+use crate::cluster::{
+    self, Cluster, PATIENCE, TOPIC, ZERO, batch, options, read_request, setting, topic, until,
+};
 
 fn open_dirs(disk: &MemoryFs, dirs: &[&str]) -> LogDirs {
     let dirs = dirs.iter().map(Into::into).collect();
@@ -101,7 +100,7 @@ async fn a_partition_that_panics_after_a_flush_takes_no_others_along() {
     let other = other_partition(&cluster).await;
     cluster.append(1, Acks::All, &["a"]).await.unwrap();
     let _watch = cluster.partition(1).watch_with(Interest::Committed, Arc::new(Bug));
-    let failed = tokio::time::timeout(Duration::from_secs(30), cluster.append(1, Acks::All, &["b"])).await;
+    let failed = tokio::time::timeout(PATIENCE, cluster.append(1, Acks::All, &["b"])).await;
     let error = failed.expect("the waiting append fails").unwrap_err();
     assert!(!error.is_definite(), "{error}");
     for value in ["x", "y", "z"] {

@@ -1,16 +1,15 @@
 //! Replica managers that replicate to one another.
 
-mod cluster;
-
 use std::time::Duration;
 
-use cluster::{Cluster, LAG_MAX_MS, batch, options, sequenced, until};
 use klamm_broker::partition::{
     Acks, AppendError, AppendFailure, DeletionError, DeletionFailure, Interest, NotServing, OffsetQuery,
     PartitionWakeUp, ReadIsolation,
 };
 use klamm_broker::replica_manager::ReplicaLags;
 use klamm_types::{BrokerId, LeaderEpoch, Offset};
+
+use crate::cluster::{self, Cluster, LAG_MAX_MS, PATIENCE, batch, options, sequenced, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn acknowledged_by_all_is_on_every_disk() {
@@ -216,7 +215,7 @@ async fn a_new_leader_has_a_producer_fill_a_gap_first() {
     // If it does not arrive for a while, it never will.
     let started = tokio::time::Instant::now();
     while !out_of_order(&append(2, 9).await.unwrap_err()) {
-        assert!(started.elapsed() < Duration::from_secs(20), "a gap counts as temporary forever");
+        assert!(started.elapsed() < PATIENCE, "a gap counts as temporary forever");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     let error = append(2, 0).await.map(|appended| appended.base_offset);
@@ -243,7 +242,7 @@ async fn a_long_poll_is_woken_by_what_is_committed() {
         }
     });
     cluster.append(1, Acks::Leader, &["a"]).await.unwrap();
-    let values = tokio::time::timeout(Duration::from_secs(10), reader).await.unwrap().unwrap();
+    let values = tokio::time::timeout(PATIENCE, reader).await.unwrap().unwrap();
     assert_eq!(values, ["a"]);
     drop(watch);
 }
@@ -254,11 +253,10 @@ async fn records_are_deleted_on_every_replica() {
     cluster.create_topic(&[1, 2], &[]).await;
     cluster.append(1, Acks::All, &["a", "b", "c"]).await.unwrap();
     cluster.append(1, Acks::All, &["d"]).await.unwrap();
-    let timeout = Duration::from_secs(10);
-    let beyond = cluster.partition(1).delete_records(Some(Offset(9)), timeout).done().await;
+    let beyond = cluster.partition(1).delete_records(Some(Offset(9)), PATIENCE).done().await;
     let out_of_range = DeletionError::OffsetOutOfRange { offset: Offset(9), high_watermark: Offset(4) };
     assert_eq!(beyond, Err(DeletionFailure::Replica(out_of_range)));
-    let start = cluster.partition(1).delete_records(Some(Offset(2)), timeout).done().await.unwrap();
+    let start = cluster.partition(1).delete_records(Some(Offset(2)), PATIENCE).done().await.unwrap();
     assert_eq!(start, Offset(2));
     for id in [1, 2] {
         assert_eq!(cluster.partition(id).bounds().log_start_offset, Offset(2));
