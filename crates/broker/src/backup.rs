@@ -1,4 +1,5 @@
-//! Backs up the metadata to the object store, so that `klamm restore` can rebuild the cluster from the store alone.
+//! Backs up the metadata to the object store, so that `klamm restore` can rebuild the cluster from the store
+//! alone.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,15 +16,16 @@ use crate::config::BrokerConfig;
 use crate::metadata::{ImageFile, MetadataCache};
 use crate::tier::claimant;
 
-/// How often a broker looks whether it has become active.
+/// How often a broker that is not active checks whether it has become active.
 const INACTIVE_PAUSE: Duration = Duration::from_millis(500);
 
-/// What a broker knows of its cluster's backups. It is as old as one `klamm.remote.backup.interval.ms`.
+/// What a broker knows of its cluster's backups. The status is updated once per
+/// `klamm.remote.backup.interval.ms`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct BackupStatus {
     /// The offset of the metadata in the newest backup.
     pub newest: Option<Offset>,
-    /// Since when, by the wall clock, there is a change of the metadata that no backup has.
+    /// The wall-clock time since which a change of the metadata has been without a backup.
     pub pending_since: Option<Timestamp>,
     /// Why the last round has failed.
     pub failure: Option<BackupFailure>,
@@ -43,7 +45,7 @@ pub enum BackupFailure {
 }
 
 impl BackupFailure {
-    /// Whether it lasts until an operator acts.
+    /// Whether the failure lasts until an operator acts.
     pub(crate) fn is_lasting(&self) -> bool {
         !matches!(self, Self::Ownership(OwnershipError::Store(_)) | Self::Encoding(_))
     }
@@ -55,6 +57,8 @@ impl From<StoreError> for BackupFailure {
     }
 }
 
+/// The task that makes the backups. Every broker runs it, and makes a backup if those with lower ids have
+/// not.
 pub(crate) struct BackupTask {
     tier: TierConfig,
     node: BrokerId,
@@ -66,7 +70,7 @@ pub(crate) struct BackupTask {
 }
 
 impl BackupTask {
-    /// `None` without an object store.
+    /// Returns `None` if the broker has no object store.
     pub(crate) fn new(config: &BrokerConfig, metadata: &Arc<MetadataCache>, clock: Clock) -> Option<Self> {
         Some(Self {
             tier: config.tier.clone()?,
@@ -83,7 +87,7 @@ impl BackupTask {
         self.status.subscribe()
     }
 
-    /// Never completes.
+    /// Checks once per interval whether a backup is due, and makes it. Never completes.
     pub(crate) async fn run(mut self) {
         let interval = Duration::from_millis(self.tier.limits.backup_interval_ms.unsigned_abs());
         let mut backoff = self.tier.limits.backoff();

@@ -6,8 +6,8 @@
 //!            fetchers, proposer  replica service (served by the node's listener)
 //! ```
 //! The broker follows the metadata before it is registered, and replicas start with the first image after the
-//! registration. It stops in reverse order and ends the session last, so that the controller does not consider it
-//! dead before its logs are closed.
+//! registration. It stops in reverse order and ends the session last, so that the controller does not
+//! consider it dead before its logs are closed.
 
 mod alarms;
 mod backup_age;
@@ -223,8 +223,8 @@ impl Broker {
         reporter.start()
     }
 
-    /// Whether the broker is fenced because a hung disk blocks the threads that serve clients. Their connections must
-    /// then be closed from another runtime.
+    /// Whether the broker is fenced because a hung disk blocks the threads that serve clients. Their
+    /// connections must then be closed from another runtime.
     pub fn is_blocked(&self) -> watch::Receiver<bool> {
         self.is_blocked.clone()
     }
@@ -287,9 +287,9 @@ impl Broker {
         }
     }
 
-    /// Hands over the leaderships, stops replication, closes the logs, writes the clean-shutdown marker, and ends the
-    /// session. The socket server and the coordinators must be stopped before. `deadline` limits the handover; the logs are closed in any
-    /// case.
+    /// Hands over the leaderships, stops replication, closes the logs, writes the clean-shutdown marker, and
+    /// ends the session. The socket server and the coordinators must be stopped before. `deadline` limits the
+    /// handover; the logs are closed in any case.
     ///
     /// # Errors
     /// The first [`ShutdownError`]; everything is stopped nevertheless.

@@ -18,8 +18,8 @@ impl Clock {
         Self { origin: since_boot() }
     }
 
-    /// Milliseconds since the clock was started. Never jumps or goes back. Used for deadlines, lags and leases;
-    /// meaningless on other nodes and after a restart.
+    /// Milliseconds since the clock was started. Never jumps or goes back. Used for deadlines, lags and
+    /// leases; meaningless on other nodes and after a restart.
     ///
     /// Includes time during which the machine was suspended, so that a lease expires then as well.
     pub fn now(&self) -> Timestamp {

@@ -14,10 +14,11 @@ pub struct BrokerConfig {
     pub cluster_id: String,
     /// `log.dirs`; at least one.
     pub log_dirs: Vec<PathBuf>,
-    /// The properties of the broker's own file and environment, as given. Those like `log.*` are the defaults of
-    /// topics. Dynamic settings for all brokers override them, and those for this broker override both.
+    /// The properties of the broker's own file and environment, as given. Those like `log.*` are the defaults
+    /// of topics. Dynamic settings for all brokers override them, and those for this broker override both.
     pub properties: BTreeMap<String, String>,
-    /// `replica.lag.time.max.ms`: how long a member of the in-sync set may go without catching up, in milliseconds.
+    /// `replica.lag.time.max.ms`: how long a member of the in-sync set may go without catching up, in
+    /// milliseconds.
     pub replica_lag_time_max_ms: i64,
     /// `klamm.disk.hang.timeout.ms`; `None` if disks are not to be demoted.
     pub disk_hang_timeout_ms: Option<u32>,

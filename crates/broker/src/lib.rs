@@ -1,7 +1,7 @@
 //! The broker: hosts replicas of partitions, follows the metadata, replicates.
 //!
-//! **For:** running the `replica` state machines on the logs of this node. **Not for:** decisions about replication,
-//! the coordinators, or the Kafka protocol.
+//! **For:** running the `replica` state machines on the logs of this node. **Not for:** decisions about
+//! replication, the coordinators, or the Kafka protocol.
 //!
 //! **Called by:** `broker-coordinators`, `kafka-api`, `node`. **Calls:** `replica`, `log`, `metadata`, `rpc`.
 //!
@@ -23,8 +23,8 @@
 //! | `partition`, `metadata`, `controller::client` | one replica; the cluster's metadata |
 //! | `storage::{log_dirs, disks, cleaner}`, `alarms`, `clock`, `metrics` | logs, disks and shared types |
 //!
-//! A [`PartitionHandle`] is one replica of one partition: its state machine, its log, and its pending requests.
-//! Callers run it inline under its lock. No call waits for a disk's sync or for another node.
+//! A [`PartitionHandle`] is one replica of one partition: its state machine, its log, and its pending
+//! requests. Callers run it inline under its lock. No call waits for a disk's sync or for another node.
 
 pub mod alarms;
 pub mod backup;

@@ -61,7 +61,8 @@ pub struct ReplicaManager {
     applying: Mutex<()>,
     /// An image has been applied: every log has its topic's settings, and retention may act on them.
     has_settings: AtomicBool,
-    /// A topic here has had `flush.ms` or `flush.messages`, for which the logs must be looked at every second.
+    /// A topic here has had `flush.ms` or `flush.messages`, for which the logs must be looked at every
+    /// second.
     has_flush_limits: AtomicBool,
     /// Notified when more replicas may have gone offline, or their reporting must change.
     offline_changed: Notify,
@@ -73,9 +74,9 @@ pub struct ReplicaManager {
 #[derive(Clone, Debug)]
 enum Hosted {
     Online(PartitionHandle),
-    /// Its log could not be opened or created, or its directory is out of service. This is retried whenever the
-    /// partition changes, until it has been reported to the controller: then it stays offline until the broker
-    /// registers again.
+    /// Its log could not be opened or created, or its directory is out of service. This is retried whenever
+    /// the partition changes, until it has been reported to the controller: then it stays offline until the
+    /// broker registers again.
     Offline {
         is_reported: bool,
     },

@@ -1,4 +1,5 @@
-//! Spaces the periodic scans of all replicas, so that their share of the CPU time does not grow with the replicas.
+//! Spaces the periodic scans of all replicas, so that their share of the CPU time does not grow with the
+//! replicas.
 
 use std::time::Duration;
 

@@ -1,4 +1,7 @@
-//! The log directories and their disks, and the background work on logs: compaction, moves and repair.
+//! The log directories and their disks, and the background work on logs.
+//!
+//! The replica manager builds on `log_dirs`, `disks`, `cordon`, `cleaner` and `moves`. The tasks in `repair`,
+//! `disk_watch` and `compaction_watch` build on the replica manager, and the broker starts them.
 
 pub mod cleaner;
 pub(crate) mod compaction_watch;

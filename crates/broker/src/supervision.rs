@@ -1,8 +1,8 @@
 //! Ends the process after a panic in a task that a node cannot do without.
 //!
-//! Tokio only drops a task that panics. The node would keep its session and its leaderships, and lack a part of its
-//! work. So each task that lasts as long as the node is wrapped in [`essential`] where it is spawned. A task of one
-//! request or connection is not: its peer sees the failure, and tries again.
+//! Tokio only drops a task that panics. The node would keep its session and its leaderships, and lack a part
+//! of its work. So each task that lasts as long as the node is wrapped in [`essential`] where it is spawned.
+//! A task of one request or connection is not: its peer sees the failure, and tries again.
 //!
 //! The state belongs to the process, like the panic hook, because it is the process that ends.
 

@@ -10,13 +10,14 @@
 //! `latest` is the newest metadata image. It includes entries that are appended but not committed.
 //!
 //! # Invariants
-//! - Requests are handled only after all entries up to the first one of this leader's term are applied: `latest`
-//!   starts as the committed image, whose last entry is of that term.
-//! - An entry is appended only in the term of `latest`, and `latest` advances only by entries that are in the log,
-//!   each at the offset that the decision assumed.
-//! - A response is sent only once the last entry of the image that it is based on, or a later one of this term, is
-//!   applied. Until then it may depend on entries that are never committed.
-//! - `latest` is dropped when the leadership is lost, or when no quorum has acknowledged it for an election timeout.
+//! - Requests are handled only after all entries up to the first one of this leader's term are applied:
+//!   `latest` starts as the committed image, whose last entry is of that term.
+//! - An entry is appended only in the term of `latest`, and `latest` advances only by entries that are in the
+//!   log, each at the offset that the decision assumed.
+//! - A response is sent only once the last entry of the image that it is based on, or a later one of this
+//!   term, is applied. Until then it may depend on entries that are never committed.
+//! - `latest` is dropped when the leadership is lost, or when no quorum has acknowledged it for an election
+//!   timeout.
 
 mod appender;
 mod controller;

@@ -42,8 +42,8 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long Raft may take to say why it has stopped.
 const REASON_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A running controller. Dropping it ends its tasks at once, like a crash; [`shutdown`](Self::shutdown) stops it in
-/// order.
+/// A running controller. Dropping it ends its tasks at once, like a crash; [`shutdown`](Self::shutdown) stops
+/// it in order.
 #[derive(Debug)]
 pub struct Controller {
     raft: Raft,
@@ -57,10 +57,12 @@ pub struct Controller {
 }
 
 impl Controller {
-    /// Opens the metadata log, recovers the committed state, and joins the quorum, or creates it if there is none.
+    /// Opens the metadata log, recovers the committed state, and joins the quorum, or creates it if there is
+    /// none.
     ///
     /// Returns before a leader is elected; see [`status`](Self::status). The caller must serve
-    /// [`routes`](Self::routes) soon, since the other voters need them. Must be called within a tokio runtime.
+    /// [`routes`](Self::routes) soon, since the other voters need them. Must be called within a tokio
+    /// runtime.
     pub async fn start(mut options: ControllerOptions) -> Result<Self, StartError> {
         options.validate()?;
         let identity = identity(&options);
@@ -146,8 +148,8 @@ impl Controller {
         self.metrics.clone()
     }
 
-    /// Transfers the leadership to another voter if this node leads, then stops. On return, everything committed here
-    /// is on disk. After `deadline` it no longer waits for others.
+    /// Transfers the leadership to another voter if this node leads, then stops. On return, everything
+    /// committed here is on disk. After `deadline` it no longer waits for others.
     pub async fn shutdown(mut self, deadline: Deadline) {
         self.hand_over(deadline).await;
         self.shutdown.cancel();
@@ -163,7 +165,8 @@ impl Controller {
             let metrics = metrics.borrow_watched();
             let membership = metrics.membership_config.membership();
             let others = membership.voter_ids().filter(|voter| *voter != metrics.id);
-            // Skip voters that are far behind or do not respond: with such a leader the quorum would have to wait.
+            // Skip voters that are far behind or do not respond: with such a leader the quorum would have to
+            // wait.
             let fitness = |voter: &u64| {
                 let matched = metrics.replication.as_ref().and_then(|r| r.get(voter).copied().flatten());
                 let heard = metrics.heartbeat.as_ref().and_then(|h| h.get(voter).copied().flatten());
@@ -306,8 +309,8 @@ fn raft_config(
         enable_elect: recovery_state.may_become_candidate(),
         enable_pre_vote: Some(true),
         enable_leader_restore: Some(false),
-        // A follower may return with less than it had acknowledged. Then everything missing is sent again. Relying on
-        // its old position would count records that no replica has.
+        // A follower may return with less than it had acknowledged. Then everything missing is sent again.
+        // Relying on its old position would count records that no replica has.
         allow_log_reversion: Some(true),
         snapshot_policy: SnapshotPolicy::LogsSinceLast(options.snapshot_entries),
         max_in_snapshot_log_to_keep: options.snapshot_entries / 2,
@@ -318,7 +321,8 @@ fn raft_config(
     config.validate().map_err(|error| StartError::Raft { reason: error.to_string() })
 }
 
-/// Finds out whether this node has lost state that it had acknowledged, and creates the quorum if there is none.
+/// Finds out whether this node has lost state that it had acknowledged, and creates the quorum if there is
+/// none.
 async fn recover_voter(mut recovery: VoterRecovery, status: watch::Sender<ControllerStatus>) {
     if recovery.founders.is_empty() {
         let VoterRecovery { raft, transport, bootstrap_servers, .. } = &recovery;
@@ -335,7 +339,8 @@ async fn recover_voter(mut recovery: VoterRecovery, status: watch::Sender<Contro
     }
 }
 
-/// Creates the quorum, with the same voters on every founder. A node that already knows of a quorum does nothing.
+/// Creates the quorum, with the same voters on every founder. A node that already knows of a quorum does
+/// nothing.
 async fn found(raft: Raft, founders: BTreeMap<u64, ControllerNode>, this: u64) {
     let rank = founders.keys().filter(|founder| **founder < this).count();
     // Usually the first founder has created the quorum by then and stands for election without a competitor.

@@ -1,7 +1,7 @@
 //! Detects a dead or unresponsive process before its session or the election timeout expires.
 //!
-//! The evidence of death is an ended stream plus a refused connection: the host is up, but the process does not
-//! listen. A leader is unresponsive if a call to it gets no response in time. Safety does not depend on
+//! The evidence of death is an ended stream plus a refused connection: the host is up, but the process does
+//! not listen. A leader is unresponsive if a call to it gets no response in time. Safety does not depend on
 //! either: a wrong detection costs one election.
 
 mod contact;

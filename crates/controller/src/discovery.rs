@@ -1,7 +1,7 @@
 //! Finds the voters for a controller that has only addresses (`controller.quorum.bootstrap.servers`).
 //!
-//! The result takes the place of `controller.quorum.voters`. Whether the node then creates a quorum, joins one or recovers
-//! lost state is decided by `voter_recovery`, as with that setting.
+//! The result takes the place of `controller.quorum.voters`. Whether the node then creates a quorum, joins
+//! one or recovers lost state is decided by `voter_recovery`, as with that setting.
 
 mod decision;
 
@@ -79,8 +79,8 @@ pub(crate) async fn discover_voters(
     }
 }
 
-/// The voters that the other bootstrap servers know, for a controller that does not serve yet. `None` if there are no
-/// others, or none of them reports a quorum in time.
+/// The voters that the other bootstrap servers know, for a controller that does not serve yet. `None` if
+/// there are no others, or none of them reports a quorum in time.
 pub(crate) async fn ask_for_voters(
     options: &ControllerOptions,
     transport: &RaftTransport,

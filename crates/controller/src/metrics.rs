@@ -10,8 +10,8 @@ use tokio::sync::watch;
 
 use crate::clock::wall_clock;
 
-/// Elections of partition leaders committed since this controller had caught up. Every controller counts them, except
-/// those that it received in a snapshot.
+/// Elections of partition leaders committed since this controller had caught up. Every controller counts
+/// them, except those that it received in a snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Elections {
     /// All elections, including planned ones (`LeaderElectionRateAndTimeMs`).
@@ -23,7 +23,8 @@ pub struct Elections {
     pub unclean: u64,
 }
 
-/// Learns of the unclean elections that [`Elections`] counts. Called while metadata is applied, so it must not block.
+/// Learns of the unclean elections that [`Elections`] counts. Called while metadata is applied, so it must
+/// not block.
 pub trait ElectionObserver: fmt::Debug + Send + Sync {
     fn on_unclean_election(&self, topic: &TopicName, partition: PartitionId, leader: BrokerId, at: Timestamp);
 }

@@ -25,7 +25,8 @@ pub struct Voter {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct BootstrapServers {
     pub addresses: Vec<NodeAddress>,
-    /// Whether the controllers at these addresses create a quorum if there is none. Otherwise this one only joins.
+    /// Whether the controllers at these addresses create a quorum if there is none. Otherwise this one only
+    /// joins.
     pub may_found: bool,
 }
 
@@ -41,9 +42,9 @@ pub(crate) fn raft_id(node_id: i32) -> u64 {
     u64::from(node_id.unsigned_abs())
 }
 
-/// Raft's timeouts. A follower that hears nothing from the leader for the maximum timeout waits a random time between
-/// minimum and maximum before it stands for election. So an election starts `min + max` to `2 max` after the last
-/// message; a dead leader that is detected by its closed connection is replaced at once.
+/// Raft's timeouts. A follower that hears nothing from the leader for the maximum timeout waits a random time
+/// between minimum and maximum before it stands for election. So an election starts `min + max` to `2 max`
+/// after the last message; a dead leader that is detected by its closed connection is replaced at once.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RaftTiming {
     /// How often an idle leader sends heartbeats, in milliseconds.
@@ -65,9 +66,9 @@ impl RaftTiming {
     /// The lowest effective value of `controller.quorum.election.timeout.ms`, in milliseconds.
     pub const ELECTION_TIMEOUT_LEAST_MS: u32 = 100;
 
-    /// The timing for `controller.quorum.election.timeout.ms`: heartbeats every tenth of it, elections after two to
-    /// four fifths. Lower values than [`Self::ELECTION_TIMEOUT_LEAST_MS`] are raised to it; the code that reads the
-    /// setting must report that.
+    /// The timing for `controller.quorum.election.timeout.ms`: heartbeats every tenth of it, elections after
+    /// two to four fifths. Lower values than [`Self::ELECTION_TIMEOUT_LEAST_MS`] are raised to it; the code
+    /// that reads the setting must report that.
     pub const fn of_election_timeout(millis: u32) -> Self {
         let least = Self::ELECTION_TIMEOUT_LEAST_MS;
         let millis = if millis < least { least } else { millis };
@@ -89,8 +90,8 @@ pub struct ControllerOptions {
     /// `cluster.id`: calls from another cluster are rejected.
     pub cluster_id: String,
     pub node_id: BrokerId,
-    /// The voters that create the quorum; the same on every node, in any order. A node that is not listed waits until
-    /// it is added.
+    /// The voters that create the quorum; the same on every node, in any order. A node that is not listed
+    /// waits until it is added.
     pub voters: Vec<Voter>,
     /// Where to ask for the voters if [`voters`](Self::voters) is empty. Default: nowhere.
     pub bootstrap_servers: BootstrapServers,
@@ -98,8 +99,8 @@ pub struct ControllerOptions {
     pub log_dir: Arc<LogDir>,
     /// The quorum that this node belongs to, shared with the other parts of the node. Default: none yet.
     pub quorum: KnownQuorum,
-    /// Whether this node may be new: false if it has something that only a member of a quorum can have, such as
-    /// partitions. Then it does not create a quorum, even if no voter has metadata. Default true.
+    /// Whether this node may be new: false if it has something that only a member of a quorum can have, such
+    /// as partitions. Then it does not create a quorum, even if no voter has metadata. Default true.
     pub may_be_new: bool,
     /// Settings of `klamm-control`.
     pub control: ControlConfig,
@@ -107,21 +108,23 @@ pub struct ControllerOptions {
     pub schema: Arc<dyn ConfigSchema + Send + Sync>,
     /// Connections to other nodes, shared within the process.
     pub channels: ChannelPool,
-    /// `inter.broker.listener.name`: the listener on which brokers are probed. If it is unset, or a broker has no
-    /// such listener, all addresses of the broker are probed; some of them may lead elsewhere from here.
+    /// `inter.broker.listener.name`: the listener on which brokers are probed. If it is unset, or a broker
+    /// has no such listener, all addresses of the broker are probed; some of them may lead elsewhere from
+    /// here.
     pub inter_broker_listener: Option<String>,
     pub timing: RaftTiming,
     /// `metadata.log.segment.bytes`. Default 64 MiB.
     pub segment_bytes: u32,
-    /// The number of entries between snapshots; the log keeps half as many before the newest one. Default 10,000,
-    /// from 1.
+    /// The number of entries between snapshots; the log keeps half as many before the newest one. Default
+    /// 10,000, from 1.
     pub snapshot_entries: u64,
     /// `auto.leader.rebalance.enable`. Default true.
     pub leader_rebalance_enabled: bool,
     /// How often leaderships are moved to preferred replicas, a few at a time. (Kafka's
     /// `leader.imbalance.check.interval.seconds` moves all at once.) Default 1 s.
     pub leader_rebalance_interval: Duration,
-    /// `unclean.leader.election.interval.ms`: how often leaders are elected for partitions without one. Default 5 s.
+    /// `unclean.leader.election.interval.ms`: how often leaders are elected for partitions without one.
+    /// Default 5 s.
     pub leaderless_election_interval: Duration,
     /// Default none.
     pub election_observer: Option<Arc<dyn ElectionObserver>>,
@@ -194,8 +197,8 @@ impl ControllerOptions {
         }
     }
 
-    /// How long a leader of the quorum may be unresponsive before it is replaced; `None` if only Raft's election
-    /// timeout applies. It is at least six heartbeats, so it grows with the election timeout.
+    /// How long a leader of the quorum may be unresponsive before it is replaced; `None` if only Raft's
+    /// election timeout applies. It is at least six heartbeats, so it grows with the election timeout.
     pub(crate) fn leader_silence(&self) -> Option<Duration> {
         let least = self.timing.heartbeat_interval_ms.saturating_mul(6);
         self.control.silence_timeout_ms.map(|millis| Duration::from_millis(u64::from(millis.max(least))))

@@ -73,7 +73,8 @@ pub(crate) struct ServiceDependencies {
 }
 
 impl ServiceDependencies {
-    /// Whether this leader has heard from a quorum so recently that it cannot have been replaced as unresponsive.
+    /// Whether this leader has heard from a quorum so recently that it cannot have been replaced as
+    /// unresponsive.
     fn is_confirmed_leader(&self) -> bool {
         self.leader_silence.is_none_or(|silence| is_acknowledged_within(&self.raft, silence * 2 / 3))
     }

@@ -31,11 +31,11 @@ pub struct ControllerStatus {
     pub is_active: bool,
     /// Whether it has applied everything that was committed when it started, and therefore serves metadata.
     pub is_ready: bool,
-    /// Whether it knows which quorum it belongs to or creates one, and has recovered any lost state from the other
-    /// voters.
+    /// Whether it knows which quorum it belongs to or creates one, and has recovered any lost state from the
+    /// other voters.
     pub knows_quorum: bool,
-    /// Controllers that must respond before this one votes, as `ID@HOST:PORT`, because it is new or may have lost
-    /// state. Empty once it takes part.
+    /// Controllers that must respond before this one votes, as `ID@HOST:PORT`, because it is new or may have
+    /// lost state. Empty once it takes part.
     pub awaited: Vec<String>,
     /// Set when it has stopped because of this error. The node must stop too.
     pub failure: Option<String>,

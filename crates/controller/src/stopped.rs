@@ -79,7 +79,8 @@ pub fn recovered_image(lost: &MetadataImage) -> Result<MetadataImage, klamm_cont
     Ok(MetadataImage { provenance, ..image })
 }
 
-/// The first image of `quorum`, for a cluster that is [rebuilt from `backup`](RestoreControl::found_from_backup).
+/// The first image of `quorum`, for a cluster that is [rebuilt from
+/// `backup`](RestoreControl::found_from_backup).
 pub fn restored_image(
     backup: &MetadataImage,
     quorum: QuorumId,
@@ -96,8 +97,8 @@ fn jumped(lost: &MetadataImage) -> MetadataProvenance {
     provenance_of(LogId { leader_id: CommittedLeaderId::new(term), index })
 }
 
-/// Creates the log of the voter `this` in `log_dir`, which must have none. It starts with a snapshot of `image`. The
-/// other `voters` start empty and get it from this one.
+/// Creates the log of the voter `this` in `log_dir`, which must have none. It starts with a snapshot of
+/// `image`. The other `voters` start empty and get it from this one.
 ///
 /// # Errors
 /// If the disk fails.

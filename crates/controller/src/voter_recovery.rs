@@ -1,10 +1,10 @@
 //! Restricts the votes of a controller that may have lost state.
 //!
-//! Raft relies on the durable state of its voters. A voter that returns with an empty disk, or with a damaged end of
-//! its log, could vote for a candidate that lacks committed entries, or vote twice in a term. Kafka's static voters
-//! do so; with KIP-853 the node is rejected until an operator removes and adds it again. Here it asks all other
-//! voters for their state, which limits what it can have lost, and votes accordingly (like the recovery of
-//! Viewstamped Replication, Liskov and Cowling 2012, section 4.3).
+//! Raft relies on the durable state of its voters. A voter that returns with an empty disk, or with a damaged
+//! end of its log, could vote for a candidate that lacks committed entries, or vote twice in a term. Kafka's
+//! static voters do so; with KIP-853 the node is rejected until an operator removes and adds it again. Here
+//! it asks all other voters for their state, which limits what it can have lost, and votes accordingly (like
+//! the recovery of Viewstamped Replication, Liskov and Cowling 2012, section 4.3).
 //!
 //! ```text
 //!   empty disk -> Blank ---- no voter has any metadata: create the quorum ----> Whole
@@ -16,9 +16,11 @@
 //! ```
 //!
 //! # Invariants
-//! - `no-contradicting-vote`: a node never gives a vote that contradicts what it once acknowledged, even if it has lost
-//!   that state: neither a second vote in a term, nor one for a candidate that lacks an acknowledged entry.
-//! - `founders-are-empty`: a quorum is created only after all its founders have confirmed that they have no metadata.
+//! - `no-contradicting-vote`: a node never gives a vote that contradicts what it once acknowledged, even if
+//!   it has lost that state: neither a second vote in a term, nor one for a candidate that lacks an
+//!   acknowledged entry.
+//! - `founders-are-empty`: a quorum is created only after all its founders have confirmed that they have no
+//!   metadata.
 
 pub(crate) mod damaged_store;
 mod decision;
@@ -37,8 +39,8 @@ pub(crate) enum VoterRecoveryState {
     Blank,
     /// It has its votes, but may lack acknowledged entries: it only follows.
     Doubtful,
-    /// It may have acknowledged entries up to this one. It votes only for candidates that have it, and does not stand
-    /// for election.
+    /// It may have acknowledged entries up to this one. It votes only for candidates that have it, and does
+    /// not stand for election.
     Behind(LogId),
     /// It has lost nothing.
     Whole,

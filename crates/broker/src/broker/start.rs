@@ -1,4 +1,5 @@
-//! Starts a broker in two steps, so that the crates above it can add their parts before the first metadata arrives.
+//! Starts a broker in two steps, so that the crates above it can add their parts before the first metadata
+//! arrives.
 
 mod watches;
 
@@ -59,7 +60,8 @@ impl StartingBroker {
         fs: Arc<dyn LogFs>,
         options: BrokerOptions,
     ) -> BoxFuture<'static, Result<Self, BrokerStartError>> {
-        // Boxed, so that the tasks are compiled with the optimisation level of this crate instead of the caller's.
+        // Boxed, so that the tasks are compiled with the optimisation level of this crate instead of the
+        // caller's.
         Box::pin(Self::open_replicas(fs, options))
     }
 
@@ -122,7 +124,8 @@ impl StartingBroker {
         self.shutdown.clone().cancelled_owned()
     }
 
-    /// Adds a publisher. It gets each image after the replica manager and after the publishers added before it.
+    /// Adds a publisher. It gets each image after the replica manager and after the publishers added before
+    /// it.
     pub fn add_publisher(&mut self, publisher: impl MetadataPublisher) {
         self.loader.add_publisher(publisher);
     }
@@ -137,8 +140,8 @@ impl StartingBroker {
         self.tasks.spawn_on(essential(part, work), &self.options.control);
     }
 
-    /// Follows the metadata and registers. Returns before the broker is registered; [`Broker::lifecycle`] shows when
-    /// it serves.
+    /// Follows the metadata and registers. Returns before the broker is registered; [`Broker::lifecycle`]
+    /// shows when it serves.
     ///
     /// The server for other brokers must route to [`Broker::replica_service`].
     pub fn start(self) -> Broker {

@@ -1,4 +1,5 @@
-//! Sends requests to the active controller: finds it in the quorum, follows it, and repeats only what may be repeated.
+//! Sends requests to the active controller: finds it in the quorum, follows it, and repeats only what may be
+//! repeated.
 
 mod api;
 mod quorum;
@@ -25,12 +26,13 @@ const FOLLOWS_MAX: u32 = 3;
 #[derive(Clone, Debug)]
 pub struct ControllerClientConfig {
     pub identity: NodeIdentity,
-    /// The addresses of the controllers (`controller.quorum.voters` or `controller.quorum.bootstrap.servers`), at
-    /// least one. They report further ones.
+    /// The addresses of the controllers (`controller.quorum.voters` or
+    /// `controller.quorum.bootstrap.servers`), at least one. They report further ones.
     pub quorum: Vec<NodeAddress>,
     /// The timeout for one node, if the request may be repeated at another one. Default 1 s.
     pub attempt_timeout: Duration,
-    /// The first and the longest pause between two rounds of asking. Default 5 and 50 ms: a failover waits for them.
+    /// The first and the longest pause between two rounds of asking. Default 5 and 50 ms: a failover waits
+    /// for them.
     pub pauses: (Duration, Duration),
 }
 
@@ -125,8 +127,9 @@ impl ControllerClient {
         Ok((address, channel))
     }
 
-    /// Records that `address` failed, so that another node is asked next. If it did not respond, also closes its
-    /// connection, which may be dead. Returns whether to retry at once, because a node named the active controller.
+    /// Records that `address` failed, so that another node is asked next. If it did not respond, also closes
+    /// its connection, which may be dead. Returns whether to retry at once, because a node named the active
+    /// controller.
     pub(crate) fn on_failure(&self, address: &NodeAddress, error: &RpcError) -> bool {
         if matches!(error, RpcError::TimedOut) {
             self.pool.forget(address, TrafficClass::Control);
@@ -138,13 +141,15 @@ impl ControllerClient {
         self.lock().on_failure(address, hint)
     }
 
-    /// Records that `address` has responded as the active controller. Streams are notified even if that was known: the
-    /// feed may have switched to another controller meanwhile, and would not notice for seconds if that one stood still.
+    /// Records that `address` has responded as the active controller. Streams are notified even if that was
+    /// known: the feed may have switched to another controller meanwhile, and would not notice for seconds if
+    /// that one stood still.
     pub(crate) fn on_served(&self, address: &NodeAddress) {
         self.active.send_replace(Some(address.clone()));
     }
 
-    /// Closes the unused connections to other controllers than the active one, whose keep-alives are not free.
+    /// Closes the unused connections to other controllers than the active one, whose keep-alives are not
+    /// free.
     pub(crate) fn close_standby_connections(&self) {
         if let Some(active) = &*self.active.borrow() {
             self.pool.retain(|address| address == active);
@@ -172,8 +177,8 @@ impl ControllerClient {
         self.pool.channel(address, TrafficClass::Control).map_err(invalid)
     }
 
-    /// Sends `request` to the active controller until it responds, `timeout` has passed, or the request must not be
-    /// repeated.
+    /// Sends `request` to the active controller until it responds, `timeout` has passed, or the request must
+    /// not be repeated.
     ///
     /// # Errors
     /// [`ControllerError`]. Errors of single items are part of the output.
@@ -242,8 +247,9 @@ impl ControllerClient {
         self.lock().nodes().to_vec()
     }
 
-    /// Sends `request` once to the controller at `address`. If that is the active one, all other calls and streams
-    /// move to it. This finds a successor without waiting for the timeout of a controller that does not respond.
+    /// Sends `request` once to the controller at `address`. If that is the active one, all other calls and
+    /// streams move to it. This finds a successor without waiting for the timeout of a controller that does
+    /// not respond.
     pub(crate) async fn call_at<R: ControllerRequest>(
         &self,
         address: &NodeAddress,
@@ -271,8 +277,8 @@ impl ControllerClient {
 pub(crate) struct ActiveChanges(watch::Receiver<Option<NodeAddress>>);
 
 impl ActiveChanges {
-    /// Waits until another node than `address` becomes the known active controller. May be cancelled and called
-    /// again.
+    /// Waits until another node than `address` becomes the known active controller. May be cancelled and
+    /// called again.
     pub(crate) async fn away_from(&mut self, address: &NodeAddress) {
         loop {
             if self.0.changed().await.is_err() {
@@ -285,8 +291,8 @@ impl ActiveChanges {
         }
     }
 
-    /// The result of a call to `address`, or `None` as soon as another node is known to be active. A controller that
-    /// stands still would otherwise hold up the caller until the call times out.
+    /// The result of a call to `address`, or `None` as soon as another node is known to be active. A
+    /// controller that stands still would otherwise hold up the caller until the call times out.
     pub(crate) async fn unless_away_from<T>(
         &mut self,
         address: &NodeAddress,

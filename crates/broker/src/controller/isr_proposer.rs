@@ -20,12 +20,12 @@ use crate::partition::IsrProposals;
 
 /// The most proposals in one request.
 const PROPOSALS_MAX: usize = 1_000;
-/// The timeout of a request, including the search for a controller. After it the proposals count as lost, and the
-/// partitions send them again.
+/// The timeout of a request, including the search for a controller. After it the proposals count as lost, and
+/// the partitions send them again.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Sends proposals of partitions to the controller, each attempt at most once, and passes on one response for each.
-/// Only one request is in flight at a time; new proposals wait for the next one.
+/// Sends proposals of partitions to the controller, each attempt at most once, and passes on one response for
+/// each. Only one request is in flight at a time; new proposals wait for the next one.
 #[derive(Debug, Default)]
 pub struct IsrProposer {
     queue: Mutex<Vec<Proposed>>,
@@ -79,7 +79,8 @@ impl IsrProposer {
         Self::default()
     }
 
-    /// Sends proposals to the controller until `shutdown` completes. Those in flight then are reported as lost.
+    /// Sends proposals to the controller until `shutdown` completes. Those in flight then are reported as
+    /// lost.
     pub async fn run(self: Arc<Self>, client: ControllerClient, shutdown: impl Future<Output = ()>) {
         let bring = async {
             loop {

@@ -1,4 +1,5 @@
-//! The broker's side of its registration, session and controlled shutdown. The controller decides on the phase:
+//! The broker's side of its registration, session and controlled shutdown. The controller decides on the
+//! phase:
 //!
 //! ```text
 //!            registered         metadata applied         shutdown requested                may exit
@@ -6,13 +7,13 @@
 //!                                ◀─────fenced──────
 //! ```
 //!
-//! If the controller does not know the broker epoch any more, the broker registers again; if it is shutting down, it is
-//! released. If the controller rejects the registration permanently, the phase is `Rejected`.
+//! If the controller does not know the broker epoch any more, the broker registers again; if it is shutting
+//! down, it is released. If the controller rejects the registration permanently, the phase is `Rejected`.
 //!
-//! The session is a stream of heartbeats to the active controller. Each response extends the [`SessionLease`],
-//! starting at the time when the heartbeat was *sent*. The controller starts its timeout when the heartbeat arrives,
-//! so the lease always ends before the session expires, even if this process was paused in between. A broker that is
-//! fenced earlier for its silence ends the lease itself (`silence.rs`).
+//! The session is a stream of heartbeats to the active controller. Each response extends the
+//! [`SessionLease`], starting at the time when the heartbeat was *sent*. The controller starts its timeout
+//! when the heartbeat arrives, so the lease always ends before the session expires, even if this process was
+//! paused in between. A broker that is fenced earlier for its silence ends the lease itself (`silence.rs`).
 
 mod confirmations;
 mod registration;
@@ -69,12 +70,13 @@ pub struct BrokerState {
 
 /// Notified of each new registration of the broker before its session begins.
 pub trait RegistrationListener: Send + Sync + fmt::Debug + 'static {
-    /// The broker is registered with the new `epoch`. All state that belongs to an earlier epoch must be dropped.
+    /// The broker is registered with the new `epoch`. All state that belongs to an earlier epoch must be
+    /// dropped.
     fn begin(&self, epoch: BrokerEpoch) -> BoxFuture<'_, ()>;
 
     /// Whether all replicas can be served, as far as is known. If not, the broker stays fenced until
-    /// [`BrokerLifecycle::set_wants_fence`] is called: otherwise it would be elected as leader of partitions that it
-    /// cannot serve.
+    /// [`BrokerLifecycle::set_wants_fence`] is called: otherwise it would be elected as leader of partitions
+    /// that it cannot serve.
     fn can_serve_all(&self) -> bool;
 }
 
@@ -129,13 +131,13 @@ struct ControllerContact {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("the controlled shutdown was not approved in time; the broker is {phase:?}")]
 pub struct NotReleased {
-    /// Its state instead.
+    /// The phase that the broker is in instead.
     pub phase: BrokerPhase,
 }
 
 impl BrokerLifecycle {
-    /// Registers the broker and maintains its session, until the controller lets it exit or [`stop`](Self::stop) is
-    /// called. Must be called within a tokio runtime.
+    /// Registers the broker and maintains its session, until the controller lets it exit or
+    /// [`stop`](Self::stop) is called. Must be called within a tokio runtime.
     pub fn start(options: LifecycleOptions) -> Self {
         let state = BrokerState { phase: BrokerPhase::Starting, epoch: BrokerEpoch::NONE };
         let shared = Arc::new(Shared {
@@ -159,7 +161,8 @@ impl BrokerLifecycle {
         *self.shared.state.borrow()
     }
 
-    /// Waits until the broker's state satisfies `condition`, and returns it; `None` if it does not by the deadline.
+    /// Waits until the broker's state satisfies `condition`, and returns it; `None` if it does not by the
+    /// deadline.
     pub async fn wait_until(
         &self,
         mut condition: impl FnMut(BrokerState) -> bool,
@@ -170,8 +173,8 @@ impl BrokerLifecycle {
         tokio::time::timeout_at(deadline.instant(), reached).await.ok()?.ok().map(|state| *state)
     }
 
-    /// Waits until the controller has rejected the broker permanently, and returns the reason. The node must stop
-    /// then.
+    /// Waits until the controller has rejected the broker permanently, and returns the reason. The node must
+    /// stop then.
     pub async fn rejection(&self) -> ControllerError {
         let mut state = self.shared.state.subscribe();
         loop {
@@ -185,8 +188,8 @@ impl BrokerLifecycle {
         }
     }
 
-    /// Sets whether the whole broker should be fenced. This is needed while it cannot serve some replicas and has not
-    /// reported to the controller which ones.
+    /// Sets whether the whole broker should be fenced. This is needed while it cannot serve some replicas and
+    /// has not reported to the controller which ones.
     pub fn set_wants_fence(&self, fence: bool) {
         self.shared.set_wants_fence(fence);
     }
@@ -207,13 +210,13 @@ impl BrokerLifecycle {
     }
 
     /// Requests a controlled shutdown and waits until the controller allows the broker to exit. By then, its
-    /// leaderships have moved to other brokers, except where no other replica can lead. Returns at once if the broker
-    /// is not registered.
+    /// leaderships have moved to other brokers, except where no other replica can lead. Returns at once if
+    /// the broker is not registered.
     ///
     /// # Errors
-    /// [`NotReleased`] if this takes longer than the deadline, or if no controller responds for a session timeout: the
-    /// quorum may have been stopped first. Later calls then fail at once. The broker may exit nevertheless; the
-    /// cluster then treats it like a crashed broker.
+    /// [`NotReleased`] if this takes longer than the deadline, or if no controller responds for a session
+    /// timeout: the quorum may have been stopped first. Later calls then fail at once. The broker may exit
+    /// nevertheless; the cluster then treats it like a crashed broker.
     pub async fn shut_down(&self, deadline: Deadline) -> Result<(), NotReleased> {
         let is_new = self
             .shared
@@ -276,8 +279,8 @@ struct LifecycleTask {
     requested: watch::Receiver<RequestedTransitions>,
 }
 
-/// How long to wait before registering again after a temporary rejection. Usually, the controller still has a session
-/// of the broker's previous process.
+/// How long to wait before registering again after a temporary rejection. Usually, the controller still has a
+/// session of the broker's previous process.
 const DUPLICATE_PAUSE: Duration = Duration::from_millis(100);
 /// The session timeout until a controller has sent it.
 const SESSION_TIMEOUT_DEFAULT: Duration = Duration::from_secs(3);
@@ -303,7 +306,8 @@ impl LifecycleTask {
             };
             let epoch = BrokerEpoch(registered.broker_epoch);
             self.shared.set(BrokerPhase::Fenced, epoch);
-            // Request the fence before the first heartbeat of the new epoch, or the controller may unfence the broker.
+            // Request the fence before the first heartbeat of the new epoch, or the controller may unfence
+            // the broker.
             if !self.options.incarnations.can_serve_all() {
                 self.shared.set_wants_fence(true);
             }
@@ -322,7 +326,8 @@ impl LifecycleTask {
         }
     }
 
-    /// Tries to register until this succeeds or is rejected permanently; `None` if the broker should shut down instead.
+    /// Tries to register until this succeeds or is rejected permanently; `None` if the broker should shut
+    /// down instead.
     async fn register(
         &mut self,
         registrar: &mut Registrar,

@@ -1,4 +1,5 @@
-//! Reports to the controller what its planner needs: the sizes of logs and disks, and how producers fare during moves.
+//! Reports to the controller what its planner needs: the sizes of logs and disks, and how producers fare
+//! during moves.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -68,7 +69,7 @@ impl<'a> LoadReporter<'a> {
             let is_complete = Instant::now() >= complete_due;
             let replicas = Arc::clone(self.replicas);
             let image = replicas.image();
-            // A disk that hangs keeps this broker from reporting, and so keeps the planner from counting on it.
+            // A hung disk keeps this broker from reporting, so the planner does not move replicas to it.
             let Ok(mut report) = run_blocking(move || sizes(&replicas, is_complete)).await else {
                 return;
             };

@@ -1,8 +1,8 @@
-//! Reports to the controller the ends of this broker's logs of partitions whose complete replicas are lost or have
-//! crashed, so that the replica with the longest log can be elected (KIP-966).
+//! Reports to the controller the ends of this broker's logs of partitions whose complete replicas are lost or
+//! have crashed, so that the replica with the longest log can be elected (KIP-966).
 //!
-//! The report is repeated every few seconds until there is a leader, because the controller may have changed, or
-//! another broker whose report is needed may have registered again.
+//! The report is repeated every few seconds until there is a leader, because the controller may have changed,
+//! or another broker whose report is needed may have registered again.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,16 +1,16 @@
-//! Reports to the controller which replicas this broker cannot serve, so that others become leader, and which are in
-//! sync although their disk is full.
+//! Reports to the controller which replicas this broker cannot serve, so that others become leader, and which
+//! are in sync although their disk is full.
 //!
-//! It reports replicas that are offline here but not in the metadata, and keeps no other state. So a lost response,
-//! another active controller and a new registration need no special handling.
+//! It reports replicas that are offline here but not in the metadata, and keeps no other state. So a lost
+//! response, another active controller and a new registration need no special handling.
 //!
 //! ```text
 //!   a replica goes offline ──▶ report, in parts ──▶ the metadata has it ──▶ nothing is left to report
 //!                                  ▲      │ no answer, or refused
 //!                                  └──────┘
 //! ```
-//! Below level 4 of `metadata.version`, single replicas cannot be marked as offline. Then the broker requests to be
-//! fenced as long as a directory is out of service.
+//! Below level 4 of `metadata.version`, single replicas cannot be marked as offline. Then the broker requests
+//! to be fenced as long as a directory is out of service.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -121,7 +121,8 @@ impl OfflineReporter {
             if !marks {
                 return ReportOutcome::Settled;
             }
-            // If the broker has registered again since this check, the new registration requests its own fence.
+            // If the broker has registered again since this check, the new registration requests its own
+            // fence.
             if self.lifecycle.state().epoch == epoch {
                 self.lifecycle.set_wants_fence(false);
             }
@@ -136,7 +137,7 @@ impl OfflineReporter {
                 if count > 0 {
                     info!(offline = count, "reported offline replicas to the controller");
                 }
-                // By then each is marked, or is no longer this broker's.
+                // At this offset each reported replica is marked as offline, or is no longer this broker's.
                 match self.metadata.wait_for(offset, Deadline::after(APPLY_TIMEOUT)).await {
                     Ok(()) => ReportOutcome::Reported,
                     Err(_) => ReportOutcome::Failed,

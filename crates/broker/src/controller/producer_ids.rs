@@ -56,8 +56,8 @@ impl ProducerIdBlocks for ControllerBlocks {
     }
 }
 
-/// Hands out producer ids, each only once in the whole cluster. At most one block is requested at a time. Unused ids
-/// of a block are lost.
+/// Hands out producer ids, each only once in the whole cluster. At most one block is requested at a time.
+/// Unused ids of a block are lost.
 #[derive(Debug)]
 pub struct ProducerIds {
     blocks: Arc<dyn ProducerIdBlocks>,
@@ -82,7 +82,8 @@ impl ProducerIds {
         Ok(id)
     }
 
-    /// Gets the first block as soon as the broker is active, so that producers can start while there is no quorum.
+    /// Gets the first block as soon as the broker is active, so that producers can start while there is no
+    /// quorum.
     pub(crate) async fn prefetch(&self, lifecycle: &BrokerLifecycle) {
         lifecycle
             .wait_until(|state| state.phase == BrokerPhase::Active, Deadline::after(Duration::MAX))

@@ -23,11 +23,12 @@ pub trait ClusterMetadata: Send + Sync + 'static {
     /// Waits until everything up to and including `offset` is applied; `false` if it is not by `deadline`.
     fn applied(&self, offset: Offset, deadline: Deadline) -> BoxFuture<'static, bool>;
 
-    /// Waits until failures of other brokers that have happened by now are likely to have been detected. A client that
-    /// lost its connection to a broker may ask before this node's own connection to it is closed.
+    /// Waits until failures of other brokers that have happened by now are likely to have been detected. A
+    /// client that lost its connection to a broker may ask before this node's own connection to it is closed.
     fn failures_noticed(&self) -> BoxFuture<'static, ()>;
 
-    /// Brokers that are active in the newest image but may be dead, so that the image may change at any moment.
+    /// Brokers that are active in the newest image but may be dead, so that the image may change at any
+    /// moment.
     fn suspected_brokers(&self) -> BTreeSet<BrokerId>;
 
     /// Brokers that are fenced in the newest image and died a few seconds ago.

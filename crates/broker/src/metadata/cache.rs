@@ -25,8 +25,8 @@ pub struct NotApplied {
 
 /// The metadata that this broker has received. Reading takes no lock.
 ///
-/// The image may be ahead of [`applied_offset`](Self::applied_offset): the replicas of this broker may not have
-/// applied it yet.
+/// The image may be ahead of [`applied_offset`](Self::applied_offset): the replicas of this broker may not
+/// have applied it yet.
 #[derive(Debug)]
 pub struct MetadataCache {
     image: ArcSwap<MetadataImage>,
@@ -62,7 +62,8 @@ impl MetadataCache {
         self.image.load_full()
     }
 
-    /// Whether any client quota is set. Unlike [`image`](Self::image), it writes to no memory that threads share.
+    /// Whether any client quota is set. Unlike [`image`](Self::image), it writes to no memory that threads
+    /// share.
     pub fn has_quotas(&self) -> bool {
         self.image.load().configs.has_quotas()
     }
@@ -113,8 +114,8 @@ impl MetadataCache {
         }
     }
 
-    /// Records that the stream from this epoch of `broker` broke. The broker may be dead, and then its leaderships
-    /// will soon change.
+    /// Records that the stream from this epoch of `broker` broke. The broker may be dead, and then its
+    /// leaderships will soon change.
     pub fn suspect(&self, broker: BrokerId, epoch: BrokerEpoch) {
         self.suspected_brokers.add(broker, epoch);
     }
@@ -124,8 +125,8 @@ impl MetadataCache {
         self.suspected_brokers.add_silent(broker, epoch);
     }
 
-    /// The brokers that may be dead, and until when they are suspected. Excludes brokers that are fenced or have
-    /// another epoch in the newest image.
+    /// The brokers that may be dead, and until when they are suspected. Excludes brokers that are fenced or
+    /// have another epoch in the newest image.
     pub fn suspected_brokers(&self) -> BTreeMap<BrokerId, Instant> {
         self.suspected_brokers.in_image(&self.image())
     }

@@ -70,8 +70,8 @@ pub enum FeedError {
 }
 
 impl FeedError {
-    /// Whether the error is in the metadata itself, so that a retry cannot help. The node must stop, or it would serve
-    /// wrong metadata.
+    /// Whether the error is in the metadata itself, so that a retry cannot help. The node must stop, or it
+    /// would serve wrong metadata.
     pub fn is_fatal(&self) -> bool {
         match self {
             Self::Entry { .. } | Self::Replay { .. } | Self::Quorum(_) | Self::QuorumWentBack { .. } => true,
@@ -120,8 +120,8 @@ impl Feed {
         self.snapshot = None;
     }
 
-    /// Handles one event. Returns a step if the event completes one. After an error nothing has changed, and the stream
-    /// must be closed.
+    /// Handles one event. Returns a step if the event completes one. After an error nothing has changed, and
+    /// the stream must be closed.
     pub(super) fn on_event(&mut self, event: pb::FollowEvent) -> Result<Option<Step>, FeedError> {
         use pb::follow_event::Event;
         match event.event {

@@ -21,16 +21,16 @@ use crate::controller::client::{ControllerClient, ControllerError};
 
 /// How long opening the stream may take.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a stream may be silent before it is closed. A live controller with contact to the quorum sends a message
-/// twice a second.
+/// How long a stream may be silent before it is closed. A live controller with contact to the quorum sends a
+/// message twice a second.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
 /// How long other controllers are preferred to one that could not serve the feed.
 const AVOIDED_FOR: Duration = Duration::from_secs(3);
 /// The maximum size of an event in bytes; a larger entry is sent alone.
 const EVENT_BYTES_MAX: u32 = 4 << 20;
-/// The minimum time between two log lines about the followed controller. It can change in quick succession while
-/// controllers stop or have no quorum.
-const TOLD_INTERVAL: Duration = Duration::from_secs(5);
+/// The minimum time between two log lines about the followed controller. It can change in quick succession
+/// while controllers stop or have no quorum.
+const FOLLOWED_LOG_INTERVAL: Duration = Duration::from_secs(5);
 /// The minimum time between two log lines about controllers of another quorum.
 const FOREIGN_INTERVAL: Duration = Duration::from_secs(30);
 /// How long one attempt to return lost metadata may take. The next one continues its work.
@@ -48,7 +48,8 @@ pub struct LoaderFault {
     pub source: FeedError,
 }
 
-/// Follows the active controller's metadata feed from the cache's offset on, replays it, and calls the publishers.
+/// Follows the active controller's metadata feed from the cache's offset on, replays it, and calls the
+/// publishers.
 ///
 /// If the stream breaks, it is opened again to the current active controller, from the offset reached.
 #[derive(Debug)]
@@ -71,7 +72,7 @@ struct Follower {
     /// The last controller that was logged.
     logged_address: Option<NodeAddress>,
     budget: LogLimiter,
-    /// For controllers of another quorum.
+    /// Limits the log lines about controllers of another quorum.
     foreign: LogLimiter,
 }
 
@@ -88,7 +89,7 @@ impl MetadataLoader {
     /// A loader that continues from the state of `cache`.
     pub fn new(client: ControllerClient, cache: Arc<MetadataCache>) -> Self {
         let feed = Feed::new(cache.image());
-        let (budget, foreign) = (LogLimiter::new(TOLD_INTERVAL), LogLimiter::new(FOREIGN_INTERVAL));
+        let (budget, foreign) = (LogLimiter::new(FOLLOWED_LOG_INTERVAL), LogLimiter::new(FOREIGN_INTERVAL));
         let quorum = client.identity().quorum().clone();
         Self {
             client,
@@ -106,7 +107,7 @@ impl MetadataLoader {
         }
     }
 
-    /// The same, with one more publisher after those that it has.
+    /// Adds a publisher after those that the loader has.
     #[must_use]
     pub fn with_publisher(mut self, publisher: impl MetadataPublisher) -> Self {
         self.add_publisher(publisher);
@@ -117,7 +118,7 @@ impl MetadataLoader {
         self.follower.publishers.push(Box::new(publisher));
     }
 
-    /// The same, which passes each image to `store`, and returns the newest one to a quorum that has lost it.
+    /// Makes the loader pass each image to `store`, and return the newest one to a quorum that has lost it.
     #[must_use]
     pub(crate) fn with_store(mut self, store: Arc<ImageStore>) -> Self {
         self.follower.store = Some(store);
@@ -136,8 +137,8 @@ impl MetadataLoader {
     async fn follow(self) -> LoaderFault {
         let Self { client, mut follower } = self;
         let mut backoff = client.backoff();
-        // Any controller serves the feed. A broker that is cut off from the active one must learn from another that it is
-        // fenced, although that one sends the broker's heartbeats back to the active one.
+        // Any controller serves the feed. A broker that is cut off from the active one must learn from
+        // another that it is fenced, although that one sends the broker's heartbeats back to the active one.
         let mut failures: Vec<(Instant, NodeAddress)> = Vec::new();
         loop {
             failures.retain(|(at, _)| at.elapsed() < AVOIDED_FOR);
@@ -279,8 +280,8 @@ impl Follower {
         })
     }
 
-    /// Logs the controller that is followed if it has changed. If the log limit suppresses this, a later event of the
-    /// stream logs it.
+    /// Logs the controller that is followed if it has changed. If the log limit suppresses this, a later
+    /// event of the stream logs it.
     fn log_followed(&mut self, address: &NodeAddress) {
         if self.logged_address.as_ref() == Some(address) {
             return;

@@ -13,7 +13,8 @@ fn topic(number: u8) -> MetadataRecord {
     MetadataRecord::TopicCreated { id: TopicId([number; 16]), name }
 }
 
-/// Each call of a publisher with its offset, and the image's and the applied offset of the cache at that time.
+/// Each call of a publisher with its offset, and the image's and the applied offset of the cache at that
+/// time.
 type Heard = Arc<Mutex<Vec<(&'static str, i64, i64, i64)>>>;
 
 /// Records its calls, and the state of the cache at that time.
@@ -124,8 +125,8 @@ async fn controllers_that_are_followed_in_turn_are_not_logged_each_time() {
     let lines = Lines::default();
     let written = lines.clone();
     let subscriber = tracing_subscriber::fmt().with_ansi(false).with_writer(move || written.clone()).finish();
-    // If there is only one subscriber, `tracing` asks the first thread that reaches a log statement whether it is
-    // enabled, and keeps the result (`Rebuilder::JustOne`). That may be the thread of another test.
+    // If there is only one subscriber, `tracing` asks the first thread that reaches a log statement whether
+    // it is enabled, and keeps the result (`Rebuilder::JustOne`). That may be the thread of another test.
     let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
     let _collecting = tracing::subscriber::set_default(subscriber);
     let ending = || Script { feed_ends: true, ..Script::default() };
@@ -139,7 +140,7 @@ async fn controllers_that_are_followed_in_turn_are_not_logged_each_time() {
         let text = String::from_utf8(lines.0.lock().clone()).unwrap();
         text.lines().filter(|line| line.contains("following the metadata")).count()
     };
-    let most = 1 + started.elapsed().as_millis() / TOLD_INTERVAL.as_millis();
+    let most = 1 + started.elapsed().as_millis() / FOLLOWED_LOG_INTERVAL.as_millis();
     assert!(
         (1..=most).contains(&(count_lines() as u128)),
         "{} lines, at most {most} are allowed",

@@ -34,8 +34,8 @@ impl RecentBrokerEvents {
         }
     }
 
-    /// The brokers that still have the observed epoch in `image` and for which `holds` is true, with the time of the
-    /// observation. Removes all others.
+    /// The brokers that still have the observed epoch in `image` and for which `holds` is true, with the time
+    /// of the observation. Removes all others.
     pub(super) fn in_image(
         &self,
         image: &MetadataImage,

@@ -7,10 +7,10 @@ use klamm_types::BrokerId;
 
 use super::recent_events::RecentBrokerEvents;
 
-/// Brokers that were fenced while they were active, not counting controlled shutdowns. Clients still see them in
-/// metadata responses as long as [`RecentBrokerEvents`] keeps them; in Kafka, that is as long as a session lasts,
-/// nine seconds by default. That includes the time in which a restarted broker is registered and still fenced:
-/// librdkafka forgets a broker that is missing in one response, and may then wait for it for ever
+/// Brokers that were fenced while they were active, not counting controlled shutdowns. Clients still see them
+/// in metadata responses as long as [`RecentBrokerEvents`] keeps them; in Kafka, that is as long as a session
+/// lasts, nine seconds by default. That includes the time in which a restarted broker is registered and still
+/// fenced: librdkafka forgets a broker that is missing in one response, and may then wait for it for ever
 /// (<https://github.com/confluentinc/librdkafka/issues/5511>).
 #[derive(Debug, Default)]
 pub(super) struct RecentlyFenced(RecentBrokerEvents);

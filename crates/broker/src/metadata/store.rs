@@ -1,7 +1,7 @@
 //! Keeps the newest image that this broker has applied, also on its disk, for a quorum that loses it.
 //!
-//! The broker never starts from this copy. It waits for a write only before it hosts a new topic, so a slow disk delays
-//! no election.
+//! The broker never starts from this copy. It waits for a write only before it hosts a new topic, so a slow
+//! disk delays no election.
 
 use std::io;
 use std::sync::Arc;
@@ -23,7 +23,8 @@ use crate::storage::log_dirs::LogDirs;
 
 /// The shortest pause between two writes.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
-/// After a write the store pauses this many times as long, so that a large image takes little of the disk's time.
+/// After a write the store pauses this many times as long, so that a large image takes little of the disk's
+/// time.
 const PAUSE_FACTOR: u32 = 9;
 /// The longest pause, which is also that after a failed write.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
@@ -42,9 +43,9 @@ pub(crate) struct ImageStore {
     dirs: Arc<LogDirs>,
     identity: NodeIdentity,
     newest: watch::Sender<Arc<MetadataImage>>,
-    /// What the disk has. Held during a write.
+    /// The position of the image on the disk. The lock is held during a write.
     written: Mutex<MetadataProvenance>,
-    /// Its last offset, for readers that must not wait for a write.
+    /// The last offset of that image, for readers that must not wait for a write.
     written_offset: AtomicI64,
     failures: LogLimiter,
 }
@@ -69,7 +70,8 @@ impl ImageStore {
         for dir in self.dirs.statuses().into_iter().filter(|dir| dir.failure.is_none()) {
             let path = dir.path.join(ImageFile::NAME);
             match ImageFile::read(self.fs.as_ref(), &path) {
-                // The image may be of a lost quorum: this node's controller can have joined the new one already.
+                // The image may be of a lost quorum: this node's controller can have joined the new one
+                // already.
                 Ok(file) if self.identity.quorum().was_bound_at_start() => self.offer(&Arc::new(file.image)),
                 // Without meta.properties the node starts over, so no later start may use the image either.
                 Ok(_) => {
@@ -118,8 +120,8 @@ impl ImageStore {
         }
     }
 
-    /// Writes an image with a new topic before its first record is acknowledged. If all controllers were lost then,
-    /// no node would know the topic.
+    /// Writes an image with a new topic before its first record is acknowledged. If all controllers were lost
+    /// then, no node would know the topic.
     pub(crate) async fn write_for_new_topic(self: &Arc<Self>) {
         if self.newest().topics.partition_count() <= CREATION_PARTITIONS_MAX {
             let _ = tokio::time::timeout(CREATION_TIMEOUT, self.in_background(Self::write)).await;

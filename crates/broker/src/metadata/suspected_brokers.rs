@@ -9,23 +9,23 @@ use tokio::time::Instant;
 
 use super::recent_events::RecentBrokerEvents;
 
-/// The maximum time for which a broker is suspected. A dead broker is fenced within this time, even if the controllers
-/// must elect a leader first.
+/// The maximum time for which a broker is suspected. A dead broker is fenced within this time, even if the
+/// controllers must elect a leader first.
 pub const SUSPICION_TIME: Duration = Duration::from_millis(300);
 
-/// The same for a broker that does not respond to pings. It is suspected before it is reported, and the controllers
-/// need longer to replace a silent leader of their own.
+/// The same for a broker that does not respond to pings. It is suspected before it is reported, and the
+/// controllers need longer to replace a silent leader of their own.
 const SILENT_SUSPICION_TIME: Duration = Duration::from_millis(600);
 
-/// The maximum time to notice that a stream has ended after the death of its process, with a reserve. The kernel
-/// closes the connections of a dead process one after the other. In one of five tests, a client that requested
-/// metadata at once (as librdkafka does) was faster: it got the dead leader, and asked again only after up to a
-/// second.
+/// The maximum time to notice that a stream has ended after the death of its process, with a reserve. The
+/// kernel closes the connections of a dead process one after the other. In one of five tests, a client that
+/// requested metadata at once (as librdkafka does) was faster: it got the dead leader, and asked again only
+/// after up to a second.
 pub const NOTICE_TIME: Duration = Duration::from_millis(2);
 
-/// Brokers whose replication streams to this broker broke, or whose pings are late. If a suspicion was wrong, the broker
-/// is not suspected again for the same reason as long as [`RecentBrokerEvents`] keeps it, so that a connection that
-/// breaks repeatedly does not delay clients each time.
+/// Brokers whose replication streams to this broker broke, or whose pings are late. If a suspicion was wrong,
+/// the broker is not suspected again for the same reason as long as [`RecentBrokerEvents`] keeps it, so that
+/// a connection that breaks repeatedly does not delay clients each time.
 #[derive(Debug, Default)]
 pub(super) struct SuspectedBrokers {
     disconnected: RecentBrokerEvents,

@@ -1,7 +1,8 @@
 //! Finds out which of the active brokers this one cannot reach, and why.
 //!
-//! A cut between two brokers fences neither, since the controller hears both. So each of them acts by itself: its leaders
-//! stop waiting for followers on the other one, calls about transactions go by way of a third broker, and an alarm shows.
+//! A cut between two brokers fences neither, since the controller hears both. So each of them acts by itself:
+//! its leaders stop waiting for followers on the other one, calls about transactions go by way of a third
+//! broker, and an alarm shows.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -27,7 +28,8 @@ const PING_INTERVAL: Duration = Duration::from_millis(500);
 pub(crate) const PING_TIMEOUT: Duration = Duration::from_secs(1);
 /// A link is dead when its pings have failed for this long.
 const DEAD_AFTER_MS: i64 = 1_000;
-/// A dead link raises an alarm when its pings have failed for this long. A broker that has died is fenced by then.
+/// A dead link raises an alarm when its pings have failed for this long. A broker that has died is fenced by
+/// then.
 const ALARM_AFTER_MS: i64 = 2_000;
 /// The most errors that an alarm names.
 const ERRORS_MAX: usize = 3;
@@ -71,7 +73,8 @@ struct LinkState {
     is_ping_pending: bool,
     times: ResponseTimes,
     failing_since: Option<Timestamp>,
-    /// The last different errors since then. The one that names the cause, such as a TLS alert, does not arrive each time.
+    /// The last different errors since then. The one that names the cause, such as a TLS alert, does not
+    /// arrive each time.
     errors: Vec<String>,
     dead: Option<DeadLink>,
 }
@@ -101,7 +104,8 @@ impl LinkState {
         Some(Duration::from_millis(u64::try_from(DEAD_AFTER_MS - now.millis_since(since)).unwrap_or(0)))
     }
 
-    /// A connection may break just before the link counts as dead. Clients do not wait for the next ping to fail too.
+    /// A connection may break just before the link counts as dead. Clients do not wait for the next ping to
+    /// fail too.
     fn on_time(&mut self, now: Timestamp) {
         if self.dies_in(now) == Some(Duration::ZERO) {
             self.dead = self.failing_since.map(|since| DeadLink { since, alarm: None });
@@ -165,7 +169,8 @@ impl LinkMonitor {
         }
     }
 
-    /// Returns when the ping was sent, and how long it took. There is no result if this process was paused meanwhile.
+    /// Returns when the ping was sent, and how long it took. There is no result if this process was paused
+    /// meanwhile.
     async fn ping(
         &self,
         peer: (BrokerId, BrokerEpoch),
@@ -219,8 +224,8 @@ impl LinkMonitor {
         loop {
             let now = self.clock.now();
             let renewed_at = self.lease.renewed_at();
-            // A broker that the controller does not answer may be the one that is cut off. If it shrank its in-sync sets to
-            // itself, no other replica could take over.
+            // A broker that the controller does not answer may be the one that is cut off. If it shrank its
+            // in-sync sets to itself, no other replica could take over.
             let counts = |link: &DeadLink| {
                 renewed_at >= link.since && now.millis_since(link.since) >= i64::from(timeout_ms)
             };

@@ -1,8 +1,8 @@
 //! Detects brokers that stand still or are cut off, long before their sessions expire.
 //!
-//! Each broker pings a few others. It reports one that does not respond, and the controller fences that one if it
-//! misses its heartbeats too. A broker that may have been fenced in this way stops leading by itself: if it was paused
-//! for the silence timeout, or if none of the others responds.
+//! Each broker pings a few others. It reports one that does not respond, and the controller fences that one
+//! if it misses its heartbeats too. A broker that may have been fenced in this way stops leading by itself:
+//! if it was paused for the silence timeout, or if none of the others responds.
 
 mod detector;
 
@@ -32,8 +32,8 @@ use detector::{Action, PeerId, SilenceDetector};
 
 /// How many brokers each one pings, so that the cost per broker does not grow with the cluster.
 const PEERS_MAX: usize = 4;
-/// The bounds of the pause between two reports to a controller. A controller that takes over needs the report at once.
-/// The pause grows with the age of the report: the controller probably still hears the broker.
+/// The bounds of the pause between two reports to a controller. A controller that takes over needs the report
+/// at once. The pause grows with the age of the report: the controller probably still hears the broker.
 const REPORT_PAUSES: (Duration, Duration) = (Duration::from_millis(15), Duration::from_secs(1));
 
 pub(crate) struct SilenceWatch {
@@ -54,7 +54,8 @@ struct Calls {
 }
 
 impl SilenceWatch {
-    /// Runs until it is dropped. It must share its runtime with the heartbeats, so that it stalls when they do.
+    /// Runs until it is dropped. It must share its runtime with the heartbeats, so that it stalls when they
+    /// do.
     pub(crate) async fn run(self, timeout_ms: u32) {
         let mut detector = SilenceDetector::new(timeout_ms);
         let mut calls = Calls::default();

@@ -19,11 +19,11 @@ use crate::partition::{PartitionHandle, Setup};
 use crate::storage::cordon;
 
 impl ReplicaManager {
-    /// Applies a newer image: opens and creates logs, sets the replicas' roles and settings, deletes replicas that
-    /// are no longer assigned to this broker. Images must be passed in order. Runs on a blocking thread.
+    /// Applies a newer image: opens and creates logs, sets the replicas' roles and settings, deletes replicas
+    /// that are no longer assigned to this broker. Images must be passed in order. Runs on a blocking thread.
     ///
-    /// Images from before the current registration are ignored, since their assignments may be outdated. The first
-    /// image after it is applied completely, and logs that are not in it are set aside.
+    /// Images from before the current registration are ignored, since their assignments may be outdated. The
+    /// first image after it is applied completely, and logs that are not in it are set aside.
     pub async fn apply(self: &Arc<Self>, delta: Arc<MetadataDelta>, image: Arc<MetadataImage>) {
         let manager = Arc::clone(self);
         in_background(move || manager.apply_blocking(&delta, image)).await;
@@ -99,7 +99,8 @@ impl ReplicaManager {
         let mut config_of = self.log_configs(image);
         let mut touched: BTreeSet<Key> = self.touched_by_settings(delta, image, &mut config_of);
         for change in changes.leaders.iter().chain(&changes.followers) {
-            // If a directory is missing, the replica's log may be in it, so it must not start with an empty one.
+            // If a directory is missing, the replica's log may be in it, so it must not start with an empty
+            // one.
             let had_replica = |old: &Arc<PartitionRegistration>| old.replicas.contains(&self.config.node_id);
             let may_have_log = is_first || change.old.as_ref().is_some_and(had_replica);
             let may_create = !may_have_log || self.dirs.is_complete();
@@ -131,8 +132,8 @@ impl ReplicaManager {
         }
     }
 
-    /// Closes a replica. Deletes its log if a record says so, and sets it aside if the metadata merely lacks it. After
-    /// a reassignment the deletion waits for the remaining replicas.
+    /// Closes a replica. Deletes its log if a record says so, and sets it aside if the metadata merely lacks
+    /// it. After a reassignment the deletion waits for the remaining replicas.
     fn delete(&self, deleted: &DeletedReplica, delta: &MetadataDelta, image: &MetadataImage) {
         let key = (deleted.topic, deleted.partition);
         let hosted = self.hosted.write().remove(&key);
@@ -163,8 +164,8 @@ impl ReplicaManager {
         }
     }
 
-    /// Sets aside logs of partitions that the image does not assign to this broker. They were deleted or moved while
-    /// the broker was down, or the metadata was lost and they are the only copy.
+    /// Sets aside logs of partitions that the image does not assign to this broker. They were deleted or
+    /// moved while the broker was down, or the metadata was lost and they are the only copy.
     fn set_strays_aside(&self, image: &MetadataImage) {
         for log in self.logs().logs() {
             let name = log.partition();
@@ -253,8 +254,8 @@ impl ReplicaManager {
         PartitionHandle::open(change.topic, log, flush_queue, setup).map_err(|error| error.to_string())
     }
 
-    /// The existing log, if it belongs to this topic. A log of an earlier topic with the same name is set aside, and so
-    /// is one without a topic id unless it is empty. No record has said that they were deleted.
+    /// The existing log, if it belongs to this topic. A log of an earlier topic with the same name is set
+    /// aside, and so is one without a topic id unless it is empty. No record has said that they were deleted.
     fn existing_log(&self, change: &ReplicaChange, partition: &TopicPartition) -> Option<Arc<Log>> {
         let log = self.logs().get(partition)?;
         if self.removed.remove(&log) {

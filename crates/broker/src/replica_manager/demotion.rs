@@ -8,7 +8,8 @@ impl ReplicaManager {
     /// Marks the replicas on `disk` that producers would wait for. They are then reported to the controller
     /// like those on a full disk.
     ///
-    /// A follower that has all records stays until it gets another one: its leader would add it again at once.
+    /// A follower that has all records stays until it gets another one: its leader would add it again at
+    /// once.
     pub(crate) fn leave_in_sync_sets(&self, disk: &Disk) {
         let image = self.image();
         let me = self.node_id();

@@ -28,9 +28,9 @@ pub struct LaggingReplica {
 }
 
 impl ReplicaManager {
-    /// Checks all partitions that this broker leads, and returns up to `named_max` followers that have lagged for
-    /// longer than `lagging_after_ms`. A partition that is fully committed with all replicas in sync costs two atomic
-    /// loads and no lock.
+    /// Checks all partitions that this broker leads, and returns up to `named_max` followers that have lagged
+    /// for longer than `lagging_after_ms`. A partition that is fully committed with all replicas in sync
+    /// costs two atomic loads and no lock.
     pub fn replica_lags(&self, lagging_after_ms: u64, named_max: usize) -> ReplicaLags {
         let mut lags = ReplicaLags::default();
         let mut lagging: Vec<(ReplicaLag, BrokerId, PartitionHandle)> = Vec::new();

@@ -24,8 +24,8 @@ fn ticks() -> Interval {
 }
 
 impl ReplicaManager {
-    /// Runs the timers of the replicas, their moves, and the maintenance of the logs (retention, checkpoints, removal of
-    /// deleted files), as long as it is polled.
+    /// Runs the timers of the replicas, their moves, and the maintenance of the logs (retention, checkpoints,
+    /// removal of deleted files), as long as it is polled.
     pub async fn run(self: Arc<Self>) {
         tokio::join!(
             self.timers.run(),
@@ -81,12 +81,12 @@ impl ReplicaManager {
         }
     }
 
-    /// Closes all replicas, then flushes and closes their logs, and writes a clean-shutdown marker with the broker
-    /// epoch to each directory without errors. Waiting requests fail because the leadership is lost.
+    /// Closes all replicas, then flushes and closes their logs, and writes a clean-shutdown marker with the
+    /// broker epoch to each directory without errors. Waiting requests fail because the leadership is lost.
     ///
     /// # Errors
-    /// The first error that prevented a clean shutdown of a directory. No data is lost: the next start recovers as
-    /// after a crash.
+    /// The first error that prevented a clean shutdown of a directory. No data is lost: the next start
+    /// recovers as after a crash.
     pub async fn shut_down(&self) -> Result<(), LogError> {
         self.context.lease.end();
         let logs = Arc::clone(&self.dirs.manager);
@@ -149,7 +149,8 @@ impl ReplicaManager {
         if self.has_flush_limits.load(Ordering::Relaxed) || !self.wait_while_idle().await {
             ticks.tick().await;
         }
-        // Before the first image a log may have other settings than its topic's: retention must not act on them.
+        // Before the first image a log may have other settings than its topic's: retention must not act on
+        // them.
         while !self.has_settings.load(Ordering::Acquire) {
             ticks.tick().await;
         }

@@ -45,13 +45,14 @@ impl ReplicaManager {
         self.offline_changed.notify_one();
     }
 
-    /// Whether an image from after the current registration has been applied, so that all offline replicas are known.
+    /// Whether an image from after the current registration has been applied, so that all offline replicas
+    /// are known.
     pub(crate) fn is_caught_up(&self) -> bool {
         self.has_settings.load(Ordering::Acquire)
     }
 
-    /// Up to `count` replicas that are offline here but not in `image`. They count as reported from now on, so there
-    /// are no more attempts to bring them back into service.
+    /// Up to `count` replicas that are offline here but not in `image`. They count as reported from now on,
+    /// so there are no more attempts to bring them back into service.
     pub(crate) fn take_unreported(&self, image: &MetadataImage, count: usize) -> Vec<UnreportedReplica> {
         let me = self.config.node_id;
         let mut hosted = self.hosted.write();
@@ -73,8 +74,8 @@ impl ReplicaManager {
         taken
     }
 
-    /// Up to `count` replicas that are in sync in `image` and have rejected a record since the last call because of a
-    /// full disk. If the report is lost, the next rejected record triggers another one.
+    /// Up to `count` replicas that are in sync in `image` and have rejected a record since the last call
+    /// because of a full disk. If the report is lost, the next rejected record triggers another one.
     pub(crate) fn take_full(&self, image: &MetadataImage, count: usize) -> Vec<UnreportedReplica> {
         let me = self.config.node_id;
         let hosted = self.hosted.read();
@@ -106,7 +107,8 @@ impl ReplicaManager {
             let log = handle.log();
             // The log may still grow until the replica knows that there is no leader.
             let knows = handle.role().leader_epoch == known.leader_epoch;
-            // A replica that was catching up would become eligible with committed records that are not on its disk.
+            // A replica that was catching up would become eligible with committed records that are not on its
+            // disk.
             let is_durable = known.is_lost()
                 || known.elr.contains(&self.config.node_id)
                 || log.config().write_caching

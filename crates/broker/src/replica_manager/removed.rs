@@ -1,7 +1,8 @@
 //! The logs of replicas that a reassignment has taken from this broker.
 //!
-//! If the remaining replicas are damaged, such a log may have the last sound copy of a range. So it stays, and serves
-//! their repairs, until one that is in sync reports no damage.
+//! If the remaining replicas are damaged, such a log may have the last sound copy of a range. So it stays and
+//! serves their repairs, until an in-sync replica reports no damage. `storage/repair/removed.rs` then deletes
+//! it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,8 +17,8 @@ use super::Key;
 #[derive(Clone, Debug)]
 pub(crate) struct RemovedLog {
     pub(crate) log: Arc<Log>,
-    /// The leader epoch of the removal, if no added replica has made a checked copy. A remaining one must then read its
-    /// whole log first.
+    /// The leader epoch of the removal, if the reassignment has added no replica that checked the log by
+    /// copying it. A remaining replica must then scrub its whole log before this one is deleted.
     pub(crate) scrub_epoch: Option<LeaderEpoch>,
 }
 
@@ -33,7 +34,7 @@ impl RemovedLogs {
         self.added.notify_one();
     }
 
-    /// Forgets `log`. Returns whether it was here.
+    /// Forgets `log`. Returns whether it was among the removed logs.
     pub(super) fn remove(&self, log: &Arc<Log>) -> bool {
         let mut logs = self.logs.lock();
         let key = key_of(log).filter(|key| logs.get(key).is_some_and(|kept| Arc::ptr_eq(&kept.log, log)));

@@ -20,7 +20,8 @@ pub(crate) struct Request {
 }
 
 impl RequestedScrubs {
-    /// Returns whether the log has been read since the first request of `epoch` or a later one. If not, it will be.
+    /// Returns whether the log has been read since the first request of `epoch` or a later one. If not, it
+    /// will be.
     pub(crate) fn request(&self, key: Key, epoch: LeaderEpoch) -> bool {
         let new = Request { epoch, is_done: false };
         let mut requests = self.0.lock();

@@ -29,8 +29,8 @@ impl ReplicaManager {
         CleanerConfig::from_properties(&self.properties(&self.image()))
     }
 
-    /// The defaults for topics. Invalid values were rejected when they were set; if there is one nevertheless, only
-    /// that value is ignored.
+    /// The defaults for topics. Invalid values were rejected when they were set; if there is one
+    /// nevertheless, only that value is ignored.
     fn topic_defaults(&self, image: &MetadataImage) -> LogConfig {
         let (config, errors) = LogConfig::from_kept_broker_properties(&self.properties(image));
         for error in errors {
@@ -39,7 +39,8 @@ impl ReplicaManager {
         config
     }
 
-    /// Returns the settings of topics. Consecutive calls for one topic, as for its partitions, share one copy.
+    /// Returns the settings of topics. Consecutive calls for one topic, as for its partitions, share one
+    /// copy.
     pub(super) fn log_configs(&self, image: &MetadataImage) -> impl FnMut(&TopicName) -> Arc<LogConfig> {
         let defaults = self.topic_defaults(image);
         let mut last: Option<(TopicName, Arc<LogConfig>)> = None;
@@ -63,8 +64,8 @@ impl ReplicaManager {
     }
 }
 
-/// The settings of `topic` on top of `defaults`. Only invalid values are ignored: if all others were ignored too,
-/// retention could delete records that the topic should keep.
+/// The settings of `topic` on top of `defaults`. Only invalid values are ignored: if all others were ignored
+/// too, retention could delete records that the topic should keep.
 fn log_config(image: &MetadataImage, topic: &TopicName, defaults: &LogConfig) -> Arc<LogConfig> {
     let none = Arc::new(BTreeMap::new());
     let own = image.configs.resource(&ConfigResource::Topic(topic.clone())).unwrap_or(&none);

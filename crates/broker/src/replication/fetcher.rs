@@ -1,5 +1,5 @@
-//! The follower's side of replication: sends the fetches of this broker's partitions to their leaders, over one gRPC
-//! stream per leader broker, and passes on the responses.
+//! The follower's side of replication: sends the fetches of this broker's partitions to their leaders, over
+//! one gRPC stream per leader broker, and passes on the responses.
 //!
 //! ```text
 //!   PartitionHandle ──send──▶ ReplicaFetchers ──▶ Session(leader) ══ stream ══▶ ReplicaService
@@ -7,12 +7,13 @@
 //!          └────────────── on_fetch_answer ──────────┘
 //! ```
 //!
-//! A fetch remains pending until it gets a response or is cancelled or replaced. If the stream breaks, the session
-//! reconnects after 5, 10 ... 200 ms and sends it again. So a partition does not have to retry by itself when its
-//! leader has died. Resending is safe, because the log does not change while a fetch is pending.
+//! A fetch remains pending until it gets a response or is cancelled or replaced. If the stream breaks, the
+//! session reconnects after 5, 10 ... 200 ms and sends it again. So a partition does not have to retry by
+//! itself when its leader has died. Resending is safe, because the log does not change while a fetch is
+//! pending.
 //!
-//! The records in a response are not copied from the transport's buffer. The windows of the stream limit the data in
-//! flight: a session reads its next message after the partitions have processed the last one.
+//! The records in a response are not copied from the transport's buffer. The windows of the stream limit the
+//! data in flight: a session reads its next message after the partitions have processed the last one.
 
 mod in_flight;
 mod move_throttle;
@@ -54,17 +55,18 @@ pub trait Peers: Send + Sync + fmt::Debug {
     /// The broker's address for replication according to the metadata.
     fn replication_address(&self, broker: BrokerId) -> Option<NodeAddress>;
 
-    /// Called when the stream from this broker epoch has broken without an orderly end: its process may be dead. Must
-    /// not block.
+    /// Called when the stream from this broker epoch has broken without an orderly end: its process may be
+    /// dead. Must not block.
     fn on_stream_broken(&self, broker: BrokerId, broker_epoch: BrokerEpoch);
 
-    /// `follower.replication.throttled.rate`: bytes a second that this broker may fetch for replicas that their topics'
-    /// `follower.replication.throttled.replicas` name; `None` for any number.
+    /// `follower.replication.throttled.rate`: bytes a second that this broker may fetch for replicas that
+    /// their topics' `follower.replication.throttled.replicas` name; `None` for any number.
     fn follower_rate(&self) -> Option<u64> {
         None
     }
 
-    /// `follower.fetch.last.tiered.offset.enable`: whether an empty replica copies only what the object store lacks.
+    /// `follower.fetch.last.tiered.offset.enable`: whether an empty replica copies only what the object store
+    /// lacks.
     fn skips_tiered(&self) -> bool {
         false
     }
@@ -80,8 +82,8 @@ pub trait Peers: Send + Sync + fmt::Debug {
 pub struct FetcherConfig {
     /// `num.replica.fetchers`: streams to each leader broker, from 1. The partitions are spread over them.
     pub streams_per_leader: usize,
-    /// `replica.fetch.max.bytes`: the maximum size of one partition's batches in a response, unless its first batch
-    /// alone is larger.
+    /// `replica.fetch.max.bytes`: the maximum size of one partition's batches in a response, unless its first
+    /// batch alone is larger.
     pub partition_bytes_max: u32,
 }
 
@@ -103,8 +105,8 @@ pub(crate) struct Context {
 }
 
 impl Context {
-    /// Whether fetches of the partition count against the follower's replication quota: it is configured for that and
-    /// the replica is not in sync.
+    /// Whether fetches of the partition count against the follower's replication quota: it is configured for
+    /// that and the replica is not in sync.
     pub(crate) fn is_throttled(&self, partition: &PartitionHandle) -> bool {
         let me = self.identity.node_id();
         let named = &partition.log().config().follower_throttled_replicas;
@@ -157,8 +159,8 @@ struct Sessions {
 }
 
 impl ReplicaFetchers {
-    /// Fetchers without sessions; the first fetch to a leader begins one. Their tasks run on the runtime that this is
-    /// called in.
+    /// Fetchers without sessions; the first fetch to a leader begins one. Their tasks run on the runtime that
+    /// this is called in.
     pub fn new(
         identity: NodeIdentity,
         config: FetcherConfig,
@@ -183,8 +185,8 @@ impl ReplicaFetchers {
         Self { shared: Arc::new(shared) }
     }
 
-    /// Ends all sessions. Pending fetches end as unreachable, and later ones are dropped. Returns when all tasks have
-    /// ended.
+    /// Ends all sessions. Pending fetches end as unreachable, and later ones are dropped. Returns when all
+    /// tasks have ended.
     pub async fn stop(&self) {
         let tasks = self.shared.sessions().tasks.take();
         self.shared.shutdown.cancel();
@@ -232,7 +234,8 @@ impl Shared {
         self.sessions.lock()
     }
 
-    /// The session for this partition's fetches from `leader`, which is started if necessary; `None` after the stop.
+    /// The session for this partition's fetches from `leader`, which is started if necessary; `None` after
+    /// the stop.
     fn session(&self, leader: BrokerId, key: PartitionKey) -> Option<Arc<Session>> {
         let stream = key.stream(self.context.config.streams_per_leader);
         let Sessions { by_stream, tasks } = &mut *self.sessions();

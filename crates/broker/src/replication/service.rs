@@ -6,10 +6,10 @@
 //!          └──────── answers ────────┘      └────────── Wakes::wake ─────────┘
 //! ```
 //!
-//! There is one session per stream. If there is no new data for a fetch, its response is held, and the partition
-//! wakes the session when this may have changed. So an idle partition needs neither CPU time nor bandwidth nor a
-//! timer. Responses are created when the transport can send them, in the order in which their partitions had new
-//! data. So no partition starves, and the memory for waiting responses is limited.
+//! There is one session per stream. If there is no new data for a fetch, its response is held, and the
+//! partition wakes the session when this may have changed. So an idle partition needs neither CPU time nor
+//! bandwidth nor a timer. Responses are created when the transport can send them, in the order in which their
+//! partitions had new data. So no partition starves, and the memory for waiting responses is limited.
 
 mod lags;
 mod logs;
@@ -50,10 +50,12 @@ pub trait HostedPartitions: Send + Sync + fmt::Debug {
     /// The replica of this broker; `None` if it has none, or none yet.
     fn hosted(&self, topic: TopicId, partition: PartitionId) -> Option<PartitionHandle>;
 
-    /// The log of a replica that a reassignment has taken from this broker, as long as it is kept for repairs.
+    /// The log of a replica that a reassignment has taken from this broker, as long as it is kept for
+    /// repairs.
     fn removed(&self, topic: TopicId, partition: PartitionId) -> Option<Arc<Log>>;
 
-    /// Returns whether the replica's log has been scrubbed since the first call with `epoch`. If not, it will be.
+    /// Returns whether the replica's log has been scrubbed since the first call with `epoch`. If not, it will
+    /// be.
     fn request_scrub(&self, topic: TopicId, partition: PartitionId, epoch: LeaderEpoch) -> bool;
 
     /// This broker's incarnation.
@@ -62,8 +64,8 @@ pub trait HostedPartitions: Send + Sync + fmt::Debug {
     /// The metadata that the replicas have applied, or are applying.
     fn image(&self) -> Arc<MetadataImage>;
 
-    /// `leader.replication.throttled.rate`: bytes a second that this broker may give followers of replicas that their
-    /// topics' `leader.replication.throttled.replicas` name; `None` for any number.
+    /// `leader.replication.throttled.rate`: bytes a second that this broker may give followers of replicas
+    /// that their topics' `leader.replication.throttled.replicas` name; `None` for any number.
     fn leader_rate(&self) -> Option<u64> {
         None
     }
@@ -83,8 +85,8 @@ struct Context {
 }
 
 impl Context {
-    /// Whether the bytes that `follower` gets of the partition count against the leader's rate: the replica here is
-    /// named, and the follower is not in sync.
+    /// Whether the bytes that `follower` gets of the partition count against the leader's rate: the replica
+    /// here is named, and the follower is not in sync.
     fn is_throttled(&self, partition: &PartitionHandle, follower: BrokerId) -> bool {
         let named = &partition.log().config().leader_throttled_replicas;
         throttle::names(named, partition.partition().partition, self.me)
@@ -147,7 +149,8 @@ struct Shared {
 }
 
 impl ReplicaService {
-    /// A service without sessions. Other brokers report this one if a ping has no response for `silence_timeout_ms`.
+    /// A service without sessions. Other brokers report this one if a ping has no response for
+    /// `silence_timeout_ms`.
     pub fn new(
         identity: NodeIdentity,
         hosted: Arc<dyn HostedPartitions>,

@@ -1,9 +1,11 @@
-//! The threads that compact logs.
+//! The threads that compact logs. The replica manager owns them, and `klamm-log` does the work on the files.
 //!
-//! Each repeatedly picks the dirtiest log and cleans it; when there is nothing to do it waits for
-//! `log.cleaner.backoff.ms`. They run at the lowest priority, so that requests are served first. A log that cannot be
-//! cleaned is logged with the reason, counted in the metrics, and retried every few minutes. That includes a panic: the
-//! content of a log may cause it, so a restart would not help.
+//! Each thread repeatedly picks the dirtiest log and cleans it. If there is none, it waits for
+//! `log.cleaner.backoff.ms`. The threads run at the lowest priority, so that requests are served first.
+//!
+//! A log that cannot be cleaned is logged with the reason, counted in the metrics, and retried every few
+//! minutes. A panic is treated in the same way: the content of a log may cause it, so a restart would not
+//! help.
 
 mod config;
 
@@ -56,7 +58,7 @@ struct Shared {
     clock: Clock,
     metrics: Arc<BrokerMetrics>,
     state: Mutex<State>,
-    /// The settings have changed, or the threads are to end.
+    /// Notified when the settings have changed, or the threads are to end.
     wake: Condvar,
 }
 
@@ -66,7 +68,7 @@ struct State {
     /// The partitions already reported as uncleanable.
     uncleanable: BTreeMap<TopicPartition, Uncleanable>,
     dirty_ratio_max: f64,
-    /// See [`LogCleaner::held_back`].
+    /// The result of [`LogCleaner::held_back`], as last set by the compaction watch.
     held_back: BTreeMap<BrokerId, usize>,
     /// The time at which the I/O so far no longer exceeds the rate limit.
     io_free_at: Timestamp,
@@ -137,8 +139,8 @@ impl LogCleaner {
         }
     }
 
-    /// For each other broker with replicas of compacted logs here, the number of logs in which expired tombstones or
-    /// markers wait for it.
+    /// Counts, for each other broker, the logs here that keep expired tombstones or markers because that
+    /// broker has not compacted its replica past them.
     pub fn held_back(&self) -> BTreeMap<BrokerId, usize> {
         self.shared.lock().held_back.clone()
     }
@@ -147,6 +149,7 @@ impl LogCleaner {
         self.shared.lock().held_back = held_back;
     }
 
+    /// The offset of the first expired tombstone or marker that the last cleaning had to keep.
     pub(super) fn first_retained(&self, partition: &TopicPartition) -> Option<Offset> {
         self.shared.lock().schedule.first_retained(partition)
     }
@@ -190,9 +193,9 @@ impl Shared {
         let mut cleaner: Option<(CleanerConfig, Cleaner)> = None;
         while let Some(config) = self.config_for(number) {
             let Some(log) = self.next_log() else {
-                // Free its buffers, which may be large.
+                // The cleaner's buffers may be large, so they are freed during the wait.
                 cleaner = None;
-                self.rest(config.backoff_ms);
+                self.back_off(config.backoff_ms);
                 continue;
             };
             let (_, cleaner) = match cleaner.take().filter(|(made_with, _)| *made_with == config) {
@@ -203,14 +206,14 @@ impl Shared {
         }
     }
 
-    /// The settings in force; `None` if the thread is to end.
+    /// Returns the current settings, or `None` if the thread with this number is to end.
     fn config_for(&self, number: usize) -> Option<CleanerConfig> {
         let state = self.lock();
         (!state.is_stopping && number < state.config.threads_wanted()).then_some(state.config)
     }
 
     /// Sleeps for the given time, or until the settings change.
-    fn rest(&self, backoff_ms: u64) {
+    fn back_off(&self, backoff_ms: u64) {
         let mut state = self.lock();
         let config = state.config;
         let waits = |state: &mut State| !state.is_stopping && state.config == config;
@@ -220,7 +223,7 @@ impl Shared {
         self.wake.wait_while_for(&mut state, waits, backoff);
     }
 
-    /// The log that needs cleaning most.
+    /// Returns the log that needs cleaning most, and updates the metrics of all logs.
     fn next_log(&self) -> Option<Arc<Log>> {
         let now = self.clock.wall();
         let mut failed = Vec::new();
@@ -291,7 +294,8 @@ pub(super) const BACKOFF_MIN_MS: u64 = 100;
 /// How often a throttled cleaning checks whether its log should still be compacted.
 const POLICY_CHECK: Duration = Duration::from_secs(1);
 
-/// The cleanable part of a log, if its topic is compacted. Errors are added to `failed`; the next search tries again.
+/// Returns the cleanable part of a log, if its topic is compacted. Errors are added to `failed`, and the next
+/// search tries again.
 fn find_cleanable(
     log: Arc<Log>,
     now: Timestamp,
@@ -301,8 +305,8 @@ fn find_cleanable(
     if !config.cleanup_policy.compact || log.log_dir().is_avoided() || LogMove::is_copying(&log) {
         return None;
     }
-    // As in Kafka, an idle log keeps its active segment, unless the topic has a deadline for compaction. If the segment
-    // cannot be rolled, as on a full disk, the others are still worth cleaning.
+    // As in Kafka, an idle log keeps its active segment, unless the topic has a deadline for compaction. If
+    // the segment cannot be rolled, as on a full disk, the others are still worth cleaning.
     let has_deadline = config.max_compaction_lag_ms < i64::MAX;
     let rolled = if has_deadline { log.seal_expired_segment(now) } else { Ok(()) };
     let (found, error) = match log.cleanable_range(now) {

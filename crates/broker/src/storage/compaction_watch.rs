@@ -1,12 +1,15 @@
-//! Asks the other replicas of compacted partitions how far they have compacted their logs.
+//! Asks the other replicas of compacted partitions how far they have compacted their logs, so that the
+//! cleaner here knows which tombstones and transaction markers it may remove.
 //!
-//! A replica that has missed a tombstone keeps the deleted value forever, and one that has missed a marker takes the
-//! transaction for a part of the producer's next one. So a tombstone or a marker is removed only once every
-//! assigned replica has compacted its log past it. To have copied it is not enough: a new replica could copy the value
-//! from one leader and then continue with another that no longer has the tombstone.
+//! A replica that has missed a tombstone keeps the deleted value forever. A replica that has missed a marker
+//! takes the transaction for a part of the producer's next one. So a tombstone or a marker is removed only
+//! once every assigned replica has compacted its log past it. It is not enough that they have copied it: a
+//! new replica could copy the value from one leader, and continue with another that no longer has the
+//! tombstone.
 //!
-//! A replica that is copied from the start can still miss a marker: one leader has the batches of a transaction, and the
-//! next has removed them with their marker. So the replicas also compare their last stable offsets.
+//! A replica that is copied from the start can still miss a marker, if one leader has the batches of a
+//! transaction and the next has removed them together with their marker. So the replicas also compare their
+//! last stable offsets, and a log that lacks a marker is repaired like a damaged one.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -35,8 +38,10 @@ const PAUSE_MS: (u64, u64) = (super::cleaner::BACKOFF_MIN_MS, 15_000);
 /// What another replica has reported.
 #[derive(Clone, Copy, Debug)]
 struct Report {
+    /// The offset up to which that replica has compacted its log.
     cleaned: Offset,
-    /// With the leader epoch in which that replica was in sync; `None` if it was not.
+    /// That replica's stable offsets, and the leader epoch in which it was in sync. `None` if it was not in
+    /// sync.
     stable: Option<(LeaderEpoch, StableOffsets)>,
 }
 
@@ -49,11 +54,13 @@ pub(crate) async fn follow_other_replicas(replicas: Arc<ReplicaManager>, peers: 
     loop {
         let pause_ms = replicas.cleaner_config().backoff_ms.clamp(PAUSE_MS.0, PAUSE_MS.1);
         tokio::time::sleep(Duration::from_millis(pause_ms).max(rare_scan_pause(scanned))).await;
-        // After the pause, since a busy follower never has the high watermark that its leader has just reported.
+        // The reports are checked after the pause, because a busy follower never has the high watermark that
+        // its leader has just reported.
         check_markers(&replicas, &reports).await;
         let mut partitions = replicas.partitions();
         scanned = partitions.len();
-        // Nothing expires in a log before its first pass, and a missed marker may prevent that pass.
+        // Nothing expires in a log before its first cleaning. A log with an open transaction is included
+        // nevertheless, because a missed marker may prevent that cleaning.
         partitions.retain(|partition| {
             let log = partition.log();
             log.config().cleanup_policy.compact
@@ -67,7 +74,8 @@ pub(crate) async fn follow_other_replicas(replicas: Arc<ReplicaManager>, peers: 
             let Some(others) = other_replicas(&replicas, partition) else { continue };
             let key = PartitionKey::of(partition);
             let retained = replicas.log_cleaner().first_retained(partition.partition());
-            // A default of the brokers can make a topic with tiered records compacted, and those are never cleaned.
+            // A change of a broker default can make a topic with tiered records compacted. Those records are
+            // never cleaned, so all tombstones must stay.
             let is_tiered =
                 partition.tier_pointer().is_some_and(|tiered| !tiered.is_empty() && !tiered.is_copy);
             let mut lowest = if is_tiered { Offset::ZERO } else { Offset(i64::MAX) };
@@ -115,12 +123,12 @@ async fn collect_reports(
     reports
 }
 
-/// Has the logs repaired in which a transaction is open that has ended on another replica.
+/// Marks a log for repair if a transaction is open in it that has ended on another replica.
 async fn check_markers(replicas: &ReplicaManager, reports: &Reports) {
     for ((broker, key), report) in reports {
         let Some((epoch, stable)) = report.stable else { continue };
         let Ok(replica) = replicas.partition(key.topic, key.partition) else { continue };
-        // After an unclean election the report may be of another history.
+        // A report from another leader epoch may describe other records, after an unclean election.
         if replica.role().leader_epoch != epoch || !replica.log().may_lack_marker(stable) {
             continue;
         }
@@ -147,8 +155,8 @@ fn other_replicas(replicas: &ReplicaManager, partition: &PartitionHandle) -> Opt
     Some(registration.replicas.iter().copied().filter(|broker| *broker != replicas.node_id()).collect())
 }
 
-/// The offsets up to which `broker` has compacted these partitions. `None` if it does not respond, or is of a version
-/// without this call.
+/// The offsets up to which `broker` has compacted these partitions. `None` if it does not respond, or is of a
+/// version without this call.
 async fn ask(
     peers: &BrokerPeers,
     broker: BrokerId,

@@ -1,6 +1,7 @@
 //! The task that samples the disks, compares them with those of other brokers, and acts on their health.
 //!
-//! It waits for no disk and takes no lock of a partition, which could block the hand-over (cockroach#81100).
+//! It waits for no disk and takes no lock of a partition, because a hung disk would then block the hand-over
+//! of its own leaderships (cockroach#81100).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,8 +38,8 @@ pub(crate) struct DiskWatch {
     pub(crate) is_blocked: watch::Sender<bool>,
 }
 
-/// Notices that a hung disk has blocked the runtime of the clients, or the application of the metadata. Both can happen
-/// before the disk is known to be hung, and in reads.
+/// Notices that a hung disk has blocked the runtime of the clients, or the application of the metadata. Both
+/// can happen before the disk is known to be hung, and in reads.
 #[derive(Default)]
 struct Standstill {
     /// A task that does nothing, to see whether the runtime gets to it.
@@ -58,7 +59,7 @@ impl DiskWatch {
 
     async fn watch_disk(&self, disk: &Arc<Disk>, mut samples: tokio::time::Interval) {
         let mut known = DiskHealth::default();
-        // Neither delays the samples, and each runs once at a time.
+        // A probe and a comparison run beside the samples, and at most one of each runs at a time.
         let mut probe = None;
         let mut comparison = None;
         loop {
@@ -129,13 +130,13 @@ impl DiskWatch {
         let mut client = ReplicationClient::new(channel);
         match Deadline::after(COMPARISON_TIMEOUT).run(client.measure_disks(request)).await {
             Ok(response) => Some(response.sync_micros),
-            // An older version demotes none of its disks, so it is there to take over.
+            // A broker of an older version demotes none of its disks, so it can always take over.
             Err(RpcError::Unsupported { .. }) => Some(0),
             Err(_) => None,
         }
     }
 
-    /// Has the whole broker fenced while a demoted disk blocks threads that all partitions need.
+    /// Asks for the whole broker to be fenced while a demoted disk blocks threads that all partitions need.
     async fn fence_while_blocked(&self, mut samples: tokio::time::Interval) {
         let disks = self.replicas.log_dirs().disks();
         let mut standstill = Standstill::default();
@@ -161,7 +162,7 @@ impl DiskWatch {
                 _ => {}
             }
             self.lifecycle.set_blocked(is_blocked);
-            // Only now do clients find the new leaders.
+            // Clients are disconnected only once the broker is fenced, since they find no new leaders before.
             let is_fenced = is_blocked && self.lifecycle.state().phase == BrokerPhase::Fenced;
             self.is_blocked.send_if_modified(|was| std::mem::replace(was, is_fenced) != is_fenced);
         }

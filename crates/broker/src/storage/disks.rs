@@ -3,9 +3,9 @@
 //! ```text
 //!   TimedFs ──samples──▶ DiskWatch ──▶ DiskMonitor (decides) ──▶ Disk::health ──▶ partitions, reports, metrics
 //! ```
-//! A write to a hung disk blocks its thread. With several log directories, writes therefore run on [`DiskThreads`]. With
-//! one they run on the threads that serve clients, which saves two thread switches for each; if these stand still, the
-//! broker has itself fenced. `docs/operate/hung-disks.md` has the rules.
+//! A write to a hung disk blocks its thread. With several log directories, writes therefore run on
+//! [`DiskThreads`]. With one they run on the threads that serve clients, which saves two thread switches for
+//! each; if these stand still, the broker has itself fenced. `docs/operate/hung-disks.md` has the rules.
 
 mod calls;
 mod threads;
@@ -50,7 +50,7 @@ pub struct Disk {
     calls: Arc<DiskCalls>,
     /// `None` if demotion is turned off.
     monitor: Option<Mutex<DiskMonitor>>,
-    /// Whether the health differs from the default. Saves the monitor's lock.
+    /// Whether the health differs from the default. A healthy disk is read without the monitor's lock.
     is_troubled: AtomicBool,
     hangs_in_writes: AtomicBool,
     demotions: AtomicU64,
@@ -59,7 +59,8 @@ pub struct Disk {
     threads: Option<DiskThreads>,
 }
 
-/// The disks of the log directories in `config`. Replaces `fs` by the file system through which their logs must be opened.
+/// The disks of the log directories in `config`. Replaces `fs` by the file system through which their logs
+/// must be opened.
 pub(crate) fn of_config(fs: &mut Arc<dyn LogFs>, config: &BrokerConfig) -> io::Result<Vec<Arc<Disk>>> {
     let calls: Vec<_> = config.log_dirs.iter().map(|dir| (dir.clone(), Arc::default())).collect();
     let timeout_ms = config.disk_hang_timeout_ms;
@@ -164,8 +165,8 @@ impl Disk {
         self.demotions.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// How long a sync takes, for the comparison with another broker's disk. Includes a probe, since an idle disk has
-    /// no recent syncs. Does not return while the disk hangs.
+    /// How long a sync takes, for the comparison with another broker's disk. Includes a probe, since an idle
+    /// disk has no recent syncs. Does not return while the disk hangs.
     pub(crate) async fn latency_micros(self: Arc<Self>) -> u64 {
         let probed = u64::try_from(Arc::clone(&self).probe().await.as_micros()).unwrap_or(u64::MAX);
         self.monitor.as_ref().map_or(0, |monitor| monitor.lock().latency_micros()).max(probed)
@@ -180,7 +181,8 @@ impl Disk {
         }
         let probing = run_blocking(move || {
             let begun = Instant::now();
-            // The logs report a disk that is full or fails. Such a probe has no sync, so it does not end a probation.
+            // The logs report a disk that is full or fails. Such a probe has no sync, so it does not end a
+            // probation.
             let _ = self.write_probe();
             last.insert((Instant::now(), begun.elapsed())).1
         });

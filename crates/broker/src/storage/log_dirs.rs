@@ -22,9 +22,9 @@ use crate::storage::disks::{self, Disk};
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LogDirStatus {
     pub path: PathBuf,
-    /// Its identity, unless it could not be read.
+    /// The directory's id, unless it could not be read.
     pub id: Option<DirectoryId>,
-    /// Why it is out of service, if it is.
+    /// Why the directory is out of service, if it is.
     pub failure: Option<String>,
 }
 
@@ -49,13 +49,14 @@ pub enum RecoveryVerdict {
     Clean,
     /// A crash, but all flushed data is intact.
     CrashedDurable,
-    /// Acknowledged records may be lost: a directory is missing or was replaced by an empty one, a log cannot be
-    /// opened, or flushed bytes are damaged.
+    /// Acknowledged records may be lost: a directory is missing or was replaced by an empty one, a log cannot
+    /// be opened, or flushed bytes are damaged.
     Lossy,
 }
 
 impl LogDirs {
-    /// Opens the directories and recovers every log in them. This may take long, so call it on a blocking thread.
+    /// Opens the directories and recovers every log in them. This may take long, so call it on a blocking
+    /// thread.
     ///
     /// The topics' settings are not known yet; the logs get them with the first metadata image.
     pub fn open(mut fs: Arc<dyn LogFs>, config: &BrokerConfig, now: Timestamp) -> Result<Self, ManagerError> {
@@ -159,7 +160,7 @@ impl LogDirs {
         in_service.peek().is_some() && in_service.all(|(dir, _)| dir.is_cordoned())
     }
 
-    /// The sum over the disks of the directories in service. Waits for them.
+    /// The space on the disks of all directories in service. Waits for the disks.
     pub(crate) fn space(&self) -> Space {
         let statuses = self.statuses();
         let in_service = self
@@ -203,8 +204,8 @@ impl LogDirs {
         self.statuses.borrow().iter().find(|dir| dir.failure.is_none()).and_then(|dir| dir.id)
     }
 
-    /// The broker epoch of the last clean shutdown, if *every* directory has it (KIP-966): `None` after a crash, and
-    /// at the first start.
+    /// The broker epoch of the last clean shutdown, if *every* directory has it (KIP-966): `None` after a
+    /// crash, and at the first start.
     pub fn previous_broker_epoch(&self) -> Option<BrokerEpoch> {
         self.previous_broker_epoch
     }
@@ -214,7 +215,8 @@ impl LogDirs {
         self.recovery
     }
 
-    /// Called when the controller has this state. A missing directory need not be reported again.
+    /// Stores which directories exist, once the controller has been informed of them. A missing directory is
+    /// then not reported again at the next start.
     pub(crate) fn remember(&self) {
         if let Err(error) = self.manager.remember_dirs() {
             tracing::warn!(

@@ -1,4 +1,5 @@
-//! Moves replicas between the log directories of this broker (KIP-113). [`LogMove`] does the work on the files.
+//! Moves replicas between the log directories of this broker (KIP-113). [`LogMove`] does the work on the
+//! files.
 
 mod copying;
 
@@ -110,7 +111,8 @@ impl DirMoves {
         }
     }
 
-    /// Begins to move the replica of `name` to `dir`, or remembers `dir` for a replica that does not exist yet.
+    /// Begins to move the replica of `name` to `dir`, or remembers `dir` for a replica that does not exist
+    /// yet.
     pub(crate) fn request(
         &self,
         host: &dyn MoveHost,
@@ -216,7 +218,8 @@ impl DirMoves {
         }
     }
 
-    /// Continues the moves that were in progress when the broker stopped. The replicas must have been created.
+    /// Continues the moves that were in progress when the broker stopped. The replicas must have been
+    /// created.
     pub(crate) fn resume(&self, host: &dyn MoveHost) {
         let dirs = &self.dirs;
         for files in dirs.manager.take_interrupted_moves() {

@@ -1,7 +1,28 @@
-//! Repairs damaged logs from the other replicas or the object store, and looks for damage that no read has found.
+//! Repairs damaged logs from the other replicas or the object store, and searches for damage that no read has
+//! found. The broker starts these tasks; `klamm-log` does the work on the files, in its module `damage`.
 //!
-//! Each log directory has a task for either, so that a hung disk delays no other. A damaged replica keeps its role:
-//! reads of the damaged offsets get a retriable error until they are repaired (ADR 19).
+//! # The way of a damaged batch
+//!
+//! 1. **Detection.** A read checks the batch and fails. It may be the read of a consumer, a follower, the
+//!    cleaner or an upload, and the log marks the segment as *suspect*. Data that is never read is checked by
+//!    the *scrub* (`scrub.rs`), which examines every segment once per interval.
+//! 2. **Examination.** The repair task of the log directory (`Shared::run_repairs`) looks for suspect
+//!    segments about once a second. `Log::examine_suspects` reads them completely, and records which offsets
+//!    cannot be read as *damaged ranges*.
+//! 3. **Containment.** The replica keeps its role (ADR 19). Reads of a damaged range get a retriable error,
+//!    all other offsets are served, and the broker shows the alarm `log-damaged`.
+//! 4. **Choice of sources.** `peers.rs` lists the brokers that may have the batch: replicas in sync, other
+//!    replicas, and brokers that still keep a removed replica (`removed.rs`). `store.rs` adds the object
+//!    store.
+//! 5. **Copy.** `Log::repair` asks these sources for the offsets, writes a new segment, and swaps it for the
+//!    damaged one. The other broker responds in `replication/service/logs.rs`. The range and the alarm end
+//!    here.
+//! 6. **Failure.** If no source has the offsets, the repair is retried, and the alarm names the command with
+//!    which an operator accepts the loss. That sets `klamm.log.accepted.losses` (`settings.rs`), and the next
+//!    attempt writes the segment without those offsets.
+//!
+//! Each log directory has its own tasks for repairs and scrubs, so that a hung disk delays no other.
+//! `takeover.rs` handles a related case: an elected replica lacks records that the object store has.
 
 mod peers;
 mod removed;
@@ -37,7 +58,7 @@ use settings::RepairSettings;
 use store::Sources;
 use takeover::Takeovers;
 
-/// How often logs are looked at, and the first pause after a failed repair.
+/// The time between two rounds of each task, and the first pause after a failed repair.
 const TICK: Duration = Duration::from_secs(1);
 /// The longest pause between two attempts to repair a log.
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(5);
@@ -49,6 +70,7 @@ pub(crate) struct Repairs {
     tasks: Mutex<JoinSet<()>>,
 }
 
+/// The state that all tasks of this module share.
 #[derive(Debug)]
 struct Shared {
     replicas: Arc<ReplicaManager>,
@@ -60,10 +82,11 @@ struct Shared {
     takeovers: Takeovers,
 }
 
+/// The last failed repair of a replica.
 #[derive(Debug)]
 struct Failure {
     error: RepairError,
-    /// The damage that has been logged.
+    /// The ranges that have been logged already, so that a retry does not log and count them again.
     damage: Vec<DamagedRange>,
     pause: Duration,
     retry_at: Instant,
@@ -97,14 +120,14 @@ impl Repairs {
         Self { shared, tasks: Mutex::new(tasks) }
     }
 
-    /// Ends all work on the logs.
+    /// Stops the tasks, and waits until they no longer touch any log.
     pub(crate) async fn stop(&self) {
         self.shared.stop.cancel();
         let mut tasks = std::mem::take(&mut *self.tasks.lock());
         while tasks.join_next().await.is_some() {}
     }
 
-    /// One alarm for each damaged replica, and for each elected one that cannot get its tiered records.
+    /// Returns an alarm for each damaged replica, and for each elected replica that waits for tiered records.
     pub(crate) fn alarms(&self) -> Vec<Alarm> {
         let partitions = self.shared.replicas.partitions();
         let failures = self.shared.failures.lock();
@@ -131,7 +154,8 @@ impl Shared {
         RepairSettings::from_properties(&self.replicas.properties(&self.replicas.image()))
     }
 
-    /// Waits for the next tick; false if the broker stops.
+    /// Waits until the next round is due, which takes longer on an idle broker. Returns false if the broker
+    /// stops.
     async fn tick(&self) -> bool {
         let pause = async {
             if !self.replicas.wait_while_idle().await {
@@ -141,7 +165,7 @@ impl Shared {
         self.stop.run_until_cancelled(pause).await.is_some()
     }
 
-    /// The replicas in `dir` that have their topic's settings.
+    /// The replicas in `dir` that have got their role, and with it the settings of their topic.
     fn partitions_in(&self, dir: &Arc<LogDir>) -> Vec<PartitionHandle> {
         let mut partitions = self.replicas.partitions();
         partitions
@@ -149,6 +173,7 @@ impl Shared {
         partitions
     }
 
+    /// Examines and repairs the logs of `dir`, one at a time, until the broker stops or the directory fails.
     async fn run_repairs(self: Arc<Self>, dir: Arc<LogDir>) {
         let mut pause = ScanPause::default();
         while self.tick().await && dir.check().is_ok() {
@@ -165,14 +190,16 @@ impl Shared {
         }
     }
 
+    /// Whether the log has suspect segments, or needs a repair whose pause after a failure has ended.
     fn is_due(&self, partition: &PartitionHandle) -> bool {
-        let is_rested = || {
+        let may_retry = || {
             self.failures.lock().get(&key(partition)).is_none_or(|failure| failure.retry_at <= Instant::now())
         };
-        partition.log().has_suspects() || partition.log().needs_repair() && is_rested()
+        partition.log().has_suspects() || partition.log().needs_repair() && may_retry()
     }
 
-    /// Examines and repairs one log. Blocks until that is done.
+    /// Examines the suspect segments of one log, and copies its damaged ranges from the other replicas or the
+    /// object store. Blocks until that is done.
     fn repair(&self, partition: &PartitionHandle) {
         let log = partition.log();
         let name = partition.partition();
@@ -199,6 +226,7 @@ impl Shared {
         let peers = PeerReplicas::new(&self.calls, partition, &self.settings());
         let remote = self.replicas.tier().map(|tier| tier.remote());
         let mut sources = Sources::new(peers, partition, remote, &self.stop);
+        // Lost offsets that all other replicas have left to the object store need not be copied back.
         if let Some((lost, tiered)) = sources.trimmed_elsewhere()
             && Tiered(log).trim_lost_start(&tiered, self.clock.wall()).is_ok_and(|is_trimmed| is_trimmed)
         {
@@ -221,13 +249,14 @@ impl Shared {
         }
     }
 
+    /// Logs a failed repair unless the last one failed in the same way, and schedules the next attempt.
     fn on_failure(&self, partition: &PartitionHandle, error: RepairError, damage: Vec<DamagedRange>) {
         let mut failures = self.failures.lock();
         let before = failures.get(&key(partition));
         let is_new = before.is_none_or(|before| before.error.to_string() != error.to_string());
-        let is_passing =
+        let is_transient =
             matches!(error, RepairError::Interrupted(CleaningError::Changed | CleaningError::Aborted));
-        if is_new && !is_passing {
+        if is_new && !is_transient {
             let Alarm { message, .. } = alarm(partition, &damage, Some(&error));
             tracing::error!(partition = %partition.partition(), "{message}");
         }
@@ -240,7 +269,7 @@ fn key(partition: &PartitionHandle) -> (TopicId, PartitionId) {
     (partition.topic_id(), partition.partition().partition)
 }
 
-/// Describes the damage of a replica, given how its last repair has failed.
+/// The alarm for a damaged replica. `error` is why its last repair has failed, if one has.
 fn alarm(partition: &PartitionHandle, damage: &[DamagedRange], error: Option<&RepairError>) -> Alarm {
     let name = partition.partition();
     let accept = |range| format!("`klamm partition accept-loss {name} --offsets {range}`");

@@ -1,5 +1,5 @@
-//! Brokers in one process on in-memory disks: real replica managers, partitions and logs, with function calls instead
-//! of the network, and a scripted controller.
+//! Brokers in one process on in-memory disks: real replica managers, partitions and logs, with function calls
+//! instead of the network, and a scripted controller.
 
 mod ports;
 mod wire;

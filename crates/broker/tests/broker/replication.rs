@@ -168,8 +168,8 @@ async fn too_few_in_sync_replicas_refuse_an_append() {
     cluster.append(1, Acks::All, &["a"]).await.unwrap();
 }
 
-/// If a client had more batches in flight to two leaders than a log remembers, it gets an acknowledgement without an
-/// offset.
+/// If a client had more batches in flight to two leaders than a log remembers, it gets an acknowledgement
+/// without an offset.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_batch_that_was_forgotten_is_acknowledged_once_it_is_committed() {
     let cluster = Cluster::of(&[1, 2]).await;
@@ -187,7 +187,7 @@ async fn a_batch_that_was_forgotten_is_acknowledged_once_it_is_committed() {
     for pending in [not_committed.done().await, committed.await] {
         assert!(matches!(pending, Err(AppendFailure::Forgotten)), "{pending:?}");
     }
-    assert!(cluster.partition(1).bounds().high_watermark >= Offset(3), "what was not committed is no news");
+    assert!(cluster.partition(1).bounds().high_watermark >= Offset(3));
     assert_eq!(append(Acks::All, 3).done().await.unwrap().base_offset, Offset(3));
     let early = append(Acks::All, 9).done().await.unwrap_err();
     assert!(matches!(early, AppendFailure::Log(_)), "{early}");

@@ -89,7 +89,8 @@ impl Appender {
         Ok(())
     }
 
-    /// Advances past later entries of the log, which only concern the quorum itself (blank entries, membership).
+    /// Advances past later entries of the log, which only concern the quorum itself (blank entries,
+    /// membership).
     pub(crate) fn skip_to(&mut self, last: LogId) {
         self.latest = MetadataDelta::new(self.latest.clone()).apply(provenance_of(last));
         self.next_index = last.index + 1;

@@ -232,9 +232,9 @@ impl ActiveController {
         }
     }
 
-    /// Probes a broker in a task of its own, at most for the length of a session, and reports a refused connection as
-    /// evidence. A successful connection proves nothing, since a new process may listen on the port; a live broker
-    /// opens a new stream.
+    /// Probes a broker in a task of its own, at most for the length of a session, and reports a refused
+    /// connection as evidence. A successful connection proves nothing, since a new process may listen on the
+    /// port; a live broker opens a new stream.
     fn probe(&self, order: ProbeOrder) {
         let handle = self.handle.clone();
         let wait = u64::try_from(order.at.millis_since(self.now())).unwrap_or(0);
@@ -258,7 +258,8 @@ impl ActiveController {
         });
     }
 
-    /// Changes the voters. Nothing else is appended meanwhile, so that the offsets of entries stay predictable.
+    /// Changes the voters. Nothing else is appended meanwhile, so that the offsets of entries stay
+    /// predictable.
     async fn change_voters(&mut self, change: VoterChange) -> Result<(), ControllerError> {
         if self.leading.is_none() {
             return Err(self.not_active());

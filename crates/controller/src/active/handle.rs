@@ -104,8 +104,9 @@ impl ControllerHandle {
         })
     }
 
-    /// Calls `decide` on the newest image and appends its records. Returns the response once they are committed and
-    /// applied, with the offset up to which a reader must have applied the log to see the change.
+    /// Calls `decide` on the newest image and appends its records. Returns the response once they are
+    /// committed and applied, with the offset up to which a reader must have applied the log to see the
+    /// change.
     pub(crate) async fn change<T: Send + 'static>(
         &self,
         decide: impl FnOnce(&mut DecisionContext<'_>) -> ControlResult<T> + Send + 'static,

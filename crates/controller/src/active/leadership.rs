@@ -51,8 +51,8 @@ pub(crate) struct Leadership {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct StaleImage;
 
-/// Pause before a broker is checked again that was not fenced because too many appeared dead: each second, a minority
-/// may be fenced.
+/// Pause before a broker is checked again that was not fenced because too many appeared dead: each second, a
+/// minority may be fenced.
 const BRAKED_MS: i64 = 1_000;
 
 /// The time between two steps of the planner: while it has work or the metadata changes, and otherwise.
@@ -96,7 +96,8 @@ impl Leadership {
         }
     }
 
-    /// Whether `committed` ends with an entry of this leadership. Then everything before it is committed, too.
+    /// Whether `committed` ends with an entry of this leadership. Then everything before it is committed,
+    /// too.
     pub(crate) fn has_committed(&self, committed: &MetadataImage) -> bool {
         u64::try_from(committed.provenance.last_epoch) == Ok(self.term)
     }
@@ -150,8 +151,8 @@ impl Leadership {
         }
     }
 
-    /// Runs the decision. `None` if it violated an invariant: then the metadata is unchanged and the request has got
-    /// an error.
+    /// Runs the decision. `None` if it violated an invariant: then the metadata is unchanged and the request
+    /// has got an error.
     fn consider(
         &mut self,
         request: Box<dyn Request>,
@@ -209,8 +210,8 @@ impl Leadership {
         ClusterControl::new(appender.latest(), control, appender.next_offset(), now)
     }
 
-    /// Runs what is due by time: fences silent brokers, moves leaderships to preferred replicas, elects missing
-    /// leaders.
+    /// Runs what is due by time: fences silent brokers, moves leaderships to preferred replicas, elects
+    /// missing leaders.
     pub(crate) async fn tick(&mut self, settings: &ActiveSettings, now: Timestamp) -> Result<(), StaleImage> {
         self.maybe_start_timeline().await?;
         let control = &settings.control;
@@ -253,8 +254,8 @@ impl Leadership {
 
     /// Runs one step of the planner. Returns the voter that is to be removed.
     ///
-    /// A voter that has just died still looks up to date, and a removal that counts on it ends the quorum. So the next step
-    /// has to want the removal too, knowing only the voters that have responded in between.
+    /// A voter that has just died still looks up to date, and a removal that counts on it ends the quorum. So
+    /// the next step has to want the removal too, knowing only the voters that have responded in between.
     pub(crate) async fn plan(
         &mut self,
         control: &ControlConfig,
@@ -300,8 +301,8 @@ impl Leadership {
             Suspicion::Dead => {
                 let fenced =
                     Self::cluster(&self.appender, &settings.control, now).fence(&self.liveness, broker);
-                let is_news = !fenced.records.is_empty();
-                if self.carry_out(fenced).await?.is_some() && is_news {
+                let has_records = !fenced.records.is_empty();
+                if self.carry_out(fenced).await?.is_some() && has_records {
                     log_fenced(broker, evidence);
                 }
             }

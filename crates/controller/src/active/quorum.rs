@@ -8,7 +8,8 @@ use openraft::Instant as _;
 
 use crate::raft::{ControllerNode, Metrics};
 
-/// A voter is up to date if it has responded within this many milliseconds, and lacks at most this many entries.
+/// A voter is up to date if it has responded within this many milliseconds, and lacks at most this many
+/// entries.
 const SILENCE_MAX_MS: i64 = 2_000;
 pub(crate) const LAG_MAX: i64 = 100;
 
@@ -75,7 +76,8 @@ impl QuorumView {
         Voters { all: self.voters.iter().filter_map(id).collect(), up_to_date }
     }
 
-    /// The voters as any controller knows them, with the progress of its own log alone. `leader` is that controller.
+    /// The voters as any controller knows them, with the progress of its own log alone. `leader` is that
+    /// controller.
     pub(crate) fn of_this_node(metrics: &Metrics) -> Self {
         let mut view = view(metrics, &CaughtUp::default(), crate::clock::wall_clock());
         view.observers.clear();

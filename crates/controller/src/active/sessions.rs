@@ -38,16 +38,16 @@ struct Stream {
 }
 
 impl Sessions {
-    /// Records a broker's new stream. It replaces the previous one unless that is of a newer broker epoch: an old
-    /// process with the same id may still run for a while.
+    /// Records a broker's new stream. It replaces the previous one unless that is of a newer broker epoch: an
+    /// old process with the same id may still run for a while.
     pub(crate) fn open(&mut self, broker: BrokerId, epoch: BrokerEpoch, number: u64) {
         if self.streams.get(&broker).is_none_or(|stream| stream.epoch <= epoch) {
             self.streams.insert(broker, Stream { epoch, number });
         }
     }
 
-    /// Records that a stream has ended. Returns whether the broker now has none; the end of a replaced stream means
-    /// nothing.
+    /// Records that a stream has ended. Returns whether the broker now has none; the end of a replaced stream
+    /// means nothing.
     pub(crate) fn end(&mut self, broker: BrokerId, epoch: BrokerEpoch, number: u64) -> bool {
         let current = |stream: &Stream| stream.epoch == epoch && stream.number == number;
         if self.streams.get(&broker).is_some_and(current) {

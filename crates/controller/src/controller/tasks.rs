@@ -6,8 +6,8 @@ use tokio::task::JoinHandle;
 
 use crate::status::ControllerStatus;
 
-/// Spawns the tasks of a controller. If one panics, the controller fails as a whole: otherwise it would remain a
-/// voter that does only part of its work.
+/// Spawns the tasks of a controller. If one panics, the controller fails as a whole: otherwise it would
+/// remain a voter that does only part of its work.
 pub(crate) struct ControllerTasks {
     /// Where a failure is reported.
     pub(crate) status: watch::Sender<ControllerStatus>,

@@ -1,5 +1,5 @@
-//! Detects a dead leader by its closed connection: each follower keeps a stream open that lasts as long as the
-//! leader's process. Detects a leader that stands still or is cut off by a call that gets no response.
+//! Detects a dead leader by its closed connection: each follower keeps a stream open that lasts as long as
+//! the leader's process. Detects a leader that stands still or is cut off by a call that gets no response.
 //!
 //! ```text
 //!   the stream ends -> the leader's listener refuses twice -+-> would a quorum vote for me? -> election
@@ -127,8 +127,8 @@ impl LeaderWatch {
         }
     }
 
-    /// Takes part in an election that has stalled after the death of `former`. A candidate that cannot win may have raised
-    /// the term before this node noticed the death, or just after a successor was elected.
+    /// Takes part in an election that has stalled after the death of `former`. A candidate that cannot win
+    /// may have raised the term before this node noticed the death, or just after a successor was elected.
     async fn resume_election(&self, former: &Leader) {
         if !self.is_replaced_within(ATTEMPT, former.term).await && is_refused_twice(&former.address()).await {
             self.replace(former).await;
@@ -142,8 +142,8 @@ impl LeaderWatch {
         self.dead_leader.clear();
     }
 
-    /// Replaces a leader unless it responds. A probe proves nothing here: the kernel accepts connections for a process
-    /// that stands still.
+    /// Replaces a leader unless it responds. A probe proves nothing here: the kernel accepts connections for
+    /// a process that stands still.
     async fn replace_unresponsive(&self, leader: &Leader) {
         self.dead_leader.set(leader.term);
         tokio::select! {
@@ -153,8 +153,8 @@ impl LeaderWatch {
         self.dead_leader.clear();
     }
 
-    /// Calls the leader regularly, until a call gets no response. Its heartbeats are not enough: they also arrive from
-    /// a leader that receives nothing.
+    /// Calls the leader regularly, until a call gets no response. Its heartbeats are not enough: they also
+    /// arrive from a leader that receives nothing.
     async fn until_unresponsive(&self, leader: &Leader) {
         let Some(silence) = self.silence else { return std::future::pending().await };
         loop {
@@ -170,7 +170,8 @@ impl LeaderWatch {
         }
     }
 
-    /// Waits for any outcome of a call to the leader. An error is no silence, and ends the watch stream as well.
+    /// Waits for any outcome of a call to the leader. An error is no silence, and ends the watch stream as
+    /// well.
     async fn call(&self, leader: &Leader) {
         let connection = self.transport.connection(leader.id, &leader.node, TrafficClass::Raft);
         let recall = |channel| {
@@ -216,9 +217,9 @@ impl LeaderWatch {
         begun
     }
 
-    /// Stands for election until there is a leader in a later term, or the old leader responds again. If another node
-    /// is a candidate, this one waits. Every election allows more time than the one before: on a busy machine votes
-    /// are slow, and a new candidacy would only interrupt the current one.
+    /// Stands for election until there is a leader in a later term, or the old leader responds again. If
+    /// another node is a candidate, this one waits. Every election allows more time than the one before: on a
+    /// busy machine votes are slow, and a new candidacy would only interrupt the current one.
     async fn stand_for_election(&self, leader: &Leader, failure: Failure) {
         let started = Instant::now();
         let membership = self.raft.server_metrics().borrow_watched().membership_config.membership().clone();
@@ -241,7 +242,8 @@ impl LeaderWatch {
             let could_win = !candidate
                 && self.recovery_state.get().may_become_candidate()
                 && self.would_win(leader, &membership).await;
-            // Followers notice a silence at different times, so their turns can coincide. The higher id then waits once.
+            // Followers notice a silence at different times, so their turns can coincide. The higher id then
+            // waits once.
             let yields = could_win && !has_yielded && self.dead_leader.granted_to_lower_id.is_within(ATTEMPT);
             has_yielded |= yields;
             let stands = could_win && !yields;
@@ -249,7 +251,8 @@ impl LeaderWatch {
                 return;
             }
             pause = attempt + stagger;
-            // A refused pre-vote has interrupted nothing. The other voter may notice the silence a moment later.
+            // A refused pre-vote has interrupted nothing. The other voter may notice the silence a moment
+            // later.
             if candidate || stands {
                 attempt = (attempt * 2).min(ATTEMPT_MAX);
             }
@@ -299,7 +302,8 @@ impl Leader {
     }
 }
 
-/// Sleeps for `duration`. A pause of this process counts as two steps at most, since it could not receive meanwhile.
+/// Sleeps for `duration`. A pause of this process counts as two steps at most, since it could not receive
+/// meanwhile.
 async fn sleep_while_running(duration: Duration) {
     let mut left = duration;
     while !left.is_zero() {

@@ -21,8 +21,8 @@ pub(crate) enum Probe {
     Answered,
     /// The host is up but the port refuses connections, or there is no route to the host.
     Refused,
-    /// No response, or the host name does not resolve. This happens when a container is removed together with its
-    /// network.
+    /// No response, or the host name does not resolve. This happens when a container is removed together with
+    /// its network.
     Silent,
     /// Any other result, which proves nothing.
     Unknown,
@@ -48,8 +48,8 @@ pub(crate) async fn probe(address: &NodeAddress) -> Probe {
     tokio::time::timeout(PROBE_TIMEOUT, connect).await.unwrap_or(Probe::Silent)
 }
 
-/// Probes all `addresses`. One accepted connection is enough for `Answered`, and one unclear result makes the whole
-/// unclear.
+/// Probes all `addresses`. One accepted connection is enough for `Answered`, and one unclear result makes the
+/// whole unclear.
 pub(crate) async fn probe_any(addresses: &[NodeAddress]) -> Probe {
     let mut outcome = if addresses.is_empty() { Probe::Unknown } else { Probe::Refused };
     for address in addresses {
@@ -63,8 +63,9 @@ pub(crate) async fn probe_any(addresses: &[NodeAddress]) -> Probe {
     outcome
 }
 
-/// Like [`probe_any`], but retries after pauses while a connection is accepted. The kernel closes the sockets of a
-/// dead process one by one: its listener may accept or reset connections for a moment after its streams have ended.
+/// Like [`probe_any`], but retries after pauses while a connection is accepted. The kernel closes the sockets
+/// of a dead process one by one: its listener may accept or reset connections for a moment after its streams
+/// have ended.
 pub(crate) async fn probe_dying(addresses: &[NodeAddress]) -> Probe {
     let mut outcome = probe_any(addresses).await;
     for pause in DYING_PAUSES_MS {

@@ -34,8 +34,8 @@ pub(super) enum Obstacle {
 
 /// The voters for the node `this`. `responses` are in the order of the servers' addresses.
 ///
-/// A list of bootstrap servers need not be complete. So the servers become founders only if all of them have the same list
-/// and would found a quorum with it; otherwise two lists could lead to two quorums.
+/// A list of bootstrap servers need not be complete. So the servers become founders only if all of them have
+/// the same list and would found a quorum with it; otherwise two lists could lead to two quorums.
 pub(super) fn decide<E>(
     this: u64,
     servers: &BootstrapServers,
@@ -44,7 +44,8 @@ pub(super) fn decide<E>(
     let responded = || responses.iter().flatten();
     let known: BTreeMap<_, _> = responded().flat_map(|response| response.voters.clone()).collect();
     if !known.is_empty() {
-        // A quorum without this node may have been created next to its own, and must not win by responding first.
+        // A quorum without this node may have been created next to its own, and must not win by responding
+        // first.
         let others = responded().filter(|response| response.id != this).count();
         let silent = responses.len() - responded().count();
         let is_trusted = known.contains_key(&this) || !servers.may_found || others > silent;

@@ -1,5 +1,5 @@
-//! Encodes each entry as a record batch with one record. The batch's offset is the entry's index, its leader epoch
-//! the term.
+//! Encodes each entry as a record batch with one record. The batch's offset is the entry's index, its leader
+//! epoch the term.
 //!
 //! | payload | batch | key | value |
 //! | --- | --- | --- | --- |
@@ -22,13 +22,13 @@ use super::types::{
     CommittedLeaderId, ControllerNode, EncodedRecords, Entry, EntryPayload, LogId, Membership,
 };
 
-/// The control record type of an empty entry, with which a leader starts its term. Kafka's own types end at 6, and
-/// its readers skip unknown ones.
+/// The control record type of an empty entry, with which a leader starts its term. Kafka's own types end at
+/// 6, and its readers skip unknown ones.
 pub const BLANK_CONTROL_TYPE: i16 = 0x4b00;
 /// The control record type of an entry with the voters.
 pub const MEMBERSHIP_CONTROL_TYPE: i16 = 0x4b01;
-/// The maximum size of an entry's records in bytes. Reject a larger change before it is proposed: in the log it would
-/// stop the node.
+/// The maximum size of an entry's records in bytes. Reject a larger change before it is proposed: in the log
+/// it would stop the node.
 pub const ENTRY_BYTES_MAX: usize = 16 << 20;
 /// The version in the key of a control record.
 const CONTROL_VERSION: i16 = 0;

@@ -6,9 +6,9 @@
 //!   "KLRQ"   u8                 u32           u32            u16          u16              bincode, fixed integers
 //! ```
 //!
-//! Integers of the envelope are big-endian; the checksum covers everything after itself. A type and version that was
-//! ever written must never change: a change needs a new struct with a new version, and the old one must still decode.
-//! An unknown type or version is an error, never skipped.
+//! Integers of the envelope are big-endian; the checksum covers everything after itself. A type and version
+//! that was ever written must never change: a change needs a new struct with a new version, and the old one
+//! must still decode. An unknown type or version is an error, never skipped.
 
 use bincode::Options as _;
 use serde::Serialize;
@@ -57,7 +57,8 @@ pub(super) fn encode<T: Durable>(record: &T, bytes: &mut Vec<u8>) -> Result<(), 
     Ok(())
 }
 
-/// Reads the envelope at the start of `bytes`, which must contain a `T`. Returns the value and the remaining bytes.
+/// Reads the envelope at the start of `bytes`, which must contain a `T`. Returns the value and the remaining
+/// bytes.
 pub(super) fn open<T: Durable>(bytes: &[u8]) -> Result<(T, &[u8]), EnvelopeError> {
     let truncated = |needed| EnvelopeError::Truncated { len: bytes.len(), needed };
     let (header, _) = bytes.split_first_chunk::<HEADER_LEN>().ok_or(truncated(HEADER_LEN))?;

@@ -87,8 +87,8 @@ pub enum EntryError {
     },
 }
 
-/// Why the store could not be opened, or a call failed. Unless the store merely rejected the call, the node must
-/// stop: it is unknown what the disk has after the last acknowledged entry.
+/// Why the store could not be opened, or a call failed. Unless the store merely rejected the call, the node
+/// must stop: it is unknown what the disk has after the last acknowledged entry.
 #[derive(Debug, thiserror::Error)]
 pub enum LogStoreError {
     #[error(transparent)]
@@ -103,8 +103,8 @@ pub enum LogStoreError {
     Storage(#[from] StorageError),
     #[error("{path} is locked: another process runs on this metadata log")]
     Locked { path: PathBuf },
-    /// The file with the vote is damaged. Without its vote a node might vote twice in a term, so it must not start.
-    /// It can rejoin the quorum with an empty directory.
+    /// The file with the vote is damaged. Without its vote a node might vote twice in a term, so it must not
+    /// start. It can rejoin the quorum with an empty directory.
     #[error("{path} is damaged: {source}")]
     State { path: PathBuf, source: EnvelopeError },
     /// There are entries but no file with the vote; see [`State`](Self::State).

@@ -1,8 +1,8 @@
 //! The thread that writes to disk in order: flushes, votes, truncations and purges, one after the other.
 //!
-//! Callers write appended entries to the page cache, and this thread flushes them. Waiting appends share one flush.
-//! Before a vote, a truncation or a purge, all earlier appends are flushed. So the disk sees all changes in order,
-//! and completions are reported in order.
+//! Callers write appended entries to the page cache, and this thread flushes them. Waiting appends share one
+//! flush. Before a vote, a truncation or a purge, all earlier appends are flushed. So the disk sees all
+//! changes in order, and completions are reported in order.
 
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -21,8 +21,8 @@ use super::vote::{Lost, QuorumState};
 const QUEUE_LEN: usize = 256;
 /// The number of appended bytes after which the recovery point advances.
 const CHECKPOINT_BYTES: u64 = 1 << 20;
-/// By how many entries the committed index in the file may be behind. It is written with every vote and purge, after
-/// this many entries, and when the store closes.
+/// By how many entries the committed index in the file may be behind. It is written with every vote and
+/// purge, after this many entries, and when the store closes.
 pub(super) const COMMITTED_LAG_MAX: u64 = 1000;
 
 /// Reports the result to a call that waits for the disk.
@@ -60,8 +60,8 @@ impl LostRecord {
     }
 }
 
-/// The handle of the thread. Dropping it completes the queued calls, writes the committed index and the recovery
-/// point, and waits for that.
+/// The handle of the thread. Dropping it completes the queued calls, writes the committed index and the
+/// recovery point, and waits for that.
 pub(super) struct IoThread {
     commands: Option<mpsc::Sender<Command>>,
     thread: Option<JoinHandle<()>>,
@@ -92,7 +92,8 @@ impl IoThread {
         Ok(LostRecord { commands: commands.downgrade() })
     }
 
-    /// Requests that the committed index is written. If the queue is full, a later call will request it again.
+    /// Requests that the committed index is written. If the queue is full, a later call will request it
+    /// again.
     pub(super) fn request_save_committed(&self) {
         if let Some(commands) = &self.commands {
             let _ = commands.try_send(Command::SaveCommitted);
@@ -140,7 +141,8 @@ impl Worker {
             self.flushed.push(flushed);
             return;
         }
-        // Complete earlier appends first. Otherwise openraft would take entries that a truncation removes as flushed.
+        // Complete earlier appends first. Otherwise openraft would take entries that a truncation removes as
+        // flushed.
         self.flush();
         match command {
             Command::Flush(_) => {}
@@ -198,7 +200,8 @@ impl Worker {
         let index = |log_id: Option<LogId>| log_id.map_or(0, |log_id| log_id.index.saturating_add(1));
         let committed = self.shared.state().committed;
         if index(committed).saturating_sub(index(self.written_committed)) >= lag {
-            // No call waits for this. A failure takes the directory out of service, which the next call reports.
+            // No call waits for this. A failure takes the directory out of service, which the next call
+            // reports.
             let _ = self.save_state(|_| ());
         }
     }

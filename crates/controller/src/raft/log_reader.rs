@@ -31,8 +31,8 @@ impl LogReader {
         self.shared.last_log_id()
     }
 
-    /// The index of the oldest entry in the log, or of the next one if the log is empty. `None` if it cannot be
-    /// determined.
+    /// The index of the oldest entry in the log, or of the next one if the log is empty. `None` if it cannot
+    /// be determined.
     pub fn first_index(&self) -> Option<u64> {
         u64::try_from(self.shared.log.log_start_offset().0).ok()
     }

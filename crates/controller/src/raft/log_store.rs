@@ -38,8 +38,8 @@ const APPEND_BYTES: usize = 64 << 20;
 /// The location of the store, and its segment size.
 #[derive(Clone, Debug)]
 pub struct LogStoreOptions {
-    /// The log directory. Opening the store reads its recovery points again, so do that before opening other logs of
-    /// the directory.
+    /// The log directory. Opening the store reads its recovery points again, so do that before opening other
+    /// logs of the directory.
     pub log_dir: Arc<LogDir>,
     /// `metadata.log.segment.bytes`: the size at which a segment is rolled. Purging removes whole segments.
     pub segment_bytes: u32,
@@ -69,10 +69,10 @@ impl LogStore {
     /// Opens the store, recovering it after a crash, or creates it. On return all its entries are durable.
     ///
     /// # Errors
-    /// [`LogStoreError::Locked`], [`State`](LogStoreError::State), [`StateMissing`](LogStoreError::StateMissing),
-    /// [`Damaged`](LogStoreError::Damaged), [`StartMismatch`](LogStoreError::StartMismatch),
-    /// [`CommittedLost`](LogStoreError::CommittedLost): a node that has lost what it promised must not start. Also
-    /// errors of the disk.
+    /// [`LogStoreError::Locked`], [`State`](LogStoreError::State),
+    /// [`StateMissing`](LogStoreError::StateMissing), [`Damaged`](LogStoreError::Damaged),
+    /// [`StartMismatch`](LogStoreError::StartMismatch), [`CommittedLost`](LogStoreError::CommittedLost): a
+    /// node that has lost what it promised must not start. Also errors of the disk.
     pub fn open(options: LogStoreOptions) -> Result<(Self, RecoveryReport), LogStoreError> {
         let LogStoreOptions { log_dir, segment_bytes } = options;
         let partition = partition();
@@ -86,14 +86,14 @@ impl LogStore {
         let state_file = StateFile::new(Arc::clone(&log_dir), directory.clone());
         let (mut state, log_bytes) = load_state(&log_dir, &directory, &state_file)?;
         let start = start_offset(&state);
-        // The log is created before the first vote. If an earlier start cut the log and crashed, the size recorded in
-        // the file shows it.
+        // The log is created before the first vote. If an earlier start cut the log and crashed, the size
+        // recorded in the file shows it.
         let has_promised = state.vote.is_some();
         if has_promised && state.opening.map_or(log_bytes.is_none(), |before| log_bytes < Some(before)) {
             state.lost = Lost::Unknown;
         }
-        // Opening the log may truncate its end. Record that first: after a crash in between, the log would look as if
-        // it had ended there cleanly.
+        // Opening the log may truncate its end. Record that first: after a crash in between, the log would
+        // look as if it had ended there cleanly.
         if has_promised {
             state.opening = Some(log_bytes.unwrap_or(0));
             state_file.write(&state)?;
@@ -114,8 +114,8 @@ impl LogStore {
         if !report.damage.is_empty() {
             return Err(LogStoreError::Damaged { ranges: report.damage });
         }
-        // It is unknown whether the truncated entries were acknowledged. After an ordinary power cut they were never
-        // flushed, so they were not.
+        // It is unknown whether the truncated entries were acknowledged. After an ordinary power cut they
+        // were never flushed, so they were not.
         if report.cut_may_have_been_flushed {
             state.lost = Lost::Unknown;
         }
@@ -215,8 +215,8 @@ impl LogStore {
         Ok(())
     }
 
-    /// Writes to the page cache. That blocks if the disk hangs, and the other tasks of this thread must go on: they keep
-    /// the session of the node's broker, and have its disk demoted.
+    /// Writes to the page cache. That blocks if the disk hangs, and the other tasks of this thread must go
+    /// on: they keep the session of the node's broker, and have its disk demoted.
     fn write(&self, batches: &[u8]) -> Result<(), LogStoreError> {
         let write = || self.shared.log.append_as_follower(batches, NO_TIME);
         match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
@@ -325,8 +325,8 @@ fn make_directory(log_dir: &LogDir, directory: &Path) -> Result<(), LogStoreErro
     Ok(())
 }
 
-/// Returns the state file's content and the size of the log in bytes, `None` if there are no files. For a new log,
-/// writes an empty state first.
+/// Returns the state file's content and the size of the log in bytes, `None` if there are no files. For a new
+/// log, writes an empty state first.
 fn load_state(
     log_dir: &LogDir,
     directory: &Path,

@@ -53,8 +53,8 @@ async fn what_a_start_cuts_is_not_forgotten_if_it_crashes() {
     assert!(crashes > 10, "only {crashes} crashes were tried");
 }
 
-/// After a power cut, a write that was never flushed may read as zeros. That must not count as a loss, or the node
-/// could not start voting while one of the others is down.
+/// After a power cut, a write that was never flushed may read as zeros. That must not count as a loss, or the
+/// node could not start voting while one of the others is down.
 #[tokio::test]
 async fn a_write_that_never_reached_the_disk_leaves_no_doubt() {
     let fs = lived().await;

@@ -13,7 +13,8 @@ use super::error::LogStoreError;
 use super::types::{Entry, LogId};
 use super::vote::{QuorumState, StateFile};
 
-/// The timestamp passed to the log. A metadata log does not use it: segments roll by size and are removed by purging.
+/// The timestamp passed to the log. A metadata log does not use it: segments roll by size and are removed by
+/// purging.
 pub(super) const NO_TIME: Timestamp = Timestamp(0);
 /// The size of one read from the log.
 const READ_BYTES: usize = 1 << 20;
@@ -25,7 +26,8 @@ pub(super) struct Shared {
     pub(super) state_file: StateFile,
     /// As on disk, except that `committed` may be newer here.
     state: Mutex<QuorumState>,
-    /// Shared by readers, exclusive while entries are removed, so that a read sees the log either before or after.
+    /// Shared by readers, exclusive while entries are removed, so that a read sees the log either before or
+    /// after.
     pub(super) cut: RwLock<()>,
 }
 
@@ -55,8 +57,8 @@ impl Shared {
         Ok(Some(entry::log_id_of(&batch).map_err(|source| LogStoreError::Entry { index, source })?))
     }
 
-    /// The newest entry known to be committed that is still in this log. After a crash the state file may name a
-    /// newer one that was committed by other voters but not flushed here.
+    /// The newest entry known to be committed that is still in this log. After a crash the state file may
+    /// name a newer one that was committed by other voters but not flushed here.
     pub(super) fn committed(&self) -> Result<Option<LogId>, LogStoreError> {
         let committed = self.state().committed;
         let _cut = self.cut.read();

@@ -6,8 +6,9 @@
 //! envelope type 5: the last entry and the voters of the snapshot
 //!   frames:          length u32, CRC-32C u32, one part of the snapshot; the last part is the trailer
 //! ```
-//! A snapshot is written to a temporary file, synced and renamed, and the directory is synced. Only then are older
-//! ones removed. The log before it may have been purged, so the node cannot start if the snapshot is unreadable.
+//! A snapshot is written to a temporary file, synced and renamed, and the directory is synced. Only then are
+//! older ones removed. The log before it may have been purged, so the node cannot start if the snapshot is
+//! unreadable.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -79,7 +80,8 @@ pub(crate) struct SnapshotStore {
 }
 
 impl SnapshotStore {
-    /// Opens the store in `directory` of `log_dir`: reads the newest snapshot and removes older and unfinished ones.
+    /// Opens the store in `directory` of `log_dir`: reads the newest snapshot and removes older and
+    /// unfinished ones.
     pub(crate) fn open(log_dir: Arc<LogDir>, directory: PathBuf) -> Result<Self, SnapshotStoreError> {
         let store = Self { log_dir, directory, newest: Mutex::new(None) };
         let names = store.names()?;
@@ -174,7 +176,8 @@ impl SnapshotStore {
         Ok(names.filter(|name| name.ends_with(SNAPSHOT_SUFFIX) || name.ends_with(TEMPORARY_SUFFIX)).collect())
     }
 
-    /// Removes all snapshots except `keep`. If one reappears after a crash, it is older and is removed the next time.
+    /// Removes all snapshots except `keep`. If one reappears after a crash, it is older and is removed the
+    /// next time.
     fn remove_others(&self, keep: &Path) -> Result<(), SnapshotStoreError> {
         for name in self.names()? {
             let path = self.directory.join(name);

@@ -1,7 +1,7 @@
 //! Applies committed entries to the committed image.
 //!
-//! An entry that cannot be decoded or applied stops the node. It was written by a newer binary, or results from a bug
-//! or a damaged log, and everything that the node served afterwards could be wrong.
+//! An entry that cannot be decoded or applied stops the node. It was written by a newer binary, or results
+//! from a bug or a damaged log, and everything that the node served afterwards could be wrong.
 
 use std::io;
 use std::sync::Arc;
@@ -42,8 +42,8 @@ pub(crate) struct MetadataStateMachine {
 }
 
 impl MetadataStateMachine {
-    /// Starts from the newest snapshot. Publishes every applied image through `committed`, and counts elections in
-    /// `elections`.
+    /// Starts from the newest snapshot. Publishes every applied image through `committed`, and counts
+    /// elections in `elections`.
     pub(crate) fn new(
         snapshots: Arc<SnapshotStore>,
         committed: watch::Sender<MetadataImage>,

@@ -1,7 +1,7 @@
 //! Sends Raft's calls to the other controllers.
 //!
-//! Every call has its own deadline, longer than openraft suggests. Those suggestions suit heartbeats, but an append
-//! is acknowledged only after the other node's disk has synced it, which may take long.
+//! Every call has its own deadline, longer than openraft suggests. Those suggestions suit heartbeats, but an
+//! append is acknowledged only after the other node's disk has synced it, which may take long.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -119,8 +119,8 @@ impl Connection {
         self.client().map_err(|error| RPCError::Unreachable(Unreachable::new(&error)))
     }
 
-    /// Converts a failed call for openraft. If there was no response, the connection may be dead, so the next call
-    /// creates a new one.
+    /// Converts a failed call for openraft. If there was no response, the connection may be dead, so the next
+    /// call creates a new one.
     fn failed(&self, error: &RpcError) -> RPCError<TypeConfig> {
         if matches!(error, RpcError::TimedOut) {
             self.transport.channels.forget(&self.address, self.traffic_class);

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use openraft::type_config::alias::{CommittedLeaderIdOf, EntryOf, LogIdOf, VoteOf};
 
 openraft::declare_raft_types!(
-    /// The type configuration. There is one leader per term, so that a log id consists of term and index, which are
-    /// Kafka's leader epoch and offset.
+    /// The type configuration. There is one leader per term, so that a log id consists of term and index,
+    /// which are Kafka's leader epoch and offset.
     pub TypeConfig:
         D = EncodedRecords,
         R = AppliedEntry,
@@ -31,8 +31,8 @@ pub type EntryPayload = openraft::EntryPayload<EncodedRecords, u64, ControllerNo
 /// Voters, learners and their addresses.
 pub type Membership = openraft::Membership<u64, ControllerNode>;
 
-/// A batch of metadata records, encoded once by the active controller, so that the bytes are the same in every log.
-/// Raft does not interpret them; the state machine decodes and checks them.
+/// A batch of metadata records, encoded once by the active controller, so that the bytes are the same in
+/// every log. Raft does not interpret them; the state machine decodes and checks them.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct EncodedRecords(pub Bytes);
 
@@ -56,7 +56,7 @@ pub struct ControllerNode {
     pub host: String,
     /// The port of its controller listener.
     pub port: u16,
-    /// The id of its metadata directory (KIP-853). A node whose disk was wiped returns with another id, and may not
-    /// vote as its former self.
+    /// The id of its metadata directory (KIP-853). A node whose disk was wiped returns with another id, and
+    /// may not vote as its former self.
     pub directory_id: [u8; 16],
 }

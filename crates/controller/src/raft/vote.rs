@@ -1,10 +1,10 @@
-//! The `quorum-state` file with Raft's durable state other than entries: the vote and the last purged entry. It also
-//! has the last committed entry, which may be outdated, and records whether the log may have lost acknowledged
-//! entries.
+//! The `quorum-state` file with Raft's durable state other than entries: the vote and the last purged entry.
+//! It also has the last committed entry, which may be outdated, and records whether the log may have lost
+//! acknowledged entries.
 //!
-//! It consists of three envelopes in fixed order, a fourth one if entries were lost, and another one while the log is
-//! being opened. The file is replaced as a whole: a temporary file is written, synced and renamed, and the directory
-//! is synced.
+//! It consists of three envelopes in fixed order, a fourth one if entries were lost, and another one while
+//! the log is being opened. The file is replaced as a whole: a temporary file is written, synced and renamed,
+//! and the directory is synced.
 
 use std::io;
 use std::path::PathBuf;
@@ -112,8 +112,8 @@ impl StateFile {
         Ok(Some(state.map_err(|source| LogStoreError::State { path: self.path.clone(), source })?))
     }
 
-    /// Replaces the content; durable on return. Every failure takes the directory out of service, since it is then
-    /// unknown which vote the file has.
+    /// Replaces the content; durable on return. Every failure takes the directory out of service, since it is
+    /// then unknown which vote the file has.
     pub(super) fn write(&self, state: &QuorumState) -> Result<(), LogStoreError> {
         self.log_dir.check()?;
         let bytes =

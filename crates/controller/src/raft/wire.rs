@@ -1,5 +1,5 @@
-//! Converts Raft's messages to and from protobuf. Received messages are not trusted: numbers are checked, and a
-//! membership must have a node for each voter.
+//! Converts Raft's messages to and from protobuf. Received messages are not trusted: numbers are checked, and
+//! a membership must have a node for each voter.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,7 +30,8 @@ pub enum WireError {
     /// A term or an index is outside the range that a log supports.
     #[error("{field} is {value}, which is out of range")]
     OutOfRange { field: &'static str, value: u64 },
-    /// The entries are not consecutive, do not follow the stated previous entry, or are newer than their leader.
+    /// The entries are not consecutive, do not follow the stated previous entry, or are newer than their
+    /// leader.
     #[error("an entry of index {index} and term {term} is out of order")]
     Order { index: u64, term: u64 },
     /// Voters without an address, or no voters at all.
@@ -157,7 +158,8 @@ pub(crate) fn append_request_from_pb(
     Ok(request)
 }
 
-/// Raft assumes that entries are consecutive, that terms do not decrease, and that none exceeds the leader's term.
+/// Raft assumes that entries are consecutive, that terms do not decrease, and that none exceeds the leader's
+/// term.
 fn check_order(request: &AppendEntriesRequest<TypeConfig>) -> Result<(), WireError> {
     let terms_max = request.vote.leader_id().term;
     let mut before = request.prev_log_id;

@@ -1,4 +1,5 @@
-//! Changes of settings, feature levels and registrations: decodes the request for a decision, and encodes its result.
+//! Changes of settings, feature levels and registrations: decodes the request for a decision, and encodes its
+//! result.
 
 use klamm_control::{
     AlterResource, ClusterControl, ConfigOperation, ConfigurationControl, FeatureControl, FeatureUpdate,

@@ -1,7 +1,8 @@
 //! Checks whether all controllers support a change of feature levels.
 //!
-//! Brokers list supported levels in their registrations. Controllers do not register, so they are asked. A controller
-//! that does not support the records of a level stops at the first one, and if a majority stops, the quorum is lost.
+//! Brokers list supported levels in their registrations. Controllers do not register, so they are asked. A
+//! controller that does not support the records of a level stops at the first one, and if a majority stops,
+//! the quorum is lost.
 
 use futures_util::future::join_all;
 use klamm_metadata::{FeatureRange, RecordError, feature_from_pb, shown_level};
@@ -12,8 +13,8 @@ use klamm_types::ErrorCode;
 use super::ServiceDependencies;
 use crate::raft::WatchReceiver as _;
 
-/// Why the controllers do not support `updates`; `None` if all of them do. Also `None` on a controller that is not
-/// active, since it does not decide.
+/// Why the controllers do not support `updates`; `None` if all of them do. Also `None` on a controller that
+/// is not active, since it does not decide.
 pub(super) async fn unsupported(
     dependencies: &ServiceDependencies,
     updates: &[pb::FeatureUpdate],

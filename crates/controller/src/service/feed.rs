@@ -1,7 +1,7 @@
 //! The metadata feed: streams committed metadata from an offset on.
 //!
-//! Every controller with contact to the quorum serves it. Events are created only as fast as the follower reads them.
-//! If the log no longer has what a follower needs next, it gets a snapshot of the newest image.
+//! Every controller with contact to the quorum serves it. Events are created only as fast as the follower
+//! reads them. If the log no longer has what a follower needs next, it gets a snapshot of the newest image.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -31,8 +31,8 @@ const EVENTS_AHEAD: usize = 4;
 const EVENT_BYTES_DEFAULT: usize = 1 << 20;
 /// The time without events after which a keep-alive is sent.
 const IDLE: Duration = Duration::from_millis(500);
-/// The time after which a controller without contact to the quorum ends a stream. Its follower may be fenced, and holds up
-/// its clients until another controller tells it so.
+/// The time after which a controller without contact to the quorum ends a stream. Its follower may be fenced,
+/// and holds up its clients until another controller tells it so.
 const IDLE_WITHOUT_CONTACT: Duration = Duration::from_millis(100);
 
 type Event = pb::follow_event::Event;
@@ -98,8 +98,8 @@ struct QuorumContact {
 }
 
 impl QuorumContact {
-    /// Whether a majority confirms that this is the active controller. Then it has everything that was committed
-    /// before.
+    /// Whether a majority confirms that this is the active controller. Then it has everything that was
+    /// committed before.
     async fn is_confirmed(&self) -> bool {
         self.status.borrow().is_active && self.raft.ensure_linearizable(ReadPolicy::ReadIndex).await.is_ok()
     }
@@ -111,7 +111,8 @@ impl QuorumContact {
         let metrics = self.raft.metrics();
         let acked = metrics.borrow_watched().last_quorum_acked;
         let acked = acked.is_some_and(|acked| acked.elapsed() <= self.lease);
-        // A leader that has lost its link to this node goes on with the others, and fences the broker beside it.
+        // A leader that has lost its link to this node goes on with the others, and fences the broker beside
+        // it.
         acked || (self.contact.is_within(self.lease) && self.contact.is_after(&self.dead_leader.suspected))
     }
 }
@@ -180,8 +181,8 @@ impl Feed {
         self.committed.borrow().provenance.last_offset.next().0.cast_unsigned()
     }
 
-    /// If a follower is ahead of this controller, waits to catch up. If even the active controller does not have
-    /// these entries, the follower's history has diverged from the quorum's.
+    /// If a follower is ahead of this controller, waits to catch up. If even the active controller does not
+    /// have these entries, the follower's history has diverged from the quorum's.
     async fn until_committed(&mut self) -> Result<(), Option<Status>> {
         while self.is_behind() {
             if self.quorum.is_confirmed().await && self.is_behind() {
@@ -196,7 +197,8 @@ impl Feed {
                 return Err(Some(Status::data_loss("the quorum has lost committed metadata")));
             }
             if !self.committed.borrow().history.includes(self.position) {
-                // The follower's other calls are rejected too, so they cannot lead it to the active controller.
+                // The follower's other calls are rejected too, so they cannot lead it to the active
+                // controller.
                 let leader = self.quorum.status.borrow().leader.clone();
                 return Err(Some(klamm_rpc::status::not_active_controller(leader.as_ref())));
             }
@@ -209,7 +211,8 @@ impl Feed {
         self.committed_end() < self.next || !self.committed.borrow().history.includes(self.position)
     }
 
-    /// Whether the follower's last entry before `next` is the one that the quorum committed. If unknown, false.
+    /// Whether the follower's last entry before `next` is the one that the quorum committed. If unknown,
+    /// false.
     async fn has_same_history(&mut self, previous_epoch: i64) -> bool {
         let Some(previous) = self.next.checked_sub(1) else { return true };
         if self.committed.borrow().history.restored_at().is_some_and(|at| previous < at.0.cast_unsigned()) {

@@ -195,8 +195,8 @@ fn not_active(dependencies: &ServiceDependencies) -> Status {
     ControllerError::NotActive { hint: dependencies.status.borrow().leader.clone() }.into()
 }
 
-/// Delays the response to a heartbeat while this controller may have been replaced. It would extend the lease of a
-/// broker that the successor has fenced.
+/// Delays the response to a heartbeat while this controller may have been replaced. It would extend the lease
+/// of a broker that the successor has fenced.
 async fn until_confirmed(dependencies: &ServiceDependencies) -> Result<(), Status> {
     let (mut metrics, mut status) = (dependencies.raft.metrics(), dependencies.status.clone());
     while !dependencies.is_confirmed_leader() {
@@ -209,7 +209,8 @@ async fn until_confirmed(dependencies: &ServiceDependencies) -> Result<(), Statu
     Ok(())
 }
 
-/// A decision whose result may be an error. Errors too must wait until the image that they are based on is committed.
+/// A decision whose result may be an error. Errors too must wait until the image that they are based on is
+/// committed.
 pub(super) fn outcome<T, E>(decided: Result<ControlResult<T>, E>) -> ControlResult<Result<T, E>> {
     match decided {
         Ok(result) => result.map(Ok),
@@ -316,8 +317,8 @@ impl Session {
     }
 }
 
-/// The status to send if the stream ended with a message that cannot be decoded. `None` if the connection broke: that
-/// is logged elsewhere, and no response can be sent.
+/// The status to send if the stream ended with a message that cannot be decoded. `None` if the connection
+/// broke: that is logged elsewhere, and no response can be sent.
 fn malformed(end: &Status) -> Option<Status> {
     let is_decode_error = end.source().is_none() && matches!(end.code(), Code::Internal | Code::OutOfRange);
     is_decode_error.then(|| Status::invalid_argument(format!("no heartbeat: {}", end.message())))

@@ -162,7 +162,7 @@ fn report_from_pb(broker: BrokerId, message: pb::ReportLoadRequest) -> Result<Lo
 
 /// What a forecast needs, copied so that the active controller does not wait for it.
 struct Snapshot {
-    /// With the assumed wishes.
+    /// The metadata, including the goals that the request assumes.
     image: MetadataImage,
     planner: Planner,
     stops: StopRequests,

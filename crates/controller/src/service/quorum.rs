@@ -29,8 +29,8 @@ impl QuorumService {
         Self { dependencies }
     }
 
-    /// Adds a node as learner, waits until it has nearly all entries, and makes it a voter. If it does not catch up,
-    /// it is removed again.
+    /// Adds a node as learner, waits until it has nearly all entries, and makes it a voter. If it does not
+    /// catch up, it is removed again.
     async fn add(
         &self,
         id: u64,
@@ -144,7 +144,8 @@ impl Quorum for QuorumService {
         }
         let directory_id = identity("directory_id", &message.directory_id)?;
         let node = ControllerNode { host: message.host, port, directory_id };
-        // Respond before the caller's timeout. If the caller disconnects, the change is still completed or undone.
+        // Respond before the caller's timeout. If the caller disconnects, the change is still completed or
+        // undone.
         let deadline = Deadline::after(timeout_of(message.timeout_ms) * 3 / 4);
         let service = Self::new(Arc::clone(&self.dependencies));
         let added = tokio::spawn(async move { service.add(id, node, deadline).await }).await;

@@ -80,7 +80,8 @@ impl RaftService {
         Ok(VoteResponse::new(vote, last_log_id, false))
     }
 
-    /// Whether this node would grant the vote if the lease of a dead leader did not count. Changes nothing in Raft.
+    /// Whether this node would grant the vote if the lease of a dead leader did not count. Changes nothing in
+    /// Raft.
     async fn would_grant(
         &self,
         request: &VoteRequest<TypeConfig>,

@@ -18,8 +18,8 @@ impl ServiceDependencies {
     /// The id of a node that calls the active controller.
     ///
     /// # Errors
-    /// As [`NodeIdentity::admit`](klamm_rpc::NodeIdentity::admit), and while the quorum lacks metadata that the caller
-    /// has applied: it would repeat epochs, and elect replicas that are no longer in sync.
+    /// As [`NodeIdentity::admit`](klamm_rpc::NodeIdentity::admit), and while the quorum lacks metadata that
+    /// the caller has applied: it would repeat epochs, and elect replicas that are no longer in sync.
     pub(super) fn admit(&self, peer: LinkPeer, caller: Option<&pb::Caller>) -> Result<BrokerId, Status> {
         let node = self.identity.admit(peer, caller)?;
         let position = position_of(caller.and_then(|caller| caller.position.as_ref()))?;

@@ -1,6 +1,6 @@
-//! A voter whose metadata log is damaged sets it aside, and gets the metadata from the other voters as after the loss
-//! of its disk. Unlike a partition's log it is not repaired by range: it is small, and a voter must not take part
-//! with a log that it cannot read.
+//! A voter whose metadata log is damaged sets it aside, and gets the metadata from the other voters as after
+//! the loss of its disk. Unlike a partition's log it is not repaired by range: it is small, and a voter must
+//! not take part with a log that it cannot read.
 
 use std::sync::Arc;
 
@@ -16,10 +16,11 @@ use crate::store::open_store;
 
 type Opened = (LogStore, Arc<SnapshotStore>);
 
-/// Opens the files and checks every entry. If they are damaged and there are other voters, starts with empty ones.
+/// Opens the files and checks every entry. If they are damaged and there are other voters, starts with empty
+/// ones.
 ///
-/// Without other voters in `options`, only the lost log knew whether there are any. Then the bootstrap servers are
-/// asked, and the voters that they know are put into `options`.
+/// Without other voters in `options`, only the lost log knew whether there are any. Then the bootstrap
+/// servers are asked, and the voters that they know are put into `options`.
 pub(crate) async fn open_or_set_aside(
     options: &mut ControllerOptions,
     transport: &RaftTransport,
@@ -76,7 +77,8 @@ fn open_and_check(log_dir: Arc<LogDir>, segment_bytes: u32) -> Result<Opened, St
     Ok((store, snapshots))
 }
 
-/// Opening a log reads only its end. Damage before that would stop the quorum of this node later, at every start.
+/// Opening a log reads only its end. Damage before that would stop the quorum of this node later, at every
+/// start.
 fn check_entries(store: &LogStore, snapshots: &SnapshotStore) -> Result<(), LogStoreError> {
     let log = store.log();
     if snapshots.current().is_none() && log.log_start_offset() > Offset::ZERO {
@@ -116,8 +118,8 @@ fn is_damage(error: &StartError) -> bool {
     }
 }
 
-/// Renames the log's directory, and returns the new name. After a crash in between, the recovery point makes the
-/// empty log look damaged, and this is repeated.
+/// Renames the log's directory, and returns the new name. After a crash in between, the recovery point makes
+/// the empty log look damaged, and this is repeated.
 fn set_aside(log_dir: &LogDir) -> Result<String, LogError> {
     let fs = log_dir.fs();
     let parent = log_dir.path();

@@ -31,11 +31,11 @@ impl VoterMemory {
 pub(super) enum Decision {
     /// These voters have not responded yet.
     Ask(BTreeMap<u64, ControllerNode>),
-    /// These two belong to different quorums. One was created next to the other, and only the operator can decide
-    /// which one to keep.
+    /// These two belong to different quorums. One was created next to the other, and only the operator can
+    /// decide which one to keep.
     Split([(u64, QuorumId); 2]),
-    /// No voter has any metadata, but `id` belongs to a quorum: its metadata is lost, and a new quorum would silently
-    /// replace it.
+    /// No voter has any metadata, but `id` belongs to a quorum: its metadata is lost, and a new quorum would
+    /// silently replace it.
     Orphaned { id: u64, quorum: QuorumId },
     /// No voter has any metadata, and this node is not a founder: wait until the founders create the quorum.
     WaitForFounders,
@@ -54,8 +54,8 @@ pub(super) enum Decision {
 
 /// Decides for the node `this` with the state `own`, based on the responses of the others.
 ///
-/// Every voter that may have relied on this node must have responded. Responses do not expire, since this node lost
-/// its state before it asked.
+/// Every voter that may have relied on this node must have responded. Responses do not expire, since this
+/// node lost its state before it asked.
 pub(super) fn decide(
     this: u64,
     founders: &BTreeMap<u64, ControllerNode>,
@@ -83,8 +83,8 @@ pub(super) fn decide(
     };
     let silent: BTreeMap<_, _> =
         asked.into_iter().filter(|(id, _)| *id != this && !others.contains_key(id)).collect();
-    // If a majority of the voters does not list this node, it has never voted. So a new node need not wait for the
-    // failed voter that it replaces.
+    // If a majority of the voters does not list this node, it has never voted. So a new node need not wait
+    // for the failed voter that it replaces.
     let stranger = membership.is_some_and(|membership| !membership.voter_ids().any(|voter| voter == this));
     if stranger && membership.is_some_and(|membership| is_known_by_majority(membership, others)) {
         return unheard_founders(this, founders, others).map_or(Decision::Join, Decision::Ask);
@@ -104,8 +104,9 @@ pub(super) fn decide(
     }
 }
 
-/// The other founders that have not responded, if this node is a founder and no majority of them has. A quorum that does
-/// not list a founder may have been created next to the real one, and must not be chosen because it responds first.
+/// The other founders that have not responded, if this node is a founder and no majority of them has. A
+/// quorum that does not list a founder may have been created next to the real one, and must not be chosen
+/// because it responds first.
 fn unheard_founders(
     this: u64,
     founders: &BTreeMap<u64, ControllerNode>,
@@ -118,8 +119,8 @@ fn unheard_founders(
     (!unheard.is_empty() && unheard.len() * 2 >= count).then_some(unheard)
 }
 
-/// The quorum that a majority of the founders belongs to, which is then the quorum of this node. Founders without
-/// metadata do not count.
+/// The quorum that a majority of the founders belongs to, which is then the quorum of this node. Founders
+/// without metadata do not count.
 pub(super) fn quorum_of_majority(
     founders: &BTreeMap<u64, ControllerNode>,
     others: &BTreeMap<u64, VoterMemory>,
@@ -137,8 +138,9 @@ fn is_known_by_majority(membership: &Membership, others: &BTreeMap<u64, VoterMem
     membership.get_joint_config().iter().all(|voters| voters.iter().filter(knows).count() * 2 > voters.len())
 }
 
-/// The last vote that this node may have given: in the newest term that any node knows, for its candidate. If there
-/// were several candidates, a vote for itself rules out all of them; it still follows a leader of that term.
+/// The last vote that this node may have given: in the newest term that any node knows, for its candidate. If
+/// there were several candidates, a vote for itself rules out all of them; it still follows a leader of that
+/// term.
 fn newest_vote(this: u64, others: &BTreeMap<u64, VoterMemory>) -> Option<Vote> {
     let votes: Vec<_> = others.values().filter_map(|memory| memory.vote.as_ref()).collect();
     let term = votes.iter().map(|vote| vote.leader_id().term).max()?;

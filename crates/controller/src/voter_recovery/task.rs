@@ -156,8 +156,9 @@ impl VoterRecovery {
         others.map(|(id, node)| (*id, node.clone())).collect()
     }
 
-    /// Binds this node to the quorum of a majority. Until then, or until the recovery is complete, the node's broker
-    /// follows no controller, since that one might belong to a quorum that was created next to the real one.
+    /// Binds this node to the quorum of a majority. Until then, or until the recovery is complete, the node's
+    /// broker follows no controller, since that one might belong to a quorum that was created next to the
+    /// real one.
     fn settle(&self, others: &BTreeMap<u64, VoterMemory>) {
         if let Some(quorum) = quorum_of_majority(&self.founders, others) {
             // The component that applies the metadata reports an error.
@@ -245,8 +246,8 @@ impl VoterRecovery {
         Ok(())
     }
 
-    /// Saves how far this node must catch up, and repeats the vote that it may have given, so that it cannot vote
-    /// differently.
+    /// Saves how far this node must catch up, and repeats the vote that it may have given, so that it cannot
+    /// vote differently.
     async fn promise(&self, until: Option<LogId>, vote: Option<Vote>) -> Result<(), VoterRecoveryError> {
         // Save this first: if the node crashes before the vote, its log is empty and it asks again.
         self.lost.save(until.map_or(Lost::Nothing, Lost::UpTo)).await?;
@@ -266,8 +267,8 @@ impl VoterRecovery {
         Ok(())
     }
 
-    /// Waits until everything that this node may have acknowledged is on its disk. Meanwhile it repeats the question,
-    /// since an entry that no voter has any more cannot be recovered.
+    /// Waits until everything that this node may have acknowledged is on its disk. Meanwhile it repeats the
+    /// question, since an entry that no voter has any more cannot be recovered.
     async fn catch_up(&self) -> Result<(), VoterRecoveryError> {
         self.wait_for(Vec::new());
         self.status.send_modify(|status| status.knows_quorum = true);

@@ -54,8 +54,8 @@ fn a_cancelled_call_is_not_overtaken() {
     });
 }
 
-/// When a truncation returns, all earlier appends must have reported their results. A later completion would confirm
-/// entries that no longer exist.
+/// When a truncation returns, all earlier appends must have reported their results. A later completion would
+/// confirm entries that no longer exist.
 #[test]
 fn a_truncation_overtakes_no_completion() {
     let fs = memory();

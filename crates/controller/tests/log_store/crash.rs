@@ -1,5 +1,5 @@
-//! Crashes a scripted sequence of calls at every write: everything acknowledged is still there, terms never decrease,
-//! and there are no gaps.
+//! Crashes a scripted sequence of calls at every write: everything acknowledged is still there, terms never
+//! decrease, and there are no gaps.
 
 use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
@@ -63,7 +63,8 @@ impl Model {
     }
 }
 
-/// An election, appends over several segments, a truncated conflict, purges within and past the log, restarts.
+/// An election, appends over several segments, a truncated conflict, purges within and past the log,
+/// restarts.
 fn script() -> Vec<Step> {
     vec![
         Step::Vote(1, 1, false),
@@ -120,8 +121,8 @@ async fn run(store: &mut LogStore, model: &Model, step: &Step) {
     }
 }
 
-/// Runs the script. Returns for every step the length of the journal when it was acknowledged, and the expected
-/// state.
+/// Runs the script. Returns for every step the length of the journal when it was acknowledged, and the
+/// expected state.
 async fn live(fs: &MemoryFs) -> Vec<(u64, Model)> {
     let mut store = open(fs);
     let mut model = Model::default();
@@ -196,7 +197,8 @@ fn check_disk(fs: &MemoryFs, old: &Model, new: &Model) {
     });
 }
 
-/// What may happen to pending writes: all lost, all kept, each prefix kept, each one alone lost or kept, torn writes.
+/// What may happen to pending writes: all lost, all kept, each prefix kept, each one alone lost or kept, torn
+/// writes.
 fn plans(point: &CrashPoint) -> Vec<CrashPlan> {
     let pending = point.pending();
     let mut plans = vec![CrashPlan::nothing_pending(), CrashPlan::everything_pending()];

@@ -99,7 +99,8 @@ async fn start(id: u64, fs: &MemoryFs, network: &Network) -> (Node, LogReader) {
     (node, reader)
 }
 
-/// Writes through the current leader. Returns the index and the leader. A failed write may still be committed.
+/// Writes through the current leader. Returns the index and the leader. A failed write may still be
+/// committed.
 async fn write(nodes: &BTreeMap<u64, (Node, LogReader)>, text: &str) -> (u64, u64) {
     let attempts = async {
         for id in nodes.keys().cycle() {

@@ -105,8 +105,8 @@ fn a_change_that_a_leader_alone_appended_is_not_acknowledged() {
     );
 }
 
-/// After a power cut the disk may have entries that the node does not know to be committed. It must not decide before
-/// they are applied.
+/// After a power cut the disk may have entries that the node does not know to be committed. It must not
+/// decide before they are applied.
 #[test]
 fn a_leader_that_starts_again_decides_on_all_that_was_committed() {
     let mut cluster = Cluster::start(1);

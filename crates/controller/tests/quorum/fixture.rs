@@ -285,7 +285,8 @@ impl Cluster {
         self.calls.block_on(deadline.run(client.describe(deadline.request(request)))).unwrap()
     }
 
-    /// The image from the feed of node `id`, read from the beginning or from `base`, once it reaches `offset`.
+    /// The image from the feed of node `id`, read from the beginning or from `base`, once it reaches
+    /// `offset`.
     pub(crate) fn image(&self, id: i32, base: MetadataImage, offset: Offset) -> (MetadataImage, bool) {
         let mut client = MetadataFeedClient::new(self.channel(id));
         let follow = follow_request(&base);
@@ -304,7 +305,8 @@ impl Cluster {
     }
 }
 
-/// Serves `routes` at `address` on this runtime. The port of a killed process may take a moment to become free.
+/// Serves `routes` at `address` on this runtime. The port of a killed process may take a moment to become
+/// free.
 async fn listen(address: &NodeAddress, routes: tonic::service::Routes) {
     let deadline = Deadline::after(PATIENCE);
     let listener = loop {
@@ -396,7 +398,8 @@ pub(crate) fn set(name: &str, key: &str, value: &str) -> pb::submit_request::Cha
     })
 }
 
-/// Adds an item to a list of a client-metrics subscription, so that the result depends on all earlier changes.
+/// Adds an item to a list of a client-metrics subscription, so that the result depends on all earlier
+/// changes.
 pub(crate) fn append(name: &str, item: &str) -> pb::submit_request::Change {
     let mut change = set(name, "list", item);
     if let pb::submit_request::Change::AlterConfigs(change) = &mut change {

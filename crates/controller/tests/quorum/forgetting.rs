@@ -47,8 +47,8 @@ impl Cluster {
         RaftClient::new(self.channels.channel(&self.addresses[&id], TrafficClass::Raft).unwrap())
     }
 
-    /// Two nodes have accepted a change that the third one, which is down, does not have. Returns the nodes, the
-    /// active controller first, and the offset of the change.
+    /// Two nodes have accepted a change that the third one, which is down, does not have. Returns the nodes,
+    /// the active controller first, and the offset of the change.
     fn one_is_behind() -> (Self, [i32; 3], Offset) {
         let mut cluster = Self::start(3);
         let seen = accepted(cluster.submit(set("m", "k", "all have seen this")));
@@ -132,7 +132,8 @@ fn a_quorum_is_not_founded_without_one_of_its_founders() {
     accepted(cluster.submit(set("m", "k", "2")));
 }
 
-/// A required entry that no voter has any more: the voter that had it has been replaced by an empty node since.
+/// A required entry that no voter has any more: the voter that had it has been replaced by an empty node
+/// since.
 #[test]
 fn a_voter_does_not_wait_for_an_entry_that_no_voter_has() {
     let mut cluster = Cluster::start(3);
@@ -176,8 +177,8 @@ fn state_bytes(fs: &MemoryFs) -> Vec<u8> {
     read_file(fs, Path::new(STATE), 4_096).unwrap()
 }
 
-/// The solution if a voter is lost permanently while another one has lost its disk: replace the lost one by an empty
-/// node.
+/// The solution if a voter is lost permanently while another one has lost its disk: replace the lost one by
+/// an empty node.
 #[test]
 fn an_empty_node_in_the_place_of_a_lost_one_sets_an_emptied_voter_free() {
     let mut cluster = Cluster::start(3);

@@ -1,4 +1,5 @@
-//! Controllers that communicate over loopback gRPC. Each has its own runtime, which can be killed like a process.
+//! Controllers that communicate over loopback gRPC. Each has its own runtime, which can be killed like a
+//! process.
 
 #![allow(clippy::unwrap_used, reason = "a test may unwrap")]
 

@@ -1,7 +1,7 @@
 //! Addresses that stay free while their node is down.
 //!
-//! While a node is down, the system may give its ephemeral port to another socket. These ports are below the ephemeral
-//! range.
+//! While a node is down, the system may give its ephemeral port to another socket. These ports are below the
+//! ephemeral range.
 
 use std::net::TcpListener;
 use std::sync::LazyLock;

@@ -1,4 +1,5 @@
-//! Measures a quorum with 100,000 partitions for `docs/internals/benchmarking.md`; run by hand on an idle machine.
+//! Measures a quorum with 100,000 partitions for `docs/internals/benchmarking.md`; run by hand on an idle
+//! machine.
 
 use std::time::Duration;
 
@@ -19,7 +20,8 @@ const PARTITIONS_PER_TOPIC: usize = 100;
 const TOPICS_PER_REQUEST: usize = 10;
 const FAILOVERS: usize = 20;
 
-/// A snapshot follows soon after the last topic, and segments are small enough for the log to be purged before it.
+/// A snapshot follows soon after the last topic, and segments are small enough for the log to be purged
+/// before it.
 fn options(options: &mut ControllerOptions) {
     options.timing = RaftTiming::default();
     options.snapshot_entries = (TOPICS / TOPICS_PER_REQUEST + 50) as u64;
@@ -119,8 +121,8 @@ fn load(cluster: &Cluster, id: i32, last: Offset, by_snapshot: bool) -> (Metadat
     (image, elapsed)
 }
 
-/// Kills active controllers. Returns the times to the next accepted change, and the times until the killed ones were
-/// back.
+/// Kills active controllers. Returns the times to the next accepted change, and the times until the killed
+/// ones were back.
 fn fail_over(cluster: &mut Cluster) -> (Vec<Duration>, Vec<Duration>) {
     let mut times = (Vec::new(), Vec::new());
     for round in 0..FAILOVERS {
@@ -139,8 +141,8 @@ fn fail_over(cluster: &mut Cluster) -> (Vec<Duration>, Vec<Duration>) {
     times
 }
 
-/// Measures how long the active controller searches all partitions for those not led by the preferred replica (every
-/// second) and those without a leader (every 5 s). There are none.
+/// Measures how long the active controller searches all partitions for those not led by the preferred replica
+/// (every second) and those without a leader (every 5 s). There are none.
 fn look_over(image: &MetadataImage) -> (Duration, Duration) {
     let config = ControlConfig::default();
     let control = ReplicationControl::new(image, &config);

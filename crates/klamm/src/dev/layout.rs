@@ -144,7 +144,8 @@ impl Layout {
         Ok(())
     }
 
-    /// Checks that a node can start with the written settings and stores its records in the intended directory.
+    /// Checks that a node can start with the written settings and stores its records in the intended
+    /// directory.
     fn check(&self, node: &NodePlan) -> Result<(), LayoutError> {
         let sources = Sources { file: Some(node.properties.clone()), ..Sources::default() };
         let checked = CheckedSettings::read(&sources)

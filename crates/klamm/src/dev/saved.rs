@@ -80,8 +80,8 @@ impl Saved {
         Self { cluster_id, controller_ports, admin_ports: Vec::new() }.with_admin_ports(first_port, ports)
     }
 
-    /// Checks that the ports are free, and reserves them. The nodes only know each other's controller ports, so an
-    /// admin port that is taken can be replaced.
+    /// Checks that the ports are free, and reserves them. The nodes only know each other's controller ports,
+    /// so an admin port that is taken can be replaced.
     pub(super) fn claim(self, first_port: u16, ports: &mut Ports) -> Result<Self, LayoutError> {
         for (node, port) in (1..).zip(&self.controller_ports) {
             if !ports.take(*port) {

@@ -13,8 +13,8 @@ use super::{ControllerClient, ControllerError, Submitted};
 
 /// The active controller, whichever node that is.
 pub trait ControllerApi: Send + Sync + 'static {
-    /// Submits a change requested by an administrator and waits for its outcome. A change that may have been carried
-    /// out is never repeated: the result is then [`ControllerError::OutcomeUnknown`].
+    /// Submits a change requested by an administrator and waits for its outcome. A change that may have been
+    /// carried out is never repeated: the result is then [`ControllerError::OutcomeUnknown`].
     fn submit(
         &self,
         change: submit_request::Change,

@@ -217,8 +217,8 @@ impl Service {
         self.script.send_modify(|script| script.calls.push(call));
     }
 
-    /// Marks these replicas as offline. Returns the offset of the record, or `None` without writing one if the
-    /// report has a stale broker epoch.
+    /// Marks these replicas as offline. Returns the offset of the record, or `None` without writing one if
+    /// the report has a stale broker epoch.
     fn mark_offline(&self, report: &pb::ReportOfflineReplicasRequest) -> Option<i64> {
         let id = |replica: &pb::OfflineReplica| TopicId(replica.topic_id.as_ref().try_into().unwrap());
         let replicas = report.replicas.iter();

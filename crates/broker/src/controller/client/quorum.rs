@@ -13,8 +13,8 @@ pub(super) struct Quorum {
 }
 
 impl Quorum {
-    /// The controllers at `nodes`. It is unknown which one is active. An empty list is replaced by an unreachable
-    /// address.
+    /// The controllers at `nodes`. It is unknown which one is active. An empty list is replaced by an
+    /// unreachable address.
     pub(super) fn new(mut nodes: Vec<NodeAddress>) -> Self {
         nodes.dedup();
         if nodes.is_empty() {
@@ -29,7 +29,8 @@ impl Quorum {
         &self.nodes[self.target]
     }
 
-    /// The controller to ask, or the next one that is not among `avoided`. If all are, the one that was added longest ago.
+    /// The controller to ask, or the next one that is not among `avoided`. If all are, the one that was added
+    /// longest ago.
     pub(super) fn target_other_than(&self, avoided: &[NodeAddress]) -> &NodeAddress {
         let in_turn = self.nodes.iter().cycle().skip(self.target).take(self.nodes.len());
         let best = in_turn.min_by_key(|node| avoided.iter().rposition(|other| other == *node));
@@ -45,8 +46,8 @@ impl Quorum {
         self.target = self.index_of(address);
     }
 
-    /// Records that `asked` failed and possibly named the active controller. Returns whether another node was named.
-    /// Does nothing if another caller has already switched because of the same failure.
+    /// Records that `asked` failed and possibly named the active controller. Returns whether another node was
+    /// named. Does nothing if another caller has already switched because of the same failure.
     pub(super) fn on_failure(&mut self, asked: &NodeAddress, hint: Option<&ControllerLocation>) -> bool {
         if self.target() != asked {
             return true;

@@ -1,4 +1,5 @@
-//! The requests to the active controller, each with its gRPC method and whether it may be sent again after an error.
+//! The requests to the active controller, each with its gRPC method and whether it may be sent again after an
+//! error.
 
 use futures_util::future::BoxFuture;
 use klamm_pb::controller::v1 as pb;
@@ -76,8 +77,8 @@ macro_rules! caller {
     };
 }
 
-/// Changes the cluster's metadata, such as topics, settings or replica assignments. The outcome has the errors of
-/// single items.
+/// Changes the cluster's metadata, such as topics, settings or replica assignments. The outcome has the
+/// errors of single items.
 impl ControllerRequest for pb::SubmitRequest {
     type Output = Submitted;
 
@@ -119,7 +120,8 @@ impl ControllerRequest for pb::ReportLoadRequest {
     }
 }
 
-/// Changes nothing, but the forecast for a large cluster may take longer than one attempt of those that are repeated.
+/// Changes nothing, but the forecast for a large cluster may take longer than one attempt of those that are
+/// repeated.
 impl ControllerRequest for pb::DescribePlanRequest {
     type Output = pb::Plan;
 
@@ -192,8 +194,8 @@ impl ControllerRequest for pb::RegisterRequest {
     }
 }
 
-/// Reports replicas that this broker cannot serve, and in-sync replicas that accept no records because their disk is
-/// full. Returns the offset up to which the broker must apply the metadata to see the result.
+/// Reports replicas that this broker cannot serve, and in-sync replicas that accept no records because their
+/// disk is full. Returns the offset up to which the broker must apply the metadata to see the result.
 impl ControllerRequest for pb::ReportOfflineReplicasRequest {
     type Output = Offset;
 
@@ -209,8 +211,8 @@ impl ControllerRequest for pb::ReportOfflineReplicasRequest {
     }
 }
 
-/// Reports the ends of this broker's logs of lost partitions, so that the controller can elect the replica with the
-/// longest log. Returns the offset up to which the broker must apply the metadata to see the result.
+/// Reports the ends of this broker's logs of lost partitions, so that the controller can elect the replica
+/// with the longest log. Returns the offset up to which the broker must apply the metadata to see the result.
 impl ControllerRequest for pb::ReportLogsRequest {
     type Output = Offset;
 
@@ -226,8 +228,8 @@ impl ControllerRequest for pb::ReportLogsRequest {
     }
 }
 
-/// Reports evidence that another broker is dead. The caller may ignore an error, since the controller also detects dead
-/// brokers itself.
+/// Reports evidence that another broker is dead. The caller may ignore an error, since the controller also
+/// detects dead brokers itself.
 impl ControllerRequest for pb::ReportDeathRequest {
     type Output = ();
 

@@ -44,7 +44,8 @@ impl ConfirmationTask {
         }
     }
 
-    /// Whether the session is about to end, and the last word of a controller was that this broker may lead.
+    /// Whether the session is about to end, and the last response of a controller allowed this broker to
+    /// lead.
     fn is_needed(&self) -> bool {
         matches!(self.lifecycle.state().phase, BrokerPhase::Active | BrokerPhase::ShuttingDown)
             && self.lease.session_until() < self.clock.now().plus_millis(HEAD_START_MS)

@@ -41,8 +41,8 @@ pub struct RegistrationFacts {
 #[derive(Debug)]
 pub(super) struct Registrar {
     facts: RegistrationFacts,
-    /// Whether this process has been registered before. The state of the logs at its start then no longer matters: it
-    /// has lost nothing that it acknowledged since.
+    /// Whether this process has been registered before. The state of the logs at its start then no longer
+    /// matters: it has lost nothing that it acknowledged since.
     was_taken: bool,
 }
 
@@ -51,7 +51,8 @@ impl Registrar {
         Self { facts, was_taken: false }
     }
 
-    /// Registers; waits for a controller, and for the end of the session of a former process with the same id.
+    /// Registers; waits for a controller, and for the end of the session of a former process with the same
+    /// id.
     pub(super) async fn register(
         &mut self,
         client: &ControllerClient,
@@ -118,7 +119,8 @@ impl Registrar {
     }
 }
 
-/// Whether the error is temporary: the previous process still has a session, or the controller has just changed.
+/// Whether the error is temporary: the previous process still has a session, or the controller has just
+/// changed.
 fn is_passing(code: ErrorCode) -> bool {
     matches!(
         code,

@@ -13,8 +13,8 @@ pub(super) const OUTSTANDING_MAX: usize = 4;
 const CHANGE_GAP_MS: i64 = 20;
 /// The interval of heartbeats during a controlled shutdown.
 const SHUTDOWN_GAP_MS: i64 = 50;
-/// The bounds of a heartbeat's timeout, after which its stream is closed. The timeout is a third of the session, which
-/// leaves time for two more attempts.
+/// The bounds of a heartbeat's timeout, after which its stream is closed. The timeout is a third of the
+/// session, which leaves time for two more attempts.
 const SILENCE_MS: (i64, i64) = (300, 1_000);
 
 /// The content of a heartbeat.

@@ -55,8 +55,8 @@ impl<'a> SessionStreams<'a> {
         Self { options, epoch: registered.broker_epoch, session, requested, is_answered: false }
     }
 
-    /// Maintains the session until it ends. Calls `contact` for each response with the broker's state according to
-    /// the controller, and the length of the session.
+    /// Maintains the session until it ends. Calls `contact` for each response with the broker's state
+    /// according to the controller, and the length of the session.
     pub(super) async fn run(&mut self, mut contact: impl FnMut(BrokerPhase, Duration)) -> SessionEnd {
         let client = &self.options.client;
         let mut backoff = client.backoff();

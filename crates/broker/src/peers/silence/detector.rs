@@ -17,8 +17,8 @@ const PROMPT_ERROR_MS: i64 = 200;
 /// How long an isolation is [`Isolation::Recent`].
 const RECENT_ISOLATION_MS: i64 = 3_000;
 
-/// Whether a broker is cut off from all others. If it is, its metadata is probably outdated, so its clients must be sent
-/// to other brokers.
+/// Whether a broker is cut off from all others. If it is, its metadata is probably outdated, so its clients
+/// must be sent to other brokers.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub enum Isolation {
     #[default]
@@ -149,7 +149,8 @@ impl SilenceDetector {
         self.lease_limit().filter(|limit| now >= *limit).map(|since| Action::Paused { since })
     }
 
-    /// When an isolation ends, the connections come back one by one. Each peer that is still silent gets its time again.
+    /// When an isolation ends, the connections come back one by one. Each peer that is still silent gets its
+    /// time again.
     fn discount_own_isolation(&mut self, now: Timestamp) {
         if self.isolated_since.is_some() && self.peers.values().any(|peer| peer.stage < Stage::Silent) {
             for peer in self.peers.values_mut().filter(|peer| peer.stage == Stage::Silent) {
@@ -208,8 +209,8 @@ impl SilenceDetector {
         self.peers.get(&id).is_some_and(|peer| peer.stage == Stage::Silent)
     }
 
-    /// Whether there are peers, and all have left a ping without a response for a third of the timeout. That is early
-    /// enough to get a heartbeat through a connection that receives no acknowledgements any more.
+    /// Whether there are peers, and all have left a ping without a response for a third of the timeout. That
+    /// is early enough to get a heartbeat through a connection that receives no acknowledgements any more.
     pub(super) fn hears_no_peer(&self, now: Timestamp) -> bool {
         let is_late = |peer: &Peer| {
             let waiting = peer.timeout_ms.and(peer.waiting_since);

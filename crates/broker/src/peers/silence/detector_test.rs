@@ -16,7 +16,8 @@ impl Watch {
         watch
     }
 
-    /// Ticks on time while `responsive` peers respond at once. Returns all actions but pings, with their times.
+    /// Ticks on time while `responsive` peers respond at once. Returns all actions but pings, with their
+    /// times.
     fn run_until(&mut self, end: i64, responsive: &[PeerId]) -> Vec<(i64, Action)> {
         let mut seen = Vec::new();
         while self.now.0 < end {

@@ -1,11 +1,11 @@
-//! The pending fetches to one leader broker: which still have to be sent, and the parts of their responses received
-//! so far.
+//! The pending fetches to one leader broker: which still have to be sent, and the parts of their responses
+//! received so far.
 //!
-//! This is pure state without I/O. A fetch remains pending until it gets a response or is cancelled or replaced. If
-//! the stream breaks, it is sent again over the next one.
+//! This is pure state without I/O. A fetch remains pending until it gets a response or is cancelled or
+//! replaced. If the stream breaks, it is sent again over the next one.
 //!
-//! A response may say that the leader *continues* its fetch. If the replica's next fetch is the one that the leader has
-//! assumed, it takes over the id on the wire, and is sent only once it acknowledges something.
+//! A response may say that the leader *continues* its fetch. If the replica's next fetch is the one that the
+//! leader has assumed, it takes over the id on the wire, and is sent only once it acknowledges something.
 
 use std::collections::VecDeque;
 
@@ -62,8 +62,8 @@ pub(crate) struct InFlightFetches<P> {
     /// Fetches to send later. May contain ids of fetches that are no longer pending.
     held: Vec<u64>,
     cancelled: Vec<u64>,
-    /// Fetches that the leader knows, and whose flushed offset has advanced since. Continued ones have their id on the
-    /// wire, others 0.
+    /// Fetches that the leader knows, and whose flushed offset has advanced since. Continued ones have their
+    /// id on the wire, others 0.
     flushed: HashMap<PartitionKey, (u64, FollowerFetch)>,
     /// What the leader has assumed for ids on the wire whose replica has not fetched again yet.
     assumed: HashMap<u64, (PartitionKey, FollowerFetch)>,
@@ -99,8 +99,8 @@ impl<P> InFlightFetches<P> {
         self.by_wire_id.len()
     }
 
-    /// Adds a fetch, which replaces an earlier one of the same partition, also on the leader. A held one is not
-    /// sent before [`release_held`](Self::release_held). Returns whether there is something to send.
+    /// Adds a fetch, which replaces an earlier one of the same partition, also on the leader. A held one is
+    /// not sent before [`release_held`](Self::release_held). Returns whether there is something to send.
     pub(crate) fn add(
         &mut self,
         key: PartitionKey,
@@ -119,12 +119,12 @@ impl<P> InFlightFetches<P> {
         {
             self.by_wire_id.insert(wire_id, InFlightFetch { stage: Stage::Continued, ..added });
             // Otherwise a flush is in progress, whose end is reported.
-            let is_news =
+            let has_changed =
                 fetch.flushed_offset > assumed.flushed_offset || fetch.flushed_offset == fetch.offset;
-            if is_news {
+            if has_changed {
                 self.flushed.insert(key, (wire_id, fetch));
             }
-            return is_news;
+            return has_changed;
         }
         self.last_wire_id += 1;
         let wire_id = self.last_wire_id;
@@ -142,8 +142,8 @@ impl<P> InFlightFetches<P> {
         admission != Admission::Held
     }
 
-    /// Takes over the higher flushed offset of the partition's fetch. The leader needs it even if its response has
-    /// arrived meanwhile.
+    /// Takes over the higher flushed offset of the partition's fetch. The leader needs it even if its
+    /// response has arrived meanwhile.
     pub(crate) fn report_flushed(&mut self, key: PartitionKey, fetch: FollowerFetch) {
         let mut continued_id = self.flushed.get(&key).map_or(0, |(wire_id, _)| *wire_id);
         if let Some(&wire_id) = self.by_partition.get(&key)

@@ -1,7 +1,7 @@
 //! Limits how fast this broker copies for replicas that moves add. The controller chooses the rate.
 //!
-//! Producers feel bursts more than the rate. So a fetch gets its bytes before it is sent, and only what has been earned
-//! since the last one: many small responses on a short link, and larger ones on a long link.
+//! Producers feel bursts more than the rate. So a fetch gets its bytes before it is sent, and only what has
+//! been earned since the last one: many small responses on a short link, and larger ones on a long link.
 
 use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,14 +16,14 @@ use super::throttle::{Admission, Throttle};
 use super::wire::PartitionKey;
 use crate::partition::PartitionHandle;
 
-/// The size of a response. Each one costs a sync.
+/// The bounds of the size of a response. Each response costs a sync.
 const GRANT_BYTES: RangeInclusive<u32> = 128 << 10..=1 << 20;
-/// How much of what was not used is kept for later.
+/// An unused allowance is kept for this long.
 const BURST: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
 pub(crate) struct MoveThrottle {
-    /// In bytes a second. 0 is no limit, as long as no controller has named one.
+    /// The rate in bytes a second. It is 0, which means no limit, until a controller has sent one.
     rate: AtomicU64,
     bucket: Throttle,
     copied_bytes: AtomicU64,
@@ -45,12 +45,12 @@ impl MoveThrottle {
         self.rate.store(bytes_per_second, Ordering::Relaxed);
     }
 
-    /// Since the start of the broker.
+    /// The bytes that moves have copied since the start of the broker.
     pub(crate) fn copied_bytes(&self) -> u64 {
         self.copied_bytes.load(Ordering::Relaxed)
     }
 
-    /// To be called when no replica moves.
+    /// Forgets the log ends of the leaders. The load reporter calls this when no replica moves.
     pub(crate) fn forget_partitions(&self) {
         self.leader_ends.lock().clear();
     }
@@ -78,8 +78,8 @@ impl MoveThrottle {
         }
     }
 
-    /// Counts a response of `bytes`, and returns how many of them are a copy. As much as producers have added since the
-    /// last one is not, so that the replica catches up at any rate.
+    /// Counts a response of `bytes`, and returns how many of them count against the rate. What producers have
+    /// added since the last response does not count, so that the replica catches up at any rate.
     pub(super) fn count(
         &self,
         partition: &PartitionHandle,

@@ -31,7 +31,8 @@ pub struct MetadataPeers {
 }
 
 impl MetadataPeers {
-    /// Connects to the other brokers at their listener with the name `listener`. Must be called within a tokio runtime.
+    /// Connects to the other brokers at their listener with the name `listener`. Must be called within a
+    /// tokio runtime.
     pub fn new(metadata: Arc<MetadataCache>, listener: &str, controller: ControllerClient) -> Self {
         Self {
             metadata,

@@ -32,8 +32,8 @@ const ALARM_AFTER: Duration = Duration::from_secs(3);
 const HOLD_CHECK_INTERVAL: Duration = Duration::from_millis(5);
 /// How often to check whether the stream is still needed.
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(30);
-/// How many responses the leader may send for a partition after each acknowledgement. With two, the next flush has
-/// its records when one ends; more only make the messages smaller.
+/// How many responses the leader may send for a partition after each acknowledgement. With two, the next
+/// flush has its records when one ends; more only make the messages smaller.
 const CREDITS: u32 = 2;
 
 /// The fetches from one leader broker, shared by partitions, the task and the transport.
@@ -69,7 +69,8 @@ impl Session {
         Self { leader, state: Mutex::new(state), has_fetches: Notify::new() }
     }
 
-    /// Takes over a fetch, to be sent at once or when the throttle allows it. Called with the partition's lock held.
+    /// Takes over a fetch, to be sent at once or when the throttle allows it. Called with the partition's
+    /// lock held.
     pub(crate) fn send(
         &self,
         key: PartitionKey,
@@ -169,7 +170,8 @@ fn wake(mut state: MutexGuard<'_, State>) {
     }
 }
 
-/// The requests of one stream. There is no separate queue: the transport takes pending fetches when it can send.
+/// The requests of one stream. There is no separate queue: the transport takes pending fetches when it can
+/// send.
 #[derive(Debug)]
 struct Requests {
     session: Arc<Session>,

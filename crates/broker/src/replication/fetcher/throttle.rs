@@ -1,5 +1,5 @@
-//! Limits on the bytes of replication in a second, for replicas that the topic names (KIP-73): what moves replicas
-//! must not crowd out those that serve. Replicas in sync are never held up.
+//! Limits the bytes a second with which the replicas that a topic names are replicated (KIP-73), so that
+//! moves do not crowd out clients. Replicas in sync are never delayed.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -15,14 +15,14 @@ pub(crate) const FOLLOWER_RATE: &str = "follower.replication.throttled.rate";
 /// The broker setting of the rate at which leaders serve followers, in bytes a second.
 pub(crate) const LEADER_RATE: &str = "leader.replication.throttled.rate";
 
-/// How much of what was not used is kept for later.
+/// An unused allowance is kept for this long.
 const BURST: Duration = Duration::from_secs(1);
 
-/// What the throttles say to a fetch.
+/// The decision of the throttles on a fetch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Admission {
     Free,
-    /// It may be sent, and ask for this many bytes.
+    /// The fetch may be sent, and may ask for this many bytes.
     Granted(u32),
     Held,
 }
@@ -36,13 +36,14 @@ impl Admission {
     }
 }
 
-/// A token bucket. What is taken may exceed what is there; the debt is waited for.
+/// A token bucket. A caller may take more bytes than the bucket has, and later callers then wait until that
+/// debt is paid.
 #[derive(Debug)]
 pub(crate) struct Throttle(Mutex<Bucket>);
 
 #[derive(Debug)]
 struct Bucket {
-    /// Negative: a debt.
+    /// The bytes that may be taken; a negative number is a debt.
     bytes: i64,
     filled_at: Instant,
 }
@@ -66,14 +67,14 @@ impl Throttle {
         Self(Mutex::new(Bucket { bytes: 0, filled_at: Instant::now() }))
     }
 
-    /// Whether nothing may go at `rate` bytes a second now.
+    /// Whether no bytes may be sent now, at `rate` bytes a second.
     pub(crate) fn is_exhausted(&self, rate: u64, now: Instant) -> bool {
         let mut bucket = self.0.lock();
         bucket.fill(rate, BURST, now);
         bucket.bytes <= 0
     }
 
-    /// Takes all that is there, within the limits of `bytes`. `None` during a debt.
+    /// Takes all bytes in the bucket, within the limits of `bytes`. Returns `None` during a debt.
     pub(crate) fn take_all(
         &self,
         rate: u64,
@@ -96,7 +97,7 @@ impl Throttle {
         bucket.bytes = bucket.bytes.saturating_add(bytes.into());
     }
 
-    /// Counts what went.
+    /// Takes `bytes` that have been sent from the bucket.
     pub(crate) fn take(&self, bytes: usize) {
         let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
         let mut bucket = self.0.lock();

@@ -7,8 +7,8 @@ use klamm_types::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionId, Topic
 
 use crate::partition::PartitionHandle;
 
-/// Identifies the partition of a fetch. It uses the topic id, because a topic may be deleted and created again under
-/// the same name.
+/// Identifies the partition of a fetch. It uses the topic id, because a topic may be deleted and created
+/// again under the same name.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) struct PartitionKey {
     pub(crate) topic: TopicId,

@@ -17,13 +17,13 @@ const BUFFER_BYTES_MAX: usize = 2 << 20;
 /// Reads for one session.
 #[derive(Debug, Default)]
 pub(super) struct BatchReader {
-    /// Buffers in use, oldest first. A buffer without other references is reused, because mapping and clearing new
-    /// memory takes as long as the read.
+    /// Buffers in use, oldest first. A buffer without other references is reused, because mapping and
+    /// clearing new memory takes as long as the read.
     given: VecDeque<Bytes>,
 }
 
-/// The state from which a follower continues, if it is not to copy the records at its offset: because only the object
-/// store has them, or because it `skips_tiered`.
+/// The state from which a follower continues, if it is not to copy the records at its offset: because only
+/// the object store has them, or because it `skips_tiered`.
 pub(super) fn read_state(
     partition: &PartitionHandle,
     fetch: &FollowerFetch,
@@ -53,8 +53,8 @@ pub(super) fn read_state(
 }
 
 impl BatchReader {
-    /// Reads whole batches for a fetch. The bounds are those from before the read. `None` if there is nothing to read
-    /// after all.
+    /// Reads whole batches for a fetch. The bounds are those from before the read. `None` if there is nothing
+    /// to read after all.
     pub(super) fn read(
         &mut self,
         partition: &PartitionHandle,
@@ -72,7 +72,7 @@ impl BatchReader {
                 Ok(batches.map(|batches| (bounds, batches)))
             }
             Err(ReadError::OutOfRange { .. } | ReadError::Remote { .. }) => Ok(None),
-            // The repair reports these once.
+            // These errors are not logged for each fetch, because the repair logs the damage once.
             Err(ReadError::Damaged { .. } | ReadError::Corrupt { .. }) => Err(FetchError::LogFailed),
             Err(error) => {
                 tracing::error!(

@@ -25,9 +25,11 @@ use crate::replication::fetcher::wire::{PartitionKey, continued, fetch_error_to_
 use super::Context;
 use super::reader::{BatchReader, read_state};
 
-/// A message is sent when its batches have this many bytes. A batch that is larger is sent in parts of this size.
+/// A message is sent when its batches have this many bytes. A batch that is larger is sent in parts of this
+/// size.
 const MESSAGE_BYTES: usize = 1 << 20;
-/// The most bytes that `replica.fetch.max.bytes` can raise a response to: what fits in the window of the stream.
+/// The most bytes that `replica.fetch.max.bytes` can raise a response to: what fits in the window of the
+/// stream.
 const PARTITION_BYTES_MAX: usize = TrafficClass::Bulk.limits().stream_window_bytes as usize;
 /// A message that has no more room than this for batches is full.
 const MESSAGE_ROOM_MIN: usize = 64 << 10;
@@ -35,11 +37,11 @@ const MESSAGE_ROOM_MIN: usize = 64 << 10;
 const ANSWERS_MAX: usize = 1024;
 /// No more requests are read while this many responses wait for the transport.
 const ANSWERS_WAITING_MAX: usize = 1 << 16;
-/// How long a response without records may wait to be sent together with others. Only consumers that read from the
-/// follower notice the delay.
+/// How long a response without records may wait to be sent together with others. Only consumers that read
+/// from the follower notice the delay.
 const BOUNDS_LINGER: Duration = Duration::from_millis(5);
-/// A response with so many batches uses up the credits. Its round trip costs each of them little, and sending ahead would
-/// only make the flushes smaller.
+/// A response with so many batches uses up the credits. Its round trip costs each of them little, and sending
+/// ahead would only make the flushes smaller.
 const BATCHES_PER_ROUND_TRIP: usize = 8;
 
 /// The partitions of a session that have changed.
@@ -267,7 +269,8 @@ impl FollowerSession {
         }
     }
 
-    /// Handles the follower's next fetch after a continuation. Responses may be on their way, also the last one.
+    /// Handles the follower's next fetch after a continuation. Responses may be on their way, also the last
+    /// one.
     fn on_renewed(&mut self, key: PartitionKey, id: u64, fetch: FollowerFetch) {
         let Some(followed) = self.followed.get_mut(&key) else { return };
         let checked = followed.partition.on_follower_fetch(&fetch);
@@ -432,7 +435,8 @@ impl FollowerSession {
         if let Some(read) = read_state(&followed.partition, &fetch, skips_tiered).transpose() {
             return self.send_state(key, id, read);
         }
-        // A backlog gets one response per round trip, so a long link needs responses beyond the usual message.
+        // A backlog gets one response per round trip, so a long link needs responses beyond the usual
+        // message.
         let room = if self.partition_bytes_max > MESSAGE_BYTES { PARTITION_BYTES_MAX } else { room };
         let read = self.reader.read(&followed.partition, &fetch, bytes_max.min(room));
         match read {

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use klamm_config::{ServerSettings, keys};
 
-/// The settings `log.cleaner.*` that do not belong to topics. All but the first may change while the broker runs.
+/// The settings `log.cleaner.*` that do not belong to topics. All but the first may change while the broker
+/// runs.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct CleanerConfig {
     /// `log.cleaner.enable`: whether logs are compacted at all.
@@ -22,8 +23,8 @@ pub struct CleanerConfig {
 }
 
 impl CleanerConfig {
-    /// Reads the settings from a broker's properties. An invalid value is replaced by the default; it was rejected
-    /// when it was set.
+    /// Reads the settings from a broker's properties. An invalid value is replaced by the default; it was
+    /// rejected when it was set.
     pub fn from_properties(properties: &BTreeMap<String, String>) -> Self {
         let mut settings = ServerSettings::default();
         for (name, value) in properties.iter().filter(|(name, _)| name.starts_with("log.cleaner.")) {

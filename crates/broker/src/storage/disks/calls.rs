@@ -14,7 +14,8 @@ enum CallKind {
     Sync,
 }
 
-/// Its lock is never held during a call, so samples do not wait for the disk.
+/// The calls in progress on one disk. The lock is never held during a call, so samples do not wait for the
+/// disk.
 #[derive(Debug, Default)]
 pub(super) struct DiskCalls(Mutex<State>);
 

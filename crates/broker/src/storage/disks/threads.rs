@@ -18,7 +18,8 @@ const WAIT_STEPS_MIN: usize = 12;
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// Runs jobs, beginning them in order. The threads end after it is dropped. They are not joined, since they may be stuck.
+/// Runs jobs, beginning them in order. The threads end after it is dropped. They are not joined, since they
+/// may be stuck.
 pub(crate) struct DiskThreads(Arc<Queue>);
 
 #[derive(Default)]
@@ -78,8 +79,8 @@ impl Queue {
     }
 }
 
-/// Repeats `attempt`, which blocks for the given time at most, until it succeeds or the disk `is_hung`. After the first
-/// attempt, a worker of the runtime passes its other tasks to another thread.
+/// Repeats `attempt`, which blocks for the given time at most, until it succeeds or the disk `is_hung`. After
+/// the first attempt, a worker of the runtime passes its other tasks to another thread.
 pub(crate) fn wait_unless<T>(
     is_hung: impl Fn() -> bool,
     mut attempt: impl FnMut(Duration) -> Option<T>,

@@ -16,7 +16,7 @@ use super::calls::DiskCalls;
 pub(super) struct TimedFs {
     inner: Arc<dyn LogFs>,
     dirs: Vec<(PathBuf, Arc<DiskCalls>)>,
-    /// For the parents of the log directories.
+    /// The calls for paths outside the log directories, such as their parents.
     elsewhere: Arc<DiskCalls>,
 }
 

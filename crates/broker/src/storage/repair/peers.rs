@@ -1,4 +1,5 @@
-//! Both ends of the calls `ReadRange` and `CheckLogs`.
+//! Gets the batches for a repair from other brokers (`ReadRange`), and asks them whether their logs are sound
+//! (`CheckLogs`). The other broker responds in `replication/service/logs.rs`.
 
 use std::time::Duration;
 
@@ -19,13 +20,13 @@ use crate::partition::PartitionHandle;
 use crate::peers::BrokerPeers;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
-/// A broker responds to `CheckLogs` from memory.
+/// This timeout is shorter, because a broker responds to `CheckLogs` from memory.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A partition to check, and the leader epoch since which its log must have been scrubbed.
+/// A partition to check, and the leader epoch since which its log must have been scrubbed, if any.
 pub(super) type Question = ((TopicId, PartitionId), Option<LeaderEpoch>);
 
-/// Calls other brokers.
+/// Makes the calls to other brokers. Repairs run on blocking threads, and wait for these calls there.
 #[derive(Debug)]
 pub(super) struct ReplicaCalls {
     peers: BrokerPeers,
@@ -38,8 +39,8 @@ impl ReplicaCalls {
         Self { peers, runtime: Handle::current(), stop }
     }
 
-    /// The condition of the logs of `partitions` on `broker`: empty if it does not respond, and unspecified if its
-    /// version lacks the call.
+    /// Returns the condition of the logs of `partitions` on `broker`. The list is empty if that broker does
+    /// not respond, and the conditions are unspecified if its version lacks the call.
     pub(super) async fn check(&self, broker: BrokerId, partitions: &[Question]) -> Vec<LogCondition> {
         let channel = |address| self.peers.channels.channel(&address, TrafficClass::Control).ok();
         let Some(channel) = self.peers.address(broker).and_then(channel) else { return Vec::new() };
@@ -65,7 +66,8 @@ impl ReplicaCalls {
         }
     }
 
-    /// The active brokers other than `replicas` that still have a log of the partition. Blocks.
+    /// Returns the active brokers outside `replicas` that still have a log of the partition. Blocks until
+    /// they have responded.
     fn former_replicas(&self, partition: (TopicId, PartitionId), replicas: &[BrokerId]) -> Vec<BrokerId> {
         let others = self.peers.other_active().into_iter().map(|(broker, _)| broker);
         let checks = others.filter(|broker| !replicas.contains(broker)).map(|broker| async move {
@@ -76,6 +78,7 @@ impl ReplicaCalls {
         found.into_iter().flatten().flatten().collect()
     }
 
+    /// Reads batches from `offset` on from the log on `broker`. Returns `None` if the call fails.
     async fn read(&self, broker: BrokerId, partition: &PartitionHandle, offset: Offset) -> Option<RangeRead> {
         let channel = self.peers.channels.channel(&self.peers.address(broker)?, TrafficClass::Bulk).ok()?;
         let limit = TrafficClass::Bulk.limits().message_bytes_max;
@@ -98,12 +101,13 @@ impl ReplicaCalls {
     }
 }
 
-/// The other replicas of one partition.
+/// The brokers from which one partition can be repaired. `Log::repair` addresses them by their index.
 pub(super) struct PeerReplicas<'a> {
     calls: &'a ReplicaCalls,
     partition: &'a PartitionHandle,
-    /// Those in sync first, and removed ones last.
+    /// The replicas in sync come first, and brokers that only keep a removed replica come last.
     brokers: Vec<BrokerId>,
+    /// The number of in-sync replicas at the start of `brokers`.
     in_sync: usize,
     accepted_losses: Vec<DamagedRange>,
 }

@@ -1,4 +1,7 @@
 //! Deletes the log of a removed replica once the remaining replicas do not need it for a repair.
+//!
+//! After a reassignment, the replica manager keeps the log that this broker no longer hosts. This task asks
+//! the in-sync replicas about their logs every second, and deletes the kept log when one of them is sound.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,6 +13,7 @@ use klamm_types::{BrokerId, PartitionId, TopicId};
 use super::peers::Question;
 use super::{Shared, TICK};
 
+/// Runs until the broker stops.
 pub(super) async fn delete_removed_logs(shared: Arc<Shared>) {
     let removed = &shared.replicas.removed;
     let rounds = async {
@@ -27,7 +31,7 @@ pub(super) async fn delete_removed_logs(shared: Arc<Shared>) {
     shared.stop.run_until_cancelled(rounds).await;
 }
 
-/// The partitions of `asked` that still exist, and of which no in-sync replica reports a sound log.
+/// Returns the partitions of `asked` that still exist and of which no in-sync replica reports a sound log.
 async fn needed(shared: &Shared, asked: Vec<Question>) -> BTreeSet<(TopicId, PartitionId)> {
     let image = shared.replicas.image();
     let mut questions: BTreeMap<BrokerId, Vec<Question>> = BTreeMap::new();
@@ -42,7 +46,7 @@ async fn needed(shared: &Shared, asked: Vec<Question>) -> BTreeSet<(TopicId, Par
     let responses = join_all(questions.iter().map(|(broker, keys)| shared.calls.check(*broker, keys))).await;
     for (keys, conditions) in questions.values().zip(responses) {
         for ((key, _), condition) in keys.iter().zip(conditions) {
-            // A version without repairs has no use for the log.
+            // `Unspecified` comes from a broker whose version cannot repair, and so has no use for the log.
             if matches!(condition, LogCondition::Sound | LogCondition::Unspecified) {
                 partitions.remove(key);
             }

@@ -1,7 +1,8 @@
-//! Scrubs a log at the request of a broker that is about to delete its own copy.
+//! Scrubs a log at the request of a broker that is about to delete its own copy (`removed.rs`).
 //!
-//! When a partition gets fewer replicas, no new one makes a checked copy. Damage that no read has found yet would cost
-//! its records as soon as the removed logs are gone.
+//! If a reassignment adds a replica, that replica checks every batch as it copies the log. If it only removes
+//! replicas, no such check happens, and damage that no read has found yet would lose its records as soon as
+//! the removed logs are gone.
 
 use std::sync::Arc;
 
@@ -38,7 +39,7 @@ pub(super) async fn scrub_on_request(shared: Arc<Shared>, dir: Arc<LogDir>) {
     }
 }
 
-/// Reads what the log has now, including its newest segments. Blocks meanwhile.
+/// Checks all records that the log has now, including those in its newest segments. Blocks meanwhile.
 fn scrub_whole(shared: &Shared, log: &Log) -> Result<(), CleaningError> {
     let mut pace = Pace::new(shared);
     let end = log.log_end_offset();

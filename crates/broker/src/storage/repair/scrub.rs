@@ -1,4 +1,8 @@
-//! Reads all logs of a directory once in each `klamm.log.scrub.interval.ms`, at a limited rate.
+//! The scrub: finds damage in data that no client reads, before the other copies are lost too.
+//!
+//! One task for each log directory reads all its logs once per `klamm.log.scrub.interval.ms`, at a limited
+//! rate. The log records the damage that it finds, and the repair task copies those offsets. The position is
+//! stored in the directory, so a round continues after a restart.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,13 +14,15 @@ use super::{RepairSettings, Shared};
 use crate::blocking::run_blocking;
 use crate::partition::PartitionHandle;
 
-/// Segments that were written this recently are probably still read from the page cache, and are left in it.
+/// The scrub skips segments that were written this recently. It would evict them from the page cache, from
+/// which consumers probably still read them.
 const YOUNG_MS: i64 = 3_600_000;
-/// The scrub pauses whenever it has read what its rate allows in this time, and sleeps no longer at once.
+/// The scrub sleeps this long each time that it has read the bytes which its rate allows in this time.
 const SLICE: Duration = Duration::from_millis(20);
 /// How often the position is stored.
 const STORE_INTERVAL_MS: i64 = 10_000;
 
+/// The scrub of one log directory.
 #[derive(Clone)]
 pub(super) struct Scrubber {
     shared: Arc<Shared>,
@@ -28,13 +34,14 @@ impl Scrubber {
         Self { shared, dir }
     }
 
+    /// Starts or continues a round whenever one is due, until the broker stops or the directory fails.
     pub(super) async fn run(self) {
         let dir = Arc::clone(&self.dir);
         let mut last = run_blocking(move || ScrubPosition::load(&dir)).await.ok().flatten();
         while self.shared.tick().await && self.dir.check().is_ok() {
             let now = self.shared.clock.wall();
             let interval_ms = self.shared.settings().scrub_interval_ms;
-            // A start in the future is a wrong clock or a damaged file.
+            // A round that seems to have started in the future is not recent: the clock or the file is wrong.
             let is_recent = |last: &ScrubPosition| (0..interval_ms).contains(&now.millis_since(last.started));
             let position = match &last {
                 _ if interval_ms == 0 => continue,
@@ -55,7 +62,8 @@ impl Scrubber {
         }
     }
 
-    /// Continues a round until it ends, the scrub is turned off, or the broker stops. Blocks meanwhile.
+    /// Continues a round until it ends, the scrub is turned off, or the broker stops. Blocks meanwhile, and
+    /// returns the position that it has reached.
     fn round(&self, mut position: ScrubPosition, mut partitions: Vec<PartitionHandle>) -> ScrubPosition {
         partitions.sort_by(|a, b| a.partition().cmp(b.partition()));
         let resumed = position.next.take();
@@ -91,6 +99,8 @@ impl Scrubber {
         position
     }
 
+    /// Checks the first segment at or after `from`. Returns the offset at which to continue, or `None` if the
+    /// scrub is done with this log.
     fn scrub_segment(
         partition: &PartitionHandle,
         from: Offset,
@@ -120,8 +130,9 @@ impl Scrubber {
 pub(super) struct Pace<'a> {
     shared: &'a Shared,
     settings: RepairSettings,
-    /// Bytes read that no pause has made up for.
+    /// The bytes that have been read and that no pause has made up for yet.
     owed: u64,
+    /// All bytes that this scrub has read.
     bytes: u64,
 }
 

@@ -6,19 +6,20 @@ use klamm_config::{ServerSettings, keys};
 use klamm_log::DamagedRange;
 use klamm_types::{Offset, PartitionId, TopicId};
 
-/// All may change while the broker runs.
+/// The settings `klamm.log.*` of scrubs and repairs. All of them may change while the broker runs.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct RepairSettings {
     /// `klamm.log.scrub.interval.ms`; 0 turns the scrub off.
     pub(super) scrub_interval_ms: i64,
     /// `klamm.log.scrub.max.bytes.per.second`, for each log directory.
     pub(super) scrub_bytes_per_second: u64,
-    /// `klamm.log.accepted.losses`.
+    /// `klamm.log.accepted.losses`. Each entry has the form `TOPIC_ID:PARTITION:START..END`.
     accepted_losses: Vec<String>,
 }
 
 impl RepairSettings {
-    /// An invalid value is replaced by the default; it was rejected when it was set.
+    /// Reads the settings from a broker's properties. Invalid values are rejected when they are set; if there
+    /// is one nevertheless, the default applies.
     pub(crate) fn from_properties(properties: &BTreeMap<String, String>) -> Self {
         let mut settings = ServerSettings::default();
         for (name, value) in properties.iter().filter(|(name, _)| name.starts_with("klamm.log.")) {

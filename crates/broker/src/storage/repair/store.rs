@@ -1,4 +1,4 @@
-//! The object store as the last source of a repair.
+//! Adds the object store to the sources of a repair. It comes last, after all other brokers.
 
 use klamm_log::{DamagedRange, RangeRead, RepairSource, Tiered};
 use klamm_tier::Remote;
@@ -11,11 +11,12 @@ use super::peers::PeerReplicas;
 use super::takeover::remote_key;
 use crate::partition::PartitionHandle;
 
-/// The size of one read, as from another replica.
+/// The size of one read. Another replica sends as much in one response.
 const READ_BYTES: usize = 1 << 20;
+/// The response for an offset after the last one in the store.
 const LACKS_ALL: RangeRead = RangeRead::Lacks { until: Offset(i64::MAX) };
 
-/// The other replicas of a partition, and after them its records in the store.
+/// All sources for the repair of one partition: the other brokers, and after them the object store.
 pub(super) struct Sources<'a> {
     peers: PeerReplicas<'a>,
     partition: &'a PartitionHandle,
@@ -30,13 +31,14 @@ impl<'a> Sources<'a> {
         remote: Option<&'a Remote>,
         stop: &'a CancellationToken,
     ) -> Self {
-        // The copy of a compacted topic may have values whose tombstones every replica has removed since.
+        // The store's copy of a compacted topic is no source: it may have values whose tombstones every
+        // replica has removed since.
         let tiered = partition.tier_pointer().filter(|tiered| tiered.newest.is_some() && !tiered.is_copy);
         Self { peers, partition, store: remote.zip(tiered), stop }
     }
 
-    /// The lost oldest offsets of the log, if the store has them and no other replica does. Those replicas have
-    /// trimmed them, so this one need not download them.
+    /// Returns the range that this log has lost at its start, if the store has it and no other replica does.
+    /// The others have trimmed these offsets, so this replica can do the same and need not download them.
     pub(super) fn trimmed_elsewhere(&mut self) -> Option<(DamagedRange, TierPointer)> {
         let (_, tiered) = self.store?;
         let lost = Tiered(self.partition.log()).lost_tiered_start(&tiered)?;
@@ -46,7 +48,7 @@ impl<'a> Sources<'a> {
         (first == Some(peers)).then_some((lost, tiered))
     }
 
-    /// Blocks.
+    /// Reads batches from `offset` on from the object store. Blocks until they have arrived.
     fn read_store(&self, offset: Offset) -> RangeRead {
         let Some((remote, tiered)) = self.store.filter(|(_, tiered)| offset < tiered.end) else {
             return LACKS_ALL;
@@ -80,7 +82,8 @@ impl RepairSource for Sources<'_> {
         if peer < self.peers.peers() { self.peers.read(peer, offset) } else { self.read_store(offset) }
     }
 
-    /// The store's batches are used only where they have the leader epochs of this log.
+    /// The store does not count as in sync, so its batches are used only where they have the leader epochs of
+    /// this log.
     fn is_in_sync(&self, peer: usize) -> bool {
         self.peers.is_in_sync(peer)
     }

@@ -1,7 +1,10 @@
-//! Tiered is final: gives an elected replica what the object store has and its log lacks, so that it can lead.
+//! The takeover: gives an elected replica what the object store has and its log lacks, so that it can lead.
 //!
-//! This follows an unclean election, the loss of all disks of a partition, and `klamm restore`. The same task restores
-//! the leader epochs of remote offsets if a replica has lost them.
+//! Records in the store are final, so a leader must continue after them. Its log may end before them or
+//! differ from them after an unclean election, after the loss of all disks of a partition, and after `klamm
+//! restore`. The partition does not serve until this task has made the log agree with the store.
+//!
+//! The same task restores the leader epochs of remote offsets if a replica has lost them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,9 +27,10 @@ use crate::partition::{PartitionHandle, Progress, Takeover};
 
 /// How many partitions read from the store at once.
 const RUNNING_MAX: usize = 32;
-/// The size of one read of a compacted topic's copy.
+/// The size of one read from the store's copy of a compacted topic.
 const COPY_READ_BYTES: usize = 2 << 20;
-/// A replica serves without the epochs of its remote offsets, so there is no hurry.
+/// The pause between two attempts to restore leader epochs. It is long, because a replica can serve without
+/// the epochs of its remote offsets.
 const EPOCHS_PAUSE: Duration = Duration::from_secs(60);
 
 #[derive(Debug, thiserror::Error)]
@@ -45,12 +49,12 @@ enum Error {
     Log(#[from] LogError),
     #[error(transparent)]
     Panicked(#[from] JoinError),
-    /// The election or the pointer has changed, or the disk hangs.
+    /// The leader epoch or the range of tiered offsets has changed, or the disk hangs.
     #[error("the partition has changed meanwhile")]
     Changed,
 }
 
-/// The replicas that need the store, and are not served by it yet.
+/// The attempts that are running, and those that wait for a retry.
 #[derive(Debug, Default)]
 pub(super) struct Takeovers {
     running: Mutex<BTreeSet<(TopicId, PartitionId)>>,
@@ -66,7 +70,8 @@ struct Retry {
 }
 
 impl Takeovers {
-    /// The alarm of an elected replica that waits. The metadata already shows it as the leader.
+    /// Returns an alarm if `partition` is elected and waits for its takeover. The metadata already shows it
+    /// as the leader, so only the alarm explains why it does not serve.
     pub(super) fn alarm(&self, partition: &PartitionHandle) -> Option<Alarm> {
         Takeover::of(partition)?;
         let error = self.retries.lock().get(&key(partition)).and_then(|retry| retry.error.clone());
@@ -76,12 +81,14 @@ impl Takeovers {
         Some(Alarm { code: AlarmCode::LeaderAwaitsStore, message })
     }
 
+    /// Records the start of an attempt. Returns false if one is running, or the next one is not due.
     fn try_begin(&self, partition: &PartitionHandle) -> bool {
-        let is_rested =
-            self.retries.lock().get(&key(partition)).is_none_or(|retry| retry.at <= Instant::now());
-        is_rested && self.running.lock().insert(key(partition))
+        let is_due = self.retries.lock().get(&key(partition)).is_none_or(|retry| retry.at <= Instant::now());
+        is_due && self.running.lock().insert(key(partition))
     }
 
+    /// Records the end of an attempt. The next one waits for `pause` if that is given, and otherwise for a
+    /// time that doubles with each error.
     fn end(&self, partition: &PartitionHandle, pause: Option<Duration>, error: Option<Error>) {
         let mut retries = self.retries.lock();
         let before = retries.remove(&key(partition));
@@ -100,6 +107,7 @@ impl Takeovers {
     }
 }
 
+/// Starts an attempt for each replica that needs one, in every round, until the broker stops.
 pub(super) async fn run(shared: Arc<Shared>) {
     let permits = Arc::new(Semaphore::new(RUNNING_MAX));
     let mut tasks = JoinSet::new();
@@ -113,7 +121,8 @@ pub(super) async fn run(shared: Arc<Shared>) {
             Takeover::of(partition).is_some() || Tiered(partition.log()).lacks_remote_epochs()
         });
         if partitions.iter().any(|partition| Takeover::of(partition).is_some()) {
-            // The partition is unavailable until its takeover ends, and an idle broker would delay the retries.
+            // The partition is unavailable until its takeover ends, and an idle broker would delay the
+            // retries.
             shared.replicas.idleness.note_work();
         }
         let keys: BTreeSet<_> = partitions.iter().map(key).collect();
@@ -144,6 +153,7 @@ pub(super) fn remote_key(partition: &PartitionHandle) -> PartitionKey {
     PartitionKey::new(partition.topic_id(), partition.partition().partition)
 }
 
+/// Reads the leader epochs from the trailer of the newest remote segment, and gives them to the log.
 async fn restore_epochs(partition: &PartitionHandle, remote: Option<Remote>) -> Result<(), Error> {
     let Some(newest) = partition.tier_pointer().and_then(|tiered| tiered.newest) else { return Ok(()) };
     let trailer = remote.ok_or(Error::NoStore)?.trailer(remote_key(partition), newest).await?;
@@ -152,6 +162,7 @@ async fn restore_epochs(partition: &PartitionHandle, remote: Option<Remote>) -> 
     Ok(run_blocking(move || Tiered(&log).restore_remote_epochs(state.epochs())).await??)
 }
 
+/// One attempt at the takeover of a partition.
 struct Attempt<'a> {
     partition: &'a PartitionHandle,
     takeover: Takeover,
@@ -159,12 +170,14 @@ struct Attempt<'a> {
 }
 
 impl Attempt<'_> {
+    /// Compares the log with the store. A log that differs restarts after the tiered records, or is
+    /// downloaded if the topic is compacted. Then transactions that are open in the tiered records are ended.
     async fn run(&self) -> Result<(), Error> {
         let Takeover { epoch, tiered } = self.takeover;
         let log = Arc::clone(self.partition.log());
         let own_end = log.log_end_offset();
         let agreement = run_blocking(move || log.confirmed_agreement(&tiered)).await??;
-        // Before the log is touched: it may be the only other copy.
+        // The store is read before the log is changed, because the log may be the only other copy.
         let stored = match tiered.newest {
             Some(newest) => {
                 let trailer = self.remote()?.trailer(remote_key(self.partition), newest).await?;
@@ -213,12 +226,14 @@ impl Attempt<'_> {
             }
             next = end;
         }
-        // Outside the partition's lock, for which the metadata of all partitions would wait.
+        // The checkpoint is written outside the partition's lock. Otherwise the metadata of all partitions
+        // would wait for the disk.
         let log = Arc::clone(self.partition.log());
         run_blocking(move || log.checkpoint()).await??;
         Ok(())
     }
 
+    /// Changes the log under the partition's lock, unless the takeover has become outdated.
     async fn change(
         &self,
         change: impl FnOnce(&Log, Timestamp) -> Result<Progress, TakeoverError> + Send + 'static,

@@ -258,8 +258,8 @@ fn check_proposal(
     (vec![MetadataRecord::PartitionChanged(change)], accepted)
 }
 
-/// Commits the records that `decide` returns for the newest image, and passes the new image to every broker, in
-/// order.
+/// Commits the records that `decide` returns for the newest image, and passes the new image to every broker,
+/// in order.
 pub(crate) async fn decide_and_publish<T>(
     metadata: &Mutex<Arc<MetadataImage>>,
     network: &Network,

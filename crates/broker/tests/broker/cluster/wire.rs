@@ -1,5 +1,5 @@
-//! A network of sockets for the cluster: the real fetchers and the real service, with a relay before each broker that
-//! can cut its connections, count their bytes and slow them down.
+//! A network of sockets for the cluster: the real fetchers and the real service, with a relay before each
+//! broker that can cut its connections, count their bytes and slow them down.
 
 use std::collections::BTreeMap;
 use std::fmt;
