@@ -36,7 +36,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use klamm_log::{CleaningError, DamagedRange, LogDir, RepairError, Repaired, Tiered};
+use klamm_log::{CleaningError, DamagedRange, LogDir, RepairError, Repaired};
 use klamm_types::{PartitionId, TopicId};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
@@ -228,7 +228,7 @@ impl Shared {
         let mut sources = Sources::new(peers, partition, remote, &self.stop);
         // Lost offsets that all other replicas have left to the object store need not be copied back.
         if let Some((lost, tiered)) = sources.trimmed_elsewhere()
-            && Tiered(log).trim_lost_start(&tiered, self.clock.wall()).is_ok_and(|is_trimmed| is_trimmed)
+            && log.trim_lost_start(&tiered, self.clock.wall()).is_ok_and(|is_trimmed| is_trimmed)
         {
             tracing::info!(partition = %name, offsets = %lost, "repaired log: the lost offsets stay in the object store");
         }

@@ -6,7 +6,6 @@ use klamm_log::fs::CrashPlan;
 use klamm_metadata::MetadataImage;
 use klamm_rpc::RpcError;
 
-
 use crate::fixture::*;
 
 #[test]

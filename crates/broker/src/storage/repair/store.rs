@@ -1,6 +1,6 @@
 //! Adds the object store to the sources of a repair. It comes last, after all other brokers.
 
-use klamm_log::{DamagedRange, RangeRead, RepairSource, Tiered};
+use klamm_log::{DamagedRange, RangeRead, RepairSource};
 use klamm_tier::Remote;
 use klamm_tier::segment::Selection;
 use klamm_types::{Offset, TierPointer};
@@ -41,7 +41,7 @@ impl<'a> Sources<'a> {
     /// The others have trimmed these offsets, so this replica can do the same and need not download them.
     pub(super) fn trimmed_elsewhere(&mut self) -> Option<(DamagedRange, TierPointer)> {
         let (_, tiered) = self.store?;
-        let lost = Tiered(self.partition.log()).lost_tiered_start(&tiered)?;
+        let lost = self.partition.log().lost_tiered_start(&tiered)?;
         let peers = self.peers.peers();
         let first =
             (0..=peers).find(|source| matches!(self.read(*source, lost.start), RangeRead::Batches(_)));
