@@ -6,7 +6,7 @@ use klamm_broker::StartingBroker;
 use klamm_config::ServerSettings;
 use tonic::service::Routes;
 
-use crate::finding::CoordinatorService;
+use crate::confirmation_service::CoordinatorService;
 use crate::groups::{GroupCoordinator, GroupCoordinatorConfig};
 use crate::share::leader::SharePartitions;
 use crate::share::{
@@ -38,8 +38,8 @@ pub struct Coordinators {
 }
 
 impl Coordinators {
-    /// Makes `broker` pass its metadata to the coordinators and supervise their tasks. The shards run on the caller's
-    /// tokio runtime.
+    /// Makes `broker` pass its metadata to the coordinators and supervise their tasks. The shards run on the
+    /// caller's tokio runtime.
     pub fn start(
         broker: &mut StartingBroker,
         config: CoordinatorsConfig,

@@ -1,12 +1,9 @@
 //! Finds the broker that coordinates a key, and creates the coordinator's topic if there is none yet.
 //!
-//! This broker may learn of an election before the new leader does, or before that one has loaded its log. A client that
-//! is sent there gets NOT_COORDINATOR, on which the admin client of librdkafka 2.16 crashes. So a client gets the name of
-//! a leader only after that broker has confirmed that it serves.
+//! This broker may learn of an election before the new leader does, or before that one has loaded its log. A
+//! client that is sent there gets NOT_COORDINATOR, and that error crashes the admin client of librdkafka
+//! 2.16. So a client gets the name of a leader only after that broker has confirmed that it serves.
 
-mod service;
-
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use klamm_broker::metadata::MetadataCache;
@@ -15,45 +12,16 @@ use klamm_coordinator::Shard;
 use klamm_pb::replication::v1 as pb;
 use klamm_rpc::stubs::replication::v1::coordinators_client::CoordinatorsClient;
 use klamm_rpc::{Deadline, TrafficClass};
-use klamm_types::{Backoff, BrokerId, LeaderEpoch, PartitionId};
-use parking_lot::Mutex;
-use tokio::time::Instant;
+use klamm_types::{Backoff, BrokerId};
 
 use crate::error::CoordinatorError;
 use crate::internal_topic::InternalTopic;
-use crate::runtime::CoordinatorRuntime;
-
-pub(crate) use service::CoordinatorService;
+use crate::runtime::{CoordinatorRuntime, Leadership};
 
 /// How long a leader may take to say whether it serves.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a confirmation is reused, so that a request for thousands of keys does not make a call for each.
-const CONFIRMED_FOR: Duration = Duration::from_millis(100);
 /// The first and the longest pause before a leader that does not serve yet is asked again.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(50));
-
-/// The leader of a partition of a coordinator's topic.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Leadership {
-    pub(crate) partition: PartitionId,
-    pub(crate) leader: BrokerId,
-    pub(crate) epoch: LeaderEpoch,
-}
-
-/// The last confirmation of each partition's leader, and its time.
-#[derive(Debug, Default)]
-pub(crate) struct Confirmations(Mutex<BTreeMap<PartitionId, (Leadership, Instant)>>);
-
-impl Confirmations {
-    fn is_recent(&self, leadership: Leadership) -> bool {
-        let last = self.0.lock().get(&leadership.partition).copied();
-        last.is_some_and(|(confirmed, at)| confirmed == leadership && at.elapsed() < CONFIRMED_FOR)
-    }
-
-    fn record(&self, leadership: Leadership) {
-        self.0.lock().insert(leadership.partition, (leadership, Instant::now()));
-    }
-}
 
 /// Finds the coordinators of one internal topic.
 pub(crate) struct Finder<'a, S: Shard> {
@@ -63,8 +31,8 @@ pub(crate) struct Finder<'a, S: Shard> {
 }
 
 impl<S: Shard> Finder<'_, S> {
-    /// The broker that coordinates `key`. Waits until `deadline` for the topic to be created and its leader to be
-    /// elected.
+    /// The broker that coordinates `key`. Waits until `deadline` for the topic to be created and its leader
+    /// to be elected.
     pub(crate) async fn find(&self, key: &str, deadline: Deadline) -> Result<BrokerId, CoordinatorError> {
         Ok(self.leadership(key, deadline).await?.leader)
     }
@@ -103,7 +71,7 @@ impl<S: Shard> Finder<'_, S> {
         let known = match runtime.leadership_of(key) {
             Ok(known) => known,
             Err(_) => {
-                topic.create(|| metadata.image(), deadline).await?;
+                Box::pin(topic.create(metadata, deadline)).await?;
                 None
             }
         };
@@ -119,8 +87,8 @@ impl<S: Shard> Finder<'_, S> {
         runtime.leadership_of(key)?.ok_or(CoordinatorError::NotAvailable)
     }
 
-    /// Whether the leader serves. If it gives no response, the metadata decides: it may be of a version without this
-    /// call, or only this broker may be cut off from it.
+    /// Whether the leader serves. If the leader gives no response, the metadata decides. The leader may run a
+    /// version without this call, or only this broker may be cut off from it.
     async fn serves(&self, peers: &BrokerPeers, leadership: Leadership) -> bool {
         if leadership.leader == peers.identity.node_id() {
             return self.runtime.serves(leadership.partition, leadership.epoch).await;

@@ -10,6 +10,7 @@ mod offline;
 mod removed;
 mod requested_scrubs;
 mod settings;
+mod tier_host;
 
 use std::collections::HashMap;
 use std::sync::Arc;

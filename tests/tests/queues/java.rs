@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use klamm_tests::cluster::{Cluster, wait_for};
 use klamm_tests::distribution::Distribution;
+use klamm_tests::setup::bootstrap;
 use klamm_tests::skip;
 use klamm_tests::tools::{Jars, JavaProgram, workspace};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::Command;
 
-use crate::{PATIENCE, bootstrap, create_queue, nodes};
+use crate::{PATIENCE, create_queue, nodes};
 
 /// A command that runs a program of `tests/clients/java`.
 async fn java(test: &str, class: &str) -> Option<Command> {
@@ -27,6 +28,9 @@ async fn run_scenarios(test: &str, scenarios: &[&str]) {
     let Some(mut command) = java(test, "ShareScenarios").await else { return };
     let spec = nodes(3)
         .with("group.share.min.record.lock.duration.ms", "1000")
+        .with("group.share.assignment.interval.ms", "0")
+        .with("group.share.min.heartbeat.interval.ms", "500")
+        .with("group.share.heartbeat.interval.ms", "500")
         .with("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")
         .with("allow.everyone.if.no.acl.found", "true")
         .with("transaction.state.log.num.partitions", "1");
