@@ -1,22 +1,34 @@
 //! Ends the process after a panic in a task that a node cannot do without.
 //!
-//! Tokio only drops a task that panics. The node would keep its session and its leaderships, and lack a part of its
-//! work. So each task that lasts as long as the node is wrapped in [`essential`] where it is spawned. A task of one
-//! request or connection is not: its peer sees the failure, and tries again.
+//! Tokio only drops a task that panics. The node would keep its session and its leaderships, and lack a part
+//! of its work. So each task that lasts as long as the node is wrapped in [`essential`] where it is spawned.
+//! A task of one request or connection is not: its peer sees the failure, and tries again.
 //!
 //! The state belongs to the process, like the panic hook, because it is the process that ends.
 
 use std::sync::LazyLock;
 
+use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 
 /// The first essential part that has panicked.
 static PANICKED: LazyLock<watch::Sender<Option<String>>> = LazyLock::new(watch::Sender::default);
 
 /// Runs `work`. If it panics, the node stops with an error that names `part`.
-pub async fn essential<T>(part: &'static str, work: impl Future<Output = T>) -> T {
-    let _guard = ReportOnPanic(part);
-    work.await
+///
+/// The result is boxed, so that tokio's code for a task is compiled once and not for each kind of task.
+pub fn essential<'a, T: 'a>(
+    part: &'static str,
+    work: impl Future<Output = T> + Send + 'a,
+) -> BoxFuture<'a, T> {
+    report_panic_of(part, Box::pin(work))
+}
+
+fn report_panic_of<'a, T: 'a>(part: &'static str, work: BoxFuture<'a, T>) -> BoxFuture<'a, T> {
+    Box::pin(async move {
+        let _guard = ReportOnPanic(part);
+        work.await
+    })
 }
 
 /// Makes the node stop because `part` has panicked.

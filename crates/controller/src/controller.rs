@@ -1,14 +1,11 @@
 //! A controller: starts and stops its tasks and services.
 
-pub(crate) mod options;
-pub(crate) mod status;
-pub(crate) mod tasks;
+mod tasks;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use klamm_log::LogDir;
 use klamm_metadata::MetadataImage;
 use klamm_rpc::{Deadline, LogLimiter, NodeIdentity};
 use openraft::{Config, Instant as _, SnapshotPolicy};
@@ -19,19 +16,20 @@ use tonic::service::Routes;
 
 use crate::active::{ActiveController, ActiveSettings, ControllerHandle};
 use crate::clock::Clock;
-use crate::controller::options::{ControllerOptions, RaftTiming};
-use crate::controller::status::{ControllerStatus, QuorumRole};
 use crate::controller::tasks::ControllerTasks;
-use crate::detection::{DeadLeader, LastContact, LeaderWatch};
+use crate::detection::LeaderWatch;
 use crate::discovery::discover_voters;
 use crate::error::StartError;
+use crate::last_contact::LastContact;
 use crate::metrics::{ControllerMetrics, ElectionCounter};
+use crate::options::{ControllerOptions, RaftTiming, raft_id};
 use crate::raft::transport::{CallTimeouts, RaftTransport};
 use crate::raft::{
-    ControllerNode, LogReader, LogStore, LogStoreOptions, LostRecord, MetadataStateMachine, Raft,
-    SnapshotStore, WatchReceiver as _, wait_until,
+    ControllerNode, DeadLeader, LogReader, LogStore, LostRecord, MetadataStateMachine, Raft, SnapshotStore,
+    WatchReceiver as _, wait_until,
 };
 use crate::service::{self, ServiceDependencies};
+use crate::status::{ControllerStatus, QuorumRole};
 use crate::voter_recovery::damaged_store::open_or_set_aside;
 use crate::voter_recovery::{self, VoterRecovery, VoterRecoveryOutcome, VoterRecoveryState};
 
@@ -44,8 +42,8 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long Raft may take to say why it has stopped.
 const REASON_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A running controller. Dropping it ends its tasks at once, like a crash; [`shutdown`](Self::shutdown) stops it in
-/// order.
+/// A running controller. Dropping it ends its tasks at once, like a crash; [`shutdown`](Self::shutdown) stops
+/// it in order.
 #[derive(Debug)]
 pub struct Controller {
     raft: Raft,
@@ -59,14 +57,17 @@ pub struct Controller {
 }
 
 impl Controller {
-    /// Opens the metadata log, recovers the committed state, and joins the quorum, or creates it if there is none.
+    /// Opens the metadata log, recovers the committed state, and joins the quorum, or creates it if there is
+    /// none.
     ///
     /// Returns before a leader is elected; see [`status`](Self::status). The caller must serve
-    /// [`routes`](Self::routes) soon, since the other voters need them. Must be called within a tokio runtime.
+    /// [`routes`](Self::routes) soon, since the other voters need them. Must be called within a tokio
+    /// runtime.
     pub async fn start(mut options: ControllerOptions) -> Result<Self, StartError> {
         options.validate()?;
         let identity = identity(&options);
-        let (dead_leader, responses) = (Arc::new(DeadLeader::default()), Arc::new(LastContact::default()));
+        let dead_leader = Arc::new(DeadLeader::default());
+        let responses = Arc::new(LastContact::default());
         let transport = transport(&options, &identity, &dead_leader);
         let (store, snapshots) = open_or_set_aside(&mut options, &transport).await?;
         let reader = store.reader();
@@ -147,8 +148,8 @@ impl Controller {
         self.metrics.clone()
     }
 
-    /// Transfers the leadership to another voter if this node leads, then stops. On return, everything committed here
-    /// is on disk. After `deadline` it no longer waits for others.
+    /// Transfers the leadership to another voter if this node leads, then stops. On return, everything
+    /// committed here is on disk. After `deadline` it no longer waits for others.
     pub async fn shutdown(mut self, deadline: Deadline) {
         self.hand_over(deadline).await;
         self.shutdown.cancel();
@@ -164,7 +165,8 @@ impl Controller {
             let metrics = metrics.borrow_watched();
             let membership = metrics.membership_config.membership();
             let others = membership.voter_ids().filter(|voter| *voter != metrics.id);
-            // Skip voters that are far behind or do not respond: with such a leader the quorum would have to wait.
+            // Skip voters that are far behind or do not respond: with such a leader the quorum would have to
+            // wait.
             let fitness = |voter: &u64| {
                 let matched = metrics.replication.as_ref().and_then(|r| r.get(voter).copied().flatten());
                 let heard = metrics.heartbeat.as_ref().and_then(|h| h.get(voter).copied().flatten());
@@ -195,22 +197,6 @@ impl Drop for Controller {
     }
 }
 
-pub(crate) fn open_store(
-    log_dir: Arc<LogDir>,
-    segment_bytes: u32,
-) -> Result<(LogStore, Arc<SnapshotStore>), StartError> {
-    let (store, report) = LogStore::open(LogStoreOptions { segment_bytes, log_dir: Arc::clone(&log_dir) })?;
-    tracing::info!(?report, "metadata log opened");
-    if report.cut_may_have_been_flushed {
-        tracing::warn!(
-            bytes = report.truncated_bytes,
-            "truncated a corrupt tail of the metadata log; this controller votes again once it has compared its log with the other voters"
-        );
-    }
-    let snapshots = SnapshotStore::open(log_dir, store.directory())?;
-    Ok((store, Arc::new(snapshots)))
-}
-
 async fn start_raft(
     options: &ControllerOptions,
     recovery_state: VoterRecoveryState,
@@ -235,11 +221,6 @@ fn state_machine(
 
 fn identity(options: &ControllerOptions) -> NodeIdentity {
     NodeIdentity::new(&options.cluster_id, options.node_id).of_quorum(options.quorum.clone())
-}
-
-/// A node id as Raft represents it. Options with negative ids are rejected earlier.
-pub(crate) fn raft_id(node_id: i32) -> u64 {
-    u64::from(node_id.unsigned_abs())
 }
 
 /// The state on this controller's own disk, and the channel on which the recovery publishes its result.
@@ -328,8 +309,8 @@ fn raft_config(
         enable_elect: recovery_state.may_become_candidate(),
         enable_pre_vote: Some(true),
         enable_leader_restore: Some(false),
-        // A follower may return with less than it had acknowledged. Then everything missing is sent again. Relying on
-        // its old position would count records that no replica has.
+        // A follower may return with less than it had acknowledged. Then everything missing is sent again.
+        // Relying on its old position would count records that no replica has.
         allow_log_reversion: Some(true),
         snapshot_policy: SnapshotPolicy::LogsSinceLast(options.snapshot_entries),
         max_in_snapshot_log_to_keep: options.snapshot_entries / 2,
@@ -340,10 +321,13 @@ fn raft_config(
     config.validate().map_err(|error| StartError::Raft { reason: error.to_string() })
 }
 
-/// Finds out whether this node has lost state that it had acknowledged, and creates the quorum if there is none.
+/// Finds out whether this node has lost state that it had acknowledged, and creates the quorum if there is
+/// none.
 async fn recover_voter(mut recovery: VoterRecovery, status: watch::Sender<ControllerStatus>) {
     if recovery.founders.is_empty() {
-        recovery.founders = discover_voters(&recovery).await;
+        let VoterRecovery { raft, transport, bootstrap_servers, .. } = &recovery;
+        let on_awaited = |awaited| recovery.wait_for(awaited);
+        recovery.founders = discover_voters(raft, transport, bootstrap_servers, on_awaited).await;
     }
     let (raft, founders, this) = (recovery.raft.clone(), recovery.founders.clone(), recovery.this);
     match recovery.run().await {
@@ -355,7 +339,8 @@ async fn recover_voter(mut recovery: VoterRecovery, status: watch::Sender<Contro
     }
 }
 
-/// Creates the quorum, with the same voters on every founder. A node that already knows of a quorum does nothing.
+/// Creates the quorum, with the same voters on every founder. A node that already knows of a quorum does
+/// nothing.
 async fn found(raft: Raft, founders: BTreeMap<u64, ControllerNode>, this: u64) {
     let rank = founders.keys().filter(|founder| **founder < this).count();
     // Usually the first founder has created the quorum by then and stands for election without a competitor.

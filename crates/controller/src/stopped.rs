@@ -14,13 +14,13 @@ use openraft::storage::RaftLogStorage as _;
 use openraft::type_config::alias::{SnapshotMetaOf, SnapshotOf, StoredMembershipOf};
 
 use crate::clock::SystemRandomness;
-use crate::controller::open_store;
-use crate::controller::options::Voter;
+use crate::options::Voter;
 use crate::raft::wire::new_vote;
 use crate::raft::{
     CommittedLeaderId, ControllerNode, EntryPayload, LogId, LogStoreOptions, Membership, TypeConfig,
     provenance_of,
 };
+use crate::store::open_store;
 
 /// How far the offsets of a recovered quorum start after those of its image: beyond every broker epoch since.
 const OFFSET_JUMP: i64 = 1_000_000_000;
@@ -79,7 +79,8 @@ pub fn recovered_image(lost: &MetadataImage) -> Result<MetadataImage, klamm_cont
     Ok(MetadataImage { provenance, ..image })
 }
 
-/// The first image of `quorum`, for a cluster that is [rebuilt from `backup`](RestoreControl::found_from_backup).
+/// The first image of `quorum`, for a cluster that is [rebuilt from
+/// `backup`](RestoreControl::found_from_backup).
 pub fn restored_image(
     backup: &MetadataImage,
     quorum: QuorumId,
@@ -96,8 +97,8 @@ fn jumped(lost: &MetadataImage) -> MetadataProvenance {
     provenance_of(LogId { leader_id: CommittedLeaderId::new(term), index })
 }
 
-/// Creates the log of the voter `this` in `log_dir`, which must have none. It starts with a snapshot of `image`. The
-/// other `voters` start empty and get it from this one.
+/// Creates the log of the voter `this` in `log_dir`, which must have none. It starts with a snapshot of
+/// `image`. The other `voters` start empty and get it from this one.
 ///
 /// # Errors
 /// If the disk fails.

@@ -14,16 +14,16 @@ use klamm_types::{BrokerEpoch, BrokerId, TopicName, TopicPartition};
 
 use super::removed::RemovedLog;
 use super::{Hosted, Key, ReplicaManager};
+use crate::blocking::run_blocking;
 use crate::partition::{PartitionHandle, Setup};
 use crate::storage::cordon;
-use crate::storage::moves::DirMoves;
 
 impl ReplicaManager {
-    /// Applies a newer image: opens and creates logs, sets the replicas' roles and settings, deletes replicas that
-    /// are no longer assigned to this broker. Images must be passed in order. Runs on a blocking thread.
+    /// Applies a newer image: opens and creates logs, sets the replicas' roles and settings, deletes replicas
+    /// that are no longer assigned to this broker. Images must be passed in order. Runs on a blocking thread.
     ///
-    /// Images from before the current registration are ignored, since their assignments may be outdated. The first
-    /// image after it is applied completely, and logs that are not in it are set aside.
+    /// Images from before the current registration are ignored, since their assignments may be outdated. The
+    /// first image after it is applied completely, and logs that are not in it are set aside.
     pub async fn apply(self: &Arc<Self>, delta: Arc<MetadataDelta>, image: Arc<MetadataImage>) {
         let manager = Arc::clone(self);
         in_background(move || manager.apply_blocking(&delta, image)).await;
@@ -33,6 +33,18 @@ impl ReplicaManager {
     pub async fn begin_incarnation(self: &Arc<Self>, epoch: BrokerEpoch) {
         let manager = Arc::clone(self);
         in_background(move || manager.begin_incarnation_blocking(epoch)).await;
+    }
+
+    /// Deletes the log of a removed replica, unless it has made way for a new replica meanwhile.
+    pub(crate) async fn delete_removed_log(self: &Arc<Self>, log: Arc<Log>) {
+        let manager = Arc::clone(self);
+        let delete = move || {
+            let _applying = manager.applying.lock();
+            if manager.removed.remove(&log) {
+                manager.delete_log(log.partition());
+            }
+        };
+        in_background(delete).await;
     }
 
     fn begin_incarnation_blocking(&self, epoch: BrokerEpoch) {
@@ -74,7 +86,7 @@ impl ReplicaManager {
         self.give_up_unassigned(image);
         self.step(&MetadataDelta::between(MetadataImage::empty(), image.clone()), image, true);
         self.set_strays_aside(image);
-        DirMoves::resume(self);
+        self.moves.resume(self);
         self.has_settings.store(true, Ordering::Release);
         self.look_for_offline();
     }
@@ -87,7 +99,8 @@ impl ReplicaManager {
         let mut config_of = self.log_configs(image);
         let mut touched: BTreeSet<Key> = self.touched_by_settings(delta, image, &mut config_of);
         for change in changes.leaders.iter().chain(&changes.followers) {
-            // If a directory is missing, the replica's log may be in it, so it must not start with an empty one.
+            // If a directory is missing, the replica's log may be in it, so it must not start with an empty
+            // one.
             let had_replica = |old: &Arc<PartitionRegistration>| old.replicas.contains(&self.config.node_id);
             let may_have_log = is_first || change.old.as_ref().is_some_and(had_replica);
             let may_create = !may_have_log || self.dirs.is_complete();
@@ -119,8 +132,8 @@ impl ReplicaManager {
         }
     }
 
-    /// Closes a replica. Deletes its log if a record says so, and sets it aside if the metadata merely lacks it. After
-    /// a reassignment the deletion waits for the remaining replicas.
+    /// Closes a replica. Deletes its log if a record says so, and sets it aside if the metadata merely lacks
+    /// it. After a reassignment the deletion waits for the remaining replicas.
     fn delete(&self, deleted: &DeletedReplica, delta: &MetadataDelta, image: &MetadataImage) {
         let key = (deleted.topic, deleted.partition);
         let hosted = self.hosted.write().remove(&key);
@@ -151,8 +164,8 @@ impl ReplicaManager {
         }
     }
 
-    /// Sets aside logs of partitions that the image does not assign to this broker. They were deleted or moved while
-    /// the broker was down, or the metadata was lost and they are the only copy.
+    /// Sets aside logs of partitions that the image does not assign to this broker. They were deleted or
+    /// moved while the broker was down, or the metadata was lost and they are the only copy.
     fn set_strays_aside(&self, image: &MetadataImage) {
         for log in self.logs().logs() {
             let name = log.partition();
@@ -241,8 +254,8 @@ impl ReplicaManager {
         PartitionHandle::open(change.topic, log, flush_queue, setup).map_err(|error| error.to_string())
     }
 
-    /// The existing log, if it belongs to this topic. A log of an earlier topic with the same name is set aside, and so
-    /// is one without a topic id unless it is empty. No record has said that they were deleted.
+    /// The existing log, if it belongs to this topic. A log of an earlier topic with the same name is set
+    /// aside, and so is one without a topic id unless it is empty. No record has said that they were deleted.
     fn existing_log(&self, change: &ReplicaChange, partition: &TopicPartition) -> Option<Arc<Log>> {
         let log = self.logs().get(partition)?;
         if self.removed.remove(&log) {
@@ -341,20 +354,9 @@ impl ReplicaManager {
     }
 }
 
-/// Deletes the log of a removed replica, unless it has made way for a new replica meanwhile.
-pub(crate) async fn delete_removed_log(manager: Arc<ReplicaManager>, log: Arc<Log>) {
-    let delete = move || {
-        let _applying = manager.applying.lock();
-        if manager.removed.remove(&log) {
-            manager.delete_log(log.partition());
-        }
-    };
-    in_background(delete).await;
-}
-
 /// Runs `work` on a blocking thread. A panic is propagated to the caller.
 async fn in_background(work: impl FnOnce() + Send + 'static) {
-    if let Err(failure) = tokio::task::spawn_blocking(work).await {
+    if let Err(failure) = run_blocking(work).await {
         match failure.try_into_panic() {
             Ok(panic) => std::panic::resume_unwind(panic),
             // The runtime is shutting down.

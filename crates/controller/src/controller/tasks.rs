@@ -1,12 +1,13 @@
 //! Runs the tasks of a controller and reports if one of them fails.
 
+use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use crate::controller::status::ControllerStatus;
+use crate::status::ControllerStatus;
 
-/// Spawns the tasks of a controller. If one panics, the controller fails as a whole: otherwise it would remain a
-/// voter that does only part of its work.
+/// Spawns the tasks of a controller. If one panics, the controller fails as a whole: otherwise it would
+/// remain a voter that does only part of its work.
 pub(crate) struct ControllerTasks {
     /// Where a failure is reported.
     pub(crate) status: watch::Sender<ControllerStatus>,
@@ -19,6 +20,11 @@ impl ControllerTasks {
         part: &'static str,
         work: impl Future<Output = ()> + Send + 'static,
     ) -> JoinHandle<()> {
+        self.spawn_boxed(part, Box::pin(work))
+    }
+
+    /// The box lets all tasks share one copy of tokio's code for a task.
+    fn spawn_boxed(&self, part: &'static str, work: BoxFuture<'static, ()>) -> JoinHandle<()> {
         let guard = FailsIfItPanics { part, status: self.status.clone() };
         tokio::spawn(async move {
             let _guard = guard;

@@ -1,6 +1,6 @@
-//! Both ends of the calls `ReadRange` and `CheckLogs`.
+//! Gets the batches for a repair from other brokers (`ReadRange`), and asks them whether their logs are sound
+//! (`CheckLogs`). The other broker responds in `replication/service/logs.rs`.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,81 +14,19 @@ use klamm_rpc::{Deadline, RpcError, TrafficClass};
 use klamm_types::{BrokerId, LeaderEpoch, Offset, PartitionId, TopicId};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
-use tonic::Status;
 
 use super::RepairSettings;
 use crate::partition::PartitionHandle;
 use crate::peers::BrokerPeers;
-use crate::replication::service::HostedPartitions;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
-/// A broker responds to `CheckLogs` from memory.
+/// This timeout is shorter, because a broker responds to `CheckLogs` from memory.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
-fn topic_id(bytes: &[u8]) -> Result<TopicId, Status> {
-    bytes.try_into().map(TopicId).map_err(|_| Status::invalid_argument("a topic id has 16 bytes"))
-}
-
-/// Responds to another replica that repairs its log.
-pub(crate) async fn read_range(
-    hosted: &dyn HostedPartitions,
-    request: &pb::ReadRangeRequest,
-) -> Result<pb::ReadRangeResponse, Status> {
-    let topic = topic_id(&request.topic_id)?;
-    let partition = PartitionId(request.partition);
-    let offset = Offset(request.offset);
-    let log = hosted.hosted(topic, partition).map(|replica| Arc::clone(replica.log()));
-    let is_removed = log.is_none();
-    let log = log.or_else(|| hosted.removed(topic, partition));
-    let log = log.ok_or_else(|| Status::unavailable("this broker does not serve the partition"))?;
-    let read = move || {
-        // No repair task looks at the log of a removed replica, which would otherwise stay unavailable.
-        if is_removed && log.has_suspects() {
-            let _ = log.examine_suspects();
-        }
-        log.read_range(offset)
-    };
-    let read = tokio::task::spawn_blocking(read).await;
-    let outcome = match read.unwrap_or(RangeRead::Unavailable) {
-        RangeRead::Batches(batches) => Outcome::Batches(batches),
-        RangeRead::Lacks { until } => Outcome::LacksUntil(until.0),
-        RangeRead::Unavailable => return Err(Status::unavailable("the log cannot be read now")),
-    };
-    Ok(pb::ReadRangeResponse { outcome: Some(outcome) })
-}
-
-/// The response of the broker `me` to [`ReplicaCalls::check`].
-pub(crate) fn check_logs(
-    me: BrokerId,
-    hosted: &dyn HostedPartitions,
-    request: &pb::CheckLogsRequest,
-) -> Result<pb::CheckLogsResponse, Status> {
-    if request.to_broker != me.0 {
-        return Err(klamm_rpc::status::wrong_node(request.to_broker.unsigned_abs().into(), me));
-    }
-    let condition = |asked: &pb::CheckedPartition| {
-        let topic = topic_id(&asked.topic_id)?;
-        let partition = PartitionId(asked.partition);
-        let replica = hosted.hosted(topic, partition).filter(|replica| !replica.role().is_failed);
-        let is_unread = |epoch| !hosted.request_scrub(topic, partition, LeaderEpoch(epoch));
-        let condition = match replica.as_ref().map(PartitionHandle::log) {
-            // Before the look at the damage, which must include what the scrub has found.
-            Some(_) if asked.scrub_epoch.is_some_and(is_unread) => LogCondition::Damaged,
-            Some(log) if log.has_suspects() || !log.damage().is_empty() => LogCondition::Damaged,
-            Some(_) => LogCondition::Sound,
-            None if hosted.removed(topic, partition).is_some() => LogCondition::Removed,
-            None => LogCondition::Absent,
-        };
-        Ok(i32::from(condition))
-    };
-    let conditions = request.partitions.iter().map(condition).collect::<Result<_, Status>>()?;
-    Ok(pb::CheckLogsResponse { conditions })
-}
-
-/// A partition to check, and the leader epoch since which its log must have been scrubbed.
+/// A partition to check, and the leader epoch since which its log must have been scrubbed, if any.
 pub(super) type Question = ((TopicId, PartitionId), Option<LeaderEpoch>);
 
-/// Calls other brokers.
+/// Makes the calls to other brokers. Repairs run on blocking threads, and wait for these calls there.
 #[derive(Debug)]
 pub(super) struct ReplicaCalls {
     peers: BrokerPeers,
@@ -101,8 +39,8 @@ impl ReplicaCalls {
         Self { peers, runtime: Handle::current(), stop }
     }
 
-    /// The condition of the logs of `partitions` on `broker`: empty if it does not respond, and unspecified if its
-    /// version lacks the call.
+    /// Returns the condition of the logs of `partitions` on `broker`. The list is empty if that broker does
+    /// not respond, and the conditions are unspecified if its version lacks the call.
     pub(super) async fn check(&self, broker: BrokerId, partitions: &[Question]) -> Vec<LogCondition> {
         let channel = |address| self.peers.channels.channel(&address, TrafficClass::Control).ok();
         let Some(channel) = self.peers.address(broker).and_then(channel) else { return Vec::new() };
@@ -128,7 +66,8 @@ impl ReplicaCalls {
         }
     }
 
-    /// The active brokers other than `replicas` that still have a log of the partition. Blocks.
+    /// Returns the active brokers outside `replicas` that still have a log of the partition. Blocks until
+    /// they have responded.
     fn former_replicas(&self, partition: (TopicId, PartitionId), replicas: &[BrokerId]) -> Vec<BrokerId> {
         let others = self.peers.other_active().into_iter().map(|(broker, _)| broker);
         let checks = others.filter(|broker| !replicas.contains(broker)).map(|broker| async move {
@@ -139,6 +78,7 @@ impl ReplicaCalls {
         found.into_iter().flatten().flatten().collect()
     }
 
+    /// Reads batches from `offset` on from the log on `broker`. Returns `None` if the call fails.
     async fn read(&self, broker: BrokerId, partition: &PartitionHandle, offset: Offset) -> Option<RangeRead> {
         let channel = self.peers.channels.channel(&self.peers.address(broker)?, TrafficClass::Bulk).ok()?;
         let limit = TrafficClass::Bulk.limits().message_bytes_max;
@@ -161,12 +101,13 @@ impl ReplicaCalls {
     }
 }
 
-/// The other replicas of one partition.
+/// The brokers from which one partition can be repaired. `Log::repair` addresses them by their index.
 pub(super) struct PeerReplicas<'a> {
     calls: &'a ReplicaCalls,
     partition: &'a PartitionHandle,
-    /// Those in sync first, and removed ones last.
+    /// The replicas in sync come first, and brokers that only keep a removed replica come last.
     brokers: Vec<BrokerId>,
+    /// The number of in-sync replicas at the start of `brokers`.
     in_sync: usize,
     accepted_losses: Vec<DamagedRange>,
 }
