@@ -1,7 +1,7 @@
 //! The broker: hosts replicas of partitions, follows the metadata, replicates.
 //!
-//! **For:** running the `replica` state machines on the logs of this node. **Not for:** decisions about replication,
-//! the coordinators, or the Kafka protocol.
+//! **For:** running the `replica` state machines on the logs of this node. **Not for:** decisions about
+//! replication, the coordinators, or the Kafka protocol.
 //!
 //! **Called by:** `broker-coordinators`, `kafka-api`, `node`. **Calls:** `replica`, `log`, `metadata`, `rpc`.
 //!
@@ -12,11 +12,23 @@
 //!                     FollowerFetches, IsrProposals (ports) ◀───────────┘
 //! ```
 //!
-//! A [`PartitionHandle`] is one replica of one partition: its state machine, its log, and its pending requests.
-//! Callers run it inline under its lock. No call waits for a disk's sync or for another node.
+//! No module uses one in a row above its own:
+//!
+//! | modules | job |
+//! | --- | --- |
+//! | `broker` | starts and stops all parts, and hands each task what it uses |
+//! | `replication::service`, the reporters in `controller`, the tasks in `storage` | work on all replicas |
+//! | `replica_manager` | creates and removes replicas as the metadata says |
+//! | `tier`, `replication::fetcher`, `storage::moves`, `peers`, `controller::lifecycle` | serve replicas |
+//! | `partition`, `metadata`, `controller::client` | one replica; the cluster's metadata |
+//! | `storage::{log_dirs, disks, cleaner}`, `alarms`, `clock`, `metrics` | logs, disks and shared types |
+//!
+//! A [`PartitionHandle`] is one replica of one partition: its state machine, its log, and its pending
+//! requests. Callers run it inline under its lock. No call waits for a disk's sync or for another node.
 
 pub mod alarms;
 pub mod backup;
+mod blocking;
 pub mod broker;
 pub mod clock;
 pub mod config;
@@ -24,9 +36,11 @@ pub mod controller;
 pub mod metadata;
 pub mod metrics;
 pub mod partition;
+mod partition_unavailable;
 pub mod peers;
 pub mod replica_manager;
 pub mod replication;
+mod scan_pause;
 pub mod storage;
 pub mod supervision;
 pub mod tier;

@@ -5,9 +5,10 @@ mod demotion;
 mod idleness;
 mod lags;
 mod maintenance;
+mod moves;
 mod offline;
 mod removed;
-mod scan_pause;
+mod requested_scrubs;
 mod settings;
 mod tier_host;
 
@@ -28,16 +29,14 @@ use crate::partition::{PartitionContext, PartitionHandle, PartitionTimers};
 use crate::storage::cleaner::LogCleaner;
 use crate::storage::log_dirs::LogDirs;
 use crate::storage::moves::DirMoves;
-use crate::storage::repair::RequestedScrubs;
 use crate::tier::Tier;
 
-pub(crate) use apply::delete_removed_log;
-pub(crate) use demotion::{is_applying, leave_in_sync_sets};
+pub use crate::partition_unavailable::PartitionUnavailable;
 use idleness::Idleness;
-pub use lags::{LaggingReplica, ReplicaLags, catching_up};
+pub use lags::{LaggingReplica, ReplicaLags};
 pub(crate) use offline::UnreportedReplica;
 use removed::RemovedLogs;
-pub(crate) use scan_pause::{ScanPause, rare_scan_pause};
+use requested_scrubs::RequestedScrubs;
 
 /// One partition, by identity.
 type Key = (TopicId, PartitionId);
@@ -54,7 +53,7 @@ pub struct ReplicaManager {
     hosted: RwLock<HashMap<Key, Hosted, foldhash::fast::FixedState>>,
     pub(crate) idleness: Idleness,
     pub(crate) removed: RemovedLogs,
-    pub(crate) moves: DirMoves,
+    moves: Arc<DirMoves>,
     pub(crate) requested_scrubs: RequestedScrubs,
     image: ArcSwap<MetadataImage>,
     /// The current broker epoch, which new replicas get.
@@ -63,7 +62,8 @@ pub struct ReplicaManager {
     applying: Mutex<()>,
     /// An image has been applied: every log has its topic's settings, and retention may act on them.
     has_settings: AtomicBool,
-    /// A topic here has had `flush.ms` or `flush.messages`, for which the logs must be looked at every second.
+    /// A topic here has had `flush.ms` or `flush.messages`, for which the logs must be looked at every
+    /// second.
     has_flush_limits: AtomicBool,
     /// Notified when more replicas may have gone offline, or their reporting must change.
     offline_changed: Notify,
@@ -75,29 +75,12 @@ pub struct ReplicaManager {
 #[derive(Clone, Debug)]
 enum Hosted {
     Online(PartitionHandle),
-    /// Its log could not be opened or created, or its directory is out of service. This is retried whenever the
-    /// partition changes, until it has been reported to the controller: then it stays offline until the broker
-    /// registers again.
+    /// Its log could not be opened or created, or its directory is out of service. This is retried whenever
+    /// the partition changes, until it has been reported to the controller: then it stays offline until the
+    /// broker registers again.
     Offline {
         is_reported: bool,
     },
-}
-
-/// Why this broker cannot serve a partition.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum PartitionUnavailable {
-    /// This broker knows no topic with this id. Kafka: UNKNOWN_TOPIC_ID.
-    #[error("no topic has this id")]
-    UnknownTopicId,
-    /// This broker knows no such topic or partition. Kafka: UNKNOWN_TOPIC_OR_PARTITION.
-    #[error("there is no such topic or partition")]
-    UnknownTopicOrPartition,
-    /// The partition exists, and this broker has no replica of it. Kafka: NOT_LEADER_OR_FOLLOWER.
-    #[error("this broker has no replica of the partition")]
-    NotReplica,
-    /// The replica's log is out of service. Kafka: KAFKA_STORAGE_ERROR.
-    #[error("the log of this broker's replica is out of service")]
-    Offline,
 }
 
 impl ReplicaManager {
@@ -111,13 +94,13 @@ impl ReplicaManager {
                 context.clock,
                 Arc::clone(&context.metrics),
             )),
+            moves: Arc::new(DirMoves::new(Arc::clone(&dirs), context.clock, Arc::clone(&context.metrics))),
             tier: config.tier.clone().map(|tier| Arc::new(Tier::new(tier))),
             config,
             context: Arc::new(context),
             dirs,
             hosted: RwLock::default(),
             removed: RemovedLogs::default(),
-            moves: DirMoves::default(),
             requested_scrubs: RequestedScrubs::default(),
             image: ArcSwap::default(),
             broker_epoch: AtomicI64::new(BrokerEpoch::NONE.0),

@@ -6,7 +6,6 @@
 //! [`TierService`] runs a `replica_task` for each tiered replica, and one task each for deleted topics, for
 //! damaged objects, for the bucket's backups and for proposals to the controller.
 
-mod backup_age;
 mod bucket;
 mod context;
 mod damage;

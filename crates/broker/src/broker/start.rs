@@ -1,9 +1,11 @@
-//! Starts a broker in two steps, so that the crates above it can add their parts before the first metadata arrives.
+//! Starts a broker in two steps, so that the crates above it can add their parts before the first metadata
+//! arrives.
 
 mod watches;
 
 use std::sync::Arc;
 
+use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use klamm_log::fs::LogFs;
 use klamm_metadata::DirectoryId;
@@ -15,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Broker, BrokerOptions, BrokerStartError};
 use crate::backup::BackupTask;
+use crate::blocking::run_blocking;
 use crate::clock::Clock;
 use crate::config::BrokerConfig;
 use crate::controller::client::{ControllerClient, ControllerClientConfig};
@@ -31,6 +34,7 @@ use crate::peers::links::PeerLinks;
 use crate::replica_manager::ReplicaManager;
 use crate::replication::fetcher::{MetadataPeers, ReplicaFetchers};
 use crate::replication::service::ReplicaService;
+use crate::storage::compaction_watch::follow_other_replicas;
 use crate::storage::log_dirs::LogDirs;
 use crate::storage::repair::Repairs;
 use crate::supervision::essential;
@@ -56,7 +60,8 @@ impl StartingBroker {
         fs: Arc<dyn LogFs>,
         options: BrokerOptions,
     ) -> BoxFuture<'static, Result<Self, BrokerStartError>> {
-        // Boxed, so that the tasks are compiled with the optimisation level of this crate instead of the caller's.
+        // Boxed, so that the tasks are compiled with the optimisation level of this crate instead of the
+        // caller's.
         Box::pin(Self::open_replicas(fs, options))
     }
 
@@ -93,10 +98,7 @@ impl StartingBroker {
             .with_store(Arc::clone(&store));
         let links =
             Links { identity, clock, controller, metadata, replicas, peer_links: PeerLinks::default() };
-        let following = crate::storage::cleaner::follow_other_replicas(
-            Arc::clone(&links.replicas),
-            links.peers(&options),
-        );
+        let following = follow_other_replicas(Arc::clone(&links.replicas), links.peers(&options));
         tasks.spawn(essential("the watch of other replicas' compaction", following));
         Ok(Self { options, directory, links, store, loader, fetchers, lease, shutdown, tasks })
     }
@@ -122,7 +124,8 @@ impl StartingBroker {
         self.shutdown.clone().cancelled_owned()
     }
 
-    /// Adds a publisher. It gets each image after the replica manager and after the publishers added before it.
+    /// Adds a publisher. It gets each image after the replica manager and after the publishers added before
+    /// it.
     pub fn add_publisher(&mut self, publisher: impl MetadataPublisher) {
         self.loader.add_publisher(publisher);
     }
@@ -137,8 +140,8 @@ impl StartingBroker {
         self.tasks.spawn_on(essential(part, work), &self.options.control);
     }
 
-    /// Follows the metadata and registers. Returns before the broker is registered; [`Broker::lifecycle`] shows when
-    /// it serves.
+    /// Follows the metadata and registers. Returns before the broker is registered; [`Broker::lifecycle`]
+    /// shows when it serves.
     ///
     /// The server for other brokers must route to [`Broker::replica_service`].
     pub fn start(self) -> Broker {
@@ -206,7 +209,7 @@ async fn open_dirs(
     config: BrokerConfig,
     clock: Clock,
 ) -> Result<Arc<LogDirs>, BrokerStartError> {
-    let opening = tokio::task::spawn_blocking(move || LogDirs::open(fs, &config, clock.wall()));
+    let opening = run_blocking(move || LogDirs::open(fs, &config, clock.wall()));
     match opening.await {
         Ok(opened) => Ok(Arc::new(opened?)),
         Err(failure) => match failure.try_into_panic() {
@@ -259,7 +262,7 @@ impl Links {
         let producer_ids = Arc::new(ProducerIds::new(Arc::new(blocks)));
         let ids = Arc::clone(&producer_ids);
         let lifecycle = lifecycle.clone();
-        tasks.spawn(async move { ids.prefetch(&lifecycle).await });
+        tasks.spawn(async move { ids.prefetch(&lifecycle).await }.boxed());
         producer_ids
     }
 

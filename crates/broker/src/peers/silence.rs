@@ -1,14 +1,15 @@
 //! Detects brokers that stand still or are cut off, long before their sessions expire.
 //!
-//! Each broker pings a few others. It reports one that does not respond, and the controller fences that one if it
-//! misses its heartbeats too. A broker that may have been fenced in this way stops leading by itself: if it was paused
-//! for the silence timeout, or if none of the others responds.
+//! Each broker pings a few others. It reports one that does not respond, and the controller fences that one
+//! if it misses its heartbeats too. A broker that may have been fenced in this way stops leading by itself:
+//! if it was paused for the silence timeout, or if none of the others responds.
 
 mod detector;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use klamm_metadata::MetadataImage;
 use klamm_pb::controller::v1::{DeathEvidence, ReportDeathRequest};
@@ -31,8 +32,8 @@ use detector::{Action, PeerId, SilenceDetector};
 
 /// How many brokers each one pings, so that the cost per broker does not grow with the cluster.
 const PEERS_MAX: usize = 4;
-/// The bounds of the pause between two reports to a controller. A controller that takes over needs the report at once.
-/// The pause grows with the age of the report: the controller probably still hears the broker.
+/// The bounds of the pause between two reports to a controller. A controller that takes over needs the report
+/// at once. The pause grows with the age of the report: the controller probably still hears the broker.
 const REPORT_PAUSES: (Duration, Duration) = (Duration::from_millis(15), Duration::from_secs(1));
 
 pub(crate) struct SilenceWatch {
@@ -53,7 +54,8 @@ struct Calls {
 }
 
 impl SilenceWatch {
-    /// Runs until it is dropped. It must share its runtime with the heartbeats, so that it stalls when they do.
+    /// Runs until it is dropped. It must share its runtime with the heartbeats, so that it stalls when they
+    /// do.
     pub(crate) async fn run(self, timeout_ms: u32) {
         let mut detector = SilenceDetector::new(timeout_ms);
         let mut calls = Calls::default();
@@ -110,7 +112,8 @@ impl SilenceWatch {
             Action::Report(peer) => {
                 tracing::warn!(broker = %peer.0, "broker does not respond to pings; reporting it to the controller");
                 let stop = CancellationToken::new();
-                tokio::spawn(stop.clone().run_until_cancelled_owned(report(self.controller.clone(), peer)));
+                let reporting = stop.clone().run_until_cancelled_owned(report(self.controller.clone(), peer));
+                tokio::spawn(reporting.map(drop).boxed());
                 calls.reports.insert(peer, stop.drop_guard());
             }
             Action::Paused { since } => {

@@ -3,14 +3,13 @@
 //! ```text
 //!   TimedFs ──samples──▶ DiskWatch ──▶ DiskMonitor (decides) ──▶ Disk::health ──▶ partitions, reports, metrics
 //! ```
-//! A write to a hung disk blocks its thread. With several log directories, writes therefore run on [`DiskThreads`]. With
-//! one they run on the threads that serve clients, which saves two thread switches for each; if these stand still, the
-//! broker has itself fenced. `docs/operate/hung-disks.md` has the rules.
+//! A write to a hung disk blocks its thread. With several log directories, writes therefore run on
+//! [`DiskThreads`]. With one they run on the threads that serve clients, which saves two thread switches for
+//! each; if these stand still, the broker has itself fenced. `docs/operate/hung-disks.md` has the rules.
 
 mod calls;
 mod threads;
 mod timed_fs;
-mod watch;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -24,14 +23,24 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 pub(crate) use threads::{DiskThreads, wait_unless};
-pub(crate) use watch::DiskWatch;
 
+use crate::blocking::run_blocking;
 use crate::config::BrokerConfig;
 use calls::DiskCalls;
 use timed_fs::TimedFs;
 
 /// The file that a probe writes, syncs and removes.
 const PROBE_FILE: &str = "disk-probe";
+/// After this many samples a write counts as stuck, if its disk is hung.
+const WRITE_SAMPLES_MAX: u64 = 4;
+
+/// What the monitor of a disk needs in order to decide on it.
+#[derive(Default)]
+pub(super) struct Wanted {
+    pub(super) probe: bool,
+    /// The latencies of other brokers' disks.
+    pub(super) comparison: bool,
+}
 
 /// The disk below one log directory.
 #[derive(Debug)]
@@ -41,7 +50,7 @@ pub struct Disk {
     calls: Arc<DiskCalls>,
     /// `None` if demotion is turned off.
     monitor: Option<Mutex<DiskMonitor>>,
-    /// Whether the health differs from the default. Saves the monitor's lock.
+    /// Whether the health differs from the default. A healthy disk is read without the monitor's lock.
     is_troubled: AtomicBool,
     hangs_in_writes: AtomicBool,
     demotions: AtomicU64,
@@ -50,7 +59,8 @@ pub struct Disk {
     threads: Option<DiskThreads>,
 }
 
-/// The disks of the log directories in `config`. Replaces `fs` by the file system through which their logs must be opened.
+/// The disks of the log directories in `config`. Replaces `fs` by the file system through which their logs
+/// must be opened.
 pub(crate) fn of_config(fs: &mut Arc<dyn LogFs>, config: &BrokerConfig) -> io::Result<Vec<Arc<Disk>>> {
     let calls: Vec<_> = config.log_dirs.iter().map(|dir| (dir.clone(), Arc::default())).collect();
     let timeout_ms = config.disk_hang_timeout_ms;
@@ -117,23 +127,62 @@ impl Disk {
         self.threads.as_ref()
     }
 
-    /// How long a sync takes, for the comparison with another broker's disk. Includes a probe, since an idle disk has
-    /// no recent syncs. Does not return while the disk hangs.
+    /// The time between two samples; `None` if demotion is turned off.
+    pub(super) fn sample_interval(&self) -> Option<Duration> {
+        Some(Duration::from_millis(self.monitor.as_ref()?.lock().interval_ms()))
+    }
+
+    /// Gives the monitor a sample of the calls to this disk.
+    pub(super) fn take_sample(&self) -> Wanted {
+        let Some(monitor) = &self.monitor else { return Wanted::default() };
+        let (sample, oldest_write) = self.calls.sample();
+        let mut monitor = monitor.lock();
+        monitor.on_sample(sample);
+        let hangs = monitor.health().is_hung() && oldest_write >= WRITE_SAMPLES_MAX;
+        self.hangs_in_writes.store(hangs, Ordering::Relaxed);
+        Wanted { probe: monitor.wants_probe(), comparison: monitor.wants_comparison() }
+    }
+
+    pub(super) fn on_peer_latencies(&self, micros: &[Option<u64>]) {
+        if let Some(monitor) = &self.monitor {
+            monitor.lock().on_peer_latencies(micros);
+        }
+    }
+
+    /// Makes [`health`](Self::health) show the monitor's verdict. Returns that, and the length of the
+    /// probation in milliseconds.
+    pub(super) fn publish_health(&self) -> (DiskHealth, u64) {
+        let verdict = self.monitor.as_ref().map(|monitor| {
+            let monitor = monitor.lock();
+            (monitor.health(), monitor.probation_ms())
+        });
+        let (health, probation_ms) = verdict.unwrap_or_default();
+        self.is_troubled.store(health != DiskHealth::default(), Ordering::Relaxed);
+        (health, probation_ms)
+    }
+
+    pub(super) fn count_demotion(&self) {
+        self.demotions.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// How long a sync takes, for the comparison with another broker's disk. Includes a probe, since an idle
+    /// disk has no recent syncs. Does not return while the disk hangs.
     pub(crate) async fn latency_micros(self: Arc<Self>) -> u64 {
         let probed = u64::try_from(Arc::clone(&self).probe().await.as_micros()).unwrap_or(u64::MAX);
         self.monitor.as_ref().map_or(0, |monitor| monitor.lock().latency_micros()).max(probed)
     }
 
     /// Writes and syncs a small file, and returns how long that took. Concurrent callers share one probe.
-    async fn probe(self: Arc<Self>) -> Duration {
+    pub(super) async fn probe(self: Arc<Self>) -> Duration {
         let asked = Instant::now();
         let mut last = Arc::clone(&self.last_probe).lock_owned().await;
         if let Some((_, took)) = last.filter(|(ended, _)| *ended > asked) {
             return took;
         }
-        let probing = tokio::task::spawn_blocking(move || {
+        let probing = run_blocking(move || {
             let begun = Instant::now();
-            // The logs report a disk that is full or fails. Such a probe has no sync, so it does not end a probation.
+            // The logs report a disk that is full or fails. Such a probe has no sync, so it does not end a
+            // probation.
             let _ = self.write_probe();
             last.insert((Instant::now(), begun.elapsed())).1
         });
