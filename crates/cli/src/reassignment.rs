@@ -1,5 +1,5 @@
 //! Chooses new brokers for replicas, and moves the replicas there.
 
+pub(crate) mod goals;
 pub(crate) mod moves;
 pub(crate) mod placement;
-pub(crate) mod wishes;

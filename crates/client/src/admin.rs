@@ -42,7 +42,7 @@ pub use groups::{
 pub use lifecycle::{FeatureDescription, LifecycleAdmin};
 pub use log_dirs::{LogDirDescription, LogDirReplica, LogDirs};
 pub use partitions::Reassignment;
-pub use planner::{PlannerAdmin, WishChange};
+pub use planner::{GoalChange, PlannerAdmin};
 pub use quorum::{QuorumDescription, QuorumNode, QuorumReplica};
 pub use replicas::{FollowerLag, FollowerLags};
 pub use security::{SecurityAdmin, UserDescription};

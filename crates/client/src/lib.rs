@@ -43,7 +43,7 @@ pub use admin::{
     UserDescription,
 };
 pub use admin::{DeadLetterTopic, ShareGroup, ShareRecords, StreamsMember, StreamsStatus};
-pub use admin::{FeatureDescription, LifecycleAdmin, PlannerAdmin, WishChange};
+pub use admin::{FeatureDescription, GoalChange, LifecycleAdmin, PlannerAdmin};
 pub use admin::{PartitionTiers, TierAdmin, TierStatus, VerifiedPart};
 pub use cluster::Cluster;
 pub use connection::{Connection, PendingResponse};

@@ -194,7 +194,7 @@ impl ShareConsumer {
         for (at, topic_id) in partitions {
             let topics = response.responses.iter_mut().filter(|topic| topic.topic_id == topic_id);
             let mut all = topics.flat_map(|topic| &mut topic.partitions);
-            // A response leaves out partitions without news.
+            // A response leaves out partitions that have nothing new.
             let data = all.find(|data| data.partition_index == at.partition.0).map(std::mem::take);
             let data = data.unwrap_or_default();
             if let Err(error) = ApiError::check(data.error_code, data.error_message.as_deref()) {

@@ -9,8 +9,8 @@ use klamm_control::{
     NewTopic, ReplicationControl, Voters,
 };
 use klamm_metadata::{
-    BrokerChanged, BrokerRegistration, ConfigResource, DirectoryId, IncarnationId, MetadataDelta,
-    MetadataImage, MetadataProvenance, MetadataRecord, NodeWish, SnapshotReader, SnapshotWriter, Wish,
+    BrokerChanged, BrokerRegistration, ConfigResource, DirectoryId, Goal, IncarnationId, MetadataDelta,
+    MetadataImage, MetadataProvenance, MetadataRecord, NodeGoal, SnapshotReader, SnapshotWriter,
     encode_batch,
 };
 use klamm_types::{BrokerEpoch, BrokerId, Offset, QuorumId, SplitMix64, Timestamp};
@@ -143,7 +143,7 @@ fn plan_one_step(bencher: Bencher<'_, '_>, case: &str) {
     let config = ControlConfig { planner_settle_ms: 0, ..ControlConfig::default() };
     let mut image = commit(image(), &FeatureControl::new(image(), &config).bootstrap(QuorumId([1; 16])));
     let first = image.cluster.broker(BrokerId(1)).expect("registered").as_ref().clone();
-    let wish = Wish::Node(first.id, NodeWish::Drain);
+    let goal = Goal::Node(first.id, NodeGoal::Drain);
     let change = match case {
         "filling" => Some(MetadataRecord::BrokerRegistered(BrokerRegistration {
             id: BrokerId(BROKERS + 1),
@@ -152,8 +152,8 @@ fn plan_one_step(bencher: Bencher<'_, '_>, case: &str) {
         })),
         "draining" => Some(MetadataRecord::ConfigChanged {
             resource: ConfigResource::Planner,
-            key: wish.key(),
-            value: Some(wish.value()),
+            key: goal.key(),
+            value: Some(goal.value()),
         }),
         _ => None,
     };

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use klamm_metadata::{ConfigResource, METADATA_VERSION, MetadataRecord, PLANNER_LEVEL, SECURITY_LEVEL, Wish};
+use klamm_metadata::{ConfigResource, Goal, METADATA_VERSION, MetadataRecord, PLANNER_LEVEL, SECURITY_LEVEL};
 use klamm_types::{ErrorCode, mutant};
 
 use crate::decision::draft::Draft;
@@ -257,9 +257,9 @@ impl<'a> ConfigurationControl<'a> {
             return Err(ConfigValueError::NotDynamic { key: key() });
         }
         if *resource == ConfigResource::Planner {
-            let allowed = "that is no wish for the planner".to_owned();
-            let wish = Wish::parse(&key(), value).map(drop);
-            return wish.ok_or_else(|| ConfigValueError::BadValue {
+            let allowed = "that is no goal for the planner".to_owned();
+            let goal = Goal::parse(&key(), value).map(drop);
+            return goal.ok_or_else(|| ConfigValueError::BadValue {
                 key: key(),
                 value: value.to_owned(),
                 allowed,

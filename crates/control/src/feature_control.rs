@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use klamm_metadata::{
-    METADATA_VERSION, MetadataImage, MetadataRecord, PLANNER_LEVEL, QUORUM_ID_LEVEL, Wish, shown_level,
+    Goal, METADATA_VERSION, MetadataImage, MetadataRecord, PLANNER_LEVEL, QUORUM_ID_LEVEL, shown_level,
 };
 use klamm_types::{BrokerId, ErrorCode, QuorumId};
 
@@ -117,7 +117,7 @@ impl<'a> FeatureControl<'a> {
                 });
             }
             if level >= PLANNER_LEVEL {
-                records.push(crate::goals::store(Wish::AutomaticByDefault));
+                records.push(crate::goals::store(Goal::AutomaticByDefault));
             }
         }
         if self.image.quorum_id.is_none() && level >= QUORUM_ID_LEVEL {

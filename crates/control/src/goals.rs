@@ -2,7 +2,7 @@
 //! both change them.
 
 use klamm_metadata::{
-    ConfigResource, METADATA_VERSION, MetadataImage, MetadataRecord, PLANNER_LEVEL, PlannerMarks, Wish,
+    ConfigResource, Goal, METADATA_VERSION, MetadataImage, MetadataRecord, PLANNER_LEVEL, PlannerMarks,
 };
 
 /// Whether `metadata.version` is high enough to store goals and [`PlannerMarks`].
@@ -11,17 +11,17 @@ pub fn is_available(image: &MetadataImage) -> bool {
 }
 
 /// Returns the record that stores a goal.
-pub(crate) fn store(wish: Wish) -> MetadataRecord {
+pub(crate) fn store(goal: Goal) -> MetadataRecord {
     MetadataRecord::ConfigChanged {
         resource: ConfigResource::Planner,
-        key: wish.key(),
-        value: Some(wish.value()),
+        key: goal.key(),
+        value: Some(goal.value()),
     }
 }
 
 /// Returns the record that removes a goal.
-pub(crate) fn withdraw(wish: Wish) -> MetadataRecord {
-    MetadataRecord::ConfigChanged { resource: ConfigResource::Planner, key: wish.key(), value: None }
+pub(crate) fn withdraw(goal: Goal) -> MetadataRecord {
+    MetadataRecord::ConfigChanged { resource: ConfigResource::Planner, key: goal.key(), value: None }
 }
 
 /// Returns the marks of a partition whose replicas an operator has chosen. The planner moves such a *pinned*

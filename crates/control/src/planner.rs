@@ -23,7 +23,7 @@ mod under_way;
 
 use std::collections::BTreeMap;
 
-use klamm_metadata::{MetadataRecord, MoveReason, NodeWish, PlannerMarks, Wish};
+use klamm_metadata::{Goal, MetadataRecord, MoveReason, NodeGoal, PlannerMarks};
 use klamm_types::{BrokerId, PartitionId, Timestamp, TopicId};
 
 use self::layout::{Layout, Progress, Slots};
@@ -64,7 +64,7 @@ pub struct Step {
     /// The number of the planner's own moves that were cancelled because they are no longer wanted or cannot
     /// end.
     pub cancelled: usize,
-    pub fulfilled: Vec<Wish>,
+    pub fulfilled: Vec<Goal>,
     /// A voter that the caller must remove from the quorum.
     pub vote_to_remove: Option<BrokerId>,
     /// Whether the next step should follow soon.
@@ -109,7 +109,7 @@ impl Planner {
             let progress = rules::improve(&mut layout, situation.may_balance() && situation.wait.is_none());
             step.started = layout.take_moves();
             step.started.iter().for_each(|planned| start(&mut draft, control, planned));
-            end_wishes(&mut draft, &mut step, &situation, progress, voters);
+            end_goals(&mut draft, &mut step, &situation, progress, voters);
         }
         step.is_busy = !draft.records.is_empty() || !layout.under_way.is_empty();
         self.cooling.extend(layout.moved_for_size.into_iter().map(|key| (key, now)));
@@ -151,7 +151,7 @@ fn unpin(draft: &mut Draft, control: ReplicationControl<'_>) {
         record.into_iter().for_each(|record| draft.push(record));
     }
     if draft.records.is_empty() {
-        draft.push(store(Wish::Balance { unpins: false }));
+        draft.push(store(Goal::Balance { unpins: false }));
     }
 }
 
@@ -165,7 +165,7 @@ fn start(draft: &mut Draft, control: ReplicationControl<'_>, planned: &Move) {
 
 /// Removes the goals that are reached. For a node that is being removed, also removes its vote and then its
 /// registration.
-fn end_wishes(
+fn end_goals(
     draft: &mut Draft,
     step: &mut Step,
     situation: &Situation<'_>,
@@ -174,17 +174,17 @@ fn end_wishes(
 ) {
     let image = situation.control.image;
     let is_empty = |id| image.topics.load(id).replicas == 0;
-    for wish in image.wishes() {
-        let is_fulfilled = match wish {
-            Wish::AutomaticByDefault => false,
-            Wish::Balance { .. } => progress == Progress::Balanced,
-            Wish::Replicas(topic, count) => image.topics.topic(topic).is_none_or(|topic| {
+    for goal in image.goals() {
+        let is_fulfilled = match goal {
+            Goal::AutomaticByDefault => false,
+            Goal::Balance { .. } => progress == Progress::Balanced,
+            Goal::Replicas(topic, count) => image.topics.topic(topic).is_none_or(|topic| {
                 let mut partitions = topic.partitions();
                 partitions
                     .all(|(_, known)| !known.is_reassigning() && known.replicas.len() == usize::from(count))
             }),
-            Wish::Node(id, NodeWish::Drain) => is_empty(id) && image.cluster.broker(id).is_none(),
-            Wish::Node(id, _) if voters.all.contains(&id) => {
+            Goal::Node(id, NodeGoal::Drain) => is_empty(id) && image.cluster.broker(id).is_none(),
+            Goal::Node(id, _) if voters.all.contains(&id) => {
                 // A dead voter weakens the quorum, so its removal does not wait until its replicas have
                 // moved.
                 let is_dead = !voters.up_to_date.contains(&id) && !image.cluster.is_active(id);
@@ -193,11 +193,11 @@ fn end_wishes(
                 }
                 false
             }
-            Wish::Node(id, _) => is_empty(id) && unregister_if_stopped(draft, situation, id),
+            Goal::Node(id, _) => is_empty(id) && unregister_if_stopped(draft, situation, id),
         };
         if is_fulfilled {
-            draft.push(withdraw(wish));
-            step.fulfilled.push(wish);
+            draft.push(withdraw(goal));
+            step.fulfilled.push(goal);
         }
     }
 }

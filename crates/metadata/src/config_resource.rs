@@ -24,7 +24,7 @@ pub enum ConfigResource {
     Quota(String),
     /// The delegation token with this id.
     DelegationToken(String),
-    /// The planner's [goals](crate::Wish); from `metadata.version` 8 on.
+    /// The planner's [goals](crate::Goal); from `metadata.version` 8 on.
     Planner,
 }
 

@@ -4,12 +4,12 @@ mod acl_index;
 mod cluster;
 mod configs;
 mod features;
+mod goals;
 mod history;
 mod offline;
 mod producer_ids;
 mod tiers;
 mod topics;
-mod wishes;
 
 pub use acl_index::{AclIndex, IndexedPattern};
 pub use cluster::ClusterImage;
@@ -20,13 +20,13 @@ pub use features::{
     SHARE_VERSION, STREAMS_VERSION, TIER_LEVEL, TRANSACTION_VERSION, UNCLEAN_EPOCH_LEVEL,
     UNVERIFIED_ELR_LEVEL, supported_features,
 };
+pub use goals::{Goal, NodeGoal};
 pub use history::{HistoryImage, HistoryPosition, Timeline};
 use klamm_types::{Offset, QuorumId};
 pub use offline::OfflineReplicasImage;
 pub use producer_ids::ProducerIdsImage;
 pub use tiers::{REMOTE_STORAGE_ENABLE, TiersImage, is_always_copied, is_tiered};
 pub use topics::{BrokerLoad, TopicImage, TopicsImage};
-pub use wishes::{NodeWish, Wish};
 
 /// The last entry of the metadata log that an image includes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -14,6 +14,6 @@ async fn a_single_node_is_administered() {
     steps!(&cluster;
         quotas::a_client_over_its_quota_is_not_read_for_the_throttle_time,
         features::a_feature_is_upgraded_only_when_that_is_confirmed,
-        crate::planner::wishes::the_last_voter_stays,
+        crate::planner::goals::the_last_voter_stays,
     );
 }

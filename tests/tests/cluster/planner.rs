@@ -1,9 +1,9 @@
 //! The cluster runs itself: nodes come and go, restarts are safe, and `klamm why` says what is wrong.
 
+pub(crate) mod goals;
 mod growing;
 mod restarts;
 pub(crate) mod why;
-pub(crate) mod wishes;
 
 use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
 use klamm_tests::http::Http;

@@ -17,7 +17,7 @@ mod status;
 
 /// Add, drain, remove and replace nodes.
 ///
-/// The cluster stores each wish and fulfils it by itself, so a command may be interrupted or repeated at any time.
+/// The cluster stores each goal and fulfils it by itself, so a command may be interrupted or repeated at any time.
 #[derive(Debug, Subcommand)]
 pub enum NodeCommand {
     /// Give a node that runs its share of the replicas now, and optionally a vote.
@@ -58,8 +58,8 @@ fn node_id(text: &str) -> Result<BrokerId, String> {
         .ok_or_else(|| "a node's id is a number from 0".to_owned())
 }
 
-/// The key of a node's wish.
-fn wish_key(id: BrokerId) -> String {
+/// The key of a node's goal.
+fn goal_key(id: BrokerId) -> String {
     format!("node/{id}")
 }
 

@@ -1,4 +1,4 @@
-//! Klamm's planner: its wishes, its plan, and the voters. Apache Kafka has only the last.
+//! Klamm's planner: its goals, its plan, and the voters. Apache Kafka has only the last.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -19,8 +19,8 @@ use crate::error::{ApiError, ClientError};
 /// The resource type of the planner in the requests about settings.
 const PLANNER_RESOURCE: i8 = 109;
 
-/// A wish by its key, with its new value, or `None` to withdraw it. `klamm_metadata::Wish` has the keys and values.
-pub type WishChange = (String, Option<String>);
+/// A goal by its key, with its new value, or `None` to withdraw it. `klamm_metadata::Goal` has the keys and values.
+pub type GoalChange = (String, Option<String>);
 
 #[derive(Clone, Debug)]
 pub struct PlannerAdmin(Admin);
@@ -30,9 +30,9 @@ impl PlannerAdmin {
         Self(admin)
     }
 
-    /// What the planner does and will do, with up to `moves_max` moves, if the wishes changed as `assumed`. `None` if
+    /// What the planner does and will do, with up to `moves_max` moves, if the goals changed as `assumed`. `None` if
     /// the cluster has no planner: it is Apache Kafka, or its upgrade is not complete.
-    pub async fn plan(&self, assumed: &[WishChange], moves_max: u32) -> Result<Option<Plan>, ClientError> {
+    pub async fn plan(&self, assumed: &[GoalChange], moves_max: u32) -> Result<Option<Plan>, ClientError> {
         let keys = assumed
             .iter()
             .map(|(key, value)| value.as_ref().map_or_else(|| key.clone(), |value| format!("{key}={value}")));
@@ -46,9 +46,9 @@ impl PlannerAdmin {
         self.0.look_up(&request, |response| Ok(decode(&response)?)).await
     }
 
-    /// Changes wishes, all or none. It is repeated after a failure, which does no harm.
-    pub async fn wish(&self, changes: &[WishChange]) -> Result<(), ClientError> {
-        let config = |(key, value): &WishChange| AlterableConfig {
+    /// Changes goals, all or none. It is repeated after a failure, which does no harm.
+    pub async fn change_goals(&self, changes: &[GoalChange]) -> Result<(), ClientError> {
+        let config = |(key, value): &GoalChange| AlterableConfig {
             name: key.clone(),
             config_operation: i8::from(value.is_none()),
             value: value.clone(),

@@ -8,7 +8,7 @@ use serde::Deserialize;
 use crate::app::App;
 use crate::failure::Failure;
 use crate::html::page::{self, Frame, Section};
-use crate::state::cached::Freshness;
+use crate::state::cached::DataAge;
 
 /// Names of each kind on the page; a link leads to the rest.
 const NAMES_MAX: usize = 10;
@@ -37,7 +37,7 @@ struct SearchPage {
     kinds: Vec<Matches>,
     /// Lists that could not be searched.
     notes: Vec<String>,
-    freshness: Freshness,
+    data_age: DataAge,
 }
 
 /// `GET /search?q=`
@@ -46,22 +46,22 @@ pub(crate) async fn show(app: App, Query(query): Query<SearchQuery>) -> Result<R
     let (topics, groups, subjects) =
         tokio::join!(snapshot.topics(), snapshot.group_list(), snapshot.subjects(app.schemas()));
     let text = query.q.trim().to_owned();
-    let (mut freshness, mut kinds, mut notes) = (Freshness::default(), Vec::new(), Vec::new());
+    let (mut data_age, mut kinds, mut notes) = (DataAge::default(), Vec::new(), Vec::new());
     notes.extend(groups.as_ref().err().map(|error| format!("Groups were not searched: {error}")));
     notes.extend(subjects.as_ref().err().map(|error| format!("Schemas were not searched: {error}")));
-    if let Some(topics) = freshness.note("topics", Ok(topics?)) {
+    if let Some(topics) = data_age.note("topics", Ok(topics?)) {
         let names = topics.value.all.iter().map(|topic| &topic.name);
         kinds.push(find(&text, names, ["Topics", "/topics/", "/topics?internal=on&name="]));
     }
-    if let Some(groups) = freshness.note("groups", groups) {
+    if let Some(groups) = data_age.note("groups", groups) {
         let names = groups.value.iter().map(|group| &group.group);
         kinds.push(find(&text, names, ["Groups", "/group?id=", "/groups?name="]));
     }
-    if let Some(subjects) = freshness.note("schemas", subjects) {
+    if let Some(subjects) = data_age.note("schemas", subjects) {
         kinds.push(find(&text, subjects.value.iter(), ["Schemas", "/schema?subject=", "/schemas?name="]));
     }
     kinds.retain(|kind| kind.total > 0);
-    Ok(page::show(&SearchPage { frame: app.frame(Section::None), text, kinds, notes, freshness }))
+    Ok(page::show(&SearchPage { frame: app.frame(Section::None), text, kinds, notes, data_age }))
 }
 
 fn find<'a>(

@@ -85,7 +85,7 @@ pub(crate) struct Aged<T> {
 
 /// The age of the values on a page, and those that are still loading.
 #[derive(Debug, Default)]
-pub(crate) struct Freshness {
+pub(crate) struct DataAge {
     age: Duration,
     loading: Vec<&'static str>,
 }
@@ -97,7 +97,7 @@ impl<T> Aged<T> {
     }
 }
 
-impl Freshness {
+impl DataAge {
     /// For a page with this main value.
     pub(crate) fn of<T>(name: &'static str, found: &Aged<T>) -> Self {
         Self { age: found.age, loading: Vec::from_iter((!found.is_complete).then_some(name)) }
@@ -291,12 +291,12 @@ mod tests {
             sleep(SECOND).await;
             result
         };
-        let (start, mut freshness) = (Instant::now(), Freshness::default());
+        let (start, mut data_age) = (Instant::now(), DataAge::default());
         let lookup = cached.get(load).await;
         assert!(start.elapsed() < 2 * LOAD_WAIT);
         let error = lookup.is_err().then(|| "error".to_owned());
-        let value = freshness.note("loading", lookup).map(|found| found.value.to_string());
-        [error, value, freshness.loading(), freshness.age()]
+        let value = data_age.note("loading", lookup).map(|found| found.value.to_string());
+        [error, value, data_age.loading(), data_age.age()]
             .into_iter()
             .flatten()
             .collect::<Vec<_>>()

@@ -10,7 +10,7 @@
 
 use std::collections::BTreeSet;
 
-use klamm_metadata::{MetadataRecord, NodeWish, PartitionRegistration, PlannerMarks, Wish};
+use klamm_metadata::{Goal, MetadataRecord, NodeGoal, PartitionRegistration, PlannerMarks};
 use klamm_types::{BrokerId, ErrorCode, TopicPartition};
 
 use crate::decision::draft::Draft;
@@ -151,11 +151,10 @@ impl ReplicationControl<'_> {
 /// An operator who moves a replica to a broker whose drain is complete wants to use that broker again.
 fn end_drains(draft: &mut Draft, brokers: &[BrokerId]) {
     for &broker in brokers {
-        let wish = Wish::Node(broker, NodeWish::Drain);
-        if draft.image().topics.load(broker).replicas == 0
-            && draft.image().wishes().any(|known| known == wish)
+        let goal = Goal::Node(broker, NodeGoal::Drain);
+        if draft.image().topics.load(broker).replicas == 0 && draft.image().goals().any(|known| known == goal)
         {
-            draft.push(crate::goals::withdraw(wish));
+            draft.push(crate::goals::withdraw(goal));
         }
     }
 }

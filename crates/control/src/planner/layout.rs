@@ -108,7 +108,7 @@ impl Partition {
 pub(super) struct Topic {
     pub(super) id: TopicId,
     pub(super) partitions: Range<usize>,
-    pub(super) wished_factor: Option<usize>,
+    pub(super) requested_factor: Option<usize>,
 }
 
 #[derive(Clone, Debug)]
@@ -184,8 +184,8 @@ impl Layout {
                 );
             }
         }
-        let wished_factor = situation.factors.get(&topic.id).copied();
-        self.topics.push(Topic { id: topic.id, partitions: first..self.partitions.len(), wished_factor });
+        let requested_factor = situation.factors.get(&topic.id).copied();
+        self.topics.push(Topic { id: topic.id, partitions: first..self.partitions.len(), requested_factor });
     }
 
     /// Accounts for a reassignment that is under way. A blocked move takes no slot, so that it delays no

@@ -21,7 +21,7 @@ pub(super) fn begin(layout: &mut Layout) -> Progress {
     let mut progress = Progress::Balanced;
     let mut queued = 0;
     for topic in 0..layout.topics.len() {
-        let factor = layout.topics[topic].wished_factor;
+        let factor = layout.topics[topic].requested_factor;
         for index in layout.topics[topic].partitions.clone().filter(|_| has_leaving || factor.is_some()) {
             let partition = &layout.partitions[index];
             let leaving = partition.replicas.iter().filter_map(|node| layout.nodes[*node].leaving).min();

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use klamm_metadata::{ConfigResource, MetadataImage, MoveReason, NodeWish, Wish};
+use klamm_metadata::{ConfigResource, Goal, MetadataImage, MoveReason, NodeGoal};
 use klamm_types::{BrokerId, Timestamp, TopicId};
 
 use super::Planner;
@@ -65,7 +65,7 @@ pub(super) struct Situation<'a> {
     pub(super) planner: &'a Planner,
     pub(super) now: Timestamp,
     pub(super) is_automatic: bool,
-    is_balance_wished: bool,
+    is_balance_requested: bool,
     /// Whether the operator has asked to balance pinned partitions too.
     pub(super) unpins: bool,
     /// The replication factors that goals ask for.
@@ -88,8 +88,8 @@ impl<'a> Situation<'a> {
             planner,
             now,
             is_automatic: enable
-                .unwrap_or_else(|| image.wishes().any(|wish| wish == Wish::AutomaticByDefault)),
-            is_balance_wished: false,
+                .unwrap_or_else(|| image.goals().any(|goal| goal == Goal::AutomaticByDefault)),
+            is_balance_requested: false,
             unpins: false,
             factors: BTreeMap::new(),
             leaving: BTreeMap::new(),
@@ -100,22 +100,22 @@ impl<'a> Situation<'a> {
         if this.is_automatic {
             this.give_up_brokers(millis(REBUILD_AFTER_MS, config.planner_rebuild_after_ms));
         }
-        image.wishes().for_each(|wish| this.add(wish));
+        image.goals().for_each(|goal| this.add(goal));
         this.wait = this.find_wait();
         this
     }
 
-    fn add(&mut self, wish: Wish) {
-        match wish {
-            Wish::Node(id, wish) => {
+    fn add(&mut self, goal: Goal) {
+        match goal {
+            Goal::Node(id, goal) => {
                 self.leaving.insert(id, MoveReason::Drain);
-                if let NodeWish::Replace(other) = wish {
+                if let NodeGoal::Replace(other) = goal {
                     self.replacements.insert(id, other);
                 }
             }
-            Wish::Balance { unpins } => (self.is_balance_wished, self.unpins) = (true, unpins),
-            Wish::Replicas(topic, count) => _ = self.factors.insert(topic, count.into()),
-            Wish::AutomaticByDefault => {}
+            Goal::Balance { unpins } => (self.is_balance_requested, self.unpins) = (true, unpins),
+            Goal::Replicas(topic, count) => _ = self.factors.insert(topic, count.into()),
+            Goal::AutomaticByDefault => {}
         }
     }
 
@@ -157,7 +157,7 @@ impl<'a> Situation<'a> {
             } else if !self.planner.knows_load_of(broker) {
                 Some(Wait::Unreported(broker))
             } else {
-                (left_ms > 0 && !self.is_balance_wished).then_some(Wait::Settling { broker, left_ms })
+                (left_ms > 0 && !self.is_balance_requested).then_some(Wait::Settling { broker, left_ms })
             }
         };
         staying.filter_map(|broker| wait_for(broker.id)).min_by_key(|wait| match wait {
@@ -173,7 +173,7 @@ impl<'a> Situation<'a> {
 
     /// Whether optional moves, which only improve the balance, are wanted.
     pub(super) fn may_balance(&self) -> bool {
-        self.is_automatic || self.is_balance_wished
+        self.is_automatic || self.is_balance_requested
     }
 
     /// Whether `broker` has been down for longer than a restart takes.

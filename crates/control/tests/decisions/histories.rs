@@ -197,13 +197,13 @@ impl History {
         });
         let report =
             OfflineReport { broker: b(id), epoch: known, replicas: replicas.collect(), full: Vec::new() };
-        let is_news = |replica: &OfflineReplica| {
+        let is_new = |replica: &OfflineReplica| {
             let partition = topic.partition(replica.partition).expect("it exists");
             !stale
                 && partition.replicas.contains(&b(id))
                 && !image.offline.contains(b(id), replica.topic, replica.partition)
         };
-        let expected = report.replicas.iter().filter(|replica| is_news(replica)).count();
+        let expected = report.replicas.iter().filter(|replica| is_new(replica)).count();
         let result = self.cluster.replication().replicas_offline(&report, &[]).expect("it is registered");
         assert_eq!(self.cluster.commit(result), expected, "{report:?}");
         let again = self.cluster.replication().replicas_offline(&report, &[]).expect("it is registered");

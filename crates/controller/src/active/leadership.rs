@@ -356,8 +356,8 @@ fn log_step(image: &MetadataImage, step: &Step) {
             "the planner cancelled moves that are not wanted any more, or whose target is down"
         );
     }
-    for wish in &step.fulfilled {
-        tracing::info!(wish = format!("{}={}", wish.key(), wish.value()), "the planner has fulfilled a wish");
+    for goal in &step.fulfilled {
+        tracing::info!(wish = format!("{}={}", goal.key(), goal.value()), "the planner has fulfilled a goal");
     }
 }
 

@@ -8,7 +8,7 @@ use klamm_control::{
     AlterResource, ConfigError, ConfigurationControl, ControlResult, ReplicationControl, StopCheck,
     StopRequests, Voters,
 };
-use klamm_metadata::{BrokerChanged, ConfigResource, MetadataDelta, MetadataImage, MetadataRecord, Wish};
+use klamm_metadata::{BrokerChanged, ConfigResource, Goal, MetadataDelta, MetadataImage, MetadataRecord};
 use klamm_pb::controller::v1 as pb;
 use klamm_rpc::stubs::controller::v1::planning_server::Planning;
 use klamm_rpc::{LinkPeer, NodeAddress};
@@ -194,16 +194,16 @@ impl Snapshot {
         let forecast = self.planner.forecast(control, self.now);
         let mut checks = self.stops.check(control, &self.voters, self.now);
         let ids: BTreeSet<_> = forecast.nodes.keys().chain(&self.voters.all).copied().collect();
-        let wishes: BTreeMap<_, _> = self
+        let goals: BTreeMap<_, _> = self
             .image
-            .wishes()
-            .filter_map(|wish| match wish {
-                Wish::Node(id, wish) => Some((id, wish.to_string())),
+            .goals()
+            .filter_map(|goal| match goal {
+                Goal::Node(id, goal) => Some((id, goal.to_string())),
                 _ => None,
             })
             .collect();
         let node = |id| pb::NodePlan {
-            wish: wishes.get(&id).cloned().unwrap_or_default(),
+            goal: goals.get(&id).cloned().unwrap_or_default(),
             ..self.node(id, &forecast, checks.remove(&id).unwrap_or_default())
         };
         let moves = || forecast.under_way.iter().chain(&forecast.queued);
@@ -211,10 +211,10 @@ impl Snapshot {
             .take(moves_max)
             .enumerate()
             .map(|(index, one)| self.planned_move(one, index < forecast.under_way.len()));
-        let open = self.image.wishes().filter(|wish| *wish != Wish::AutomaticByDefault);
+        let open = self.image.goals().filter(|goal| *goal != Goal::AutomaticByDefault);
         pb::Plan {
             is_automatic: forecast.is_automatic && klamm_control::planner::is_available(&self.image),
-            wishes: open.map(|wish| pb::ConfigEntry { key: wish.key(), value: wish.value() }).collect(),
+            goals: open.map(|goal| pb::ConfigEntry { key: goal.key(), value: goal.value() }).collect(),
             nodes: ids.into_iter().map(node).collect(),
             moves: listed.collect(),
             blocked: forecast.blocked.iter().take(BLOCKED_MAX).map(|one| self.blocked(one)).collect(),
@@ -238,7 +238,7 @@ impl Snapshot {
             is_active: registration.map_or(self.voters.up_to_date.contains(&id), |known| known.is_active()),
             is_voter: self.voters.all.contains(&id),
             is_cordoned: registration.is_some_and(|known| known.cordoned),
-            wish: String::new(),
+            goal: String::new(),
             is_given_up: node.is_given_up,
             replicas: load.replicas,
             leaders: load.leaders,

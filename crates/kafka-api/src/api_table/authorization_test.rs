@@ -477,7 +477,7 @@ async fn share_state_needs_the_permission_of_a_broker() {
 }
 
 #[tokio::test]
-async fn the_plan_needs_describe_on_the_cluster_and_a_wish_alter() {
+async fn the_plan_needs_describe_on_the_cluster_and_a_goal_alter() {
     let resource_type = crate::handlers::configs::plan::RESOURCE_TYPE;
     let plan = |_| DescribeConfigsRequest {
         resources: vec![describe_configs_request::DescribeConfigsResource {
@@ -487,7 +487,7 @@ async fn the_plan_needs_describe_on_the_cluster_and_a_wish_alter() {
         }],
         ..Default::default()
     };
-    let wish = |_| IncrementalAlterConfigsRequest {
+    let goal = |_| IncrementalAlterConfigsRequest {
         resources: vec![incremental_alter_configs_request::AlterConfigsResource {
             resource_type,
             ..Default::default()
@@ -497,9 +497,9 @@ async fn the_plan_needs_describe_on_the_cluster_and_a_wish_alter() {
     let on_cluster = |operation| [allowed(ResourceType::Cluster, "kafka-cluster", operation)];
     let configurer = guarded(&on_cluster(Operation::AlterConfigs)).await;
     configurer.refuses(CLUSTER, plan).await;
-    configurer.refuses(CLUSTER, wish).await;
+    configurer.refuses(CLUSTER, goal).await;
     let viewer = guarded(&on_cluster(Operation::Describe)).await;
     // This broker has no controller.
     viewer.refuses(ErrorCode::RequestTimedOut.code(), plan).await;
-    viewer.refuses(CLUSTER, wish).await;
+    viewer.refuses(CLUSTER, goal).await;
 }

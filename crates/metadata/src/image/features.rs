@@ -54,7 +54,7 @@ pub const HISTORY_LEVEL: u16 = 8;
 /// [unverified ELR](crate::PartitionRegistration::unverified_elr).
 pub const UNVERIFIED_ELR_LEVEL: u16 = 8;
 
-/// The level of `metadata.version` from which the planner's [goals](crate::Wish) and
+/// The level of `metadata.version` from which the planner's [goals](crate::Goal) and
 /// [marks](crate::PlannerMarks) can be stored.
 pub const PLANNER_LEVEL: u16 = 8;
 

@@ -1032,7 +1032,7 @@ pub struct ReportLoadResponse {
 pub struct DescribePlanRequest {
     #[prost(message, optional, tag = "1")]
     pub caller: ::core::option::Option<Caller>,
-    /// Changes of the wishes that the plan assumes.
+    /// Changes of the goals that the plan assumes.
     #[prost(message, repeated, tag = "2")]
     pub assumed: ::prost::alloc::vec::Vec<ConfigOperation>,
     /// The most moves to list.
@@ -1060,9 +1060,9 @@ pub struct Plan {
     /// `klamm.planner.enable`, as it applies.
     #[prost(bool, tag = "1")]
     pub is_automatic: bool,
-    /// The stored wishes that are not fulfilled yet.
+    /// The stored goals that are not fulfilled yet.
     #[prost(message, repeated, tag = "2")]
-    pub wishes: ::prost::alloc::vec::Vec<ConfigEntry>,
+    pub goals: ::prost::alloc::vec::Vec<ConfigEntry>,
     #[prost(message, repeated, tag = "3")]
     pub nodes: ::prost::alloc::vec::Vec<NodePlan>,
     /// Those under way come first.
@@ -1101,9 +1101,9 @@ pub struct NodePlan {
     /// It gets no new replicas.
     #[prost(bool, tag = "6")]
     pub is_cordoned: bool,
-    /// Its wish: drain, remove or replace:ID. Empty for none.
+    /// Its goal: drain, remove or replace:ID. Empty for none.
     #[prost(string, tag = "7")]
-    pub wish: ::prost::alloc::string::String,
+    pub goal: ::prost::alloc::string::String,
     /// It has been down for so long that its replicas are rebuilt elsewhere.
     #[prost(bool, tag = "8")]
     pub is_given_up: bool,

@@ -553,7 +553,7 @@ pub enum ResourceType {
     Quota = 7,
     /// A delegation token, without its HMAC.
     DelegationToken = 8,
-    /// The wishes for the planner, under the empty name. Needs metadata.version 8.
+    /// The goals for the planner, under the empty name. Needs metadata.version 8.
     Planner = 9,
 }
 impl ResourceType {

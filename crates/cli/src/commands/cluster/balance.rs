@@ -2,15 +2,15 @@
 
 use std::io::Write;
 
-use klamm_client::{PlannerAdmin, WishChange};
+use klamm_client::{GoalChange, PlannerAdmin};
 
 use crate::exit::{Exit, Failure};
 use crate::output::Format;
 use crate::output::say;
-use crate::reassignment::wishes::{WishArgs, follow, preview, print_moves, until_fulfilled};
+use crate::reassignment::goals::{GoalArgs, follow, preview, print_moves, until_fulfilled};
 use crate::session::{ConnectArgs, FormatArgs};
 
-const WISH: &str = "balance";
+const GOAL: &str = "balance";
 
 /// Options of the balancing.
 ///
@@ -24,7 +24,7 @@ pub struct BalanceArgs {
     #[arg(long, conflicts_with_all = ["all", "dry_run"])]
     cancel: bool,
     #[command(flatten)]
-    wish: WishArgs,
+    goal: GoalArgs,
     #[command(flatten)]
     connect: ConnectArgs,
     #[command(flatten)]
@@ -34,19 +34,19 @@ pub struct BalanceArgs {
 pub(super) async fn run(args: &BalanceArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
     let planner = PlannerAdmin::new(args.connect.admin().await?);
     if args.cancel {
-        planner.wish(&[(WISH.to_owned(), None)]).await?;
+        planner.change_goals(&[(GOAL.to_owned(), None)]).await?;
         say("no balancing is requested now");
         return Ok(Exit::Done);
     }
-    let wish = [(WISH.to_owned(), Some(if args.all { "all" } else { "unpinned" }.to_owned()))];
-    balance(&planner, &wish, args.wish, args.format.format(), stdout).await
+    let goal = [(GOAL.to_owned(), Some(if args.all { "all" } else { "unpinned" }.to_owned()))];
+    balance(&planner, &goal, args.goal, args.format.format(), stdout).await
 }
 
-/// Makes `changes`, among which is the wish to balance, and prints the moves.
+/// Makes `changes`, among which is the goal to balance, and prints the moves.
 pub(in crate::commands) async fn balance(
     planner: &PlannerAdmin,
-    changes: &[WishChange],
-    args: WishArgs,
+    changes: &[GoalChange],
+    args: GoalArgs,
     format: Format,
     stdout: &mut impl Write,
 ) -> Result<Exit, Failure> {
@@ -55,10 +55,10 @@ pub(in crate::commands) async fn balance(
         say(&format!("balancing waits for {}", plan.balancing_waits_for));
     }
     if !args.dry_run {
-        planner.wish(changes).await?;
+        planner.change_goals(changes).await?;
     }
     if !args.dry_run && !args.no_wait {
-        follow(planner, until_fulfilled(WISH)).await?;
+        follow(planner, until_fulfilled(GOAL)).await?;
     }
     print_moves(stdout, format, plan.moves.iter(), !args.dry_run)?;
     Ok(Exit::Done)

@@ -26,7 +26,7 @@ pub struct DrainArgs {
 pub(super) fn run(args: &DrainArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
     let broker = BrokerId(args.broker);
     let args = &args.options;
-    // Only a planner that can store wishes accepts the assumption.
+    // Only a planner that can store goals accepts the assumption.
     let assumed = [("balance".to_owned(), None)];
     let has_planner = async {
         Ok::<_, Failure>(PlannerAdmin::new(args.connect.admin().await?).plan(&assumed, 0).await?.is_some())
@@ -43,7 +43,7 @@ pub(super) fn run(args: &DrainArgs, stdout: &mut impl Write) -> Result<Exit, Fai
         say(&format!("broker {broker} keeps nothing that can be moved"));
         return Ok(exit);
     }
-    if args.wish.dry_run {
+    if args.goal.dry_run {
         MoveRow::print_all(stdout, args.format.format(), &moves, false)?;
         return Ok(exit);
     }
@@ -51,7 +51,7 @@ pub(super) fn run(args: &DrainArgs, stdout: &mut impl Write) -> Result<Exit, Fai
     args.confirm.confirm(&question, "--dry-run shows the moves; --yes starts them")?;
     block_on(async {
         let admin = args.connect.admin().await?;
-        run_moves(&admin, &moves, !args.wish.no_wait).await
+        run_moves(&admin, &moves, !args.goal.no_wait).await
     })?;
     MoveRow::print_all(stdout, args.format.format(), &moves, true)?;
     Ok(exit)

@@ -6,11 +6,11 @@ use klamm_client::{NodeAddress, PlannerAdmin};
 use klamm_types::BrokerId;
 use tokio::time::{Instant, sleep};
 
-use super::{find, node_id, wish_key};
+use super::{find, goal_key, node_id};
 use crate::commands::cluster::balance::balance;
 use crate::exit::{Exit, Failure};
 use crate::output::say;
-use crate::reassignment::wishes::{TICK, WishArgs, no_planner};
+use crate::reassignment::goals::{GoalArgs, TICK, no_planner};
 use crate::session::{ConnectArgs, FormatArgs};
 
 /// The node to add.
@@ -25,7 +25,7 @@ pub struct AddArgs {
     #[arg(long, value_name = "HOST:PORT")]
     voter: Option<NodeAddress>,
     #[command(flatten)]
-    wish: WishArgs,
+    goal: GoalArgs,
     #[command(flatten)]
     connect: ConnectArgs,
     #[command(flatten)]
@@ -35,9 +35,9 @@ pub struct AddArgs {
 pub(super) async fn run(args: &AddArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
     let planner = PlannerAdmin::new(args.connect.admin().await?);
     let id = args.node;
-    let mut changes = vec![(wish_key(id), None)];
+    let mut changes = vec![(goal_key(id), None)];
     if let Some(address) = &args.voter {
-        add_voter(&planner, id, address, args.wish).await?;
+        add_voter(&planner, id, address, args.goal).await?;
         let plan = planner.plan(&[], 0).await?.ok_or_else(no_planner)?;
         if find(&plan, id).is_none_or(|node| !node.is_broker) {
             return Ok(Exit::Done);
@@ -45,19 +45,19 @@ pub(super) async fn run(args: &AddArgs, stdout: &mut impl Write) -> Result<Exit,
     }
     until_active(&planner, id, &args.connect).await?;
     changes.push(("balance".to_owned(), Some("unpinned".to_owned())));
-    balance(&planner, &changes, args.wish, args.format.format(), stdout).await
+    balance(&planner, &changes, args.goal, args.format.format(), stdout).await
 }
 
 pub(super) async fn add_voter(
     planner: &PlannerAdmin,
     id: BrokerId,
     address: &NodeAddress,
-    wish: WishArgs,
+    goal: GoalArgs,
 ) -> Result<(), Failure> {
-    if !wish.dry_run {
+    if !goal.dry_run {
         planner.add_voter(id, address).await?;
     }
-    say(&format!("node {id} {} a voter", if wish.dry_run { "would be" } else { "is" }));
+    say(&format!("node {id} {} a voter", if goal.dry_run { "would be" } else { "is" }));
     Ok(())
 }
 

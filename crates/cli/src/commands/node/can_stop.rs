@@ -12,7 +12,7 @@ use super::{find, node_id, unknown};
 use crate::exit::{Exit, Failure};
 use crate::output::progress::Progress;
 use crate::output::{Format, json};
-use crate::reassignment::wishes::{TICK, no_planner};
+use crate::reassignment::goals::{TICK, no_planner};
 use crate::session::{ConnectArgs, FormatArgs};
 
 /// The node to check. This changes nothing.

@@ -6,10 +6,10 @@ use klamm_client::PlannerAdmin;
 use klamm_types::BrokerId;
 use serde::Serialize;
 
-use super::{find, node_id, unknown, wish_key};
+use super::{find, goal_key, node_id, unknown};
 use crate::exit::{Exit, Failure};
 use crate::output::rows;
-use crate::reassignment::wishes::preview;
+use crate::reassignment::goals::preview;
 use crate::session::{ConnectArgs, FormatArgs};
 
 /// The node to keep.
@@ -33,7 +33,9 @@ pub struct CancelArgs {
 #[derive(Serialize)]
 struct CancelRow {
     node: i32,
-    wish: Option<String>,
+    /// The name in JSON is released.
+    #[serde(rename = "wish")]
+    goal: Option<String>,
     moves: usize,
     applied: bool,
 }
@@ -42,21 +44,21 @@ pub(super) async fn run(args: &CancelArgs, stdout: &mut impl Write) -> Result<Ex
     let planner = PlannerAdmin::new(args.connect.admin().await?);
     let id = args.node;
     let plan = preview(&planner, &[]).await?;
-    let wish = Some(find(&plan, id).ok_or_else(|| unknown(id))?.wish.clone()).filter(|wish| !wish.is_empty());
+    let goal = Some(find(&plan, id).ok_or_else(|| unknown(id))?.goal.clone()).filter(|goal| !goal.is_empty());
     let drains = plan.moves.iter().filter(|one| one.is_under_way && one.reason == "drain");
     let moves = drains.filter(|one| one.from.contains(&id.0) && !one.to.contains(&id.0)).count();
-    if wish.is_some() && !args.dry_run {
-        planner.wish(&[(wish_key(id), None)]).await?;
+    if goal.is_some() && !args.dry_run {
+        planner.change_goals(&[(goal_key(id), None)]).await?;
     }
     let cells = |row: &CancelRow| {
-        let state = match (&row.wish, row.applied) {
+        let state = match (&row.goal, row.applied) {
             (None, _) => "nothing to cancel".to_owned(),
-            (Some(wish), true) => format!("{wish} cancelled"),
-            (Some(wish), false) => format!("{wish} would be cancelled"),
+            (Some(goal), true) => format!("{goal} cancelled"),
+            (Some(goal), false) => format!("{goal} would be cancelled"),
         };
         [row.node.to_string(), row.moves.to_string(), state]
     };
-    let row = CancelRow { node: id.0, wish, moves, applied: !args.dry_run };
+    let row = CancelRow { node: id.0, goal, moves, applied: !args.dry_run };
     rows::print(stdout, args.format.format(), [row], (["NODE", "MOVES", "STATE"], cells))?;
     Ok(Exit::Done)
 }

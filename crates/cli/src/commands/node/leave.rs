@@ -2,16 +2,16 @@
 
 use std::io::Write;
 
-use klamm_client::{NodeAddress, Plan, PlannedMove, PlannerAdmin, WishChange};
+use klamm_client::{GoalChange, NodeAddress, Plan, PlannedMove, PlannerAdmin};
 use klamm_types::BrokerId;
 
 use super::add::{add_voter, until_active};
-use super::{find, node_id, unknown, wish_key};
+use super::{find, goal_key, node_id, unknown};
 use crate::exit::{Exit, Failure};
 use crate::input::ask::ConfirmArgs;
 use crate::output::columns::ids;
 use crate::output::say;
-use crate::reassignment::wishes::{WishArgs, check_possible, follow, preview, print_moves};
+use crate::reassignment::goals::{GoalArgs, check_possible, follow, preview, print_moves};
 use crate::session::{ConnectArgs, FormatArgs, block_on};
 
 /// The nodes that are to have no replicas.
@@ -30,7 +30,7 @@ pub struct LeaveArgs {
 #[derive(Debug, clap::Args)]
 pub(in crate::commands) struct LeaveOptions {
     #[command(flatten)]
-    pub(in crate::commands) wish: WishArgs,
+    pub(in crate::commands) goal: GoalArgs,
     #[command(flatten)]
     pub(in crate::commands) confirm: ConfirmArgs,
     #[command(flatten)]
@@ -63,13 +63,13 @@ pub(in crate::commands) enum Leave {
 }
 
 impl Leave {
-    fn wish(self, id: BrokerId) -> WishChange {
+    fn goal(self, id: BrokerId) -> GoalChange {
         let value = match self {
             Self::Drain => "drain".to_owned(),
             Self::Remove => "remove".to_owned(),
             Self::Replace(new) => format!("replace:{new}"),
         };
-        (wish_key(id), Some(value))
+        (goal_key(id), Some(value))
     }
 }
 
@@ -118,15 +118,15 @@ pub(in crate::commands) fn carry_out(
     voter: Option<(BrokerId, &NodeAddress)>,
     stdout: &mut impl Write,
 ) -> Result<Exit, Failure> {
-    let wishes: Vec<_> = nodes.iter().map(|id| leave.wish(*id)).collect();
-    let plan = block_on(async { preview(&PlannerAdmin::new(args.connect.admin().await?), &wishes).await })?;
+    let goals: Vec<_> = nodes.iter().map(|id| leave.goal(*id)).collect();
+    let plan = block_on(async { preview(&PlannerAdmin::new(args.connect.admin().await?), &goals).await })?;
     check(&plan, nodes, leave != Leave::Drain && voter.is_none())?;
     let moves = || {
         plan.moves.iter().filter(|one: &&PlannedMove| {
             nodes.iter().any(|id| one.from.contains(&id.0) && !one.to.contains(&id.0))
         })
     };
-    if !args.wish.dry_run && (moves().next().is_some() || leave != Leave::Drain) {
+    if !args.goal.dry_run && (moves().next().is_some() || leave != Leave::Drain) {
         let removes = if leave == Leave::Drain { "" } else { ", and remove it from the cluster" };
         let question = format!("move {} partitions off node {}{removes}?", moves().count(), ids(nodes));
         args.confirm.confirm(&question, "--dry-run shows the moves; --yes starts them")?;
@@ -134,17 +134,17 @@ pub(in crate::commands) fn carry_out(
     block_on(async {
         let planner = PlannerAdmin::new(args.connect.admin().await?);
         if let Some((new, address)) = voter {
-            add_voter(&planner, new, address, args.wish).await?;
+            add_voter(&planner, new, address, args.goal).await?;
         }
-        if !args.wish.dry_run {
-            planner.wish(&wishes).await?;
+        if !args.goal.dry_run {
+            planner.change_goals(&goals).await?;
         }
-        for id in nodes.iter().filter(|_| !args.wish.dry_run && !args.wish.no_wait) {
+        for id in nodes.iter().filter(|_| !args.goal.dry_run && !args.goal.no_wait) {
             follow(&planner, |plan| outcome(plan, *id, leave)).await?;
         }
         Ok::<_, Failure>(())
     })?;
-    print_moves(stdout, args.format.format(), moves(), !args.wish.dry_run)?;
+    print_moves(stdout, args.format.format(), moves(), !args.goal.dry_run)?;
     Ok(Exit::Done)
 }
 
@@ -154,7 +154,7 @@ fn check(plan: &Plan, nodes: &[BrokerId], removes_votes: bool) -> Result<(), Fai
         nodes.iter().map(|id| find(plan, *id).ok_or_else(|| unknown(*id))).collect::<Result<Vec<_>, _>>()?;
     check_possible(plan, |blocked| nodes.iter().any(|id| blocked.leaving.contains(&id.0)))?;
     let keeps_a_voter =
-        plan.nodes.iter().any(|node| node.is_voter && ["", "drain"].contains(&node.wish.as_str()));
+        plan.nodes.iter().any(|node| node.is_voter && ["", "drain"].contains(&node.goal.as_str()));
     let obstacle = found.iter().map(|node| node.vote_obstacle.as_str()).find(|obstacle| !obstacle.is_empty());
     match obstacle.or((!keeps_a_voter).then_some("no voter of the metadata quorum would be left")) {
         Some(message) if removes_votes => {
@@ -174,8 +174,8 @@ fn outcome(plan: &Plan, id: BrokerId, leave: Leave) -> Option<Result<(), Failure
         }
         return Some(Ok(()));
     }
-    let message = format!("node {id} is to stay, since its wish was cancelled");
-    node.wish
+    let message = format!("node {id} is to stay, since its goal was cancelled");
+    node.goal
         .is_empty()
         .then_some(Err(Failure::Impossible { message, hint: "`klamm node status` shows the nodes" }))
 }

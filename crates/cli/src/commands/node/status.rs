@@ -8,7 +8,7 @@ use serde::Serialize;
 use crate::exit::{Exit, Failure};
 use crate::output::columns::{Columns, ids, or_hyphen, printable, size};
 use crate::output::{Format, json};
-use crate::reassignment::wishes::{blocked_text, follow, kept_votes, no_planner, progress_text};
+use crate::reassignment::goals::{blocked_text, follow, kept_votes, no_planner, progress_text};
 use crate::session::{ConnectArgs, FormatArgs};
 
 /// How many moves under way, and how many blocked partitions, are listed.
@@ -104,7 +104,7 @@ fn node_row(node: &NodePlan) -> NodeRow<'_> {
         NodePlan { is_broker: false, is_voter: false, .. } => "unregistered",
         _ => "down",
     };
-    let intent = match (node.wish.as_str(), node.replicas) {
+    let intent = match (node.goal.as_str(), node.replicas) {
         ("", _) if node.is_given_up => ", given up",
         ("", _) if node.is_cordoned => ", cordoned",
         ("", _) => "",

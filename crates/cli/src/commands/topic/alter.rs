@@ -9,7 +9,7 @@ use super::complain;
 use crate::commands::config::change::{ChangeRow, Operation, apply, operation};
 use crate::commands::config::resource::rejected;
 use crate::exit::{Exit, Failure};
-use crate::reassignment::wishes::{check_possible, follow, preview, print_moves, until_fulfilled};
+use crate::reassignment::goals::{check_possible, follow, preview, print_moves, until_fulfilled};
 use crate::session::{ConnectArgs, FormatArgs};
 
 /// The topics and settings to change.
@@ -69,21 +69,21 @@ async fn set_factor(
     factor: u16,
     stdout: &mut impl Write,
 ) -> Result<Exit, Failure> {
-    let mut wishes = Vec::new();
+    let mut goals = Vec::new();
     for name in &args.names {
         let topic =
             admin.cluster().topic(name).await.map_err(|error| rejected(&format!("topic {name}"), error))?;
-        wishes.push((format!("replicas/{}", TopicId(topic.topic_id.0)), Some(factor.to_string())));
+        goals.push((format!("replicas/{}", TopicId(topic.topic_id.0)), Some(factor.to_string())));
     }
-    wishes.sort_unstable();
-    wishes.dedup();
+    goals.sort_unstable();
+    goals.dedup();
     let planner = PlannerAdmin::new(admin);
-    let plan = preview(&planner, &wishes).await?;
+    let plan = preview(&planner, &goals).await?;
     check_possible(&plan, |blocked| args.names.contains(&blocked.topic))?;
     if !args.dry_run {
-        planner.wish(&wishes).await?;
+        planner.change_goals(&goals).await?;
     }
-    for (key, _) in wishes.iter().filter(|_| !args.dry_run && !args.no_wait) {
+    for (key, _) in goals.iter().filter(|_| !args.dry_run && !args.no_wait) {
         follow(&planner, until_fulfilled(key)).await?;
     }
     let moves =

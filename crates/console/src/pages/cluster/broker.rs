@@ -12,7 +12,7 @@ use crate::failure::Failure;
 use crate::html::page::{self, Frame, Pagination, Section};
 use crate::html::text::{bytes, urlencoded};
 use crate::pages::topics::settings::SettingRow;
-use crate::state::cached::Freshness;
+use crate::state::cached::DataAge;
 use crate::state::disks::Disk;
 
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -47,7 +47,7 @@ struct BrokerPage {
     rows: Vec<SettingRow>,
     /// Why there are no settings.
     problem: Option<String>,
-    freshness: Freshness,
+    data_age: DataAge,
 }
 
 /// `GET /broker?id=`
@@ -72,8 +72,8 @@ pub(crate) async fn show(app: App, Query(query): Query<BrokerQuery>) -> Result<R
         Some(topics) => app.snapshot().disks(&topics).await,
         None => Ok(None),
     };
-    let mut freshness = Freshness::default();
-    let disks = if broker.is_fenced { None } else { freshness.note("log directories", disks) };
+    let mut data_age = DataAge::default();
+    let disks = if broker.is_fenced { None } else { data_age.note("log directories", disks) };
     let has_sizes = disks.as_ref().is_some_and(|disks| disks.is_complete);
     let own = disks.as_ref().and_then(|disks| disks.value.by_broker.get(&id));
     Ok(page::show(&BrokerPage {
@@ -85,7 +85,7 @@ pub(crate) async fn show(app: App, Query(query): Query<BrokerQuery>) -> Result<R
         pagination,
         rows: entries.into_iter().map(row).collect(),
         problem,
-        freshness,
+        data_age,
     }))
 }
 

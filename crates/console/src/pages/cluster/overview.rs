@@ -18,7 +18,7 @@ use crate::failure::{Failure, is_forbidden};
 use crate::html::page::{self, Frame, Section};
 use crate::html::picture::Picture;
 use crate::html::text::{bytes, count, time};
-use crate::state::cached::Freshness;
+use crate::state::cached::DataAge;
 use crate::state::disks::Disk;
 use crate::state::health::{self, StateText as _};
 use crate::state::topic_list::Topics;
@@ -107,7 +107,7 @@ struct ClusterPage {
     is_diagnosed: bool,
     /// Whether all topics are loaded.
     is_complete: bool,
-    freshness: Freshness,
+    data_age: DataAge,
 }
 
 impl BrokerRow {
@@ -151,15 +151,15 @@ pub(crate) async fn show(app: App) -> Result<Response, Failure> {
         return Ok(page::loading(app.frame(Section::Cluster), "Cluster"));
     };
     let topics = &snapshot.value.all;
-    let mut freshness = Freshness::of("the rest of the partitions", &snapshot);
+    let mut data_age = DataAge::of("the rest of the partitions", &snapshot);
     let counts = replica_counts(topics);
     let is_lagging = counts.values().any(|counts| counts.out_of_sync > 0);
     let lags = async { if is_lagging { Some(app.snapshot().replica_lags(&snapshot).await) } else { None } };
     let (disks, lags, diagnosis) =
         tokio::join!(app.snapshot().disks(&snapshot), lags, app.snapshot().diagnosis(&snapshot));
-    let diagnosis = freshness.note("the findings", diagnosis).map(|found| found.value);
-    let disks = freshness.note("disks", disks);
-    let lags = lags.and_then(|lags| freshness.note("the lag of replicas", lags));
+    let diagnosis = data_age.note("the findings", diagnosis).map(|found| found.value);
+    let disks = data_age.note("disks", disks);
+    let lags = lags.and_then(|lags| data_age.note("the lag of replicas", lags));
     let has_sizes = disks.as_ref().is_some_and(|disks| disks.is_complete);
     // Apache Kafka before 4.0 does not list fenced brokers, but their replicas name them.
     let mut brokers: BTreeMap<_, Option<&BrokerDescription>> = counts.keys().map(|id| (*id, None)).collect();
@@ -201,7 +201,7 @@ pub(crate) async fn show(app: App) -> Result<Response, Failure> {
         is_diagnosed: diagnosis.is_some(),
         rate: snapshot.is_complete.then(|| app.sampler().cluster_rate(topics)).flatten(),
         is_complete: snapshot.is_complete,
-        freshness,
+        data_age,
     }))
 }
 

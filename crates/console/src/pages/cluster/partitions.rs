@@ -12,7 +12,7 @@ use crate::app::App;
 use crate::failure::Failure;
 use crate::html::page::{self, Frame, Pagination, Section};
 use crate::html::text::{count, urlencoded};
-use crate::state::cached::Freshness;
+use crate::state::cached::DataAge;
 use crate::state::health::{Partition, StateText as _, broker_list, description, partitions};
 
 /// What the list shows; an empty field means all.
@@ -42,7 +42,7 @@ struct PartitionsPage<'a> {
     rows: Vec<Row<'a>>,
     /// Whether all topics are loaded.
     is_complete: bool,
-    freshness: Freshness,
+    data_age: DataAge,
 }
 
 /// `GET /partitions`
@@ -77,7 +77,7 @@ pub(crate) async fn list(app: App, Query(query): Query<ListQuery>) -> Result<Res
         pagination,
         rows: rows.collect(),
         is_complete: snapshot.is_complete,
-        freshness: Freshness::of("the rest of the partitions", &snapshot),
+        data_age: DataAge::of("the rest of the partitions", &snapshot),
     }))
 }
 

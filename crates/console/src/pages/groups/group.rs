@@ -12,7 +12,7 @@ use crate::failure::Failure;
 use crate::html::page::{self, Frame, Pagination, Section};
 use crate::html::picture::Picture;
 use crate::html::text::{count, now, span};
-use crate::state::cached::Freshness;
+use crate::state::cached::DataAge;
 use crate::state::lag::{LagSum, Queue};
 
 /// The group id. It can be any text, so it is in the query string, not in the path.
@@ -93,7 +93,7 @@ struct GroupPage<'a> {
     topics: Vec<(TopicName, LagSum)>,
     /// Whether the sums are loaded.
     is_complete: bool,
-    freshness: Freshness,
+    data_age: DataAge,
 }
 
 /// `GET /group?id=`
@@ -154,7 +154,7 @@ pub(crate) async fn show(app: App, Query(query): Query<GroupQuery>) -> Result<Re
         topic_count: sums.topics.len(),
         topics: sums.topics.iter().take(TOPICS_MAX).cloned().collect(),
         is_complete: snapshot.is_complete,
-        freshness: Freshness::of("the total lag", &snapshot),
+        data_age: DataAge::of("the total lag", &snapshot),
         pagination,
         member_count: group.members.len(),
         members: members.collect(),

@@ -9,7 +9,7 @@ use serde::Deserialize;
 use crate::app::App;
 use crate::failure::Failure;
 use crate::html::page::{self, Frame, Pagination, Section};
-use crate::state::cached::Freshness;
+use crate::state::cached::DataAge;
 use crate::state::lag::LagSum;
 
 /// The query parameters of the list.
@@ -35,7 +35,7 @@ struct GroupsPage {
     rows: Vec<Row>,
     bootstrap: String,
     total: usize,
-    freshness: Freshness,
+    data_age: DataAge,
 }
 
 /// `GET /groups`
@@ -48,8 +48,8 @@ pub(crate) async fn show(app: App, Query(query): Query<ListQuery>) -> Result<Res
     let wanted = query.name.trim().to_lowercase();
     rows.retain(|group| group.group.to_lowercase().contains(&wanted));
     let pagination = Pagination::of(&mut rows, query.page);
-    let mut freshness = Freshness::of("groups", &groups);
-    let readers = freshness.note("topics and lags", app.snapshot().readers().await);
+    let mut data_age = DataAge::of("groups", &groups);
+    let readers = data_age.note("topics and lags", app.snapshot().readers().await);
     let row = |group: &GroupSummary| Row {
         group: group.clone(),
         reads: readers.as_ref().and_then(|readers| readers.value.of_group(&group.group)),
@@ -70,6 +70,6 @@ pub(crate) async fn show(app: App, Query(query): Query<ListQuery>) -> Result<Res
         rows,
         bootstrap,
         total,
-        freshness,
+        data_age,
     }))
 }

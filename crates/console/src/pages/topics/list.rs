@@ -20,7 +20,7 @@ use crate::html::picture::Picture;
 use crate::html::text::{bytes, count, span};
 use crate::html::token::Token;
 use crate::state::bounds::{Bounds, partitions_of};
-use crate::state::cached::Freshness;
+use crate::state::cached::DataAge;
 
 /// The most partitions whose offsets are requested for one page.
 const ASKED_MAX: usize = 2_000;
@@ -75,7 +75,7 @@ struct TopicsPage {
     own: usize,
     /// Whether all topics are loaded.
     is_complete: bool,
-    freshness: Freshness,
+    data_age: DataAge,
 }
 
 /// `GET /topics`
@@ -87,7 +87,7 @@ pub(crate) async fn show(
     let Some(snapshot) = app.snapshot().topics().await? else {
         return Ok(page::loading(app.frame(Section::Topics), "Topics"));
     };
-    let mut freshness = Freshness::of("the rest of the topics", &snapshot);
+    let mut data_age = DataAge::of("the rest of the topics", &snapshot);
     let topics = &snapshot.value.all;
     let stars = stars(&headers);
     let wanted = query.name.trim().to_lowercase();
@@ -115,8 +115,8 @@ pub(crate) async fn show(
         readers,
         app.snapshot().subjects(app.schemas())
     );
-    let (disks, readers) = (freshness.note("sizes", disks), freshness.note("groups", readers));
-    let subjects = freshness.note("schemas", subjects);
+    let (disks, readers) = (data_age.note("sizes", disks), data_age.note("groups", readers));
+    let subjects = data_age.note("schemas", subjects);
     let rows = shown.iter().map(|topic| Row {
         name: topic.name.clone(),
         is_internal: topic.is_internal,
@@ -143,7 +143,7 @@ pub(crate) async fn show(
         pagination,
         own,
         is_complete: snapshot.is_complete,
-        freshness,
+        data_age,
     }))
 }
 

@@ -21,7 +21,7 @@ use crate::html::picture::Picture;
 use crate::html::text::{bytes, count};
 use crate::html::token::Token;
 use crate::state::bounds::{Bounds, RecordCount, partitions_of};
-use crate::state::cached::{Aged, Freshness};
+use crate::state::cached::{Aged, DataAge};
 use crate::state::health::{StateText as _, broker_list};
 use crate::state::loader::SLICE_PARTITIONS;
 use crate::state::readers::Readers;
@@ -175,7 +175,7 @@ struct GroupsPage {
     frame: Frame,
     head: Head,
     readers: Option<Readers>,
-    freshness: Freshness,
+    data_age: DataAge,
 }
 
 /// `GET /topics/{name}/groups`
@@ -185,13 +185,13 @@ pub(crate) async fn groups(
     Query(query): Query<PageQuery>,
 ) -> Result<Response, Failure> {
     let topic = app.topic(&name).await?;
-    let mut freshness = Freshness::default();
-    let readers = freshness.note("the groups that read it", Ok(app.snapshot().readers().await?));
+    let mut data_age = DataAge::default();
+    let readers = data_age.note("the groups that read it", Ok(app.snapshot().readers().await?));
     Ok(page::show(&GroupsPage {
         frame: app.frame(Section::Topics),
         head: Head::new(&topic, "groups"),
         readers: readers.map(|readers| readers.value.of_topic(&name, query.page)),
-        freshness,
+        data_age,
     }))
 }
 
@@ -221,7 +221,7 @@ struct DeletePage {
     token: Token,
     count: Option<Arc<RecordCount>>,
     readers: Option<Readers>,
-    freshness: Freshness,
+    data_age: DataAge,
 }
 
 /// `GET /topics/{name}/delete`
@@ -234,16 +234,16 @@ pub(crate) async fn ask_delete(app: App, Path(name): Path<String>) -> Result<Res
         Ok(Some(Aged::current(Bounds::of(app.cluster(), &partitions_of(&topic)).await.record_count())))
     };
     let (count, readers) = tokio::join!(count, app.snapshot().readers());
-    let mut freshness = Freshness::default();
-    let count = freshness.note("the number of records", Ok(count?)).map(|count| count.value);
-    let readers = freshness.note("the groups that read it", Ok(readers?));
+    let mut data_age = DataAge::default();
+    let count = data_age.note("the number of records", Ok(count?)).map(|count| count.value);
+    let readers = data_age.note("the groups that read it", Ok(readers?));
     Ok(page::show(&DeletePage {
         frame: app.frame(Section::Topics),
         head: Head::new(&topic, "delete"),
         token: app.token(),
         count,
         readers: readers.map(|readers| readers.value.of_topic(&name, 1)),
-        freshness,
+        data_age,
     }))
 }
 

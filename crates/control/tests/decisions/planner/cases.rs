@@ -2,13 +2,13 @@
 
 use klamm_control::planner::{Obstacle, Planner, Wait};
 use klamm_control::{ConfigError, NewTopic, Reassignment, Voters};
-use klamm_metadata::{ConfigResource, METADATA_VERSION, MetadataRecord, MoveReason, NodeWish, Wish};
+use klamm_metadata::{ConfigResource, Goal, METADATA_VERSION, MetadataRecord, MoveReason, NodeGoal};
 use klamm_types::{BrokerId, PartitionId, TopicName, TopicPartition};
 
 use super::world::{GIB, World, copies, ids, spread};
 
-fn drain(id: i32) -> Wish {
-    Wish::Node(BrokerId(id), NodeWish::Drain)
+fn drain(id: i32) -> Goal {
+    Goal::Node(BrokerId(id), NodeGoal::Drain)
 }
 
 fn turn_off(world: &mut World) {
@@ -64,9 +64,9 @@ fn an_older_cluster_or_one_that_is_turned_off_moves_only_on_request() {
         }
         world.add_broker(3, "");
         assert_eq!(world.settle(), []);
-        world.wish(Wish::Balance { unpins: false });
+        world.goal(Goal::Balance { unpins: false });
         world.settle();
-        assert_eq!((world.counts(), world.open_wishes()), (vec![2, 2, 2], vec![]));
+        assert_eq!((world.counts(), world.open_goals()), (vec![2, 2, 2], vec![]));
     }
 }
 
@@ -85,15 +85,15 @@ fn replicas_that_were_placed_by_hand_stay_unless_their_broker_leaves() {
     let mut world = World::new(4, &["", "", ""]);
     let topic = world.pinned_topic("t", &[&[1], &[1], &[1], &[1], &[1], &[1]]);
     assert_eq!(world.settle(), []);
-    world.wish(drain(1));
+    world.goal(drain(1));
     world.settle();
     assert_eq!(world.counts(), [0, 3, 3]);
     assert!(reassign(&mut world, 0, &[1]), "a move by hand ends a drain that is complete");
     world.settle();
-    assert_eq!((world.replicas(topic, 0), world.counts()[0], world.open_wishes()), (vec![1], 1, vec![]));
-    world.wish(Wish::Balance { unpins: true });
+    assert_eq!((world.replicas(topic, 0), world.counts()[0], world.open_goals()), (vec![1], 1, vec![]));
+    world.goal(Goal::Balance { unpins: true });
     world.settle();
-    assert_eq!((world.counts(), world.open_wishes()), (vec![2, 2, 2], vec![]));
+    assert_eq!((world.counts(), world.open_goals()), (vec![2, 2, 2], vec![]));
 }
 
 #[test]
@@ -102,7 +102,7 @@ fn a_drain_that_is_repeated_keeps_the_factor_and_its_broker_gets_nothing_new() {
     let topic = world.pinned_topic("t", &[&[1, 2, 3], &[1, 2, 4]]);
     world.speed = 0;
     for _ in 0..3 {
-        world.wish(drain(3));
+        world.goal(drain(3));
         world.step();
     }
     assert!(!reassign(&mut world, 1, &[1, 2, 3]));
@@ -117,7 +117,7 @@ fn a_drain_that_is_repeated_keeps_the_factor_and_its_broker_gets_nothing_new() {
 fn a_drain_without_a_target_is_blocked_with_its_reason() {
     let mut world = World::new(6, &["", "", ""]);
     world.topic("t", 2, 3);
-    world.wish(drain(3));
+    world.goal(drain(3));
     assert_eq!(world.settle(), []);
     let obstacles: Vec<_> =
         world.forecast().blocked.into_iter().map(|one| (one.leaving, one.obstacle)).collect();
@@ -136,7 +136,7 @@ fn moves_that_stall_hold_up_no_others() {
     let mut world = World::new(7, &["", "", ""]);
     world.pinned_topic("t", &[&[1][..]; 20]);
     world.stuck.insert(BrokerId(2));
-    world.wish(drain(1));
+    world.goal(drain(1));
     (0..400).for_each(|_| _ = world.step());
     let blocked = world.forecast().blocked;
     assert_eq!(world.counts(), [10, 10, 10]);
@@ -152,7 +152,7 @@ fn the_planner_cancels_only_its_own_moves() {
     let topic = world.pinned_topic("t", &[&[1, 2], &[1, 2]]);
     world.speed = 0;
     assert!(reassign(&mut world, 1, &[3, 2]));
-    world.wish(drain(1));
+    world.goal(drain(1));
     assert_eq!(world.step().started[0].to, ids(&[4, 2]));
     world.kill(4);
     world.wait(60_000);
@@ -210,7 +210,7 @@ fn a_replacement_gets_each_replica_once_and_the_old_node_goes_step_by_step() {
     };
     world.voters = voters(&[1, 2, 3], &[1, 2]);
     world.add_broker(7, "");
-    world.wish(Wish::Node(BrokerId(1), NodeWish::Replace(BrokerId(7))));
+    world.goal(Goal::Node(BrokerId(1), NodeGoal::Replace(BrokerId(7))));
     assert_eq!((copies(&world.settle()), world.counts()), (6, vec![0, 6, 6, 6, 6]));
     assert_eq!(world.step().vote_to_remove, None, "2 alone is no majority of 2 and 3");
     world.voters = voters(&[1, 2, 3], &[1, 2, 3]);
@@ -220,7 +220,7 @@ fn a_replacement_gets_each_replica_once_and_the_old_node_goes_step_by_step() {
     assert_eq!(world.counts().len(), 5, "it still runs");
     world.kill(1);
     world.settle();
-    assert_eq!((world.counts().len(), world.open_wishes()), (4, vec![]));
+    assert_eq!((world.counts().len(), world.open_goals()), (4, vec![]));
 }
 
 #[test]
@@ -230,7 +230,7 @@ fn a_dead_node_loses_its_vote_although_a_partition_cannot_leave_it() {
     world.voters =
         Voters { all: ids(&[1, 2, 3]).into_iter().collect(), up_to_date: ids(&[2, 3]).into_iter().collect() };
     world.kill(1);
-    world.wish(Wish::Node(BrokerId(1), NodeWish::Remove));
+    world.goal(Goal::Node(BrokerId(1), NodeGoal::Remove));
     assert_eq!(world.step().vote_to_remove, Some(BrokerId(1)));
     assert_eq!(world.forecast().blocked[0].obstacle, Obstacle::NoLeader);
 }
@@ -239,13 +239,13 @@ fn a_dead_node_loses_its_vote_although_a_partition_cannot_leave_it() {
 fn the_factor_rises_over_racks_and_falls_to_replicas_in_sync() {
     let mut world = World::new(12, &["a", "a", "b", "b", "c"]);
     let topic = world.topic("t", 10, 1);
-    world.wish(Wish::Replicas(topic, 3));
+    world.goal(Goal::Replicas(topic, 3));
     world.settle();
     assert!((0..10).all(|partition| world.racks_of(&ids(&world.replicas(topic, partition))) == 3));
     world.kill(5);
-    world.wish(Wish::Replicas(topic, 2));
+    world.goal(Goal::Replicas(topic, 2));
     world.settle();
-    assert_eq!((world.counts(), world.open_wishes()), (vec![5, 5, 5, 5, 0], vec![]));
+    assert_eq!((world.counts(), world.open_goals()), (vec![5, 5, 5, 5, 0], vec![]));
 }
 
 #[test]

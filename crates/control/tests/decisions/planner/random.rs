@@ -2,7 +2,7 @@
 
 use klamm_control::NewTopic;
 use klamm_control::planner::Planner;
-use klamm_metadata::{NodeWish, Wish};
+use klamm_metadata::{Goal, NodeGoal};
 use klamm_types::BrokerId;
 
 use super::world::{GIB, World, copies, spread};
@@ -41,10 +41,10 @@ fn come_to_rest(seed: u64) {
     let all = first + below(&mut world, 4);
     (first + 1..=all).for_each(|id| add(&mut world, id));
     let drained = (all > 3 && below(&mut world, 2) == 0).then(|| BrokerId(1 + below(&mut world, all)));
-    drained.into_iter().for_each(|id| world.wish(Wish::Node(id, NodeWish::Drain)));
+    drained.into_iter().for_each(|id| world.goal(Goal::Node(id, NodeGoal::Drain)));
     if below(&mut world, 3) == 0 {
         let factor = 1 + below(&mut world, all.min(3));
-        world.wish(Wish::Replicas(topics[0], u16::try_from(factor).unwrap()));
+        world.goal(Goal::Replicas(topics[0], u16::try_from(factor).unwrap()));
     }
     world.speed = 20 + world.chance.below(80);
     for _ in 0..below(&mut world, 4) {
@@ -124,7 +124,7 @@ fn lose_a_rack(topics: i32) {
             .partitions()
             .all(|(_, _, known)| world.racks_of(&known.replicas) == 3 && known.isr.len() == 3)
     );
-    (21..=30).for_each(|id| world.wish(Wish::Node(BrokerId(id), NodeWish::Remove)));
+    (21..=30).for_each(|id| world.goal(Goal::Node(BrokerId(id), NodeGoal::Remove)));
     world.settle();
     assert!(world.counts().len() == 30 && spread(&world.preferred()) <= 1, "{:?}", world.preferred());
 }

@@ -163,8 +163,8 @@ impl World {
         self.commit(ConfigurationControl::new(self.control(), &AnySetting).alter_configs(&[alter])).remove(0)
     }
 
-    pub(crate) fn wish(&mut self, wish: Wish) {
-        self.set(ConfigResource::Planner, &wish.key(), Some(&wish.value())).unwrap();
+    pub(crate) fn goal(&mut self, goal: Goal) {
+        self.set(ConfigResource::Planner, &goal.key(), Some(&goal.value())).unwrap();
     }
 
     pub(crate) fn report(&mut self) {
@@ -263,11 +263,9 @@ impl World {
             added.all(|broker| self.image.takes_replicas(*broker) && self.image.cluster.is_active(*broker)),
             "{planned:?}"
         );
-        let is_wished = self
-            .image
-            .wishes()
-            .any(|wish| matches!(wish, Wish::Replicas(topic, _) if topic == planned.topic));
-        assert!(planned.from.len() == planned.to.len() || is_wished, "{planned:?}");
+        let is_requested =
+            self.image.goals().any(|goal| matches!(goal, Goal::Replicas(topic, _) if topic == planned.topic));
+        assert!(planned.from.len() == planned.to.len() || is_requested, "{planned:?}");
         if planned.reason >= Some(MoveReason::Rack) {
             assert!(self.racks_of(&planned.to) >= self.racks_of(&planned.from), "{planned:?}");
             assert!(
@@ -333,8 +331,8 @@ impl World {
             .collect()
     }
 
-    pub(crate) fn open_wishes(&self) -> Vec<Wish> {
-        self.image.wishes().filter(|wish| *wish != Wish::AutomaticByDefault).collect()
+    pub(crate) fn open_goals(&self) -> Vec<Goal> {
+        self.image.goals().filter(|goal| *goal != Goal::AutomaticByDefault).collect()
     }
 }
 

@@ -1,6 +1,6 @@
 //! The planner as a resource with settings. This works like the [alarms](super::alarms).
 //!
-//! IncrementalAlterConfigs changes its [wishes](klamm_metadata::Wish). DescribeConfigs returns its plan.
+//! IncrementalAlterConfigs changes its [goals](klamm_metadata::Goal). DescribeConfigs returns its plan.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use prost::Message as _;
 use crate::handlers::cluster::Cluster;
 use crate::handlers::cluster::controller_request::{ApiError, code_and_message};
 
-/// The resource type. In DescribeConfigs, the name is the most moves to list, and the keys are changes of wishes to
+/// The resource type. In DescribeConfigs, the name is the most moves to list, and the keys are changes of goals to
 /// assume: `KEY=VALUE`, or `KEY` for its deletion.
 pub(crate) const RESOURCE_TYPE: i8 = 109;
 /// The time limit for the controller; the request does not have one.

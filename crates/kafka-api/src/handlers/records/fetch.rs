@@ -71,17 +71,17 @@ impl Handler for FetchHandler {
             Ok(asked) => asked,
             Err(rejected) => return PendingResponse::ready(Response::Message(rejected)),
         };
-        let Asked { session, wishes, forgotten, limits, max_wait, rack } = asked;
+        let Asked { session, selections, forgotten, limits, max_wait, rack } = asked;
         let now = Instant::now();
-        let plan = match self.plane.sessions.begin(session, wishes, &forgotten, now) {
+        let plan = match self.plane.sessions.begin(session, selections, &forgotten, now) {
             Ok(plan) => plan,
             Err(code) => return PendingResponse::ready(Response::Message(response::top_level_error(code))),
         };
-        let FetchPlan { context: session, wishes } = plan;
+        let FetchPlan { context: session, selections } = plan;
         let within_quota = context.quota.as_ref().map_or(usize::MAX, |quota| quota.fetch_bytes_max());
         let limits = limits.within(self.plane.config.fetch_bytes_max.min(within_quota));
         let reader = Reader { rack, listener: Arc::clone(&context.listener), access: context.access.clone() };
-        let search = Search::new(&self.plane, wishes, limits, reader);
+        let search = Search::new(&self.plane, selections, limits, reader);
         let deferred = search.len();
         let responder = FetchResponder { plane: Arc::clone(&self.plane), context, session };
         let found = search.look();
@@ -101,7 +101,7 @@ impl Handler for FetchHandler {
 /// The parameters of a request, before its partitions are looked up.
 struct Asked {
     session: SessionRequest,
-    wishes: Vec<(PartitionKey, PartitionFetch)>,
+    selections: Vec<(PartitionKey, PartitionFetch)>,
     forgotten: Vec<PartitionKey>,
     limits: Limits,
     max_wait: Duration,
@@ -130,7 +130,7 @@ impl Asked {
         Ok(Self {
             session: SessionRequest { id: request.session_id, epoch: request.session_epoch, by_id },
             forgotten: forgotten.collect(),
-            wishes: wishes(by_id, request.topics),
+            selections: selections(by_id, request.topics),
             limits: Limits {
                 bytes_min: usize::try_from(request.min_bytes).unwrap_or(0),
                 bytes_max: usize::try_from(request.max_bytes).unwrap_or(0),
@@ -153,27 +153,27 @@ fn topic_key(by_id: bool, name: String, id: klamm_types::TopicId) -> TopicKey {
 }
 
 /// The requested partitions, each once: if the request names one several times, the last entry counts.
-fn wishes(by_id: bool, topics: Vec<FetchTopic>) -> Vec<(PartitionKey, PartitionFetch)> {
-    let mut wishes: Vec<(PartitionKey, PartitionFetch)> = Vec::new();
+fn selections(by_id: bool, topics: Vec<FetchTopic>) -> Vec<(PartitionKey, PartitionFetch)> {
+    let mut selections: Vec<(PartitionKey, PartitionFetch)> = Vec::new();
     let mut places: HashMap<PartitionKey, usize> = HashMap::new();
     for topic in topics {
         let key = topic_key(by_id, topic.topic, topic.topic_id.into());
         for asked in topic.partitions {
             let key = PartitionKey { topic: key.clone(), partition: asked.partition };
-            let wish = PartitionFetch {
+            let selection = PartitionFetch {
                 current_leader_epoch: asked.current_leader_epoch,
                 fetch_offset: asked.fetch_offset,
                 last_fetched_epoch: asked.last_fetched_epoch,
                 bytes_max: asked.partition_max_bytes,
             };
-            let place = *places.entry(key.clone()).or_insert(wishes.len());
-            match wishes.get_mut(place) {
-                Some((_, earlier)) => *earlier = wish,
-                None => wishes.push((key, wish)),
+            let place = *places.entry(key.clone()).or_insert(selections.len());
+            match selections.get_mut(place) {
+                Some((_, earlier)) => *earlier = selection,
+                None => selections.push((key, selection)),
             }
         }
     }
-    wishes
+    selections
 }
 
 /// Rejects the whole request. Versions without an error code for the whole response get it for each partition.
@@ -181,7 +181,7 @@ fn reject(version: i16, topics: Vec<FetchTopic>, code: ErrorCode) -> FetchRespon
     if version >= SESSIONS_SINCE {
         return response::top_level_error(code);
     }
-    let fetched = wishes(false, topics).into_iter().map(|(key, _)| {
+    let fetched = selections(false, topics).into_iter().map(|(key, _)| {
         let data = rejection(key.partition, code);
         (key, data)
     });

@@ -407,7 +407,7 @@ async fn a_session_response_has_only_changed_partitions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_several_wishes_for_a_partition_the_last_counts() {
+async fn of_several_selections_for_a_partition_the_last_counts() {
     let test = TestBroker::new().await;
     append(&test, 0, &["a"]).await;
     append(&test, 0, &["b"]).await;

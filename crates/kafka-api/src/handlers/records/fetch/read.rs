@@ -43,8 +43,8 @@ impl Limits {
 
 /// The partitions that a request wants to read, and their replicas on this broker.
 pub(super) struct Search {
-    pub(super) wishes: Vec<(PartitionKey, PartitionFetch)>,
-    /// In the order of `wishes`.
+    pub(super) selections: Vec<(PartitionKey, PartitionFetch)>,
+    /// In the order of `selections`.
     pub(super) targets: Vec<Target>,
     limits: Limits,
     reader: Reader,
@@ -143,7 +143,7 @@ impl Found {
 impl Search {
     pub(super) fn new(
         plane: &Arc<DataPlane>,
-        wishes: Vec<(PartitionKey, PartitionFetch)>,
+        selections: Vec<(PartitionKey, PartitionFetch)>,
         limits: Limits,
         reader: Reader,
     ) -> Self {
@@ -158,29 +158,29 @@ impl Search {
                 Err(code) => Target { topic: None, found: Err(code) },
             }
         };
-        let targets = wishes.iter().map(target).collect();
+        let targets = selections.iter().map(target).collect();
         let remote = plane.replicas.tier().map(RemoteReader::new);
-        Self { wishes, targets, limits, reader, plane: Arc::clone(plane), remote }
+        Self { selections, targets, limits, reader, plane: Arc::clone(plane), remote }
     }
 
     pub(super) fn len(&self) -> usize {
-        self.wishes.len()
+        self.selections.len()
     }
 
     /// Reads every partition once. This only locates the records in the log files, or in the cache of remote ones.
     pub(super) fn look(&self) -> Found {
         let mut found = Found {
-            partitions: Vec::with_capacity(self.wishes.len()),
+            partitions: Vec::with_capacity(self.selections.len()),
             bytes: 0,
             bytes_min: self.limits.bytes_min,
             is_final: self.targets.iter().all(Target::is_unknown),
             store_wait: None,
         };
-        for ((key, wish), target) in self.wishes.iter().zip(&self.targets) {
+        for ((key, selection), target) in self.selections.iter().zip(&self.targets) {
             let bytes_left = self.limits.bytes_max.saturating_sub(found.bytes);
             let room = Room { bytes_left, is_first: found.bytes == 0 };
             let Look { data, records, awaits_store } = match &target.found {
-                Ok(partition) => self.look_at(partition, key.partition, wish, room),
+                Ok(partition) => self.look_at(partition, key.partition, selection, room),
                 Err(code) => Look::without_records(super::rejection(key.partition, *code)),
             };
             found.bytes = found.bytes.saturating_add(records.as_ref().map_or(0, RecordSlice::size));
@@ -222,13 +222,19 @@ impl Search {
         }
     }
 
-    fn look_at(&self, partition: &PartitionHandle, index: i32, wish: &PartitionFetch, room: Room) -> Look {
-        let epoch = known_epoch(wish.current_leader_epoch);
-        let closer = self.closer_replica(partition, Offset(wish.fetch_offset));
+    fn look_at(
+        &self,
+        partition: &PartitionHandle,
+        index: i32,
+        selection: &PartitionFetch,
+        room: Room,
+    ) -> Look {
+        let epoch = known_epoch(selection.current_leader_epoch);
+        let closer = self.closer_replica(partition, Offset(selection.fetch_offset));
         let is_full = room.bytes_left == 0 && !room.is_first;
         let offsets_only =
             || self.describe(index, &PartitionRead { outcome: partition.bounds(), diverging: None });
-        if closer.is_some() || (is_full && is_within(&partition.bounds(), wish.fetch_offset)) {
+        if closer.is_some() || (is_full && is_within(&partition.bounds(), selection.fetch_offset)) {
             // The consumer should use another replica, or the response is full: return the partition's offsets, but
             // no records.
             return Look::without_records(match partition.check_serving(epoch, self.limits.from) {
@@ -239,14 +245,14 @@ impl Search {
                 Err(error) => super::rejection(index, not_serving_code(&error)),
             });
         }
-        let wanted = usize::try_from(wish.bytes_max).unwrap_or(0);
+        let wanted = usize::try_from(selection.bytes_max).unwrap_or(0);
         let request = ReadRequest {
-            offset: Offset(wish.fetch_offset),
+            offset: Offset(selection.fetch_offset),
             bytes_max: wanted.min(room.bytes_left),
             isolation: self.limits.isolation,
             from: self.limits.from,
             leader_epoch: epoch,
-            last_fetched_epoch: known_epoch(wish.last_fetched_epoch),
+            last_fetched_epoch: known_epoch(selection.last_fetched_epoch),
         };
         match self.read(partition, &request, room.is_first) {
             Ok((mut read, records)) => {

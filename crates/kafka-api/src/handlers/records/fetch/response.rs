@@ -60,9 +60,9 @@ impl FetchResponder {
                 }
             }
         }
-        let keys = search.wishes.iter().map(|(key, _)| key.clone());
+        let keys = search.selections.iter().map(|(key, _)| key.clone());
         let fetched = keys.zip(fetched).collect();
-        let finished = self.plane.sessions.finish(&self.session, &search.wishes, fetched, Instant::now());
+        let finished = self.plane.sessions.finish(&self.session, &search.selections, fetched, Instant::now());
         let (session_id, fetched) = match finished {
             Ok(finished) => finished,
             Err(code) => return top_level_error(code),

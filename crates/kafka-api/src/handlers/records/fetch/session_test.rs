@@ -14,7 +14,7 @@ fn key(topic: &str, partition: i32) -> PartitionKey {
     PartitionKey { topic: TopicKey::Name(topic.into()), partition }
 }
 
-fn wish(fetch_offset: i64) -> PartitionFetch {
+fn selection(fetch_offset: i64) -> PartitionFetch {
     PartitionFetch { current_leader_epoch: -1, fetch_offset, last_fetched_epoch: -1, bytes_max: 1000 }
 }
 
@@ -35,10 +35,10 @@ fn request(id: i32, epoch: i32) -> SessionRequest {
 
 /// Opens a session on partitions `0..count` of `topic`. The client receives the high watermark 10 for each.
 fn open(sessions: &FetchSessions, topic: &str, count: i32, now: Instant) -> i32 {
-    let wishes: Vec<_> = (0..count).map(|i| (key(topic, i), wish(0))).collect();
-    let plan = sessions.begin(request(0, 0), wishes, &[], now).unwrap();
+    let selections: Vec<_> = (0..count).map(|i| (key(topic, i), selection(0))).collect();
+    let plan = sessions.begin(request(0, 0), selections, &[], now).unwrap();
     let fetched = (0..count).map(|i| (key(topic, i), data(i, 10, b""))).collect();
-    let (id, answer) = sessions.finish(&plan.context, &plan.wishes, fetched, now).unwrap();
+    let (id, answer) = sessions.finish(&plan.context, &plan.selections, fetched, now).unwrap();
     assert_eq!(answer.len(), usize::try_from(count).unwrap(), "a full request is answered in full");
     id
 }
@@ -48,7 +48,7 @@ fn open(sessions: &FetchSessions, topic: &str, count: i32, now: Instant) -> i32 
 fn step(sessions: &FetchSessions, id: i32, epoch: i32, answers: Vec<Fetched>) -> Vec<i32> {
     let now = Instant::now();
     let plan = sessions.begin(request(id, epoch), Vec::new(), &[], now).unwrap();
-    let (same, answer) = sessions.finish(&plan.context, &plan.wishes, answers, now).unwrap();
+    let (same, answer) = sessions.finish(&plan.context, &plan.selections, answers, now).unwrap();
     assert_eq!(same, id);
     answer.iter().map(|(key, _)| key.partition).collect()
 }
@@ -81,7 +81,7 @@ fn a_partition_that_returned_records_is_served_last_the_next_time() {
     let answers = vec![(key("t", 0), data(0, 11, b"r")), (key("t", 1), data(1, 10, b""))];
     assert_eq!(step(&sessions, id, 1, answers), [0]);
     let plan = sessions.begin(request(id, 2), Vec::new(), &[], now).unwrap();
-    let order: Vec<i32> = plan.wishes.iter().map(|(key, _)| key.partition).collect();
+    let order: Vec<i32> = plan.selections.iter().map(|(key, _)| key.partition).collect();
     assert_eq!(order, [1, 2, 0]);
 }
 
@@ -90,12 +90,12 @@ fn a_request_changes_adds_and_forgets_partitions() {
     let sessions = sessions(10);
     let now = Instant::now();
     let id = open(&sessions, "t", 2, now);
-    let changes = vec![(key("t", 1), wish(7)), (key("u", 0), wish(1))];
+    let changes = vec![(key("t", 1), selection(7)), (key("u", 0), selection(1))];
     let plan = sessions.begin(request(id, 1), changes, &[key("t", 0)], now).unwrap();
-    assert_eq!(plan.wishes, [(key("t", 1), wish(7)), (key("u", 0), wish(1))]);
+    assert_eq!(plan.selections, [(key("t", 1), selection(7)), (key("u", 0), selection(1))]);
     let gone = [key("t", 1), key("u", 0)];
     let plan = sessions.begin(request(id, 2), Vec::new(), &gone, now).unwrap();
-    assert!(matches!(plan.context, FetchContext::Sessionless) && plan.wishes.is_empty());
+    assert!(matches!(plan.context, FetchContext::Sessionless) && plan.selections.is_empty());
     assert_eq!((sessions.len(), sessions.bytes.load(Ordering::Relaxed)), (0, 0));
 }
 
@@ -121,7 +121,7 @@ fn the_answer_to_a_request_that_was_given_up_is_an_error() {
     let id = open(&sessions, "t", 1, now);
     let first = sessions.begin(request(id, 1), Vec::new(), &[], now).unwrap();
     sessions.begin(request(id, 2), Vec::new(), &[], now).unwrap();
-    let late = sessions.finish(&first.context, &first.wishes, Vec::new(), now);
+    let late = sessions.finish(&first.context, &first.selections, Vec::new(), now);
     assert_eq!(late.unwrap_err(), ErrorCode::InvalidFetchSessionEpoch);
 }
 
@@ -133,7 +133,7 @@ fn a_full_request_ends_the_session_it_names() {
     sessions.begin(request(id, -1), Vec::new(), &[], now).unwrap();
     assert_eq!(sessions.len(), 0);
     let id = open(&sessions, "t", 1, now);
-    sessions.begin(request(id, 0), vec![(key("t", 0), wish(0))], &[], now).unwrap();
+    sessions.begin(request(id, 0), vec![(key("t", 0), selection(0))], &[], now).unwrap();
     assert_eq!(sessions.len(), 0, "the new one opens with the answer");
 }
 
@@ -177,7 +177,7 @@ fn a_session_that_grows_without_bound_ends() {
     let sessions = sessions(10);
     let now = Instant::now();
     let id = open(&sessions, "t", 1, now);
-    let many = (0..10_000).map(|i| (key("t", i), wish(0))).collect();
+    let many = (0..10_000).map(|i| (key("t", i), selection(0))).collect();
     let rejection = sessions.begin(request(id, 1), many, &[], now).unwrap_err();
     assert_eq!(rejection, ErrorCode::FetchSessionIdNotFound);
     assert_eq!((sessions.len(), sessions.bytes.load(Ordering::Relaxed)), (0, 0));
@@ -196,7 +196,7 @@ fn ids_do_not_repeat_and_are_positive() {
 
 #[test]
 fn the_epoch_wraps_around_zero() {
-    let mut session = Session::new(false, &[(key("t", 0), wish(0))], &[]);
+    let mut session = Session::new(false, &[(key("t", 0), selection(0))], &[]);
     assert_eq!(session.epoch(), 1);
     session.update(Vec::new(), &[]);
     assert_eq!(session.epoch(), 2);

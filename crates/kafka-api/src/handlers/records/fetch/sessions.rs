@@ -115,7 +115,7 @@ pub(crate) enum FetchContext {
 pub(crate) struct FetchPlan {
     pub(crate) context: FetchContext,
     /// All partitions to fetch, from this request and from earlier ones of its session.
-    pub(crate) wishes: Vec<(PartitionKey, PartitionFetch)>,
+    pub(crate) selections: Vec<(PartitionKey, PartitionFetch)>,
 }
 
 /// The response for one partition.
@@ -160,7 +160,7 @@ impl FetchSessions {
     pub(crate) fn begin(
         &self,
         request: SessionRequest,
-        wishes: Vec<(PartitionKey, PartitionFetch)>,
+        selections: Vec<(PartitionKey, PartitionFetch)>,
         forgotten: &[PartitionKey],
         now: Instant,
     ) -> Result<FetchPlan, ErrorCode> {
@@ -174,7 +174,7 @@ impl FetchSessions {
             } else {
                 FetchContext::Opening { by_id }
             };
-            return Ok(FetchPlan { context, wishes });
+            return Ok(FetchPlan { context, selections });
         }
         let session = self.touch(id, now).ok_or(ErrorCode::FetchSessionIdNotFound)?;
         let (plan, is_over) = {
@@ -189,19 +189,19 @@ impl FetchSessions {
                 return Err(ErrorCode::FetchSessionTopicIdError);
             }
             let cost_before = state.cost();
-            state.update(wishes, forgotten);
+            state.update(selections, forgotten);
             let room = self.recharge(cost_before, state.cost());
             let context =
                 FetchContext::Incremental { id, session: Arc::clone(&session), epoch: state.epoch() };
-            (FetchPlan { context, wishes: state.wishes() }, !room || state.is_empty())
+            (FetchPlan { context, selections: state.selections() }, !room || state.is_empty())
         };
         if !is_over {
             return Ok(plan);
         }
         // End a session without partitions or above the memory limit. The client then sends a full request.
         self.remove(id);
-        if plan.wishes.is_empty() {
-            return Ok(FetchPlan { context: FetchContext::Sessionless, wishes: Vec::new() });
+        if plan.selections.is_empty() {
+            return Ok(FetchPlan { context: FetchContext::Sessionless, selections: Vec::new() });
         }
         Err(ErrorCode::FetchSessionIdNotFound)
     }
@@ -213,14 +213,14 @@ impl FetchSessions {
     pub(crate) fn finish(
         &self,
         context: &FetchContext,
-        wishes: &[(PartitionKey, PartitionFetch)],
+        selections: &[(PartitionKey, PartitionFetch)],
         fetched: Vec<Fetched>,
         now: Instant,
     ) -> Result<(i32, Vec<Fetched>), ErrorCode> {
         match context {
             FetchContext::Sessionless => Ok((NO_SESSION, fetched)),
             FetchContext::Opening { by_id } => {
-                let id = self.open(Session::new(*by_id, wishes, &fetched), now);
+                let id = self.open(Session::new(*by_id, selections, &fetched), now);
                 Ok((id.unwrap_or(NO_SESSION), fetched))
             }
             FetchContext::Incremental { id, session, epoch } => {

@@ -27,14 +27,18 @@ pub(crate) struct Session {
 /// What the client fetches from a partition, and the offsets that it last received.
 #[derive(Clone, Copy, Debug)]
 struct SessionPartition {
-    wish: PartitionFetch,
+    selection: PartitionFetch,
     high_watermark: i64,
     log_start_offset: i64,
 }
 
 impl Session {
     /// Creates the session of a full request, after the response was built.
-    pub(super) fn new(by_id: bool, wishes: &[(PartitionKey, PartitionFetch)], fetched: &[Fetched]) -> Self {
+    pub(super) fn new(
+        by_id: bool,
+        selections: &[(PartitionKey, PartitionFetch)],
+        fetched: &[Fetched],
+    ) -> Self {
         let mut session = Self {
             by_id,
             epoch: 1,
@@ -44,7 +48,7 @@ impl Session {
             cost: 0,
             is_retired: false,
         };
-        wishes.iter().for_each(|(key, wish)| session.ask(key, *wish));
+        selections.iter().for_each(|(key, selection)| session.ask(key, *selection));
         for (key, data) in fetched {
             if let Some((_, state)) = session.partition(key) {
                 state.note(data);
@@ -84,9 +88,13 @@ impl Session {
     }
 
     /// Applies the changes from a request.
-    pub(super) fn update(&mut self, wishes: Vec<(PartitionKey, PartitionFetch)>, forgotten: &[PartitionKey]) {
-        for (key, wish) in wishes {
-            self.ask(&key, wish);
+    pub(super) fn update(
+        &mut self,
+        selections: Vec<(PartitionKey, PartitionFetch)>,
+        forgotten: &[PartitionKey],
+    ) {
+        for (key, selection) in selections {
+            self.ask(&key, selection);
         }
         for key in forgotten {
             if let Some(place) = self.places.remove(key) {
@@ -99,8 +107,8 @@ impl Session {
     }
 
     /// All partitions to fetch, in the order in which they are served.
-    pub(super) fn wishes(&self) -> Vec<(PartitionKey, PartitionFetch)> {
-        self.partitions.values().map(|(key, state)| (key.clone(), state.wish)).collect()
+    pub(super) fn selections(&self) -> Vec<(PartitionKey, PartitionFetch)> {
+        self.partitions.values().map(|(key, state)| (key.clone(), state.selection)).collect()
     }
 
     /// Whether the response must include `data`. If so, it is stored as received by the client.
@@ -116,16 +124,16 @@ impl Session {
         true
     }
 
-    fn ask(&mut self, key: &PartitionKey, wish: PartitionFetch) {
+    fn ask(&mut self, key: &PartitionKey, selection: PartitionFetch) {
         if let Some((_, state)) = self.partition(key) {
-            state.wish = wish;
+            state.selection = selection;
             return;
         }
         let place = self.next_place;
         self.next_place += 1;
         self.places.insert(key.clone(), place);
         let state =
-            SessionPartition { wish, high_watermark: UNKNOWN_OFFSET, log_start_offset: UNKNOWN_OFFSET };
+            SessionPartition { selection, high_watermark: UNKNOWN_OFFSET, log_start_offset: UNKNOWN_OFFSET };
         self.partitions.insert(place, (key.clone(), state));
         self.cost = self.cost.saturating_add(key.cost());
     }

@@ -33,13 +33,13 @@ async fn delete(verbs: &Verbs, topic: &str) {
 async fn replicas_are_placed_as_operators_ask() {
     let cluster = Cluster::start(&three()).await.unwrap();
     steps!(&cluster;
-        an_impossible_wish_is_refused_and_a_possible_one_changes_the_factor,
+        an_impossible_goal_is_refused_and_a_possible_one_changes_the_factor,
         a_cordoned_broker_gets_no_replicas,
         a_new_replica_that_the_minimum_needs_is_missing,
     );
 }
 
-async fn an_impossible_wish_is_refused_and_a_possible_one_changes_the_factor(cluster: &Cluster) {
+async fn an_impossible_goal_is_refused_and_a_possible_one_changes_the_factor(cluster: &Cluster) {
     let verbs = Verbs::at(cluster, 1);
     create(&cluster.admin(), "orders", 3).await;
     for line in ["node drain 3 --yes", "cluster drain 3 --yes", "node remove 3 --yes"] {
@@ -143,9 +143,9 @@ async fn a_vote_stays_while_a_voter_that_has_just_died_would_be_needed() {
     let verbs = Verbs::at(&cluster, active);
     let leaving = 6 - active - dead;
     cluster.node(dead).kill().unwrap();
-    // The command refuses once the death shows; the wish itself is always taken.
-    let wish = [(format!("node/{leaving}"), Some("remove".to_owned()))];
-    PlannerAdmin::new(Admin::new(cluster.client_at(active))).wish(&wish).await.unwrap();
+    // The command refuses once the death shows; the goal itself is always taken.
+    let goal = [(format!("node/{leaving}"), Some("remove".to_owned()))];
+    PlannerAdmin::new(Admin::new(cluster.client_at(active))).change_goals(&goal).await.unwrap();
     let kept = wait_for("the obstacle", 60 * SECOND, async || {
         let output = verbs.run(&["node", "status"]).await;
         let text = String::from_utf8_lossy(&output.stdout);

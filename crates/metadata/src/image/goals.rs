@@ -17,7 +17,7 @@ use crate::{ConfigResource, MetadataImage};
 
 /// An operator's goal for one node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum NodeWish {
+pub enum NodeGoal {
     /// Move all replicas off the node.
     Drain,
     /// Drain the node, and then remove its vote and its registration.
@@ -28,8 +28,8 @@ pub enum NodeWish {
 
 /// A goal that the planner works towards until it is reached or withdrawn.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Wish {
-    Node(BrokerId, NodeWish),
+pub enum Goal {
+    Node(BrokerId, NodeGoal),
     /// Balance the cluster once. With `unpins`, replicas that an operator has placed may move too.
     Balance {
         unpins: bool,
@@ -40,26 +40,26 @@ pub enum Wish {
     AutomaticByDefault,
 }
 
-impl Wish {
+impl Goal {
     /// Parses a stored goal. Only the exact spelling of [`key`](Self::key) and [`value`](Self::value) is
     /// accepted.
     pub fn parse(key: &str, value: &str) -> Option<Self> {
         let broker = |text: &str| text.parse().ok().filter(|id| *id >= 0).map(BrokerId);
-        let wish = match key.split_once('/') {
+        let goal = match key.split_once('/') {
             Some(("node", id)) => {
                 let id = broker(id)?;
-                let wish = match value.split_once(':') {
-                    Some((_, other)) => NodeWish::Replace(broker(other).filter(|other| *other != id)?),
-                    None if value == "drain" => NodeWish::Drain,
-                    None => NodeWish::Remove,
+                let goal = match value.split_once(':') {
+                    Some((_, other)) => NodeGoal::Replace(broker(other).filter(|other| *other != id)?),
+                    None if value == "drain" => NodeGoal::Drain,
+                    None => NodeGoal::Remove,
                 };
-                Self::Node(id, wish)
+                Self::Node(id, goal)
             }
             Some((_, id)) => Self::Replicas(id.parse().ok()?, value.parse().ok().filter(|count| *count > 0)?),
             None if key == "balance" => Self::Balance { unpins: value == "all" },
             None => Self::AutomaticByDefault,
         };
-        (wish.key() == key && wish.value() == value).then_some(wish)
+        (goal.key() == key && goal.value() == value).then_some(goal)
     }
 
     pub fn key(self) -> String {
@@ -73,7 +73,7 @@ impl Wish {
 
     pub fn value(self) -> String {
         match self {
-            Self::Node(_, wish) => wish.to_string(),
+            Self::Node(_, goal) => goal.to_string(),
             Self::Balance { unpins } => if unpins { "all" } else { "unpinned" }.to_owned(),
             Self::Replicas(_, count) => count.to_string(),
             Self::AutomaticByDefault => "true".to_owned(),
@@ -81,7 +81,7 @@ impl Wish {
     }
 }
 
-impl fmt::Display for NodeWish {
+impl fmt::Display for NodeGoal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Drain => f.write_str("drain"),
@@ -92,17 +92,17 @@ impl fmt::Display for NodeWish {
 }
 
 impl MetadataImage {
-    pub fn wishes(&self) -> impl Iterator<Item = Wish> {
+    pub fn goals(&self) -> impl Iterator<Item = Goal> {
         let stored = self.configs.resource(&ConfigResource::Planner).into_iter().flat_map(|all| all.iter());
-        stored.filter_map(|(key, value)| Wish::parse(key, value))
+        stored.filter_map(|(key, value)| Goal::parse(key, value))
     }
 
     /// Whether `broker` may get new replicas: it is registered, not cordoned, and no goal drains it.
     pub fn takes_replicas(&self, broker: BrokerId) -> bool {
-        let has_wish = || {
-            self.configs.value(&ConfigResource::Planner, &Wish::Node(broker, NodeWish::Drain).key()).is_some()
+        let has_goal = || {
+            self.configs.value(&ConfigResource::Planner, &Goal::Node(broker, NodeGoal::Drain).key()).is_some()
         };
-        self.cluster.broker(broker).is_some_and(|known| !known.cordoned) && !has_wish()
+        self.cluster.broker(broker).is_some_and(|known| !known.cordoned) && !has_goal()
     }
 }
 
@@ -111,20 +111,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_wish_has_one_spelling() {
-        let wishes = [
-            Wish::Node(BrokerId(0), NodeWish::Drain),
-            Wish::Node(BrokerId(4), NodeWish::Remove),
-            Wish::Node(BrokerId(4), NodeWish::Replace(BrokerId(7))),
-            Wish::Balance { unpins: true },
-            Wish::Balance { unpins: false },
-            Wish::Replicas(TopicId([0xfb; 16]), 3),
-            Wish::AutomaticByDefault,
+    fn a_goal_has_one_spelling() {
+        let goals = [
+            Goal::Node(BrokerId(0), NodeGoal::Drain),
+            Goal::Node(BrokerId(4), NodeGoal::Remove),
+            Goal::Node(BrokerId(4), NodeGoal::Replace(BrokerId(7))),
+            Goal::Balance { unpins: true },
+            Goal::Balance { unpins: false },
+            Goal::Replicas(TopicId([0xfb; 16]), 3),
+            Goal::AutomaticByDefault,
         ];
-        for wish in wishes {
-            assert_eq!(Wish::parse(&wish.key(), &wish.value()), Some(wish));
+        for goal in goals {
+            assert_eq!(Goal::parse(&goal.key(), &goal.value()), Some(goal));
         }
-        let topic = Wish::Replicas(TopicId([1; 16]), 1).key();
+        let topic = Goal::Replicas(TopicId([1; 16]), 1).key();
         let others = [
             ("node/04", "drain"),
             ("node/-1", "drain"),
@@ -135,7 +135,7 @@ mod tests {
             (&topic, "0"),
         ];
         for (key, value) in others {
-            assert_eq!(Wish::parse(key, value), None, "{key}={value}");
+            assert_eq!(Goal::parse(key, value), None, "{key}={value}");
         }
     }
 }

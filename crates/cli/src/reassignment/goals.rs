@@ -1,9 +1,9 @@
-//! Gives the planner a wish: shows what it would do, refuses what cannot be, and follows its progress.
+//! Gives the planner a goal: shows what it would do, refuses what cannot be, and follows its progress.
 
 use std::io::Write;
 use std::time::Duration;
 
-use klamm_client::{BlockedPartition, Plan, PlannedMove, PlannerAdmin, WishChange};
+use klamm_client::{BlockedPartition, GoalChange, Plan, PlannedMove, PlannerAdmin};
 use serde::Serialize;
 use tokio::time::sleep;
 
@@ -19,9 +19,9 @@ const MOVES_MAX: u32 = 200_000;
 /// The time between two looks at the progress.
 pub(crate) const TICK: Duration = Duration::from_millis(500);
 
-/// The options of all commands that move replicas by a wish.
+/// The options of all commands that move replicas by a goal.
 #[derive(Clone, Copy, Debug, clap::Args)]
-pub(crate) struct WishArgs {
+pub(crate) struct GoalArgs {
     /// Only show which replicas would move, and where to.
     #[arg(long)]
     pub(crate) dry_run: bool,
@@ -50,12 +50,12 @@ pub(crate) fn no_planner() -> Failure {
     }
 }
 
-/// The plan with all its moves, if the wishes changed as `assumed`.
-pub(crate) async fn preview(planner: &PlannerAdmin, assumed: &[WishChange]) -> Result<Plan, Failure> {
+/// The plan with all its moves, if the goals changed as `assumed`.
+pub(crate) async fn preview(planner: &PlannerAdmin, assumed: &[GoalChange]) -> Result<Plan, Failure> {
     planner.plan(assumed, MOVES_MAX).await?.ok_or_else(no_planner)
 }
 
-/// Fails if one of the partitions that `concerns` the wish has nowhere to go. Other obstacles may end by themselves.
+/// Fails if one of the partitions that `concerns` the goal has nowhere to go. Other obstacles may end by themselves.
 pub(crate) fn check_possible(
     plan: &Plan,
     concerns: impl Fn(&BlockedPartition) -> bool,
@@ -115,7 +115,7 @@ pub(crate) fn print_moves<'a>(
 
 /// Why nodes that are being removed still vote.
 pub(crate) fn kept_votes(plan: &Plan) -> impl Iterator<Item = String> {
-    let leaving = plan.nodes.iter().filter(|node| !["", "drain"].contains(&node.wish.as_str()));
+    let leaving = plan.nodes.iter().filter(|node| !["", "drain"].contains(&node.goal.as_str()));
     leaving
         .filter(|node| !node.vote_obstacle.is_empty())
         .map(|node| format!("node {} keeps its vote: {}", node.node_id, node.vote_obstacle))
@@ -168,7 +168,7 @@ pub(crate) async fn follow(
     }
 }
 
-/// An outcome for [`follow`] once the planner has ended the wish with this key.
+/// An outcome for [`follow`] once the planner has ended the goal with this key.
 pub(crate) fn until_fulfilled(key: &str) -> impl Fn(&Plan) -> Option<Result<(), Failure>> {
-    move |plan| plan.wishes.iter().all(|wish| wish.key != key).then_some(Ok(()))
+    move |plan| plan.goals.iter().all(|goal| goal.key != key).then_some(Ok(()))
 }
