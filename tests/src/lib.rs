@@ -25,6 +25,7 @@
 mod clients;
 pub mod containers;
 pub mod distribution;
+mod error;
 mod faults;
 mod nodes;
 pub mod replicas;

@@ -253,7 +253,7 @@ impl PartitionHandle {
 
     /// Marks the replica for a report that its disk is full or demoted. Returns whether it was marked
     /// already.
-    pub(crate) fn lack_room(&self) -> bool {
+    pub(crate) fn mark_disk_full(&self) -> bool {
         let was_known = self.shared.lacks_room.swap(true, Ordering::Relaxed);
         self.context.metrics.replica_faults.add(u64::from(!was_known));
         was_known

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use crate::cluster::HarnessError;
+use crate::error::HarnessError;
 use crate::tools::{self, ToolError, python3, run_to_end};
 
 pub use freeze::Frozen;

@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -16,6 +15,7 @@ use tempfile::TempDir;
 use tokio::time::Instant;
 
 use crate::disk::{self, Disk};
+pub use crate::error::HarnessError;
 use crate::network::Network;
 use crate::node_process::{NodeProcess, binary};
 use crate::ports;
@@ -37,48 +37,6 @@ pub struct ClusterSpec {
     pub has_network: bool,
     /// A known bug with which the nodes run, in builds with debug assertions (see `klamm_types::mutant`).
     pub mutant: Option<&'static str>,
-}
-
-/// Errors of the test cluster.
-#[derive(Debug, thiserror::Error)]
-pub enum HarnessError {
-    /// A file or process of the harness failed.
-    #[error("{what}: {source}")]
-    Io { what: String, source: io::Error },
-    /// The program could not be built.
-    #[error("cannot build klamm: {output}")]
-    Build {
-        /// The end of the compiler's output.
-        output: String,
-    },
-    /// The cluster returned an error or did not respond.
-    #[error(transparent)]
-    Client(#[from] ClientError),
-    /// A node ended by itself.
-    #[error("node {node} ended with {status}; the end of its log:\n{log}")]
-    Ended {
-        node: u16,
-        /// Its exit code, or the signal.
-        status: String,
-        /// The last lines of its log.
-        log: String,
-    },
-    /// A condition was not reached in time.
-    #[error("{what} did not happen within {} s; last: {last}", .limit.as_secs())]
-    Late {
-        what: String,
-        /// How long it was waited for.
-        limit: Duration,
-        /// The last observed state.
-        last: String,
-    },
-}
-
-impl HarnessError {
-    pub(crate) fn io(what: impl Into<String>) -> impl FnOnce(io::Error) -> Self {
-        let what = what.into();
-        |source| Self::Io { what, source }
-    }
 }
 
 impl Default for ClusterSpec {

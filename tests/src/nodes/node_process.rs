@@ -11,7 +11,7 @@ use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, waitid};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use crate::cluster::HarnessError;
+use crate::error::HarnessError;
 use crate::process::Process;
 
 /// The cluster id of all clusters of tests.

@@ -9,7 +9,7 @@ use std::ops::Range;
 
 use parking_lot::Mutex;
 
-use crate::cluster::HarnessError;
+use crate::error::HarnessError;
 
 const FIRST: u16 = 20_000;
 const END: u16 = 32_000;

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use klamm_client::{ClientOptions, Cluster as Client, NodeAddress};
 
-use crate::cluster::HarnessError;
+use crate::error::HarnessError;
 use crate::ports;
 use crate::process::{Process, add_overrides, server_command};
 

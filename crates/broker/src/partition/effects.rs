@@ -133,7 +133,7 @@ impl PartitionHandle {
             }
             Err(error) => {
                 if matches!(error, LogAppendError::Full(_)) {
-                    self.lack_room();
+                    self.mark_disk_full();
                 }
                 io.rejected = Some(error);
                 Event::AppendDropped { id }
@@ -180,7 +180,7 @@ impl PartitionHandle {
                 Event::LogFailed
             }
             Err(error) => {
-                let is_known = matches!(error, LogAppendError::Full(_)) && self.lack_room();
+                let is_known = matches!(error, LogAppendError::Full(_)) && self.mark_disk_full();
                 if !is_known {
                     tracing::warn!(
                         partition = %self.partition, %error,

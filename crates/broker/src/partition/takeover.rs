@@ -92,7 +92,7 @@ impl PartitionHandle {
                 Event::Truncated { log_end_offset: state.offset() }
             }
             Err(LogError::Storage(error)) if error.is_full() && log.log_dir().check().is_ok() => {
-                if !self.lack_room() {
+                if !self.mark_disk_full() {
                     tracing::warn!(partition = %self.partition, %error, "cannot store the leader's state");
                 }
                 let after = (log.log_start_offset(), log.log_end_offset());

@@ -191,7 +191,8 @@ impl ReplicaManager {
         }
     }
 
-    /// Creates a replica for `change`, unless it exists or has been reported as offline.
+    /// Creates a replica for `change`, unless it exists or has been reported as offline. An offline replica is
+    /// not tried again before the next registration, because the cluster no longer counts on it.
     fn host(&self, change: &ReplicaChange, config: Arc<LogConfig>, may_create: bool) {
         let key = (change.topic, change.partition);
         let hosted = self.hosted.read();

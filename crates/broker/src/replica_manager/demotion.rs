@@ -22,7 +22,7 @@ impl ReplicaManager {
             if health.should_leave(known.isr.len(), minimum)
                 && (known.leader == Some(me) || awaits_disk(partition))
             {
-                partition.lack_room();
+                partition.mark_disk_full();
                 is_any = true;
             }
         }

@@ -20,11 +20,11 @@ mod status;
 /// The cluster stores each goal and fulfils it by itself, so a command may be interrupted or repeated at any time.
 #[derive(Debug, Subcommand)]
 pub enum NodeCommand {
-    /// Give a node that runs its share of the replicas now, and optionally a vote.
+    /// Move a share of the replicas to a running node now, and optionally make it a voter.
     Add(add::AddArgs),
     /// Move all replicas off a broker, and place no new ones on it.
     Drain(leave::LeaveArgs),
-    /// Drain a node and remove its vote. Its registration ends when it is stopped.
+    /// Drain a node and remove it from the voters. The cluster unregisters it when it is stopped.
     Remove(leave::LeaveArgs),
     /// Remove a node, and move its replicas to a new one.
     Replace(leave::ReplaceArgs),

@@ -21,6 +21,8 @@ pub fn check_partition(partition: &PartitionRegistration, min_isr: usize) {
         !full || last_known_elr.is_empty(),
         "valid-replica-sets: a last known elr beside a full isr: {partition:?}"
     );
+    // One member is enough. A change of `min.insync.replicas`, or a step that removes several members at once,
+    // can leave more or fewer members than the minimum.
     let forgotten = isr.is_empty() && elr.is_empty() && last_known_elr.is_empty();
     assert!(!forgotten, "last-known-elr-kept: no replica is left to recover from: {partition:?}");
 }

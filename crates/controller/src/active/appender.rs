@@ -64,6 +64,8 @@ impl Appender {
         let expected = LogId { leader_id: CommittedLeaderId::new(self.term), index: self.next_index };
         let write = self.raft.write(encoded).with_leader(expected.leader_id);
         write.await.map_err(|_| NotAppended::StaleImage)?;
+        // A broker's epoch is the offset of its registration, so `latest` may advance only by an entry that is
+        // at the offset that the decision assumed. Raft can reject a write, as during a transfer of leadership.
         // Raft's core handles messages in order, so this state is from after the write.
         let last = self.raft.with_raft_state(|state| state.log_ids.last().copied()).await;
         let last = last.map_err(|_| NotAppended::StaleImage)?;

@@ -123,7 +123,7 @@ impl Monitor {
             counter("registry_failed_requests", "Requests that ended with a server error", load(failed)),
             counter(
                 "registry_write_conflicts",
-                "Changes decided again because another node wrote first",
+                "Changes that were retried because another node wrote to the topic first",
                 status.conflicts,
             ),
         ]

@@ -106,7 +106,8 @@ impl FollowerProgress {
     }
 
     /// Whether the follower is not in the set but close enough to join soon. Progress from before it left the
-    /// set does not count: its node may have been down since, or its disk may be empty.
+    /// set does not count: its node may have been down since, or its disk may be empty. Kafka counts that
+    /// progress, so a broker that returns within the lag time delays all producers until it has caught up.
     pub(crate) fn is_about_to_join(
         &self,
         now: Timestamp,

@@ -164,6 +164,8 @@ impl Tiering {
         let mut offset = pointer.start;
         let missing = view.pending_start()..view.log.local_start_offset;
         if !missing.is_empty() && missing.end <= pointer.discarded_end {
+            // This replica trimmed these offsets before tiering was turned off, which discarded them from the
+            // store too. They are gone on purpose, so the log start moves past them.
             offset = missing.end;
         } else if !missing.is_empty() {
             // The metadata has lost commits. Skipping the gap would delete all older records, so an operator

@@ -14,11 +14,11 @@ fn the_same_seed_gives_the_same_trace() {
 
 #[test]
 fn no_seed_breaks_a_promise() {
-    let totals = run_seeds(0, 90, 2, 1, &|_| {});
+    let totals = run_seeds(0, 150, 2, 1, &|_| {});
     assert_eq!(totals.violations, []);
-    assert_eq!(totals.runs, 90);
+    assert_eq!(totals.runs, 150);
     assert!(totals.acknowledged > 10_000, "the runs get somewhere: {totals:?}");
-    assert!(totals.served_without_session > 400, "leaders outlive their sessions: {totals:?}");
+    assert!(totals.served_without_session > 1_000, "leaders outlive their sessions: {totals:?}");
     assert!(totals.resumptions >= 5, "hung disks suspend replicas: {totals:?}");
     assert!(totals.deferred_inputs > totals.resumptions, "inputs arrive meanwhile: {totals:?}");
 }

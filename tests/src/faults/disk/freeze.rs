@@ -5,7 +5,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use super::Disk;
-use crate::cluster::HarnessError;
+use crate::error::HarnessError;
 use crate::tools::python3;
 
 /// Freezes its first argument (`FIFREEZE`, `FITHAW`) until its standard input is closed, also if the test has died. With

@@ -66,7 +66,7 @@ pub(super) fn write_share_partitions(
         }
     }
     let help =
-        "Records that a share partition has given up since it was loaded, for the same share partitions";
+        "Records that a share partition has given up since it was loaded, for up to 1000 share partitions";
     let name = "share_partition_given_up_records";
     let mut family = samples.encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
     for SharePartitionView { group, partition, stats } in &overview.listed {

@@ -74,7 +74,7 @@ fn write_reads(remote: &Remote, samples: &mut Samples<'_, '_>) -> fmt::Result {
     let stats = remote.stats();
     samples.gauge(
         "remote_cache_bytes",
-        "Memory in use for remote records and trailers",
+        "Memory in use for remote records and their indexes",
         signed(stats.cached_bytes),
     )?;
     let help = "Reads from the object store that wait for room in the cache, or for the quota";

@@ -131,6 +131,7 @@ fn claim_rules(listener: &ListenerSettings<'_>) -> Result<ClaimRules, NodeError>
 }
 
 impl KeySource {
+    /// The URL needs no allow-list, because only the node's own settings can name it.
     fn new(listener: &ListenerSettings<'_>) -> Result<Self, NodeError> {
         let url = listener.text(URL).unwrap_or_default();
         if let Some(path) = url.strip_prefix("file:") {

@@ -59,7 +59,8 @@ struct AnyName;
 
 impl AnyName {
     fn install() {
-        // Only the first call has an effect.
+        // The library's checks of names are global and fixed at their first use, so this must run before
+        // anything else uses the library. Later calls have no effect.
         _ = validator::set_schema_name_validator(Box::new(Self));
         _ = validator::set_schema_namespace_validator(Box::new(Self));
         _ = validator::set_enum_symbol_name_validator(Box::new(Self));
