@@ -2,7 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "what fails here fails the test")]
 
-#[path = "../../broker/tests/cluster/mod.rs"]
+#[path = "../../broker/tests/broker/cluster/mod.rs"]
+#[allow(dead_code, reason = "these tests use only a part of the broker's harness")]
 mod cluster;
 
 use std::collections::BTreeMap;

@@ -64,11 +64,6 @@ pub(crate) fn memory_kib(pids: &[u32], what: &str) -> anyhow::Result<f64> {
     pids.iter().map(of).sum()
 }
 
-/// How many files processes hold open.
-pub(crate) fn open_files(pids: &[u32]) -> anyhow::Result<usize> {
-    pids.iter().map(|pid| Ok(fs::read_dir(format!("/proc/{pid}/fd"))?.count())).sum()
-}
-
 /// An amount of memory of `/proc/meminfo`, in KiB.
 pub(crate) fn meminfo_kib(name: &str) -> anyhow::Result<u64> {
     let text = fs::read_to_string("/proc/meminfo").context("/proc/meminfo")?;
@@ -100,6 +95,5 @@ mod tests {
         assert!(cpu_of(&this).unwrap() >= 0.0 && cpu_of_ended_children().unwrap() >= 0.0);
         assert!(busy().unwrap() > 0.0);
         assert!(memory_kib(&this, "VmRSS").unwrap() > 1000.0);
-        assert!(open_files(&this).unwrap() >= 3);
     }
 }

@@ -8,7 +8,7 @@ use klamm_broker::partition::{
     FetchError, FetchOutcome, FollowerFetch, FollowerFetches, Interest, IsrProposals, PartitionWakeUp,
 };
 use klamm_broker::{PartitionHandle, ReplicaManager};
-use klamm_metadata::{MetadataImage, MetadataRecord, PartitionChanged, PartitionRegistration};
+use klamm_metadata::{MetadataDelta, MetadataImage, MetadataRecord, PartitionChanged, PartitionRegistration};
 use klamm_replica::{FetchId, IsrError, IsrProposal, IsrResponse};
 use klamm_types::{BrokerId, PartitionEpoch, PartitionId, TopicId};
 use parking_lot::Mutex;
@@ -20,9 +20,13 @@ use super::{delta_of, lock, provenance};
 /// How long a leader holds a fetch without new data.
 const HOLD: Duration = Duration::from_millis(100);
 
+/// Called after every step of the metadata that a broker has applied.
+type Observer = Box<dyn Fn(&MetadataDelta, &MetadataImage) + Send + Sync>;
+
 /// The reachable brokers.
 #[derive(Default)]
 pub(crate) struct Network {
+    observers: Mutex<BTreeMap<BrokerId, Observer>>,
     managers: Mutex<BTreeMap<BrokerId, Arc<ReplicaManager>>>,
     cut: Mutex<BTreeSet<BrokerId>>,
     publishing: tokio::sync::Mutex<()>,
@@ -37,6 +41,17 @@ impl Network {
 
     pub(crate) fn leave(&self, id: BrokerId) {
         lock(&self.managers).remove(&id);
+        lock(&self.observers).remove(&id);
+    }
+
+    /// Calls `observer` after each step of the metadata that broker `id` has applied.
+    #[allow(dead_code, reason = "the tests of `klamm-broker-coordinators` include this file and call it")]
+    pub(crate) fn observe(
+        &self,
+        id: i32,
+        observer: impl Fn(&MetadataDelta, &MetadataImage) + Send + Sync + 'static,
+    ) {
+        lock(&self.observers).insert(BrokerId(id), Box::new(observer));
     }
 
     /// Interrupts this broker's fetches in both directions.
@@ -261,6 +276,9 @@ pub(crate) async fn decide_and_publish<T>(
     let managers: Vec<_> = lock(&network.managers).values().cloned().collect();
     for manager in managers {
         manager.apply(Arc::clone(&delta), Arc::clone(&new)).await;
+    }
+    for observer in lock(&network.observers).values() {
+        observer(&delta, &new);
     }
     outcome
 }
