@@ -61,7 +61,11 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         name: "model",
         what: "the states of the replication model, and many seeds of it",
         minutes: 30,
-        work: tests("klamm-replica", &["replica"], &["search::", "world::"]),
+        work: tests(
+            "klamm-replica",
+            &["replica"],
+            &["two_brokers", "one_required", "three_brokers", "no_seed_of_many"],
+        ),
     },
     Campaign {
         name: "share-seeds",
