@@ -9,6 +9,7 @@ pub(crate) mod gaps;
 pub(crate) mod index;
 pub(crate) mod indexing;
 pub(crate) mod scan;
+pub(crate) mod time_check;
 pub(crate) mod txn_digest;
 
 use std::io::{self, IoSlice};

@@ -18,7 +18,8 @@ use crate::read::offsets::DamagedRange;
 use crate::segment::gaps::GapCheck;
 use crate::segment::index::{OffsetEntry, TimeEntry, or_none_if_unreadable};
 use crate::segment::scan::{BatchScanner, Fit, Promise, Scanned, Sound, SoundScanner};
-use crate::segment::{MaxTimestamp, Segment, floor_segment, is_out_of_reach};
+use crate::segment::time_check::{TimeJudge, TimeVerdict};
+use crate::segment::{Segment, floor_segment, is_out_of_reach};
 use crate::tiered::local_start::LocalStart;
 
 /// The unit in which a disk fails to read.
@@ -257,7 +258,7 @@ struct Walk<'a> {
     is_in_damage: bool,
     /// The last batches that contradict the leader epochs: their offsets and their number.
     foreign: Option<(DamagedRange, usize)>,
-    max_timestamp: MaxTimestamp,
+    time_judge: TimeJudge,
     offsets: Peekable<IntoIter<OffsetEntry>>,
     times: Peekable<IntoIter<TimeEntry>>,
 }
@@ -277,7 +278,7 @@ impl<'a> Walk<'a> {
             expected: segment.base_offset(),
             is_in_damage: false,
             foreign: None,
-            max_timestamp: MaxTimestamp::NONE,
+            time_judge: TimeJudge::new(),
             offsets: offsets.into_iter().peekable(),
             times: times.into_iter().peekable(),
         })
@@ -327,13 +328,14 @@ impl<'a> Walk<'a> {
 
     fn check_indexes(&mut self, header: &BatchHeader, position: u64) {
         let last = self.base_offset.distance_to(header.last_offset());
-        self.max_timestamp.include(header);
+        self.time_judge.on_batch(header);
         while let Some(entry) = self.offsets.next_if(|entry| u64::from(entry.position) <= position) {
             self.findings.needs_rewrite |= !entry.describes(header, position, self.base_offset);
         }
         while let Some(entry) = self.times.next_if(|entry| u64::from(entry.relative_offset) <= last) {
-            let has_records = self.max_timestamp != MaxTimestamp::NONE;
-            self.findings.needs_rewrite |= has_records && entry.timestamp != self.max_timestamp.timestamp;
+            let offset = self.base_offset.plus(i64::from(entry.relative_offset));
+            let verdict = self.time_judge.judge(entry.timestamp, offset, header);
+            self.findings.needs_rewrite |= verdict != TimeVerdict::Exact;
         }
     }
 

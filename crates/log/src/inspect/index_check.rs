@@ -1,12 +1,13 @@
 //! The entries of a segment's offset and time index, checked against its batches.
 
-use klamm_types::{Offset, Timestamp};
+use klamm_types::Offset;
 
 use super::finding::{Place, Problem, VerifyReport};
 use super::ordered::Ordered;
 use super::segment::FoundBatch;
 use super::settled::Settled;
 use crate::segment::index::{OffsetEntry, TimeEntry};
+use crate::segment::time_check::{TimeJudge, TimeVerdict};
 
 /// The absolute form of a relative offset, which may have any value if the index is damaged.
 fn absolute(base_offset: Offset, relative: u32) -> Offset {
@@ -72,8 +73,7 @@ impl OffsetCheck {
 pub(super) struct TimeCheck {
     pub(super) entries: Ordered<TimeEntry>,
     pub(super) base_offset: Offset,
-    /// The largest timestamp of the batches so far.
-    pub(super) max: Timestamp,
+    pub(super) judge: TimeJudge,
     /// Damage hides batches, so that the largest timestamp is not known any more.
     pub(super) blind: bool,
 }
@@ -82,30 +82,21 @@ impl TimeCheck {
     /// Checks the entries for a batch.
     pub(super) fn on_batch(&mut self, batch: &FoundBatch, settled: Settled, report: &mut VerifyReport) {
         let header = &batch.header;
-        let before = self.max;
-        self.max = before.max(header.max_timestamp());
+        self.judge.on_batch(header);
         while let Some((position, entry)) = self.entries.peek(report) {
             let offset = absolute(self.base_offset, entry.relative_offset);
             if offset > header.last_offset() {
                 break;
             }
-            // An entry may refer to an offset within the batch, or to one before it.
-            let right = if offset < header.base_offset() {
-                entry.timestamp == before
-            } else if offset == header.last_offset() {
-                entry.timestamp == self.max
-            } else {
-                entry.timestamp == before || entry.timestamp == self.max
-            };
-            if right || self.blind {
-                self.entries.accept(entry, report);
-                continue;
+            match self.judge.judge(entry.timestamp, offset, header) {
+                TimeVerdict::Wrong { found } if !self.blind => {
+                    let place = Place::of(&self.entries.path).at(position).offset(offset);
+                    let problem = Problem::TimeEntryWrong { entry: entry.timestamp, found };
+                    report.graded(settled.covers(offset), place, problem);
+                    self.entries.advance(report);
+                }
+                _ => self.entries.accept(entry, report),
             }
-            let found = if offset < header.base_offset() { before } else { self.max };
-            let place = Place::of(&self.entries.path).at(position).offset(offset);
-            let problem = Problem::TimeEntryWrong { entry: entry.timestamp, found };
-            report.graded(settled.covers(offset), place, problem);
-            self.entries.advance(report);
         }
     }
 

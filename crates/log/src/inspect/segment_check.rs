@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use klamm_record::{BatchHeader, EndTxnMarker, RecordBatch};
-use klamm_types::{Offset, Timestamp};
+use klamm_types::Offset;
 
 use super::finding::{Place, Problem, VerifyReport};
 use super::index_check::{OffsetCheck, TimeCheck};
@@ -15,6 +15,7 @@ use super::transactions::{TxnCheck, report_unknown};
 use super::{BATCH_BYTES_MAX, records};
 use crate::disk::fs::LogFs;
 use crate::error::StorageError;
+use crate::segment::time_check::TimeJudge;
 
 #[derive(Clone, Debug)]
 pub(super) struct SegmentToCheck {
@@ -96,8 +97,8 @@ fn open_indexes(
     let offsets =
         open(fs, offsets.as_deref(), settled, report).map(|entries| OffsetCheck { entries, base_offset });
     let times = open(fs, times.as_deref(), settled, report);
-    let max = Timestamp(i64::MIN);
-    let times = times.map(|entries| TimeCheck { entries, base_offset, max, blind: false });
+    let times =
+        times.map(|entries| TimeCheck { entries, base_offset, judge: TimeJudge::new(), blind: false });
     let txns = open(fs, txns.as_deref(), settled, report).map(|entries| TxnCheck { entries });
     Indexes { offsets, times, txns }
 }
