@@ -1,5 +1,8 @@
-//! Walking a file of batches that may be damaged anywhere.
+//! Walks a file of batches that may be damaged anywhere, for `log dump` and `log verify`.
+//!
+//! The node's [`SoundScanner`] decides which bytes are damaged. This file only describes those bytes.
 
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -7,9 +10,9 @@ use klamm_record::{BatchError, BatchHeader, HEADER_LEN};
 use klamm_types::{LeaderEpoch, Offset};
 
 use super::{BATCH_BYTES_MAX, ContentKind, InspectError};
-use crate::disk::fs::{LogFile, LogFs, OpenMode, read_up_to_at};
+use crate::disk::fs::{LogFile, LogFs, OpenMode};
 use crate::error::{Describe as _, StorageError};
-use crate::segment::scan::{BatchScanner, BatchSearch, Fit, Promise, ScanError, Scanned, read_batch};
+use crate::segment::scan::{BatchScanner, Fit, Promise, ScanError, Scanned, Sound, SoundScanner, read_batch};
 
 /// A file of batches: a segment, or a snapshot of a metadata log.
 #[derive(Debug)]
@@ -53,8 +56,8 @@ pub struct Damage {
     pub position: u64,
     /// Why no batch can be read there.
     pub reason: BatchError,
-    /// The start of the next complete batch with a correct checksum; `None` if there is none up to the end of
-    /// the file.
+    /// The start of the complete batch with a correct checksum at which the node continues; `None` if there
+    /// is none up to the end of the file.
     pub resumes_at: Option<u64>,
 }
 
@@ -84,13 +87,33 @@ impl SegmentFile {
 
     /// The batches from the start of the file.
     pub fn walk(&self) -> SegmentWalk<'_> {
+        self.walk_below(None)
+    }
+
+    /// Like [`walk`](Self::walk), for a segment whose successor begins at `next_base`.
+    pub(super) fn walk_below(&self, next_base: Option<Offset>) -> SegmentWalk<'_> {
         let expected = ContentKind::offset_of_path(&self.path).unwrap_or(Offset::ZERO);
-        SegmentWalk {
-            file: self,
-            scanner: BatchScanner::new(self.file.as_ref(), 0, self.len, BatchScanner::BULK_BUFFER),
-            expected,
-            search: BatchSearch::new(self.file.as_ref(), self.len, Promise::Everything),
-        }
+        let fit = Fit { expected, epoch: LeaderEpoch::NONE, end: next_base };
+        let scanner = SoundScanner::new(self.file.as_ref(), 0..self.len, fit, BatchScanner::BULK_BUFFER)
+            .promised(Promise::Everything, None);
+        SegmentWalk { file: self, scanner, damaged: 0..0, after_damage: None }
+    }
+
+    /// The batch at `position`, whatever its checksum, or the reason why there is none.
+    fn batch_at(&self, position: u64) -> Result<Result<FoundBatch, BatchError>, StorageError> {
+        let reason_of = |error| match error {
+            ScanError::Damaged { reason, .. } => Ok(reason),
+            ScanError::Io(source) => Err(StorageError { verb: "read", path: self.path.clone(), source }),
+        };
+        let file = self.file.as_ref();
+        let mut scanner = BatchScanner::new(file, position, self.len, BatchScanner::LOOKUP_BUFFER);
+        let batch = match scanner.next() {
+            Ok(Some(batch)) => batch,
+            Ok(None) => return Ok(Err(BatchError::Truncated { have: 0, need: HEADER_LEN })),
+            Err(error) => return reason_of(error).map(Err),
+        };
+        let crc_error = scanner.verify_crc(&batch).err().map(reason_of).transpose()?;
+        Ok(Ok(FoundBatch { position, header: batch.header, crc_error }))
     }
 
     /// The bytes of a batch; `None` if it has more than [`BATCH_BYTES_MAX`].
@@ -109,10 +132,11 @@ impl SegmentFile {
 /// The batches of a file, in order of position.
 pub struct SegmentWalk<'f> {
     file: &'f SegmentFile,
-    scanner: BatchScanner<'f>,
-    /// The least base offset of the next batch; where damage is, nothing below it counts as a batch.
-    expected: Offset,
-    search: BatchSearch<'f>,
+    scanner: SoundScanner<'f>,
+    /// The bytes that the scanner has rejected and that no item has described yet.
+    damaged: Range<u64>,
+    /// The scanner's item at the end of `damaged`.
+    after_damage: Option<Sound>,
 }
 
 impl std::fmt::Debug for SegmentWalk<'_> {
@@ -122,58 +146,59 @@ impl std::fmt::Debug for SegmentWalk<'_> {
 }
 
 impl SegmentWalk<'_> {
-    /// The next batch or damaged range; `None` at the end of the file. After damage the walk continues at the
-    /// next complete batch.
+    /// The next batch or damaged range; `None` at the end of the file. After damage the walk continues where
+    /// the node does.
     pub fn next_item(&mut self) -> Result<Option<SegmentItem>, StorageError> {
-        let position = self.scanner.position();
-        match self.scanner.next() {
-            Ok(None) => Ok(None),
-            Ok(Some(batch)) => {
-                let crc_error = match self.scanner.verify_crc(&batch) {
-                    Ok(()) => None,
-                    Err(ScanError::Damaged { reason, .. }) => Some(reason),
-                    Err(ScanError::Io(error)) => return Err(self.failed(error)),
-                };
-                match crc_error {
-                    // Is it the length that is wrong?
-                    Some(reason) if !self.is_followed(&batch)? => self.damage(position, reason).map(Some),
-                    _ => {
-                        self.expected.advance_to(batch.header.next_offset());
-                        let Scanned { position, header } = batch;
-                        Ok(Some(SegmentItem::Batch(FoundBatch { position, header, crc_error })))
-                    }
+        if self.damaged.is_empty() {
+            let start = match self.next_sound()? {
+                None => return Ok(None),
+                Some(Sound::Batch(Scanned { position, header })) => {
+                    return Ok(Some(SegmentItem::Batch(FoundBatch { position, header, crc_error: None })));
                 }
-            }
-            Err(ScanError::Damaged { reason, .. }) => self.damage(position, reason).map(Some),
-            Err(ScanError::Io(error)) => Err(self.failed(error)),
+                Some(rejected) => rejected.position(),
+            };
+            self.after_damage = self.next_sound()?;
+            self.damaged = start..self.after_damage.as_ref().map_or(self.file.len, Sound::position);
+        }
+        self.next_damaged().map(Some)
+    }
+
+    fn next_sound(&mut self) -> Result<Option<Sound>, StorageError> {
+        match self.after_damage.take() {
+            Some(item) => Ok(Some(item)),
+            None => self.scanner.next().describe("read", &self.file.path),
         }
     }
 
-    fn failed(&self, source: std::io::Error) -> StorageError {
-        StorageError { verb: "read", path: self.file.path.clone(), source }
-    }
-
-    /// Whether what follows a batch is the end of the file, or looks like another.
-    fn is_followed(&self, batch: &Scanned) -> Result<bool, StorageError> {
-        let mut header = [0; HEADER_LEN];
-        let read = read_up_to_at(self.file.file.as_ref(), &mut header, batch.end());
-        let read = read.describe("read", &self.file.path)?;
-        if read == 0 {
-            return Ok(true);
-        }
-        let next = header.get(..read).map(BatchHeader::parse);
-        Ok(matches!(next, Some(Ok(next)) if next.base_offset() >= batch.header.next_offset()))
-    }
-
-    fn damage(&mut self, position: u64, reason: BatchError) -> Result<SegmentItem, StorageError> {
-        // A batch with a wrong leader epoch is shown too, so that the checks can name it.
-        let fit = Fit { expected: self.expected, epoch: LeaderEpoch(i32::MIN), end: None };
-        let found = self.search.first_whole(position + 1, &fit).describe("read", &self.file.path)?;
-        let resumes_at = found.map(|batch| batch.position);
-        let file = self.file.file.as_ref();
-        let from = resumes_at.unwrap_or(self.file.len);
-        self.scanner = BatchScanner::new(file, from, self.file.len, BatchScanner::BULK_BUFFER);
+    /// Describes the start of the damaged bytes. A batch whose length is right is shown as one, so that the
+    /// checks can name its wrong checksum, offset or leader epoch.
+    fn next_damaged(&mut self) -> Result<SegmentItem, StorageError> {
+        let Range { start: position, end } = self.damaged;
+        let reason = match self.file.batch_at(position)? {
+            Ok(batch) => match batch.crc_error {
+                Some(reason) if !self.has_right_length(&batch)? => reason,
+                _ => {
+                    self.damaged.start = batch.end();
+                    return Ok(SegmentItem::Batch(batch));
+                }
+            },
+            Err(reason) => reason,
+        };
+        self.damaged.start = end;
+        let resumes_at = (end < self.file.len).then_some(end);
         Ok(SegmentItem::Damage(Damage { position, reason, resumes_at }))
+    }
+
+    /// Whether the damaged bytes end with this batch, or continue with another damaged one. A batch with a
+    /// right checksum does not count there: the scanner has taken it for a part of a record.
+    fn has_right_length(&self, batch: &FoundBatch) -> Result<bool, StorageError> {
+        if batch.end() >= self.damaged.end {
+            return Ok(batch.end() == self.damaged.end);
+        }
+        Ok(match self.file.batch_at(batch.end())? {
+            Ok(next) => next.crc_error.is_some() && next.header.base_offset() >= batch.header.next_offset(),
+            Err(reason) => matches!(reason, BatchError::Truncated { need, .. } if need > HEADER_LEN),
+        })
     }
 }
 

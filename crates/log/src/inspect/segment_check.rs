@@ -115,7 +115,7 @@ fn open<E: crate::segment::index::IndexEntry>(
 impl Walk<'_> {
     fn run(&mut self) -> Result<(), StorageError> {
         let file = self.file;
-        let mut walk = file.walk();
+        let mut walk = file.walk_below(self.segment.next_base);
         while let Some(item) = walk.next_item()? {
             match item {
                 SegmentItem::Batch(batch) => self.on_batch(&batch)?,

@@ -11,7 +11,6 @@ mod search;
 mod sound;
 
 pub(crate) use fit::{Fit, Promise};
-pub(crate) use search::BatchSearch;
 pub(crate) use sound::{Sound, SoundScanner};
 
 /// The start of the bytes that the CRC covers: the attributes.

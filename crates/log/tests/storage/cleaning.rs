@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use klamm_log::fs::{CrashPlan, LogFs, MemoryFs};
+use klamm_log::fs::{CrashPlan, LogFs, MemoryFs, OpenMode, write_all_at};
 use klamm_log::{
     AbortedTxn, AppendOrigin, Cleaner, CleanerStats, CleaningError, CleanupPolicy, FetchIsolation, Log,
     LogConfig,
@@ -878,6 +878,40 @@ fn verify_finds_no_fault_in_a_clean_log() {
         bed.node.checkpoint().unwrap();
         let report = klamm_log::inspect::verify(&bed.fs, Path::new("/data/orders-3")).unwrap();
         assert_eq!(report.errors, 0, "round {round}: {:#?}", report.findings);
+    }
+}
+
+#[test]
+fn an_emptied_batch_with_the_largest_timestamp_is_no_fault_of_the_time_index() {
+    let mut bed = Bed::new(LogConfig { segment_bytes: 1_000, ..config() });
+    let at = |millis, key: &str| {
+        let mut builder = BatchBuilder::new(Compression::NONE);
+        builder.append(&NewRecord::new(NOW.plus_millis(millis), Some(key.as_bytes()), Some(b"1"))).unwrap();
+        builder
+    };
+    // The last batch of a producer stays when its record is superseded.
+    bed.append(at(9, "a").producer(ProducerId(7), ProducerEpoch(0), 0));
+    bed.append(at(1, "a"));
+    bed.append(at(2, "b"));
+    bed.now = NOW.plus_millis(9);
+    bed.roll_and_clean();
+    bed.node.checkpoint().unwrap();
+    let dir = Path::new("/data/orders-3");
+    let emptied = crate::inspect::dumped_batches(&bed.fs, &dir.join("00000000000000000000.log"))[0].header;
+    assert_eq!((emptied.record_count(), emptied.max_timestamp()), (0, NOW.plus_millis(9)));
+    // Returns the number of errors that `log verify` finds, and whether the node would rewrite the segment.
+    let verdicts = |bed: &Bed| {
+        let report = klamm_log::inspect::verify(&bed.fs, dir).unwrap();
+        bed.log().scrub(Offset::ZERO, Timestamp(i64::MAX), &mut ()).unwrap();
+        (report.errors, bed.log().needs_repair())
+    };
+    assert_eq!(verdicts(&bed), (0, false));
+    // Replace the last entry: by that of Kafka, which counts the emptied batch, and by a wrong one.
+    for (millis, errors) in [(9, 0), (5, 1)] {
+        let index = bed.fs.open(&dir.join("00000000000000000000.timeindex"), OpenMode::Write).unwrap();
+        write_all_at(index.as_ref(), &NOW.plus_millis(millis).0.to_be_bytes(), index.len().unwrap() - 12)
+            .unwrap();
+        assert_eq!(verdicts(&bed), (errors, true), "{millis}");
     }
 }
 

@@ -14,6 +14,8 @@ use klamm_types::{
     TopicName, TopicPartition,
 };
 
+use crate::inspect::dumped_batches;
+
 const NOW: Timestamp = Timestamp(1_700_000_000_000);
 const FIRST_LOG: &str = "/data/orders-3/00000000000000000000.log";
 
@@ -221,6 +223,67 @@ fn a_batch_within_a_record_is_not_taken_for_one_of_the_log() {
         assert_eq!(log.log_end_offset(), Offset(12), "byte {byte}");
         assert_eq!(log.latest_epoch(), Some(LeaderEpoch(1)), "byte {byte}");
         assert!(!first_batch(&log, 5, FetchIsolation::LogEnd).unwrap().is_empty(), "byte {byte}");
+    }
+}
+
+/// Overwrites bytes of batch `hit` in a copy of the log. The node and `log dump` must lose that batch, keep
+/// all others, and find no further one.
+fn assert_only_one_is_lost(written: &Disk, hit: usize, overwrites: &[(u64, &[u8])]) {
+    let path = Path::new(FIRST_LOG);
+    let mut batches = dumped_batches(&written.fs, path);
+    let end = batches.last().unwrap().header.next_offset();
+    let lost = batches.remove(hit);
+    let disk = written.copy();
+    let file = disk.fs.open(path, OpenMode::Write).unwrap();
+    for (byte, bytes) in overwrites {
+        write_all_at(file.as_ref(), bytes, lost.position + byte).unwrap();
+    }
+    let case = format!("batch {hit}, {overwrites:?}");
+    assert_eq!(dumped_batches(&disk.fs, path), batches, "{case}");
+    let (log, report) = disk.open();
+    let range = DamagedRange { start: lost.header.base_offset(), end: lost.header.next_offset() };
+    assert_eq!((report.damage, log.log_end_offset()), (vec![range], end), "{case}");
+}
+
+#[test]
+fn a_destroyed_length_that_points_to_a_later_batch_costs_only_its_own() {
+    let (written, size) = twenty();
+    // The length spans three batches, or all up to the end of the file, exactly or with one bit flipped.
+    for (batches, flip) in [(3, 0), (3, 1 << 20), (15, 0), (15, 1 << 20)] {
+        let length = ((batches * size as u32 - 12) ^ flip).to_be_bytes();
+        assert_only_one_is_lost(&written, 5, &[(8, &length)]);
+        assert_only_one_is_lost(&written, 5, &[(0, &[0; 61]), (8, &length)]);
+    }
+}
+
+#[test]
+fn mirrored_batches_within_a_record_are_not_taken_for_those_of_a_damaged_batch() {
+    // The mirrored batches have the very offsets and epoch of the batch that contains them.
+    let mirrored =
+        |offset| batch(1).base_offset(Offset(offset)).leader_epoch(LeaderEpoch(1)).build().unwrap();
+    let value = [mirrored(2), mirrored(3)].concat();
+    for following in [0, 10] {
+        let written = Disk::new(LogConfig::default());
+        let (log, _) = written.open();
+        append(&log, batch(1)).unwrap();
+        let mut outer = batch(2);
+        outer.append(&NewRecord::new(NOW, None, Some(&value))).unwrap();
+        append(&log, outer).unwrap();
+        for _ in 0..following {
+            append(&log, batch(1)).unwrap();
+        }
+        checkpoint(&log);
+        let outer = dumped_batches(&written.fs, Path::new(FIRST_LOG))[1];
+        let length = outer.header.size() as u32 - 12;
+        let flipped = (length ^ 1 << 20).to_be_bytes();
+        let up_to_value = (length - value.len() as u32 - 1).to_be_bytes();
+        let payload = (62, &[0xff][..]);
+        assert_only_one_is_lost(&written, 1, &[payload]);
+        assert_only_one_is_lost(&written, 1, &[(8, &flipped)]);
+        assert_only_one_is_lost(&written, 1, &[(8, &flipped), payload]);
+        assert_only_one_is_lost(&written, 1, &[(8, &up_to_value)]);
+        assert_only_one_is_lost(&written, 1, &[(12, &[0; 49])]);
+        assert_only_one_is_lost(&written, 1, &[(0, &[0; 61])]);
     }
 }
 

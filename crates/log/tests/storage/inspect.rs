@@ -194,20 +194,22 @@ fn a_flipped_bit_anywhere_in_a_binary_file_is_found() {
     assert!(check(&fs).is_sound());
 }
 
-/// The batches with a right checksum that `log dump` shows of all segments.
-fn dumped_batches(fs: &MemoryFs) -> Vec<FoundBatch> {
+/// The batches with a right checksum that `log dump` shows of a segment.
+pub(crate) fn dumped_batches(fs: &MemoryFs, path: &Path) -> Vec<FoundBatch> {
+    let file = SegmentFile::open(fs, path).unwrap();
+    let mut walk = file.walk();
     let mut batches = Vec::new();
-    for path in files(fs, ContentKind::Batches) {
-        let file = SegmentFile::open(fs, &path).unwrap();
-        let mut walk = file.walk();
-        while let Some(item) = walk.next_item().unwrap() {
-            match item {
-                SegmentItem::Batch(batch) if batch.crc_error.is_none() => batches.push(batch),
-                SegmentItem::Batch(_) | SegmentItem::Damage(_) => {}
-            }
+    while let Some(item) = walk.next_item().unwrap() {
+        match item {
+            SegmentItem::Batch(batch) if batch.crc_error.is_none() => batches.push(batch),
+            SegmentItem::Batch(_) | SegmentItem::Damage(_) => {}
         }
     }
     batches
+}
+
+fn offsets_of<'a>(batches: impl Iterator<Item = &'a FoundBatch>) -> BTreeSet<i64> {
+    batches.flat_map(|batch| batch.header.base_offset().0..batch.header.next_offset().0).collect()
 }
 
 /// Flips a bit, zeroes or overwrites up to 200 bytes, or cuts the file.
@@ -235,32 +237,33 @@ fn scrubbed(fs: &MemoryFs) -> Arc<Log> {
 }
 
 #[test]
-fn the_node_and_the_tools_agree_on_randomly_damaged_segments() {
+fn the_node_and_the_tools_lose_exactly_the_batches_that_random_damage_changed() {
     let sound = closed();
-    let written = dumped_batches(&sound);
-    let mut same_damage = 0;
+    let mut segments = files(&sound, ContentKind::Batches);
+    segments.retain(|path| len(&sound, path) > 0);
     for seed in 0..400 {
         let mut random = SplitMix64::new(seed);
         let fs = sound.crash_point().power_cut(&CrashPlan::everything_pending());
-        let mut segments = files(&fs, ContentKind::Batches);
-        segments.retain(|path| len(&fs, path) > 0);
-        damage_randomly(&fs, &segments[random.index(segments.len())], &mut random);
+        let path = &segments[random.index(segments.len())];
+        damage_randomly(&fs, path, &mut random);
+        let written = dumped_batches(&sound, path);
+        let before = read_file(&sound, path, u64::MAX).unwrap();
+        let after = read_file(&fs, path, u64::MAX).unwrap();
+        let changed = offsets_of(written.iter().filter(|batch| {
+            let bytes = batch.position as usize..batch.end() as usize;
+            before.get(bytes.clone()) != after.get(bytes)
+        }));
         // The tools run first, because opening the log changes its files.
         let report = check(&fs);
-        let dumped = dumped_batches(&fs);
+        let dumped = dumped_batches(&fs, path);
         let log = scrubbed(&fs);
         assert_eq!(report.is_sound(), !log.needs_repair(), "seed {seed}: {:?}", report.findings);
-        let lost = written.iter().filter(|batch| !dumped.contains(batch));
-        let for_tools: BTreeSet<_> =
-            lost.flat_map(|batch| batch.header.base_offset().0..batch.header.next_offset().0).collect();
+        let for_tools = offsets_of(written.iter().filter(|batch| !dumped.contains(batch)));
         let for_node: BTreeSet<_> =
             log.damage().iter().flat_map(|range| range.start.0..range.end.0).collect();
-        assert!(for_tools.is_subset(&for_node), "seed {seed}: {for_node:?}, {:?}", report.findings);
-        same_damage += usize::from(!for_node.is_empty() && for_node == for_tools);
+        assert_eq!(for_node, for_tools, "seed {seed}: {:?}", report.findings);
+        assert_eq!(for_node, changed, "seed {seed}: {:?}", report.findings);
     }
-    // The node may give up sound batches too. It continues where a destroyed length, with one bit flipped,
-    // happens to point to a later batch, while the tools continue at the first sound one.
-    assert!(same_damage > 360, "{same_damage}");
 }
 
 #[test]
@@ -344,6 +347,9 @@ fn a_damaged_batch_is_named_and_the_walk_goes_on_behind_it() {
     assert!(matches!(batch.crc_error, Some(BatchError::Crc { .. })));
     assert_eq!(found.len(), sound.len());
     assert_eq!(codes(&check(&fs)), ["checksum"]);
+    // Neighbours with wrong checksums are named one by one.
+    fs.flip(path, second.end() + 61, 1).unwrap();
+    assert_eq!(codes(&check(&fs)), ["checksum", "checksum"]);
 }
 
 #[test]

@@ -1,11 +1,12 @@
-//! Finds the next sound batch after invalid bytes, for the node ([`SoundScanner`](super::SoundScanner)) and
-//! for the tools that [inspect](crate::inspect) its files.
+//! Finds the batch at which a [`SoundScanner`](super::SoundScanner) continues after invalid bytes.
 //!
-//! The node continues where the damaged batch would end according to its length, or to its length with one
-//! bit flipped. Only if both fail does it search every byte, since a record may contain bytes that look like
-//! a batch. The tools show every batch that a file has, so they take the first one.
+//! A record may contain whole batches, for example of a mirrored log, and they must not be taken for batches
+//! of this log. The search therefore prefers the end that the damaged batch's length gives, as stored or with
+//! one bit flipped, and tries every byte only if there is none. A destroyed length may in turn point to a
+//! later batch by chance, so an end that the checksum does not confirm must not skip batches of the log.
 
 use std::io;
+use std::ops::Range;
 
 use klamm_record::{BatchError, BatchHeader, HEADER_LEN, LOG_OVERHEAD};
 
@@ -14,7 +15,7 @@ use super::{BatchScanner, ScanError, Scanned};
 use crate::disk::fs::{LogFile, read_up_to_at};
 
 /// The position of the length in a batch.
-const LENGTH_AT: u64 = 8;
+const LENGTH_AT: usize = 8;
 /// The position of the checksum in a batch; the bytes that it covers follow.
 const CRC_AT: u64 = 17;
 /// The position of the magic byte in a batch.
@@ -38,7 +39,7 @@ pub(super) struct Chain {
 }
 
 /// The searches of one walk through a file.
-pub(crate) struct BatchSearch<'f> {
+pub(super) struct BatchSearch<'f> {
     file: &'f dyn LogFile,
     size: u64,
     promise: Promise,
@@ -49,7 +50,7 @@ pub(crate) struct BatchSearch<'f> {
 
 impl<'f> BatchSearch<'f> {
     /// Searches the first `size` bytes of `file`.
-    pub(crate) fn new(file: &'f dyn LogFile, size: u64, promise: Promise) -> Self {
+    pub(super) fn new(file: &'f dyn LogFile, size: u64, promise: Promise) -> Self {
         Self { file, size, promise, budget: size.saturating_mul(SEARCH_FACTOR).saturating_add(SEARCH_FLOOR) }
     }
 
@@ -75,32 +76,92 @@ impl<'f> BatchSearch<'f> {
 
     /// The complete batch at which to continue after the damaged one at `position`.
     pub(super) fn next_whole(&mut self, position: u64, fit: Fit) -> io::Result<Option<Scanned>> {
-        let mut field = [0; 4];
-        let read = read_up_to_at(self.file, &mut field, position + LENGTH_AT)?;
-        let stored = if read == field.len() { u32::from_be_bytes(field) } else { 0 };
+        let mut head = [0; MAGIC_AT + 1];
+        read_up_to_at(self.file, &mut head, position)?;
+        let stored = u32::from_be_bytes(std::array::from_fn(|i| head[LENGTH_AT + i]));
+        let has_magic = head[MAGIC_AT] == MAGIC;
         // Try the stored length, then with each bit flipped.
         let lengths = std::iter::once(stored).chain((0..u32::BITS - 1).map(|bit| stored ^ (1 << bit)));
-        let ends = lengths.map(|length| position + LOG_OVERHEAD as u64 + u64::from(length));
-        let ends = ends.filter(|end| *end >= position + HEADER_LEN as u64);
         let mut best: Option<(Scanned, Chain)> = None;
         let mut is_last = false;
-        for (i, end) in ends.enumerate() {
-            is_last |= end == self.size;
-            let Some(batch) = self.whole_at(end, &fit)? else { continue };
-            if self.has_crc(position, end)? {
-                return Ok(Some(batch));
+        for length in lengths {
+            let end = position + LOG_OVERHEAD as u64 + u64::from(length);
+            if end < position + HEADER_LEN as u64 {
+                continue;
             }
+            let next = self.whole_at(end, &fit)?;
+            if next.is_none() && end != self.size {
+                continue;
+            }
+            if self.has_crc(position, end)? {
+                return Ok(next);
+            }
+            // A flipped bit of the length does not explain a header that has lost its magic byte too.
+            if length != stored && !has_magic {
+                continue;
+            }
+            let Some(batch) = next else {
+                is_last = true;
+                continue;
+            };
             let chain = self.chain(batch.end(), fit.after(&batch.header))?;
-            let is_better = |known: &Chain| chain.is_full && !known.is_full;
-            if i == 0 || chain.is_full && best.as_ref().is_none_or(|(_, known)| is_better(known)) {
+            if length == stored || chain.is_full && best.as_ref().is_none_or(|(_, known)| !known.is_full) {
                 best = Some((batch, chain));
             }
         }
-        match best {
-            Some((batch, chain)) if chain.is_full => Ok(Some(batch)),
-            None if is_last => Ok(None),
-            best => self.search(position + 1, fit, best),
+        let next = match best {
+            Some((batch, chain)) if chain.is_full => Some(batch),
+            None if is_last => None,
+            best => return self.search(position + 1, fit, best),
+        };
+        // A header that looks intact is overruled only by its checksum, because the last bytes of a batch may
+        // be those of a batch in a record's header.
+        match self.first_leading_to(next, position + HEADER_LEN as u64, fit)? {
+            Some(first) if !has_magic || self.has_crc(position, first.position)? => Ok(Some(first)),
+            _ => Ok(next),
         }
+    }
+
+    /// The first batch at or after `position` from which consistent batches lead without a break to `next`,
+    /// or to the end of the file if that is `None`. Batches in a record's value never do, since the record's
+    /// count of headers follows them.
+    fn first_leading_to(
+        &mut self,
+        next: Option<Scanned>,
+        mut position: u64,
+        fit: Fit,
+    ) -> io::Result<Option<Scanned>> {
+        let fit = Fit { end: next.map(|next| next.header.base_offset()).or(fit.end), ..fit };
+        let mut before = Self { size: next.map_or(self.size, |next| next.position), ..*self };
+        let mut found = None;
+        while let Some(batch) = before.first_whole(position, &fit)? {
+            let mut chain = before.chain(batch.end(), fit.after(&batch.header))?;
+            while chain.len == CHAIN_MAX {
+                chain = before.chain(chain.end, chain.fit)?;
+            }
+            position = chain.end;
+            if position == before.size && !self.is_value(batch.position..position)? {
+                found = Some(batch);
+            }
+        }
+        self.budget = before.budget;
+        Ok(found)
+    }
+
+    /// Whether these bytes are preceded by their length, as a key or a value in a record is.
+    fn is_value(&self, bytes: Range<u64>) -> io::Result<bool> {
+        // The length is a zigzag varint.
+        let mut rest = (bytes.end - bytes.start) << 1;
+        let mut length = Vec::new();
+        while rest >= 0x80 {
+            length.push(rest as u8 | 0x80);
+            rest >>= 7;
+        }
+        length.push(rest as u8);
+        let Some(position) = bytes.start.checked_sub(length.len() as u64) else { return Ok(false) };
+        let mut stored = vec![0; length.len()];
+        read_up_to_at(self.file, &mut stored, position)?;
+        Ok(stored == length)
     }
 
     /// Whether the batch at `position` has the right checksum if it ends at `end`.
@@ -123,20 +184,26 @@ impl<'f> BatchSearch<'f> {
         Ok(computed == u32::from_be_bytes(stored))
     }
 
-    /// Searches byte by byte. Continues at the first batch found, unless the batches after it contradict it,
-    /// since it is then part of a record.
+    /// Searches byte by byte. Continues at the first batch found, unless it is part of a record: its length
+    /// precedes it, or the batches after it contradict it. `claimed` is the batch to which the damaged one's
+    /// length points.
     fn search(
         &mut self,
         mut position: u64,
         fit: Fit,
-        mut best: Option<(Scanned, Chain)>,
+        claimed: Option<(Scanned, Chain)>,
     ) -> io::Result<Option<Scanned>> {
-        if let Some((_, chain)) = &best {
+        let mut best = None;
+        if let Some((batch, chain)) = claimed {
             position = chain.end;
+            best = (!self.is_value(batch.position..chain.end)?).then_some((batch, chain));
         }
         while let Some(batch) = self.first_whole(position, &fit)? {
             let chain = self.chain(batch.end(), fit.after(&batch.header))?;
             position = chain.end;
+            if self.is_value(batch.position..chain.end)? {
+                continue;
+            }
             match &best {
                 Some((first, known)) if known.fit.takes(&batch.header) => return Ok(Some(*first)),
                 Some((_, known)) if chain.len < known.len && !chain.is_full => {}
@@ -148,7 +215,7 @@ impl<'f> BatchSearch<'f> {
     }
 
     /// Searches byte by byte for the first batch at or after `position` that fits and has the right checksum.
-    pub(crate) fn first_whole(&mut self, mut position: u64, fit: &Fit) -> io::Result<Option<Scanned>> {
+    fn first_whole(&mut self, mut position: u64, fit: &Fit) -> io::Result<Option<Scanned>> {
         let mut buffer = vec![0; BatchScanner::BULK_BUFFER];
         while position + HEADER_LEN as u64 <= self.size && self.budget > 0 {
             let room = usize::try_from(self.size - position).unwrap_or(usize::MAX).min(buffer.len());

@@ -1,5 +1,5 @@
 //! Reads a segment file that may be damaged: decides which batches are valid, and where to continue after
-//! damage.
+//! damage. The node and the tools that [inspect](crate::inspect) its files both read through this.
 //!
 //! A batch's checksum does not cover its base offset, length, leader epoch and magic byte. A batch is
 //! therefore accepted only once its successor is consistent with it; if two neighbours contradict each other,
@@ -26,6 +26,16 @@ pub(crate) enum Sound {
     Damage { position: u64, reason: BatchError },
     /// The flushed bytes end here, and the rest is a torn tail. This is the last item.
     Torn { position: u64, followed: bool },
+}
+
+impl Sound {
+    /// The start of the item in the file, in bytes.
+    pub(crate) fn position(&self) -> u64 {
+        match self {
+            Self::Batch(batch) => batch.position,
+            Self::Damage { position, .. } | Self::Torn { position, .. } => *position,
+        }
+    }
 }
 
 /// Walks a segment file past damage.
