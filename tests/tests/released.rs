@@ -17,7 +17,7 @@ use klamm_tests::{node_process, skip};
 /// Stored controllers need the ports that they had. In a network namespace of their own no other test has taken them,
 /// and outgoing connections get lower ones.
 const IN_NAMESPACE: &str =
-    r#"ip link set lo up && echo 10000 30000 >/proc/sys/net/ipv4/ip_local_port_range && exec "$@""#;
+    r#""$0" link set lo up && echo 10000 30000 >/proc/sys/net/ipv4/ip_local_port_range && exec "$@""#;
 
 #[test]
 fn the_data_of_every_release_opens_whole() {
@@ -32,16 +32,17 @@ fn the_interface_of_every_release_is_still_there() {
 /// Checks each file with that suffix by the script beside it.
 fn check(test: &str, script: &str, suffix: &str) {
     let packages: Vec<_> = include_str!("../interop/requirements.txt").lines().collect();
-    let namespaces = tools::on_path("unshare").and(tools::administration("ip"));
-    let python = namespaces.and_then(|_| PythonEnvironment::with("clients", &packages));
-    let Some(python) = skip::unless(test, python) else { return };
+    let Some(ip) = skip::unless(test, tools::on_path("unshare").and(tools::administration("ip"))) else {
+        return;
+    };
+    let Some(python) = skip::unless(test, PythonEnvironment::with("clients", &packages)) else { return };
     let python = python.command();
     let klamm = node_process::binary().unwrap();
     let files = files_of_releases(suffix);
     assert!(files.len() >= 3, "releases are missing: {files:?}");
     for file in files {
         let mut command = Command::new("unshare");
-        command.args(["--net", "--map-root-user", "sh", "-c", IN_NAMESPACE, "sh"]);
+        command.args(["--net", "--map-root-user", "sh", "-c", IN_NAMESPACE]).arg(&ip);
         command.arg(python.get_program()).arg(file.with_file_name(script));
         command.envs(python.get_envs().filter_map(|(name, value)| Some((name, value?))));
         let output = command.arg("check").args([&klamm, &file]).output().unwrap();

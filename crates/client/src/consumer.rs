@@ -24,7 +24,7 @@ use crate::offsets::{Isolation, OffsetSpec};
 pub(crate) mod decode;
 mod fetch;
 
-use fetch::Share;
+use fetch::BrokerFetch;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Position {
@@ -262,26 +262,26 @@ impl Consumer {
         let now = Instant::now();
         let ready = self.partitions.iter().filter(|(_, p)| !p.is_busy && p.not_before <= now);
         let ready: Vec<_> = ready.filter_map(|(at, p)| Some((at.clone(), p.next?))).collect();
-        let mut shares: BTreeMap<BrokerId, Share> = BTreeMap::new();
+        let mut fetches: BTreeMap<BrokerId, BrokerFetch> = BTreeMap::new();
         for (at, next) in ready {
             match self.cluster.leader(&at).await {
                 Ok(leader) if self.busy.contains(&leader.broker) => {}
                 Ok(leader) => {
-                    let share = shares.entry(leader.broker).or_insert_with(|| Share::new(&leader));
-                    share.asked.push((at, next, leader.topic_id));
+                    let fetch = fetches.entry(leader.broker).or_insert_with(|| BrokerFetch::new(&leader));
+                    fetch.asked.push((at, next, leader.topic_id));
                 }
                 Err(error) if error.is_retryable() => self.pause(&at, Some(error)),
                 Err(error) => return Err(error),
             }
         }
-        for (broker, share) in shares {
-            for (at, ..) in &share.asked {
+        for (broker, fetch) in fetches {
+            for (at, ..) in &fetch.asked {
                 if let Some(assigned) = self.partitions.get_mut(at) {
                     assigned.is_busy = true;
                 }
             }
             self.busy.insert(broker);
-            self.fetching.push(Box::pin(share.fetch(self.options.clone())));
+            self.fetching.push(Box::pin(fetch.fetch(self.options.clone())));
         }
         Ok(())
     }

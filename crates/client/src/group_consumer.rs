@@ -171,12 +171,14 @@ impl GroupConsumer {
         Ok(records)
     }
 
-    /// Marks a record and those before it as processed, so that the next commit includes them.
-    pub fn processed(&mut self, record: &ConsumedRecord) {
-        match self.unprocessed.get_mut(&record.partition) {
-            Some((first, last)) if record.offset < *last => *first = record.offset.next(),
-            Some(_) => _ = self.unprocessed.remove(&record.partition),
-            None => {}
+    /// Marks these records and those before them as processed, so that the next commit includes them.
+    pub fn processed(&mut self, records: &[ConsumedRecord]) {
+        for record in records {
+            match self.unprocessed.get_mut(&record.partition) {
+                Some((first, last)) if record.offset < *last => *first = record.offset.next(),
+                Some(_) => _ = self.unprocessed.remove(&record.partition),
+                None => {}
+            }
         }
     }
 

@@ -7,25 +7,25 @@
 //! ```
 //!
 //! # The way of a damaged batch
-//! 1. **A check fails.** A read verifies the batches that it serves ([`checked_read`]). It ends before an
-//!    invalid batch, or fails if that batch is its first, and it marks the segment as *suspect*. Compaction,
-//!    an export and a replay of the producers do the same. When a log is opened, every segment that differs
-//!    from the [`segment_list`] is suspect ([`opening`]), and [recovery](crate::recovery) reports the damage
-//!    in the tail.
+//! 1. **A check fails.** A read in a sealed segment or below the recovery point verifies the batches that it
+//!    serves ([`checked_read`]). It ends before an invalid batch, or fails if that batch is its first, and it
+//!    marks the segment as *suspect*. Compaction, an export and a replay of the producers mark segments too.
+//!    When a log is opened, every segment that differs from the [`segment_list`] is examined at once
+//!    ([`opening`]), and [recovery](crate::recovery) reports the damage in the tail.
 //! 2. **The segment is examined.** The broker sees [`LogReader::has_suspects`] and calls
 //!    [`Log::examine_suspects`](crate::Log::examine_suspects), which reads the whole segment ([`examine`]).
-//!    The [`scrub`] examines every segment in turn, without a suspicion. The result is the ranges of offsets
-//!    that cannot be read. If only an index is wrong, there is no range, and the segment is marked for a
-//!    rewrite.
+//!    The [`scrub`] examines all but recently written segments in turn, without a suspicion. The result is
+//!    the ranges of offsets that cannot be read. If only the offset or time index is wrong, there is no
+//!    range, and the segment is marked for a rewrite.
 //! 3. **The ranges are recorded,** in memory ([`known`]) and in the segment list. Reads of these offsets now
 //!    fail with [`ReadError::Damaged`](crate::ReadError::Damaged). The other offsets stay readable, unless
 //!    the damage may hide the marker of their transaction ([`transactions`]) or their tombstone
 //!    ([`outdated`]). Nothing is truncated.
 //! 4. **A copy is written.** The broker sees [`LogReader::needs_repair`] and calls
 //!    [`Log::repair`](crate::Log::repair) with a [`RepairSource`], through which the log reads from the other
-//!    replicas. The [`repair`] rolls the segment if it is the active one. It then writes a new segment from
-//!    the sound batches of the old one and from those of the peers ([`copy`]). A compacted log is copied
-//!    whole. If no replica has the batch, the range stays, until an operator accepts the loss.
+//!    replicas and the object store. The [`repair`] rolls the segment if it is the active one. It then writes
+//!    a new segment from the sound batches of the old one and of those sources ([`copy`]). A compacted log is
+//!    copied whole. If no source has the batch, the range stays, until an operator accepts the loss.
 //! 5. **The copy replaces the segment,** by the same renames as after a compaction, and the range is dropped.
 //!    If the producers were replayed across the damage, they are replayed again ([`transactions`]).
 //!

@@ -58,7 +58,7 @@ impl<'a> Stream<'a> {
         self.decompressor.produced()
     }
 
-    /// Leaves the decompressor's memory to the next.
+    /// Returns the decompressor's memory, so that the next decompressor can reuse it.
     pub(crate) fn into_memory(self) -> CodecMemory {
         self.decompressor.into_memory()
     }
@@ -284,7 +284,7 @@ pub(crate) fn take_headers<'a>(bytes: &mut &'a [u8]) -> Result<(u32, &'a [u8]), 
     Ok((count, std::mem::take(bytes)))
 }
 
-/// Skips a length and that many bytes. Returns whether they exist or are null.
+/// Skips a length and that many bytes. Returns false if the field is null.
 #[inline]
 fn nullable<S: Source>(source: &mut S, wrong: fn(i32) -> RecordError) -> Result<bool, Fault> {
     let length = int(source)?;

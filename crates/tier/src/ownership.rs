@@ -140,7 +140,8 @@ impl Ownership {
     }
 
     /// Returns the metadata offset of the claimant's newest backup, or `None` if it has made none. An object
-    /// that was dead in the image at this offset, or in an earlier image, may be deleted at any later time.
+    /// may be deleted at any later time if it was *dead* in the metadata at this offset or an earlier one,
+    /// which means that neither that metadata nor any later one needs it.
     pub async fn deletion_horizon(&self, claimant: &Claimant) -> Result<Option<Offset>, OwnershipError> {
         let newest = backup::list(&self.store).await?.pop();
         let owner = self.confirm(claimant).await?;

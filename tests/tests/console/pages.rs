@@ -159,7 +159,7 @@ impl Reader {
             let mut consumer = GroupConsumer::new(&client, ConsumerOptions::default(), subscription);
             while stopped.try_recv() == Err(oneshot::error::TryRecvError::Empty) {
                 let records = consumer.poll(Duration::from_millis(200)).await.unwrap();
-                records.iter().for_each(|record| consumer.processed(record));
+                consumer.processed(&records);
             }
             consumer.close().await.unwrap();
         };

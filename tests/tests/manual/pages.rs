@@ -46,7 +46,7 @@ impl Page {
     }
 }
 
-/// Removes the indentation of a block, and the directory before `klamm`. If it has prompts, removes them and the output between them.
+/// Removes the indentation of a block. If it has prompts, removes them and the output between them.
 fn commands(block: &str) -> String {
     // What follows the last line break is the indentation of the closing fence.
     let (block, indentation) = block.rsplit_once('\n').unwrap_or_default();
@@ -56,7 +56,6 @@ fn commands(block: &str) -> String {
     for line in lines {
         let continues = commands.ends_with("\\\n") || commands.ends_with("|\n");
         if let Some(command) = line.strip_prefix("$ ").or((continues || !has_prompts).then_some(line)) {
-            let command = command.strip_prefix("target/release/").unwrap_or(command);
             commands.extend([command, "\n"]);
         }
     }

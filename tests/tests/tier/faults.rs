@@ -101,7 +101,7 @@ async fn inject(cluster: &mut Cluster, store: &TestStore, fault: Fault, victim: 
         Fault::Node(outage) => outage,
     };
     let absence = Duration::from_millis(if outage == Outage::Pause { 1_500 } else { 0 });
-    outage.during(cluster, victim, sleep(absence)).await.unwrap();
+    outage.during(cluster, victim, async { sleep(absence).await }).await.unwrap();
     // Replicas return without the store.
     for name in TOPICS {
         setup::until_in_sync(&cluster.admin(), name).await;

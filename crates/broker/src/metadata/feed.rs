@@ -1,8 +1,8 @@
-//! Combines the events of the feed into steps from one image to the next.
+//! Turns the *feed*, the stream in which a controller sends committed metadata to this node, into *steps*. A
+//! step is the next image of the metadata, with its difference from the image before.
 //!
-//! ```text
-//!   entries ──replay on the image──▶ step          header ──▶ chunks ──▶ trailer ──▶ step (between)
-//! ```
+//! The entries of one event are replayed on the current image and make one step. A snapshot arrives in parts.
+//! After the last part, it replaces the image, and the difference is found by comparing the two.
 
 use std::sync::Arc;
 
@@ -54,7 +54,8 @@ pub enum FeedError {
         /// The last offset that is applied.
         applied: Offset,
     },
-    /// The quorum has lost metadata that this node has, and does not take it back.
+    /// The quorum has lost metadata that this node has. The node has sent its image to restore that metadata,
+    /// and the controller has refused it.
     #[error(
         "the controllers have lost metadata that this broker has, and refuse it: {reason}. To keep the records that were written since, empty this broker's log directories. To keep this broker's instead, empty the controllers and the brokers that served them, and run `klamm quorum recover --from` with this broker's metadata-image"
     )]

@@ -34,25 +34,32 @@ impl PartitionDisks {
     }
 }
 
-/// Runs [`LogManager::switch`] to the directory on `disk`, under the partition's lock. Callers can give up
-/// waiting for that lock if a disk hangs, and it keeps files from changing after the partition was closed.
-pub(crate) fn switch_log(
-    handle: &PartitionHandle,
-    logs: &LogManager,
-    moving: &mut LogMove,
-    disk: &Arc<Disk>,
-) -> Result<Option<u64>, LogError> {
-    let Ok(state) = handle.enter() else { return Ok(None) };
-    if state.closed {
-        return Ok(None);
+impl PartitionHandle {
+    pub(crate) fn is_on(&self, disk: &Disk) -> bool {
+        self.shared.disks.any(|own| std::ptr::eq(own, disk))
     }
-    let disks = &handle.shared.disks;
-    disks.next.store(Some(Arc::clone(disk)));
-    let switched = logs.switch(moving, handle.context.clock.wall());
-    if Arc::ptr_eq(handle.log().log_dir(), moving.target()) {
-        disks.current.store(Arc::clone(disk));
+
+    /// Runs [`LogManager::switch`] to the directory on `disk`, under the partition's lock. Callers can give
+    /// up waiting for that lock if a disk hangs, and it keeps files from changing after the partition was
+    /// closed.
+    pub(crate) fn switch_log(
+        &self,
+        logs: &LogManager,
+        moving: &mut LogMove,
+        disk: &Arc<Disk>,
+    ) -> Result<Option<u64>, LogError> {
+        let Ok(state) = self.enter() else { return Ok(None) };
+        if state.closed {
+            return Ok(None);
+        }
+        let disks = &self.shared.disks;
+        disks.next.store(Some(Arc::clone(disk)));
+        let switched = logs.switch(moving, self.context.clock.wall());
+        if Arc::ptr_eq(self.log().log_dir(), moving.target()) {
+            disks.current.store(Arc::clone(disk));
+        }
+        disks.next.store(None);
+        self.leave(state);
+        switched
     }
-    disks.next.store(None);
-    handle.leave(state);
-    switched
 }

@@ -3,8 +3,10 @@
 //! Each entry point only submits an [`Input`]. The partition handles it under its lock: at once, or after a
 //! hung disk has responded again (see `lock.rs`).
 
+use std::collections::BTreeSet;
+
 use klamm_replica::{BrokerStates, DeletionRequest, Event, Input, Registration, Replica, ReplicaConfig};
-use klamm_types::{BrokerEpoch, LeaderEpoch, Offset, Timestamp};
+use klamm_types::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, Timestamp};
 
 use super::step_io::StepIo;
 use super::{PartitionHandle, State, position_of};
@@ -19,6 +21,11 @@ impl PartitionHandle {
     /// waiting requests fail as after a lost leadership.
     pub(crate) fn reset_for_epoch(&self, epoch: BrokerEpoch) {
         self.submit(Input::BrokerEpochChanged(epoch));
+    }
+
+    /// Sets the active brokers that this one cannot reach.
+    pub(crate) fn set_unreachable(&self, unreachable: &BTreeSet<BrokerId>) {
+        self.submit(Input::ReachabilityChanged(unreachable.clone()));
     }
 
     /// Closes the partition, which is no longer assigned to this broker. `registration` is `None` if the

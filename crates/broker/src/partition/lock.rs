@@ -12,7 +12,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::step_io::StepIo;
 use super::{Interest, PartitionHandle, Role, State};
-use crate::storage::disks::{Disk, wait_unless};
+use crate::storage::disks::wait_unless;
 
 pub(super) struct PartitionLock {
     state: Mutex<State>,
@@ -206,19 +206,15 @@ impl PartitionHandle {
             self.handle(state, input);
         }
     }
-}
 
-/// Whether this replica has received records that are not on its disk yet, or is suspended.
-pub(crate) fn awaits_disk(handle: &PartitionHandle) -> bool {
-    let lock = &handle.shared.lock;
-    let log = &handle.shared.log;
-    lock.pending_writes.load(Ordering::Relaxed) > 0
-        || lock.is_suspended.load(Ordering::Relaxed)
-        || log.flushed_end_offset() < log.log_end_offset()
-}
-
-pub(crate) fn is_on(handle: &PartitionHandle, disk: &Disk) -> bool {
-    handle.shared.disks.any(|own| std::ptr::eq(own, disk))
+    /// Whether this replica has received records that are not on its disk yet, or is suspended.
+    pub(crate) fn awaits_disk(&self) -> bool {
+        let lock = &self.shared.lock;
+        let log = &self.shared.log;
+        lock.pending_writes.load(Ordering::Relaxed) > 0
+            || lock.is_suspended.load(Ordering::Relaxed)
+            || log.flushed_end_offset() < log.log_end_offset()
+    }
 }
 
 fn is_timeout<T>(received: &Result<T, mpsc::RecvTimeoutError>) -> bool {

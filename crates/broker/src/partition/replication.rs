@@ -2,15 +2,13 @@
 //! responses, and a follower's handling of fetch responses. `replication/` has the network code that calls
 //! these.
 
-use std::collections::BTreeSet;
-
 use klamm_log::{FetchIsolation, LogSlice, ReadError};
 use klamm_record::{BatchError, Batches};
 use klamm_replica::{
     CompactedLog, Event, FetchBounds, FetchError, FetchId, FetchResponse, FetchedRecords, FollowerFetch,
     FollowerFetchId, Input, IsrResponse, ProposalId, RemovalCheck,
 };
-use klamm_types::{BrokerId, EpochEntry, Offset};
+use klamm_types::{EpochEntry, Offset};
 
 use super::step_io::StepIo;
 use super::{FetchOutcome, PartitionHandle};
@@ -152,11 +150,6 @@ impl PartitionHandle {
             removed_end: log.removed_end(),
         }
     }
-}
-
-/// Sets the active brokers that this one cannot reach.
-pub(crate) fn set_unreachable(partition: &PartitionHandle, unreachable: &BTreeSet<BrokerId>) {
-    partition.submit(Input::ReachabilityChanged(unreachable.clone()));
 }
 
 /// A summary of a leader's records.

@@ -19,7 +19,7 @@ use tokio::time::{Instant, MissedTickBehavior};
 use crate::Clock;
 use crate::alarms::{Alarm, AlarmCode};
 use crate::blocking::run_blocking;
-use crate::partition::{PartitionHandle, SessionLease, set_unreachable};
+use crate::partition::{PartitionHandle, SessionLease};
 use crate::peers::BrokerPeers;
 
 /// The time between two pings of a broker.
@@ -236,7 +236,7 @@ impl LinkMonitor {
                 informed.clone_from(&unreachable);
                 let partitions = (self.partitions)();
                 // A partition may be locked by a write that waits for its disk.
-                let inform = move || partitions.iter().for_each(|it| set_unreachable(it, &unreachable));
+                let inform = move || partitions.iter().for_each(|it| it.set_unreachable(&unreachable));
                 if let Err(error) = run_blocking(inform).await {
                     tracing::error!(%error, "cannot pass dead links on to the replicas");
                 }

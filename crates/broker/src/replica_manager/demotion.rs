@@ -1,7 +1,6 @@
 //! Finds the replicas that must leave their in-sync sets because their disk is demoted.
 
 use super::ReplicaManager;
-use crate::partition::{awaits_disk, is_on};
 use crate::storage::disks::Disk;
 
 impl ReplicaManager {
@@ -15,12 +14,12 @@ impl ReplicaManager {
         let me = self.node_id();
         let health = disk.health();
         let mut is_any = false;
-        for partition in self.partitions().iter().filter(|partition| is_on(partition, disk)) {
+        for partition in self.partitions().iter().filter(|partition| partition.is_on(disk)) {
             let known = image.topics.partition(partition.topic_id(), partition.partition().partition);
             let Some(known) = known.filter(|known| known.isr.contains(&me)) else { continue };
             let minimum = partition.role().min_in_sync_replicas;
             if health.should_leave(known.isr.len(), minimum)
-                && (known.leader == Some(me) || awaits_disk(partition))
+                && (known.leader == Some(me) || partition.awaits_disk())
             {
                 partition.mark_disk_full();
                 is_any = true;

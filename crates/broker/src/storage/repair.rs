@@ -4,13 +4,15 @@
 //! # The way of a damaged batch
 //!
 //! 1. **Detection.** A read checks the batch and fails. It may be the read of a consumer, a follower, the
-//!    cleaner or an upload, and the log marks the segment as *suspect*. Data that is never read is checked by
-//!    the *scrub* (`scrub.rs`), which examines every segment once per interval.
+//!    cleaner or an upload, and the log marks the segment as *suspect*. Fetches do not check the active
+//!    segment from the recovery point on. Data that is never read is checked by the *scrub* (`scrub.rs`),
+//!    which examines the segments once per interval and skips those that were written recently.
 //! 2. **Examination.** The repair task of the log directory (`Shared::run_repairs`) looks for suspect
-//!    segments about once a second. `Log::examine_suspects` reads them completely, and records which offsets
-//!    cannot be read as *damaged ranges*.
+//!    segments about once a second, or less often if the broker is idle or has very many replicas.
+//!    `Log::examine_suspects` reads them completely, and records the unreadable offsets as *damaged ranges*.
 //! 3. **Containment.** The replica keeps its role (ADR 19). Reads of a damaged range get a retriable error,
-//!    all other offsets are served, and the broker shows the alarm `log-damaged`.
+//!    and the broker shows the alarm `log-damaged`. Other offsets are served, unless the damage may hide a
+//!    transaction marker from a `read_committed` consumer, or a tombstone from the reader of an old copy.
 //! 4. **Choice of sources.** `peers.rs` lists the brokers that may have the batch: replicas in sync, other
 //!    replicas, and brokers that still keep a removed replica (`removed.rs`). `store.rs` adds the object
 //!    store.
@@ -19,7 +21,8 @@
 //!    here.
 //! 6. **Failure.** If no source has the offsets, the repair is retried, and the alarm names the command with
 //!    which an operator accepts the loss. That sets `klamm.log.accepted.losses` (`settings.rs`), and the next
-//!    attempt writes the segment without those offsets.
+//!    attempt covers those offsets with empty batches. Until then, the alarm is `no-sound-copy` if all
+//!    sources have responded.
 //!
 //! Each log directory has its own tasks for repairs and scrubs, so that a hung disk delays no other.
 //! `takeover.rs` handles a related case: an elected replica lacks records that the object store has.

@@ -17,20 +17,23 @@ const GRACE: Duration = Duration::from_secs(5);
 /// The first version of Fetch that has only topic ids, and no names.
 const BY_ID_MIN: i16 = 13;
 
-pub(super) struct Share {
+/// The partitions that the consumer asks one leader for in one Fetch request. This has nothing to do with
+/// share groups (KIP-932).
+pub(super) struct BrokerFetch {
     broker: BrokerId,
     connection: Connection,
     /// The partitions with their fetch offsets and topic ids.
     pub(super) asked: Vec<(TopicPartition, Offset, Uuid)>,
 }
 
-impl Share {
+impl BrokerFetch {
     pub(super) fn new(leader: &Leader) -> Self {
         Self { broker: leader.broker, connection: leader.connection.clone(), asked: Vec::new() }
     }
 
     pub(super) async fn fetch(self, options: ConsumerOptions) -> Fetched {
         let has_ids = self.asked.iter().all(|(_, _, id)| !id.is_zero());
+        // If a topic's id is unknown, the request must use a version that still has topic names.
         let newest = if has_ids { i16::MAX } else { BY_ID_MIN - 1 };
         let request = self.request(&options);
         let limit = options.wait_max + GRACE;

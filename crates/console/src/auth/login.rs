@@ -29,7 +29,7 @@ struct LoginPage {
     problem: Option<String>,
 }
 
-/// A user of the cluster.
+/// The login form has the name and password of a user of the cluster, and the page to show afterwards.
 #[derive(Deserialize)]
 pub(crate) struct LoginForm {
     user: String,
@@ -44,6 +44,7 @@ pub(crate) async fn ask(State(site): State<Site>, Query(wanted): Query<Destinati
 }
 
 fn show(site: &Site, to: String, user: String, problem: Option<String>) -> Response {
+    // An open console requires no login.
     if site.is_open() {
         return Redirect::to("/topics").into_response();
     }

@@ -247,7 +247,10 @@ impl Leadership {
     pub(crate) fn is_plan_due(&self, now: Timestamp) -> bool {
         let (at, offset, was_busy) = self.last_planned;
         let is_busy = was_busy || offset != self.appender.last_offset();
-        let partitions = self.appender.latest().topics.partition_count();
+        let image = self.appender.latest();
+        // While a broker is down, its replicas may be due for a rebuild at any moment.
+        let are_all_active = image.cluster.brokers().all(|broker| broker.is_active());
+        let partitions = if are_all_active { image.topics.partition_count() } else { 0 };
         let spacing_ms = i64::try_from(partitions / PLAN_PARTITIONS_PER_MS).unwrap_or(i64::MAX);
         now.millis_since(at) >= if is_busy { PLAN_BUSY_MS } else { spacing_ms.max(PLAN_IDLE_MS) }
     }
@@ -357,7 +360,7 @@ fn log_step(image: &MetadataImage, step: &Step) {
         );
     }
     for goal in &step.fulfilled {
-        tracing::info!(wish = format!("{}={}", goal.key(), goal.value()), "the planner has fulfilled a goal");
+        tracing::info!(goal = format!("{}={}", goal.key(), goal.value()), "the planner has fulfilled a goal");
     }
 }
 

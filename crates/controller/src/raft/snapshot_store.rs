@@ -3,7 +3,7 @@
 //! ```text
 //!   __cluster_metadata-0/00000000000000004711-0000000003.checkpoint     last index, term
 //!
-//! envelope type 5: the last entry and the voters of the snapshot
+//!   header:          the last entry and the voters of the snapshot, in the format of `envelope.rs`
 //!   frames:          length u32, CRC-32C u32, one part of the snapshot; the last part is the trailer
 //! ```
 //! A snapshot is written to a temporary file, synced and renamed, and the directory is synced. Only then are
@@ -104,7 +104,7 @@ impl SnapshotStore {
         self.newest().clone()
     }
 
-    /// Saves `snapshot` as the newest one; durable on return. Does nothing if the current one is newer.
+    /// Saves `snapshot` durably as the newest one. Does nothing if the current one is at least as new.
     pub(crate) fn save(&self, snapshot: &Snapshot) -> Result<(), SnapshotStoreError> {
         let newer = |known: &Snapshot| known.meta.last_log_id >= snapshot.meta.last_log_id;
         if self.newest().as_ref().is_some_and(newer) {

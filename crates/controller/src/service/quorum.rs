@@ -1,4 +1,9 @@
-//! Describes the quorum and changes its voters (KIP-853).
+//! Describes the quorum, changes its voters (KIP-853), and lets a broker restore metadata that the quorum has
+//! lost.
+//!
+//! Every call checks the caller's cluster and quorum with `identity.admit`. Changes of the voters use
+//! `ServiceDependencies::admit`, which also refuses a caller that has metadata which the quorum lacks.
+//! `restore` must accept exactly such a caller.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -116,6 +121,7 @@ impl Quorum for QuorumService {
     ) -> Result<Response<pb::DescribeQuorumResponse>, Status> {
         let (peer, message) = LinkPeer::split(request);
         self.dependencies.identity.admit(peer, message.caller.as_ref())?;
+        // With `own_view`, any controller responds, with the voters that it knows and its own progress.
         let view = match message.own_view {
             true => QuorumView::of_this_node(&self.dependencies.raft.metrics().borrow_watched()),
             false => self.dependencies.handle.describe().await?,

@@ -281,6 +281,8 @@ impl<'a> Copier<'a> {
                 }
                 break;
             }
+            // `taken` is a range of `bytes`. A batch that overlaps what is already written ends it, unless
+            // the batch is empty and nothing is taken yet; then the batch is skipped.
             if batch.base_offset() >= base_min {
                 taken.end += batch.size();
             } else if is_empty && taken.is_empty() {

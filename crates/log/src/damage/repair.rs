@@ -83,6 +83,7 @@ impl Log {
         done: &mut Repaired,
         now: Timestamp,
     ) -> Result<(), RepairError> {
+        // The lock keeps other rewrites out. It holds the offset for which the last repair found no copy.
         let mut stuck_at = self.rewriting.try_lock().ok_or(CleaningError::Changed)?;
         let is_whole = self.config().cleanup_policy.compact && !self.damage().is_empty();
         let truncations = self.truncations();

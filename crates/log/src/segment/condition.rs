@@ -16,7 +16,7 @@ use super::txn_digest::TxnDigest;
 pub(crate) struct Condition {
     /// A read has failed, and the segment has not been examined since.
     is_suspect: AtomicBool,
-    /// All records are readable, but the files are not as they should be.
+    /// The files are not as they should be and must be written again, even if all records are readable.
     needs_rewrite: AtomicBool,
     /// The checksum of the transaction index as it was written; `None` if it is unknown.
     pub(super) txn_digest: Mutex<Option<TxnDigest>>,

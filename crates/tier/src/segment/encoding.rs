@@ -1,4 +1,5 @@
-//! The frame of a trailer's sections, and the fields that they share. Numbers are big-endian.
+//! Encodes and checks the sections of a remote segment's *trailer*: the index, the state and the manifest,
+//! which follow the batches. Numbers are big-endian.
 //!
 //! A section is its payload, then the payload's length (u32), the version (u16) and a CRC-32C (u32). The
 //! checksum also covers the partition and the segment's name, so an intact object under the wrong key is
@@ -24,6 +25,8 @@ pub enum FormatError {
     Truncated,
     #[error("the trailer has {len} bytes, which is more than the format allows")]
     TooLarge { len: usize },
+    /// The parts of the segment disagree with each other or with the *pointer*, which is the partition's
+    /// committed record of what it has in the object store (`TierPointer`).
     #[error("the trailer contradicts itself or the pointer")]
     Inconsistent,
     #[error("offset {offset} is out of order: expected {expected} or later")]
@@ -43,6 +46,7 @@ impl From<TryGetError> for FormatError {
 pub(super) struct Owner(pub(super) PartitionKey, pub(super) SegmentName);
 
 impl Owner {
+    /// Returns the CRC-32C of the key of the segment's first object, followed by `bytes`.
     fn checksum(self, bytes: &[u8]) -> u32 {
         crc32c::crc32c_append(crc32c::crc32c(self.0.key(self.1, 0).as_bytes()), bytes)
     }

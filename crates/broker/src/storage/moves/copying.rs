@@ -9,7 +9,6 @@ use tokio::time::Instant;
 
 use super::{DirMoves, Move, MoveHost};
 use crate::blocking::run_blocking;
-use crate::partition::switch_log;
 use crate::replication::fetcher::throttle::Throttle;
 use crate::storage::disks::Disk;
 
@@ -130,7 +129,7 @@ impl DirMoves {
         if !copied.ends_pass {
             return Ok((copied.bytes, Next::Step));
         }
-        Ok(match switch_log(&moving.partition, &self.dirs.manager, files, &moving.target)? {
+        Ok(match moving.partition.switch_log(&self.dirs.manager, files, &moving.target)? {
             Some(bytes) => (copied.bytes + bytes, Next::Ended),
             None => (copied.bytes, Next::OtherMoves),
         })

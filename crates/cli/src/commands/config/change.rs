@@ -1,4 +1,4 @@
-//! Parses and prints changes of settings.
+//! Parses, applies and prints changes of settings.
 
 use std::io::{self, Write};
 

@@ -85,6 +85,7 @@ async fn abort_hanging(
     args: &AbortArgs,
     stdout: &mut impl Write,
 ) -> Result<Exit, Failure> {
+    // This call only checks that the topic and the partition exist.
     partitions_of(admin.cluster(), &at.topic, &[at.partition.0]).await?;
     let hanging = why::hanging_producer(admin, at).await?;
     let aborted = hanging.as_ref().filter(|_| !args.dry_run);

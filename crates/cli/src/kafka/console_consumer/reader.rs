@@ -137,9 +137,7 @@ impl Reader {
     /// Lets a group commit the offsets of these records.
     pub(super) fn printed(&mut self, records: &[ConsumedRecord]) {
         if let Source::Group(member, _) = &mut self.source {
-            for record in records {
-                member.processed(record);
-            }
+            member.processed(records);
         }
     }
 

@@ -17,7 +17,8 @@ pub(super) const DELETED_EPOCH: i32 = -1;
 
 #[derive(Clone, Debug)]
 pub(super) struct Entry {
-    /// The header of the newest snapshot, which may be partial.
+    /// The header of the newest snapshot. That snapshot is *partial* if its batches do not fit into one
+    /// record; the others then follow in updates.
     pub(super) header: SnapshotHeader,
     pub(super) progress: Progress,
     ranges: StoredRanges,
@@ -43,6 +44,8 @@ impl Entry {
                     needed_from: offset,
                     updates: 0,
                 };
+                // A crash may have cut off the updates that complete a partial snapshot. So it is merged into
+                // the earlier state, whose records stay needed until the last of those updates.
                 if let Some(before) = before.filter(|_| *is_partial) {
                     entry = Self { header: *header, snapshot_offset: offset, ..before };
                 }

@@ -76,8 +76,8 @@ pub(crate) struct OffsetMap {
 impl OffsetMap {
     /// No table has fewer slots: 64 KiB.
     const SLOTS_MIN: usize = 4096;
-    /// The table grows by this factor, except the last time, since old and new table exist at once while
-    /// copying.
+    /// The table grows by this factor. The last table gets only the slots that the one before it leaves of
+    /// `slots_max`, because both exist while the entries are copied.
     const GROWTH: usize = 8;
     /// The number of extra slots at the end for entries pushed beyond the last position.
     const MARGIN: usize = 64;

@@ -42,7 +42,8 @@ impl Spellings {
         }
     }
 
-    /// Notes that a key has left the state without a tombstone.
+    /// Notes that a `ClearSubject` record has removed a key from the state, so the key still lacks a
+    /// tombstone.
     pub(in crate::state) fn note_cleared(&mut self, key: Key) {
         let ours = key.to_bytes();
         self.half_deleted.insert(key.clone());
