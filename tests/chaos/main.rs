@@ -68,6 +68,7 @@ async fn clients_lose_no_acknowledged_record_when_nodes_fail() {
     run_on_klamm(&tools, plan).await;
 }
 
+#[ignore = "takes both processors for more than a minute"]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_leave_a_leader_that_is_cut_off_in_one_direction() {
     let test = "clients_leave_a_leader_that_is_cut_off_in_one_direction";

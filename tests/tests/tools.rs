@@ -68,6 +68,12 @@ mod install {
     }
 
     #[test]
+    fn jars_of_applications() {
+        let pom = tools::workspace().join("tests/applications/streams/pom.xml");
+        skip::unless("jars_of_applications", Jars::of_pom("streams", &pom));
+    }
+
+    #[test]
     fn node_packages() {
         for name in ["kafkajs", "browser", "schemaregistry", "azurite"] {
             skip::unless("node_packages", NodePackages::of_lock(name, &client(name)));

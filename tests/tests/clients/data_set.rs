@@ -33,6 +33,7 @@ const LINE_BYTES_MAX: usize = 900_000;
 const BYTES_MIN: usize = 220_000_000;
 const TEST: &str = "sources_written_by_librdkafka_are_read_by_java";
 
+#[ignore = "takes minutes without optimisation"]
 #[tokio::test(flavor = "multi_thread")]
 async fn sources_written_by_librdkafka_are_read_by_java() {
     let ready = spawn_blocking(prepare).await.unwrap();

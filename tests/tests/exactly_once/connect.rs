@@ -19,6 +19,7 @@ const TOPIC: &str = "lines";
 /// How many lines the file gets at once. The source reads them by one transaction.
 const LINES: usize = 100;
 
+#[ignore = "takes a minute of CPU time"]
 #[tokio::test(flavor = "multi_thread")]
 async fn kafka_connect_copies_a_file_once_though_its_worker_is_killed() {
     let test = "kafka_connect_copies_a_file_once_though_its_worker_is_killed";

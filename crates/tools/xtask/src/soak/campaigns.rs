@@ -107,7 +107,7 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         name: "power-cuts",
         what: "50 power cuts under four clients",
         minutes: 10,
-        work: with_nodes(&["chaos"], &["fifty_power_cuts"]),
+        work: with_nodes(&["chaos"], &["fifty_power_cuts", "when_the_power_fails"]),
     },
     Campaign {
         name: "upgrade",
@@ -142,9 +142,18 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
     },
     Campaign {
         name: "frameworks",
-        what: "Flink and Spark while nodes and their jobs are killed",
+        what: "Flink, Spark and Kafka Connect while nodes and their jobs are killed",
         minutes: 5,
-        work: with_nodes(&["exactly_once"], &["flink_copies_exactly_once", "spark_reads_exactly_once"]),
+        work: with_nodes(
+            &["exactly_once"],
+            &["flink_copies_exactly_once", "spark_reads_exactly_once", "kafka_connect_copies"],
+        ),
+    },
+    Campaign {
+        name: "data-set",
+        what: "220 MB of real text from librdkafka to Java",
+        minutes: 2,
+        work: with_nodes(&["clients"], &["sources_written_by_librdkafka"]),
     },
     Campaign {
         name: "streams-groups",
@@ -171,7 +180,7 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         name: "silent-nodes",
         what: "200 pauses and 250 cuts",
         minutes: 30,
-        work: with_nodes(&["chaos"], &["silent_nodes"]),
+        work: with_nodes(&["chaos"], &["silent_nodes", "cut_off_in_one_direction"]),
     },
     Campaign {
         name: "networks",
