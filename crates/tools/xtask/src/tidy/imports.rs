@@ -5,7 +5,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use syn::spanned::Spanned;
 use syn::visit::{self, Visit};
 use syn::{ItemUse, UseTree};
 
@@ -110,13 +109,16 @@ impl File<'_> {
 
 impl<'ast> Visit<'ast> for File<'_> {
     fn visit_item_use(&mut self, item: &'ast ItemUse) {
-        if !self.source.is_test_line(item.span().start().line) {
+        if !self.source.is_test_line(item.use_token.span.start().line) {
             self.add_use(Path::new(), &item.tree);
         }
     }
 
     fn visit_path(&mut self, path: &'ast syn::Path) {
-        if path.segments.len() > 1 && !self.source.is_test_line(path.span().start().line) {
+        let line = |last: &syn::PathSegment| last.ident.span().start().line;
+        if path.segments.len() > 1
+            && !path.segments.last().is_some_and(|last| self.source.is_test_line(line(last)))
+        {
             self.paths.insert(path.segments.iter().map(|segment| segment.ident.to_string()).collect());
         }
         visit::visit_path(self, path);

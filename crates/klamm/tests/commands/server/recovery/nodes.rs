@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
 use klamm_tests::process::Process;
-use klamm_tests::single_node::is_ready;
+use klamm_tests::single_node::{get, is_ready};
 use tempfile::TempDir;
 
 use crate::fixture::{klamm, ports, wait_for};
@@ -18,6 +18,11 @@ pub(super) fn blocks(heading: &str) -> Vec<&'static str> {
     let (_, rest) = PAGE.split_once(&format!("\n## {heading}\n")).unwrap();
     let section = rest.split("\n## ").next().unwrap();
     section.split("```sh\n").skip(1).map(|block| block.split("```").next().unwrap()).collect()
+}
+
+fn number_after(words: &str, text: &str) -> i64 {
+    let (_, rest) = text.split_once(words).unwrap_or_else(|| panic!("no {words:?} in {text}"));
+    rest.split_whitespace().next().unwrap().parse().unwrap()
 }
 
 pub(super) struct Nodes {
@@ -155,6 +160,23 @@ impl Nodes {
             let value = format!("record-{}", self.acknowledged[topic].len());
             self.on(1, &format!("klamm topic produce {topic} --partition {partition} --value {value}"));
             self.acknowledged.get_mut(topic).unwrap().push(value);
+        }
+        self.wait_until_metadata_is_stored();
+    }
+
+    /// A broker writes its `metadata-image` about 0.1 s after a change. A test that killed it sooner would recover
+    /// from older metadata than it means to.
+    fn wait_until_metadata_is_stored(&self) {
+        let serving =
+            self.brokers.iter().filter(|(id, (_, port))| self.running.contains_key(id) && is_ready(*port));
+        for (id, (_, port)) in serving {
+            let applied = number_after("\nklamm_broker_metadata_applied_offset ", &get(*port, "/metrics"));
+            wait_for("the metadata on the disk", || {
+                let backup =
+                    self.try_on(*id, "klamm metadata backup --config server.properties stored.backup");
+                let printed = String::from_utf8_lossy(&backup.stdout);
+                backup.status.success() && number_after("up to offset ", &printed) >= applied
+            });
         }
     }
 
