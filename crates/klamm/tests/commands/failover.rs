@@ -16,7 +16,9 @@ async fn no_acknowledged_record_is_lost_when_leaders_are_killed_under_load() {
     let mut cluster = Cluster::start_program(&spec, env!("CARGO_BIN_EXE_klamm").into()).await.unwrap();
     let admin = cluster.admin();
     let topic = NewTopic { partitions: Some(3), ..NewTopic::named("orders") };
-    admin.create_topics(&[topic], false).await.unwrap().into_iter().for_each(|(_, made)| drop(made.unwrap()));
+    for (_, created) in admin.create_topics(&[topic], false).await.unwrap() {
+        created.unwrap();
+    }
     admin.wait_for_leaders("orders").await.unwrap();
     let name = TopicName::new("orders").unwrap();
     let partitions = [0, 1, 2].map(|number| TopicPartition::new(name.clone(), PartitionId(number)));
