@@ -7,6 +7,7 @@ use anyhow::ensure;
 use self::Tier::{Check, System, Test};
 use super::{Context, fuzz, nextest};
 use crate::command::{cargo, run};
+use crate::workspace::Package;
 use crate::{dependencies, mutants, test_programs, tidy};
 
 pub(super) struct Step {
@@ -94,13 +95,25 @@ fn clippy(context: &Context<'_>) -> anyhow::Result<()> {
     run(command.args(["clippy", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"]))
 }
 
+/// Rustdoc takes seconds even for a crate without examples, so it runs only on those that have some.
 fn doc(context: &Context<'_>) -> anyhow::Result<()> {
-    let mut command = cargo(&context.workspace.root);
+    let workspace = context.workspace;
+    let mut command = cargo(&workspace.root);
     command.args(["test", "--workspace", "--doc", "--locked", "--quiet"]);
-    for package in context.workspace.default_members() {
-        command.args(["--exclude", &package.name]);
+    for package in &workspace.packages {
+        if workspace.default_ids.contains(&package.id) || !has_examples(package)? {
+            command.args(["--exclude", &package.name]);
+        }
     }
     run(context.skips.pass_to(&mut command))
+}
+
+/// Whether the package's doc comments have a block of code that is not marked as text.
+fn has_examples(package: &Package) -> anyhow::Result<bool> {
+    let mut search = Command::new("git");
+    search.current_dir(package.directory()).args(["grep", "-h", "^ *//[/!] *```", "--", "src"]);
+    let fences = String::from_utf8(search.output()?.stdout)?;
+    Ok(fences.lines().count() > 2 * fences.matches("```text").count())
 }
 
 /// How many seeds of the simulation run before each stop. The soak runs many more.
@@ -136,6 +149,13 @@ mod tests {
         assert_eq!(parse_name("clippy"), Ok("clippy"));
         let refusal = parse_name("clipy").unwrap_err();
         assert!(refusal.contains("fmt, tidy, "), "{refusal}");
+    }
+
+    #[test]
+    fn examples_are_told_from_diagrams() {
+        let workspace = crate::workspace::Workspace::load().unwrap();
+        let has = |name| has_examples(workspace.package(name).unwrap()).unwrap();
+        assert!(has("klamm-tests") && !has("klamm-broker"));
     }
 
     #[test]
