@@ -99,10 +99,11 @@ fn clippy(context: &Context<'_>) -> anyhow::Result<()> {
 fn doc(context: &Context<'_>) -> anyhow::Result<()> {
     let workspace = context.workspace;
     let mut command = cargo(&workspace.root);
-    command.args(["test", "--workspace", "--doc", "--locked", "--quiet"]);
+    // With the program among the packages, dependencies keep their features and are not compiled again.
+    command.args(["test", "--doc", "--locked", "--quiet", "--package", "klamm"]);
     for package in &workspace.packages {
-        if workspace.default_ids.contains(&package.id) || !has_examples(package)? {
-            command.args(["--exclude", &package.name]);
+        if !workspace.default_ids.contains(&package.id) && has_examples(package)? {
+            command.args(["--package", &package.name]);
         }
     }
     run(context.skips.pass_to(&mut command))
