@@ -37,7 +37,12 @@ fn a_line_that_is_refused_costs_no_other_line() {
         let (status, _, errors) = printed(producer.stdin(cluster.input(&input)));
         assert_eq!((status, errors.matches("MESSAGE_TOO_LARGE").count()), (code, 1), "{topic}: {errors}");
         assert!(errors.contains(" 101: "), "{topic}: {errors}");
-        assert!(cluster.done(&["topic", "consume", topic]) == good(0..2_000), "{topic}");
+        let is_complete = || cluster.done(&["topic", "consume", topic]) == good(0..2_000);
+        if topic == "by-leader" {
+            // With acks=1 a record is acknowledged before it is flushed, and consumers see it only afterwards.
+            wait_for("the flush of the last lines", is_complete);
+        }
+        assert!(is_complete(), "{topic}");
     }
 
     // Without acknowledgements only the producer can refuse the line.
