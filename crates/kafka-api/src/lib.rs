@@ -5,7 +5,7 @@
 //! **Not for:** decisions about partitions, replication or metadata. The components behind the handlers make them.
 //!
 //! **Called by:** `node`, which builds the table, chooses the runtime and starts listeners. **Calls:** `protocol`
-//! and, from the handlers, `broker`.
+//! and `security`, and from the handlers mainly `broker` and `broker-coordinators`.
 //!
 //! - A declared length allocates nothing: memory grows with the bytes that arrive. It is charged to one budget before
 //!   it is allocated.

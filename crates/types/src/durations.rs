@@ -19,7 +19,7 @@ pub struct DurationHistogram {
 /// What a histogram had counted at one moment.
 #[derive(Clone, PartialEq, Debug)]
 pub struct DurationCounts {
-    /// Of all durations, in seconds.
+    /// The sum of all durations, in seconds.
     pub sum: f64,
     pub count: u64,
     /// The upper bound of each bucket in seconds, and how many durations are in it. The last bound is [`f64::INFINITY`].

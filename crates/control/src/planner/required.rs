@@ -9,7 +9,8 @@ use super::disks::{added_overflow, has_room};
 use super::layout::{Condition, Layout, Progress};
 use super::under_way::{Blocked, Obstacle};
 
-/// A rule stops searching once this many of its moves have found no slot.
+/// A rule stops searching once this many of its moves must wait, mostly because too many others are under way
+/// ([`Layout::has_slot`]).
 const QUEUED_MAX: usize = 2_000;
 /// An index that matches no node.
 const NO_NODE: usize = usize::MAX;

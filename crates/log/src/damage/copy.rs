@@ -32,7 +32,8 @@ pub enum RangeRead {
     Unavailable,
 }
 
-/// The other replicas of a partition, numbered from 0 in the order in which they are asked.
+/// The other copies of a partition, numbered from 0 in the order in which they are asked. The broker adds the
+/// object store as the last "peer".
 pub trait RepairSource {
     /// The number of other replicas.
     fn peers(&self) -> usize;

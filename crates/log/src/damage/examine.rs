@@ -182,6 +182,7 @@ impl Log {
     }
 }
 
+/// Reads all batches of the segment, and compares them with its indexes and with the leader epochs.
 fn scan(
     segment: &Segment,
     extent: Extent,
@@ -284,6 +285,7 @@ impl<'a> Walk<'a> {
         })
     }
 
+    /// Takes the next sound batch. It ends the damage before it, if there is any.
     fn on_batch(&mut self, batch: &Scanned, extent: Extent) {
         let header = &batch.header;
         self.before_last = if std::mem::take(&mut self.is_in_damage) {
@@ -318,6 +320,8 @@ impl<'a> Walk<'a> {
         }
     }
 
+    /// Judges a run of batches whose leader epoch contradicts the log's. A single batch is damaged, since no
+    /// checksum covers that field. Several in a row show that the log's list of epochs is wrong.
     fn settle_foreign(&mut self) {
         match self.foreign.take() {
             Some((range, 1)) => self.findings.damage.push(range),

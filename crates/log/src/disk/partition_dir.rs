@@ -90,8 +90,9 @@ impl PartitionDir {
         self.log_dir().sync()
     }
 
-    /// The same for a name that existed when `begun` syncs of the log directory had begun. Any later one has
-    /// covered it, so the partitions of a new topic share one.
+    /// Like [`Self::sync_parent`], but does nothing if a sync that began after this directory was created has
+    /// succeeded, and the partition has not moved. `begun` is [`LogDir::syncs_begun`] just after the
+    /// creation. So the partitions of a new topic share one sync.
     pub(crate) fn sync_parent_since(&self, begun: u64) -> Result<(), StorageError> {
         let is_durable = self.moved_to.get().is_none() && self.opened_in.has_synced_since(begun);
         if is_durable { Ok(()) } else { self.sync_parent() }

@@ -58,8 +58,8 @@ impl LogManager {
         target.switching.lock().insert(partition.clone());
         let prepared = self.prepare_target(&log, source, target);
         prepared.inspect_err(|_| _ = target.switching.lock().remove(partition))?;
-        // After an error from here on, only the next start can tell which directory has the log. Both keep
-        // its entries.
+        // After an error from here on, only the next start can tell which directory has the log. So the
+        // partition then stays in `switching` of both, which keeps its checkpoint entries there.
         source.switching.lock().insert(partition.clone());
         log.dir.rename_then(&name_out_of_the_way(partition, MOVED), || ())?;
         let old = log.dir.path();
@@ -74,8 +74,8 @@ impl LogManager {
         Ok(Some(bytes))
     }
 
-    /// Makes sure that the partition's name is free in the target, and durably gives that the log's
-    /// checkpoint entries.
+    /// Fails if the target has a directory with the partition's name. Otherwise durably writes the log's
+    /// entries into the target's checkpoint files.
     fn prepare_target(&self, log: &Log, source: &ManagedDir, target: &ManagedDir) -> Result<(), LogError> {
         let partition = log.partition();
         let path = target.dir.path().join(partition.to_string());

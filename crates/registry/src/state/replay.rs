@@ -31,6 +31,8 @@ impl State {
             self.remove(&key);
             Ok(())
         };
+        // Registries write the same key as different JSON, and a deletion needs a tombstone for each
+        // spelling.
         let is_deletable = !matches!(key, Key::Noop | Key::HighestId(_) | Key::ClearSubject(_));
         if is_deletable && !matches!(result, Err(Skipped::Unreadable(_))) {
             self.spellings.note(&key, key_bytes, value.is_some(), was_present);

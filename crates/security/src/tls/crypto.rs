@@ -23,14 +23,17 @@ static P521_SHA256: Ecdsa = Ecdsa { curve: Curve::P521, hash: &SHA256, id: alg_i
 static P521_SHA384: Ecdsa = Ecdsa { curve: Curve::P521, hash: &SHA384, id: alg_id::ECDSA_SHA384 };
 static P521_SHA512: Ecdsa = Ecdsa { curve: Curve::P521, hash: &SHA512, id: alg_id::ECDSA_SHA512 };
 
-/// The order of the key exchange groups matters only to clients. A server of rustls takes P-384 whenever it
-/// is offered, so a client that starts with X25519 only adds a round trip. See
+/// Returns rustls's `ring` provider, extended by P-521, ECDSA with SHA-512, and EC keys without a public
+/// half.
+///
+/// It keeps rustls's order of key exchange groups, with P-384 first. A rustls server takes P-384 whenever it
+/// is offered, so putting X25519 first would only cost our clients a round trip. See
 /// `docs/internals/decisions/0017-ring-and-webpki.md`.
 pub fn provider() -> Arc<CryptoProvider> {
     static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
         #[expect(
             deprecated,
-            reason = "the other provider needs a C library of its own; ring lacks post-quantum key exchange"
+            reason = "ring lacks post-quantum algorithms, but aws-lc-rs needs a large C library"
         )]
         let ring = rustls::crypto::ring::default_provider();
         let signature_verification_algorithms = with_more_ecdsa(ring.signature_verification_algorithms);

@@ -41,7 +41,7 @@ impl Retention {
 impl Manifest {
     /// Returns the pointer that follows `pointer` once `retention` is applied, or `None` if its start does
     /// not move. The start never passes the pointer's end. `self` must be the manifest of the pointer's
-    /// newest segment.
+    /// newest segment. On [`PageNeeded`], add that page to `pages` and call again.
     pub fn retain(
         &self,
         pointer: &TierPointer,
@@ -85,7 +85,8 @@ impl Manifest {
         let kept_pages = self.pages.iter().filter(|page| page.end > pointer.start);
         for page in kept_pages.map(Some).chain([None]) {
             let segments = match page {
-                // The totals of a page that is partly dropped already would count bytes twice.
+                // Drop a page as a whole only if none of it was dropped before: its totals would include
+                // segments that are gone already.
                 Some(page)
                     if page.start >= pointer.start
                         && retention.try_drop(page.end, page.bytes, page.retention_timestamp) =>

@@ -50,7 +50,8 @@ pub(super) struct Run {
     bytes_max: usize,
 }
 
-/// The due times in the headers of the records among `offsets`.
+/// The due times of the records among `offsets`. A record is not delivered before its due time, which its
+/// producer sets with the header [`DELIVER_AT_HEADER`].
 pub(super) struct DueTimes {
     offsets: Range<Offset>,
     times: Vec<(Offset, Timestamp)>,
@@ -68,6 +69,7 @@ pub(super) struct BatchCache {
     /// A counter that rises with each change of the group's settings, because the cached data depends on
     /// them.
     pub(super) generation: u64,
+    /// When a run or due times were last added. The whole cache is emptied [`KEPT_MS`] later.
     filled_at: Option<Timestamp>,
 }
 

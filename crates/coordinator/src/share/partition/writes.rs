@@ -30,7 +30,7 @@ pub(super) struct Writes {
     changes: Vec<StateBatch>,
     /// How many records members have acknowledged for the next write.
     acknowledged: u64,
-    /// The start offset in the last write that the service has taken. Before the first write, it is the
+    /// The start offset in the last write that `take_write` has returned. Before the first write, it is the
     /// stored one.
     start_offset: Option<Offset>,
     taken: WriteId,
@@ -126,7 +126,8 @@ impl SharePartition {
         })
     }
 
-    /// Handles the commit of the write that was taken last.
+    /// Handles the commit of the write that was taken last. The records that it releases become pending
+    /// again, and pending records below the log start are archived.
     pub fn on_written(&mut self) {
         let committed = self.writes.taken;
         self.writes.committed = committed;

@@ -1,5 +1,5 @@
-//! Finds the batches in which every record is superseded, so that the second step of a compaction can skip
-//! them.
+//! Finds the batches in which every record is superseded, so that a compaction can drop them by their
+//! headers alone when it rewrites the segments.
 
 use std::ops::Range;
 

@@ -1,8 +1,10 @@
-//! Writes `segment-list` from the state of a log. Flushes, truncations, retention and repair call it.
+//! Writes `segment-list`, the [list of the files that a log must have](super). Flushes, truncations,
+//! retention and repair call it.
 //!
-//! The list is written after the segments that it adds are durable, and before those that it drops are
-//! removed or truncated. Every other difference from the files only causes them to be examined, so the list
-//! may lag.
+//! When the log is opened, listed offsets that its files lack count as damage. So a segment is listed only
+//! once it is durable, and is taken off the list before retention or truncation removes it. Otherwise the
+//! list may lag, as while compaction swaps segments: a segment that differs from its entry is then read in
+//! full (`damage/opening.rs`), and accepted if it is sound.
 //!
 //! Once the first list is durable, `partition.metadata` says that there is one, so that its loss is noticed
 //! too.
@@ -28,7 +30,9 @@ impl Log {
 
 /// The callers of these methods must keep other flushes out.
 impl LogFlusher<'_> {
-    /// Durably writes the list if it has changed. The start in the list is at least `start_min`.
+    /// Durably writes the list if it has changed. Its start is at least `start_min`, which is zero unless the
+    /// log restarts at another offset: a crash may then leave the old segments, and nothing before them is
+    /// lost.
     pub(crate) fn sync_segment_list(&self, start_min: Offset) -> Result<(), StorageError> {
         match self.put_segment_list(self.flushed_end_offset(), start_min)? {
             true => self.dir.sync(),

@@ -25,7 +25,9 @@ const VERSION: u16 = 1;
 const FRAME_HEADER_LEN: usize = 16;
 /// The polynomial of CRC-32C, with the lowest bit first.
 const CRC_POLYNOMIAL: u32 = 0x82f6_3b78;
-/// So many bytes of a frame do not differ by just one bit from the former bytes of their sector.
+/// A wrong bit counts as damage only if the frame has at least this many bytes in that bit's sector. With
+/// fewer, the write may be torn, and the sector's old bytes may differ from the new ones in one bit by
+/// chance.
 const DISTINCT_LEN: usize = 16;
 
 /// Marks the frames since the last reset. It is random, because older frames contain records, and a producer

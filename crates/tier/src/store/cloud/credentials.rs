@@ -25,7 +25,7 @@ const REREAD_AFTER: Duration = Duration::from_secs(1);
 /// This timeout is shorter than the deadline of any call, so that the error names the source and not the
 /// store.
 const SOURCE_TIMEOUT: Duration = Duration::from_secs(8);
-/// The name of a bucket or account that is never called.
+/// A placeholder for the bucket or account of a store that is built only for its provider of credentials.
 pub(super) const UNUSED: &str = "unused";
 
 pub(super) type Provider<T> = Arc<dyn CredentialProvider<Credential = T>>;

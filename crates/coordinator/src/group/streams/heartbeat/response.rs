@@ -40,6 +40,7 @@ impl StreamsStep<'_, '_> {
         let member = request.member_id.as_str();
         let assignment = group.assignment(member);
         let joins = request.member_epoch == JOIN_EPOCH;
+        // A member gets its tasks with every response until it has reported that it owns them.
         let sends_tasks = joins || !group.soft.confirmed.contains_key(member);
         let [active_tasks, standby_tasks, warmup_tasks] = Role::ALL.map(|role| {
             let entry = |id: &Arc<str>, partitions| TaskIds { subtopology_id: id.to_string(), partitions };
