@@ -198,12 +198,14 @@ impl Dump<'_> {
     fn state(&mut self, state: &StateFile) -> Result<(), DumpError> {
         match state {
             StateFile::LeaderEpochs(epochs) => epochs.entries().iter().try_for_each(|entry| {
-                let (epoch, start_offset) = (entry.epoch.0, entry.start_offset.0);
+                let epoch = entry.epoch.0;
+                let start_offset = entry.start_offset.0;
                 self.row(&Row::LeaderEpoch { epoch, start_offset })
             }),
             StateFile::TopicId(id) => self.row(&Row::TopicId { topic_id: id.to_string() }),
             StateFile::Offsets(offsets) => offsets.0.iter().try_for_each(|(partition, offset)| {
-                let (topic, partition) = (partition.topic.as_str(), partition.partition.0);
+                let topic = partition.topic.as_str();
+                let partition = partition.partition.0;
                 self.row(&Row::PartitionOffset { topic, partition, offset: offset.0 })
             }),
             StateFile::MetaProperties(meta) => self.row(&Row::MetaProperties {

@@ -145,12 +145,16 @@ async fn measure(args: &KeyedLoad, target: Target) -> Result<Vec<RunRow>, PerfEr
     let pace = Pace::open(None, Duration::from_secs(args.duration), per_second);
     let mut senders = JoinSet::new();
     for producer in producers.into_iter().flat_map(|one| std::iter::repeat_n(one, args.in_flight.into())) {
-        let (pace, batches, meter) = (pace.clone(), Arc::clone(&batches), Arc::clone(&meter));
+        let pace = pace.clone();
+        let batches = Arc::clone(&batches);
+        let meter = Arc::clone(&meter);
         let acks = args.acks;
         senders.spawn(async move {
             while let Some(due) = pace.next().await {
                 let Some((at, batch)) = batches.pick(due.index) else { continue };
-                let (cluster, at, meter) = (producer.clone(), at.clone(), Arc::clone(&meter));
+                let cluster = producer.clone();
+                let at = at.clone();
+                let meter = Arc::clone(&meter);
                 let sender = Sender { cluster, at, acks, meter };
                 sender.send(due, batch).await.inspect_err(|_| pace.stop())?;
             }

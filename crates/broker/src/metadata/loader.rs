@@ -89,7 +89,8 @@ impl MetadataLoader {
     /// A loader that continues from the state of `cache`.
     pub fn new(client: ControllerClient, cache: Arc<MetadataCache>) -> Self {
         let feed = Feed::new(cache.image());
-        let (budget, foreign) = (LogLimiter::new(FOLLOWED_LOG_INTERVAL), LogLimiter::new(FOREIGN_INTERVAL));
+        let budget = LogLimiter::new(FOLLOWED_LOG_INTERVAL);
+        let foreign = LogLimiter::new(FOREIGN_INTERVAL);
         let quorum = client.identity().quorum().clone();
         Self {
             client,

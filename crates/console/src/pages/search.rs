@@ -46,7 +46,9 @@ pub(crate) async fn show(app: App, Query(query): Query<SearchQuery>) -> Result<R
     let (topics, groups, subjects) =
         tokio::join!(snapshot.topics(), snapshot.group_list(), snapshot.subjects(app.schemas()));
     let text = query.q.trim().to_owned();
-    let (mut data_age, mut kinds, mut notes) = (DataAge::default(), Vec::new(), Vec::new());
+    let mut data_age = DataAge::default();
+    let mut kinds = Vec::new();
+    let mut notes = Vec::new();
     notes.extend(groups.as_ref().err().map(|error| format!("Groups were not searched: {error}")));
     notes.extend(subjects.as_ref().err().map(|error| format!("Schemas were not searched: {error}")));
     if let Some(topics) = data_age.note("topics", Ok(topics?)) {

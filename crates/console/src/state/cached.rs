@@ -291,7 +291,8 @@ mod tests {
             sleep(SECOND).await;
             result
         };
-        let (start, mut data_age) = (Instant::now(), DataAge::default());
+        let start = Instant::now();
+        let mut data_age = DataAge::default();
         let lookup = cached.get(load).await;
         assert!(start.elapsed() < 2 * LOAD_WAIT);
         let error = lookup.is_err().then(|| "error".to_owned());

@@ -298,7 +298,8 @@ impl Run<'_> {
         partitions: i32,
         load: impl FnOnce(&Self, &Side, &str) -> anyhow::Result<T>,
     ) -> anyhow::Result<T> {
-        let (topic, side) = (self.topic_name(), self.bed.side(entry.system));
+        let topic = self.topic_name();
+        let side = self.bed.side(entry.system);
         side.create(&topic, partitions, entry.replicas, entry.topic).await?;
         if self.bed.nodes > 1 {
             side.settled(&topic, usize::try_from(entry.replicas)?).await?;

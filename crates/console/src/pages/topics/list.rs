@@ -115,7 +115,8 @@ pub(crate) async fn show(
         readers,
         app.snapshot().subjects(app.schemas())
     );
-    let (disks, readers) = (data_age.note("sizes", disks), data_age.note("groups", readers));
+    let disks = data_age.note("sizes", disks);
+    let readers = data_age.note("groups", readers);
     let subjects = data_age.note("schemas", subjects);
     let rows = shown.iter().map(|topic| Row {
         name: topic.name.clone(),

@@ -57,7 +57,8 @@ impl<'f> BatchSearch<'f> {
     /// Counts the consistent batches from `position` on.
     pub(super) fn chain(&mut self, position: u64, mut fit: Fit) -> io::Result<Chain> {
         let mut scanner = BatchScanner::new(self.file, position, self.size, BatchScanner::LOOKUP_BUFFER);
-        let (mut len, mut end) = (0, position);
+        let mut len = 0;
+        let mut end = position;
         while len < CHAIN_MAX && end < self.size {
             match scanner.next() {
                 Ok(Some(batch)) if fit.takes(&batch.header) => {
@@ -170,7 +171,8 @@ impl<'f> BatchSearch<'f> {
         self.budget = left;
         let mut stored = [0; 4];
         let mut buffer = vec![0; BatchScanner::BULK_BUFFER];
-        let (mut at, mut computed) = (position + CRC_AT + stored.len() as u64, 0);
+        let mut at = position + CRC_AT + stored.len() as u64;
+        let mut computed = 0;
         read_up_to_at(self.file, &mut stored, position + CRC_AT)?;
         while at < end {
             let room = usize::try_from(end - at).unwrap_or(usize::MAX).min(buffer.len());

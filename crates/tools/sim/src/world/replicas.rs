@@ -72,7 +72,9 @@ impl World {
             match request {
                 Request::Send(to, message) => {
                     if let Message::Fetch { instance, partition, id: fetch, .. } = &message {
-                        let (instance, partition, fetch) = (*instance, *partition, *fetch);
+                        let instance = *instance;
+                        let partition = *partition;
+                        let fetch = *fetch;
                         let lost = Happening::Unreachable { broker: id, instance, partition, id: fetch };
                         self.scheduler.after(1_200_000, lost);
                     }
