@@ -1,8 +1,6 @@
 //! One node that is broker and controller, for tests without a runtime.
 
 use std::fs::{self, File};
-use std::io::{Read as _, Write as _};
-use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -12,6 +10,7 @@ use tokio::time::Instant;
 use klamm_client::{ClientOptions, Cluster as Client, NodeAddress};
 
 use crate::error::HarnessError;
+use crate::http::{Http, Response};
 use crate::ports;
 use crate::process::{Process, add_overrides, server_command};
 
@@ -112,20 +111,22 @@ impl SingleNode {
     }
 }
 
-/// The whole response of an admin listener; empty if there is none.
-pub fn get(admin_port: u16, path: &str) -> String {
-    let address = SocketAddr::from((Ipv4Addr::LOCALHOST, admin_port));
-    let mut response = String::new();
-    let read = TcpStream::connect_timeout(&address, PATIENCE).and_then(|mut stream| {
-        stream.set_read_timeout(Some(PATIENCE))?;
-        write!(stream, "GET {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n")?;
-        stream.read_to_string(&mut response)
-    });
-    if read.is_ok() { response } else { String::new() }
+/// The body with which a local listener responds to `path`; empty if there is no response.
+pub fn get(port: u16, path: &str) -> String {
+    response(port, path).map(|response| response.body).unwrap_or_default()
+}
+
+/// Whether a local listener responds to `path` with the status 200.
+pub fn is_ok(port: u16, path: &str) -> bool {
+    response(port, path).is_some_and(|response| response.status == 200)
 }
 
 pub fn is_ready(admin_port: u16) -> bool {
-    get(admin_port, "/readyz").starts_with("HTTP/1.1 200")
+    is_ok(admin_port, "/readyz")
+}
+
+fn response(port: u16, path: &str) -> Option<Response> {
+    Http::at(format!("127.0.0.1:{port}")).send_blocking("GET", path, "").ok()
 }
 
 /// Blocks until `condition` holds. Returns false if it does not within [`PATIENCE`].

@@ -5,12 +5,10 @@ use std::fmt::Write as _;
 use std::fs;
 use std::time::Duration;
 
-use klamm_client::NodeAddress;
 use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
+use klamm_tests::requests::admin_page;
 use klamm_tests::share_member::ShareMember;
 use klamm_tests::stores::TestStore;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 
 use crate::pages::Page;
 use crate::shell::Shell;
@@ -55,7 +53,7 @@ async fn the_reference_of_metrics_is_up_to_date() {
     let mut metrics = BTreeMap::new();
     let sampled = wait_for("a sample of every metric", Duration::from_secs(60), async || {
         for id in [1, 2] {
-            collect(&scrape(&cluster.admin_endpoint(id)).await, &mut metrics);
+            collect(&admin_page(&cluster.admin_endpoint(id), "/metrics").await.unwrap(), &mut metrics);
         }
         let empty: Vec<_> =
             metrics.iter().filter(|(_, metric)| metric.labels.is_none()).map(|(name, _)| name).collect();
@@ -71,14 +69,6 @@ async fn the_reference_of_metrics_is_up_to_date() {
         fs::write(&copy, wanted).unwrap();
         panic!("the page is out of date; run: cp {} {PAGE}", copy.display());
     }
-}
-
-async fn scrape(admin: &NodeAddress) -> String {
-    let mut stream = TcpStream::connect(admin.to_string()).await.unwrap();
-    stream.write_all(b"GET /metrics HTTP/1.1\r\nhost: klamm\r\nconnection: close\r\n\r\n").await.unwrap();
-    let mut response = String::new();
-    stream.read_to_string(&mut response).await.unwrap();
-    response
 }
 
 /// Adds the metrics of a text in the OpenMetrics format.

@@ -32,7 +32,7 @@ fn a_node_starts_serves_and_keeps_its_topics_over_a_restart() {
     );
     assert!(metrics.contains("\nklamm_process_threads ") && metrics.ends_with("# EOF\n"), "{metrics}");
     assert_eq!(std::fs::metadata(&data).unwrap().permissions().mode() & 0o777, 0o700);
-    assert!(get(node.admin_port, "/livez").starts_with("HTTP/1.1 200"));
+    assert!(klamm_tests::single_node::is_ok(node.admin_port, "/livez"));
     assert_eq!(node.stop(), Some(0));
 
     let node = single_node(&data);
