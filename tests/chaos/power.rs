@@ -211,7 +211,8 @@ struct Blackouts {
 async fn run(test: &str, counts_otherwise: &[(Outage, usize)]) {
     let Some(()) = skip::unless(test, disk::available()) else { return };
     let Some(tools) = skip::unless(test, Tools::install().await) else { return };
-    let (seed, counts) = (klamm_tests::rounds::seed(), counts(counts_otherwise));
+    let seed = klamm_tests::rounds::seed();
+    let counts = counts(counts_otherwise);
     eprintln!("seed {seed}: {counts:?}");
     let cluster = Cluster::start(&three().on_disks()).await.unwrap();
     let rig = Rig::new(Server::Klamm(cluster)).await;

@@ -68,6 +68,13 @@ impl ClusterSpec {
         self.with("klamm.registry.listener", "127.0.0.1:{registry}")
     }
 
+    /// Without the pings that find a hung node within a second, for tests in which no node hangs. They are
+    /// half of what an unoptimised node does while it waits.
+    #[must_use]
+    pub fn without_pings(self) -> Self {
+        self.with("klamm.broker.silence.timeout.ms", "0")
+    }
+
     /// With a known bug in all nodes.
     #[must_use]
     pub fn with_mutant(mut self, id: &'static str) -> Self {

@@ -33,7 +33,8 @@ async fn people_find_their_way_with_keys_only() {
     };
     let Some(packages) = skip::unless(TEST, packages) else { return };
     let Some(chromium) = skip::unless(TEST, tools::on_path("chromium")) else { return };
-    let spec = ClusterSpec { nodes: 3, ..ClusterSpec::default() }
+    let spec = ClusterSpec::default()
+        .without_pings()
         .with("group.initial.rebalance.delay.ms", "0")
         .with("default.replication.factor", "3")
         .with("offsets.topic.num.partitions", "3");

@@ -84,9 +84,13 @@ async fn our_tools_by_kafkas_names_print_what_kafkas_do() {
     assert!(findings.is_empty(), "{}", findings.join("\n"));
 }
 
-/// Leaderships must not move back before a tool requests it.
+/// Only a tool may change a leader or a preferred leader. The planner would otherwise reorder replicas after a
+/// minute, and an election that needs no change on Kafka would then move a leadership.
 fn spec() -> ClusterSpec {
-    ClusterSpec::default().with("klamm.leader.rebalance.settle.ms", "3600000")
+    ClusterSpec::default()
+        .without_pings()
+        .with("klamm.leader.rebalance.settle.ms", "3600000")
+        .with("klamm.planner.enable", "false")
 }
 
 /// Replacements for the nodes' ports, paths and ids.

@@ -25,7 +25,7 @@ async fn the_commands_of_each_page_succeed() {
     let spec = store
         .settings()
         .into_iter()
-        .fold(ClusterSpec::default(), |spec, (name, value)| spec.with(name, value));
+        .fold(ClusterSpec::default().without_pings(), |spec, (name, value)| spec.with(name, value));
     let cluster = Cluster::start(&spec).await.unwrap();
     let one_node = ClusterSpec { nodes: 1, ..ClusterSpec::default() };
     let old_cluster = Cluster::start(&one_node).await.unwrap();
