@@ -11,6 +11,7 @@ use crate::kafka_log::{opens_as_it_was_left, recovers_from_segments};
 use crate::kafka_tools::{KafkaTools, base_offset, files_of_kind};
 use crate::our_log::{self, OurPartition};
 
+#[ignore = "starts Apache Kafka, and takes a minute"]
 #[test]
 fn a_fresh_directory_of_kafka_is_read_as_kafka_reads_it() {
     let test = "a_fresh_directory_of_kafka_is_read_as_kafka_reads_it";

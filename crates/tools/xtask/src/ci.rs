@@ -33,7 +33,8 @@ pub(crate) struct Options {
 /// The command line of `system`.
 #[derive(Args)]
 pub(crate) struct SystemOptions {
-    /// Test programs of `tests/`, such as `cluster` or `tier`, or steps, such as `mutants`; all if none is given
+    /// Test programs of `tests/`, such as `cluster` or `tier`, or steps, such as `mutants`. The default is all but
+    /// `bench` and `fuzz`
     #[arg(value_name = "AREA", conflicts_with = "only")]
     areas: Vec<String>,
     #[command(flatten)]
@@ -85,7 +86,7 @@ fn choose(tiers: &[Tier], only: &[&str]) -> Vec<&'static Step> {
 
 /// The steps that these areas need, and the areas that are test programs.
 fn sort_areas<'a>(areas: &'a [String], known: &[&str]) -> anyhow::Result<(Vec<&'static str>, Vec<&'a str>)> {
-    let of_system: Vec<_> = choose(&[Tier::System], &[]).iter().map(|step| step.name).collect();
+    let of_system: Vec<_> = choose(&[Tier::System, Tier::Soak], &[]).iter().map(|step| step.name).collect();
     let mut steps = Vec::new();
     let mut programs = Vec::new();
     for area in areas {

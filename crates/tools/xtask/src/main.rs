@@ -48,7 +48,7 @@ struct Arguments {
 enum Verb {
     /// Runs the linters, the tests of all crates that `cargo test` leaves out, and some clusters
     Check(ci::Options),
-    /// Runs the tests with others' clients and a browser, the mutants and the fuzzers
+    /// Runs the tests with others' clients and a browser, and the mutants
     System(ci::SystemOptions),
     /// Runs `cargo test`, `check` and `system`; changes no source
     Ci(ci::Options),

@@ -10,6 +10,7 @@ use klamm_tests::tools::{JavaProgram, workspace};
 
 use crate::jars;
 
+#[ignore = "takes half a minute to confirm the recorded verdicts of Kafka"]
 #[test]
 fn verdicts_and_users_are_those_of_apache_kafka() {
     let source = workspace().join("tests/tests/security/KafkaChains.java");

@@ -1,10 +1,10 @@
-//! The steps of the three tiers, in order.
+//! The steps of the tiers, in order.
 
 use std::process::Command;
 
 use anyhow::ensure;
 
-use self::Tier::{Check, System, Test};
+use self::Tier::{Check, Soak, System, Test};
 use super::{Context, fuzz, nextest};
 use crate::command::{cargo, run};
 use crate::workspace::Package;
@@ -28,6 +28,8 @@ pub(super) enum Tier {
     Check,
     /// `cargo xtask system`.
     System,
+    /// `cargo xtask soak`, or `cargo xtask system` with the step as its area.
+    Soak,
 }
 
 /// If this step fails, the later ones do not run.
@@ -55,8 +57,8 @@ pub(super) const STEPS: [Step; 15] = [
         run: nextest::nodes,
     },
     Step { name: "mutants", tier: System, what: "known bugs are caught", run: mutants },
-    Step { name: "bench", tier: System, what: "every benchmark runs once", run: bench },
-    Step { name: "fuzz", tier: System, what: "fuzzing within a time budget", run: fuzz::run },
+    Step { name: "bench", tier: Soak, what: "every benchmark runs once", run: bench },
+    Step { name: "fuzz", tier: Soak, what: "fuzzing within a time budget", run: fuzz::run },
 ];
 
 /// Reads a value of `--only`.

@@ -271,12 +271,24 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         work: Work::Xtask(&["ci", "--no-skips", "--only", "fuzz", "--fuzz-seconds", "1200"]),
     },
     Campaign {
+        name: "benchmarks",
+        what: "the benchmarks of the crates still run",
+        minutes: 1,
+        work: Work::Xtask(&["ci", "--no-skips", "--only", "bench"]),
+    },
+    Campaign {
         name: "kafka",
-        what: "the recordings of Kafka's tools and tiered topics, and the console, against Apache Kafka",
+        what: "the recordings of Kafka's tools, files, certificates and tiered topics, and the console, against Apache Kafka",
         minutes: 10,
         work: with_nodes(
-            &["kafka_tools", "console", "tier"],
-            &["the_recording_is", "apache_kafka_is_seen", "kafka_answers_as_recorded"],
+            &["kafka_tools", "console", "tier", "interop", "security"],
+            &[
+                "the_recording_is",
+                "apache_kafka_is_seen",
+                "kafka_answers_as_recorded",
+                "a_fresh_directory_of_kafka",
+                "verdicts_and_users_are_those",
+            ],
         ),
     },
     Campaign {
