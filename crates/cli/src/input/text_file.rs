@@ -1,5 +1,6 @@
 //! Reads files that people write, in the encoding that their editor used.
 
+use std::io::Read;
 use std::path::Path;
 use std::{fs, io};
 
@@ -10,8 +11,20 @@ pub(crate) fn read(path: &Path) -> io::Result<String> {
     decode(&fs::read(path)?)
 }
 
-/// The same for the bytes of a file.
-pub(crate) fn decode(bytes: &[u8]) -> io::Result<String> {
+/// Reads a text in the same way, or returns `None` if it has more than `bytes_max` bytes. It never reads much
+/// more than that.
+pub(crate) fn read_at_most(input: impl Read, bytes_max: usize) -> io::Result<Option<String>> {
+    // One byte of the text takes at most four in the file, as CRLF in UTF-16. The byte-order mark adds to that.
+    let file_bytes_max = 4 * (bytes_max + 1);
+    let mut bytes = Vec::new();
+    input.take(file_bytes_max as u64 + 1).read_to_end(&mut bytes)?;
+    if bytes.len() > file_bytes_max {
+        return Ok(None);
+    }
+    Ok(Some(decode(&bytes)?).filter(|text| text.len() <= bytes_max))
+}
+
+fn decode(bytes: &[u8]) -> io::Result<String> {
     let text = decode_text(bytes).map_err(io::Error::other)?;
     Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
 }
@@ -29,5 +42,13 @@ mod tests {
             fs::write(&file, bytes).unwrap();
             assert_eq!(read(file.path()).unwrap(), "Z\u{fc}rich\nBern\n");
         }
+    }
+
+    #[test]
+    fn a_limit_applies_to_the_text_and_ends_the_reading() {
+        let utf_16: Vec<u8> = "\u{feff}\r\n\r\n\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
+        assert_eq!(read_at_most(&utf_16[..], 3).unwrap().as_deref(), Some("\n\n\n"));
+        assert_eq!(read_at_most(&b"abcd"[..], 3).unwrap(), None);
+        assert_eq!(read_at_most(io::repeat(b' '), 3).unwrap(), None);
     }
 }

@@ -68,10 +68,10 @@ impl Side {
 
 pub(super) async fn run(args: &DiffArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
     let subject = &args.subject;
+    let file = args.file.as_ref().map(|path| args.reading.read(path)).transpose()?;
     let registry = args.shared.client().await?;
-    let new = match &args.file {
-        Some(path) => {
-            let mut file = args.reading.read(path)?;
+    let new = match args.file.as_ref().zip(file) {
+        Some((path, mut file)) => {
             file.pin_references(&registry, subject).await?;
             let schema = file.parse(&registry, subject).await?;
             Side::new(path.display().to_string(), None, &schema.pretty(), &file.schema.references)

@@ -1,9 +1,11 @@
 //! Reads a schema from a file.
 
-use std::io::{self, Read as _};
+use std::fs::File;
+use std::io;
 use std::path::{Path, PathBuf};
 
 use klamm_registry::client::{NewSchema, Reference, RegistryClient};
+use klamm_schema::limits::SCHEMA_BYTES_MAX;
 use klamm_schema::{Schema, SchemaFormat};
 use serde_json::Value;
 
@@ -34,14 +36,18 @@ impl FileArgs {
     /// `-` is standard input.
     pub(super) fn read(&self, path: &Path) -> Result<SchemaFile, Failure> {
         let text = if path == Path::new("-") {
-            let mut bytes = Vec::new();
-            io::stdin()
-                .read_to_end(&mut bytes)
-                .and_then(|_| text_file::decode(&bytes))
-                .map_err(Failure::Input)?
+            text_file::read_at_most(io::stdin(), SCHEMA_BYTES_MAX).map_err(Failure::Input)?
         } else {
-            text_file::read(path).map_err(|source| Failure::File { path: path.to_owned(), source })?
+            let text = File::open(path).and_then(|file| text_file::read_at_most(file, SCHEMA_BYTES_MAX));
+            text.map_err(|source| Failure::File { path: path.to_owned(), source })?
         };
+        let text = text.ok_or_else(|| Failure::Impossible {
+            message: format!(
+                "the schema in {} exceeds the limit of {SCHEMA_BYTES_MAX} bytes",
+                path.display()
+            ),
+            hint: "check that it is a schema and not data, or move parts of it into references",
+        })?;
         let format = self.kind.or_else(|| format_of(path, &text)).ok_or_else(|| Failure::Usage {
             message: format!("it is unclear whether {} is an Avro schema or a JSON Schema", path.display()),
             hint: "add --type avro or --type json",
