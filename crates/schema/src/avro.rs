@@ -12,10 +12,11 @@ mod logical;
 mod model;
 mod parser;
 mod printer;
+mod time;
 
 pub(crate) use decoder::AvroDecoder;
 
-use self::model::Model;
+use self::model::{Model, Type};
 use self::parser::Checks;
 use self::printer::Form;
 use crate::compatibility::Incompatibility;
@@ -73,6 +74,10 @@ impl AvroSchema {
 
     pub(crate) fn problems_reading(&self, writer: &Self) -> Vec<Incompatibility> {
         comparer::problems(&self.model, &writer.model)
+    }
+
+    pub(crate) fn takes_arrays(&self) -> bool {
+        self.model.root.branches().iter().any(|branch| matches!(branch, Type::Array(..)))
     }
 
     pub(crate) fn encode(&self, json: &str) -> Result<Vec<u8>, EncodeError> {

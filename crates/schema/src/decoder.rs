@@ -6,6 +6,7 @@ use crate::avro::AvroDecoder;
 use crate::error::{DecodeError, SchemaError};
 use crate::format::SchemaFormat;
 use crate::framing::Framed;
+use crate::iso::Dates;
 use crate::protobuf::ProtobufDecoder;
 use crate::references::References;
 
@@ -28,6 +29,17 @@ impl Decoder {
             SchemaFormat::Protobuf => Parsed::Protobuf(ProtobufDecoder::new(schema, references)?),
             SchemaFormat::Json => Parsed::Json,
         }))
+    }
+
+    /// Chooses how dates, times and durations are printed.
+    #[must_use]
+    pub fn with_dates(mut self, dates: Dates) -> Self {
+        match &mut self.0 {
+            Parsed::Avro(decoder) => decoder.dates = dates,
+            Parsed::Protobuf(decoder) => decoder.dates = dates,
+            Parsed::Json => {}
+        }
+        self
     }
 
     pub fn format(&self) -> SchemaFormat {

@@ -70,3 +70,26 @@ fn data_that_does_not_fit_its_schema_is_an_error() {
     // Eight million nulls in five bytes.
     assert!(decoded("AVRO", r#"{"type":"array","items":"null"}"#, &[], &[0x80, 0x80, 0x80, 8, 0]).is_err());
 }
+
+#[test]
+fn a_schema_knows_whether_an_array_can_be_one_value() {
+    let defined = |root: &str| {
+        format!(r#"{{{root},"definitions":{{"o":{{"type":"object"}},"a":{{"type":"array"}}}}}}"#)
+    };
+    for (kind, text, expected) in [
+        ("AVRO", r#"{"type":"array","items":"int"}"#, true),
+        ("AVRO", r#"["null",{"type":"array","items":"int"}]"#, true),
+        ("AVRO", r#"{"type":"map","values":{"type":"array","items":"int"}}"#, false),
+        ("PROTOBUF", "message M { repeated int32 a = 1; }", false),
+        ("JSON", r#"{"type":["array","object"],"minItems":1}"#, true),
+        ("JSON", r#"{"properties":{"a":{"type":"string"}}}"#, true),
+        ("JSON", r#"{"enum":[1,[2]]}"#, true),
+        ("JSON", r#"{"type":"object"}"#, false),
+        ("JSON", &defined(r##""$ref":"#/definitions/o""##), false),
+        ("JSON", &defined(r##""oneOf":[{"$ref":"#/definitions/o"},{"type":"null"}]"##), false),
+        ("JSON", &defined(r##""anyOf":[{"$ref":"#/definitions/o"},{"$ref":"#/definitions/a"}]"##), true),
+    ] {
+        let schema = crate::Schema::parse(kind.parse().unwrap(), text, &References::new()).unwrap();
+        assert_eq!(schema.takes_arrays(None), expected, "{text}");
+    }
+}

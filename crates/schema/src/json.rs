@@ -102,6 +102,22 @@ impl Json {
         Self { value, position: self.position }
     }
 
+    /// A short form for error messages.
+    pub(crate) fn shown(&self) -> String {
+        const CHARACTERS_MAX: usize = 40;
+        let cut = |text: &str| match text.char_indices().nth(CHARACTERS_MAX) {
+            Some((end, _)) => format!("{}...", &text[..end]),
+            None => text.to_owned(),
+        };
+        match &self.value {
+            Value::Array(_) => "an array".to_owned(),
+            Value::Object(_) => "an object".to_owned(),
+            Value::String(text) => format!("{:?}", cut(text)),
+            Value::Number(text) => cut(text),
+            Value::Null | Value::Bool(_) => self.compact(),
+        }
+    }
+
     /// The text without white space.
     pub(crate) fn compact(&self) -> String {
         let mut text = String::new();
@@ -205,9 +221,13 @@ fn syntax_error(error: &serde_json::Error, text: &str, start: Position) -> Inval
     let line_start: usize =
         text.split_inclusive('\n').take(error.line().saturating_sub(1)).map(str::len).sum();
     let offset = if error.is_eof() { text.len() } else { (line_start + error.column()).saturating_sub(1) };
-    let message = error.to_string();
-    let message = message.rsplit_once(" at line ").map_or(message.as_str(), |(message, _)| message);
+    let message = error_without_position(error);
     InvalidSchema::at(start.after(&text.as_bytes()[..offset.min(text.len())]), format!("not JSON: {message}"))
+}
+
+pub(crate) fn error_without_position(error: &serde_json::Error) -> String {
+    let message = error.to_string();
+    message.rsplit_once(" at line ").map_or(message.as_str(), |(message, _)| message).to_owned()
 }
 
 /// A repeated key keeps its first place and its last value.

@@ -2,6 +2,7 @@
 //!
 //! **For:** finding the schema id in a key or value ([`Framed`]), turning the data into JSON text
 //! ([`Decoder`]), and parsing, printing and comparing schemas and encoding values for them ([`Schema`]).
+//! A [`Splitter`] finds those values in the lines that a person has written.
 //!
 //! **Not for:** fetching or storing schemas. The caller passes the text of a schema and of all its
 //! references; an import is never read from a file or from the network.
@@ -15,12 +16,14 @@ mod error;
 mod format;
 mod framing;
 mod id;
+mod iso;
 mod json;
 mod json_schema;
 pub mod limits;
 mod protobuf;
 mod references;
 mod schema;
+mod splitter;
 
 pub use compatibility::{Incompatibility, Policy};
 pub use decoder::Decoder;
@@ -28,5 +31,7 @@ pub use error::{DecodeError, EncodeError, InvalidSchema, Position, SchemaError};
 pub use format::SchemaFormat;
 pub use framing::{Framed, Header, RecordPart};
 pub use id::SchemaId;
+pub use iso::Dates;
 pub use references::References;
 pub use schema::Schema;
+pub use splitter::{NotJson, RecordPlace, Splitter};

@@ -115,6 +115,16 @@ impl Schema {
         }
     }
 
+    /// Whether a JSON array may be one value of the schema. If not, an array can only mean several values.
+    pub fn takes_arrays(&self, message: Option<&str>) -> bool {
+        match &self.0 {
+            Parsed::Avro(schema) => schema.takes_arrays(),
+            // Only `ListValue` and `Value` of `google.protobuf` do, and they take any array.
+            Parsed::Protobuf(schema) => schema.encode("[]", message).is_ok(),
+            Parsed::Json(schema) => schema.takes_arrays(),
+        }
+    }
+
     /// Turns JSON, as [`crate::Decoder`] prints it, into the bytes that follow the schema id. For Protobuf
     /// these are the indexes and the data of the message with the name `message`, or of the first message.
     pub fn encode(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>, EncodeError> {

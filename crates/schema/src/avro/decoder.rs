@@ -12,9 +12,11 @@ use apache_avro::types::Value;
 use num_bigint::BigInt;
 
 use super::logical::{Decimal, Logical};
-use super::model::{Body, Model, Type};
+use super::model::{Body, Model, Primitive, Type};
 use super::parser::{self, Checks};
+use super::time;
 use crate::error::{DecodeError, InvalidSchema, SchemaError};
+use crate::iso::Dates;
 use crate::limits::NESTING_MAX;
 use crate::references::References;
 
@@ -26,6 +28,7 @@ const DECODED_BYTES_MAX: usize = 64 << 20;
 pub(crate) struct AvroDecoder {
     model: Model,
     structure: Avro,
+    pub(crate) dates: Dates,
 }
 
 impl AvroDecoder {
@@ -33,7 +36,7 @@ impl AvroDecoder {
         apache_avro::util::max_allocation_bytes(DECODED_BYTES_MAX);
         let model = parser::parse(schema, references, Checks::Structure)?;
         let structure = structure(&model, &model.root, &mut vec![false; model.definitions.len()], 0)?;
-        Ok(Self { model, structure })
+        Ok(Self { model, structure, dates: Dates::Plain })
     }
 
     pub(crate) fn decode(&self, mut data: &[u8]) -> Result<String, DecodeError> {
@@ -41,7 +44,7 @@ impl AvroDecoder {
         if !data.is_empty() {
             return Err(DecodeError::TrailingBytes { count: data.len() });
         }
-        let mut text = JsonText { model: &self.model, text: String::new() };
+        let mut text = JsonText { model: &self.model, dates: self.dates, text: String::new() };
         text.value(&value, &self.model.root);
         Ok(text.text)
     }
@@ -100,11 +103,15 @@ fn named_structure(
 /// Writes JSON with the fields in the order of the schema, and whole numbers with all their digits.
 struct JsonText<'a> {
     model: &'a Model,
+    dates: Dates,
     text: String,
 }
 
 impl JsonText<'_> {
     fn value(&mut self, value: &Value, of: &Type) {
+        if let Some(text) = self.iso_text(value, of) {
+            return self.string(&text);
+        }
         let body =
             if let Type::Named(index) = of { Some(&self.model.definitions[*index].body) } else { None };
         match (value, of, body) {
@@ -120,7 +127,7 @@ impl JsonText<'_> {
             (Value::String(text) | Value::Enum(_, text), ..) => self.string(text),
             (Value::Bytes(bytes) | Value::Fixed(_, bytes), ..) => self.binary(bytes, of),
             (Value::Union(index, value), Type::Union(branches), _) => {
-                self.value(value, &branches[*index as usize]);
+                self.branch(value, &branches[*index as usize], branches);
             }
             (Value::Array(values), Type::Array(items, _), _) => {
                 self.list(('[', ']'), values, |text, value| text.value(value, items));
@@ -138,6 +145,30 @@ impl JsonText<'_> {
         }
     }
 
+    /// Returns the text of a date, a time or a duration, if that form is wanted and exists.
+    fn iso_text(&self, value: &Value, of: &Type) -> Option<String> {
+        if self.dates == Dates::Plain {
+            return None;
+        }
+        match (Logical::of(self.model, of)?, value) {
+            (Logical::Time(time), Value::Int(number)) => time.text((*number).into()),
+            (Logical::Time(time), Value::Long(number)) => time.text(*number),
+            (Logical::Duration, Value::Fixed(_, bytes)) => time::duration_text(bytes),
+            _ => None,
+        }
+    }
+
+    /// Writes the value of a union. If the encoder would take a date for a string, the branch is named.
+    fn branch(&mut self, value: &Value, of: &Type, branches: &[Type]) {
+        let is_text = |of: &Type| matches!(of, Type::Primitive(Primitive::String | Primitive::Bytes, _));
+        if branches.iter().any(is_text) && self.iso_text(value, of).is_some() {
+            let name = self.model.name_of(of);
+            self.list(('{', '}'), [value], |text, value| text.field(name, value, of));
+        } else {
+            self.value(value, of);
+        }
+    }
+
     fn binary(&mut self, bytes: &[u8], of: &Type) {
         let text = match Logical::of(self.model, of) {
             Some(Logical::Decimal { scale, .. }) => i64::try_from(scale)
@@ -151,7 +182,7 @@ impl JsonText<'_> {
                     text.plain(format_args!("\"{key}\":{}", u32::from_le_bytes(*part)));
                 });
             }
-            Some(Logical::Time) | None => None,
+            Some(Logical::Time(_)) | None => None,
         };
         self.string(&text.unwrap_or_else(|| text_or_hex(bytes)));
     }

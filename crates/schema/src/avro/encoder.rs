@@ -1,13 +1,15 @@
 //! Turns JSON into Avro's binary encoding.
 //!
-//! The JSON is what the decoder prints. The value of a union may also be in Avro's own form,
-//! `{"string": "a"}`, and a field with a default may be left out.
+//! The JSON is what the decoder prints, with dates as numbers or as ISO text. The value of a union may also be
+//! in Avro's own form, `{"string": "a"}`, and a field with a default may be left out.
 
 use num_bigint::Sign;
 
 use super::logical::{Decimal, Logical};
 use super::model::{Body, DEPTH_MAX, Model, Primitive, Record, Type};
+use super::time;
 use crate::error::EncodeError;
+use crate::iso::IsoError;
 use crate::json::{Json, Value};
 
 /// The largest encoded value. Defaults and fixed sizes can make a large value from a short text.
@@ -16,12 +18,12 @@ const ENCODED_BYTES_MAX: usize = 64 << 20;
 /// multiply the work.
 const STEPS_MIN: usize = 200_000;
 const STEPS_PER_BYTE: usize = 16;
-const SHOWN_CHARACTERS_MAX: usize = 40;
 
 pub(super) fn encode(model: &Model, text: &str) -> Result<Vec<u8>, EncodeError> {
     let json = Json::parse(text).map_err(|error| EncodeError(error.to_string()))?;
     let steps_left = STEPS_MIN + STEPS_PER_BYTE * text.len();
-    let mut encoder = Encoder { model, bytes: Vec::new(), steps_left, depth: 0, is_default: false };
+    let mut encoder =
+        Encoder { model, bytes: Vec::new(), steps_left, depth: 0, is_default: false, reads_iso: true };
     match encoder.any(&model.root, &json) {
         Ok(()) => Ok(encoder.bytes),
         Err(_) if encoder.steps_left == 0 => {
@@ -45,6 +47,10 @@ impl Fault {
         Self { path: Vec::new(), message, is_close: true }
     }
 
+    fn from_iso(json: &Json, error: IsoError) -> Self {
+        Self::new(format!("{} {error}", json.shown()))
+    }
+
     fn inside(mut self, part: String) -> Self {
         self.path.push(part);
         Self { is_close: true, ..self }
@@ -65,6 +71,8 @@ struct Encoder<'a> {
     /// Whether the value being encoded is a default from the schema. A default writes bytes as code points,
     /// and logical types do not apply to it.
     is_default: bool,
+    /// Whether a string may be a date, a time or a duration.
+    reads_iso: bool,
 }
 
 impl Encoder<'_> {
@@ -94,7 +102,7 @@ impl Encoder<'_> {
     }
 
     fn primitive(&mut self, of: &Type, primitive: Primitive, json: &Json) -> Result<(), Fault> {
-        let out_of_range = || Fault::new(format!("{} does not fit into {}", shown(json), primitive.name()));
+        let out_of_range = || Fault::new(format!("{} does not fit into {}", json.shown(), primitive.name()));
         let is_number = json.as_number().is_some();
         match (primitive, &json.value) {
             (Primitive::Null, Value::Null) => {}
@@ -104,6 +112,10 @@ impl Encoder<'_> {
             }
             (Primitive::Long, Value::Number(text)) => {
                 write_long(&mut self.bytes, text.parse().map_err(|_| out_of_range())?);
+            }
+            (Primitive::Int | Primitive::Long, Value::String(text)) if self.reads_iso => {
+                let Some(Logical::Time(time)) = self.logical(of) else { return Err(self.mismatch(of, json)) };
+                write_long(&mut self.bytes, time.number(text).map_err(|error| Fault::from_iso(json, error))?);
             }
             // JSON has no infinity and no NaN, so these and only these are strings.
             (Primitive::Float | Primitive::Double, Value::Number(text) | Value::String(text))
@@ -131,7 +143,7 @@ impl Encoder<'_> {
 
     fn symbol(&mut self, of: &Type, index: Option<&usize>, json: &Json) -> Result<(), Fault> {
         let unknown =
-            || Fault::new(format!("{} is not a symbol of {}", shown(json), self.model.describe(of)));
+            || Fault::new(format!("{} is not a symbol of {}", json.shown(), self.model.describe(of)));
         let index = *index.ok_or_else(unknown)?;
         write_count(&mut self.bytes, index);
         Ok(())
@@ -146,7 +158,7 @@ impl Encoder<'_> {
                 let decimal = decimal.ok_or_else(|| {
                     Fault::new(format!(
                         "{} is not a decimal of precision {precision} and scale {scale}",
-                        shown(json)
+                        json.shown()
                     ))
                 })?;
                 let digits = decimal.unscaled.to_signed_bytes_be();
@@ -157,7 +169,7 @@ impl Encoder<'_> {
             (Some(Logical::BigDecimal), Value::Number(text) | Value::String(text)) => {
                 let decimal = Decimal::parse(text, None);
                 let decimal =
-                    decimal.ok_or_else(|| Fault::new(format!("{} is not a decimal", shown(json))))?;
+                    decimal.ok_or_else(|| Fault::new(format!("{} is not a decimal", json.shown())))?;
                 let mut bytes = Vec::new();
                 write_bytes(&mut bytes, &decimal.unscaled.to_signed_bytes_be());
                 write_long(&mut bytes, decimal.scale);
@@ -165,11 +177,20 @@ impl Encoder<'_> {
             }
             (Some(Logical::Uuid), Value::String(_)) => uuid(json)?.as_bytes().to_vec(),
             (Some(Logical::Duration), Value::Object(_)) => duration(json)?,
+            // A duration can also be written as its bytes, like any fixed type.
+            (Some(Logical::Duration), Value::String(text))
+                if text.starts_with(['P', '-']) || Some(raw_bytes(text).len()) != size =>
+            {
+                if !self.reads_iso {
+                    return Err(self.mismatch(of, json));
+                }
+                time::duration_bytes(text).map_err(|error| Fault::from_iso(json, error))?
+            }
             (_, Value::String(text)) if self.is_default => {
                 let bytes: Result<_, _> = text.chars().map(u8::try_from).collect();
                 bytes.map_err(|_| Fault::new("the default has a character above U+00FF".to_owned()))?
             }
-            (_, Value::String(text)) => from_hex(text).unwrap_or_else(|| text.as_bytes().to_vec()),
+            (_, Value::String(text)) => raw_bytes(text),
             _ => return Err(self.mismatch(of, json)),
         };
         match size {
@@ -227,9 +248,18 @@ impl Encoder<'_> {
         Ok(())
     }
 
+    /// Reads a string as a date only if no branch takes the value without that. So `"2026-01-31"` is a string
+    /// wherever the union allows one, in whichever order its branches are.
+    fn union(&mut self, of: &Type, branches: &[Type], json: &Json) -> Result<(), Fault> {
+        let reads_iso = std::mem::replace(&mut self.reads_iso, false);
+        let result = self.first_branch(of, branches, json);
+        self.reads_iso = reads_iso;
+        if result.is_err() && reads_iso { self.first_branch(of, branches, json) } else { result }
+    }
+
     /// Encodes the value as the first branch that it fits. Avro's own form, `{"type": value}`, is tried last,
     /// since such an object could also be a map or a record.
-    fn union(&mut self, of: &Type, branches: &[Type], json: &Json) -> Result<(), Fault> {
+    fn first_branch(&mut self, of: &Type, branches: &[Type], json: &Json) -> Result<(), Fault> {
         let mut attempts: Vec<_> =
             branches.iter().enumerate().map(|(at, branch)| (at, branch, json)).collect();
         if !self.is_default {
@@ -274,28 +304,14 @@ impl Encoder<'_> {
     }
 
     fn mismatch(&self, of: &Type, json: &Json) -> Fault {
-        let message = format!("expected {}, found {}", self.model.describe(of), shown(json));
+        let message = format!("expected {}, found {}", self.model.describe(of), json.shown());
         Fault { is_close: false, ..Fault::new(message) }
-    }
-}
-
-fn shown(json: &Json) -> String {
-    let cut = |text: &str| match text.char_indices().nth(SHOWN_CHARACTERS_MAX) {
-        Some((end, _)) => format!("{}...", &text[..end]),
-        None => text.to_owned(),
-    };
-    match &json.value {
-        Value::Array(_) => "an array".to_owned(),
-        Value::Object(_) => "an object".to_owned(),
-        Value::String(text) => format!("{:?}", cut(text)),
-        Value::Number(text) => cut(text),
-        Value::Null | Value::Bool(_) => json.compact(),
     }
 }
 
 fn uuid(json: &Json) -> Result<uuid::Uuid, Fault> {
     let uuid = json.as_str().and_then(|text| uuid::Uuid::try_parse(text).ok());
-    uuid.ok_or_else(|| Fault::new(format!("{} is not a UUID", shown(json))))
+    uuid.ok_or_else(|| Fault::new(format!("{} is not a UUID", json.shown())))
 }
 
 fn duration(json: &Json) -> Result<Vec<u8>, Fault> {
@@ -304,6 +320,10 @@ fn duration(json: &Json) -> Result<Vec<u8>, Fault> {
         [Some(months), Some(days), Some(millis)] => Ok([months, days, millis].concat()),
         _ => Err(Fault::new("a duration has the whole numbers months, days and millis".to_owned())),
     }
+}
+
+fn raw_bytes(text: &str) -> Vec<u8> {
+    from_hex(text).unwrap_or_else(|| text.as_bytes().to_vec())
 }
 
 /// Reads `0x` and pairs of hex digits.

@@ -3,6 +3,7 @@
 use num_bigint::BigInt;
 
 use super::model::{Body, Model, Primitive, Properties, Type};
+use super::time::{Time, Unit};
 
 /// Decimals with a larger scale are written with an exponent.
 const PLAIN_SCALE_MAX: usize = 100;
@@ -18,8 +19,8 @@ pub(super) enum Logical {
     BigDecimal,
     Uuid,
     Duration,
-    /// A date, a time of day or a timestamp. Its value is the plain number.
-    Time,
+    /// A date, a time of day or a timestamp.
+    Time(Time),
 }
 
 impl Logical {
@@ -36,7 +37,6 @@ impl Logical {
             _ => return None,
         };
         let name = properties.get("logicalType")?.as_str()?;
-        let unit = name.strip_prefix("local-").unwrap_or(name).strip_prefix("timestamp-");
         match (name, primitive, size) {
             ("decimal", Some(Primitive::Bytes) | None, _) => Self::decimal(properties),
             ("big-decimal", Some(Primitive::Bytes), _) => Some(Self::BigDecimal),
@@ -44,14 +44,24 @@ impl Logical {
                 Some(Self::Uuid)
             }
             ("duration", _, Some(12)) => Some(Self::Duration),
-            ("date" | "time-millis", Some(Primitive::Int), _) | ("time-micros", Some(Primitive::Long), _) => {
-                Some(Self::Time)
-            }
-            (_, Some(Primitive::Long), _) if matches!(unit, Some("millis" | "micros" | "nanos")) => {
-                Some(Self::Time)
-            }
+            (_, Some(primitive), _) => Self::time(name, primitive),
             _ => None,
         }
+    }
+
+    fn time(name: &str, primitive: Primitive) -> Option<Self> {
+        Some(Self::Time(match (name, primitive) {
+            ("date", Primitive::Int) => Time::Date,
+            ("time-millis", Primitive::Int) => Time::OfDay(Unit::Millis),
+            ("time-micros", Primitive::Long) => Time::OfDay(Unit::Micros),
+            ("timestamp-millis", Primitive::Long) => Time::Instant(Unit::Millis),
+            ("timestamp-micros", Primitive::Long) => Time::Instant(Unit::Micros),
+            ("timestamp-nanos", Primitive::Long) => Time::Instant(Unit::Nanos),
+            ("local-timestamp-millis", Primitive::Long) => Time::Local(Unit::Millis),
+            ("local-timestamp-micros", Primitive::Long) => Time::Local(Unit::Micros),
+            ("local-timestamp-nanos", Primitive::Long) => Time::Local(Unit::Nanos),
+            _ => return None,
+        }))
     }
 
     fn decimal(properties: &Properties) -> Option<Self> {

@@ -7,6 +7,7 @@ use std::ops::{BitAnd, BitOr, Index, Sub};
 
 use super::constant::Constant;
 use super::decimal::Decimal;
+use crate::limits::JSON_SCHEMA_DEPTH_MAX;
 
 pub(super) type NodeId = usize;
 
@@ -19,6 +20,31 @@ pub(super) struct Graph {
 
 impl Graph {
     pub(super) const ROOT: NodeId = 0;
+
+    /// Returns the types that a valid value may have. There can be too many, since `not` and `if` are ignored.
+    pub(super) fn possible_types(&self) -> Types {
+        self.types_of(Self::ROOT, 0, &mut BTreeMap::new())
+    }
+
+    fn types_of(&self, id: NodeId, depth: usize, known: &mut BTreeMap<NodeId, Types>) -> Types {
+        if let Some(types) = known.get(&id) {
+            return *types;
+        }
+        if depth > JSON_SCHEMA_DEPTH_MAX {
+            return Types::ALL;
+        }
+        let node = &self[id];
+        let mut types = node.rules.types;
+        for edge in node.edges.iter().filter(|edge| edge.slot.is_conjunct()) {
+            types = types & self.types_of(edge.to, depth + 1, known);
+        }
+        for slot in [Slot::AnyOf, Slot::OneOf] {
+            let branches = node.all(slot).iter().map(|edge| self.types_of(edge.to, depth + 1, known));
+            types = types & branches.reduce(BitOr::bitor).unwrap_or(Types::ALL);
+        }
+        known.insert(id, types);
+        types
+    }
 }
 
 impl Index<NodeId> for Graph {

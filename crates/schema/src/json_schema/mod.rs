@@ -17,7 +17,7 @@ mod validate;
 mod work;
 
 use self::constant::Constant;
-use self::graph::Graph;
+use self::graph::{Graph, Types};
 use self::validate::Validator;
 use self::work::Work;
 use crate::compatibility::{Incompatibility, Policy};
@@ -52,6 +52,10 @@ impl JsonSchema {
 
     pub(crate) fn problems_reading(&self, writer: &Self, policy: Policy) -> Vec<Incompatibility> {
         compare::problems(&self.graph, &writer.graph, policy)
+    }
+
+    pub(crate) fn takes_arrays(&self) -> bool {
+        self.graph.possible_types().overlaps(Types::ARRAY)
     }
 
     /// Validates the JSON `text` against the schema, and returns it without white space.

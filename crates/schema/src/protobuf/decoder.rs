@@ -1,20 +1,25 @@
 //! Decodes Protobuf messages and prints them as JSON text.
 
-use prost_reflect::{DynamicMessage, FileDescriptor, MessageDescriptor, SerializeOptions, Value};
+use prost_reflect::{
+    DynamicMessage, FileDescriptor, MessageDescriptor, ReflectMessage, SerializeOptions, Value,
+};
 
+use super::dates;
 use super::load::load;
 use crate::error::{DecodeError, SchemaError};
+use crate::iso::Dates;
 use crate::references::References;
 
 /// Reads messages of one schema.
 #[derive(Debug)]
 pub(crate) struct ProtobufDecoder {
     file: FileDescriptor,
+    pub(crate) dates: Dates,
 }
 
 impl ProtobufDecoder {
     pub(crate) fn new(schema: &str, references: &References) -> Result<Self, SchemaError> {
-        Ok(Self { file: load(schema, references)?.file })
+        Ok(Self { file: load(schema, references)?.file, dates: Dates::Plain })
     }
 
     /// Decodes a message. `indexes` begins with the path to its type. The message follows the path, unless
@@ -36,7 +41,7 @@ impl ProtobufDecoder {
             let comma = if text == "{}" { "" } else { "," };
             text.insert_str(text.len() - 1, &format!("{comma}\"[fields not in the schema]\":{unknown}"));
         }
-        Ok(text)
+        Ok(dates::printed(&message.descriptor(), text, self.dates))
     }
 
     /// Decodes `data` as the type at `path`. Serializers disagree about the indexes: Python's counts the

@@ -5,14 +5,19 @@ use prost_reflect::prost::encoding::encode_varint;
 use prost_reflect::{DynamicMessage, FileDescriptor, Kind, MessageDescriptor, ReflectMessage, Value};
 use serde_json::Value as Json;
 
-use super::qualified;
+use super::{dates, qualified};
 use crate::error::EncodeError;
 
-pub(super) fn encode(file: &FileDescriptor, json: &str, name: Option<&str>) -> Result<Vec<u8>, EncodeError> {
+pub(super) fn encode(file: &FileDescriptor, text: &str, name: Option<&str>) -> Result<Vec<u8>, EncodeError> {
     let descriptor = find_message(file, name)?;
-    let json: Json =
-        serde_json::from_str(json).map_err(|error| EncodeError(format!("the value is not JSON: {error}")))?;
-    let message = DynamicMessage::deserialize(descriptor.clone(), &json).map_err(|error| {
+    let mut json = parse(text)?;
+    let mut message = DynamicMessage::deserialize(descriptor.clone(), &json);
+    // Protobuf's own JSON comes first, so it keeps its exact meaning and needs no conversion.
+    if message.is_err() {
+        json = parse(&dates::from_iso(&descriptor, text)?)?;
+        message = DynamicMessage::deserialize(descriptor.clone(), &json);
+    }
+    let message = message.map_err(|error| {
         let path = path_to_fault(&descriptor, &json).unwrap_or_default();
         EncodeError(format!("{}{path}: {error}", descriptor.name()))
     })?;
@@ -22,6 +27,10 @@ pub(super) fn encode(file: &FileDescriptor, json: &str, name: Option<&str>) -> R
     let mut bytes = indexes(&descriptor);
     bytes.extend(message.encode_to_vec());
     Ok(bytes)
+}
+
+fn parse(text: &str) -> Result<Json, EncodeError> {
+    serde_json::from_str(text).map_err(|error| EncodeError(format!("the value is not JSON: {error}")))
 }
 
 /// Finds the message `name`, which may leave out the package. Without a name, it returns the first message.

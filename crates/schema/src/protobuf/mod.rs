@@ -2,6 +2,7 @@
 
 mod built_in;
 mod compare;
+mod dates;
 mod decoder;
 mod encode;
 mod load;
