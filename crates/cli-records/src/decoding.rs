@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use klamm_client::{Cluster, ConsumedRecord};
 use klamm_registry::client::{Decoders, RegistryAddress, RegistryClient, Undecoded, find_registry};
-use klamm_schema::{RecordPart, SchemaId};
+use klamm_schema::{Dates, RecordPart, SchemaId};
 
 use crate::process::say;
 
@@ -40,9 +40,9 @@ pub struct RecordDecoder {
 
 impl RecordDecoder {
     /// Without an address, the registry is that of the cluster.
-    pub fn new(cluster: Cluster, address: Option<RegistryAddress>) -> Self {
+    pub fn new(cluster: Cluster, address: Option<RegistryAddress>, dates: Dates) -> Self {
         let registry = Registry::NotSearched(address);
-        Self { cluster, registry, decoders: Decoders::default(), warnings: BTreeSet::new() }
+        Self { cluster, registry, decoders: Decoders::new(dates), warnings: BTreeSet::new() }
     }
 
     pub(crate) async fn decode(&mut self, record: &ConsumedRecord, part: RecordPart) -> Option<Decoded> {

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use klamm_client::OwnedRecord;
 use klamm_registry::client::Encoder;
+use klamm_schema::{NotJson, RecordPlace};
 
 /// The schemas of keys and values. A part without a schema is sent unchanged.
 #[derive(Debug, Default)]
@@ -13,13 +14,15 @@ pub struct RecordEncoder {
     pub message: Option<String>,
 }
 
-/// A key or value that does not fit its schema.
+/// Why a record cannot be encoded.
 #[derive(Debug, thiserror::Error)]
-#[error("the {part} of record {number} does not fit its schema: {reason}")]
-pub struct EncodeError {
-    number: u64,
-    part: &'static str,
-    reason: String,
+pub enum EncodeError {
+    #[error(transparent)]
+    NotJson(#[from] NotJson),
+    #[error("the {part} of {place} is not UTF-8")]
+    NotUtf8 { place: RecordPlace, part: &'static str },
+    #[error("the {part} of {place} does not fit its schema: {reason}")]
+    Mismatch { place: RecordPlace, part: &'static str, reason: klamm_schema::EncodeError },
 }
 
 impl RecordEncoder {
@@ -27,17 +30,17 @@ impl RecordEncoder {
         self.value.is_some()
     }
 
-    /// Encodes record `number`. A missing key and a tombstone stay as they are.
-    pub(crate) fn encode(&self, number: u64, record: &mut OwnedRecord) -> Result<(), EncodeError> {
+    /// Encodes the record at `place`. A missing key and a tombstone stay as they are.
+    pub(crate) fn encode(&self, place: RecordPlace, record: &mut OwnedRecord) -> Result<(), EncodeError> {
         let parts = [
             ("key", &self.key, None, &mut record.key),
             ("value", &self.value, self.message.as_deref(), &mut record.value),
         ];
         for (part, encoder, message, bytes) in parts {
             let (Some(encoder), Some(bytes)) = (encoder, bytes) else { continue };
-            let failure = |reason: String| EncodeError { number, part, reason };
-            let json = std::str::from_utf8(bytes).map_err(|_| failure("it is not UTF-8".to_owned()))?;
-            *bytes = Bytes::from(encoder.encode(json, message).map_err(|error| failure(error.to_string()))?);
+            let json = std::str::from_utf8(bytes).map_err(|_| EncodeError::NotUtf8 { place, part })?;
+            let encoded = encoder.encode(json, message);
+            *bytes = Bytes::from(encoded.map_err(|reason| EncodeError::Mismatch { place, part, reason })?);
         }
         Ok(())
     }

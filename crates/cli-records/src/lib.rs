@@ -16,6 +16,7 @@ mod line;
 mod printer;
 mod process;
 mod record_parser;
+mod record_reader;
 mod sending;
 mod shown;
 
@@ -25,4 +26,5 @@ pub use line::{LineArgs, LineError};
 pub use printer::{LinePrinter, print_delivery, retain_before};
 pub use process::{now, say};
 pub use record_parser::RecordParser;
+pub use record_reader::{ReadError, RecordReader};
 pub use sending::{Input, LineParser, SendError, SendEvent, SendOptions, Sending};

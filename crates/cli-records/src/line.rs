@@ -122,6 +122,17 @@ impl LineArgs {
         if self.format == LineFormat::Json { b"\n" } else { &self.record_separator }
     }
 
+    pub(crate) fn is_json(&self) -> bool {
+        self.format == LineFormat::Json
+    }
+
+    /// Whether the lines end with JSON that may go on in the next line.
+    pub(crate) fn continues_json(&self) -> bool {
+        let ends_with_value =
+            self.fields.last() == Some(&Field::Value) && self.value_encoding == Encoding::Text;
+        self.is_json() || (ends_with_value && self.end() == b"\n")
+    }
+
     /// Whether a line shows this part of a record decoded, if it has a schema. Hex and base64 show the bytes.
     pub(crate) fn shows_decoded(&self, part: RecordPart) -> bool {
         let (field, encoding) = match part {

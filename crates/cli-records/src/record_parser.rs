@@ -1,7 +1,8 @@
-//! Makes the records of `klamm topic produce` from its lines and options.
+//! Makes a record of `klamm topic produce` from the fields of a line and the options.
 
 use bytes::Bytes;
 use klamm_client::OwnedRecord;
+use klamm_schema::RecordPlace;
 
 use crate::encoding::{EncodeError, RecordEncoder};
 use crate::line::{LineArgs, LineError, WrittenRecord};
@@ -38,7 +39,7 @@ impl RecordParser {
     /// Adds what the options say, and encodes the key and the value. Also returns the partition, if one is named.
     pub(crate) fn complete(
         &self,
-        number: u64,
+        place: RecordPlace,
         written: WrittenRecord,
     ) -> Result<(OwnedRecord, Option<i32>), EncodeError> {
         let mut headers = written.headers;
@@ -49,7 +50,7 @@ impl RecordParser {
             value: written.value,
             headers,
         };
-        self.encoder.encode(number, &mut record)?;
+        self.encoder.encode(place, &mut record)?;
         Ok((record, written.partition.or(self.partition)))
     }
 }

@@ -1,21 +1,20 @@
-//! The loop of `klamm topic produce` and `kafka-console-producer.sh`: reads lines, sends a record for each, and awaits
+//! The loop of `klamm topic produce` and `kafka-console-producer.sh`: reads lines, sends their records, and awaits
 //! the acknowledgements in the order of the lines.
 //!
 //! The loop prints nothing. It returns to its caller for each [`SendEvent`] that the caller may have to print.
 
 use std::collections::VecDeque;
-use std::future::poll_fn;
+use std::future::{poll_fn, ready};
 use std::io;
 use std::task::Poll;
 
 use futures_util::future::LocalBoxFuture;
-use klamm_client::{ClientError, Cluster, Delivery, OwnedRecord, ProduceError, Producer, ProducerOptions};
+use klamm_client::{ClientError, Cluster, Delivery, ProduceError, Producer, ProducerOptions};
+use klamm_schema::RecordPlace;
 use klamm_types::{Offset, TopicName, TopicPartition};
 
-use crate::encoding::EncodeError;
 use crate::kafka::LineReader;
-use crate::line::LineError;
-use crate::record_parser::RecordParser;
+use crate::record_reader::{ReadError, ReadRecord, RecordReader};
 
 mod input;
 mod partitioner;
@@ -29,7 +28,7 @@ const IN_FLIGHT_MAX: usize = 100_000;
 /// How a line becomes a record.
 #[derive(Debug)]
 pub enum LineParser {
-    Klamm(Box<RecordParser>),
+    Klamm(Box<RecordReader>),
     Kafka(Box<LineReader>),
 }
 
@@ -60,34 +59,30 @@ pub enum SendEvent {
     /// A record has arrived. Its offset is unknown without acknowledgements.
     Delivered { at: TopicPartition, offset: Option<Offset> },
     /// A record did not arrive, or may not have.
-    Failed { number: u64, error: ProduceError },
+    Failed { place: RecordPlace, error: ProduceError },
 }
 
 /// Why the input was not read to its end.
 #[derive(Debug)]
 pub enum SendError {
     Input(io::Error),
-    Line {
-        number: u64,
-        error: LineError,
-    },
+    Read(ReadError),
     /// A [`LineReader`] rejected a line, with the message of Kafka's tool.
     KafkaLine(String),
-    Encode(EncodeError),
     /// The partitions of the topic could not be looked up.
     Topic {
         topic: TopicName,
         error: ClientError,
     },
     Produce {
-        number: u64,
+        place: Box<RecordPlace>,
         error: ProduceError,
     },
 }
 
 /// A record that is not acknowledged yet.
 struct InFlight {
-    number: u64,
+    place: RecordPlace,
     at: TopicPartition,
     delivery: Delivery,
 }
@@ -150,6 +145,7 @@ impl Sending {
     async fn step(&mut self) -> Option<SendEvent> {
         let room = if self.options.is_sync { 1 } else { IN_FLIGHT_MAX };
         let may_read = self.end.is_none() && self.in_flight.len() < room;
+        let has_rest = self.parser.has_rest();
         let oldest = poll_fn(|context| match self.in_flight.front_mut() {
             Some(oldest) => oldest.delivery.poll(context),
             None => Poll::Pending,
@@ -157,13 +153,14 @@ impl Sending {
         tokio::select! {
             biased;
             result = oldest => {
-                let InFlight { number, at, .. } = self.in_flight.pop_front()?;
+                let InFlight { place, at, .. } = self.in_flight.pop_front()?;
                 match result {
                     Ok(delivered) => self.on_delivered(at, delivered.offset),
-                    Err(error) => Some(SendEvent::Failed { number, error }),
+                    Err(error) => Some(SendEvent::Failed { place, error }),
                 }
             }
-            line = self.input.lines.recv(), if may_read => self.on_line(line).await,
+            () = ready(()), if may_read && has_rest => self.on_rest_of_line().await,
+            line = self.input.lines.recv(), if may_read && !has_rest => self.on_line(line).await,
         }
     }
 
@@ -174,11 +171,11 @@ impl Sending {
 
     async fn on_line(&mut self, line: Option<io::Result<Vec<u8>>>) -> Option<SendEvent> {
         let Some(line) = line else {
-            self.end = Some(Ok(()));
+            self.end = Some(self.parser.finish());
             return None;
         };
         self.lines_read += 1;
-        match self.send(self.lines_read, line).await {
+        match self.send_line(self.lines_read, line).await {
             Ok(Some(event)) => return Some(event),
             Ok(None) => {}
             Err(error) => self.end = Some(Err(error)),
@@ -186,25 +183,50 @@ impl Sending {
         self.options.reports_lines.then_some(SendEvent::LineRead)
     }
 
-    /// Sends the record of a line, if it has one. Returns an event if the line is too long.
-    async fn send(&mut self, number: u64, line: io::Result<Vec<u8>>) -> Result<Option<SendEvent>, SendError> {
-        let line = line.map_err(SendError::Input)?;
-        let Some((record, partition)) = self.parser.parse(number, &line)? else { return Ok(None) };
-        if line.len() > self.options.line_bytes_max {
-            return Ok(Some(SendEvent::TooLong { number, bytes: line.len() }));
-        }
-        let at = match partition {
-            Some(partition) => self.existing(number, partition).await?,
-            None => self.partitioner.choose(record.key.as_deref(), line.len()),
+    /// Sends the next item of an array. Items are sent one by one, so that a long array respects the limit on
+    /// records in flight.
+    async fn on_rest_of_line(&mut self) -> Option<SendEvent> {
+        let result = match self.parser.next_record() {
+            Ok(Some(read)) => self.send(read, 0).await,
+            other => other.map(drop),
         };
-        let delivery =
-            self.producer.send(&at, record).await.map_err(|error| SendError::Produce { number, error })?;
-        self.in_flight.push_back(InFlight { number, at, delivery });
-        Ok(None)
+        self.end = result.err().map(Err);
+        None
     }
 
-    /// Checks the partition that record `number` names. The producer would wait for a missing one until its timeout.
-    async fn existing(&self, number: u64, partition: i32) -> Result<TopicPartition, SendError> {
+    /// Sends the first record of a line, if it has one. Returns an event if the line is too long.
+    async fn send_line(
+        &mut self,
+        number: u64,
+        line: io::Result<Vec<u8>>,
+    ) -> Result<Option<SendEvent>, SendError> {
+        let line = line.map_err(SendError::Input)?;
+        let bytes = line.len();
+        let Some(read) = self.parser.read(number, line)? else { return Ok(None) };
+        if bytes > self.options.line_bytes_max {
+            return Ok(Some(SendEvent::TooLong { number, bytes }));
+        }
+        self.send(read, bytes).await.map(|()| None)
+    }
+
+    async fn send(&mut self, read: ReadRecord, line_bytes: usize) -> Result<(), SendError> {
+        let ReadRecord { place, record, partition } = read;
+        let bytes = line_bytes.max(record.value.as_ref().map_or(0, |value| value.len()));
+        let at = match partition {
+            Some(partition) => self.existing(place, partition).await?,
+            None => self.partitioner.choose(record.key.as_deref(), bytes),
+        };
+        let delivery = self
+            .producer
+            .send(&at, record)
+            .await
+            .map_err(|error| SendError::Produce { place: place.into(), error })?;
+        self.in_flight.push_back(InFlight { place, at, delivery });
+        Ok(())
+    }
+
+    /// Checks the partition that a record names. The producer would wait for a missing one until its timeout.
+    async fn existing(&self, place: RecordPlace, partition: i32) -> Result<TopicPartition, SendError> {
         let at = self.partitioner.at(partition);
         if usize::try_from(partition).is_ok_and(|partition| partition < self.options.partitions) {
             return Ok(at);
@@ -219,20 +241,33 @@ impl Sending {
             self.cluster.mark_stale(&at);
         }
         let error = ClientError::UnknownPartition { partition: at.clone() };
-        Err(SendError::Produce { number, error: ProduceError::Client { partition: at, error } })
+        Err(SendError::Produce { place: place.into(), error: ProduceError::Client { partition: at, error } })
     }
 }
 
 impl LineParser {
-    /// Returns the record of a line with the partition that it names, or `None` if the line has no record.
-    fn parse(&self, number: u64, line: &[u8]) -> Result<Option<(OwnedRecord, Option<i32>)>, SendError> {
+    /// Returns the first record that ends in a line, if there is one.
+    fn read(&mut self, number: u64, line: Vec<u8>) -> Result<Option<ReadRecord>, SendError> {
         match self {
-            Self::Klamm(parser) => {
-                let written =
-                    parser.parse(number, line).map_err(|error| SendError::Line { number, error })?;
-                written.map(|written| parser.complete(number, written).map_err(SendError::Encode)).transpose()
+            Self::Klamm(reader) => reader.read(number, line.into()).map_err(SendError::Read),
+            Self::Kafka(reader) => {
+                let record = reader.read(&line, number).map_err(SendError::KafkaLine)?;
+                Ok(Some(ReadRecord { place: RecordPlace::Line(number), record, partition: None }))
             }
-            Self::Kafka(reader) => Ok(Some((reader.read(line, number).map_err(SendError::KafkaLine)?, None))),
         }
+    }
+
+    fn has_rest(&self) -> bool {
+        matches!(self, Self::Klamm(reader) if reader.has_rest())
+    }
+
+    fn next_record(&mut self) -> Result<Option<ReadRecord>, SendError> {
+        let Self::Klamm(reader) = self else { return Ok(None) };
+        reader.next_record().map_err(SendError::Read)
+    }
+
+    fn finish(&self) -> Result<(), SendError> {
+        let Self::Klamm(reader) = self else { return Ok(()) };
+        reader.finish().map_err(SendError::Read)
     }
 }

@@ -5,12 +5,13 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use klamm_cli_records::dump::DumpError;
-use klamm_cli_records::{EncodeError, LineError, SendError};
+use klamm_cli_records::{EncodeError, LineError, ReadError, SendError};
 use klamm_client::{ApiError, ClientError, ProduceError};
 use klamm_log::inspect::InspectError;
 use klamm_perf::PerfError;
 use klamm_record::BuildError;
 use klamm_registry::client::{DiscoveryError, ImportError, LISTENER_SETTING, RequestError};
+use klamm_schema::RecordPlace;
 use klamm_security::settings::FileError;
 use klamm_types::{TopicName, TopicPartition};
 
@@ -72,12 +73,8 @@ pub(crate) enum Failure {
         error: LineError,
     },
     /// A record did not arrive, or may not have.
-    #[error("record {number}: {error}")]
-    Produce {
-        /// Its number, from 1.
-        number: u64,
-        error: ProduceError,
-    },
+    #[error("{place}: {error}")]
+    Produce { place: Box<RecordPlace>, error: ProduceError },
     /// A key or value does not fit its schema.
     #[error(transparent)]
     Encode(EncodeError),
@@ -152,14 +149,14 @@ impl From<SendError> for Failure {
     fn from(error: SendError) -> Self {
         match error {
             SendError::Input(error) => Self::Input(error),
-            SendError::Line { number, error } => Self::Line { number, error },
+            SendError::Read(ReadError::Line { number, error }) => Self::Line { number, error },
             SendError::KafkaLine(message) => Self::Usage {
                 message: format!("org.apache.kafka.common.KafkaException: {message}"),
                 hint: "--reader-property says what a line is",
             },
-            SendError::Encode(error) => Self::Encode(error),
+            SendError::Read(ReadError::Encode(error)) => Self::Encode(error),
             SendError::Topic { topic, error } => Self::of_topic(&topic, error),
-            SendError::Produce { number, error } => Self::Produce { number, error },
+            SendError::Produce { place, error } => Self::Produce { place, error },
         }
     }
 }
@@ -264,7 +261,7 @@ impl Failure {
             Self::NoPlace { .. } => "add a broker, or keep fewer replicas (`klamm partition move`)",
             Self::Line { .. } => "--format, --fields and --separator say what a line is",
             Self::Produce { error, .. } => hints::for_produce(error),
-            Self::Encode(_) => "write one JSON value a line; `klamm schema get` shows the schema",
+            Self::Encode(error) => hints::for_encode(error),
             Self::Registry(error) => hints::for_registry(error),
             Self::Discovery(_) | Self::NoRegistry => "--schema-registry names a registry",
             Self::Import(error) => hints::for_import(error),

@@ -8,7 +8,7 @@ use klamm_client::{Cluster, ConsumedRecord};
 use klamm_registry::client::{
     Decoders, DiscoveryError, RegistryAddress, RegistryClient, Undecoded, find_registry,
 };
-use klamm_schema::{RecordPart, SchemaFormat, SchemaId};
+use klamm_schema::{Dates, RecordPart, SchemaFormat, SchemaId};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -57,7 +57,7 @@ impl Schemas {
             configured,
             location: Mutex::default(),
             searching: tokio::sync::Mutex::default(),
-            decoders: Decoders::default(),
+            decoders: Decoders::new(Dates::Iso),
         }
     }
 

@@ -36,6 +36,7 @@ async fn the_registry_of_the_cluster_is_found_and_used() {
 
     versions_are_checked_saved_and_compared(&browser).await;
     json_is_encoded_and_decoded(&browser, &cluster).await;
+    arrays_are_sent_and_dates_are_shown(&browser).await;
 
     let mut read_only = tokio::process::Command::new(binary().unwrap());
     read_only.args([
@@ -100,4 +101,40 @@ async fn json_is_encoded_and_decoded(browser: &Browser, cluster: &Cluster) {
         page.contains("1765000000000") && page.contains(DRAWN) && !page.contains("Not decoded"),
         "{page}"
     );
+}
+
+async fn arrays_are_sent_and_dates_are_shown(browser: &Browser) {
+    let visit = schema(r#",{"name":"day","type":{"type":"int","logicalType":"date"}}"#);
+    for (subject, schema) in [("visit", visit.as_str()), ("list", r#"{"type":"array","items":"int"}"#)] {
+        let form = [("subject", subject), ("kind", "AVRO"), ("schema", schema), ("operation", "save")];
+        assert_eq!(browser.post("/new-schema", &form).await.status, 303);
+    }
+    assert_eq!(browser.post("/new-topic", &[("name", "visits"), ("partitions", "1")]).await.status, 303);
+    let send = async |subject: &str, value: &str| {
+        browser.post("/topics/visits/produce", &[("value", value), ("value_subject", subject)]).await
+    };
+    let good = r#"{"text": "a", "day": "2026-01-31"}"#;
+    for (value, problem) in [
+        (format!("[{good},\r\n{{\"text\": \"b\", \"day\": \"1.2.26\"}}]"), "item 2 (line 2) does not fit"),
+        (format!("[{good},\r\n{good}"), "the input ends before the closing bracket"),
+        (format!("[{}]", [good; 1_001].join(",")), "over 1000 records"),
+        ("[]".to_owned(), "it has no record"),
+    ] {
+        let page = send("visit", &value).await;
+        assert!(page.status == 400 && page.body.contains(problem), "{}", page.body);
+    }
+    let sent = send("visit", &format!("[\r\n  {good},\r\n  {{\"text\": \"b\",\r\n  \"day\": 1}}\r\n]")).await;
+    let address = sent.head.lines().find_map(|line| line.strip_prefix("location: "));
+    let page = browser.get(address.expect(&sent.body)).await.body;
+    assert!(page.contains("Sent: 2 records") && page.contains("&quot;1970-01-02&quot;"), "{page}");
+    let found = browser.get("/topics/visits?field=path&path=day&how=is&text=2026-01-31").await.body;
+    assert!(found.contains("&quot;2026-01-31&quot;") && !found.contains("1970-01-02"), "{found}");
+
+    // The offset shows that no form with an error has sent anything.
+    let sent = send("list", "[1,\r\n2]").await;
+    assert!(sent.head.contains("location: /topics/visits/record?p=0&o=2&"), "{}", sent.head);
+
+    let large = format!(r#"[{{"text": "{}", "day": 1}}, {good}]"#, "x".repeat(1 << 20));
+    let page = send("visit", &large).await.body;
+    assert!(page.contains("1 of 2 records were written, and the others were not. The first is item 1"));
 }

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 
 use crate::harness::{Api, one_node, produce, start};
 use crate::pki::Pki;
+use crate::records::assert_records_are_taken_as_written;
 use crate::security::PLAIN;
 use crate::terminal::{Terminal, registry_url};
 
@@ -41,6 +42,7 @@ async fn schemas_are_managed_and_used_on_the_command_line() {
     records_are_encoded_and_decoded(&terminal).await;
     bytes_stay_exact_where_they_must(&terminal).await;
     settings_are_changed_and_subjects_deleted(&terminal).await;
+    assert_records_are_taken_as_written(&terminal).await;
 
     let without_registry = Cluster::start(&one_node()).await.unwrap();
     let other = Terminal::new(&without_registry.endpoint(1));

@@ -13,6 +13,7 @@ mod harness;
 #[path = "../security/pki.rs"]
 #[expect(dead_code, reason = "the tests of listeners use the rest")]
 mod pki;
+mod records;
 mod routes;
 mod security;
 mod sizing;

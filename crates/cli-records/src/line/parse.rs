@@ -41,7 +41,7 @@ pub enum LineError {
     /// The object has no value, not even `null`.
     #[error("has no field \"value\"; null is a value, too")]
     NoValue,
-    /// The input starts with the byte-order mark of UTF-16, in which a line end is not one byte.
+    /// The input is UTF-16, in which a line end is not one byte.
     #[error("is UTF-16; convert the input with `iconv -f UTF-16 -t UTF-8`")]
     Utf16,
 }
@@ -52,27 +52,28 @@ fn field_error(what: &'static str, text: impl AsRef<[u8]>) -> LineError {
 
 impl LineArgs {
     /// Reads line `number` (from 1) of an input that may be a file from an editor. `None` for a blank line that cannot
-    /// be a record. With another record separator than the line end, the input is not taken for text.
-    pub(crate) fn read_input(
-        &self,
-        number: u64,
-        mut line: &[u8],
-    ) -> Result<Option<WrittenRecord>, LineError> {
-        if number == 1 && self.end() == b"\n" {
-            line = match line {
-                [0xef, 0xbb, 0xbf, rest @ ..] => rest,
-                [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => return Err(LineError::Utf16),
-                line => line,
-            };
-        }
+    /// be a record.
+    pub(crate) fn read_input(&self, number: u64, line: &[u8]) -> Result<Option<WrittenRecord>, LineError> {
+        let line = self.without_mark(number, line)?;
         match self.read(line) {
             Err(LineError::Json(_) | LineError::Fields { .. }) if line.trim_ascii().is_empty() => Ok(None),
             read => read.map(Some),
         }
     }
 
+    /// Removes the byte-order mark from the first line. With another record separator than the line end, the
+    /// input is not taken for text.
+    pub(crate) fn without_mark<'a>(&self, number: u64, line: &'a [u8]) -> Result<&'a [u8], LineError> {
+        match line {
+            _ if number > 1 || self.end() != b"\n" => Ok(line),
+            [0xef, 0xbb, 0xbf, rest @ ..] => Ok(rest),
+            [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => Err(LineError::Utf16),
+            _ => Ok(line),
+        }
+    }
+
     /// Reads a record from a line without its end.
-    pub(super) fn read(&self, line: &[u8]) -> Result<WrittenRecord, LineError> {
+    pub(crate) fn read(&self, line: &[u8]) -> Result<WrittenRecord, LineError> {
         if self.format == LineFormat::Json {
             return read_object(line);
         }

@@ -1,5 +1,6 @@
 //! Suggestions for errors of brokers and for missing responses.
 
+use klamm_cli_records::EncodeError;
 use klamm_client::{ClientError, ProduceError};
 use klamm_protocol::ErrorCode;
 use klamm_registry::client::{ImportError, RequestError};
@@ -143,6 +144,14 @@ pub(super) fn for_code(code: ErrorCode) -> &'static str {
         }
         code if code.is_retriable() => "try again",
         _ => "the broker's log may show details",
+    }
+}
+
+pub(super) fn for_encode(error: &EncodeError) -> &'static str {
+    match error {
+        EncodeError::NotJson(_) => "begin each JSON value on a new line, or write an array of them",
+        EncodeError::NotUtf8 { .. } => "save the input as UTF-8, or convert it with iconv",
+        EncodeError::Mismatch { .. } => "`klamm schema get` shows the schema",
     }
 }
 

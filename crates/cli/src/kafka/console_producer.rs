@@ -151,7 +151,8 @@ async fn report(
                 prompt()?;
                 result?;
             }
-            SendEvent::Failed { number, error } => {
+            SendEvent::Failed { place, error } => {
+                let number = place.first_line();
                 on_failure(number, &error.to_string())?;
                 if !matches!(&error, ProduceError::Rejected { error, .. } if error.is_about_records()) {
                     exit = Exit::Failed;

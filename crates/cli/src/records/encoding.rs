@@ -13,7 +13,8 @@ use crate::session::registry::RegistryArgs;
 /// The schemas of the records.
 #[derive(Debug, clap::Args)]
 pub(crate) struct EncodingArgs {
-    /// Values are JSON; encode them with the schema of this subject. Without a name: TOPIC-value.
+    /// Values are JSON, which may span lines; encode them with the schema of this subject. Without a name:
+    /// TOPIC-value. An array is one record per item, unless the schema allows arrays.
     #[arg(long, value_name = "SUBJECT", num_args = 0..=1)]
     schema: Option<Option<String>>,
     /// The version of that subject. Default: the latest.
@@ -30,6 +31,10 @@ pub(crate) struct EncodingArgs {
 }
 
 impl EncodingArgs {
+    pub(crate) fn encodes_values(&self) -> bool {
+        self.schema.is_some()
+    }
+
     /// Loads the schemas, if any are wanted.
     pub(crate) async fn encoder(
         &self,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_client::ConsumedRecord;
-use klamm_schema::{Decoder, Framed, RecordPart, SchemaFormat, SchemaId};
+use klamm_schema::{Dates, Decoder, Framed, RecordPart, SchemaFormat, SchemaId};
 use klamm_types::TopicName;
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -53,7 +53,10 @@ impl Undecoded {
 
 /// A cache of decoders for the schemas that have been needed so far.
 #[derive(Debug, Default)]
-pub struct Decoders(Mutex<Cache>);
+pub struct Decoders {
+    dates: Dates,
+    cache: Mutex<Cache>,
+}
 
 #[derive(Debug, Default)]
 struct Cache {
@@ -68,6 +71,10 @@ struct Cache {
 }
 
 impl Decoders {
+    pub fn new(dates: Dates) -> Self {
+        Self { dates, cache: Mutex::default() }
+    }
+
     /// Whether a part of the record may name a schema, so that a registry is needed.
     pub fn looks_framed(record: &ConsumedRecord, part: RecordPart) -> bool {
         framed(record, part).is_some()
@@ -83,12 +90,13 @@ impl Decoders {
         let framed = framed(record, part)?;
         let schema = framed.schema;
         let source = (record.partition.topic.clone(), part == RecordPart::Key);
-        let cached = self.0.lock().get(schema, &source);
+        let cached = self.cache.lock().get(schema, &source);
         let decoder = match cached {
             Some(decoder) => decoder,
             None => {
-                let loaded = load(registry, schema).await;
-                self.0.lock().insert(schema, source, &loaded);
+                let loaded =
+                    load(registry, schema).await.map(|decoder| Arc::new(decoder.with_dates(self.dates)));
+                self.cache.lock().insert(schema, source, &loaded);
                 loaded.map_err(Undecoded::from)
             }
         };
@@ -104,14 +112,14 @@ fn framed(record: &ConsumedRecord, part: RecordPart) -> Option<Framed<'_>> {
     Framed::find(part, bytes.as_ref()?, &record.headers)
 }
 
-async fn load(registry: &RegistryClient, id: SchemaId) -> Result<Arc<Decoder>, RequestError> {
+async fn load(registry: &RegistryClient, id: SchemaId) -> Result<Decoder, RequestError> {
     let schema = registry.schema(id).await?;
     let references = match registry.resolve(&schema.subject, schema.references()).await {
         Err(error) if error.is_not_found() => return Err(RequestError::unusable(error)),
         references => references?,
     };
     let format = schema.format().map_err(RequestError::unusable)?;
-    Decoder::new(format, &schema.schema, &references).map(Arc::new).map_err(RequestError::unusable)
+    Decoder::new(format, &schema.schema, &references).map_err(RequestError::unusable)
 }
 
 impl Cache {

@@ -29,6 +29,11 @@ impl Encoder {
         Ok(Self { id: SchemaId::Number(id), schema: registry.parsed(&stored).await? })
     }
 
+    /// Whether a JSON array may be one value of the schema.
+    pub fn takes_arrays(&self, message: Option<&str>) -> bool {
+        self.schema.takes_arrays(message)
+    }
+
     /// Returns the schema id followed by the encoded data. `message` names a Protobuf message; the default is
     /// the first one.
     pub fn encode(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>, EncodeError> {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use klamm_cli_records::{LineArgs, LinePrinter, RecordDecoder, retain_before};
 use klamm_client::{Cluster, Consumer, ConsumerOptions, Isolation, OffsetSpec, Position, Reset, Stall};
+use klamm_schema::Dates;
 use klamm_types::{Offset, TopicPartition};
 use tokio::time::Instant;
 
@@ -55,6 +56,9 @@ pub struct ConsumeArgs {
     /// Print keys and values unchanged. By default those with a schema of the registry are printed as JSON.
     #[arg(long, conflicts_with = "schema_registry")]
     raw: bool,
+    /// Print the dates and times in keys and values with a schema as ISO text, such as 2026-01-31.
+    #[arg(long, conflicts_with = "raw")]
+    iso_dates: bool,
     #[command(flatten)]
     line: LineArgs,
     #[command(flatten)]
@@ -73,7 +77,8 @@ pub(super) async fn run(args: &ConsumeArgs, stdout: &mut impl Write) -> Result<E
     for topic in &args.topics {
         partitions.extend(partitions_of(&cluster, &topic.0, &args.partition).await?);
     }
-    let decoder = (!args.raw).then(|| RecordDecoder::new(cluster.clone(), registry));
+    let dates = if args.iso_dates { Dates::Iso } else { Dates::Plain };
+    let decoder = (!args.raw).then(|| RecordDecoder::new(cluster.clone(), registry, dates));
     let mut printer = LinePrinter::new(stdout, line, decoder);
     if let Some(group) = &args.share {
         return share::run(args, group, &cluster, &partitions, &mut printer).await;

@@ -3,7 +3,7 @@
 use std::io::{self, IsTerminal as _, Write};
 
 use klamm_cli_records::{
-    Input, LineArgs, LineParser, RecordParser, SendEvent, SendOptions, Sending, print_delivery,
+    Input, LineArgs, LineParser, RecordParser, RecordReader, SendEvent, SendOptions, Sending, print_delivery,
 };
 use klamm_client::{Acks, ProducerOptions};
 use klamm_record::{Codec, CompressionError};
@@ -68,7 +68,8 @@ fn input(args: &ProduceArgs) -> Input {
         return Input::values(&args.value);
     }
     if io::stdin().is_terminal() {
-        say("every line is a record; Ctrl-D ends");
+        let unit = if args.encoding.encodes_values() { "JSON value" } else { "line" };
+        say(&format!("every {unit} is a record; Ctrl-D ends"));
     }
     Input::stdin(args.line.end().to_vec())
 }
@@ -99,7 +100,8 @@ async fn start(args: &ProduceArgs) -> Result<Sending, Failure> {
         reports_lines: false,
         reports_deliveries: args.format.format() == Format::Json,
     };
-    Ok(Sending::new(cluster, options, input(args), LineParser::Klamm(Box::new(parser))))
+    let parser = LineParser::Klamm(Box::new(RecordReader::new(parser)));
+    Ok(Sending::new(cluster, options, input(args), parser))
 }
 
 pub(super) async fn run(args: &ProduceArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
@@ -116,10 +118,12 @@ pub(super) async fn run(args: &ProduceArgs, stdout: &mut impl Write) -> Result<E
                 }
             }
             // The cluster has rejected this record, but may accept the others.
-            SendEvent::Failed { number, error } if error.is_definite() => {
-                exit = exit.max(complain(&Failure::Produce { number, error }));
+            SendEvent::Failed { place, error } if error.is_definite() => {
+                exit = exit.max(complain(&Failure::Produce { place: place.into(), error }));
             }
-            SendEvent::Failed { number, error } => return Err(Failure::Produce { number, error }),
+            SendEvent::Failed { place, error } => {
+                return Err(Failure::Produce { place: place.into(), error });
+            }
             SendEvent::Delivered { .. } | SendEvent::LineRead | SendEvent::TooLong { .. } => {}
         }
     }

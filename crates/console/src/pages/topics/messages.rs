@@ -49,6 +49,8 @@ pub(crate) struct SearchForm {
     next: String,
     /// Which block of partitions to read, from 0.
     block: Option<usize>,
+    /// How many records the form for producing has just sent.
+    sent: Option<usize>,
 }
 
 /// Where to begin.

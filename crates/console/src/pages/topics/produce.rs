@@ -1,4 +1,4 @@
-//! Produces a new record, or a copy of an existing one.
+//! Produces a new record, or a copy of an existing one. With a schema, the form may hold several values.
 
 use askama::Template;
 use axum::Form;
@@ -7,7 +7,7 @@ use axum::response::{IntoResponse as _, Redirect, Response};
 use bytes::Bytes;
 use klamm_client::{ConsumedRecord, OwnedRecord, TopicView, partition_of_key};
 use klamm_registry::client::{Encoder, subject_of};
-use klamm_schema::RecordPart;
+use klamm_schema::{NotJson, RecordPart, RecordPlace, Splitter};
 use klamm_types::{PartitionId, TopicName, TopicPartition};
 use serde::Deserialize;
 
@@ -21,6 +21,8 @@ use crate::pages::topics::topic::Head;
 
 /// A larger record is sent again as it is, without passing through the form.
 const EDITABLE_BYTES_MAX: u64 = 16 << 10;
+/// The most records that one form sends. They are all encoded before the first is sent.
+const RECORDS_MAX: usize = 1_000;
 
 /// The record to begin with.
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
@@ -94,22 +96,64 @@ async fn existing_subject(app: &App, topic: &str, part: RecordPart) -> String {
     if registry.versions(&subject, false).await.is_ok() { subject } else { String::new() }
 }
 
-/// Replaces JSON with its encoding by the latest version of `subject`, if the form names one.
-async fn encode(
-    app: &App,
-    field: &'static str,
-    subject: &str,
-    message: &str,
-    bytes: &mut Option<Bytes>,
-) -> Result<(), Failure> {
-    let subject = subject.trim();
-    let Some(json) = bytes.as_ref().filter(|_| !subject.is_empty()) else { return Ok(()) };
-    let encoder = Encoder::load(&registry(app).await?, subject, None).await?;
-    let message = Some(message.trim()).filter(|message| !message.is_empty());
-    let encoded = encoder.encode(&String::from_utf8_lossy(json), message);
-    let problem = |error| Failure::form(field, format!("it does not fit the schema of {subject}: {error}"));
-    *bytes = Some(encoded.map_err(problem)?.into());
-    Ok(())
+/// Loads the latest version of `subject`, if the form names one.
+async fn encoder(app: &App, subject: &str) -> Result<Option<Encoder>, Failure> {
+    if subject.is_empty() {
+        return Ok(None);
+    }
+    Ok(Some(Encoder::load(&registry(app).await?, subject, None).await?))
+}
+
+/// Returns the records of the form with their keys and values encoded. One bad value fails them all.
+async fn encoded_records(app: &App, form: &ProduceForm) -> Result<Vec<(RecordPlace, OwnedRecord)>, Failure> {
+    let mut record = form.record()?;
+    let subject = form.key_subject.trim();
+    if let Some(key) = &mut record.key
+        && let Some(encoder) = encoder(app, subject).await?
+    {
+        let problem =
+            |error| Failure::form("Key", format!("it does not fit the schema of {subject}: {error}"));
+        *key = encoder.encode(&String::from_utf8_lossy(key), None).map_err(problem)?.into();
+    }
+    let subject = form.value_subject.trim();
+    let encoder = if record.value.is_some() { encoder(app, subject).await? } else { None };
+    let (Some(encoder), Some(text)) = (encoder, &record.value) else {
+        return Ok(vec![(RecordPlace::Line(1), record)]);
+    };
+    let message = Some(form.message.trim()).filter(|message| !message.is_empty());
+    let values = split(text, !encoder.takes_arrays(message))?;
+    let is_alone = values.len() == 1;
+    let encode = |(place, json): (RecordPlace, Bytes)| {
+        let value = encoder.encode(&String::from_utf8_lossy(&json), message).map_err(|error| {
+            let what = if is_alone { "it".to_owned() } else { place.to_string() };
+            Failure::form("Value", format!("{what} does not fit the schema of {subject}: {error}"))
+        })?;
+        Ok((place, OwnedRecord { value: Some(value.into()), ..record.clone() }))
+    };
+    values.into_iter().map(encode).collect()
+}
+
+/// Finds the JSON values in the field for the value. There is at least one.
+fn split(text: &Bytes, splits_arrays: bool) -> Result<Vec<(RecordPlace, Bytes)>, Failure> {
+    let not_json = |error: NotJson| Failure::form("Value", error.to_string());
+    let mut splitter = Splitter::new(splits_arrays);
+    let mut values = Vec::new();
+    for (number, line) in (1..).zip(text.split(|byte| *byte == b'\n')) {
+        splitter.push_line(number, text.slice_ref(line));
+        while let Some(value) = splitter.next_value().map_err(not_json)? {
+            if values.len() == RECORDS_MAX {
+                let problem =
+                    format!("it has over {RECORDS_MAX} records; send them with klamm topic produce");
+                return Err(Failure::form("Value", problem));
+            }
+            values.push(value);
+        }
+    }
+    splitter.finish().map_err(not_json)?;
+    if values.is_empty() {
+        return Err(Failure::form("Value", "it has no record; write JSON that fits the schema"));
+    }
+    Ok(values)
 }
 
 impl ProduceForm {
@@ -198,29 +242,66 @@ pub(crate) async fn send(
     ))
 }
 
-/// Writes the record, and returns the address of its page.
+/// Writes the records, and returns the address of the page that shows them.
 async fn deliver(app: &App, topic: &TopicView, form: &ProduceForm) -> Result<String, Failure> {
     let name = &topic.name;
-    let record = match form.source.split_once(':') {
+    let mut records = match form.source.split_once(':') {
         Some((partition, offset)) => {
             let (Ok(partition), Ok(offset)) = (partition.parse(), offset.parse()) else {
                 return Err(Failure::form("Source", "this form is damaged: open it again"));
             };
             let source = crate::pages::topics::record::read(app, name, partition, offset).await?;
-            OwnedRecord { timestamp: now(), key: source.key, value: source.value, headers: source.headers }
+            let record = OwnedRecord {
+                timestamp: now(),
+                key: source.key,
+                value: source.value,
+                headers: source.headers,
+            };
+            vec![(RecordPlace::Line(1), record)]
         }
-        None => {
-            let mut record = form.record()?;
-            encode(app, "Key", &form.key_subject, "", &mut record.key).await?;
-            encode(app, "Value", &form.value_subject, &form.message, &mut record.value).await?;
-            record
-        }
+        None => encoded_records(app, form).await?,
     };
     let topic_name = TopicName::new(name).map_err(|_| Failure::no_topic(name))?;
-    let at = TopicPartition::new(topic_name, form.partition(topic, &record)?);
+    // The records have the same key, and one partition keeps their order.
+    let at = TopicPartition::new(topic_name, form.partition(topic, &records[0].1)?);
+    let count = records.len();
+    if count > 1 {
+        deliver_all(app, &at, records).await?;
+        return Ok(format!("/topics/{name}?partition={}&sent={count}", at.partition));
+    }
+    let (_, record) = records.remove(0);
     let delivered = app.producer().send(&at, record).await?.wait().await?;
     Ok(match delivered.offset {
         Some(offset) => format!("/topics/{name}/record?p={}&o={offset}&sent=true", at.partition),
         None => format!("/topics/{name}"),
     })
+}
+
+/// Writes several records. An error says how many have arrived, since sending the form again would repeat them.
+async fn deliver_all(
+    app: &App,
+    at: &TopicPartition,
+    records: Vec<(RecordPlace, OwnedRecord)>,
+) -> Result<(), Failure> {
+    let count = records.len();
+    let mut deliveries = Vec::new();
+    for (place, record) in records {
+        deliveries.push((place, app.producer().send(at, record).await));
+    }
+    let mut failures = Vec::new();
+    for (place, delivery) in deliveries {
+        let result = match delivery {
+            Ok(delivery) => delivery.wait().await,
+            Err(error) => Err(error),
+        };
+        failures.extend(result.err().map(|error| (place, error)));
+    }
+    let Some((place, error)) = failures.first() else { return Ok(()) };
+    let written = count - failures.len();
+    let others =
+        if failures.iter().all(|(_, error)| error.is_definite()) { "were not" } else { "may have been" };
+    let problem = format!(
+        "{written} of {count} records were written, and the others {others}. The first is {place}: {error}"
+    );
+    Err(Failure::form("Value", problem))
 }

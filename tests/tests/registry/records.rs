@@ -1,0 +1,111 @@
+//! `klamm topic produce --schema` takes records as people write them, and `consume` prints their dates.
+
+use std::fs::File;
+
+use serde_json::{Value, json};
+
+use crate::terminal::{Outcome, Terminal};
+
+const VISIT: &str = r#"{"type":"record","name":"Visit","fields":[
+    {"name":"who","type":"string"},
+    {"name":"day","type":{"type":"int","logicalType":"date"}},
+    {"name":"at","type":["null",{"type":"long","logicalType":"timestamp-millis"}],"default":null}]}"#;
+const PLAIN: &str = r#"{"who":"Zoë","day":20484,"at":1769862600000}
+{"who":"],{","day":0,"at":null}
+"#;
+const ISO: &str = r#"{"who":"Zoë","day":"2026-01-31","at":"2026-01-31T12:30:00Z"}
+{"who":"],{","day":"1970-01-01","at":null}
+"#;
+
+/// These steps share the cluster of the other commands.
+pub(crate) async fn assert_records_are_taken_as_written(terminal: &Terminal) {
+    terminal.save("visit.avsc", VISIT);
+    terminal.klamm("schema register visits-value visit.avsc").await.text();
+    terminal.klamm("topic create visits faults keyed lists --partitions 1").await.text();
+    every_layout_gives_the_same_records(terminal).await;
+    errors_name_the_place_and_the_cause(terminal).await;
+    other_fields_of_a_line_are_kept(terminal).await;
+    an_array_is_one_record_if_the_schema_allows_arrays(terminal).await;
+    a_large_schema_file_is_refused_unread(terminal).await;
+}
+
+fn visits() -> Value {
+    json!([{"who": "Zoë", "day": "2026-01-31", "at": "2026-01-31 13:30+01:00"}, {"who": "],{", "day": 0}])
+}
+
+async fn produce(terminal: &Terminal, arguments: &str, input: impl AsRef<[u8]>) -> Outcome {
+    terminal.klamm_with(&format!("topic produce {arguments} --schema visits-value"), input).await
+}
+
+async fn every_layout_gives_the_same_records(terminal: &Terminal) {
+    let visits = visits();
+    let inputs = [
+        PLAIN.to_owned(),
+        ISO.to_owned(),
+        visits.to_string(),
+        format!("{:#}\n\n{:#}", visits[0], visits[1]),
+        format!("\u{feff}\n{visits:#}\n\n").replace('\n', "\r\n"),
+    ];
+    for input in &inputs {
+        produce(terminal, "visits", input).await.assert(0, &["2 records delivered"]);
+    }
+    let argument = format!("visits --value [{}]", ISO.trim_end().replace('\n', ",\n"));
+    produce(terminal, &argument, "").await.assert(0, &["2 records delivered"]);
+    let count = inputs.len() + 1;
+    assert_eq!(terminal.klamm("topic consume visits").await.text(), PLAIN.repeat(count));
+    assert_eq!(terminal.klamm("topic consume visits --iso-dates").await.text(), ISO.repeat(count));
+}
+
+async fn errors_name_the_place_and_the_cause(terminal: &Terminal) {
+    let good = r#"{"who": "a", "day": 1}"#;
+    let no_zone = r#"{"who": "a", "day": 1, "at": "2026-01-31T12:30:00"}"#;
+    for (input, parts) in [
+        (format!("[\n{good},\n{no_zone},\n{good}]"), ["item 2 (line 3)", "has no time zone"]),
+        (format!("{good}\n{{\n\"who\": a\n}}\n{good}"), ["the record at line 2 is not JSON", "in line 3"]),
+        (format!("[{good},\n{good}"), ["item 2 (line 2)", "the input ends before the closing bracket"]),
+    ] {
+        let outcome = produce(terminal, "faults", input).await;
+        outcome.assert(1, &parts);
+        outcome.assert(1, &["1 record delivered"]);
+    }
+    // Each argument ends its value.
+    let halves = r#"faults --value {"who":"a", --value "day":1}"#;
+    produce(terminal, halves, "").await.assert(1, &["0 records", "record 1 is not JSON"]);
+    produce(terminal, "faults --fields key,value", "k\t\n").await.assert(1, &["0 records", "record 1"]);
+
+    let text = format!("{:#}", visits());
+    let marked: Vec<u8> = format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let unmarked: Vec<u8> = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
+    let latin: Vec<u8> = text.chars().map(|letter| u8::try_from(letter).unwrap()).collect();
+    for (input, cause) in [(marked, "is UTF-16"), (unmarked, "is UTF-16"), (latin, "is not UTF-8")] {
+        produce(terminal, "faults", input).await.assert(1, &["0 records", cause]);
+    }
+}
+
+async fn other_fields_of_a_line_are_kept(terminal: &Terminal) {
+    let visits = visits();
+    let fields = "--fields key,value --null -";
+    produce(terminal, &format!("keyed {fields}"), format!("a\t{visits:#}\nb\t-\n")).await.text();
+    let objects = json!([{"key": "c", "value": visits[0]}, {"key": "d", "value": null}]);
+    produce(terminal, "keyed --format json", format!("{objects:#}")).await.text();
+    let (first, second) = PLAIN.trim_end().split_once('\n').unwrap();
+    let expected = format!("a\t{first}\na\t{second}\nb\t-\nc\t{first}\nd\t-\n");
+    assert_eq!(terminal.klamm(&format!("topic consume keyed {fields}")).await.text(), expected);
+}
+
+async fn an_array_is_one_record_if_the_schema_allows_arrays(terminal: &Terminal) {
+    terminal.save("list.avsc", r#"{"type":"array","items":"int"}"#);
+    terminal.klamm("schema register lists-value list.avsc").await.text();
+    terminal.klamm_with("topic produce lists --schema", "[1, 2]\n[]\n[\n  3\n]\n").await.text();
+    assert_eq!(terminal.klamm("topic consume lists").await.text(), "[1,2]\n[]\n[3]\n");
+}
+
+async fn a_large_schema_file_is_refused_unread(terminal: &Terminal) {
+    // The file is sparse, so it takes no space on the disk.
+    File::create(terminal.path().join("huge.avsc")).unwrap().set_len(900 << 20).unwrap();
+    let refusal = ["exceeds the limit of 1048576 bytes"];
+    for verb in ["check", "register", "diff"] {
+        terminal.klamm(&format!("schema {verb} lists-value huge.avsc")).await.assert(1, &refusal);
+    }
+    terminal.klamm_with("schema register lists-value -", " ".repeat((1 << 20) + 1)).await.assert(1, &refusal);
+}
