@@ -34,6 +34,8 @@ pub enum AlarmCode {
     CleanerPanicked,
     /// The dead letters of a share group cannot be written.
     DeadLettersFailing,
+    /// Batches are refused, because the schemas for their validation cannot be read.
+    SchemasUnreadable,
     /// Uploads, remote retention or deletions of objects keep failing.
     TieringFails,
     /// Records have waited much longer for their upload than the settings say.
@@ -62,6 +64,7 @@ impl AlarmCode {
         Self::FetchFailing,
         Self::CleanerPanicked,
         Self::DeadLettersFailing,
+        Self::SchemasUnreadable,
         Self::TieringFails,
         Self::UploadsLate,
         Self::TieredGap,
@@ -85,6 +88,7 @@ impl AlarmCode {
             Self::FetchFailing => "fetch-failing",
             Self::CleanerPanicked => "cleaner-panicked",
             Self::DeadLettersFailing => "dead-letters-failing",
+            Self::SchemasUnreadable => "schemas-unreadable",
             Self::TieringFails => "tiering-fails",
             Self::UploadsLate => "uploads-late",
             Self::TieredGap => "tiered-gap",

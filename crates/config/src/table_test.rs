@@ -7,8 +7,8 @@ const TABLES: [Table; 4] = [Table::Server, Table::Topic, Table::Group, Table::Cl
 fn every_setting_of_kafka_is_there_once() {
     let of_kafka = |table: Table| table.settings().iter().filter(|s| !s.name.starts_with("klamm.")).count();
     // The numbers of settings in the ConfigDefs of Kafka 4.4.0, plus the two of its authorizer, the three
-    // replication rates and our write.caching.
-    assert_eq!(TABLES.map(of_kafka), [384, 39, 27, 3]);
+    // replication rates, our write.caching and Confluent's four for schema validation.
+    assert_eq!(TABLES.map(of_kafka), [384, 43, 27, 3]);
     for table in TABLES {
         for pair in table.settings().windows(2) {
             assert!(pair[0].name < pair[1].name, "{} is there twice", pair[1].name);

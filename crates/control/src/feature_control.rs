@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 
 use klamm_metadata::{
-    Goal, METADATA_VERSION, MetadataImage, MetadataRecord, PLANNER_LEVEL, QUORUM_ID_LEVEL, shown_level,
+    ConfigResource, Goal, METADATA_VERSION, MetadataImage, MetadataRecord, PLANNER_LEVEL, QUORUM_ID_LEVEL,
+    VALIDATION_VERSION, shown_level, validation_switch,
 };
-use klamm_types::{BrokerId, ErrorCode, QuorumId};
+use klamm_types::{BrokerId, ErrorCode, QuorumId, TopicName};
 
 use crate::{ControlConfig, ControlResult, HasErrorCode};
 
@@ -72,13 +73,16 @@ pub enum FeatureError {
         /// The requested level.
         level: u16,
     },
+    /// `FEATURE_UPDATE_FAILED`: without the feature, brokers could join that ignore the topic's setting.
+    #[error("{VALIDATION_VERSION} cannot be lowered while the topic {topic} has {setting}=true")]
+    ValidationInUse { topic: TopicName, setting: &'static str },
 }
 
 impl HasErrorCode for FeatureError {
     fn error_code(&self) -> ErrorCode {
         match self {
             Self::NamedTwice { .. } => ErrorCode::InvalidRequest,
-            Self::MetadataDowngrade { .. } => ErrorCode::FeatureUpdateFailed,
+            Self::MetadataDowngrade { .. } | Self::ValidationInUse { .. } => ErrorCode::FeatureUpdateFailed,
             Self::WrongDirection { .. }
             | Self::UnsupportedByController { .. }
             | Self::UnsupportedByBroker { .. } => ErrorCode::InvalidUpdateVersion,
@@ -158,6 +162,9 @@ impl<'a> FeatureControl<'a> {
         if name == METADATA_VERSION && level < current {
             return Err(FeatureError::MetadataDowngrade { current, level });
         }
+        if name == VALIDATION_VERSION && level < current {
+            self.check_no_topic_validates()?;
+        }
         let own = self.config.features.iter().find(|range| range.name == name);
         if own.is_none_or(|range| !range.supports(level)) {
             return Err(FeatureError::UnsupportedByController { name, level });
@@ -170,5 +177,16 @@ impl<'a> FeatureControl<'a> {
             Some(broker) => Err(FeatureError::UnsupportedByBroker { broker: broker.id, name, level }),
             None => Ok(()),
         }
+    }
+
+    fn check_no_topic_validates(&self) -> Result<(), FeatureError> {
+        for (resource, settings) in self.image.configs.resources() {
+            if let ConfigResource::Topic(topic) = resource
+                && let Some(setting) = validation_switch(settings)
+            {
+                return Err(FeatureError::ValidationInUse { topic: topic.clone(), setting });
+            }
+        }
+        Ok(())
     }
 }

@@ -13,10 +13,12 @@ use klamm_types::{BrokerId, PartitionId};
 
 mod definitions;
 mod remote;
+mod schemas;
 
 use definitions::ValueError;
 pub use definitions::{BrokerSynonym, ConfigKind, TopicConfigDef, definitions};
 pub use remote::{RemoteConfig, RemoteConflict};
+pub use schemas::{SchemaChecks, SubjectStrategy};
 
 /// The settings of one topic. [`Default`] gives Kafka's defaults; [`check`](Self::check) validates a value.
 ///
@@ -77,6 +79,8 @@ pub struct LogConfig {
     pub retention_bytes: Option<u64>,
     /// `retention.ms`: age at which segments go, from 0; `None` for no limit.
     pub retention_ms: Option<i64>,
+    /// `confluent.*` and `klamm.value.schema.decoding`: schema validation.
+    pub schemas: SchemaChecks,
     /// `segment.bytes`: size at which a segment is rolled, from 1 MiB if it comes from a setting.
     pub segment_bytes: u32,
     /// `segment.index.bytes`: largest size of an index file, from 4.
@@ -199,6 +203,7 @@ impl Default for LogConfig {
             remote: RemoteConfig::default(),
             retention_bytes: None,
             retention_ms: Some(604_800_000),
+            schemas: SchemaChecks::default(),
             segment_bytes: 1_073_741_824,
             segment_index_bytes: 10_485_760,
             segment_jitter_ms: 0,

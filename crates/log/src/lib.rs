@@ -71,4 +71,4 @@ pub use segment::index::{AbortedTxn, OffsetEntry, TimeEntry};
 pub use tiered::{
     Agreement, CutState, CutStateError, Export, ExportError, Exported, LocalSegment, TakeoverError,
 };
-pub use write::append::{AppendInfo, AppendOrigin, Duplicate, PreparedAppend};
+pub use write::append::{APPEND_DECOMPRESSED_BYTES_MAX, AppendInfo, AppendOrigin, Duplicate, PreparedAppend};

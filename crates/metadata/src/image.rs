@@ -18,7 +18,7 @@ pub use features::{
     DEAD_LETTERS_LEVEL, FeaturesImage, GROUP_VERSION, HISTORY_LEVEL, METADATA_VERSION,
     METADATA_VERSION_LEVELS, OFFLINE_REPLICAS_LEVEL, PLANNER_LEVEL, QUORUM_ID_LEVEL, SECURITY_LEVEL,
     SHARE_VERSION, STREAMS_VERSION, TIER_LEVEL, TRANSACTION_VERSION, UNCLEAN_EPOCH_LEVEL,
-    UNVERIFIED_ELR_LEVEL, supported_features,
+    UNVERIFIED_ELR_LEVEL, VALIDATION_VERSION, supported_features, validation_switch,
 };
 pub use goals::{Goal, NodeGoal};
 pub use history::{HistoryImage, HistoryPosition, Timeline};

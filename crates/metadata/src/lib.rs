@@ -42,7 +42,7 @@ pub use image::{
     GROUP_VERSION, IndexedPattern, METADATA_VERSION, METADATA_VERSION_LEVELS, MetadataImage,
     MetadataProvenance, OFFLINE_REPLICAS_LEVEL, OfflineReplicasImage, ProducerIdsImage, QUORUM_ID_LEVEL,
     SECURITY_LEVEL, SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION, TopicImage, TopicsImage,
-    UNCLEAN_EPOCH_LEVEL, UNVERIFIED_ELR_LEVEL, supported_features,
+    UNCLEAN_EPOCH_LEVEL, UNVERIFIED_ELR_LEVEL, VALIDATION_VERSION, supported_features, validation_switch,
 };
 pub use image::{Goal, NodeGoal, PLANNER_LEVEL};
 pub use image::{HISTORY_LEVEL, HistoryImage, HistoryPosition, Timeline};

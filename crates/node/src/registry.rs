@@ -1,5 +1,6 @@
 //! Starts the schema registry of `klamm-registry`, either as a part of a broker or as a process of its own.
 
+mod broker_schemas;
 mod settings;
 mod standalone;
 mod users;
@@ -16,6 +17,7 @@ use crate::roles::sockets::{BACKLOG, ListenAt};
 use crate::security::authorizer::authorizer;
 use crate::security::refresh::keep_fresh;
 use crate::settings::node_config::NodeConfig;
+pub(crate) use broker_schemas::BrokerSchemas;
 pub(crate) use settings::RegistrySettings;
 pub use standalone::{StandaloneRegistry, run_registry};
 use users::NodeUsers;

@@ -366,6 +366,7 @@ impl Node {
         if let Some(registry) = &registry {
             self.observed.set_registry(registry.monitor());
         }
+        broker.schemas.start(broker.addresses(), registry.as_ref());
         Ok(registry)
     }
 
@@ -418,6 +419,7 @@ impl Node {
                 coordinators: broker.coordinators().clone(),
                 socket_server: broker.socket_server().clone(),
                 client_metrics: broker.client_metrics.clone(),
+                validation: broker.validation.clone(),
             });
             started.broker = Some(broker);
         }

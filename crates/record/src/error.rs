@@ -95,6 +95,9 @@ pub enum RecordError {
         /// The length field.
         length: i32,
     },
+    /// A compressed record exceeds the reader's [limit](crate::Records::with_record_bytes_max).
+    #[error("it has {len} bytes decompressed, at most {max} are allowed")]
+    TooLong { len: u32, max: u32 },
     /// The length field ends the record within a field.
     #[error("it is longer than its length field says")]
     Overrun,

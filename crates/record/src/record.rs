@@ -79,6 +79,7 @@ pub struct Records<'a> {
     next: u32,
     done: bool,
     gathered: Vec<u8>,
+    record_bytes_max: u32,
 }
 
 enum RecordSource<'a> {
@@ -109,11 +110,25 @@ impl<'a> RecordBatch<'a> {
                 RecordSource::Stream(Box::new(Stream::new(decompressor)))
             }
         };
-        Ok(Records { header: *self.header(), source, next: 0, done: false, gathered: Vec::new() })
+        Ok(Records {
+            header: *self.header(),
+            source,
+            next: 0,
+            done: false,
+            gathered: Vec::new(),
+            record_bytes_max: u32::MAX,
+        })
     }
 }
 
 impl Records<'_> {
+    /// Refuses a compressed record of more than `max` bytes before it takes memory.
+    #[must_use]
+    pub fn with_record_bytes_max(mut self, max: u32) -> Self {
+        self.record_bytes_max = max;
+        self
+    }
+
     /// The next record; `None` after the last one, or after an error.
     ///
     /// # Errors
@@ -173,6 +188,10 @@ impl<'a> Records<'a> {
             }
             RecordSource::Stream(stream) => {
                 let len = scan::record_len(&mut **stream)?;
+                if len > self.record_bytes_max as usize {
+                    let len = u32::try_from(len).unwrap_or(u32::MAX);
+                    return Err(RecordError::TooLong { len, max: self.record_bytes_max }.into());
+                }
                 if stream.at_hand().len() >= len {
                     return Ok(Place::Piece(len));
                 }

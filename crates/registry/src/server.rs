@@ -13,6 +13,7 @@ use klamm_client::{ClientOptions, ClientSecurity, NameRules, NodeAddress, Server
 use tokio::runtime::{Builder, Runtime};
 
 use crate::access::{Logins, Users};
+use crate::catalog::Catalog;
 use crate::store::Store;
 use crate::tasks;
 pub use metrics::{Monitor, Sample, SampleKind};
@@ -96,6 +97,11 @@ impl RegistryServer {
 
     pub fn monitor(&self) -> Monitor {
         self.monitor.clone()
+    }
+
+    /// Returns a catalog that shares this registry's copy of the topic.
+    pub fn catalog(&self) -> Catalog {
+        Catalog::new(self.monitor.store().clone())
     }
 }
 

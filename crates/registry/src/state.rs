@@ -24,6 +24,7 @@ mod replay;
 mod settings;
 #[cfg(test)]
 mod tests;
+mod validation;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -76,6 +76,14 @@ impl Store {
         RwLockReadGuard::map(self.0.local.read(), |copy| &copy.state)
     }
 
+    /// Like [`Self::read`], but returns `None` unless the whole topic has been read. Without `may_block` it also
+    /// returns `None` while records are being applied.
+    pub(crate) fn read_loaded(&self, may_block: bool) -> Option<impl Deref<Target = State> + '_> {
+        let local = &self.0.local;
+        let copy = if may_block { local.read() } else { local.try_read()? };
+        local.is_loaded().then(|| RwLockReadGuard::map(copy, |copy| &copy.state))
+    }
+
     /// The id of the Kafka cluster, once a broker has responded.
     pub(crate) fn cluster_id(&self) -> Option<String> {
         self.0.partition.cluster_id()
@@ -87,8 +95,13 @@ impl Store {
             offset: copy.end.offset,
             skipped_records: copy.skipped_records,
             conflicts: self.0.conflicts.load(Ordering::Relaxed),
-            is_current: self.0.local.is_loaded() && self.0.reader.failing_for() < CATCH_UP_TIMEOUT,
+            is_current: self.is_current(),
         }
+    }
+
+    /// Whether the topic is loaded, and can be read.
+    pub(crate) fn is_current(&self) -> bool {
+        self.0.local.is_loaded() && self.0.reader.failing_for() < CATCH_UP_TIMEOUT
     }
 
     /// Waits until the whole topic has been read once. Before that, the state lacks schemas.

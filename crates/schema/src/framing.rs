@@ -38,8 +38,18 @@ impl<'a> Framed<'a> {
     /// Finds the schema id of `bytes`, or returns `None` if it has none. An id in a header takes precedence,
     /// as in Confluent's deserializers.
     pub fn find(part: RecordPart, bytes: &'a [u8], headers: &'a [Header]) -> Option<Self> {
-        let named = headers.iter().rev().find(|(name, _)| name.as_ref() == part.header_name());
-        if let Some((schema, indexes)) = named.and_then(|(_, value)| SchemaId::split(value.as_ref()?)) {
+        Self::find_among(part, bytes, headers.iter().map(|(name, value)| (name.as_ref(), value.as_deref())))
+    }
+
+    /// Like [`Self::find`], for headers that are borrowed from a batch.
+    #[inline]
+    pub fn find_among(
+        part: RecordPart,
+        bytes: &'a [u8],
+        headers: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>,
+    ) -> Option<Self> {
+        let named = headers.filter(|(name, _)| *name == part.header_name()).last();
+        if let Some((schema, indexes)) = named.and_then(|(_, value)| SchemaId::split(value?)) {
             return Some(Self { schema, indexes, data: Some(bytes) });
         }
         let (schema, indexes) = SchemaId::split(bytes)?;

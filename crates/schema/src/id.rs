@@ -29,6 +29,7 @@ impl SchemaId {
 
     /// Splits `bytes` into a schema id and the rest. The wire format is a 0 followed by a 32-bit number, or a
     /// 1 followed by a GUID.
+    #[inline]
     pub fn split(bytes: &[u8]) -> Option<(Self, &[u8])> {
         match bytes {
             // Ids begin at 1. These bytes are more likely the start of a small 64-bit number without a

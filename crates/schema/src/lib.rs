@@ -9,6 +9,7 @@
 //! **Called by:** `console`, `registry`, `cli`. **Calls:** no other crate of the workspace.
 
 mod avro;
+mod checker;
 mod compatibility;
 mod decoder;
 mod error;
@@ -22,6 +23,7 @@ mod protobuf;
 mod references;
 mod schema;
 
+pub use checker::{Checker, LookupError, RecordType};
 pub use compatibility::{Incompatibility, Policy};
 pub use decoder::Decoder;
 pub use error::{DecodeError, EncodeError, InvalidSchema, Position, SchemaError};

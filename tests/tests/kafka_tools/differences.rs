@@ -78,6 +78,12 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
         why: "acknowledged records are on disk unless a topic gives that up",
     },
     Difference {
+        steps: "config-topic-describe-all config-defaults-in-topic",
+        kafka: &[],
+        klamm: &[" confluent.*", " klamm.value.schema.decoding=false *"],
+        why: "brokers can validate schemas, with the settings of Confluent's brokers",
+    },
+    Difference {
         steps: "config-topic-add-unknown",
         kafka: &["! *InvalidConfigurationException: Unknown topic config name: no.such"],
         klamm: &["! *InvalidConfigurationException: invalid setting: unknown setting no.such"],
@@ -194,6 +200,12 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
         kafka: &["Feature: metadata.version *"],
         klamm: &["Feature: metadata.version *"],
         why: "Klamm's records have levels of their own; they are shown by the names that Kafka's tools know",
+    },
+    Difference {
+        steps: "features",
+        kafka: &[],
+        klamm: &["Feature: klamm.validation.version *"],
+        why: "schema validation needs brokers that all have it",
     },
     Difference {
         steps: "share-consumed share-consumed-verbose",

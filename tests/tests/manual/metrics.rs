@@ -49,6 +49,10 @@ async fn the_reference_of_metrics_is_up_to_date() {
     // A follower that lags has metrics of its own.
     cluster.node(3).terminate(Duration::from_secs(60)).await.unwrap();
     shell.run("klamm topic produce orders --partition 0 --value second", &[]).await.unwrap();
+    // So has a topic whose schema validation has refused a batch.
+    let refused = "klamm topic create typed -p 1 -r 1 -c confluent.value.schema.validation=true
+        klamm topic produce typed --value plain || true";
+    shell.run(refused, &[]).await.unwrap();
     // So has a share partition, while a member uses it.
     let mut member = ShareMember::join(&cluster.client(), "workers", "first", "orders").await.unwrap();
     member.send(&member.request(0, &[])).await.unwrap();

@@ -18,7 +18,10 @@ const RECOVERY: &str = "docs/operate/recovery.md";
 /// The test `registry` runs this page with Python, and compares the output with the printed one.
 const SCHEMAS: &str = "docs/develop/schemas.md";
 
-/// The module `queues` does the same for this page.
+/// It runs this page too, since this cluster has no registry.
+const VALIDATION: &str = "docs/develop/schema-validation.md";
+
+/// The module `queues` runs this page with Python, and compares the output.
 pub(crate) const QUEUES: &str = "docs/develop/queues.md";
 
 /// A block with a line that starts like this is only parsed.
@@ -82,7 +85,7 @@ pub(crate) fn script(page: &Page) -> String {
     let is_run =
         |block: &String| !block.lines().any(|line| NOT_RUN.iter().any(|start| line.starts_with(start)));
     let blocks: String = page.blocks().into_iter().filter(is_run).collect();
-    if blocks.is_empty() || [RECOVERY, SCHEMAS, QUEUES].contains(&page.path.as_str()) {
+    if blocks.is_empty() || [RECOVERY, SCHEMAS, VALIDATION, QUEUES].contains(&page.path.as_str()) {
         return String::new();
     }
     if !WORKED_PATH.contains(&page.path.as_str()) {

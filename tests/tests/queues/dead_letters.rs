@@ -173,7 +173,12 @@ pub(crate) async fn letters_fit_their_topic_and_lose_only_a_copy_that_is_too_lar
         &cluster.admin(),
         "dlq.small",
         1,
-        &[(ACCEPTS_LETTERS, "true"), ("max.message.bytes", "1000")],
+        // Schema validation does not apply to letters.
+        &[
+            (ACCEPTS_LETTERS, "true"),
+            ("max.message.bytes", "1000"),
+            ("confluent.value.schema.validation", "true"),
+        ],
     )
     .await;
     let letter = |group: &str, offset, value| Letter {

@@ -18,3 +18,4 @@ mod security;
 mod sizing;
 mod takeover;
 mod terminal;
+mod validation;

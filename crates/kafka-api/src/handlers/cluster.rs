@@ -41,7 +41,8 @@ const INTERNAL_TOPICS: [&str; 3] = ["__consumer_offsets", "__transaction_state",
 /// The name of the metadata log. It is not a topic, but requests refer to it as one.
 pub(crate) const METADATA_TOPIC: &str = "__cluster_metadata";
 
-pub(crate) fn is_internal(topic: &str) -> bool {
+/// Whether the cluster stores its own state in the topic.
+pub fn is_internal(topic: &str) -> bool {
     INTERNAL_TOPICS.contains(&topic)
 }
 

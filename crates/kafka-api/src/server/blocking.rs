@@ -5,9 +5,10 @@
 //! also bounds the memory for decompression, which each thread needs for itself.
 
 use std::panic::resume_unwind;
+use std::sync::Arc;
 
 use tokio::runtime::Handle;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinHandle;
 
 /// The most blocking threads that work for clients at a time. The runtime must allow more.
@@ -21,6 +22,21 @@ pub(crate) fn spawn_for_client<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> JoinHandle<T> {
     spawn_within(&CLIENT_THREADS, work)
+}
+
+/// Like [`spawn_for_client`], once `permits` has one for the work. The result is `None` after a panic.
+///
+/// A task of its own waits for the permit. A connection whose client does not read stops polling, and would keep a
+/// permit from all others.
+pub(crate) async fn run_with_permit<T: Send + 'static>(
+    permits: Arc<Semaphore>,
+    work: impl FnOnce(OwnedSemaphorePermit) -> T + Send + 'static,
+) -> Option<T> {
+    let running = Handle::current().spawn(async move {
+        let permit = permits.acquire_owned().await.ok()?;
+        spawn_for_client(move || work(permit)).await.ok()
+    });
+    running.await.ok()?
 }
 
 fn spawn_within<T: Send + 'static>(
@@ -49,7 +65,6 @@ fn spawn_within<T: Send + 'static>(
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
     use std::time::Duration;
 
     use super::*;

@@ -87,11 +87,24 @@ fn every_setting_of_kafka_has_its_type_default_and_bounds() {
     }
 }
 
+/// The settings that Kafka lacks, each with a value other than its default.
+const OTHERS: [(&str, &str); 6] = [
+    ("confluent.key.schema.validation", "true"),
+    ("confluent.key.subject.name.strategy", "io.confluent.kafka.serializers.subject.RecordNameStrategy"),
+    ("confluent.value.schema.validation", "true"),
+    (
+        "confluent.value.subject.name.strategy",
+        "io.confluent.kafka.serializers.subject.TopicRecordNameStrategy",
+    ),
+    ("klamm.value.schema.decoding", "true"),
+    ("write.caching", "true"),
+];
+
 #[test]
-fn the_table_has_kafkas_settings_and_write_caching_in_order() {
+fn the_table_has_kafkas_settings_and_the_others_in_order() {
     let names: Vec<_> = definitions().iter().map(|def| def.name).collect();
     assert!(names.is_sorted_by(|a, b| a < b));
-    let mut wanted: Vec<_> = KAFKA.iter().map(|row| row.0).chain(["write.caching"]).collect();
+    let mut wanted: Vec<_> = KAFKA.iter().map(|row| row.0).chain(OTHERS.map(|(name, _)| name)).collect();
     wanted.sort_unstable();
     assert_eq!(names, wanted);
     assert!(definitions().iter().all(|def| def.doc.len() > 30 && !def.allowed().is_empty()));
@@ -110,13 +123,12 @@ fn the_defaults_of_the_struct_are_those_of_the_table() {
 
 #[test]
 fn each_setting_changes_its_own_field() {
-    for (name, value) in [
+    let of_kafka = [
         ("segment.bytes", "2097152"),
         ("max.message.bytes", "7"),
         ("retention.ms", "-1"),
         ("retention.bytes", "9"),
         ("flush.messages", "3"),
-        ("write.caching", "true"),
         ("local.retention.bytes", "-1"),
         ("local.retention.ms", "1000"),
         ("remote.copy.lag.bytes", "5"),
@@ -125,7 +137,8 @@ fn each_setting_changes_its_own_field() {
         ("remote.log.delete.on.disable", "true"),
         ("remote.storage.enable", "true"),
         ("leader.replication.throttled.replicas", "1:2"),
-    ] {
+    ];
+    for (name, value) in of_kafka.into_iter().chain(OTHERS) {
         let changed = config(&[(name, value)]).unwrap();
         for def in definitions() {
             let wanted = if def.name == name { value } else { def.default };

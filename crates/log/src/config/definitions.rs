@@ -3,7 +3,7 @@
 use klamm_record::{Codec, TimestampType};
 use klamm_types::{BrokerId, PartitionId};
 
-use super::{CleanupPolicy, LogConfig, ThrottledReplicas};
+use super::{CleanupPolicy, LogConfig, SubjectStrategy, ThrottledReplicas};
 
 /// The type of a setting in DescribeConfigs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -67,6 +67,10 @@ enum Slot {
     Cleanup,
     CompressionType,
     TimestampKind,
+    Strategy {
+        get: fn(&LogConfig) -> SubjectStrategy,
+        set: fn(&mut LogConfig, SubjectStrategy),
+    },
     Throttle {
         get: fn(&LogConfig) -> &ThrottledReplicas,
         set: fn(&mut LogConfig, ThrottledReplicas),
@@ -83,6 +87,11 @@ const CODECS: [(&str, Option<Codec>); 6] = [
 ];
 const TIMESTAMP_TYPES: [(&str, TimestampType); 2] =
     [("CreateTime", TimestampType::CreateTime), ("LogAppendTime", TimestampType::LogAppendTime)];
+const STRATEGIES: [(&str, SubjectStrategy); 3] = [
+    ("io.confluent.kafka.serializers.subject.TopicNameStrategy", SubjectStrategy::Topic),
+    ("io.confluent.kafka.serializers.subject.RecordNameStrategy", SubjectStrategy::Record),
+    ("io.confluent.kafka.serializers.subject.TopicRecordNameStrategy", SubjectStrategy::TopicRecord),
+];
 
 const MINUTE_MS: i64 = 60_000;
 const HOUR_MS: i64 = 3_600_000;
@@ -100,7 +109,7 @@ impl TopicConfigDef {
             Slot::Number { kind, .. } => kind,
             Slot::GzipLevel => ConfigKind::Int,
             Slot::DirtyRatio => ConfigKind::Double,
-            Slot::CompressionType | Slot::TimestampKind => ConfigKind::String,
+            Slot::CompressionType | Slot::TimestampKind | Slot::Strategy { .. } => ConfigKind::String,
             Slot::Cleanup | Slot::Throttle { .. } => ConfigKind::List,
         }
     }
@@ -115,6 +124,7 @@ impl TopicConfigDef {
             Slot::Cleanup => "a list of compact and delete, or empty".to_owned(),
             Slot::CompressionType => format!("one of {}", CODECS.map(|(name, _)| name).join(", ")),
             Slot::TimestampKind => format!("one of {}", TIMESTAMP_TYPES.map(|(name, _)| name).join(", ")),
+            Slot::Strategy { .. } => format!("one of {}", STRATEGIES.map(|(name, _)| name).join(", ")),
             Slot::Throttle { .. } => "a list of partition:broker pairs, or *".to_owned(),
         }
     }
@@ -129,6 +139,7 @@ impl TopicConfigDef {
             Slot::Cleanup => config.cleanup_policy.to_string(),
             Slot::CompressionType => name_of(&CODECS, config.compression_type),
             Slot::TimestampKind => name_of(&TIMESTAMP_TYPES, config.message_timestamp_type),
+            Slot::Strategy { get, .. } => name_of(&STRATEGIES, get(config)),
             Slot::Throttle { get, .. } => get(config).to_string(),
         }
     }
@@ -163,6 +174,7 @@ impl TopicConfigDef {
             Slot::Cleanup => config.cleanup_policy = cleanup_policy(text)?,
             Slot::CompressionType => config.compression_type = choice(&CODECS, text)?,
             Slot::TimestampKind => config.message_timestamp_type = choice(&TIMESTAMP_TYPES, text)?,
+            Slot::Strategy { set, .. } => set(config, choice(&STRATEGIES, text)?),
             Slot::Throttle { set, .. } => set(config, throttled_replicas(text)?),
         }
         Ok(())
@@ -299,6 +311,15 @@ macro_rules! remote {
     };
 }
 
+macro_rules! schemas {
+    ($slot:ident, $field:ident) => {
+        Slot::$slot {
+            get: |config| config.schemas.$field,
+            set: |config, value| config.schemas.$field = value,
+        }
+    };
+}
+
 macro_rules! throttle {
     ($field:ident) => {
         Slot::Throttle { get: |config| &config.$field, set: |config, replicas| config.$field = replicas }
@@ -317,7 +338,7 @@ macro_rules! table {
     };
 }
 
-/// All topic settings, sorted by name: those of Kafka 4.4, and `write.caching` of our own.
+/// All topic settings, sorted by name: those of Kafka 4.4, those for schema validation, and `write.caching`.
 pub fn definitions() -> &'static [TopicConfigDef] {
     DEFINITIONS
 }
@@ -339,6 +360,24 @@ static DEFINITIONS: &[TopicConfigDef] = table! {
 
     "compression.zstd.level" "3" <- "compression.zstd.level"; number!(Int, zstd_level: i32, -131_072, 22);
     "Compression level if compression.type is zstd."
+
+    "confluent.key.schema.validation" "false"; schemas!(Flag, validates_keys);
+    "Whether a batch is refused unless each key is null or has the id of a schema that is registered \
+     under its subject."
+
+    "confluent.key.subject.name.strategy" "io.confluent.kafka.serializers.subject.TopicNameStrategy";
+    schemas!(Strategy, key_strategy);
+    "Subject under which the schema of a key must be registered: TOPIC-key, the full name of its record \
+     type, or TOPIC-NAME."
+
+    "confluent.value.schema.validation" "false"; schemas!(Flag, validates_values);
+    "Whether a batch is refused unless each value is null or has the id of a schema that is registered \
+     under its subject."
+
+    "confluent.value.subject.name.strategy" "io.confluent.kafka.serializers.subject.TopicNameStrategy";
+    schemas!(Strategy, value_strategy);
+    "Subject under which the schema of a value must be registered: TOPIC-value, the full name of its \
+     record type, or TOPIC-NAME."
 
     "delete.retention.ms" "86400000" <- "log.cleaner.delete.retention.ms"; long!(delete_retention_ms, 0);
     "Milliseconds for which a compacted topic keeps tombstones, so that consumers that read from the start see them."
@@ -368,6 +407,10 @@ static DEFINITIONS: &[TopicConfigDef] = table! {
 
     "index.interval.bytes" "4096" <- "log.index.interval.bytes"; int!(index_interval_bytes, 0);
     "Distance in the log between two entries of the offset index, in bytes."
+
+    "klamm.value.schema.decoding" "false"; schemas!(Flag, decodes_values);
+    "Whether each value must also decode with its schema. This includes the check of \
+     confluent.value.schema.validation."
 
     "leader.replication.throttled.replicas" ""; throttle!(leader_throttled_replicas);
     "Replicas whose fetches count against the leader's replication quota: partition:broker pairs, or * for all."

@@ -22,7 +22,7 @@ use crate::write::ready::{Assigned, Place, Ready, marker_of};
 use crate::write::writer::LogWriter;
 
 /// The most bytes that a client's compressed batch may become.
-const DECOMPRESSED_BYTES_MAX: u64 = 1 << 30;
+pub const APPEND_DECOMPRESSED_BYTES_MAX: u64 = 1 << 30;
 
 thread_local! {
     /// Buffers that a thread reuses for its next decompression: at most about 20 MiB.
@@ -425,7 +425,7 @@ fn validation_options(config: &LogConfig, origin: AppendOrigin, now: Timestamp) 
         now,
         timestamp_before_max_ms: config.message_timestamp_before_max_ms,
         timestamp_after_max_ms: config.message_timestamp_after_max_ms,
-        decompressed_bytes_max: DECOMPRESSED_BYTES_MAX,
+        decompressed_bytes_max: APPEND_DECOMPRESSED_BYTES_MAX,
         decompressed_record_bytes_max: config.max_decompressed_message_bytes,
     }
 }

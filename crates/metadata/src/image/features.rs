@@ -1,5 +1,7 @@
 //! The finalized features of the cluster.
 
+use std::collections::BTreeMap;
+
 use crate::{FeatureRange, PersistentMap};
 
 /// The feature whose level determines which types and versions of records may be written.
@@ -32,6 +34,10 @@ pub const STREAMS_VERSION: &str = "streams.version";
 
 /// The feature whose level determines the transaction protocol: 2 is that of KIP-890.
 pub const TRANSACTION_VERSION: &str = "transaction.version";
+
+/// The feature whose level 1 lets topics turn on schema validation. An older broker would ignore their
+/// settings. It is no level of `metadata.version`, since Kafka's tools have no name for a higher one.
+pub const VALIDATION_VERSION: &str = "klamm.validation.version";
 
 /// The level of `metadata.version` from which a partition may remember its last unclean election.
 pub const UNCLEAN_EPOCH_LEVEL: u16 = 2;
@@ -68,11 +74,19 @@ pub fn supported_features() -> Vec<FeatureRange> {
         |name: &str, (level_min, level_max)| FeatureRange { name: name.to_owned(), level_min, level_max };
     vec![
         range(GROUP_VERSION, (0, 1)),
+        range(VALIDATION_VERSION, (0, 1)),
         range(METADATA_VERSION, METADATA_VERSION_LEVELS),
         range(SHARE_VERSION, (0, DEAD_LETTERS_LEVEL)),
         range(STREAMS_VERSION, (0, 1)),
         range(TRANSACTION_VERSION, (0, 2)),
     ]
+}
+
+/// The first of a topic's `settings` that turns on schema validation, and so needs [`VALIDATION_VERSION`].
+pub fn validation_switch(settings: &BTreeMap<String, String>) -> Option<&'static str> {
+    ["confluent.key.schema.validation", "confluent.value.schema.validation", "klamm.value.schema.decoding"]
+        .into_iter()
+        .find(|name| settings.get(*name).is_some_and(|value| value.trim().eq_ignore_ascii_case("true")))
 }
 
 /// Finalized feature levels (KIP-584).

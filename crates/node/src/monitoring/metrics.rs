@@ -21,7 +21,7 @@ use klamm_broker::partition::ReplicaLag;
 use klamm_broker::replica_manager::{LaggingReplica, ReplicaLags};
 use klamm_broker_coordinators::Coordinators;
 use klamm_controller::{ControllerMetrics, ControllerStatus, QuorumRole};
-use klamm_kafka_api::{ClientMetrics, SocketServer};
+use klamm_kafka_api::{ClientMetrics, SchemaValidation, SocketServer};
 use klamm_metadata::{MetadataProvenance, SnapshotWriter};
 use klamm_registry::Monitor;
 use klamm_types::{DurationCounts, ErrorCode};
@@ -47,6 +47,7 @@ pub(crate) struct BrokerView {
     pub(crate) coordinators: Coordinators,
     pub(crate) socket_server: Arc<SocketServer>,
     pub(crate) client_metrics: Option<Arc<ClientMetrics>>,
+    pub(crate) validation: Arc<SchemaValidation>,
 }
 
 /// The sources of a controller's metrics.
@@ -242,7 +243,7 @@ impl Collector for NodeCollector {
             of_controller(&status, &mut samples)?;
             of_cluster(&metrics, &mut samples)?;
         }
-        if let Some(BrokerView { broker, coordinators, socket_server, .. }) = broker {
+        if let Some(BrokerView { broker, coordinators, socket_server, validation, .. }) = broker {
             of_broker(&broker, &mut samples)?;
             samples.alarms(&broker)?;
             of_followers(&broker, &mut samples)?;
@@ -251,6 +252,7 @@ impl Collector for NodeCollector {
             host::write_moves(&broker, &mut samples)?;
             host::write_flushes(&broker, &mut samples)?;
             partitions::write_partitions(&broker, &mut samples)?;
+            registry::write_refusals(&broker, &validation, &mut samples)?;
             tier::write_tier(&broker, &mut samples)?;
             groups::write_groups(&coordinators.groups, &mut samples)?;
             share_partitions::write_share_partitions(&coordinators.share_partitions, &mut samples)?;

@@ -18,7 +18,7 @@ use crate::settings::listener_settings::ListenerSettings;
 use crate::settings::node_config::NodeConfig;
 
 pub(super) const LISTENER: &str = "klamm.registry.listener";
-const CLIENT_CONFIG: &str = "klamm.registry.client.config";
+pub(super) const CLIENT_CONFIG: &str = "klamm.registry.client.config";
 
 #[derive(Debug)]
 pub(crate) struct RegistrySettings {
@@ -117,7 +117,7 @@ fn missing_protection(config: &NodeConfig, client_auth: Option<ClientAuth>) -> O
 
 /// Reads how the registry connects to the brokers. Without `bootstrap.servers`, it uses a listener of this
 /// node with the same security protocol, preferably the one for other brokers.
-fn read_client(config: &NodeConfig) -> Result<(ClientSecurity, Brokers), String> {
+pub(super) fn read_client(config: &NodeConfig) -> Result<(ClientSecurity, Brokers), String> {
     let path = config.settings.get(keys::KLAMM_REGISTRY_CLIENT_CONFIG).filter(|path| !path.is_empty());
     let mut properties = Vec::new();
     if let Some(path) = &path {

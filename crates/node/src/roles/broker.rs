@@ -10,7 +10,7 @@ use klamm_broker::broker::{Broker, BrokerOptions, StartingBroker};
 use klamm_broker::controller::lifecycle::BrokerPhase;
 use klamm_broker::{BrokerConfig, Isolation};
 use klamm_broker_coordinators::Coordinators;
-use klamm_kafka_api::{ApiKey, ClientMetrics, ListenerSecurity, SocketServer};
+use klamm_kafka_api::{ApiKey, ClientMetrics, ListenerSecurity, SchemaValidation, SocketServer};
 use klamm_log::fs::LogFs;
 use klamm_metadata::{Endpoint, IncarnationId, SecurityProtocol};
 use klamm_rpc::{Deadline, KnownQuorum, NodeAddress};
@@ -22,6 +22,7 @@ use tokio::sync::watch;
 
 use crate::error::NodeError;
 use crate::monitoring::telemetry::Telemetry;
+use crate::registry::BrokerSchemas;
 use crate::roles::client_listeners::{BoundSockets, ServedListeners};
 use crate::roles::handlers::{HandlerDependencies, socket_server};
 use crate::roles::sockets::host_name;
@@ -68,6 +69,8 @@ pub(crate) struct BrokerRole {
     coordinators: Coordinators,
     socket_server: Arc<SocketServer>,
     pub(crate) client_metrics: Option<Arc<ClientMetrics>>,
+    pub(crate) schemas: Arc<BrokerSchemas>,
+    pub(crate) validation: Arc<SchemaValidation>,
     data: Handle,
     bound: Option<BoundSockets>,
     served: Option<ServedListeners>,
@@ -125,7 +128,8 @@ impl BrokerRole {
         let security =
             tokio::task::block_in_place(|| security(config, &broker, &known_quorum, audit.as_ref()))?;
         let renewal = Arc::new(Renewal::new(config, broker.metadata().clone(), &security, links));
-        add_alarm_sources(&broker, &coordinators, renewal.clone());
+        let (schemas, validation) = schema_validation(config, &runtimes.data);
+        add_alarm_sources(&broker, &coordinators, renewal.clone(), schemas.clone());
         let client_metrics = ClientMetrics::new(&config.settings);
         let socket_server = socket_server(HandlerDependencies {
             config,
@@ -136,6 +140,7 @@ impl BrokerRole {
             telemetry,
             key_stores: renewal.clone(),
             client_metrics: client_metrics.clone(),
+            validation: validation.clone(),
         })?;
         let first_user =
             FirstUser::read(config).map_err(|problem| NodeError::unfit("klamm.bootstrap.scram", problem))?;
@@ -146,6 +151,8 @@ impl BrokerRole {
             coordinators,
             socket_server,
             client_metrics,
+            schemas,
+            validation,
             data: runtimes.data,
             bound: Some(bound),
             served: None,
@@ -291,10 +298,23 @@ async fn disconnect_when_blocked(mut is_blocked: watch::Receiver<bool>, socket_s
     }
 }
 
-fn add_alarm_sources(broker: &Broker, coordinators: &Coordinators, renewal: Arc<Renewal>) {
+/// As many threads may decode records as serve clients.
+fn schema_validation(config: &NodeConfig, data: &Handle) -> (Arc<BrokerSchemas>, Arc<SchemaValidation>) {
+    let schemas = Arc::new(BrokerSchemas::new(config.clone()));
+    let validation = SchemaValidation::new(schemas.clone(), data.metrics().num_workers());
+    (schemas, Arc::new(validation))
+}
+
+fn add_alarm_sources(
+    broker: &Broker,
+    coordinators: &Coordinators,
+    renewal: Arc<Renewal>,
+    schemas: Arc<BrokerSchemas>,
+) {
     let dead_letters = coordinators.dead_letters.clone();
     broker.add_alarm_source(move || dead_letters.alarm());
     broker.add_alarm_source(move || renewal.expiry_alarm());
+    broker.add_alarm_source(move || schemas.alarm());
 }
 
 fn endpoints(config: &NodeConfig, bound: &BoundSockets) -> Vec<Endpoint> {

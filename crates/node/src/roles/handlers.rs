@@ -6,7 +6,7 @@ use klamm_broker::broker::Broker;
 use klamm_broker_coordinators::Coordinators;
 use klamm_kafka_api::{
     ApiDependencies, ClientMetrics, Cluster, DataDependencies, DataPlane, KeyStores, LogLevelError,
-    LogLevels, SocketServer, api_table,
+    LogLevels, SchemaValidation, SocketServer, api_table,
 };
 
 use crate::error::NodeError;
@@ -25,6 +25,7 @@ pub(crate) struct HandlerDependencies<'a> {
     pub(crate) telemetry: Arc<Telemetry>,
     pub(crate) key_stores: Arc<dyn KeyStores>,
     pub(crate) client_metrics: Option<Arc<ClientMetrics>>,
+    pub(crate) validation: Arc<SchemaValidation>,
 }
 
 /// The socket server with all handlers.
@@ -41,6 +42,7 @@ pub(crate) fn socket_server(parts: HandlerDependencies<'_>) -> Result<Arc<Socket
         telemetry,
         key_stores,
         client_metrics,
+        validation,
     } = parts;
     let cluster = Arc::new(Cluster {
         broker: config.node_id,
@@ -52,7 +54,7 @@ pub(crate) fn socket_server(parts: HandlerDependencies<'_>) -> Result<Arc<Socket
             .map_err(|problem| NodeError::unfit("authorizer.class.name", problem))?,
     });
     let (replicas, producer_ids) = (broker.replicas().clone(), broker.producer_ids().clone());
-    let plane = DataPlane::new(derived.data, replicas, cluster.clone());
+    let plane = DataPlane::new(derived.data, replicas, cluster.clone(), validation);
     let table = api_table(ApiDependencies {
         cluster,
         log_levels: Arc::new(LevelsOfNode(telemetry)),

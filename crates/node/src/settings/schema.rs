@@ -8,8 +8,12 @@ use klamm_config::{
     check_group_settings, check_topic, keys,
 };
 use klamm_control::{ConfigSchema, ConfigValueError};
+use klamm_kafka_api::is_internal;
 use klamm_log::{ConfigError, LogConfig, RemoteConflict};
-use klamm_metadata::{ConfigResource, MetadataImage, REMOTE_STORAGE_ENABLE, TopicImage};
+use klamm_metadata::{
+    ConfigResource, MetadataImage, REMOTE_STORAGE_ENABLE, TopicImage, VALIDATION_VERSION, validation_switch,
+};
+use klamm_registry::RegistryOptions;
 
 /// Checks changes of settings against the table of [`klamm_config`].
 #[derive(Clone, Debug)]
@@ -31,6 +35,26 @@ impl TableSchema {
         let own = self.started_with.iter().map(|(name, value)| (name.to_owned(), value.to_owned()));
         let dynamic = layers.into_iter().flatten().map(|(name, value)| (name.clone(), value.clone()));
         LogConfig::from_kept_broker_properties(&own.chain(dynamic).collect()).0
+    }
+
+    /// Schema validation needs brokers that all apply it, and a topic that serializers write.
+    fn check_validation(
+        &self,
+        image: &MetadataImage,
+        topic: &str,
+        settings: &BTreeMap<String, String>,
+    ) -> Result<(), ConfigValueError> {
+        let Some(key) = validation_switch(settings) else { return Ok(()) };
+        let has_schemas =
+            topic == RegistryOptions::TOPIC || topic == self.started_with.get(keys::KLAMM_REGISTRY_TOPIC);
+        let allowed = if has_schemas || is_internal(topic) {
+            format!("{topic} is an internal topic, whose records have no schema ids")
+        } else if image.features.level(VALIDATION_VERSION) == 0 {
+            format!("it needs the feature {VALIDATION_VERSION}; raise it with `klamm cluster upgrade`")
+        } else {
+            return Ok(());
+        };
+        Err(ConfigValueError::BadValue { key: key.to_owned(), value: "true".to_owned(), allowed })
     }
 }
 
@@ -131,13 +155,16 @@ impl ConfigSchema for TableSchema {
         }
     }
 
-    /// The rules of tiered storage, with the defaults that all brokers have now.
+    /// The rules of schema validation, and those of tiered storage with the defaults that all brokers have now.
     fn validate_change(
         &self,
         image: &MetadataImage,
         resource: &ConfigResource,
         settings: &BTreeMap<String, String>,
     ) -> Result<(), ConfigValueError> {
+        if let ConfigResource::Topic(topic) = resource {
+            self.check_validation(image, topic.as_str(), settings)?;
+        }
         let has_store = self.started_with.get(keys::REMOTE_LOG_STORAGE_SYSTEM_ENABLE);
         let of_all = image.configs.resource(&ConfigResource::BrokerDefault).map(AsRef::as_ref);
         let checked = match resource {

@@ -103,7 +103,7 @@ impl State {
 
     /// Collects the texts that the references lead to, directly or indirectly. If two have the same name, the
     /// nearer one counts.
-    fn referenced_texts(
+    pub(super) fn referenced_texts(
         &self,
         subject: &Name,
         references: &[Reference],

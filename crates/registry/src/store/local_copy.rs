@@ -62,6 +62,11 @@ impl LocalCopy {
         self.contents.read()
     }
 
+    /// For short reads that must not block. They pass a waiting writer, which may wait for a long decision.
+    pub(super) fn try_read(&self) -> Option<RwLockReadGuard<'_, Contents>> {
+        self.contents.try_read_recursive()
+    }
+
     /// Whether the topic has been read to its end since the last [`Self::clear`].
     pub(super) fn is_loaded(&self) -> bool {
         self.is_loaded.load(Ordering::Acquire)

@@ -36,6 +36,12 @@ impl AvroDecoder {
         Ok(Self { model, structure })
     }
 
+    /// The full name of the top-level type, or the name of a primitive type. A union has none.
+    pub(crate) fn type_name(&self) -> Option<&str> {
+        let root = &self.model.root;
+        (!matches!(root, Type::Union(_))).then(|| self.model.name_of(root))
+    }
+
     pub(crate) fn decode(&self, mut data: &[u8]) -> Result<String, DecodeError> {
         let value = GenericDatumReader::builder(&self.structure).build()?.read_value(&mut data)?;
         if !data.is_empty() {

@@ -50,6 +50,10 @@ impl JsonSchema {
         self.json.pretty()
     }
 
+    pub(crate) fn title(&self) -> Option<&str> {
+        self.json.get("title")?.as_str()
+    }
+
     pub(crate) fn problems_reading(&self, writer: &Self, policy: Policy) -> Vec<Incompatibility> {
         compare::problems(&self.graph, &writer.graph, policy)
     }

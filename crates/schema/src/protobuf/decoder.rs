@@ -52,6 +52,15 @@ impl ProtobufDecoder {
         Ok(best.ok_or(DecodeError::UnknownMessage { path })??)
     }
 
+    /// The full names of the types that the path at the start of `indexes` may mean, and the bytes of that path.
+    pub(crate) fn type_names<'a>(&self, indexes: &'a [u8]) -> Option<(Vec<String>, &'a [u8])> {
+        let (path, rest) = path(indexes)?;
+        let types = [true, false].into_iter().filter_map(|counts_entries| self.find(&path, counts_entries));
+        let mut names: Vec<_> = types.map(|message| message.full_name().to_owned()).collect();
+        names.dedup();
+        Some((names, &indexes[..indexes.len() - rest.len()]))
+    }
+
     fn find(&self, path: &[usize], counts_entries: bool) -> Option<MessageDescriptor> {
         let (first, inner) = path.split_first()?;
         let outer = self.file.messages().nth(*first)?;

@@ -84,7 +84,7 @@ fn all_settings_are_described_when_none_is_named() {
     let test = test();
     for keys in [None, Some(&[][..])] {
         let result = ask(&test, TOPIC, "orders", keys);
-        assert_eq!(result.configs.len(), 38);
+        assert_eq!(result.configs.len(), 43);
         assert!(result.configs.is_sorted_by_key(|entry| &entry.name));
         assert!(result.configs.iter().all(|entry| entry.name != "internal.segment.bytes"));
     }

@@ -13,6 +13,7 @@ use crate::handlers::cluster::Cluster;
 use crate::handlers::records::fetch::closest_replica::ReplicaSelector;
 use crate::handlers::records::fetch::sessions::{FetchSessions, SessionLimits, TopicKey};
 use crate::handlers::records::produce::rejected_sequences::RejectedSequences;
+use crate::schema_validation::SchemaValidation;
 
 /// How long a fetch session is protected from eviction. This is Kafka's value.
 const SESSION_PROTECTED_FOR: Duration = Duration::from_secs(120);
@@ -42,6 +43,7 @@ pub struct DataPlane {
     pub(crate) sessions: FetchSessions,
     /// Rejected batches that their producers will resend.
     pub(crate) rejected: RejectedSequences,
+    pub(crate) schemas: Arc<SchemaValidation>,
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) selector: ReplicaSelector,
 }
@@ -54,7 +56,12 @@ impl fmt::Debug for DataPlane {
 
 impl DataPlane {
     /// The partitions in `replicas`, with the topic names from the metadata of `cluster`.
-    pub fn new(config: DataConfig, replicas: Arc<ReplicaManager>, cluster: Arc<Cluster>) -> Arc<Self> {
+    pub fn new(
+        config: DataConfig,
+        replicas: Arc<ReplicaManager>,
+        cluster: Arc<Cluster>,
+        schemas: Arc<SchemaValidation>,
+    ) -> Arc<Self> {
         let sessions = FetchSessions::new(SessionLimits {
             sessions_max: config.fetch_sessions_max,
             bytes_max: config.fetch_session_bytes_max,
@@ -66,6 +73,7 @@ impl DataPlane {
             replicas,
             sessions,
             rejected: RejectedSequences::default(),
+            schemas,
             cluster,
             selector,
         })

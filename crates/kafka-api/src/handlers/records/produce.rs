@@ -10,10 +10,12 @@
 //! With `acks=0` there is no response, so a failure closes the connection; otherwise the client would not notice it.
 //!
 //! The first batch of a transaction to a partition waits until the transaction coordinator has confirmed the
-//! partition (`produce/transactional.rs`).
+//! partition (`produce/transactional.rs`). A batch for a topic with schema validation may wait for its schemas
+//! (`produce/validated.rs`).
 
 pub(crate) mod rejected_sequences;
 mod transactional;
+mod validated;
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -45,8 +47,10 @@ use crate::handlers::records::fetch::sessions::{PartitionKey, TopicKey};
 use crate::handlers::records::leader_hints::LeaderHints;
 use crate::handlers::records::partition_errors::append_code;
 use crate::handlers::records::produce::rejected_sequences::{Sequenced, comes_again};
+use crate::schema_validation::batch::Need;
 use crate::server::blocking::spawn_for_client;
 use transactional::{Admissions, Questions};
+use validated::{Unchecked, need_of};
 
 /// First version with topic ids instead of names (KIP-516).
 const BY_ID_SINCE: i16 = 13;
@@ -91,12 +95,25 @@ impl Handler for ProduceHandler {
             return job.append_aside(acks, request);
         }
         let written = job.append_all(acks, request);
+        if need_of(&written).is_some() {
+            let (writing, accepted) = until_written();
+            return PendingResponse::staged(accepted, job.finish(acks, written, Some(writing)));
+        }
         if acks == Acks::None || written.iter().all(TopicAppends::is_known) {
             return PendingResponse::ready(job.answer_now(acks, written));
         }
         job.context.memory.release();
         PendingResponse::later(async move { job.answer(acks, written).await })
     }
+}
+
+/// Keeps a connection from reading its next request, until it is dropped.
+type Writing = oneshot::Sender<()>;
+
+/// Returns a guard, and a future that completes when the guard is dropped.
+fn until_written() -> (Writing, impl Future<Output = ()>) {
+    let (writing, written) = oneshot::channel();
+    (writing, async move { drop(written.await) })
 }
 
 fn acks_of(acks: i16) -> Option<Acks> {
@@ -127,6 +144,32 @@ struct TopicAppends {
 enum PartitionAppend {
     Rejected(Failure),
     Written(PendingAppend),
+    /// The batch waits for the check of its schemas.
+    Held(Box<Unchecked>, Need),
+}
+
+/// A batch that has passed the checks of its request.
+struct Admitted {
+    partition: PartitionHandle,
+    records: Bytes,
+    options: AppendOptions,
+}
+
+impl Admitted {
+    fn append(self) -> PendingAppend {
+        self.partition.append(self.records, &self.options)
+    }
+}
+
+impl PartitionAppend {
+    fn into_pending(self) -> Result<PendingAppend, Failure> {
+        match self {
+            Self::Rejected(failure) => Err(failure),
+            Self::Written(pending) => Ok(pending),
+            // The batch is not in the log, and this code makes the client resend it.
+            Self::Held(..) => Err(ErrorCode::NotEnoughReplicas.into()),
+        }
+    }
 }
 
 impl TopicAppends {
@@ -134,6 +177,7 @@ impl TopicAppends {
         self.partitions.iter().all(|(_, append)| match append {
             PartitionAppend::Rejected(_) => true,
             PartitionAppend::Written(pending) => pending.known().is_some(),
+            PartitionAppend::Held(..) => false,
         })
     }
 }
@@ -222,20 +266,11 @@ impl Job {
 
     /// Writes the batches on a thread that may block. The connection reads its next request only after that.
     fn append_aside(self, acks: Acks, request: ProduceRequest) -> PendingResponse<ProduceResponse> {
-        let (writing, written) = oneshot::channel::<()>();
-        let appending = spawn_for_client(move || {
-            let appends = self.append_all(acks, request);
-            drop(writing);
-            (self, appends)
-        });
-        let accepted = async move {
-            // The sender is dropped without a message once all batches are written.
-            drop(written.await);
-        };
+        let (writing, accepted) = until_written();
+        let appending = spawn_for_client(move || self.append_staged(acks, request, writing));
         let done = async move {
-            let Ok((job, appends)) = appending.await else { return Response::CloseConnection };
-            job.context.memory.release();
-            job.answer(acks, appends).await
+            let Ok((job, appends, writing)) = appending.await else { return Response::CloseConnection };
+            job.finish(acks, appends, writing).await
         };
         PendingResponse::staged(accepted, done)
     }
@@ -248,25 +283,46 @@ impl Job {
         request: ProduceRequest,
         questions: Questions,
     ) -> PendingResponse<ProduceResponse> {
-        let (writing, written) = oneshot::channel::<()>();
-        let accepted = async move {
-            // The sender is dropped without a message once all batches are written.
-            drop(written.await);
-        };
+        let (writing, accepted) = until_written();
         let done = async move {
             self.admit_confirmed(questions).await;
             let takes_long = self.takes_long(&request);
-            let append = move || {
-                let appends = self.append_all(acks, request);
-                drop(writing);
-                (self, appends)
-            };
+            let append = move || self.append_staged(acks, request, writing);
             let appended = if takes_long { spawn_for_client(append).await } else { Ok(append()) };
-            let Ok((job, appends)) = appended else { return Response::CloseConnection };
-            job.context.memory.release();
-            job.answer(acks, appends).await
+            let Ok((job, appends, writing)) = appended else { return Response::CloseConnection };
+            job.finish(acks, appends, writing).await
         };
         PendingResponse::staged(accepted, done)
+    }
+
+    /// Writes all batches, and lets the connection read on. If a batch is held, it returns the guard instead.
+    fn append_staged(
+        self,
+        acks: Acks,
+        request: ProduceRequest,
+        writing: Writing,
+    ) -> (Self, Vec<TopicAppends>, Option<Writing>) {
+        let appends = self.append_all(acks, request);
+        let writing = need_of(&appends).map(|_| writing);
+        (self, appends, writing)
+    }
+
+    /// Decides the held batches, if `writing` says that there are some, and then waits for the response.
+    async fn finish(
+        mut self,
+        acks: Acks,
+        mut written: Vec<TopicAppends>,
+        writing: Option<Writing>,
+    ) -> Response<ProduceResponse> {
+        if let Some(writing) = writing {
+            let Some(decided) = Box::pin(self.decide_held(written)).await else {
+                return Response::CloseConnection;
+            };
+            (self, written) = decided;
+            drop(writing);
+        }
+        self.context.memory.release();
+        self.answer(acks, written).await
     }
 
     /// Writes all batches. This consumes the request, and thereby frees the received frame, of which the records are
@@ -306,10 +362,11 @@ impl Job {
                 let again = || ErrorCode::InvalidRequest.into();
                 if is_first { self.append(topic, data, header.as_ref(), options) } else { Err(again()) }
             });
+            let outcome = outcome.unwrap_or_else(PartitionAppend::Rejected);
             if let Some(batch) = header.as_ref().and_then(Sequenced::of) {
                 self.note_order(found.as_deref().map_err(|_| &key), index, batch, &outcome);
             }
-            (index, outcome.map_or_else(PartitionAppend::Rejected, PartitionAppend::Written))
+            (index, outcome)
         };
         let partitions = partition_data.into_iter().map(append).collect();
         TopicAppends { name, id: topic_id, partitions }
@@ -317,11 +374,11 @@ impl Job {
 
     fn append(
         &self,
-        topic: &TopicImage,
+        topic: &Arc<TopicImage>,
         data: PartitionProduceData,
         header: Option<&BatchHeader>,
         options: &AppendOptions,
-    ) -> Result<PendingAppend, Failure> {
+    ) -> Result<PartitionAppend, Failure> {
         let index = data.index;
         let partition: PartitionHandle = self.plane.partition(topic, index)?;
         let records = records_of(&data).cloned().unwrap_or_default();
@@ -345,7 +402,14 @@ impl Job {
         }
         let first_sequence =
             if is_transactional { self.first_in_transaction(first_sequence) } else { first_sequence };
-        Ok(partition.append(records, &AppendOptions { first_sequence, origin, ..*options }))
+        let config = partition.log().config();
+        let admitted =
+            Admitted { partition, records, options: AppendOptions { first_sequence, origin, ..*options } };
+        if config.schemas.is_on() && header.is_some() {
+            let topic = Arc::clone(topic);
+            return Ok(self.append_validated(Unchecked { admitted, topic, config, sequenced: batch }));
+        }
+        Ok(PartitionAppend::Written(admitted.append()))
     }
 
     /// The sequence of an earlier batch that was rejected, will be resent, and must be appended before this one.
@@ -364,12 +428,13 @@ impl Job {
         topic: Result<&TopicImage, &TopicKey>,
         index: i32,
         batch: Sequenced,
-        outcome: &Result<PendingAppend, Failure>,
+        outcome: &PartitionAppend,
     ) {
         let rejected = &self.plane.rejected;
         let code = match outcome {
-            Err(failure) => Some(failure.code),
-            Ok(pending) => match pending.known() {
+            PartitionAppend::Held(..) => return,
+            PartitionAppend::Rejected(failure) => Some(failure.code),
+            PartitionAppend::Written(pending) => match pending.known() {
                 // This batch waits for an earlier one, and later batches wait for that one, too.
                 Some(Err(AppendFailure::Early(_))) => return,
                 Some(Err(error)) => Some(append_code(error)),
@@ -395,11 +460,9 @@ impl Job {
 
     /// The response, if all outcomes are known or `acks` is 0.
     fn answer_now(&self, acks: Acks, written: Vec<TopicAppends>) -> Response<ProduceResponse> {
-        let known = |append: PartitionAppend| match append {
-            PartitionAppend::Rejected(failure) => Some(Err(failure)),
-            PartitionAppend::Written(pending) => {
-                pending.done().now_or_never().map(|known| known.map_err(Failure::from))
-            }
+        let known = |append: PartitionAppend| match append.into_pending() {
+            Err(failure) => Some(Err(failure)),
+            Ok(pending) => pending.done().now_or_never().map(|known| known.map_err(Failure::from)),
         };
         let outcomes = written.into_iter().map(|topic| {
             let TopicAppends { name, id, partitions } = topic;
@@ -415,9 +478,9 @@ impl Job {
         for TopicAppends { name, id, partitions } in written {
             let mut known = Vec::with_capacity(partitions.len());
             for (index, append) in partitions {
-                let outcome = match append {
-                    PartitionAppend::Rejected(failure) => Err(failure),
-                    PartitionAppend::Written(pending) => pending.done().await.map_err(Failure::from),
+                let outcome = match append.into_pending() {
+                    Err(failure) => Err(failure),
+                    Ok(pending) => pending.done().await.map_err(Failure::from),
                 };
                 known.push((index, outcome));
             }

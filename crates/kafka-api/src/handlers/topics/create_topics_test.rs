@@ -59,7 +59,7 @@ fn a_created_topic_is_returned_with_all_its_settings_from_version_5_on() {
             assert!(configs.is_empty());
             continue;
         }
-        assert_eq!(configs.len(), 38);
+        assert_eq!(configs.len(), 43);
         assert!(configs.is_sorted_by_key(|c| &c.name));
         assert_eq!(described("retention.ms"), (Some("1000"), 1, false));
         assert_eq!(described("max.message.bytes"), (Some("2000000"), 3, false));

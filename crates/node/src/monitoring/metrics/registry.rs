@@ -1,11 +1,15 @@
-//! Metrics of the schema registry.
+//! Metrics of the schema registry, and of a broker's schema validation.
 
 use std::fmt;
 
+use klamm_broker::Broker;
+use klamm_kafka_api::SchemaValidation;
 use klamm_registry::{Monitor, Sample, SampleKind};
 use prometheus_client::collector::Collector;
-use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::encoding::text::encode;
+use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _};
+use prometheus_client::metrics::MetricType;
+use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::registry::Registry;
 
 use super::host::{self, StartTime};
@@ -17,6 +21,21 @@ pub(super) fn write_registry(monitor: &Monitor, samples: &mut Samples<'_, '_>) -
         SampleKind::Counter => samples.counter(name, help, value),
         SampleKind::Gauge => samples.gauge(name, help, i64::try_from(value).unwrap_or(i64::MAX)),
     })
+}
+
+pub(super) fn write_refusals(
+    broker: &Broker,
+    validation: &SchemaValidation,
+    samples: &mut Samples<'_, '_>,
+) -> fmt::Result {
+    let help = "Batches that schema validation has refused, by the fault of their first bad record";
+    let mut family =
+        samples.encoder.encode_descriptor("broker_schema_refusals", help, None, MetricType::Counter)?;
+    for ((topic, reason), count) in validation.refusals(&broker.metadata().image()) {
+        let labels = [("topic", topic.as_str()), ("reason", reason.name())];
+        ConstCounter::new(count).encode(family.encode_family(&labels)?)?;
+    }
+    Ok(())
 }
 
 /// A registry that runs without a node, as its admin listener shows it.

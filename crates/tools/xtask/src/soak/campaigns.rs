@@ -115,7 +115,7 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         minutes: 3,
         work: Work::Upgrade(LongTests {
             package: "klamm-tests",
-            programs: &["chaos"],
+            programs: &["chaos", "registry"],
             names: &["rolling_upgrade"],
         }),
     },
@@ -296,6 +296,12 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         what: "the start, the memory and the look-ups of a registry with 100,000 schemas",
         minutes: 1,
         work: with_nodes(&["registry"], &["a_hundred_thousand_schemas"]),
+    },
+    Campaign {
+        name: "validation",
+        what: "brokers validate the records of librdkafka and Java, and accept 1,000 new ids at once",
+        minutes: 2,
+        work: with_nodes(&["registry"], &["producers_are_checked_with_all", "a_thousand_new_ids"]),
     },
     Campaign {
         name: "schema-limits",

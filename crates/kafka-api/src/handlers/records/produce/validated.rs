@@ -1,0 +1,159 @@
+//! Batches for topics with schema validation: they are appended only once their records are known to be valid.
+//!
+//! Most batches are judged at once, from memory. The others are *held*, and the connection reads no further
+//! request until they are decided, which keeps its batches in order. A held batch is judged on a thread that may
+//! block. If it has an id that this broker does not know, the broker first catches up with the registry, once for
+//! the whole request. The request's other partitions do not wait.
+
+use std::sync::Arc;
+
+use klamm_broker::partition::AppendFailure;
+use klamm_log::{AppendError, LogConfig};
+use klamm_metadata::TopicImage;
+use klamm_protocol::ErrorCode;
+use klamm_protocol::messages::produce_response::BatchIndexAndErrorMessage;
+
+use super::rejected_sequences::Sequenced;
+use super::{Admitted, Failure, Job, PartitionAppend, TopicAppends};
+use crate::schema_validation::RefusalReason;
+use crate::schema_validation::batch::{Attempt, BadRecord, BatchCheck, Need, Verdict};
+use crate::server::blocking::run_with_permit;
+
+/// A batch whose schemas are not checked yet.
+pub(super) struct Unchecked {
+    pub(super) admitted: Admitted,
+    pub(super) topic: Arc<TopicImage>,
+    pub(super) config: Arc<LogConfig>,
+    pub(super) sequenced: Option<Sequenced>,
+}
+
+/// Whether a batch is held, and what it needs. A need for a thread comes first.
+pub(super) fn need_of(written: &[TopicAppends]) -> Option<Need> {
+    let appends = written.iter().flat_map(|topic| &topic.partitions);
+    let needs = appends.filter_map(|(_, append)| match append {
+        PartitionAppend::Held(_, need) => Some(*need),
+        PartitionAppend::Rejected(_) | PartitionAppend::Written(_) => None,
+    });
+    needs.min_by_key(|need| *need != Need::Thread)
+}
+
+impl Job {
+    /// Appends, rejects or holds a batch, without blocking.
+    pub(super) fn append_validated(&self, batch: Unchecked) -> PartitionAppend {
+        // A follower does not look at the records. It must not try to append them, since it may lead by then.
+        if !batch.admitted.partition.role().is_leader {
+            return PartitionAppend::Rejected(ErrorCode::NotLeaderOrFollower.into());
+        }
+        let verdict = self.judge(&batch, Attempt::Quick);
+        self.carry_out(batch, verdict)
+    }
+
+    /// Appends or rejects all held batches. Returns `None` after a panic.
+    pub(super) async fn decide_held(
+        mut self,
+        mut written: Vec<TopicAppends>,
+    ) -> Option<(Self, Vec<TopicAppends>)> {
+        if need_of(&written) == Some(Need::Thread) {
+            (self, written) = self.attempt_aside(written, Attempt::Thorough).await?;
+        }
+        if need_of(&written).is_none() {
+            return Some((self, written));
+        }
+        let caught_up = Arc::clone(&self.plane.schemas.source).catch_up().await;
+        if caught_up.is_ok() {
+            (self, written) = self.attempt_aside(written, Attempt::Final).await?;
+        }
+        let reason = caught_up.err().unwrap_or_else(|| "they are being loaded".to_owned());
+        self.replace_held(&mut written, |batch| PartitionAppend::Rejected(self.unreadable(&batch, &reason)));
+        Some((self, written))
+    }
+
+    /// Judges the held batches again, on a thread that may block.
+    async fn attempt_aside(
+        self,
+        mut written: Vec<TopicAppends>,
+        attempt: Attempt,
+    ) -> Option<(Self, Vec<TopicAppends>)> {
+        let attempting = run_with_permit(Arc::clone(&self.plane.schemas.threads), move |permit| {
+            let appends = written.iter().flat_map(|topic| &topic.partitions);
+            let held = appends.filter_map(|(_, append)| match append {
+                PartitionAppend::Held(batch, _) => Some(batch),
+                PartitionAppend::Rejected(_) | PartitionAppend::Written(_) => None,
+            });
+            let verdicts: Vec<_> = held.map(|batch| self.judge(batch, attempt)).collect();
+            // An append to a hung disk must not keep other requests from being judged.
+            drop(permit);
+            let mut verdicts = verdicts.into_iter();
+            self.replace_held(&mut written, |batch| {
+                self.carry_out(batch, verdicts.next().unwrap_or(Verdict::Undecided(Need::CatchUp)))
+            });
+            (self, written)
+        });
+        attempting.await
+    }
+
+    /// Replaces each held batch with its new state, in the order of the request.
+    fn replace_held(
+        &self,
+        written: &mut [TopicAppends],
+        mut next_state: impl FnMut(Unchecked) -> PartitionAppend,
+    ) {
+        for topic in written {
+            let replace = |(index, append)| {
+                let PartitionAppend::Held(batch, _) = append else { return (index, append) };
+                let topic = Arc::clone(&batch.topic);
+                let sequenced = batch.sequenced;
+                let append = next_state(*batch);
+                if let Some(sequenced) = sequenced {
+                    self.note_order(Ok(&topic), index, sequenced, &append);
+                }
+                (index, append)
+            };
+            topic.partitions = std::mem::take(&mut topic.partitions).into_iter().map(replace).collect();
+        }
+    }
+
+    fn judge(&self, batch: &Unchecked, attempt: Attempt) -> Verdict {
+        let source = &*self.plane.schemas.source;
+        let check = BatchCheck { source, topic: batch.topic.name.as_str(), config: &batch.config, attempt };
+        check.judge(&batch.admitted.records)
+    }
+
+    fn carry_out(&self, batch: Unchecked, verdict: Verdict) -> PartitionAppend {
+        let is_early = batch.admitted.options.first_sequence.is_some_and(|first| first.is_expected);
+        let failure = match verdict {
+            Verdict::Valid => return PartitionAppend::Written(batch.admitted.append()),
+            // An earlier batch of the producer is about to be resent, and must come first. Waiting for the
+            // registry would only delay that.
+            Verdict::Undecided(Need::CatchUp) if is_early => ErrorCode::NotEnoughReplicas.into(),
+            Verdict::Undecided(need) => return PartitionAppend::Held(Box::new(batch), need),
+            Verdict::Invalid(records) => self.invalid(&batch, records),
+            Verdict::Malformed(error) => AppendFailure::Log(AppendError::Invalid(error.into())).into(),
+        };
+        PartitionAppend::Rejected(failure)
+    }
+
+    fn invalid(&self, batch: &Unchecked, records: Vec<BadRecord>) -> Failure {
+        let mut failure = Failure::from(ErrorCode::InvalidRecord);
+        if let Some(BadRecord { index, reason, message }) = records.first() {
+            self.plane.schemas.count(&self.plane.image(), &batch.topic.name, *reason);
+            failure.message = Some(format!("record {index} of the batch: {message}"));
+        }
+        let named = records.into_iter().map(|record| BatchIndexAndErrorMessage {
+            batch_index: record.index,
+            batch_index_error_message: Some(record.message),
+        });
+        Failure { records: named.collect(), ..failure }
+    }
+
+    /// With this code, clients resend the batch without any other effect.
+    fn unreadable(&self, batch: &Unchecked, reason: &str) -> Failure {
+        self.plane.schemas.count(&self.plane.image(), &batch.topic.name, RefusalReason::SchemasUnreadable);
+        let message = format!("the broker cannot read the schemas to validate the records: {reason}");
+        Failure { message: Some(message), ..ErrorCode::NotEnoughReplicas.into() }
+    }
+}
+
+#[cfg(test)]
+#[path = "validated_test.rs"]
+mod tests;

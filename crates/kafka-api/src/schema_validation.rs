@@ -1,0 +1,92 @@
+//! Schema validation: what all Produce requests of a broker share for it.
+//!
+//! `batch.rs` judges the records of one batch. `handlers/records/produce/validated.rs` decides on which thread
+//! that happens, and when the schemas are read again.
+
+pub(crate) mod batch;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use klamm_metadata::MetadataImage;
+use klamm_schema::{Checker, LookupError, SchemaId};
+use klamm_types::TopicName;
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+
+use crate::dispatch::table::BoxFuture;
+
+/// This broker's copy of the registry's schemas. Its look-ups read only memory, and fail with
+/// [`LookupError::NotReady`] where they would block without `may_block`.
+pub trait SchemaSource: Send + Sync + fmt::Debug {
+    /// Checks that `id` is registered under `subject`.
+    fn check(&self, id: SchemaId, subject: &str, may_block: bool) -> Result<(), LookupError>;
+
+    /// Returns the parsed schema of `id`.
+    fn checker(&self, id: SchemaId, may_block: bool) -> Result<Arc<Checker>, LookupError>;
+
+    /// Reads all changes of the registry that were acknowledged before this call. Returns the reason if it
+    /// cannot do that within a few seconds.
+    fn catch_up(self: Arc<Self>) -> BoxFuture<Result<(), String>>;
+}
+
+/// Why a batch was refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum RefusalReason {
+    NoId,
+    UnknownId,
+    WrongSubject,
+    Undecodable,
+    /// The id may be valid, but the schemas could not be read. The producer sends the batch again.
+    SchemasUnreadable,
+}
+
+impl RefusalReason {
+    /// The value of the metric's label.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::NoId => "no-id",
+            Self::UnknownId => "unknown-id",
+            Self::WrongSubject => "wrong-subject",
+            Self::Undecodable => "undecodable",
+            Self::SchemasUnreadable => "schemas-unreadable",
+        }
+    }
+}
+
+/// The schemas of a broker, and its counts of refused batches.
+#[derive(Debug)]
+pub struct SchemaValidation {
+    pub(crate) source: Arc<dyn SchemaSource>,
+    /// A permit for each thread that parses and decodes. That work only computes, and takes much memory.
+    pub(crate) threads: Arc<Semaphore>,
+    refusals: Mutex<BTreeMap<(TopicName, RefusalReason), u64>>,
+}
+
+impl SchemaValidation {
+    /// At most `threads` requests are decoded at a time.
+    pub fn new(source: Arc<dyn SchemaSource>, threads: usize) -> Self {
+        Self { source, threads: Arc::new(Semaphore::new(threads.max(1))), refusals: Mutex::default() }
+    }
+
+    pub(crate) fn count(&self, image: &MetadataImage, topic: &TopicName, reason: RefusalReason) {
+        let mut refusals = self.refusals.lock();
+        let count = refusals.entry((topic.clone(), reason)).or_default();
+        *count += 1;
+        if *count == 1 {
+            forget_deleted(&mut refusals, image);
+        }
+    }
+
+    /// The numbers of refused batches, for the topics that exist in `image`.
+    pub fn refusals(&self, image: &MetadataImage) -> BTreeMap<(TopicName, RefusalReason), u64> {
+        let mut refusals = self.refusals.lock();
+        forget_deleted(&mut refusals, image);
+        refusals.clone()
+    }
+}
+
+fn forget_deleted(refusals: &mut BTreeMap<(TopicName, RefusalReason), u64>, image: &MetadataImage) {
+    refusals.retain(|(topic, _), _| image.topics.topic_by_name(topic).is_some());
+}

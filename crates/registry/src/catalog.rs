@@ -1,0 +1,116 @@
+//! Gives a broker the schemas with which it validates records.
+//!
+//! Every look-up reads the store's state, so a miss is never remembered. Only parsed schemas are cached.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use klamm_client::{ClientOptions, ClientSecurity, NodeAddress};
+use klamm_schema::{Checker, LookupError, SchemaId};
+use parking_lot::Mutex;
+
+use crate::state::Content;
+use crate::store::Store;
+
+/// The most text of all cached schemas and their references.
+const CACHED_BYTES_MAX: usize = 16 << 20;
+/// What a cached schema counts besides its text, which limits the number of small ones.
+const ENTRY_BYTES: usize = 2 << 10;
+
+/// A read-only view of a registry's topic.
+pub struct Catalog {
+    store: Store,
+    cache: Mutex<Cache>,
+}
+
+/// Parsed schemas by their id.
+#[derive(Default)]
+struct Cache {
+    entries: BTreeMap<u32, Entry>,
+    bytes: usize,
+}
+
+struct Entry {
+    /// What the id stood for. An import can give a deleted id to another schema.
+    content: Arc<Content>,
+    checker: Result<Arc<Checker>, LookupError>,
+    bytes: usize,
+}
+
+impl Catalog {
+    /// Starts to read `topic` on the current runtime, which must have worker threads. This is for a broker
+    /// that serves no registry; see [`RegistryServer::catalog`](crate::RegistryServer::catalog).
+    pub fn open(bootstrap: Vec<NodeAddress>, security: ClientSecurity, topic: String) -> Self {
+        let client =
+            ClientOptions { client_id: crate::CLIENT_ID.to_owned(), security, ..ClientOptions::default() };
+        Self::new(Store::open(bootstrap, client, topic))
+    }
+
+    pub(crate) fn new(store: Store) -> Self {
+        Self { store, cache: Mutex::default() }
+    }
+
+    /// Checks in memory that `id` is registered under `subject`.
+    pub fn check(&self, id: SchemaId, subject: &str, may_block: bool) -> Result<(), LookupError> {
+        self.store.read_loaded(may_block).ok_or(LookupError::NotReady)?.check_subject_has(subject, id)
+    }
+
+    /// Returns the parsed schema of `id`. Without `may_block` it must be in the cache.
+    pub fn checker(&self, id: SchemaId, may_block: bool) -> Result<Arc<Checker>, LookupError> {
+        let state = self.store.read_loaded(may_block).ok_or(LookupError::NotReady)?;
+        let version = state.version_in_records(id)?;
+        if let Some(entry) = self.cache.lock().entries.get(&version.id)
+            && Arc::ptr_eq(&entry.content, &version.content)
+        {
+            return entry.checker.clone();
+        }
+        if !may_block {
+            return Err(LookupError::NotReady);
+        }
+        let id = version.id;
+        let content = Arc::clone(&version.content);
+        let references = state.texts_used_by(version).map_err(unparsable)?;
+        // Parsing may take long, and no record of the topic is applied while the state is borrowed.
+        drop(state);
+        let checker =
+            Checker::new(content.format, &content.text, &references).map(Arc::new).map_err(unparsable);
+        let bytes = ENTRY_BYTES + content.text.len() + references.values().map(String::len).sum::<usize>();
+        self.cache.lock().insert(id, Entry { content, checker: checker.clone(), bytes });
+        checker
+    }
+
+    /// Reads all changes that were acknowledged before this call. Returns the reason if it cannot.
+    pub async fn catch_up(&self) -> Result<(), String> {
+        self.store.catch_up().await.map_err(|error| error.message)
+    }
+
+    /// Whether the topic is loaded, and can be read. This does not block.
+    pub fn is_current(&self) -> bool {
+        self.store.is_current()
+    }
+}
+
+fn unparsable(error: impl fmt::Display) -> LookupError {
+    LookupError::Unparsable { reason: error.to_string() }
+}
+
+impl Cache {
+    /// Makes room by dropping the lowest ids, which are the oldest schemas.
+    fn insert(&mut self, id: u32, entry: Entry) {
+        self.bytes -= self.entries.remove(&id).map_or(0, |replaced| replaced.bytes);
+        self.bytes += entry.bytes;
+        while self.bytes > CACHED_BYTES_MAX
+            && let Some((_, oldest)) = self.entries.pop_first()
+        {
+            self.bytes -= oldest.bytes;
+        }
+        self.entries.insert(id, entry);
+    }
+}
+
+impl fmt::Debug for Catalog {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Catalog").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,93 @@
+//! Answers a broker's questions about a key or value: which type it has, and whether it fits its schema.
+
+use crate::avro::AvroDecoder;
+use crate::error::SchemaError;
+use crate::format::SchemaFormat;
+use crate::framing::Framed;
+use crate::json_schema::JsonSchema;
+use crate::protobuf::ProtobufDecoder;
+use crate::references::References;
+
+/// Checks data of one schema.
+#[derive(Debug)]
+pub struct Checker(Parsed);
+
+#[derive(Debug)]
+enum Parsed {
+    Avro(Box<AvroDecoder>),
+    Protobuf(ProtobufDecoder),
+    Json(Box<JsonSchema>),
+}
+
+/// Why a store of schemas does not confirm an id.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum LookupError {
+    #[error("no schema has this id")]
+    UnknownId,
+    #[error("the id belongs to other subjects")]
+    OtherSubject,
+    /// The store has not loaded its schemas, or the answer would block a caller that must not block.
+    #[error("the schemas are not loaded")]
+    NotReady,
+    #[error("the schema cannot be parsed: {reason}")]
+    Unparsable { reason: String },
+}
+
+/// The type of a key or value, by which serializers can name its subject. The default has no name, and covers
+/// all data.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RecordType {
+    /// The full name. There is none if the type has no name or does not exist, and there are two if
+    /// serializers disagree about the meaning of Protobuf's message indexes.
+    pub names: Vec<String>,
+    /// The message indexes that have chosen the type.
+    indexes: Vec<u8>,
+}
+
+impl RecordType {
+    /// Whether `framed`, which must have the same schema, has this type too.
+    #[inline]
+    pub fn covers(&self, framed: &Framed<'_>) -> bool {
+        self.indexes.is_empty() || framed.indexes.starts_with(&self.indexes)
+    }
+}
+
+impl Checker {
+    pub fn new(format: SchemaFormat, schema: &str, references: &References) -> Result<Self, SchemaError> {
+        Ok(Self(match format {
+            SchemaFormat::Avro => Parsed::Avro(Box::new(AvroDecoder::new(schema, references)?)),
+            SchemaFormat::Protobuf => Parsed::Protobuf(ProtobufDecoder::new(schema, references)?),
+            SchemaFormat::Json => Parsed::Json(Box::new(JsonSchema::parse(schema, references)?)),
+        }))
+    }
+
+    /// Returns the type as Confluent's serializers name it: Avro's top-level type, the message that Protobuf's
+    /// indexes choose, or the `title` of a JSON schema.
+    pub fn record_type(&self, framed: &Framed<'_>) -> RecordType {
+        let name = match &self.0 {
+            Parsed::Avro(decoder) => decoder.type_name(),
+            Parsed::Json(schema) => schema.title(),
+            Parsed::Protobuf(decoder) => {
+                let (names, indexes) = decoder.type_names(framed.indexes).unwrap_or_default();
+                return RecordType { names, indexes: indexes.to_vec() };
+            }
+        };
+        RecordType { names: name.into_iter().map(str::to_owned).collect(), indexes: Vec::new() }
+    }
+
+    /// Returns why the data does not fit the schema, or `None` if it does. It must pass [`crate::Decoder`].
+    /// JSON must also be valid for its schema, since any JSON can be decoded.
+    pub fn problem(&self, framed: &Framed<'_>) -> Option<String> {
+        let data = framed.data.unwrap_or(framed.indexes);
+        match &self.0 {
+            Parsed::Avro(decoder) => decoder.decode(data).err().map(|error| error.to_string()),
+            Parsed::Protobuf(decoder) => {
+                decoder.decode(framed.indexes, framed.data).err().map(|error| error.to_string())
+            }
+            Parsed::Json(schema) => match std::str::from_utf8(data) {
+                Ok(text) => schema.encode(text).err().map(|error| error.to_string()),
+                Err(error) => Some(error.to_string()),
+            },
+        }
+    }
+}
