@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
 use klamm_record::{BatchBuilder, Codec, CompressionError, NewRecord};
+use klamm_schema::SchemaId;
 use klamm_types::Timestamp;
 use tokio::task::JoinSet;
 
@@ -44,6 +45,9 @@ pub struct ProduceLoad {
     /// Records per second; if not given, as fast as responses arrive.
     #[arg(long, value_name = "N")]
     rate: Option<f64>,
+    /// Begin each value with this schema id, for a topic that validates ids. The rest does not fit the schema.
+    #[arg(long, value_name = "ID", value_parser = clap::value_parser!(u32).range(1..))]
+    schema_id: Option<u32>,
 }
 
 fn codec(name: &str) -> Result<Codec, CompressionError> {
@@ -54,8 +58,9 @@ fn codec(name: &str) -> Result<Codec, CompressionError> {
 fn batch(args: &ProduceLoad, now: Timestamp) -> Result<Encoded, PerfError> {
     let mut builder = BatchBuilder::new(args.compression.into());
     let mut chance = Chance::default();
+    let prefix = args.schema_id.map(|id| SchemaId::Number(id).prefix()).unwrap_or_default();
     loop {
-        let value = chance.text(args.record_size);
+        let value = [&prefix[..], &chance.text(args.record_size.saturating_sub(prefix.len()))].concat();
         let record = NewRecord::new(now, None, Some(&value));
         if builder.record_count() > 0 && builder.size_with(&record) > args.batch_size {
             break;

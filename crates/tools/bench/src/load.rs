@@ -209,6 +209,19 @@ impl Produce {
         measured(&mut command, &side.pids, self.record_size, |text| perf_line(text, 0, 1))
     }
 
+    /// Sends the records with `klamm perf`, each with a schema id.
+    pub(crate) fn run_with_schema_id(
+        &self,
+        tools: &Tools,
+        side: &Side,
+        topic: &str,
+        id: u32,
+    ) -> anyhow::Result<Sample> {
+        let mut command = self.perf(tools, side, topic, PRODUCE_SECONDS_MAX);
+        command.args(["--schema-id", &id.to_string()]);
+        measured(&mut command, &side.pids, self.record_size, |text| perf_line(text, 0, self.records))
+    }
+
     fn perf(&self, tools: &Tools, side: &Side, topic: &str, seconds: u64) -> Command {
         let mut command = perf(tools, "produce", side, topic);
         command.args(["--compression", self.codec, "--acks", self.acks]);

@@ -13,6 +13,7 @@ mod queues;
 mod tiers;
 mod transactions;
 mod turns;
+mod validation;
 mod warm_up;
 
 use std::time::Duration;
@@ -71,13 +72,22 @@ enum Work {
     Delays,
     Compaction,
     Transactions,
+    Validation,
     Tiers(tiers::Case),
 }
 
 impl Work {
     /// Whether it compares any contenders. The others compare this build with Kafka.
     fn takes_any_contenders(&self) -> bool {
-        matches!(self, Self::Produce(_) | Self::Consume | Self::Latency | Self::Delays | Self::Tiers(_))
+        matches!(
+            self,
+            Self::Produce(_)
+                | Self::Consume
+                | Self::Latency
+                | Self::Delays
+                | Self::Validation
+                | Self::Tiers(_)
+        )
     }
 
     /// Whether it runs the other generators of `--tools` too.
@@ -106,6 +116,11 @@ const ROWS: &[Row] = &[
     replicated("replicated-wide", "three replicas, 64 partitions", Work::Produce(&produce::MANY)),
     replicated("replicated-single", "three replicas, a record per batch", Work::Produce(&produce::SINGLE)),
     replicated("transactions", "three replicas, transactions of 100 records", Work::Transactions),
+    replicated(
+        "validation",
+        "three replicas, with and without the check of schema ids; Klamm only",
+        Work::Validation,
+    ),
     replicated("replicated-synced", "three replicas, all on disk", Work::Produce(&produce::SYNCED)),
     replicated("replicated-latency", "three replicas, latency of single records", Work::Latency),
     // This row is the last of its clusters, because it leaves a broker of each dead.
@@ -261,6 +276,7 @@ impl Run<'_> {
             Work::Delays => queues::delays::run(self, row.name).await,
             Work::Compaction => compaction::run(self, row.name).await,
             Work::Transactions => transactions::run(self, row.name).await,
+            Work::Validation => validation::run(self, row.name).await,
             Work::Tiers(case) => tiers::run(self, row.name, case).await,
         }
     }

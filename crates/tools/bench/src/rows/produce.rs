@@ -49,7 +49,7 @@ const MIB_BATCH: Produce = Produce {
     in_flight: 5,
     connections: 1,
 };
-const KIB_BATCH: Produce = Produce { records: 150_000, batch_size: 16 << 10, ..MIB_BATCH };
+pub(super) const KIB_BATCH: Produce = Produce { records: 150_000, batch_size: 16 << 10, ..MIB_BATCH };
 const RECORD: Produce = Produce { records: 30_000, batch_size: 1, ..MIB_BATCH };
 
 pub(super) const ONE_NODE: [Case; 1] = [Case {
