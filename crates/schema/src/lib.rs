@@ -10,6 +10,7 @@
 //! **Called by:** `console`, `registry`, `cli`. **Calls:** no other crate of the workspace.
 
 mod avro;
+mod checker;
 mod compatibility;
 mod decoder;
 mod error;
@@ -25,6 +26,7 @@ mod references;
 mod schema;
 mod splitter;
 
+pub use checker::{Checker, LookupError, RecordType};
 pub use compatibility::{Incompatibility, Policy};
 pub use decoder::Decoder;
 pub use error::{DecodeError, EncodeError, InvalidSchema, Position, SchemaError};

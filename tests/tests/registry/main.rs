@@ -19,3 +19,4 @@ mod security;
 mod sizing;
 mod takeover;
 mod terminal;
+mod validation;
