@@ -80,7 +80,7 @@ async fn assert_taken_over(api: &Api) {
 
 /// Compacts the topic until it has neither tombstones nor any record of these subjects.
 async fn compact_away(cluster: &Cluster, api: &Api, subjects: &[&str]) {
-    let settings = [("segment.ms", "1"), ("delete.retention.ms", "1"), ("min.cleanable.dirty.ratio", "0")];
+    let settings = [("segment.ms", "1"), ("min.cleanable.dirty.ratio", "0")];
     let changes = settings.map(|(name, value)| (name.to_owned(), ConfigOperation::Set(value.to_owned())));
     cluster.admin().alter_configs(&ConfigResource::Topic(TOPIC.to_owned()), &changes).await.unwrap();
     let mut levels = ["NONE", "FULL"].into_iter().cycle();
@@ -99,7 +99,8 @@ async fn compact_away(cluster: &Cluster, api: &Api, subjects: &[&str]) {
 #[tokio::test]
 async fn a_topic_of_other_registries_is_taken_over_deleted_from_and_compacted() {
     let cluster = start(one_node().with("log.cleaner.backoff.ms", "20")).await;
-    create_topic(&cluster.admin(), &[("cleanup.policy", "compact")]).await;
+    // The cleaner may run before `compact_away`, and its first pass fixes how long a tombstone stays.
+    create_topic(&cluster.admin(), &[("cleanup.policy", "compact"), ("delete.retention.ms", "1")]).await;
     let written = WRITTEN.trim().lines().map(|line| match line.split_once(' ') {
         Some((key, value)) => (key.to_owned(), Some(value.to_owned())),
         None => (line.to_owned(), None),
