@@ -94,12 +94,19 @@ impl ConsoleOptions {
             Err(ConsoleError::NotLoopback { listen })
         }
     }
+
+    /// Removes the login from the registry's address if users log in, since each of them would get its
+    /// rights. Returns whether there was one.
+    pub fn remove_shared_login(&mut self) -> bool {
+        self.has_login && self.schema_registry.as_mut().is_some_and(RegistryAddress::remove_logins)
+    }
 }
 
 impl Console {
     /// Listens. The cluster need not run yet.
-    pub async fn bind(options: ConsoleOptions) -> Result<Self, ConsoleError> {
+    pub async fn bind(mut options: ConsoleOptions) -> Result<Self, ConsoleError> {
         options.check()?;
+        options.remove_shared_login();
         let listen = options.listen;
         let failed = |source| ConsoleError::Listen { listen, source };
         let listener = TcpListener::bind(listen).await.map_err(failed)?;

@@ -134,7 +134,13 @@ fn options_of_node(config: &NodeConfig) -> Result<Option<ConsoleOptions>, String
 }
 
 /// Two threads, so that pages are served while a large response of a broker is decoded.
-fn bind(options: ConsoleOptions) -> Result<(Runtime, Console), ConsoleError> {
+fn bind(mut options: ConsoleOptions) -> Result<(Runtime, Console), ConsoleError> {
+    if options.remove_shared_login() {
+        complain(
+            "the console ignores the login in the address of the schema registry, because each user acts with \
+             their own; remove it",
+        );
+    }
     let listen = options.listen;
     let runtime = Builder::new_multi_thread().worker_threads(2).enable_all().build();
     let runtime = runtime.map_err(|source| ConsoleError::Listen { listen, source })?;

@@ -1,6 +1,7 @@
 //! People log in to the console with users of the cluster, which decides what they may do.
 
 use std::net::SocketAddr;
+use std::path::Path;
 use std::time::Duration;
 
 use klamm_client::{
@@ -24,6 +25,7 @@ async fn people_log_in_as_users_of_the_cluster() {
         "org.apache.kafka.common.security.plain.PlainLoginModule required user_anna=\"{PASSWORD}\" \
          user_ben=\"{PASSWORD}\";"
     );
+    let audit = tempfile::NamedTempFile::new().unwrap();
     let listeners = format!("PLAINTEXT://127.0.0.1:{{client}},SECURED://{address}");
     let spec = ClusterSpec { nodes: 1, ..ClusterSpec::default() }
         .with("listeners", &format!("{listeners},CONTROLLER://127.0.0.1:{{controller}}"))
@@ -36,17 +38,11 @@ async fn people_log_in_as_users_of_the_cluster() {
         .with("listener.name.secured.plain.sasl.jaas.config", &jaas)
         .with("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")
         .with_registry()
+        .with("klamm.audit.log.file", &audit.path().display().to_string())
         .with("super.users", "User:ANONYMOUS;User:anna");
     let mut cluster = Cluster::start(&spec).await.unwrap();
     cluster.wait_ready().await.unwrap();
-    let options = ConsoleOptions {
-        has_login: true,
-        ..ConsoleOptions::open(
-            NodeAddress::parse_list(&address).unwrap(),
-            SocketAddr::from(([127, 0, 0, 1], 0)),
-        )
-    };
-    let console = Browser::of(options).await;
+    let console = Browser::of(with_logins(&address)).await;
 
     let sent_away = console.get("/topics?name=a").await;
     assert!(sent_away.head.contains("location: /login?to=%2Ftopics%3Fname%3Da"), "{}", sent_away.head);
@@ -80,12 +76,43 @@ async fn people_log_in_as_users_of_the_cluster() {
     assert!(access.contains("needs the ACL operation Describe") && !access.contains("User:ben"), "{access}");
     assert!(!console.get_as(&anna, "/topics/orders/settings").await.body.contains(" disabled"));
     the_registry_is_used_as_the_user(&console, &anna, &token, &ben).await;
+    the_login_of_the_registry_is_not_lent(&cluster, &address, audit.path()).await;
 
     let second = cookie(&log_in(&console, "anna", PASSWORD).await);
     assert_eq!(console.post_with(&second, &token, "/logout", &[]).await.status, 403);
 
     assert_eq!(console.post_with(&anna, &token, "/logout", &[]).await.status, 303);
     assert_eq!(console.get_as(&anna, "/topics").await.status, 303, "the session has ended");
+}
+
+fn with_logins(broker: &str) -> ConsoleOptions {
+    let listen = SocketAddr::from(([127, 0, 0, 1], 0));
+    ConsoleOptions {
+        has_login: true,
+        ..ConsoleOptions::open(NodeAddress::parse_list(broker).unwrap(), listen)
+    }
+}
+
+/// The address of the registry has Anna's login, and Ben uses the console.
+async fn the_login_of_the_registry_is_not_lent(cluster: &Cluster, broker: &str, audit: &Path) {
+    let url = format!("http://anna:{PASSWORD}@{}", cluster.registry_endpoint(1));
+    let console =
+        Browser::of(ConsoleOptions { schema_registry: url.parse().ok(), ..with_logins(broker) }).await;
+    let ben = cookie(&log_in(&console, "ben", PASSWORD).await);
+    let list = console.get_as(&ben, "/schemas").await;
+    assert!(list.body.contains("orders-value") && !list.body.contains("salaries-value"), "{}", list.body);
+    let schema = [("subject", "lent-value"), ("kind", "AVRO"), ("schema", "\"long\""), ("operation", "save")];
+    let saved = console.post_with(&ben, &token(&list), "/new-schema", &schema).await;
+    assert!(saved.body.contains("User:ben is denied"), "{}", saved.body);
+    let audited = wait_for("the line of the change", Duration::from_secs(60), async || {
+        let log = std::fs::read_to_string(audit).unwrap();
+        log.lines()
+            .find(|line| line.contains("POST /subjects/lent-value/versions"))
+            .map(str::to_owned)
+            .ok_or(log)
+    });
+    let line = audited.await.unwrap();
+    assert!(line.contains("User:ben") && line.contains("[403]"), "{line}");
 }
 
 async fn the_registry_is_used_as_the_user(console: &Browser, anna: &str, token: &str, ben: &str) {

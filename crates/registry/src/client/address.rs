@@ -18,9 +18,21 @@ pub struct RegistryAddress {
     pub(super) url: String,
     pub(super) host: String,
     pub(super) authorization: Option<String>,
+    pub(super) login_source: LoginSource,
     pub(super) trust: HttpsTrust,
     /// The nodes after the first.
     pub(super) others: Vec<Self>,
+}
+
+/// Where the login of an address comes from.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum LoginSource {
+    /// The URL has the login, or there is none.
+    Url,
+    /// The login is the one for the brokers.
+    Cluster,
+    /// The login for the brokers is not sent, because it would travel in the clear.
+    Withheld,
 }
 
 impl RegistryAddress {
@@ -44,23 +56,43 @@ impl RegistryAddress {
         self.authorization.is_some() && self.others.iter().all(Self::has_login)
     }
 
-    /// Adds the login of a Kafka client. If that client uses TLS and this address would send the password
-    /// over a network in plain text, the login is left out.
+    /// Removes the logins of all nodes, and returns whether there was one.
+    pub fn remove_logins(&mut self) -> bool {
+        let mut had_login = self.authorization.take().is_some();
+        for node in &mut self.others {
+            had_login |= node.remove_logins();
+        }
+        had_login
+    }
+
+    /// Adds the login of a Kafka client. It is left out if this address would send a secret over a network in
+    /// plain text which TLS or SCRAM protects on its way to the brokers.
     pub(super) fn with_login_of(self, security: &ClientSecurity) -> Self {
-        let is_exposed = security.tls.is_some() && self.is_exposed();
-        let authorization = security.login.as_ref().filter(|_| !is_exposed).map(|login| {
+        let is_sent_as_is =
+            |mechanism| matches!(mechanism, SaslMechanism::Plain | SaslMechanism::OAuthBearer);
+        let is_protected = security
+            .login
+            .as_ref()
+            .is_some_and(|login| security.tls.is_some() || !is_sent_as_is(login.mechanism));
+        let is_login_withheld = is_protected && self.is_exposed();
+        let authorization = security.login.as_ref().filter(|_| !is_login_withheld).map(|login| {
             let password = login.password.expose();
             match login.mechanism {
                 SaslMechanism::OAuthBearer => format!("Bearer {}", String::from_utf8_lossy(password)),
                 _ => basic(&[login.user.as_bytes(), b":", password].concat()),
             }
         });
-        Self { authorization, ..self }
+        let login_source = if is_login_withheld { LoginSource::Withheld } else { LoginSource::Cluster };
+        Self { authorization, login_source, ..self }
+    }
+
+    pub(super) fn has_tls(&self) -> bool {
+        self.url.starts_with("https:")
     }
 
     /// Whether requests cross a network without TLS.
     fn is_exposed(&self) -> bool {
-        self.url.starts_with("http:") && !is_loopback(&self.host)
+        !self.has_tls() && !is_loopback(&self.host)
     }
 }
 
@@ -117,7 +149,14 @@ impl RegistryAddress {
         }
         let host = authority.host().trim_matches(['[', ']']).to_owned();
         let authorization = login.map(|login| basic(&percent_decoded(login)));
-        Ok(Self { url, host, authorization, trust: HttpsTrust::default(), others: Vec::new() })
+        Ok(Self {
+            url,
+            host,
+            authorization,
+            login_source: LoginSource::Url,
+            trust: HttpsTrust::default(),
+            others: Vec::new(),
+        })
     }
 }
 
@@ -173,6 +212,30 @@ mod tests {
         assert!(is_exposed("http://kafka-1:8081"));
         assert!(!is_exposed("https://kafka-1:8081"));
         assert!(!is_exposed("http://[::1]:8081"));
+    }
+
+    #[test]
+    fn a_scram_password_never_crosses_a_network_in_the_clear() {
+        let is_sent = |mechanism, url: &str| {
+            let login =
+                klamm_client::Login { mechanism, user: "anna".to_owned(), password: Secret::new("secret") };
+            let security = ClientSecurity { login: Some(login), ..ClientSecurity::default() };
+            let address = url.parse::<RegistryAddress>().unwrap().with_login_of(&security);
+            assert_ne!(address.has_login(), address.login_source == LoginSource::Withheld);
+            address.has_login()
+        };
+        let scram = SaslMechanism::from_name("SCRAM-SHA-512").unwrap();
+        assert!(!is_sent(scram, "http://kafka-1:8081"));
+        assert!(is_sent(scram, "https://kafka-1:8081") && is_sent(scram, "http://localhost:8081"));
+        assert!(is_sent(SaslMechanism::Plain, "http://kafka-1:8081"), "the brokers get it in the same way");
+    }
+
+    #[test]
+    fn the_logins_of_all_nodes_are_removed() {
+        let mut address: RegistryAddress =
+            "http://one:1,http://a:b@two:2,http://a:b@three:3".parse().unwrap();
+        assert!(address.remove_logins());
+        assert!(address.others.iter().all(|node| !node.has_login()) && !address.remove_logins());
     }
 
     #[test]

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use ureq::Agent;
 use ureq::http::{Method, Request};
 
-use super::address::RegistryAddress;
+use super::address::{LoginSource, RegistryAddress};
 
 /// The pause before a request is repeated that the registry could not serve, as during a change of its
 /// writer.
@@ -69,7 +69,16 @@ impl RegistryClient {
     /// Creates a client whose requests may each take `timeout`.
     pub fn new(mut address: RegistryAddress, timeout: Duration) -> Self {
         let others = std::mem::take(&mut address.others);
-        Self::from_nodes(address, others, timeout, ureq::Proxy::try_from_env())
+        // A proxy would read a login that has no TLS, even one for a registry on this machine.
+        let is_readable =
+            |node: &RegistryAddress| node.login_source == LoginSource::Cluster && !node.has_tls();
+        let has_readable_login = others.iter().chain([&address]).any(is_readable);
+        Self::from_nodes(
+            address,
+            others,
+            timeout,
+            ureq::Proxy::try_from_env().filter(|_| !has_readable_login),
+        )
     }
 
     /// Creates a client of several nodes. The trusted certificates of `first` apply to all of them.
@@ -159,6 +168,13 @@ impl RegistryClient {
         let (status, text) = response.map_err(|error| unreachable(describe_tls_error(&error)))?;
         if (200..300).contains(&status) {
             return Ok(text);
+        }
+        if status == 401 && node.login_source == LoginSource::Withheld {
+            let message = format!(
+                "it needs a login, and the password is not sent to {} without TLS; give the registry an https:// address",
+                node.url
+            );
+            return Err(RequestError::Rejected { status, code: 401, message });
         }
         let problem = serde_json::from_str(&text)
             .unwrap_or_else(|_| Problem { error_code: 0, message: format!("HTTP status {status}") });
