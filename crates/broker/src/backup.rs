@@ -1,6 +1,8 @@
 //! Backs up the metadata to the object store, so that `klamm restore` can rebuild the cluster from the store
 //! alone.
 
+mod schema_copies;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,14 +12,19 @@ use klamm_tier::{Ownership, OwnershipError, StoreError, TierConfig};
 use klamm_types::{BrokerId, Offset, QuorumId, Timestamp};
 use tokio::sync::watch;
 
+use self::schema_copies::{SchemaCopies, SchemasMissing};
 use crate::blocking::run_blocking;
 use crate::clock::Clock;
 use crate::config::BrokerConfig;
 use crate::metadata::{ImageFile, MetadataCache};
+use crate::peers::BrokerPeers;
+use crate::replica_manager::ReplicaManager;
 use crate::tier::claimant;
 
 /// How often a broker that is not active checks whether it has become active.
 const INACTIVE_PAUSE: Duration = Duration::from_millis(500);
+/// The time for the upload of schemas, beyond the intervals after which it begins.
+const SCHEMA_UPLOAD_MS: i64 = 5_000;
 
 /// What a broker knows of its cluster's backups. The status is updated once per
 /// `klamm.remote.backup.interval.ms`.
@@ -37,6 +44,8 @@ pub enum BackupFailure {
     Ownership(#[from] OwnershipError),
     #[error("cannot encode the backup: {0}")]
     Encoding(#[from] BackupError),
+    #[error(transparent)]
+    Schemas(#[from] SchemasMissing),
     #[error(
         "the metadata is at offset {offset}, before its newest backup {key}, as after a start from old copies of the \
          disks; restore that backup, or remove the backups after this offset"
@@ -47,7 +56,7 @@ pub enum BackupFailure {
 impl BackupFailure {
     /// Whether the failure lasts until an operator acts.
     pub(crate) fn is_lasting(&self) -> bool {
-        !matches!(self, Self::Ownership(OwnershipError::Store(_)) | Self::Encoding(_))
+        !matches!(self, Self::Ownership(OwnershipError::Store(_)) | Self::Encoding(_) | Self::Schemas(_))
     }
 }
 
@@ -64,6 +73,7 @@ pub(crate) struct BackupTask {
     node: BrokerId,
     cluster_id: String,
     metadata: Arc<MetadataCache>,
+    schemas: SchemaCopies,
     clock: Clock,
     schedule: BackupSchedule,
     status: watch::Sender<BackupStatus>,
@@ -71,12 +81,18 @@ pub(crate) struct BackupTask {
 
 impl BackupTask {
     /// Returns `None` if the broker has no object store.
-    pub(crate) fn new(config: &BrokerConfig, metadata: &Arc<MetadataCache>, clock: Clock) -> Option<Self> {
+    pub(crate) fn new(
+        config: &BrokerConfig,
+        peers: BrokerPeers,
+        replicas: Arc<ReplicaManager>,
+        clock: Clock,
+    ) -> Option<Self> {
         Some(Self {
             tier: config.tier.clone()?,
             node: config.node_id,
             cluster_id: config.cluster_id.clone(),
-            metadata: Arc::clone(metadata),
+            metadata: Arc::clone(&peers.metadata),
+            schemas: SchemaCopies { peers, replicas },
             clock,
             schedule: BackupSchedule::default(),
             status: watch::Sender::default(),
@@ -130,7 +146,8 @@ impl BackupTask {
             return Ok(());
         }
         let name = BackupName { owner, offset };
-        let file = ImageFile { cluster_id: self.cluster_id.clone(), image: MetadataImage::clone(&image) };
+        let image = self.schemas.complete(&image, self.schema_patience()).await?;
+        let file = ImageFile { cluster_id: self.cluster_id.clone(), image };
         let key = self.tier.backup_key.clone();
         let sealing =
             run_blocking(move || Backup { made_at, image: file.to_bytes().into() }.seal(name, key.as_ref()));
@@ -139,6 +156,14 @@ impl BackupTask {
         backup::put(store, name, bytes, &listed).await?;
         self.schedule.on_backup(Some(offset));
         Ok(())
+    }
+
+    /// How long a backup waits for the copy of the schemas. A leader of 0.3.0 copies them only once in a
+    /// backup interval.
+    fn schema_patience(&self) -> Duration {
+        let limits = &self.tier.limits;
+        let tasks_ms = limits.task_interval_ms.saturating_mul(2).saturating_add(SCHEMA_UPLOAD_MS);
+        Duration::from_millis(limits.backup_interval_ms.saturating_add(tasks_ms).unsigned_abs())
     }
 
     /// Logs a failure when it begins or changes its kind, not in each round.

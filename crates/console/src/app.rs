@@ -7,7 +7,7 @@ use axum::extract::FromRequestParts;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use klamm_client::{Admin, ClientOptions, ClientSecurity, Cluster, NodeAddress, Producer, ProducerOptions};
-use klamm_registry::client::RegistryAddress;
+use klamm_registry::client::{RegistryAddress, SCHEMA_TOPIC_WARNING};
 
 use crate::failure::Failure;
 use crate::html::page::{Frame, Section};
@@ -135,6 +135,12 @@ impl App {
     /// A topic that users may change. Internal topics are read-only.
     pub(crate) async fn changeable(&self, name: &str) -> Result<Topic, Failure> {
         let topic = self.topic(name).await?;
+        if topic.holds_schemas {
+            return Err(Failure::form(
+                "Topic",
+                format!("{name} {SCHEMA_TOPIC_WARNING}. It cannot be changed here"),
+            ));
+        }
         if topic.is_internal {
             return Err(Failure::form(
                 "Topic",

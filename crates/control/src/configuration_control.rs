@@ -2,14 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use klamm_metadata::{ConfigResource, Goal, METADATA_VERSION, MetadataRecord, PLANNER_LEVEL, SECURITY_LEVEL};
+use klamm_metadata::{
+    ConfigResource, Goal, METADATA_VERSION, MetadataRecord, PLANNER_LEVEL, SECURITY_LEVEL, SchemaMark,
+};
 use klamm_types::{ErrorCode, mutant};
 
 use crate::decision::draft::Draft;
 use crate::partitions::partition_change::Election;
 use crate::partitions::replication_control::{LeaderEligibility, is_unfenced};
 use crate::partitions::settings::{MIN_INSYNC_REPLICAS, min_insync_replicas};
-use crate::{ControlConfig, ControlResult, HasErrorCode, ReplicationControl, tier_control};
+use crate::{ControlConfig, ControlResult, HasErrorCode, ReplicationControl, schema_marks, tier_control};
 
 /// The longest value, as in Kafka.
 const VALUE_BYTES_MAX: usize = 32_767;
@@ -107,6 +109,9 @@ pub enum ConfigError {
         klamm_metadata::shown_level(METADATA_VERSION, PLANNER_LEVEL)
     )]
     NoPlanner,
+    /// `INVALID_UPDATE_VERSION`: a registry has claimed a schema id that is not above all earlier ones.
+    #[error("schema ids up to {highest} may have been given")]
+    SchemaIdTaken { highest: u32 },
     /// `INVALID_CONFIG`.
     #[error("invalid setting")]
     Rejected(#[source] ConfigValueError),
@@ -119,6 +124,7 @@ impl HasErrorCode for ConfigError {
             Self::UnknownBroker => ErrorCode::BrokerIdNotRegistered,
             Self::NamedTwice | Self::NoName => ErrorCode::InvalidRequest,
             Self::MetadataVersion | Self::NoPlanner => ErrorCode::UnsupportedVersion,
+            Self::SchemaIdTaken { .. } => ErrorCode::InvalidUpdateVersion,
             Self::Rejected(_) => ErrorCode::InvalidConfig,
         }
     }
@@ -191,7 +197,10 @@ impl<'a> ConfigurationControl<'a> {
         for (key, operation) in &alter.operations {
             let value = self.new_value(resource, key, operation).map_err(ConfigError::Rejected)?;
             if let Some(value) = &value {
-                self.validate(resource, key, value).map_err(ConfigError::Rejected)?;
+                match SchemaMark::parse(key, value).filter(|_| *resource == ConfigResource::Planner) {
+                    Some(mark) => schema_marks::check(self.control.image, mark)?,
+                    None => self.validate(resource, key, value).map_err(ConfigError::Rejected)?,
+                }
             }
             if values.insert(key.clone(), value).is_some() {
                 return Err(ConfigError::NamedTwice);
@@ -315,7 +324,9 @@ fn apply(draft: &mut Draft, resource: &ConfigResource, values: NewValues, config
     let may_stay = |broker| is_unfenced(&before, broker);
     let eligibility = LeaderEligibility { may_lead: &may_lead, may_stay: &may_stay };
     let control = ReplicationControl::new(&before, config);
-    for located in control.partitions() {
+    // Each new schema changes a setting of the planner, which must not cost a visit to every partition.
+    let partitions = (*resource != ConfigResource::Planner).then(|| control.partitions());
+    for located in partitions.into_iter().flatten() {
         let min_isr = min_insync_replicas(after.image(), config, &located.topic.name);
         if min_isr == located.min_isr {
             continue;

@@ -29,6 +29,7 @@ mod partitions;
 pub mod planner;
 mod producer_id_control;
 mod restore;
+mod schema_marks;
 mod tier_control;
 mod topics;
 

@@ -137,7 +137,8 @@ fn check(image: &MetadataImage, broker: BrokerId, proposal: &TierProposal) -> Re
     if current.sequence.checked_add(1) != Some(pointer.sequence) {
         return Err(TierError::Sequence { found: pointer.sequence, current: current.sequence });
     }
-    let is_on = if is_always_copied(&known.name) { pointer.is_copy } else { is_tiered(image, &known.name) };
+    let is_on =
+        if is_always_copied(image, &known.name) { pointer.is_copy } else { is_tiered(image, &known.name) };
     if !is_on && (is_first || proposal.uploaded_from.is_some()) {
         return Err(TierError::Off);
     }

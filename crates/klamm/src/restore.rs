@@ -133,6 +133,7 @@ fn missing(plan: &RestorePlan) -> Vec<String> {
             listed(&plan.narrowed_topics)
         ));
     }
+    lines.push("schemas that were registered after the backup; new ones skip a million ids".to_owned());
     lines.push("changes of the metadata after the backup, and settings of single brokers".to_owned());
     lines.push(
         "the progress of share groups, and transactional ids; a transaction at an END may be partial"

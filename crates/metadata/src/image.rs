@@ -8,6 +8,7 @@ mod goals;
 mod history;
 mod offline;
 mod producer_ids;
+mod schema_marks;
 mod tiers;
 mod topics;
 
@@ -25,6 +26,7 @@ pub use history::{HistoryImage, HistoryPosition, Timeline};
 use klamm_types::{Offset, QuorumId};
 pub use offline::OfflineReplicasImage;
 pub use producer_ids::ProducerIdsImage;
+pub use schema_marks::SchemaMark;
 pub use tiers::{REMOTE_STORAGE_ENABLE, TiersImage, is_always_copied, is_tiered};
 pub use topics::{BrokerLoad, TopicImage, TopicsImage};
 

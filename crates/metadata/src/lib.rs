@@ -44,7 +44,7 @@ pub use image::{
     SECURITY_LEVEL, SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION, TopicImage, TopicsImage,
     UNCLEAN_EPOCH_LEVEL, UNVERIFIED_ELR_LEVEL, supported_features,
 };
-pub use image::{Goal, NodeGoal, PLANNER_LEVEL};
+pub use image::{Goal, NodeGoal, PLANNER_LEVEL, SchemaMark};
 pub use image::{HISTORY_LEVEL, HistoryImage, HistoryPosition, Timeline};
 pub use image::{REMOTE_STORAGE_ENABLE, TIER_LEVEL, TiersImage, is_always_copied, is_tiered};
 pub use local_changes::{DeletedReplica, LocalReplicaChanges, ReplicaChange};

@@ -7,7 +7,7 @@ use klamm_types::{
 
 use crate::{
     BrokerChanged, BrokerRegistration, ConfigResource, MetadataImage, PartitionChanged,
-    PartitionRegistration, Timeline,
+    PartitionRegistration, SchemaMark, Timeline,
 };
 
 /// A record of the metadata log. An image changes only by replaying records in the order of the log.
@@ -100,6 +100,12 @@ impl MetadataRecord {
             Self::PartitionChanged(change) => change.replicas.is_some(),
             _ => false,
         }
+    }
+}
+
+impl From<SchemaMark<'_>> for MetadataRecord {
+    fn from(mark: SchemaMark<'_>) -> Self {
+        Self::ConfigChanged { resource: ConfigResource::Planner, key: mark.key(), value: Some(mark.value()) }
     }
 }
 

@@ -1,21 +1,24 @@
 //! Rebuilds a cluster from its object store, for `klamm restore`.
 //!
 //! A restore takes over the store, reads the newest backup of the metadata (`plan`), lowers the committed
-//! offsets of groups (`offsets`), and writes the metadata log of a new quorum on one empty controller. No
-//! record is copied: each leader finds its log empty and continues at the end of the remote records. The
-//! metadata log is written last, so a restore that was interrupted can simply be run again.
+//! offsets of groups (`offsets`), skips the ids of lost schemas (`schema_ids`), and writes the metadata log
+//! of a new quorum on one empty controller. No record is copied: each leader finds its log empty and
+//! continues at the end of the remote records. The metadata log is written last, so a restore that was
+//! interrupted can simply be run again.
 
 mod offsets;
 mod plan;
+mod schema_ids;
 
 use std::collections::BTreeSet;
 use std::io;
 use std::path::PathBuf;
 
 use klamm_broker::metadata::ImageFile;
+use klamm_config::keys;
 use klamm_controller::stopped;
 use klamm_log::fs::RealFs;
-use klamm_metadata::{MetadataDelta, MetadataImage, MetadataRecord};
+use klamm_metadata::{MetadataDelta, MetadataImage, MetadataRecord, TopicImage};
 use klamm_tier::backup::{self, Backup, BackupName};
 use klamm_tier::segment::PartitionKey;
 use klamm_tier::{Ownership, OwnershipError, Remote, RemoteError, StoreError, TierConfig};
@@ -35,6 +38,7 @@ use crate::storage::{controller_dir, directories, format_directories, keep_to_ow
 /// objects, which makes a plan look damaged.
 const PLAN_ATTEMPTS: usize = 5;
 const READ_BYTES: usize = 2 << 20;
+const DECOMPRESSED_BYTES_MAX: u64 = 1 << 30;
 
 #[derive(Clone, Debug, Default)]
 pub struct RestoreOptions {
@@ -78,6 +82,10 @@ pub enum RestoreError {
     Damaged,
     #[error("cannot correct the offsets of groups: {reason}")]
     Offsets { reason: String },
+    #[error("cannot read the ids of the schemas: {reason}")]
+    Schemas { reason: String },
+    #[error("cannot change the restored metadata: {0}")]
+    Replay(#[from] klamm_metadata::ReplayError),
     #[error(transparent)]
     Store(#[from] StoreError),
     #[error(transparent)]
@@ -186,13 +194,19 @@ impl Restore {
         let quorum = QuorumId(*uuid::Uuid::new_v4().as_bytes());
         // Take over the store before choosing the backup. Until then, the old cluster may delete objects that
         // a backup needs.
-        Ownership::new(self.tier.store.clone()).take_over(quorum).await?;
+        let owner = Ownership::new(self.tier.store.clone()).take_over(quorum).await?;
         let plan = self.plan_newest(Some(announced)).await?;
         self.check_damage(&plan)?;
         let image = stopped::restored_image(&plan.image, quorum, &self.brokers());
         let damaged = plan.partitions.iter().filter(|partition| partition.damage.is_some());
         let emptied = damaged.map(|damaged| (damaged.key, damaged.pointer.emptied_at(damaged.pointer.end)));
         let image = with_pointers(image, emptied)?;
+        let own_topic = self.config.settings.get(keys::KLAMM_REGISTRY_TOPIC);
+        let has_schemas =
+            |topic: &TopicImage| topic.name.as_str() == own_topic || plan.image.is_schema_topic(&topic.name);
+        let highest_ids = schema_ids::read_copies(&image, &self.remote, has_schemas).await?;
+        let lost_clusters = owner.generation.saturating_sub(plan.backup.owner.generation).max(1);
+        let image = with_records(image, schema_ids::marks(&plan.image, highest_ids, lost_clusters))?;
         let corrections = offsets::lower(&image, &self.remote, &self.tier.store, plan.made_at).await?;
         Ok((plan, with_pointers(image, corrections.pointers)?, corrections.lowered))
     }
@@ -277,11 +291,19 @@ fn with_pointers(
     image: MetadataImage,
     pointers: impl IntoIterator<Item = (PartitionKey, TierPointer)>,
 ) -> Result<MetadataImage, RestoreError> {
+    let record = |(PartitionKey { topic, partition }, pointer)| MetadataRecord::PartitionTiered {
+        topic,
+        partition,
+        pointer,
+    };
+    with_records(image, pointers.into_iter().map(record).collect())
+}
+
+fn with_records(image: MetadataImage, records: Vec<MetadataRecord>) -> Result<MetadataImage, RestoreError> {
     let provenance = image.provenance;
     let mut delta = MetadataDelta::new(image);
-    for (PartitionKey { topic, partition }, pointer) in pointers {
-        let replayed = delta.replay(&MetadataRecord::PartitionTiered { topic, partition, pointer });
-        replayed.map_err(|error| RestoreError::Offsets { reason: error.to_string() })?;
+    for record in &records {
+        delta.replay(record)?;
     }
     Ok(delta.apply(provenance))
 }

@@ -4,7 +4,7 @@
 //! own series of *ids*; versions with the same schema share an id. A *soft deletion* hides a version but
 //! keeps serving its id, and a *hard deletion* removes it.
 //!
-//! Only [`State::apply`] changes the state. A request for a change reads the state and returns a
+//! Only [`State::apply`] changes the schemas. A request for a change reads the state and returns a
 //! [`Decision`]: the records to append. The state is the same whether or not the topic was compacted before
 //! it was read, and every prefix of a decision's records leaves a valid state.
 //!
@@ -14,6 +14,7 @@ mod compatibility;
 mod content;
 mod delete;
 mod error;
+mod given_ids;
 mod identity;
 mod ids;
 mod name;
@@ -31,6 +32,8 @@ use std::sync::Arc;
 pub(crate) use content::rules::{Metadata, RuleSet};
 pub(crate) use content::{Content, Reference};
 pub(crate) use error::RegistryError;
+pub use given_ids::schema_id_of;
+pub(crate) use given_ids::{ContextIds, GivenIds};
 pub(crate) use identity::Submission;
 pub(crate) use name::Name;
 pub(crate) use read::{Deleted, Selector};
@@ -89,6 +92,8 @@ pub(crate) struct State {
     /// The ids of each context, by its name. An entry outlives the deletion of its context, so that no id is
     /// given twice.
     contexts: BTreeMap<Box<str>, ids::Context>,
+    /// The ids that may have been given according to other sources than the topic.
+    given: GivenIds,
     /// For each version that is referred to, the versions that refer to it.
     referrers: BTreeMap<VersionKey, Vec<VersionKey>>,
     settings: settings::Settings,

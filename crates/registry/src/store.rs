@@ -7,6 +7,7 @@
 
 mod batch;
 mod error;
+mod id_claims;
 mod local_copy;
 mod partition;
 mod reader;
@@ -21,9 +22,11 @@ use klamm_client::{ClientOptions, NodeAddress};
 use parking_lot::RwLockReadGuard;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::state::{Decision, Record, RegistryError, State};
+use crate::state::{ContextIds, Decision, Record, RegistryError, State};
+use crate::tasks;
 pub(crate) use batch::wall_clock;
 use error::{STORE_FAILED, TIMED_OUT};
+use id_claims::IdClaims;
 use local_copy::{LocalCopy, LogEnd};
 use partition::Partition;
 use reader::Reader;
@@ -43,6 +46,7 @@ struct Shared {
     partition: Arc<Partition>,
     local: Arc<LocalCopy>,
     reader: Reader,
+    claims: Arc<IdClaims>,
     /// The lock that is held during a change. It guards the id of the topic whose settings have been checked.
     writing: tokio::sync::Mutex<Option<klamm_protocol::Uuid>>,
     conflicts: AtomicU64,
@@ -66,8 +70,10 @@ impl Store {
         let partition = Arc::new(Partition::new(bootstrap, options, topic));
         let local = Arc::new(LocalCopy::default());
         let reader = Reader::start(Arc::clone(&partition), Arc::clone(&local));
+        let claims = Arc::new(IdClaims::new(Arc::clone(&partition), Arc::clone(&local)));
+        tasks::spawn(Box::pin(Arc::clone(&claims).review()));
         let writing = tokio::sync::Mutex::default();
-        Self(Arc::new(Shared { partition, local, reader, writing, conflicts: AtomicU64::new(0) }))
+        Self(Arc::new(Shared { partition, local, reader, claims, writing, conflicts: AtomicU64::new(0) }))
     }
 
     /// Returns the state as far as this node has read the topic. No record is applied while the guard lives,
@@ -115,6 +121,7 @@ impl Store {
         let decide = Arc::new(decide);
         let mut checked = timeout_at(deadline, self.0.writing.lock()).await.map_err(|_| timed_out())?;
         self.0.reader.catch_up(deadline).await?;
+        let mut claimed = ContextIds::new();
         loop {
             let decide = Arc::clone(&decide);
             let local = Arc::clone(&self.0.local);
@@ -123,9 +130,13 @@ impl Store {
                 // Do not decide while the topic is being read again from its start. The copy then ends at an
                 // old offset, and brokers may no longer refuse a batch for that offset.
                 let decided = local.is_loaded().then(|| decide(&copy.state)).transpose();
-                decided.map(|decided| Some((copy.state.with_repairs(decided?), copy.end.clone())))
+                decided.map(|decided| {
+                    let decision = copy.state.with_repairs(decided?);
+                    Some((copy.state.new_ids(&decision.records), decision, copy.end.clone()))
+                })
             });
-            let Some((decision, end)) = deciding.await.map_err(|error| RegistryError::new(500, error))??
+            let Some((new_ids, decision, end)) =
+                deciding.await.map_err(|error| RegistryError::new(500, error))??
             else {
                 self.0.reader.catch_up(deadline).await?;
                 continue;
@@ -133,7 +144,13 @@ impl Store {
             if decision.records.is_empty() {
                 return Ok(decision.outcome);
             }
-            let appending = Box::pin(self.append(&end, &decision.records, &mut checked, deadline));
+            let appending = Box::pin(async {
+                Ok::<_, RegistryError>(
+                    self.prepare(&end, &mut checked, deadline).await?
+                        && self.claim(&end, new_ids, &mut claimed, deadline).await?
+                        && self.append(&end, &decision.records, deadline).await?,
+                )
+            });
             if timeout_at(deadline, appending).await.map_err(|_| timed_out())?? {
                 return Ok(decision.outcome);
             }
@@ -143,29 +160,67 @@ impl Store {
         }
     }
 
-    /// Appends `records` if the topic still ends at `end`, and reads to its end. Returns whether they were
-    /// appended.
-    async fn append(
+    /// Creates the topic, or checks its settings. Returns whether records can be appended at `end`.
+    async fn prepare(
         &self,
         end: &LogEnd,
-        records: &[Record],
         checked: &mut Option<klamm_protocol::Uuid>,
         deadline: Instant,
     ) -> Result<bool, RegistryError> {
-        let Shared { partition, local, reader, conflicts, .. } = &*self.0;
-        let Some(mut leader) = end.leader.clone() else {
+        let Shared { partition, reader, .. } = &*self.0;
+        let Some(leader) = &end.leader else {
             partition.unless_retryable(topic::create(partition).await)?;
             sleep(RETRY_PAUSE).await;
             return reader.catch_up(deadline).await.map(|()| false);
         };
         if *checked != Some(leader.topic_id) {
-            let checking = partition.while_leading(&leader, topic::check(partition, &leader)).await;
+            let checking = partition.while_leading(leader, topic::check(partition, leader)).await;
             if partition.unless_retryable(checking)?.is_none() {
                 sleep(RETRY_PAUSE).await;
                 return reader.catch_up(deadline).await.map(|()| false);
             }
             *checked = Some(leader.topic_id);
         }
+        Ok(true)
+    }
+
+    /// Claims the new `ids` of a change, unless an earlier attempt of this change has `claimed` them. Returns
+    /// whether they may be written.
+    async fn claim(
+        &self,
+        end: &LogEnd,
+        ids: ContextIds,
+        claimed: &mut ContextIds,
+        deadline: Instant,
+    ) -> Result<bool, RegistryError> {
+        let Shared { partition, reader, claims, .. } = &*self.0;
+        let Some(leader) = &end.leader else { return Ok(false) };
+        if ids.is_empty() || ids == *claimed {
+            return Ok(true);
+        }
+        let claiming = partition.while_leading(leader, claims.claim(leader, &ids)).await;
+        let Some(is_granted) = partition.unless_retryable(claiming)? else {
+            sleep(RETRY_PAUSE).await;
+            return reader.catch_up(deadline).await.map(|()| false);
+        };
+        // A node that has lost an id decides again at once. After a pause, a busy node would have taken the
+        // next one too.
+        if is_granted {
+            *claimed = ids;
+        }
+        Ok(is_granted)
+    }
+
+    /// Appends `records` if the topic still ends at `end`, and reads to its end. Returns whether they were
+    /// appended.
+    async fn append(
+        &self,
+        end: &LogEnd,
+        records: &[Record],
+        deadline: Instant,
+    ) -> Result<bool, RegistryError> {
+        let Shared { partition, local, reader, conflicts, .. } = &*self.0;
+        let Some(mut leader) = end.leader.clone() else { return Ok(false) };
         let batch = batch::encode(end.offset, records).map_err(|error| partition.explain(&error.into()))?;
         while local.watch(end, records.len()) {
             let appending = partition.while_leading(&leader, partition.append(&leader, batch.clone())).await;

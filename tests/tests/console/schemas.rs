@@ -26,8 +26,10 @@ async fn submit(browser: &Browser, operation: &str, schema: &str) -> (u16, Strin
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_registry_of_the_cluster_is_found_and_used() {
-    let spec =
-        ClusterSpec { nodes: 1, ..ClusterSpec::default() }.with("log.retention.ms", "-1").with_registry();
+    let spec = ClusterSpec { nodes: 1, ..ClusterSpec::default() }
+        .with("log.retention.ms", "-1")
+        .with_registry()
+        .with("klamm.registry.topic", "meanings");
     let mut cluster = Cluster::start(&spec).await.unwrap();
     cluster.wait_ready().await.unwrap();
     let browser = Browser::open(cluster.bootstrap()).await;
@@ -36,6 +38,7 @@ async fn the_registry_of_the_cluster_is_found_and_used() {
 
     versions_are_checked_saved_and_compared(&browser).await;
     json_is_encoded_and_decoded(&browser, &cluster).await;
+    the_topic_of_the_schemas_is_locked(&browser).await;
 
     let mut read_only = tokio::process::Command::new(binary().unwrap());
     read_only.args([
@@ -99,5 +102,19 @@ async fn json_is_encoded_and_decoded(browser: &Browser, cluster: &Cluster) {
     assert!(
         page.contains("1765000000000") && page.contains(DRAWN) && !page.contains("Not decoded"),
         "{page}"
+    );
+}
+
+async fn the_topic_of_the_schemas_is_locked(browser: &Browser) {
+    let link = "href=\"/topics/meanings\"";
+    browser.see("/topics?internal=on", link).await;
+    assert!(!browser.get("/topics").await.body.contains(link));
+    let page = browser.get("/topics/meanings").await.body;
+    assert!(page.contains("the only copy of the schemas") && !page.contains("/meanings/delete"), "{page}");
+    let refused = browser.post("/topics/meanings/delete", &[("confirm", "meanings")]).await;
+    assert!(
+        refused.status == 400 && refused.body.contains("the only copy of the schemas"),
+        "{}",
+        refused.body
     );
 }

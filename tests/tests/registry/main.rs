@@ -10,6 +10,8 @@ mod commands;
 mod exercise;
 mod faults;
 mod harness;
+mod logins;
+mod loss;
 #[path = "../security/pki.rs"]
 #[expect(dead_code, reason = "the tests of listeners use the rest")]
 mod pki;

@@ -9,6 +9,7 @@ mod kafka;
 mod reads;
 mod replicas;
 mod restore;
+mod schemas;
 mod settings;
 mod stores;
 mod topic;

@@ -51,7 +51,7 @@ pub(crate) async fn produce(cluster: &Cluster, at: &TopicPartition, numbers: Ran
 }
 
 /// The column END of the partition in the output of a restore.
-fn stated_end(plan: &str, at: &TopicPartition) -> Option<i64> {
+pub(crate) fn stated_end(plan: &str, at: &TopicPartition) -> Option<i64> {
     plan.lines().find_map(|line| match line.split_whitespace().collect::<Vec<_>>()[..] {
         [topic, partition, _, end, ..] if format!("{topic}-{partition}") == at.to_string() => {
             end.parse().ok()

@@ -155,12 +155,14 @@ impl StartingBroker {
         links.start_peer_watches(&options, &lifecycle, &lease, &mut tasks);
         let isolation = links.start_silence_watch(&options, &lifecycle, lease.clone(), &mut tasks);
         let is_blocked = links.start_disk_watch(&options, &lifecycle, &mut tasks);
-        let backups = BackupTask::new(&options.config, &links.metadata, links.clock).map(|task| {
+        let peers = links.peers(&options);
+        let backups =
+            BackupTask::new(&options.config, peers.clone(), Arc::clone(&links.replicas), links.clock);
+        let backups = backups.map(|task| {
             let status = task.status();
             tasks.spawn(essential("the backup of the metadata", task.run()));
             status
         });
-        let peers = links.peers(&options);
         let Links { identity, clock, controller, metadata, replicas, .. } = links;
         let service = ReplicaService::new(identity, Arc::clone(&replicas) as _, options.silence_timeout_ms);
         let repairs = Repairs::start(Arc::clone(&replicas), peers.clone(), clock);

@@ -157,7 +157,7 @@ fn other_replicas(replicas: &ReplicaManager, partition: &PartitionHandle) -> Opt
 
 /// The offsets up to which `broker` has compacted these partitions. `None` if it does not respond, or is of a
 /// version without this call.
-async fn ask(
+pub(crate) async fn ask(
     peers: &BrokerPeers,
     broker: BrokerId,
     keys: &[PartitionKey],

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, OptionFuture};
-use klamm_metadata::MetadataImage;
+use klamm_metadata::{MetadataImage, is_always_copied};
 use klamm_replica::tier::{PointerProposal, TierMode, TierOutcome, TierTask, Tiering};
 use klamm_rpc::Deadline;
 use klamm_tier::segment::{PartitionKey, Retention};
@@ -34,7 +34,8 @@ struct ReplicaTask {
 
 /// Whether `partition` is still this broker's replica, and is tiered or has been.
 pub(super) fn is_needed(context: &TierContext, partition: &PartitionHandle) -> bool {
-    let is_tiered = partition.tier_pointer().is_some() || view::mode(partition) != TierMode::Off;
+    let is_tiered =
+        partition.tier_pointer().is_some() || view::mode(&context.host.image(), partition) != TierMode::Off;
     is_tiered && !partition.role().is_failed && context.host.hosts(partition)
 }
 
@@ -102,7 +103,7 @@ impl ReplicaTask {
     }
 
     fn end_task(&mut self, outcome: TierOutcome) {
-        let settings = view::settings(&self.partition, &self.context.tier.limits());
+        let settings = view::settings(&self.context, &self.partition);
         self.machine.on_outcome(self.context.clock.now(), &settings, outcome);
     }
 
@@ -135,7 +136,8 @@ async fn execute(context: Arc<TierContext>, partition: PartitionHandle, task: Ti
     let key = partition.tier_key();
     let result = match task {
         TierTask::Upload(wanted) => {
-            context.uploader.upload(&partition, wanted).await.map(TierOutcome::Uploaded)
+            let is_internal = is_always_copied(&context.host.image(), &partition.partition().topic);
+            context.uploader.upload(&partition, wanted, is_internal).await.map(TierOutcome::Uploaded)
         }
         TierTask::Retain { pointer, log_start, expired_before, excess_bytes } => {
             retain(&context, key, &pointer, Retention { log_start, expired_before, excess_bytes }).await

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_log::{Export, ExportError, Log};
-use klamm_metadata::is_always_copied;
 use klamm_replica::tier::Upload;
 use klamm_tier::segment::{Manifest, Piece, SegmentEnd, SegmentWriter, WrittenSegment};
 use klamm_types::{SegmentName, TierPointer, Timestamp};
@@ -58,8 +57,8 @@ impl Uploader {
         &self,
         partition: &PartitionHandle,
         upload: Upload,
+        is_internal: bool,
     ) -> Result<TierPointer, TaskError> {
-        let is_internal = is_always_copied(&partition.partition().topic);
         let slots = if is_internal { &self.internal } else { &self.ordinary };
         let _slot = slots.acquire().await;
         self.bucket.confirm().await?;

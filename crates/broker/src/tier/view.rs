@@ -2,11 +2,10 @@
 //! log. `replica_task.rs` runs this on a blocking thread.
 
 use klamm_log::{Log, LogError};
-use klamm_metadata::{METADATA_VERSION, TIER_LEVEL, is_always_copied};
+use klamm_metadata::{METADATA_VERSION, MetadataImage, TIER_LEVEL, is_always_copied};
 use klamm_replica::tier::{
     TierEffect, TierLog, TierMode, TierSegment, TierSettings, TierTask, TierView, Tiering,
 };
-use klamm_tier::TierLimits;
 use klamm_types::{Offset, Timestamp};
 
 use super::context::TierContext;
@@ -22,9 +21,9 @@ pub(super) struct Polled {
     pub(super) log_error: Option<LogError>,
 }
 
-pub(super) fn mode(partition: &PartitionHandle) -> TierMode {
+pub(super) fn mode(image: &MetadataImage, partition: &PartitionHandle) -> TierMode {
     let config = partition.log().config();
-    if is_always_copied(&partition.partition().topic) {
+    if is_always_copied(image, &partition.partition().topic) {
         return TierMode::Copy;
     }
     match (config.remote.storage_enable, config.cleanup_policy.compact) {
@@ -34,21 +33,30 @@ pub(super) fn mode(partition: &PartitionHandle) -> TierMode {
     }
 }
 
-pub(super) fn settings(partition: &PartitionHandle, limits: &TierLimits) -> TierSettings {
+pub(super) fn settings(context: &TierContext, partition: &PartitionHandle) -> TierSettings {
+    let image = context.host.image();
+    let limits = context.tier.limits();
     let config = partition.log().config();
     let deletes = config.cleanup_policy.delete;
-    let is_internal = is_always_copied(&partition.partition().topic);
+    let topic = &partition.partition().topic;
+    let is_internal = is_always_copied(&image, topic);
+    let upload_interval_ms = match is_internal {
+        // Backups wait for the copy of new schemas.
+        true if image.is_schema_topic(topic) => 0,
+        true => limits.backup_interval_ms,
+        false => limits.upload_interval_ms,
+    };
     TierSettings {
         copy_disable: config.remote.copy_disable && !is_internal,
         retention_ms: config.retention_ms.filter(|_| deletes),
         retention_bytes: config.retention_bytes.filter(|_| deletes),
         copy_lag_ms: config.remote_copy_lag_ms(),
         copy_lag_bytes: config.remote_copy_lag_bytes(),
-        upload_interval_ms: if is_internal { limits.backup_interval_ms } else { limits.upload_interval_ms },
+        upload_interval_ms,
         garbage_interval_ms: limits.garbage_interval_ms,
         delete_delay_ms: config.file_delete_delay_ms,
         retry_backoff_ms: (limits.retry_backoff_ms.cast_signed(), limits.retry_backoff_max_ms.cast_signed()),
-        ..TierSettings::new(mode(partition))
+        ..TierSettings::new(mode(&image, partition))
     }
 }
 
@@ -113,7 +121,7 @@ fn show(
     let view = TierView {
         now: context.clock.now(),
         wall,
-        settings: settings(partition, &context.tier.limits()),
+        settings: settings(context, partition),
         leader_epoch: role.is_leader.then_some(role.leader_epoch),
         log,
         pointer,

@@ -16,6 +16,7 @@ mod delete;
 mod describe;
 mod list;
 pub(crate) mod produce;
+mod schema_topic;
 mod trim;
 
 pub(crate) use create::setting;

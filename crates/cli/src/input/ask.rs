@@ -18,6 +18,11 @@ impl ConfirmArgs {
         self.confirm(question, "").map_err(|failure| format!("{failure}; confirm with --yes"))
     }
 
+    /// Whether the command may go on, by `--yes` or by an answer on the terminal.
+    pub(crate) fn is_possible(self) -> bool {
+        self.yes || io::stdin().is_terminal()
+    }
+
     /// Asks for confirmation on the terminal.
     ///
     /// # Errors

@@ -6,6 +6,7 @@ use klamm_client::{ApiError, Cluster, Operation, TopicView};
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::MetadataRequest;
 use klamm_protocol::messages::metadata_request::MetadataRequestTopic;
+use klamm_registry::client::schema_topics;
 use klamm_types::TopicName;
 
 use crate::failure::Failure;
@@ -14,6 +15,8 @@ use crate::failure::Failure;
 #[derive(Debug)]
 pub(crate) struct Topic {
     pub(crate) view: TopicView,
+    /// Whether a registry keeps its schemas here. The topic then counts as internal.
+    pub(crate) holds_schemas: bool,
     /// A bit for each authorized operation; negative if the broker does not report them.
     operations: i32,
 }
@@ -33,10 +36,14 @@ impl Topic {
         let response = cluster.ask_any(&request, cluster.options().request_timeout).await?;
         let Some(topic) = response.topics.first() else { return Ok(None) };
         match ApiError::check(topic.error_code, None) {
-            Ok(()) => Ok(Some(Self {
-                view: TopicView::from_wire(topic),
-                operations: topic.topic_authorized_operations,
-            })),
+            Ok(()) => {
+                let mut view = TopicView::from_wire(topic);
+                // A registry works only with a topic of one partition.
+                let holds_schemas =
+                    view.partitions.len() == 1 && schema_topics(cluster).await?.contains(name);
+                view.is_internal |= holds_schemas;
+                Ok(Some(Self { view, holds_schemas, operations: topic.topic_authorized_operations }))
+            }
             Err(error) => match error.code {
                 ErrorCode::UnknownTopicOrPartition | ErrorCode::TopicAuthorizationFailed => Ok(None),
                 _ => Err(error.into()),

@@ -1,6 +1,6 @@
 //! The metadata of all topics, requested in slices.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use klamm_client::status::{MIN_ISR_SETTING, min_isr};
@@ -11,6 +11,7 @@ use klamm_protocol::messages::describe_topic_partitions_response::{
     DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
 };
 use klamm_protocol::{ApiKey, ErrorCode};
+use klamm_registry::client::schema_topics;
 use klamm_types::{BrokerId, LeaderEpoch, PartitionId};
 
 use crate::failure::Failure;
@@ -36,11 +37,15 @@ impl Topics {
         let cluster = admin.cluster();
         // Learns the brokers, so that another one is tried if this one fails.
         cluster.metadata(Some(&[])).await?;
+        let with_schemas = schema_topics(cluster).await?;
         let all = if cluster.any_broker().await?.versions(ApiKey::DescribeTopicPartitions).is_some() {
-            load_in_slices(cluster, &load).await?
+            load_in_slices(cluster, &load, &with_schemas).await?
         } else {
-            let all: Vec<_> =
-                admin.list_topics().await?.into_iter().map(|topic| Arc::new(topic.view)).collect();
+            let mut all = Vec::new();
+            for mut topic in admin.list_topics().await? {
+                topic.view.is_internal |= with_schemas.contains(&topic.view.name);
+                all.push(Arc::new(topic.view));
+            }
             load.pace.count(all.iter().map(|topic| topic.partitions.len()).sum());
             all
         };
@@ -62,7 +67,12 @@ impl Topics {
     }
 }
 
-async fn load_in_slices(cluster: &Cluster, load: &Load<Topics>) -> Result<Vec<Arc<TopicView>>, Failure> {
+/// Loads all topics. Those `with_schemas` count as internal.
+async fn load_in_slices(
+    cluster: &Cluster,
+    load: &Load<Topics>,
+    with_schemas: &BTreeSet<String>,
+) -> Result<Vec<Arc<TopicView>>, Failure> {
     let mut request = DescribeTopicPartitionsRequest {
         response_partition_limit: PARTITIONS_PER_RESPONSE as i32,
         ..Default::default()
@@ -70,7 +80,8 @@ async fn load_in_slices(cluster: &Cluster, load: &Load<Topics>) -> Result<Vec<Ar
     let mut all = Vec::new();
     loop {
         let response = cluster.ask_any(&request, cluster.options().request_timeout).await?;
-        for topic in response.topics {
+        for mut topic in response.topics {
+            topic.is_internal |= topic.name.as_ref().is_some_and(|name| with_schemas.contains(name));
             add(&mut all, topic)?;
         }
         let Some(next) = response.next_cursor else { return Ok(all) };

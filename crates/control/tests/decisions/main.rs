@@ -15,5 +15,6 @@ mod placement;
 mod planner;
 mod reassignments;
 mod restore;
+mod schema_marks;
 mod tiers;
 mod topics;

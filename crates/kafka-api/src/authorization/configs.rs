@@ -14,7 +14,7 @@ use klamm_security::Operation;
 use super::{
     AccessCheck, Authorize, CLUSTER_DENIED, Decision, GROUP_DENIED, TOPIC_DENIED, message, remove_denied,
 };
-use crate::handlers::configs::{alarms, plan, share_records, tiers};
+use crate::handlers::configs::{alarms, plan, schema_marks, share_records, tiers};
 
 /// Kafka's numbers of resource types in these requests.
 const TOPIC: i8 = 2;
@@ -26,6 +26,11 @@ const GROUP: i8 = 32;
 fn is_registry_address(resource: &DescribeConfigsResource) -> bool {
     resource.resource_type == BROKER
         && matches!(resource.configuration_keys.as_deref(), Some([key]) if key == "klamm.registry.listener")
+}
+
+/// Whether the resource lists the topics that hold schemas. A client gets those that it may describe.
+fn is_topic_list(kind: i8, name: &str) -> bool {
+    kind == schema_marks::RESOURCE_TYPE && name.is_empty()
 }
 
 fn is_allowed(access: &AccessCheck, operation: Operation, kind: i8, name: &str) -> bool {
@@ -46,6 +51,14 @@ fn is_allowed(access: &AccessCheck, operation: Operation, kind: i8, name: &str) 
         tiers::VERIFY_RESOURCE_TYPE => access.cluster(Operation::Alter),
         // The same permission as for reassignments and for changes of the voters.
         plan::RESOURCE_TYPE => access.cluster(Operation::Alter),
+        schema_marks::RESOURCE_TYPE if operation == Operation::DescribeConfigs => {
+            name.is_empty() || access.topic(Operation::Describe, name)
+        }
+        // Backups wait for the copy of a marked topic, so its writers alone cannot make it one.
+        schema_marks::RESOURCE_TYPE => {
+            let is_known = schema_marks::topics(&access.cluster, &access.image).contains(name);
+            access.topic(Operation::Write, name) && (is_known || access.cluster(operation))
+        }
         _ => access.cluster(operation),
     }
 }
@@ -53,7 +66,7 @@ fn is_allowed(access: &AccessCheck, operation: Operation, kind: i8, name: &str) 
 /// The error for a denied resource of this type.
 fn code_of(kind: i8) -> i16 {
     match kind {
-        TOPIC | tiers::STATUS_RESOURCE_TYPE => TOPIC_DENIED,
+        TOPIC | tiers::STATUS_RESOURCE_TYPE | schema_marks::RESOURCE_TYPE => TOPIC_DENIED,
         GROUP => GROUP_DENIED,
         _ => CLUSTER_DENIED,
     }
@@ -65,7 +78,18 @@ impl Authorize for DescribeConfigsRequest {
             is_registry_address(one)
                 || is_allowed(access, Operation::DescribeConfigs, one.resource_type, &one.resource_name)
         });
-        Decision::without(denied, |response: &mut DescribeConfigsResponse, denied| {
+        let lists_topics =
+            self.resources.iter().any(|one| is_topic_list(one.resource_type, &one.resource_name));
+        if denied.is_empty() && !lists_topics {
+            return Decision::Allowed;
+        }
+        let access = Arc::clone(access);
+        Decision::partly(move |response: &mut DescribeConfigsResponse| {
+            for list in
+                response.results.iter_mut().filter(|one| is_topic_list(one.resource_type, &one.resource_name))
+            {
+                list.configs.retain(|topic| access.sees_topic(&topic.name));
+            }
             response.results.extend(denied.into_iter().map(|one| DescribeConfigsResult {
                 error_code: code_of(one.resource_type),
                 error_message: message(code_of(one.resource_type)),

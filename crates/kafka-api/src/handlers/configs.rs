@@ -9,6 +9,7 @@ pub(crate) mod list_config_resources;
 pub(crate) mod log_levels;
 pub(crate) mod plan;
 pub(crate) mod resource;
+pub(crate) mod schema_marks;
 pub(crate) mod share_records;
 pub(crate) mod tiers;
 pub(crate) mod view;

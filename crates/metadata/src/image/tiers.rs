@@ -87,6 +87,6 @@ pub fn is_tiered(image: &MetadataImage, topic: &TopicName) -> bool {
 
 /// Whether a cluster with an object store copies the topic whatever its settings say, since a restore needs
 /// it.
-pub fn is_always_copied(topic: &TopicName) -> bool {
-    matches!(topic.as_str(), "__consumer_offsets" | "_schemas")
+pub fn is_always_copied(image: &MetadataImage, topic: &TopicName) -> bool {
+    topic.as_str() == "__consumer_offsets" || image.is_schema_topic(topic)
 }

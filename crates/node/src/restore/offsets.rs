@@ -17,10 +17,9 @@ use klamm_tier::segment::{PartitionKey, SegmentEnd, SegmentWriter, Selection};
 use klamm_tier::{Remote, Store, with_retries};
 use klamm_types::{Offset, PartitionId, SegmentName, TierPointer, Timestamp, TopicName};
 
-use super::{READ_BYTES, RestoreError};
+use super::{DECOMPRESSED_BYTES_MAX, READ_BYTES, RestoreError};
 
 const OFFSETS_TOPIC: &str = "__consumer_offsets";
-const DECOMPRESSED_BYTES_MAX: u64 = 1 << 30;
 const BATCH_RECORDS: usize = 100;
 
 #[derive(Default)]

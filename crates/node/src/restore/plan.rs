@@ -54,7 +54,7 @@ impl RestorePlan {
         let ImageFile { cluster_id, image } = file;
         // A topic keeps its pointers when tiering is turned off.
         let is_stored = |topic: &TopicImage| {
-            let is_on = is_tiered(&image, &topic.name) || is_always_copied(&topic.name);
+            let is_on = is_tiered(&image, &topic.name) || is_always_copied(&image, &topic.name);
             image.tiers.of_topic(topic.id).any(|(_, pointer)| is_on || !pointer.is_empty())
         };
         let (tiered, untiered): (Vec<_>, Vec<_>) =

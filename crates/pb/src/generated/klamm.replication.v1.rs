@@ -254,6 +254,9 @@ pub struct CleanedOffsetsResponse {
     /// For each partition of the request; all 0 without a sound replica in service.
     #[prost(message, repeated, tag = "2")]
     pub stable: ::prost::alloc::vec::Vec<StableOffsets>,
+    /// For each partition of the request; -1 without a replica in service. Empty before 0.4.0.
+    #[prost(int64, repeated, tag = "4")]
+    pub log_end_offsets: ::prost::alloc::vec::Vec<i64>,
 }
 /// Every transaction that begins between the first two offsets has its marker below the third.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -75,7 +75,7 @@ impl Candidate<'_> {
             (id, Arc::clone(content))
         } else {
             let content = Content::new(self.schema.format(), self.text().to_owned(), attributes);
-            (after(self.state.highest_id(subject.context()), "ids of this context")?, Arc::new(content))
+            (after(self.state.last_given_id(subject.context()), "ids of this context")?, Arc::new(content))
         };
         let mut decision =
             self.append(Version { subject: subject.clone(), number, id, is_deleted: false, content });

@@ -2,6 +2,7 @@
 //! state.
 
 mod deletion;
+mod loss;
 mod random;
 mod registration;
 mod settings;

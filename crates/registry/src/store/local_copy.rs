@@ -9,7 +9,7 @@ use klamm_record::{BatchError, Batches};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 
 use super::partition::Leader;
-use crate::state::{Record, State};
+use crate::state::{GivenIds, Record, State};
 
 /// The largest size of a batch after decompression.
 const BATCH_BYTES_MAX: u64 = 256 << 20;
@@ -39,6 +39,7 @@ impl LogEnd {
 pub(super) struct Contents {
     pub state: State,
     pub end: LogEnd,
+    pub applied_records: u64,
     pub skipped_records: u64,
 }
 
@@ -74,8 +75,13 @@ impl LocalCopy {
     /// Forgets all records, so that the topic is read from its start.
     pub(super) fn clear(&self) {
         self.is_loaded.store(false, Ordering::Release);
-        *self.contents.write() = Contents::default();
+        let mut contents = self.contents.write();
+        *contents = Contents { state: contents.state.emptied(), ..Contents::default() };
         *self.watched.lock() = Watched::default();
+    }
+
+    pub(super) fn note_given(&self, given: GivenIds) {
+        self.contents.write().state.note_given(given);
     }
 
     pub(super) fn set_end(&self, end: LogEnd) {
@@ -128,6 +134,8 @@ impl LocalCopy {
                     if contents.skipped_records <= SKIPPED_LOGGED_MAX {
                         tracing::warn!(offset, %reason, "schema registry skipped a record of its topic");
                     }
+                } else {
+                    contents.applied_records += 1;
                 }
             }
             contents.end.offset = contents.end.offset.max(batch.next_offset().0);

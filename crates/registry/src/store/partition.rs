@@ -55,6 +55,7 @@ enum Purpose {
     Metadata,
     Read,
     Write,
+    Ids,
 }
 
 /// The brokers to ask for the leader, and how many of them must respond.
@@ -89,6 +90,10 @@ impl Partition {
 
     pub(super) fn topic(&self) -> &str {
         &self.topic
+    }
+
+    pub(super) fn first_bootstrap(&self) -> Option<&NodeAddress> {
+        self.bootstrap.first()
     }
 
     pub(super) fn cluster_id(&self) -> Option<String> {
@@ -315,6 +320,15 @@ impl Partition {
             }) => Ok(None),
             Err(error) => Err(error.into()),
         }
+    }
+
+    /// Sends a request about the ids that the cluster remembers. It may wait for the controller.
+    pub(super) async fn call_about_ids<R: ApiRequest>(
+        &self,
+        broker: &NodeAddress,
+        request: &R,
+    ) -> Result<R::Response, ClientError> {
+        Box::pin(self.broker(broker, Purpose::Ids).any_broker()).await?.call(request).await
     }
 
     /// Sends a Fetch or Produce request, in a version that names the topic if its id is unknown.

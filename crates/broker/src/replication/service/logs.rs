@@ -1,7 +1,7 @@
 //! Responds to other brokers' questions about the logs here.
 //!
 //! `ReadRange` and `CheckLogs` come from `storage/repair/peers.rs`, and `CleanedOffsets` comes from
-//! `storage/compaction_watch.rs`.
+//! `storage/compaction_watch.rs` and `backup/schema_copies.rs`.
 
 use std::sync::Arc;
 
@@ -91,6 +91,7 @@ pub(super) fn cleaned_offsets(
         let log = replica.as_ref().map(PartitionHandle::log);
         let stable = log.and_then(|log| log.stable_offsets()).unwrap_or_default();
         response.offsets.push(log.map_or(0, |log| log.cleaned_offset().0));
+        response.log_end_offsets.push(log.map_or(-1, |log| log.log_end_offset().0));
         response.stable.push(pb::StableOffsets {
             log_start_offset: stable.log_start_offset.0,
             last_stable_offset: stable.last_stable_offset.0,

@@ -3,14 +3,13 @@
 use std::io::Write;
 
 use klamm_protocol::ErrorCode;
-use klamm_registry::RegistryOptions;
 use serde::Serialize;
 
-use super::{complain, say};
+use super::{complain, say, schema_topic};
 use crate::exit::{Exit, Failure};
 use crate::input::ask::ConfirmArgs;
 use crate::output::{Format, json};
-use crate::session::{ConnectArgs, FormatArgs};
+use crate::session::{ConnectArgs, FormatArgs, block_on};
 
 /// The topics to delete.
 #[derive(Debug, clap::Args)]
@@ -40,10 +39,9 @@ struct DeletedRow<'a> {
 }
 
 pub(super) fn confirm(args: &DeleteArgs) -> Result<(), Failure> {
-    if args.names.iter().any(|name| name == RegistryOptions::TOPIC) {
-        say(
-            "_schemas is the only copy of the schemas: without it, records that have a schema cannot be decoded",
-        );
+    // A command that cannot be confirmed fails at once, without a connection.
+    if args.dry_run || args.confirm.is_possible() {
+        block_on(async { schema_topic::warn(&args.connect.cluster(|_| {}).await?, &args.names).await })?;
     }
     if args.dry_run {
         return Ok(());

@@ -7,6 +7,7 @@ use klamm_client::{
     Admin, ConfigEntry, ConfigResource, ConfigSource, FollowerLag, FollowerLags, PartitionDescription,
     TopicDescription,
 };
+use klamm_registry::client::schema_topics;
 use klamm_types::BrokerId;
 use serde::Serialize;
 
@@ -129,7 +130,9 @@ async fn look_up(
     if names.is_empty() {
         return Ok((exit, found));
     }
-    for (name, result) in admin.describe_topics(names).await? {
+    let topics = admin.describe_topics(names).await?;
+    let with_schemas = schema_topics(admin.cluster()).await?;
+    for (name, result) in topics {
         let mut topic = match result {
             Ok(topic) => topic,
             Err(error) => {
@@ -137,6 +140,7 @@ async fn look_up(
                 continue;
             }
         };
+        topic.is_internal |= with_schemas.contains(&name);
         let configs = match admin.describe_configs(&ConfigResource::Topic(name)).await {
             Err(error) if error.is_denied() && !args.settings && !args.ailing.under_min_isr => {
                 say(&format!("the settings of topic {} are not shown: {error}", topic.name));

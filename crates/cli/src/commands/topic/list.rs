@@ -3,6 +3,7 @@
 use std::io::Write;
 
 use klamm_client::status::PartitionCounts;
+use klamm_registry::client::schema_topics;
 use serde::Serialize;
 
 use crate::exit::{Exit, Failure};
@@ -35,7 +36,12 @@ struct TopicRow<'a> {
 }
 
 pub(super) async fn run(args: &ListArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
-    let topics = args.connect.admin().await?.list_topics().await?;
+    let admin = args.connect.admin().await?;
+    let mut topics = admin.list_topics().await?;
+    let with_schemas = schema_topics(admin.cluster()).await?;
+    for topic in &mut topics {
+        topic.view.is_internal |= with_schemas.contains(&topic.view.name);
+    }
     let views = topics.iter().map(|topic| &topic.view);
     let rows = views.filter(|view| !(args.exclude_internal && view.is_internal)).map(|view| {
         let counts = PartitionCounts::new([view], &[]);

@@ -6,7 +6,7 @@ use klamm_client::Isolation;
 use klamm_types::{Offset, TopicPartition};
 use serde::Serialize;
 
-use super::complain;
+use super::{complain, schema_topic};
 use crate::exit::{Exit, Failure};
 use crate::input::ask::ConfirmArgs;
 use crate::input::places::{Place, TopicArg, partitions_of, place, resolve};
@@ -68,6 +68,7 @@ pub(super) fn run(args: &TrimArgs, stdout: &mut impl Write) -> Result<Exit, Fail
 async fn plan(args: &TrimArgs) -> Result<Vec<Cut>, Failure> {
     let cluster = args.connect.cluster(|_| {}).await?;
     let partitions = partitions_of(&cluster, &args.topic.0, &args.partition).await?;
+    schema_topic::warn(&cluster, &[args.topic.0.to_string()]).await?;
     let isolation = Isolation::ReadUncommitted;
     let starts = resolve(&cluster, &partitions, Place::Beginning, isolation).await?;
     let befores = resolve(&cluster, &partitions, args.before, isolation).await?;

@@ -10,6 +10,7 @@ use axum::extract::{Path, Query};
 use axum::response::{IntoResponse as _, Redirect, Response};
 use klamm_client::status::PartitionState;
 use klamm_client::{ApiError, Operation, PartitionTiers, TierAdmin};
+use klamm_registry::client::SCHEMA_TOPIC_WARNING;
 use klamm_types::{Offset, PartitionId, TopicName, TopicPartition};
 use serde::Deserialize;
 use tokio::time::{Instant, sleep};
@@ -36,6 +37,8 @@ pub(crate) struct Head {
     pub(crate) name: String,
     pub(crate) partitions: usize,
     pub(crate) is_internal: bool,
+    /// What the deletion of the topic would mean, if it holds schemas.
+    pub(crate) schema_warning: Option<&'static str>,
     pub(crate) may_write: bool,
     pub(crate) may_delete: bool,
     may_grow: bool,
@@ -49,6 +52,7 @@ impl Head {
             name: topic.name.clone(),
             partitions: topic.partitions.len(),
             is_internal: topic.is_internal,
+            schema_warning: topic.holds_schemas.then_some(SCHEMA_TOPIC_WARNING),
             may_write: topic.allows(Operation::Write),
             may_delete: topic.allows(Operation::Delete),
             may_grow: topic.allows(Operation::Alter),

@@ -22,6 +22,7 @@ use crate::handlers::cluster::controller_request::{ApiError, item_result, submit
 use crate::handlers::configs::log_levels::LogLevels;
 use crate::handlers::configs::plan;
 use crate::handlers::configs::resource::{ResourceKind, broker_of};
+use crate::handlers::configs::schema_marks;
 
 pub use key_stores::KeyStores;
 
@@ -130,6 +131,10 @@ impl ConfigChanges {
             let operations = change.operations.into_iter().map(operation).collect::<Result<_, _>>()?;
             let resource_type = ResourceType::Planner.into();
             return Ok(Some(AlterResource { resource_type, operations, ..AlterResource::default() }));
+        }
+        if change.kind == schema_marks::RESOURCE_TYPE && !change.replace_all {
+            let wanted = change.operations.into_iter().map(operation).collect::<Result<Vec<_>, _>>()?;
+            return schema_marks::change(&change.name, &wanted).map(Some);
         }
         let Some(kind) = ResourceKind::from_code(change.kind) else {
             return invalid(format!("Unknown resource type {}.", change.kind));

@@ -25,6 +25,7 @@ use crate::handlers::configs::alarms::Alarms;
 use crate::handlers::configs::log_levels::LogLevels;
 use crate::handlers::configs::plan;
 use crate::handlers::configs::resource::{ResourceKind, broker_of};
+use crate::handlers::configs::schema_marks;
 use crate::handlers::configs::share_records;
 use crate::handlers::configs::tiers;
 use crate::handlers::configs::view::{ConfigView, Detail, log_level};
@@ -91,6 +92,9 @@ impl DescribeConfigsHandler {
             Some(ResourceKind::Group) => Ok(view.group(name, detail)),
             None if kind == alarms::RESOURCE_TYPE && name == self.cluster.broker.to_string() => {
                 Ok(alarms::entries(&*self.alarms))
+            }
+            None if kind == schema_marks::RESOURCE_TYPE => {
+                Ok(schema_marks::entries(&self.cluster, view.image(), name))
             }
             None => match &self.plane {
                 Some(plane) if kind == tiers::STATUS_RESOURCE_TYPE => tiers::status(plane, name),

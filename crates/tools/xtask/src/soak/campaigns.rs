@@ -259,6 +259,12 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         work: with_nodes(&["tier"], &["two_hundred_faults"]),
     },
     Campaign {
+        name: "schema-restores",
+        what: "100 restores at random moments while schemas are registered and used",
+        minutes: 5,
+        work: with_nodes(&["tier"], &["a_hundred_restores"]),
+    },
+    Campaign {
         name: "mutants",
         what: "every known bug is caught",
         minutes: 10,

@@ -1,0 +1,47 @@
+//! Checks a schema registry's request to set a [mark](SchemaMark). A registry claims each new schema id in
+//! this way before it writes the schema, so the controller grants each id only once.
+
+use klamm_metadata::{MetadataImage, SchemaMark};
+
+use crate::{ConfigError, ConfigValueError};
+
+/// The most contexts of one topic that get a mark, and the longest name of one. Marks are never removed.
+const CONTEXTS_MAX: usize = 10_000;
+const CONTEXT_BYTES_MAX: usize = 1_024;
+
+pub(crate) fn check(image: &MetadataImage, mark: SchemaMark<'_>) -> Result<(), ConfigError> {
+    let refuse = |allowed: &str| {
+        let allowed = allowed.to_owned();
+        Err(ConfigError::Rejected(ConfigValueError::BadValue {
+            key: mark.key(),
+            value: mark.value(),
+            allowed,
+        }))
+    };
+    match mark {
+        SchemaMark::Topic { name, id } => {
+            let topic = image.topics.topic(id).filter(|topic| topic.name.as_str() == name);
+            let topic = topic.ok_or(ConfigError::UnknownTopic)?;
+            // The store has only a copy of a topic with schemas, and tiered records cannot turn into one.
+            let is_tiered = image.tiers.of_topic(id).any(|(_, known)| !known.is_empty() && !known.is_copy);
+            if topic.partition_count() != 1 || is_tiered {
+                return refuse("a topic with schemas has one partition, and no records in remote storage");
+            }
+        }
+        SchemaMark::HighestId { topic, context, id } => {
+            let known = image.highest_schema_ids(topic).find(|(other, _)| *other == context);
+            let highest = known.map_or(0, |(_, highest)| highest).max(image.schema_id_floor());
+            if id <= highest {
+                return Err(ConfigError::SchemaIdTaken { highest });
+            }
+            if context.len() > CONTEXT_BYTES_MAX {
+                return refuse("the name of the context is too long");
+            }
+            if known.is_none() && image.highest_schema_ids(topic).count() >= CONTEXTS_MAX {
+                return refuse("the registry has had too many contexts");
+            }
+        }
+        SchemaMark::Floor(_) => return refuse("only a restore sets it"),
+    }
+    Ok(())
+}

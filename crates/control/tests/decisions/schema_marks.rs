@@ -1,0 +1,59 @@
+//! The claims of schema registries: each id is granted once, and a marked topic is copied to the store.
+
+use klamm_control::*;
+use klamm_metadata::*;
+
+use crate::context::*;
+
+fn set(cluster: &mut Cluster, mark: SchemaMark<'_>) -> Result<(), ConfigError> {
+    cluster.set_config(ConfigResource::Planner, &mark.key(), &mark.value())
+}
+
+fn claim(cluster: &mut Cluster, topic: &str, context: &str, id: u32) -> Result<(), ConfigError> {
+    set(cluster, SchemaMark::HighestId { topic, context, id })
+}
+
+fn upgraded() -> Cluster {
+    let mut cluster = Cluster::new(1);
+    cluster.set_level(PLANNER_LEVEL);
+    cluster
+}
+
+#[test]
+fn an_id_is_granted_once_in_each_context_and_only_above_the_floor() {
+    let mut cluster = upgraded();
+    assert_eq!(claim(&mut cluster, "t", ".", 5), Ok(()));
+    for id in [4, 5] {
+        assert_eq!(claim(&mut cluster, "t", ".", id), Err(ConfigError::SchemaIdTaken { highest: 5 }));
+    }
+    assert_eq!(claim(&mut cluster, "t", ".other", 1), Ok(()));
+    assert_eq!(claim(&mut cluster, "t2", ".", 1), Ok(()));
+    assert_eq!(cluster.image.highest_schema_ids("t").collect::<Vec<_>>(), [(".", 5), (".other", 1)]);
+    assert!(matches!(claim(&mut cluster, "t", &".".repeat(2_000), 1), Err(ConfigError::Rejected(_))));
+
+    assert!(matches!(set(&mut cluster, SchemaMark::Floor(100)), Err(ConfigError::Rejected(_))));
+    cluster.commit(ControlResult::atomic(vec![SchemaMark::Floor(100).into()], ()));
+    for context in [".", ".new"] {
+        assert_eq!(claim(&mut cluster, "t", context, 100), Err(ConfigError::SchemaIdTaken { highest: 100 }));
+        assert_eq!(claim(&mut cluster, "t", context, 101), Ok(()));
+    }
+}
+
+#[test]
+fn the_ids_outlive_their_topic_and_its_copying_does_not() {
+    let mut cluster = upgraded();
+    let id = cluster.topic("t", 1, &[&[1]]);
+    let wide = cluster.topic("wide", 1, &[&[1], &[1]]);
+    assert!(!is_always_copied(&cluster.image, &name("t")));
+    assert_eq!(set(&mut cluster, SchemaMark::Topic { name: "t", id: wide }), Err(ConfigError::UnknownTopic));
+    let refused = set(&mut cluster, SchemaMark::Topic { name: "wide", id: wide });
+    assert!(matches!(refused, Err(ConfigError::Rejected(_))));
+    assert_eq!(set(&mut cluster, SchemaMark::Topic { name: "t", id }), Ok(()));
+    assert_eq!(claim(&mut cluster, "t", ".", 5), Ok(()));
+    assert!(is_always_copied(&cluster.image, &name("t")));
+
+    cluster.commit(ControlResult::atomic(vec![MetadataRecord::TopicDeleted { id }], ()));
+    cluster.topic("t", 1, &[&[1]]);
+    assert!(!is_always_copied(&cluster.image, &name("t")));
+    assert_eq!(claim(&mut cluster, "t", ".", 1), Err(ConfigError::SchemaIdTaken { highest: 5 }));
+}

@@ -1,0 +1,123 @@
+//! What the cluster remembers about schema registries outside their topics, so that it outlives a loss of the
+//! schemas: which topics hold schemas, and the highest ids that were given.
+//!
+//! These *marks* are stored beside the planner's goals, as settings of [`ConfigResource::Planner`]. Kafka's
+//! tools neither list nor replace those, and nodes that do not know the keys keep them.
+//!
+//! | key | value |
+//! | --- | --- |
+//! | `schemas/topic/TOPIC` | the id of the topic that a registry has used under this name |
+//! | `schemas/id/TOPIC/CONTEXT` | the highest schema id that may have been given in the context |
+//! | `schemas/floor` | the same for all topics and contexts; only a restore sets it |
+
+use std::ops::Bound;
+use std::sync::Arc;
+
+use klamm_types::{TopicId, TopicName};
+
+use crate::{ConfigResource, MetadataImage, TopicImage};
+
+const PREFIX: &str = "schemas/";
+/// The topic that registries use by default. It counts without a mark, since other registries set none.
+const DEFAULT_TOPIC: &str = "_schemas";
+
+/// One stored fact about schema registries.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum SchemaMark<'a> {
+    /// The topic holds schemas. A later topic with the same name does not inherit that.
+    Topic { name: &'a str, id: TopicId },
+    /// Ids up to `id` may have been given in this context. The mark outlives its topic.
+    HighestId { topic: &'a str, context: &'a str, id: u32 },
+    /// Ids up to this one may have been given anywhere by a lost cluster.
+    Floor(u32),
+}
+
+impl<'a> SchemaMark<'a> {
+    /// Parses a stored mark. Returns `None` for the other settings of the resource.
+    pub fn parse(key: &'a str, value: &str) -> Option<Self> {
+        let key = key.strip_prefix(PREFIX)?;
+        match key.split_once('/') {
+            Some(("topic", name)) => Some(Self::Topic { name, id: value.parse().ok()? }),
+            Some(("id", place)) => {
+                let (topic, context) = place.split_once('/')?;
+                Some(Self::HighestId { topic, context, id: value.parse().ok()? })
+            }
+            None if key == "floor" => value.parse().ok().map(Self::Floor),
+            _ => None,
+        }
+    }
+
+    pub fn key(self) -> String {
+        match self {
+            Self::Topic { name, .. } => format!("{PREFIX}topic/{name}"),
+            Self::HighestId { topic, context, .. } => format!("{PREFIX}id/{topic}/{context}"),
+            Self::Floor(_) => format!("{PREFIX}floor"),
+        }
+    }
+
+    pub fn value(self) -> String {
+        match self {
+            Self::Topic { id, .. } => id.to_string(),
+            Self::HighestId { id, .. } | Self::Floor(id) => id.to_string(),
+        }
+    }
+}
+
+impl MetadataImage {
+    pub fn schema_marks(&self) -> impl Iterator<Item = SchemaMark<'_>> {
+        self.schema_marks_below(PREFIX.to_owned())
+    }
+
+    /// The contexts of the registry in `topic` that have a mark, with their highest ids.
+    pub fn highest_schema_ids(&self, topic: &str) -> impl Iterator<Item = (&str, u32)> + use<'_> {
+        self.schema_marks_below(format!("{PREFIX}id/{topic}/")).filter_map(|mark| match mark {
+            SchemaMark::HighestId { context, id, .. } => Some((context, id)),
+            _ => None,
+        })
+    }
+
+    /// The id above which all new schema ids lie; 0 unless the cluster was restored.
+    pub fn schema_id_floor(&self) -> u32 {
+        let stored = self.configs.value(&ConfigResource::Planner, &SchemaMark::Floor(0).key());
+        stored.and_then(|value| value.parse().ok()).unwrap_or(0)
+    }
+
+    /// The existing topics that hold schemas.
+    pub fn schema_topics(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
+        let marked = self.schema_marks_below(format!("{PREFIX}topic/")).filter_map(|mark| match mark {
+            SchemaMark::Topic { name, id } if name != DEFAULT_TOPIC => self.topics.topic(id),
+            _ => None,
+        });
+        let default = TopicName::new(DEFAULT_TOPIC).ok().and_then(|name| self.topics.topic_by_name(&name));
+        default.into_iter().chain(marked)
+    }
+
+    pub fn is_schema_topic(&self, topic: &TopicName) -> bool {
+        self.schema_topics().any(|known| known.name == *topic)
+    }
+
+    fn schema_marks_below(&self, prefix: String) -> impl Iterator<Item = SchemaMark<'_>> {
+        let from = (Bound::Included(prefix.as_str()), Bound::Unbounded);
+        let stored = self.configs.resource(&ConfigResource::Planner).map(|all| all.range::<str, _>(from));
+        let own = stored.into_iter().flatten().take_while(move |(key, _)| key.starts_with(&prefix));
+        own.filter_map(|(key, value)| SchemaMark::parse(key, value))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Goal;
+
+    #[test]
+    fn a_mark_is_read_back_and_is_no_goal() {
+        for mark in [
+            SchemaMark::Topic { name: "meanings", id: TopicId([0xfb; 16]) },
+            SchemaMark::HighestId { topic: "meanings", context: ".a/b", id: 7 },
+            SchemaMark::Floor(1_000_000),
+        ] {
+            assert_eq!(SchemaMark::parse(&mark.key(), &mark.value()), Some(mark));
+            assert_eq!(Goal::parse(&mark.key(), &mark.value()), None);
+        }
+    }
+}

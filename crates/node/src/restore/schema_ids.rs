@@ -1,0 +1,116 @@
+//! Moves the schema ids of a restored cluster beyond all that the lost cluster may have given.
+//!
+//! Schemas that were registered after the backup are gone, but their ids live on in the caches of clients and
+//! in records elsewhere. So every context skips a range of ids, and so do contexts and registries that the
+//! backup does not know.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+
+use klamm_metadata::{MetadataImage, MetadataRecord, SchemaMark, TopicImage};
+use klamm_record::Batches;
+use klamm_tier::segment::{PartitionKey, Selection};
+use klamm_tier::{Remote, with_retries};
+
+use super::{DECOMPRESSED_BYTES_MAX, READ_BYTES, RestoreError};
+
+/// How many ids one lost cluster may have given in a context after its last backup.
+const IDS_SKIPPED: u32 = 1_000_000;
+
+/// The highest id by topic and context.
+type HighestIds = BTreeMap<(String, String), u32>;
+
+/// Reads the highest ids from the copies of the topics that `is_wanted`. A backup of 0.3.0 has no marks for
+/// them, and neither have those of other registries.
+pub(super) async fn read_copies(
+    image: &MetadataImage,
+    remote: &Remote,
+    is_wanted: impl Fn(&TopicImage) -> bool,
+) -> Result<HighestIds, RestoreError> {
+    let mut highest = HighestIds::new();
+    for topic in image.topics.topics().filter(|topic| is_wanted(topic)) {
+        for (partition, pointer) in image.tiers.of_topic(topic.id).filter(|(_, pointer)| pointer.is_copy) {
+            let key = PartitionKey { topic: topic.id, partition };
+            let mut next = pointer.start;
+            while next < pointer.end {
+                let read = || remote.read(key, pointer, Selection::all(next..pointer.end, READ_BYTES));
+                let read = with_retries(read).await?;
+                note_batches(&mut highest, topic.name.as_str(), &read.records)?;
+                next = read.end;
+            }
+        }
+    }
+    Ok(highest)
+}
+
+fn note_batches(highest: &mut HighestIds, topic: &str, batches: &[u8]) -> Result<(), RestoreError> {
+    for batch in Batches::new(batches) {
+        let batch = batch.map_err(failed)?;
+        let mut records = batch.records(DECOMPRESSED_BYTES_MAX).map_err(failed)?;
+        while let Some(record) = records.next_record().map_err(failed)? {
+            let named = record.key.zip(record.value);
+            if let Some((context, id)) =
+                named.and_then(|(key, value)| klamm_registry::schema_id_of(key, value))
+            {
+                note(highest, topic, context, id);
+            }
+        }
+    }
+    Ok(())
+}
+
+fn note(highest: &mut HighestIds, topic: &str, context: String, id: u32) {
+    let known = highest.entry((topic.to_owned(), context)).or_default();
+    *known = id.max(*known);
+}
+
+/// Returns the marks of the restored cluster. `lost_clusters` counts the one that made `backup`, and those
+/// that were restored since and may have given ids too.
+pub(super) fn marks(
+    backup: &MetadataImage,
+    mut highest: HighestIds,
+    lost_clusters: u32,
+) -> Vec<MetadataRecord> {
+    let floor = backup.schema_id_floor();
+    let skip = |id: u32| id.max(floor).saturating_add(IDS_SKIPPED.saturating_mul(lost_clusters));
+    let mut records = vec![SchemaMark::Floor(skip(floor)).into()];
+    for mark in backup.schema_marks() {
+        match mark {
+            SchemaMark::Topic { .. } => records.push(mark.into()),
+            SchemaMark::HighestId { topic, context, id } => note(&mut highest, topic, context.to_owned(), id),
+            SchemaMark::Floor(_) => {}
+        }
+    }
+    for ((topic, context), id) in &highest {
+        records.push(SchemaMark::HighestId { topic, context, id: skip(*id) }.into());
+    }
+    records
+}
+
+fn failed(reason: impl Display) -> RestoreError {
+    RestoreError::Schemas { reason: reason.to_string() }
+}
+
+#[cfg(test)]
+mod tests {
+    use klamm_record::{BatchBuilder, Compression, NewRecord};
+    use klamm_types::Timestamp;
+
+    use super::*;
+
+    #[test]
+    fn each_lost_cluster_moves_the_ids_of_a_backup_without_marks() {
+        let key = br#"{"keytype":"SCHEMA","subject":":.c:s","version":1,"magic":1}"#;
+        let mut batch = BatchBuilder::new(Compression::NONE);
+        for value in [Some(&br#"{"id":5000000}"#[..]), Some(br#"{"id":3}"#), Some(b"not JSON"), None] {
+            batch.append(&NewRecord::new(Timestamp(1), Some(key), value)).unwrap();
+        }
+        let mut highest = HighestIds::new();
+        note_batches(&mut highest, "t", &batch.build().unwrap()).unwrap();
+        let expected = [
+            SchemaMark::Floor(2_000_000),
+            SchemaMark::HighestId { topic: "t", context: ".c", id: 7_000_000 },
+        ];
+        assert_eq!(marks(&MetadataImage::empty(), highest, 2), expected.map(MetadataRecord::from));
+    }
+}

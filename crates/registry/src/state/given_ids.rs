@@ -1,0 +1,70 @@
+//! The ids that must not be given again although the topic may have lost their schemas. The store learns them
+//! from the cluster (`store/id_claims.rs`), and from its own earlier copies of the topic.
+
+use std::collections::BTreeMap;
+
+use super::record::{Key, SmallValue};
+use super::{Record, State};
+
+/// An id for each of some contexts, by the context's name.
+pub(crate) type ContextIds = BTreeMap<String, u32>;
+
+/// Upper bounds for the ids that may have been given.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct GivenIds {
+    /// The bound for all contexts.
+    pub floor: u32,
+    pub highest: ContextIds,
+}
+
+impl GivenIds {
+    pub(crate) fn of_context(&self, context: &str) -> u32 {
+        self.highest.get(context).copied().unwrap_or(0).max(self.floor)
+    }
+}
+
+/// Returns the context and the schema id that a record of a registry's topic names, if it names one.
+pub fn schema_id_of(key: &[u8], value: &[u8]) -> Option<(String, u32)> {
+    let context = match Key::parse(key).ok()?.ok()? {
+        Key::Schema(subject, _) => subject.context().to_owned(),
+        Key::HighestId(context) => context.into(),
+        _ => return None,
+    };
+    Some((context, serde_json::from_slice::<SmallValue>(value).ok()?.id?))
+}
+
+impl State {
+    /// The id after which the next new one of `context` follows.
+    pub(crate) fn last_given_id(&self, context: &str) -> u32 {
+        self.highest_id(context).max(self.given.of_context(context))
+    }
+
+    /// Raises the bounds to those of `given`. No bound ever falls.
+    pub(crate) fn note_given(&mut self, given: GivenIds) {
+        self.given.floor = self.given.floor.max(given.floor);
+        for (context, id) in given.highest {
+            let known = self.given.highest.entry(context).or_default();
+            *known = id.max(*known);
+        }
+    }
+
+    /// The highest id of each context according to the topic.
+    pub(crate) fn highest_ids(&self) -> ContextIds {
+        let used = self.contexts.iter().filter(|(_, ids)| ids.highest_id > 0);
+        used.map(|(context, ids)| (context.to_string(), ids.highest_id)).collect()
+    }
+
+    /// The ids in `records` that lie above all given ones. They must be claimed before the records are
+    /// written.
+    pub(crate) fn new_ids(&self, records: &[Record]) -> ContextIds {
+        let ids = records.iter().filter_map(|record| schema_id_of(&record.key, record.value.as_ref()?));
+        ids.filter(|(context, id)| *id > self.last_given_id(context)).collect()
+    }
+
+    /// Returns the state of an empty topic, which gives none of this state's ids again.
+    pub(crate) fn emptied(&self) -> Self {
+        let mut empty = Self { given: self.given.clone(), ..Self::default() };
+        empty.note_given(GivenIds { floor: 0, highest: self.highest_ids() });
+        empty
+    }
+}

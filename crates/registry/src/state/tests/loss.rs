@@ -1,0 +1,33 @@
+//! New ids after the topic has lost schemas.
+
+use serde_json::json;
+
+use super::{Name, Registry, submission};
+use crate::state::{ContextIds, GivenIds};
+
+#[test]
+fn new_ids_lie_above_those_of_an_earlier_topic_and_those_that_the_cluster_knows() {
+    let mut registry = Registry::default();
+    assert_eq!(registry.register("a", json!({"schema": "\"int\""})), Ok((1, 1)));
+    registry = Registry { topic: Vec::new(), state: registry.state.emptied() };
+    assert_eq!(registry.register("a", json!({"schema": "\"long\""})), Ok((2, 1)));
+    assert_eq!(registry.state.by_id(1, None), None);
+
+    registry.state.note_given(GivenIds { floor: 10, highest: [(".".to_owned(), 20)].into() });
+    registry.state.note_given(GivenIds::default());
+    assert_eq!(registry.register("b", json!({"schema": "\"int\""})), Ok((21, 1)));
+    assert_eq!(registry.register(":.new:b", json!({"schema": "\"int\""})), Ok((11, 1)));
+}
+
+#[test]
+fn only_an_id_that_was_never_given_needs_a_claim() {
+    let mut registry = Registry::default();
+    registry.register("a", json!({"schema": "\"int\""})).unwrap();
+    let claimed = |subject: &str, schema: &str| {
+        let decision = registry.state.register(&Name::new(subject), submission(json!({"schema": schema})));
+        registry.state.new_ids(&decision.unwrap().records)
+    };
+    assert_eq!(claimed("b", "\"int\""), ContextIds::new());
+    assert_eq!(claimed("b", "\"long\""), ContextIds::from([(".".to_owned(), 2)]));
+    assert_eq!(claimed(":.other:b", "\"int\""), ContextIds::from([(".other".to_owned(), 1)]));
+}
