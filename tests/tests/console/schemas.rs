@@ -26,8 +26,10 @@ async fn submit(browser: &Browser, operation: &str, schema: &str) -> (u16, Strin
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_registry_of_the_cluster_is_found_and_used() {
-    let spec =
-        ClusterSpec { nodes: 1, ..ClusterSpec::default() }.with("log.retention.ms", "-1").with_registry();
+    let spec = ClusterSpec { nodes: 1, ..ClusterSpec::default() }
+        .with("log.retention.ms", "-1")
+        .with_registry()
+        .with("klamm.registry.topic", "meanings");
     let mut cluster = Cluster::start(&spec).await.unwrap();
     cluster.wait_ready().await.unwrap();
     let browser = Browser::open(cluster.bootstrap()).await;
@@ -37,6 +39,7 @@ async fn the_registry_of_the_cluster_is_found_and_used() {
     versions_are_checked_saved_and_compared(&browser).await;
     json_is_encoded_and_decoded(&browser, &cluster).await;
     arrays_are_sent_and_dates_are_shown(&browser).await;
+    the_topic_of_the_schemas_is_locked(&browser).await;
 
     let mut read_only = tokio::process::Command::new(binary().unwrap());
     read_only.args([
@@ -137,4 +140,18 @@ async fn arrays_are_sent_and_dates_are_shown(browser: &Browser) {
     let large = format!(r#"[{{"text": "{}", "day": 1}}, {good}]"#, "x".repeat(1 << 20));
     let page = send("visit", &large).await.body;
     assert!(page.contains("1 of 2 records were written, and the others were not. The first is item 1"));
+}
+
+async fn the_topic_of_the_schemas_is_locked(browser: &Browser) {
+    let link = "href=\"/topics/meanings\"";
+    browser.see("/topics?internal=on", link).await;
+    assert!(!browser.get("/topics").await.body.contains(link));
+    let page = browser.get("/topics/meanings").await.body;
+    assert!(page.contains("the only copy of the schemas") && !page.contains("/meanings/delete"), "{page}");
+    let refused = browser.post("/topics/meanings/delete", &[("confirm", "meanings")]).await;
+    assert!(
+        refused.status == 400 && refused.body.contains("the only copy of the schemas"),
+        "{}",
+        refused.body
+    );
 }
