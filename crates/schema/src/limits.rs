@@ -25,6 +25,8 @@ pub const PROTOBUF_NESTING_MAX: usize = 48;
 pub const PROTOBUF_MESSAGE_NESTING_MAX: usize = 31;
 /// The longest full name of a Protobuf package, message, enum or service.
 pub const PROTOBUF_NAME_BYTES_MAX: usize = 512;
+/// The most files that a Protobuf file can use through two or more `import public` in a row.
+pub const PROTOBUF_PASSED_ON_IMPORTS_MAX: usize = 32;
 /// The most reserved ranges and extension ranges of one Protobuf message or enum.
 pub const PROTOBUF_RANGES_MAX: usize = 1_000;
 

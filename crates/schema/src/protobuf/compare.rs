@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use prost_reflect::{FieldDescriptor, FileDescriptor, Kind, MessageDescriptor, Syntax};
 
+use super::wire::has_presence;
 use super::{declared_oneof, qualified, relative};
 use crate::compatibility::Incompatibility;
 use crate::limits::COMPARISONS_MAX;
@@ -131,17 +132,22 @@ impl Comparison {
         }
     }
 
-    /// Reports members that the reader has removed from a oneof, since it could not tell such a member from
-    /// an unset oneof. A member may become a plain field, though.
+    /// Reports members of a writer's oneof whose numbers the reader lacks, since it could not tell such a
+    /// member from an unset oneof. A member may move out of its oneof, and a oneof may go as a whole.
     fn oneof_members_removed(&mut self, reader: &MessageDescriptor, writer: &MessageDescriptor) {
-        let kept: BTreeSet<_> = reader.fields().filter_map(|field| oneof_name(&field)).collect();
-        for written in writer.fields() {
-            let Some(name) = oneof_name(&written).filter(|name| kept.contains(name)) else { continue };
-            let read = reader.get_field(written.number());
-            if read.is_none_or(|read| oneof_name(&read).is_some_and(|other| other != name)) {
+        let names: BTreeSet<_> = reader.fields().filter_map(|field| oneof_name(&field)).collect();
+        for oneof in writer.oneofs().filter(|oneof| oneof.fields().all(|one| declared_oneof(&one).is_some()))
+        {
+            let removed: Vec<_> =
+                oneof.fields().filter(|written| reader.get_field(written.number()).is_none()).collect();
+            if removed.len() == oneof.fields().len() && !names.contains(oneof.name()) {
+                continue;
+            }
+            for written in removed {
                 let description = format!(
-                    "field {} is in the writer's oneof {name}, but not in the reader's",
-                    written.number()
+                    "field {} is in the writer's oneof {}, but the reader lacks it",
+                    written.number(),
+                    oneof.name()
                 );
                 self.report("ONEOF_FIELD_REMOVED", written.full_name(), description);
             }
@@ -220,7 +226,9 @@ fn map_types(field: &FieldDescriptor) -> Option<(Kind, Kind)> {
 fn has_label(field: &FieldDescriptor) -> bool {
     field.is_list()
         || field.field_descriptor_proto().proto3_optional()
-        || (field.parent_file().syntax() == Syntax::Proto2 && field.containing_oneof().is_none())
+        || (field.parent_file().syntax() == Syntax::Proto2
+            && has_presence(field)
+            && field.containing_oneof().is_none())
 }
 
 fn declaration(field: &FieldDescriptor) -> String {

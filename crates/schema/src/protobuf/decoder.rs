@@ -1,10 +1,15 @@
 //! Decodes Protobuf messages and prints them as JSON text.
 
-use prost_reflect::{DynamicMessage, FileDescriptor, MessageDescriptor, SerializeOptions, Value};
+mod json;
+
+use prost_reflect::{DynamicMessage, FileDescriptor, MessageDescriptor, Value};
 
 use super::load::load;
 use crate::error::{DecodeError, SchemaError};
 use crate::references::References;
+
+/// The most types that are tried on data which does not name its type.
+const GUESSES_MAX: usize = 32;
 
 /// Reads messages of one schema.
 #[derive(Debug)]
@@ -14,22 +19,21 @@ pub(crate) struct ProtobufDecoder {
 
 impl ProtobufDecoder {
     pub(crate) fn new(schema: &str, references: &References) -> Result<Self, SchemaError> {
-        Ok(Self { file: load(schema, references)?.file })
+        Ok(Self { file: load(schema, references)?.1 })
     }
 
     /// Decodes a message. `indexes` begins with the path to its type. The message follows the path, unless
     /// `data` holds it.
     pub(crate) fn decode(&self, indexes: &[u8], data: Option<&[u8]>) -> Result<String, DecodeError> {
-        let (path, rest) = path(indexes).ok_or(DecodeError::DamagedMessagePath)?;
-        let message = self.message(path, data.unwrap_or(rest))?;
-        let options = SerializeOptions::new()
-            .stringify_64_bit_integers(false)
-            .use_proto_field_name(true)
-            .skip_default_fields(false);
-        let mut text = Vec::new();
-        let mut serializer = serde_json::Serializer::new(&mut text);
-        message.serialize_with_options(&mut serializer, &options)?;
-        let mut text = String::from_utf8(text)?;
+        let named = path(indexes)
+            .ok_or(DecodeError::DamagedMessagePath)
+            .and_then(|(path, rest)| self.message(path, data.unwrap_or(rest)));
+        let message = match named {
+            Ok(message) => message,
+            Err(error) if data.is_some() && !indexes.is_empty() => return Err(error),
+            Err(error) => self.message_without_path(data.unwrap_or(indexes)).ok_or(error)?,
+        };
+        let mut text = json::to_string(&message)?;
         // JSON has no form for fields that the schema lacks, so they are at least counted.
         let unknown = unknown_fields(&message);
         if unknown > 0 && text.ends_with('}') {
@@ -50,6 +54,15 @@ impl ProtobufDecoder {
         let attempts = types.into_iter().map(|descriptor| DynamicMessage::decode(descriptor, data));
         let best = attempts.min_by_key(|attempt| attempt.as_ref().map_or(usize::MAX, unknown_fields));
         Ok(best.ok_or(DecodeError::UnknownMessage { path })??)
+    }
+
+    /// Decodes data that has no path in front, as KafkaJS's client writes it. Its type is the first message
+    /// of the file that has all of its fields. A path of up to three indexes is never mistaken for such data,
+    /// since its first byte would be the tag of a field 0.
+    fn message_without_path(&self, data: &[u8]) -> Option<DynamicMessage> {
+        let types = self.file.messages().take(GUESSES_MAX);
+        let mut attempts = types.filter_map(|descriptor| DynamicMessage::decode(descriptor, data).ok());
+        attempts.find(|message| unknown_fields(message) == 0)
     }
 
     fn find(&self, path: &[usize], counts_entries: bool) -> Option<MessageDescriptor> {

@@ -6,19 +6,21 @@ use prost_reflect::{DynamicMessage, FileDescriptor, Kind, MessageDescriptor, Ref
 use serde_json::Value as Json;
 
 use super::qualified;
+use super::wire::clear_implicit_defaults;
 use crate::error::EncodeError;
 
 pub(super) fn encode(file: &FileDescriptor, json: &str, name: Option<&str>) -> Result<Vec<u8>, EncodeError> {
     let descriptor = find_message(file, name)?;
     let json: Json =
         serde_json::from_str(json).map_err(|error| EncodeError(format!("the value is not JSON: {error}")))?;
-    let message = DynamicMessage::deserialize(descriptor.clone(), &json).map_err(|error| {
+    let mut message = DynamicMessage::deserialize(descriptor.clone(), &json).map_err(|error| {
         let path = path_to_fault(&descriptor, &json).unwrap_or_default();
         EncodeError(format!("{}{path}: {error}", descriptor.name()))
     })?;
     if let Some(path) = missing_field(&message) {
         return Err(EncodeError(format!("{}{path}: the required field is missing", descriptor.name())));
     }
+    clear_implicit_defaults(&mut message);
     let mut bytes = indexes(&descriptor);
     bytes.extend(message.encode_to_vec());
     Ok(bytes)

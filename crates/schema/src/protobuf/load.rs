@@ -1,22 +1,22 @@
 //! Loads a Protobuf schema and its imports into a pool of descriptors. Each file may be a `.proto` text or a
-//! descriptor in base64, and is checked by `scan` and `shape` before the libraries see it.
+//! descriptor in base64. `shape` checks it and `adapt` changes it before the pool sees it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use prost_reflect::prost::Message;
 use prost_reflect::prost_types::FileDescriptorProto;
-use prost_reflect::prost_types::source_code_info::Location;
-use prost_reflect::{DescriptorPool, DynamicMessage, ReflectMessage, Value};
-use protox::file::File;
+use prost_reflect::{DescriptorPool, DynamicMessage, FileDescriptor, ReflectMessage, Syntax, Value};
 
-use super::Loaded;
-use super::built_in::{self, CONFLUENT_META};
+use super::adapt::{Edits, ExtensionNumbers, Original, visible_files};
+use super::built_in::{self, DESCRIPTOR};
+use super::dialect::Dialect;
 use super::print::{Style, print};
-use super::scan::scan;
-use super::shape::{ExtensionNumbers, check_file, check_serialized, tag};
+use super::shape::{Flaw, check_file, check_serialized, tag};
+use super::text::{self, Declarations, Positions};
 use super::undeclared::Undeclared;
+use super::{Loaded, rules, wire};
 use crate::error::{InvalidSchema, Position};
 use crate::limits::REFERENCES_MAX;
 use crate::references::References;
@@ -24,31 +24,40 @@ use crate::references::References;
 /// The name of the schema among its files, as in Confluent's registry.
 const ROOT: &str = "default";
 
-/// The longest error message. The libraries' errors quote tokens, which may be as long as the schema.
-const MESSAGE_BYTES_MAX: usize = 400;
+/// The files that are loaded so far.
+#[derive(Clone, Default)]
+struct Files {
+    pool: DescriptorPool,
+    extension_numbers: ExtensionNumbers,
+    /// The dialects of the files whose data the pool would read or write wrongly.
+    dialects: BTreeMap<String, Dialect>,
+}
 
-pub(super) fn load(text: &str, references: &References) -> Result<Loaded, InvalidSchema> {
+/// Returns the schema as it is declared, and the descriptor for its data.
+pub(super) fn load(text: &str, references: &References) -> Result<(Loaded, FileDescriptor), InvalidSchema> {
     if text.trim().is_empty() {
         return Err(InvalidSchema::at(Position::START, "the schema is empty"));
     }
     let root = Source::read(ROOT, text)?;
-    let mut pool = load_imports(&root, references)?;
-    if root.serialized.is_none() {
-        return root.add_to(&mut pool);
-    }
-    // A registry stores the printed text. Parsing that text again refuses a descriptor that no text can
-    // express.
-    let text = print(&root.add_to(&mut pool.clone())?, Style::Plain);
-    Source::parse(ROOT, &text)
-        .and_then(|root| root.add_to(&mut pool))
-        .map_err(|error| InvalidSchema::new(format!("the descriptor is not valid: {}", error.message)))
+    let mut files = load_imports(&root, references)?;
+    let loaded = if root.serialized.is_some() {
+        // A registry stores the printed text. Parsing that text again refuses a descriptor that no text can
+        // express.
+        let text = print(&root.add_to(&mut files.clone())?, Style::Plain);
+        Source::parse(ROOT, &text)
+            .and_then(|root| root.add_to(&mut files))
+            .map_err(|error| InvalidSchema::new(format!("the descriptor is not valid: {}", error.message)))?
+    } else {
+        root.add_to(&mut files)?
+    };
+    let for_data = wire::descriptor(&loaded.file, &files.dialects);
+    Ok((loaded, for_data.map_err(|error| root.error(&[], &error.to_string()))?))
 }
 
-/// Returns a pool of all that `root` imports, directly or indirectly.
-fn load_imports(root: &Source, references: &References) -> Result<DescriptorPool, InvalidSchema> {
-    let mut pool = DescriptorPool::new();
+/// Loads all that `root` imports, directly or indirectly.
+fn load_imports(root: &Source, references: &References) -> Result<Files, InvalidSchema> {
+    let mut files = Files::default();
     let mut public_paths = BTreeMap::new();
-    let mut numbers = ExtensionNumbers::default();
     // The stack holds the files that wait for their own imports, each with the number of imports handled so
     // far.
     let mut stack: Vec<(Source, usize)> = Vec::new();
@@ -60,13 +69,10 @@ fn load_imports(root: &Source, references: &References) -> Result<DescriptorPool
         };
         let index = *loaded;
         *loaded += 1;
-        let Some(name) = source.descriptor.dependency.get(index).cloned() else {
-            let Some((source, _)) = stack.pop() else {
-                return root.claim_numbers(&mut numbers).map(|()| pool);
-            };
+        let Some(name) = source.import(index).map(str::to_owned) else {
+            let Some((source, _)) = stack.pop() else { return Ok(files) };
             count_public_paths(&source, &mut public_paths)?;
-            source.claim_numbers(&mut numbers)?;
-            source.add_to(&mut pool)?;
+            source.add_to(&mut files)?;
             continue;
         };
         let refuse = |source: &Source, problem: &str| {
@@ -76,7 +82,7 @@ fn load_imports(root: &Source, references: &References) -> Result<DescriptorPool
         if source.descriptor.dependency[..index].contains(&name) {
             return Err(refuse(source, "is listed twice"));
         }
-        if pool.get_file_by_name(&name).is_some() {
+        if files.pool.get_file_by_name(&name).is_some() {
             continue;
         }
         let source = stack.last().map_or(root, |(source, _)| source);
@@ -108,10 +114,8 @@ struct Source {
     descriptor: FileDescriptorProto,
     /// The descriptor with its custom options, if the file came serialized.
     serialized: Option<Vec<u8>>,
-    text: String,
-    /// The positions of the file's elements. The pool does not get them, because it would search them once
-    /// for each error, and there may be any number of errors.
-    locations: Vec<Location>,
+    declarations: Declarations,
+    positions: Positions,
 }
 
 impl Source {
@@ -130,7 +134,7 @@ impl Source {
         // A descriptor begins with its name, its package, an import, a message or an enum.
         match BASE64_STANDARD.decode(text.trim()) {
             Ok(bytes) if matches!(bytes.first(), Some(0x0a | 0x12 | 0x1a | 0x22 | 0x2a)) => {
-                Self::decode(name, &bytes).map_err(|message| InvalidSchema::new(shortened(&message)))
+                Self::decode(name, &bytes).map_err(|message| Positions::default().error(&[], &message))
             }
             _ => Self::parse(name, text),
         }
@@ -152,97 +156,76 @@ impl Source {
             whole.clear_field_by_name("edition");
         }
         check_serialized(&whole)?;
-        Ok(Self { descriptor, serialized: Some(whole.encode_to_vec()), ..Self::default() })
+        let dialect = if descriptor.syntax() == "proto3" { Dialect::Proto3 } else { Dialect::Proto2 };
+        let declarations = Declarations { dialect, has_features: is_edition, ..Declarations::default() };
+        let serialized = whole.encode_to_vec();
+        Ok(Self { descriptor, serialized: Some(serialized), declarations, ..Self::default() })
     }
 
     fn parse(name: &str, text: &str) -> Result<Self, InvalidSchema> {
-        let blanked = scan(text)?;
-        let file = File::from_source(name, &blanked).map_err(|error| syntax_error(name, text, &error))?;
-        let mut descriptor = FileDescriptorProto::from(file);
-        // Confluent's registry knows its own options without the import.
-        if blanked.contains("(confluent.")
-            && ["file", "message", "field", "enum", "enum_value"]
-                .iter()
-                .any(|element| blanked.contains(&format!("(confluent.{element}_meta)")))
-            && descriptor.package() != "confluent"
-            && !descriptor.dependency.iter().any(|import| import.ends_with(CONFLUENT_META))
-        {
-            descriptor.dependency.push(CONFLUENT_META.to_owned());
-        }
-        let locations = descriptor.source_code_info.take().unwrap_or_default().location;
-        let source = Self { descriptor, serialized: None, text: text.to_owned(), locations };
-        check_file(&source.descriptor).map_err(|flaw| source.own_error(&flaw.path, &flaw.message))?;
-        Ok(source)
+        let (descriptor, declarations, positions) = text::parse(name, text)?;
+        check_file(&descriptor).map_err(|flaw| positions.error(&flaw.path, &flaw.message))?;
+        Ok(Self { descriptor, serialized: None, declarations, positions })
     }
 
-    fn add_to(&self, pool: &mut DescriptorPool) -> Result<Loaded, InvalidSchema> {
-        let mut undeclared = Undeclared::default();
-        let added = if let Some(bytes) = &self.serialized {
-            pool.decode_file_descriptor_proto(bytes.as_slice())
-        } else {
-            let mut descriptor = self.descriptor.clone();
-            undeclared = Undeclared::take(&mut descriptor, pool);
-            pool.add_file_descriptor_proto(descriptor)
+    /// Returns the name of a file that must be loaded before this one. `descriptor.proto` follows the imports
+    /// if the file has features, since the pool would otherwise read them by its own, older definition.
+    fn import(&self, index: usize) -> Option<&str> {
+        let imports = &self.descriptor.dependency;
+        let needs_descriptor = || {
+            self.declarations.has_features
+                && self.descriptor.package() != "google.protobuf"
+                && !imports.iter().any(|import| import == DESCRIPTOR)
         };
-        added.map_err(|error| {
+        match imports.get(index) {
+            None if index == imports.len() && needs_descriptor() => Some(DESCRIPTOR),
+            import => import.map(String::as_str),
+        }
+    }
+
+    fn add_to(&self, files: &mut Files) -> Result<Loaded, InvalidSchema> {
+        let Files { pool, extension_numbers, dialects } = files;
+        let refuse = |flaw: Flaw| self.error(&flaw.path, &flaw.message);
+        let nearest_first = visible_files(&self.descriptor, pool);
+        let visible: BTreeSet<_> = nearest_first.iter().map(String::as_str).collect();
+        let mut edits = Edits::default();
+        edits.allow_similar_names(&self.descriptor);
+        edits.import_passed_on(&self.descriptor, &nearest_first, pool);
+        let json_names = edits.separate_json_names(&self.descriptor);
+        let is_imported = |name: &str| {
+            pool.get_message_by_name(name).is_some_and(|found| visible.contains(found.parent_file().name()))
+        };
+        edits.resolve_extendees(&self.descriptor, is_imported, extension_numbers).map_err(refuse)?;
+
+        let mut undeclared = Undeclared::default();
+        let mut encoded = self.serialized.clone().unwrap_or_else(|| {
+            let mut descriptor = self.descriptor.clone();
+            undeclared = Undeclared::take(&mut descriptor, pool, &visible);
+            descriptor.encode_to_vec()
+        });
+        if !edits.is_empty() {
+            encoded = edits.apply(&encoded).map_err(|message| refuse(message.into()))?.encode_to_vec();
+        }
+        pool.decode_file_descriptor_proto(encoded.as_slice()).map_err(|error| {
             self.error(&undeclared.original_path(error.path().unwrap_or_default()), &error.to_string())
         })?;
+
         let file = pool.get_file_by_name(self.descriptor.name()).expect("the file has just been added");
-        Ok(Loaded { file, undeclared })
+        let import_count = self.descriptor.dependency.len();
+        let original = Original { declarations: self.declarations.clone(), import_count, json_names };
+        rules::check(&file, &original).map_err(refuse)?;
+        let Declarations { dialect, has_features, .. } = self.declarations;
+        if file.syntax() == Syntax::Proto2 && (has_features || dialect != Dialect::Proto2) {
+            dialects.insert(file.name().to_owned(), dialect);
+        }
+        Ok(Loaded { file, original, undeclared })
     }
 
-    fn claim_numbers(&self, numbers: &mut ExtensionNumbers) -> Result<(), InvalidSchema> {
-        numbers.claim(&self.descriptor).map_err(|flaw| self.error(&flaw.path, &flaw.message))
-    }
-
-    /// Like `own_error`, but names the reference if this file is one, since the caller has only the text of
-    /// the root schema.
+    /// Returns an error at the element with the descriptor path `path`. It names the reference if this file
+    /// is one, since the caller has only the text of the root schema.
     fn error(&self, path: &[i32], message: &str) -> InvalidSchema {
-        let error = self.own_error(path, message);
+        let error = self.positions.error(path, message);
         let name = self.descriptor.name();
         if name == ROOT { error } else { error.in_reference(name) }
     }
-
-    /// Returns an error at the element with the descriptor path `path`, or at the nearest element around it.
-    fn own_error(&self, path: &[i32], message: &str) -> InvalidSchema {
-        let around = self.locations.iter().filter(|location| path.starts_with(&location.path));
-        let position = around.max_by_key(|location| location.path.len()).and_then(|location| {
-            let number = |index: usize| usize::try_from(*location.span.get(index)?).ok();
-            Some(Position::at(&self.text, offset(&self.text, number(0)?, number(1)?)))
-        });
-        InvalidSchema { position, ..InvalidSchema::new(shortened(message)) }
-    }
-}
-
-/// Converts an error of `protox`, which gives the position only in its `Debug` text, as
-/// `NAME:LINE:COLUMN: MESSAGE`, and gives none for the end of a file.
-fn syntax_error(name: &str, text: &str, error: &protox::Error) -> InvalidSchema {
-    let debug = format!("{error:?}");
-    let mut parts = debug.strip_prefix(name).unwrap_or_default().split(':').skip(1);
-    let mut number = || parts.next()?.parse::<usize>().ok()?.checked_sub(1);
-    let offset = match (number(), number()) {
-        (Some(line), Some(byte)) => offset(text, line, byte),
-        _ => text.trim_end().len(),
-    };
-    let message = error.to_string();
-    let message = match text.as_bytes().get(offset) {
-        _ if message.ends_with("found 'edition'") => {
-            "editions are not supported in a text; use proto2 or proto3"
-        }
-        // `protox` has one message for these two errors.
-        Some(b'"' | b'\'') if message == "invalid group name" => "an import must be a plain relative path",
-        _ => &message,
-    };
-    InvalidSchema::at(Position::at(text, offset), shortened(message))
-}
-
-/// Returns the offset in `text` of a byte of a line. Both count from 0.
-fn offset(text: &str, line: usize, byte: usize) -> usize {
-    text.split_inclusive('\n').take(line).map(str::len).sum::<usize>() + byte
-}
-
-fn shortened(message: &str) -> String {
-    let start = message.floor_char_boundary(MESSAGE_BYTES_MAX / 2);
-    let end = message.floor_char_boundary(message.len().saturating_sub(MESSAGE_BYTES_MAX / 2));
-    if start < end { format!("{} ... {}", &message[..start], &message[end..]) } else { message.to_owned() }
 }

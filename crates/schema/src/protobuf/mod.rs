@@ -1,21 +1,26 @@
 //! Protobuf schemas. Texts and serialized descriptors both become descriptors, and all else works on those.
 
+mod adapt;
 mod built_in;
 mod compare;
 mod decoder;
+mod dialect;
 mod encode;
 mod load;
 mod print;
-mod scan;
+mod rules;
 mod shape;
 #[cfg(test)]
 mod tests;
+mod text;
 mod undeclared;
+mod wire;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use prost_reflect::{FieldDescriptor, FileDescriptor, OneofDescriptor};
 
+use self::adapt::Original;
 pub(crate) use self::decoder::ProtobufDecoder;
 use self::print::Style;
 use self::undeclared::Undeclared;
@@ -24,16 +29,20 @@ use crate::error::{EncodeError, InvalidSchema};
 use crate::limits::SCHEMA_BYTES_MAX;
 use crate::references::References;
 
-/// A file whose names are resolved, with the options that its descriptor cannot hold.
+/// A file whose names are resolved, with what its descriptor cannot hold.
+#[derive(Debug)]
 struct Loaded {
     file: FileDescriptor,
+    original: Original,
     undeclared: Undeclared,
 }
 
 /// A `.proto` file with its imports.
 #[derive(Debug)]
 pub(crate) struct ProtobufSchema {
+    /// The descriptor by which data is read, written and compared.
     file: FileDescriptor,
+    loaded: Loaded,
     text: String,
     normalized: String,
 }
@@ -42,7 +51,7 @@ impl ProtobufSchema {
     /// Parses a schema. `text` and each reference may be a `.proto` file, or a `FileDescriptorProto` in
     /// base64.
     pub(crate) fn parse(text: &str, references: &References) -> Result<Self, InvalidSchema> {
-        let loaded = load::load(text, references)?;
+        let (loaded, file) = load::load(text, references)?;
         let text = print::print(&loaded, Style::Plain);
         let normalized = print::print(&loaded, Style::Normalized);
         // A registry stores one of these texts, and must be able to parse it again.
@@ -51,7 +60,7 @@ impl ProtobufSchema {
             let message = format!("the printed schema has {size} bytes; the limit is {SCHEMA_BYTES_MAX}");
             return Err(InvalidSchema::too_large(message));
         }
-        Ok(Self { file: loaded.file, text, normalized })
+        Ok(Self { file, loaded, text, normalized })
     }
 
     /// Returns the schema as an indented text without comments.
@@ -65,7 +74,7 @@ impl ProtobufSchema {
 
     /// The `FileDescriptorProto` in base64.
     pub(crate) fn serialized(&self) -> String {
-        BASE64_STANDARD.encode(self.file.encode_to_vec())
+        BASE64_STANDARD.encode(self.loaded.original.encode(&self.loaded.file))
     }
 
     pub(crate) fn problems_reading(&self, writer: &Self) -> Vec<Incompatibility> {
@@ -91,6 +100,18 @@ fn relative<'a>(scope: &str, full_name: &'a str) -> Option<&'a str> {
 fn scopes(scope: &str) -> impl Iterator<Item = &str> {
     let outer = scope.rmatch_indices('.').map(|(end, _)| &scope[..end]);
     std::iter::once(scope).chain(outer).chain([""])
+}
+
+/// The JSON name that a field has without the option `json_name`.
+fn json_name(field_name: &str) -> String {
+    let mut words = field_name.split('_');
+    let first = words.next().unwrap_or_default().to_owned();
+    first + &words.map(capitalized).collect::<String>()
+}
+
+fn capitalized(word: &str) -> String {
+    let mut letters = word.chars();
+    letters.next().map(|first| first.to_ascii_uppercase()).into_iter().chain(letters).collect()
 }
 
 /// Returns the field's oneof, unless it is the synthetic one that stands for proto3's label `optional`.

@@ -3,8 +3,6 @@
 //! The pool assumes a descriptor that `protoc` has accepted. It panics on some others, and takes quadratic
 //! time or memory for long names and for many ranges.
 
-use std::collections::BTreeMap;
-
 use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
 use prost_reflect::prost_types::{
     DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto,
@@ -31,6 +29,11 @@ pub(super) mod tag {
     pub(in crate::protobuf) const ENUM_VALUE: i32 = 2;
     pub(in crate::protobuf) const SERVICE_METHOD: i32 = 2;
     pub(in crate::protobuf) const UNINTERPRETED_OPTION: i32 = 999;
+    // These fields are newer than the libraries, and are only encoded.
+    pub(in crate::protobuf) const FILE_EDITION: u32 = 14;
+    pub(in crate::protobuf) const FILE_OPTION_IMPORT: u32 = 15;
+    pub(in crate::protobuf) const MESSAGE_VISIBILITY: u32 = 11;
+    pub(in crate::protobuf) const ENUM_VISIBILITY: u32 = 6;
 }
 
 /// What is wrong, and the path to the element in the file's descriptor.
@@ -54,7 +57,11 @@ impl From<String> for Flaw {
 
 pub(super) fn check_file(file: &FileDescriptorProto) -> Result<(), Flaw> {
     if !matches!(file.syntax.as_deref(), None | Some("proto2" | "proto3")) {
-        return Err(format!("the syntax '{}' is not supported; use proto2 or proto3", file.syntax()).into());
+        return Err(format!(
+            "the syntax '{}' is not supported; use proto2, proto3 or editions",
+            file.syntax()
+        )
+        .into());
     }
     let package = file.package();
     full_name("", package).map_err(|message| Flaw { message, path: vec![tag::FILE_PACKAGE] })?;
@@ -197,53 +204,25 @@ fn keeps_standard_options(name: &str, message: &DescriptorProto) -> bool {
         })
 }
 
-/// The extension numbers that the files of a schema use. The pool accepts a number twice, and then panics
-/// when it takes one extension for the other.
-#[derive(Default)]
-pub(super) struct ExtensionNumbers {
-    /// The extended messages as they are written, with a leading dot, by number and simple name.
-    extended: BTreeMap<(i32, String), Vec<String>>,
-}
-
-impl ExtensionNumbers {
-    /// The most messages of different packages that may share a simple name and an extension number. This
-    /// bounds the search among them.
-    const NAMESAKES_MAX: usize = 100;
-
-    pub(super) fn claim(&mut self, file: &FileDescriptorProto) -> Result<(), Flaw> {
-        self.claim_in(&file.extension, &file.message_type, [tag::FILE_EXTENSION, tag::FILE_MESSAGE])
-    }
-
-    fn claim_in(
-        &mut self,
-        extensions: &[FieldDescriptorProto],
-        messages: &[DescriptorProto],
-        [extension_tag, message_tag]: [i32; 2],
-    ) -> Result<(), Flaw> {
-        for (index, extension) in (0..).zip(extensions) {
-            let number = extension.number();
-            let extendee = extension.extendee().trim_start_matches('.');
-            let name = format!(".{extendee}");
-            let simple_name = name.rsplit('.').next().unwrap_or_default();
-            let others = self.extended.entry((number, simple_name.to_owned())).or_default();
-            // Names are not resolved yet. If two stand for one message, one ends with the other.
-            let is_taken = others.iter().any(|other| other.ends_with(&name) || name.ends_with(other));
-            if is_taken || others.len() == Self::NAMESAKES_MAX {
-                let message = format!("two extensions of {extendee} have the number {number}");
-                return Err(Flaw { message, path: vec![extension_tag, index] });
-            }
-            others.push(name);
-        }
+/// Returns the messages of a file at all levels, each with its path and its full name.
+pub(super) fn all_messages(file: &FileDescriptorProto) -> Vec<(Vec<i32>, String, &DescriptorProto)> {
+    let mut all = Vec::new();
+    let mut lists = vec![(vec![tag::FILE_MESSAGE], file.package().to_owned(), &file.message_type)];
+    while let Some((list, scope, messages)) = lists.pop() {
         for (index, message) in (0..).zip(messages) {
-            self.claim_in(
-                &message.extension,
-                &message.nested_type,
-                [tag::MESSAGE_EXTENSION, tag::MESSAGE_MESSAGE],
-            )
-            .map_err(|flaw| flaw.inside(message_tag, index))?;
+            let path = [&list[..], &[index]].concat();
+            let name = qualified(&scope, message.name());
+            if !message.nested_type.is_empty() {
+                lists.push((
+                    [&path[..], &[tag::MESSAGE_MESSAGE]].concat(),
+                    name.clone(),
+                    &message.nested_type,
+                ));
+            }
+            all.push((path, name, message));
         }
-        Ok(())
     }
+    all
 }
 
 /// Checks in an element of a serialized descriptor what the parser ensures for a text: that names are

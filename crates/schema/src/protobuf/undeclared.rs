@@ -10,25 +10,27 @@ use prost_reflect::prost_types::{
     DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto, UninterpretedOption,
 };
 
+use super::adapt::resolve;
+use super::qualified;
 use super::shape::tag;
-use super::{qualified, scopes};
+use super::text::{EMPTY_LIST, token_end};
 
 /// The undeclared options of each element, by the element's path in the file's descriptor. Each option comes
 /// with its index among all options of that element.
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub(super) struct Undeclared(BTreeMap<Vec<i32>, Vec<(i32, UninterpretedOption)>>);
 
 impl Undeclared {
-    /// Takes the undeclared options out of `file`. `pool` must hold the file's imports.
-    pub(super) fn take(file: &mut FileDescriptorProto, pool: &DescriptorPool) -> Self {
-        let imports = file.dependency.clone();
+    /// Takes the undeclared options out of `file`, and spells out the others for the pool. `pool` must hold
+    /// the file's imports, and `visible` names those that the file may use.
+    pub(super) fn take(
+        file: &mut FileDescriptorProto,
+        pool: &DescriptorPool,
+        visible: &BTreeSet<&str>,
+    ) -> Self {
         let mut walk = Walk::default();
         walk.file(file);
         let mut undeclared = Self::default();
-        if walk.elements.is_empty() {
-            return undeclared;
-        }
-        let visible = visible_files(imports, pool);
         let is_extension = |name: &str| {
             let imported = pool.get_extension_by_name(name);
             walk.extensions.contains(name)
@@ -42,18 +44,17 @@ impl Undeclared {
             for (index, option) in (0..).zip(std::mem::take(element.options)) {
                 let is_declared = option.name.first().is_none_or(|first| {
                     let name = first.name_part.as_str();
-                    match name.strip_prefix('.') {
-                        Some(full_name) => is_extension(full_name),
-                        None if first.is_extension => {
-                            scopes(&element.scope).any(|scope| is_extension(&qualified(scope, name)))
-                        }
-                        None => {
-                            standard.as_ref().is_some_and(|known| known.get_field_by_name(name).is_some())
-                        }
+                    if first.is_extension {
+                        resolve(&element.scope, name, is_extension).is_some()
+                    } else {
+                        standard.as_ref().is_some_and(|known| known.get_field_by_name(name).is_some())
                     }
                 });
-                if is_declared {
-                    element.options.push(option);
+                // An empty list sets nothing, so only the text can keep it.
+                if is_declared && option.aggregate_value() != EMPTY_LIST {
+                    element
+                        .options
+                        .push(spelled_out(option, |name| resolve(&element.scope, name, is_extension)));
                 } else {
                     undeclared.0.entry(element.path.clone()).or_default().push((index, option));
                 }
@@ -79,15 +80,48 @@ impl Undeclared {
     }
 }
 
-/// The files `imports`, and those that they pass on with `import public`.
-fn visible_files(mut imports: Vec<String>, pool: &DescriptorPool) -> BTreeSet<String> {
-    let mut visible = BTreeSet::new();
-    while let Some(name) = imports.pop() {
-        if let Some(file) = pool.get_file_by_name(&name).filter(|_| visible.insert(name)) {
-            imports.extend(file.public_dependencies().map(|public| public.name().to_owned()));
+/// Gives the extensions in a declared option their full names, and gives `inf` and `nan` their values.
+fn spelled_out(
+    mut option: UninterpretedOption,
+    full_name: impl Fn(&str) -> Option<String>,
+) -> UninterpretedOption {
+    for part in option.name.iter_mut().filter(|part| part.is_extension) {
+        if let Some(full_name) = full_name(&part.name_part) {
+            part.name_part = format!(".{full_name}");
         }
     }
-    visible
+    // The word stays too, since an enum may have a constant of this name.
+    match option.identifier_value() {
+        "inf" => option.double_value = Some(f64::INFINITY),
+        "nan" => option.double_value = Some(f64::NAN),
+        _ => {}
+    }
+    if let Some(tokens) = &mut option.aggregate_value {
+        *tokens = with_full_names(tokens, full_name);
+    }
+    option
+}
+
+/// Replaces each `[ NAME ]` that names an extension in the tokens of a message, which spaces separate.
+fn with_full_names(tokens: &str, full_name: impl Fn(&str) -> Option<String>) -> String {
+    let mut text = String::new();
+    let mut rest = tokens;
+    while !rest.is_empty() {
+        let is_in_name = |byte: &u8| byte.is_ascii_alphanumeric() || b"_. ".contains(byte);
+        let inside = rest.strip_prefix('[').filter(|_| !text.ends_with(": ")).unwrap_or_default();
+        let (name, after) = inside.split_at(inside.bytes().take_while(is_in_name).count());
+        if after.starts_with(']')
+            && let Some(full_name) = full_name(&name.replace(' ', ""))
+        {
+            text.extend(["[", &full_name]);
+            rest = after;
+        } else {
+            let (token, after) = rest.split_at(rest.ceil_char_boundary(token_end(rest.as_bytes(), 0)));
+            text.push_str(token);
+            rest = after;
+        }
+    }
+    text
 }
 
 /// A part of a file that has options.

@@ -2,12 +2,13 @@
 
 use prost_reflect::prost_types::FieldDescriptorProto;
 use prost_reflect::prost_types::field_descriptor_proto::Label;
-use prost_reflect::{
-    DynamicMessage, ExtensionDescriptor, FieldDescriptor, Kind, MessageDescriptor, Syntax, Value,
-};
+use prost_reflect::{DynamicMessage, ExtensionDescriptor, FieldDescriptor, Kind, MessageDescriptor, Value};
 
-use super::names::{Names, entry_name, json_name};
+use super::names::{Names, entry_name};
 use super::options::{literal, quoted};
+use crate::protobuf::adapt::Original;
+use crate::protobuf::dialect::Dialect;
+use crate::protobuf::json_name;
 
 pub(super) struct Field {
     proto: FieldDescriptorProto,
@@ -33,8 +34,11 @@ impl Implied {
 }
 
 impl Field {
-    pub(super) fn new(field: &FieldDescriptor) -> Self {
-        let proto = field.field_descriptor_proto().clone();
+    pub(super) fn new(field: &FieldDescriptor, original: &Original) -> Self {
+        let mut proto = field.field_descriptor_proto().clone();
+        if let Some(name) = original.json_names.get(field.path()) {
+            proto.json_name = Some(name.clone());
+        }
         let kind = field.kind();
         let implied = match kind.as_message() {
             Some(group) if field.is_group() => Some(Implied::Group(group.clone())),
@@ -60,7 +64,7 @@ impl Field {
         &self,
         names: &Names,
         scope: &str,
-        syntax: Syntax,
+        dialect: Dialect,
         assignments: Vec<String>,
     ) -> String {
         let proto = &self.proto;
@@ -68,7 +72,7 @@ impl Field {
             Label::Repeated => "repeated ",
             Label::Required => "required ",
             Label::Optional if proto.proto3_optional() => "optional ",
-            Label::Optional if syntax == Syntax::Proto2 && proto.oneof_index.is_none() => "optional ",
+            Label::Optional if dialect == Dialect::Proto2 && proto.oneof_index.is_none() => "optional ",
             Label::Optional => "",
         };
         let start = match &self.implied {
@@ -104,16 +108,20 @@ impl Field {
 fn has_map_syntax(field: &FieldDescriptor, entry: &MessageDescriptor) -> bool {
     let proto = entry.descriptor_proto();
     let options = entry.options();
-    let is_plain = |(member, name): (&FieldDescriptorProto, &str)| {
+    let is_plain = |(member, name): (&FieldDescriptor, &str)| {
+        let proto = member.field_descriptor_proto();
+        // `protoc` copies the features of a map to its key and its value.
+        let options = member.options();
         member.name() == name
-            && member.options.is_none()
-            && member.default_value.is_none()
-            && member.label() == Label::Optional
+            && options.fields().all(|(option, _)| option.name() == "features")
+            && options.extensions().next().is_none()
+            && proto.default_value.is_none()
+            && proto.label() == Label::Optional
     };
     let members = [entry.map_entry_key_field(), entry.map_entry_value_field()];
     entry.parent_message().as_ref() == Some(field.parent_message())
         && entry.name() == entry_name(field.name())
-        && members.iter().map(FieldDescriptor::field_descriptor_proto).zip(["key", "value"]).all(is_plain)
+        && members.iter().zip(["key", "value"]).all(is_plain)
         && options.fields().count() + options.extensions().count() == 1
         && proto.nested_type.is_empty()
         && proto.enum_type.is_empty()

@@ -12,15 +12,17 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use prost_reflect::prost::Message;
 use prost_reflect::{
     DynamicMessage, EnumDescriptor, ExtensionDescriptor, FileDescriptor, MessageDescriptor, OneofDescriptor,
-    ReflectMessage, ServiceDescriptor, Syntax,
+    ReflectMessage, ServiceDescriptor,
 };
 
 use self::field::{Field, Implied, bracketed};
 use self::names::Names;
 use self::options::{as_written, assignments, quoted};
+use super::adapt::{Original, element_at};
 use super::shape::tag;
+use super::text::Visibility;
 use super::undeclared::Undeclared;
-use super::{Loaded, declared_oneof};
+use super::{Loaded, declared_oneof, relative};
 
 const FIELD_NUMBER_MAX: i32 = (1 << 29) - 1;
 
@@ -32,16 +34,17 @@ pub(super) enum Style {
     Normalized,
 }
 
-pub(super) fn print(Loaded { file, undeclared }: &Loaded, style: Style) -> String {
+pub(super) fn print(Loaded { file, original, undeclared }: &Loaded, style: Style) -> String {
     let names = Names::new(file, style);
     let mut printer =
-        Printer { file, undeclared, names, style, text: String::new(), depth: 0, whole_file: None };
+        Printer { file, original, undeclared, names, style, text: String::new(), depth: 0, whole_file: None };
     printer.file();
     printer.text
 }
 
 struct Printer<'a> {
     file: &'a FileDescriptor,
+    original: &'a Original,
     undeclared: &'a Undeclared,
     names: Names,
     style: Style,
@@ -92,8 +95,7 @@ impl Printer<'_> {
     fn file(&mut self) {
         let file = self.file;
         let package = file.package_name();
-        let syntax = if file.syntax() == Syntax::Proto3 { "proto3" } else { "proto2" };
-        self.line(&format!("syntax = \"{syntax}\";"));
+        self.line(self.original.declarations.dialect.statement());
         if !package.is_empty() {
             self.line(&format!("package {package};"));
         }
@@ -109,10 +111,14 @@ impl Printer<'_> {
 
     fn imports(&self) -> Vec<String> {
         let proto = self.file.file_descriptor_proto();
-        let mut imports: Vec<_> = proto.dependency.iter().zip(0..).collect();
+        let own = proto.dependency.iter().take(self.original.import_count).zip(0..).enumerate();
+        // Imports of options must follow all others.
+        let for_options = &self.original.declarations.option_imports;
+        let mut imports: Vec<_> = own.map(|(place, import)| (for_options.contains(&place), import)).collect();
         self.sort(&mut imports);
-        let lines = imports.into_iter().map(|(name, index)| {
+        let lines = imports.into_iter().map(|(is_for_options, (name, index))| {
             let kind = match index {
+                _ if is_for_options => "option ",
                 _ if proto.public_dependency.contains(&index) => "public ",
                 _ if proto.weak_dependency.contains(&index) => "weak ",
                 _ => "",
@@ -171,7 +177,7 @@ impl Printer<'_> {
             if index == blocks.len() {
                 blocks.push((oneof, Vec::new()));
             }
-            blocks[index].1.push(Field::new(field));
+            blocks[index].1.push(Field::new(field, self.original));
         }
         blocks
     }
@@ -181,7 +187,8 @@ impl Printer<'_> {
         loop {
             match pending.types.pop_front() {
                 Some(Slot::Message(message)) => {
-                    self.message(&format!("message {}", message.name()), &message);
+                    let visibility = self.visibility(message.full_name());
+                    self.message(&format!("{visibility}message {}", message.name()), &message);
                 }
                 Some(Slot::Extension) => {
                     let group = pending.extensions.iter().position(ExtensionDescriptor::is_group);
@@ -204,7 +211,7 @@ impl Printer<'_> {
 
     fn field(&mut self, field: &Field, scope: &str) {
         let options = self.assignments(&field.options, &field.path, scope);
-        let declaration = field.declaration(&self.names, scope, self.file.syntax(), options);
+        let declaration = field.declaration(&self.names, scope, self.original.declarations.dialect, options);
         match &field.implied {
             Some(Implied::Group(group)) => self.message(&declaration, group),
             _ => self.line(&format!("{declaration};")),
@@ -234,7 +241,7 @@ impl Printer<'_> {
         }
         self.sort(&mut ranges);
         for (range, options) in ranges {
-            // The parser takes no options after a single number.
+            // Not every parser takes options after a single number.
             let range = match range {
                 (first, last) if first == last && !options.is_empty() => format!("{first} to {last}"),
                 _ => range_text(range, last_number(message)),
@@ -250,11 +257,8 @@ impl Printer<'_> {
             let descriptor = self.file.file_descriptor_proto().descriptor();
             self.whole_file = DynamicMessage::decode(descriptor, self.file.encode_to_vec().as_slice()).ok();
         }
-        let mut element = self.whole_file.as_mut()?;
-        for step in [message.path(), &[tag::MESSAGE_EXTENSION_RANGE, index]].concat().chunks(2) {
-            let list = element.get_field_by_number_mut(step[0].cast_unsigned())?.as_list_mut()?;
-            element = list.get_mut(usize::try_from(step[1]).ok()?)?.as_message_mut()?;
-        }
+        let path = [message.path(), &[tag::MESSAGE_EXTENSION_RANGE, index]].concat();
+        let element = element_at(self.whole_file.as_mut()?, &path)?;
         let options = element.get_field_by_name_mut("options")?.as_message()?;
         let standard = options.descriptor();
         let descriptor =
@@ -264,7 +268,7 @@ impl Printer<'_> {
 
     fn enumeration(&mut self, enumeration: &EnumDescriptor, scope: &str) {
         let proto = enumeration.enum_descriptor_proto();
-        self.open(&format!("enum {}", enumeration.name()));
+        self.open(&format!("{}enum {}", self.visibility(enumeration.full_name()), enumeration.name()));
         self.options(&enumeration.options(), enumeration.path(), scope);
         let ranges = proto.reserved_range.iter().map(|range| (range.start(), range.end()));
         self.reserved(ranges.collect(), i32::MAX, &proto.reserved_name);
@@ -308,10 +312,22 @@ impl Printer<'_> {
         self.close();
     }
 
+    /// The word that stands before the declaration of a type, with its space.
+    fn visibility(&self, full_name: &str) -> &'static str {
+        let name = relative(self.file.package_name(), full_name);
+        match name.and_then(|name| self.original.declarations.visibility.get(name)) {
+            Some(Visibility::Export) => "export ",
+            Some(Visibility::Local) => "local ",
+            None => "",
+        }
+    }
+
     /// Prints the `reserved` statements. Each range is its first and its last number, and `max` is the number
     /// that the word `max` stands for.
     fn reserved(&mut self, mut ranges: Vec<(i32, i32)>, max: i32, names: &[String]) {
-        let mut names: Vec<_> = names.iter().map(|name| quoted(name)).collect();
+        let is_edition = self.original.declarations.dialect.is_edition();
+        let mut names: Vec<_> =
+            names.iter().map(|name| if is_edition { name.clone() } else { quoted(name) }).collect();
         self.sort(&mut ranges);
         self.sort(&mut names);
         let ranges = ranges.into_iter().map(|range| range_text(range, max)).collect();

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use prost_reflect::{DescriptorPool, FileDescriptor, Kind};
 
 use super::Style;
-use crate::protobuf::{qualified, relative, scopes};
+use crate::protobuf::{capitalized, qualified, relative, scopes};
 
 /// The words that a type's name must not begin with, because the parser would take them for keywords.
 const KEYWORDS: &str = "bool bytes double enum extend extensions fixed32 fixed64 float group int32 int64 map \
@@ -72,19 +72,7 @@ impl Names {
     }
 }
 
-/// The JSON name that a field has without the option `json_name`.
-pub(super) fn json_name(field_name: &str) -> String {
-    let mut words = field_name.split('_');
-    let first = words.next().unwrap_or_default().to_owned();
-    first + &words.map(capitalized).collect::<String>()
-}
-
 /// The name of the type that `map<K, V> field_name` defines.
 pub(super) fn entry_name(field_name: &str) -> String {
     field_name.split('_').map(capitalized).collect::<String>() + "Entry"
-}
-
-fn capitalized(word: &str) -> String {
-    let mut letters = word.chars();
-    letters.next().map(|first| first.to_ascii_uppercase()).into_iter().chain(letters).collect()
 }

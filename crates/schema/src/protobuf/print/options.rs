@@ -6,6 +6,7 @@ use prost_reflect::prost_types::UninterpretedOption;
 use prost_reflect::{DynamicMessage, Kind, Value};
 
 use super::names::Names;
+use crate::protobuf::text::EMPTY_LIST;
 
 /// Returns each option as `NAME = VALUE`: first the standard ones and then the custom ones, both ordered by
 /// number.
@@ -34,7 +35,10 @@ pub(super) fn as_written(option: &UninterpretedOption) -> (String, String) {
         option.negative_int_value.map(|number| number.to_string()),
         option.double_value.map(|number| literal(&Kind::Double, &Value::F64(number))),
         option.string_value.as_deref().map(string),
-        option.aggregate_value.as_ref().map(|tokens| format!("{{ {tokens} }}")),
+        option
+            .aggregate_value
+            .as_ref()
+            .map(|tokens| if tokens == EMPTY_LIST { "[]".to_owned() } else { format!("{{ {tokens} }}") }),
     ];
     (parts.collect::<Vec<_>>().join("."), values.into_iter().flatten().collect())
 }

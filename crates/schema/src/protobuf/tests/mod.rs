@@ -1,6 +1,8 @@
 //! Tests of Protobuf schemas.
 
 mod damage;
+mod decoding;
+mod dialects;
 mod encoding;
 mod parsing;
 mod printing;
@@ -33,6 +35,13 @@ fn references(files: &[(&str, &str)]) -> References {
 #[track_caller]
 fn parsed(text: &str, files: &[(&str, &str)]) -> ProtobufSchema {
     ProtobufSchema::parse(text, &references(files)).unwrap_or_else(|error| panic!("{error}\n{text}"))
+}
+
+#[track_caller]
+fn assert_refused(text: &str, files: &[(&str, &str)], start: &str, part: &str) {
+    let error =
+        ProtobufSchema::parse(text, &references(files)).map(|schema| schema.text()).unwrap_err().to_string();
+    assert!(error.starts_with(start) && error.contains(part), "{error}");
 }
 
 fn proto2(body: &str) -> String {

@@ -11,13 +11,6 @@ use super::*;
 use crate::limits::{PROTOBUF_NAME_BYTES_MAX, PROTOBUF_NESTING_MAX, PROTOBUF_RANGES_MAX, REFERENCES_MAX};
 use crate::protobuf::built_in;
 
-#[track_caller]
-fn assert_refused(text: &str, files: &[(&str, &str)], start: &str, part: &str) {
-    let error =
-        ProtobufSchema::parse(text, &references(files)).map(|schema| schema.text()).unwrap_err().to_string();
-    assert!(error.starts_with(start) && error.contains(part), "{error}");
-}
-
 fn serialized(file: &FileDescriptorProto) -> String {
     BASE64_STANDARD.encode(file.encode_to_vec())
 }
@@ -139,7 +132,7 @@ fn errors_have_line_and_column() {
     for (body, start, part) in cases {
         assert_refused(&proto3(body), &[], start, part);
     }
-    assert_refused("edition = \"2023\";", &[], "line 1, column 1", "editions are not supported");
+    assert_refused("edition = \"2022\";", &[], "line 1, column 11", "the edition must be");
     assert_refused(" \n", &[], "line 1, column 1", "empty");
     assert_refused("nonsense", &[], "line 1, column 1", "nonsense");
 }

@@ -117,12 +117,16 @@ fn required_is_neither_added_nor_removed() {
 }
 
 #[test]
-fn a_oneof_gains_new_members_and_loses_them_only_to_the_top_level() {
+fn a_oneof_gains_new_members_and_loses_them_only_if_their_numbers_stay() {
     let both = "oneof o { A a = 1; A b = 2; }";
     let one = "oneof o { A a = 1; }";
     assert_fields(one, both, &[]);
     assert_fields(both, one, &["ONEOF_FIELD_REMOVED M.b"]);
-    assert_fields(both, "oneof o { A a = 1; } oneof p { A b = 2; }", &["ONEOF_FIELD_REMOVED M.b"]);
+    assert_fields(both, "oneof o { A a = 1; } oneof p { A b = 2; }", &[]);
+    assert_fields(both, "oneof renamed { A a = 1; }", &["ONEOF_FIELD_REMOVED M.b"]);
+    assert_fields(both, "A a = 1;", &["ONEOF_FIELD_REMOVED M.b"]);
+    assert_fields(one, "oneof o { A b = 2; }", &["ONEOF_FIELD_REMOVED M.a"]);
+    assert_fields("optional A a = 1;", "oneof _a { A b = 2; }", &[]);
     assert_fields(both, "oneof o { A a = 1; } A b = 2;", &[]);
     assert_fields(both, "A a = 1; optional A b = 2;", &[]);
     assert_both_ways(one, "int32 a = 1;", &["FIELD_KIND_CHANGED M.a"]);

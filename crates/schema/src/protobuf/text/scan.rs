@@ -1,4 +1,4 @@
-//! Prepares a `.proto` text for the parser, in one pass without recursion. It blanks the comments, and
+//! Checks a `.proto` text for the parser, in one pass without recursion. It blanks the comments, and
 //! refuses texts whose nesting or names would make the parser overflow its stack or use too much memory.
 
 use crate::error::{InvalidSchema, Position};
@@ -52,7 +52,7 @@ fn is_word(byte: u8) -> bool {
 }
 
 /// The end of the word, string or single byte at `start`.
-fn token_end(bytes: &[u8], start: usize) -> usize {
+pub(in crate::protobuf) fn token_end(bytes: &[u8], start: usize) -> usize {
     let first = bytes[start];
     let mut end = start + 1;
     if matches!(first, b'"' | b'\'') {

@@ -1,0 +1,157 @@
+//! Prints a Protobuf message as JSON, with the names of its fields and with 64-bit integers as numbers.
+//!
+//! The library's printer fails on an `Any` that it cannot unpack, and does not know which fields of an
+//! edition have presence. It prints only the well-known types that have a form of their own.
+
+use std::collections::BTreeMap;
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use prost_reflect::prost_types::Any;
+use prost_reflect::{DynamicMessage, Kind, MapKey, ReflectMessage, SerializeOptions, Value};
+use serde::ser::{Error, Serialize, SerializeMap, Serializer};
+
+use crate::protobuf::wire::has_presence;
+
+const ANY: &str = "google.protobuf.Any";
+
+/// The types of the package `google.protobuf` whose JSON is not an object of their fields, apart from `Any`.
+const SPECIAL_TYPES: &str = "BoolValue BytesValue DoubleValue Duration Empty FieldMask FloatValue Int32Value \
+    Int64Value ListValue StringValue Struct Timestamp UInt32Value UInt64Value Value";
+
+/// The deepest level at which an `Any` is unpacked. The decoder's own limit starts anew inside each of them.
+const UNPACKED_DEPTH_MAX: usize = 32;
+
+pub(super) fn to_string(message: &DynamicMessage) -> Result<String, serde_json::Error> {
+    serde_json::to_string(&Object { message, depth: 0 })
+}
+
+struct Object<'a> {
+    message: &'a DynamicMessage,
+    /// The number of messages around this one.
+    depth: usize,
+}
+
+struct Member<'a> {
+    value: &'a Value,
+    kind: &'a Kind,
+    depth: usize,
+}
+
+impl Object<'_> {
+    fn is_special(&self) -> bool {
+        let descriptor = self.message.descriptor();
+        let name = descriptor.full_name().strip_prefix("google.protobuf.");
+        name.is_some_and(|name| SPECIAL_TYPES.split(' ').any(|special| special == name))
+    }
+
+    fn is_any(&self) -> bool {
+        self.message.descriptor().full_name() == ANY
+    }
+
+    fn fields<M: SerializeMap>(&self, map: &mut M) -> Result<(), M::Error> {
+        let depth = self.depth + 1;
+        for field in self.message.descriptor().fields() {
+            if self.message.has_field(&field) || !has_presence(&field) {
+                let value = self.message.get_field(&field);
+                map.serialize_entry(field.name(), &Member { value: &value, kind: &field.kind(), depth })?;
+            }
+        }
+        for (extension, value) in self.message.extensions() {
+            map.serialize_entry(extension.json_name(), &Member { value, kind: &extension.kind(), depth })?;
+        }
+        Ok(())
+    }
+
+    /// Prints the URL of an `Any` with the fields of its message, or else with its bytes.
+    fn any<M: SerializeMap>(&self, map: &mut M) -> Result<(), M::Error> {
+        let Any { type_url, value } = self.message.transcode_to().map_err(M::Error::custom)?;
+        map.serialize_entry("@type", &type_url)?;
+        let name =
+            type_url.rsplit_once('/').map(|(_, name)| name).filter(|_| self.depth < UNPACKED_DEPTH_MAX);
+        let known = name.and_then(|name| self.message.descriptor().parent_pool().get_message_by_name(name));
+        let Some(message) = known.and_then(|known| DynamicMessage::decode(known, value.as_slice()).ok())
+        else {
+            return map.serialize_entry("value", &BASE64_STANDARD.encode(value));
+        };
+        let unpacked = Object { message: &message, depth: self.depth + 1 };
+        if unpacked.is_special() || unpacked.is_any() {
+            map.serialize_entry("value", &unpacked)
+        } else {
+            unpacked.fields(map)
+        }
+    }
+}
+
+impl Serialize for Object<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        if self.is_special() {
+            let options = SerializeOptions::new().stringify_64_bit_integers(false);
+            return self.message.serialize_with_options(serializer, &options);
+        }
+        let mut map = serializer.serialize_map(None)?;
+        if self.is_any() {
+            self.any(&mut map)?;
+        } else {
+            self.fields(&mut map)?;
+        }
+        map.end()
+    }
+}
+
+impl Serialize for Member<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Self { value, kind, depth } = *self;
+        match value {
+            Value::Bool(value) => value.serialize(serializer),
+            Value::I32(value) => value.serialize(serializer),
+            Value::I64(value) => value.serialize(serializer),
+            Value::U32(value) => value.serialize(serializer),
+            Value::U64(value) => value.serialize(serializer),
+            Value::F32(value) if value.is_finite() => value.serialize(serializer),
+            Value::F64(value) if value.is_finite() => value.serialize(serializer),
+            Value::F32(value) => not_finite((*value).into()).serialize(serializer),
+            Value::F64(value) => not_finite(*value).serialize(serializer),
+            Value::String(text) => text.serialize(serializer),
+            Value::Bytes(bytes) => BASE64_STANDARD.encode(bytes).serialize(serializer),
+            Value::EnumNumber(number) => match kind.as_enum() {
+                Some(null) if null.full_name() == "google.protobuf.NullValue" => serializer.serialize_none(),
+                enumeration => match enumeration.and_then(|enumeration| enumeration.get_value(*number)) {
+                    Some(constant) => constant.name().serialize(serializer),
+                    None => number.serialize(serializer),
+                },
+            },
+            Value::Message(message) => Object { message, depth }.serialize(serializer),
+            Value::List(values) => {
+                serializer.collect_seq(values.iter().map(|value| Member { value, kind, depth }))
+            }
+            Value::Map(entries) => {
+                let entry = kind.as_message().ok_or_else(|| S::Error::custom("a map has no entry type"))?;
+                let kind = &entry.map_entry_value_field().kind();
+                let sorted: BTreeMap<_, _> = entries.iter().collect();
+                let members =
+                    sorted.into_iter().map(|(key, value)| (key_text(key), Member { value, kind, depth }));
+                serializer.collect_map(members)
+            }
+        }
+    }
+}
+
+fn not_finite(number: f64) -> &'static str {
+    match number {
+        _ if number.is_nan() => "NaN",
+        _ if number > 0.0 => "Infinity",
+        _ => "-Infinity",
+    }
+}
+
+fn key_text(key: &MapKey) -> String {
+    match key {
+        MapKey::Bool(key) => key.to_string(),
+        MapKey::I32(key) => key.to_string(),
+        MapKey::I64(key) => key.to_string(),
+        MapKey::U32(key) => key.to_string(),
+        MapKey::U64(key) => key.to_string(),
+        MapKey::String(key) => key.clone(),
+    }
+}
