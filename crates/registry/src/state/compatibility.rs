@@ -1,6 +1,8 @@
 //! Applies a subject's compatibility level: chooses the versions that a new schema is compared with, and the
 //! direction. `klamm-schema` does the comparison itself.
 
+use klamm_schema::Schema;
+
 use super::content::Attributes;
 use super::identity::Candidate;
 use super::{Deleted, Level, Name, RegistryError, Selector, State, Submission, Version};
@@ -26,17 +28,28 @@ impl State {
             }
         };
         let candidate = Candidate::new(self, subject, submission)?;
-        if let Some(fault) = candidate.fault {
-            return Err(fault);
+        let parsed = match candidate.parsed() {
+            Ok(parsed) => parsed,
+            // A registration of this text would succeed, by returning the stored version.
+            Err(_) if earlier.iter().any(|version| candidate.is(&version.content)) => return Ok(Vec::new()),
+            Err(error) => return Err(error),
+        };
+        if let Some(fault) = &parsed.fault {
+            return Err(fault.clone());
         }
-        Ok(candidate.incompatibilities(&candidate.inherited_attributes(), &earlier))
+        Ok(candidate.incompatibilities(&parsed.schema, &candidate.inherited_attributes(), &earlier))
     }
 }
 
 impl Candidate<'_> {
     /// Returns the problems with the newest version that is incompatible. `earlier` must have the newest
     /// version first.
-    pub(super) fn incompatibilities(&self, attributes: &Attributes, earlier: &[&Version]) -> Vec<String> {
+    pub(super) fn incompatibilities(
+        &self,
+        new: &Schema,
+        attributes: &Attributes,
+        earlier: &[&Version],
+    ) -> Vec<String> {
         let config = &self.config;
         let level = config.compatibility_level.unwrap_or_default();
         let count = match level {
@@ -49,15 +62,16 @@ impl Candidate<'_> {
             group.is_none_or(|key| version.content.attributes.property(key) == attributes.property(key))
         };
         let compared = earlier.iter().filter(|version| is_in_group(version)).take(count);
-        let mut reasons = compared.map(|version| self.compare(level, version));
+        let mut reasons = compared.map(|version| self.compare(new, level, version));
         reasons.find(|reasons| !reasons.is_empty()).unwrap_or_default()
     }
 
-    fn compare(&self, level: Level, version: &Version) -> Vec<String> {
+    fn compare(&self, new: &Schema, level: Level, version: &Version) -> Vec<String> {
         let number = version.number;
-        let new = &self.schema;
         let old = match self.state.parse(&version.subject, &version.content) {
             Ok(old) => old,
+            // Another registry has accepted this version. A refusal would also keep out its correction.
+            Err(_) if version.content.format == self.format => return Vec::new(),
             Err(error) => return vec![format!("version {number} cannot be compared: {error}")],
         };
         let policy = self.config.policy();

@@ -1,8 +1,10 @@
 //! Parses a submitted schema, and decides whether it equals one that the registry already holds.
 //!
-//! Texts are compared as our parser prints them, since a stored text may come from another registry.
-//! Responses always carry the stored text.
+//! A stored text may come from another registry, whose parser accepts and prints other texts than ours. So a
+//! submitted text is first looked up as it is, and then as our parser prints it. Responses always carry the
+//! stored text.
 
+use std::cell::OnceCell;
 use std::collections::{BTreeSet, VecDeque};
 use std::hash::{DefaultHasher, Hasher as _};
 use std::sync::Arc;
@@ -46,20 +48,29 @@ pub(crate) struct Submission {
     pub force: bool,
 }
 
-/// A submitted schema, parsed.
+/// A submitted schema. Its text is parsed only if no stored text equals it.
 pub(super) struct Candidate<'a> {
     pub state: &'a State,
     pub subject: &'a Name,
     pub config: Config,
-    pub schema: Schema,
-    /// A flaw that prevents a new registration. The schema may still be looked up or imported.
-    pub fault: Option<RegistryError>,
+    pub format: SchemaFormat,
     /// The attributes as submitted, with -1 in references replaced by the latest version.
     pub attributes: Attributes,
     submitted: String,
+    has_schema_type: bool,
+    /// The references in the submitted order, in which the first of two with one name counts.
+    references: Vec<Reference>,
+    normalize: bool,
+    parsed: OnceCell<Result<Parsed, RegistryError>>,
+}
+
+/// The text of a [`Candidate`], parsed.
+pub(super) struct Parsed {
+    pub schema: Schema,
+    /// A flaw that prevents a new registration. The schema may still be looked up or imported.
+    pub fault: Option<RegistryError>,
     printed: String,
     normalized: String,
-    normalize: bool,
 }
 
 impl State {
@@ -71,7 +82,7 @@ impl State {
         deleted: Deleted,
     ) -> Result<Version, RegistryError> {
         let versions = self.versions(subject, deleted)?;
-        let found = Candidate::new(self, subject, submission)?.find_among(&versions);
+        let found = Candidate::new(self, subject, submission)?.find_among(&versions)?;
         found.cloned().ok_or_else(|| RegistryError::new(40403, "Schema not found"))
     }
 
@@ -176,8 +187,7 @@ impl<'a> Candidate<'a> {
         mut submission: Submission,
     ) -> Result<Self, RegistryError> {
         state.complete(subject, &mut submission)?;
-        let Submission { schema: submitted, schema_type, mut references, metadata, rule_set, .. } =
-            submission;
+        let Submission { schema: submitted, schema_type, references, metadata, rule_set, .. } = submission;
         let format = match schema_type.as_str() {
             "" => SchemaFormat::Avro,
             name => name.parse().map_err(|error| {
@@ -186,53 +196,58 @@ impl<'a> Candidate<'a> {
         };
         let config = state.settings.config(subject);
         let normalize = submission.normalize || config.normalize == Some(true);
-        let texts = state.referenced_texts(subject, &references)?;
+        let mut attributes = Attributes { references: references.clone(), metadata, rule_set };
         if normalize {
-            references.sort();
-            references.dedup();
+            attributes.references.sort();
+            attributes.references.dedup();
         }
-        let (schema, fault) = match Schema::parse(format, &submitted, &texts) {
+        Ok(Self {
+            state,
+            subject,
+            config,
+            format,
+            attributes,
+            submitted,
+            has_schema_type: !schema_type.is_empty(),
+            references,
+            normalize,
+            parsed: OnceCell::new(),
+        })
+    }
+
+    pub(super) fn parsed(&self) -> Result<&Parsed, RegistryError> {
+        self.parsed.get_or_init(|| self.parse()).as_ref().map_err(Clone::clone)
+    }
+
+    fn parse(&self) -> Result<Parsed, RegistryError> {
+        let texts = self.state.referenced_texts(self.subject, &self.references)?;
+        let (schema, fault) = match Schema::parse(self.format, &self.submitted, &texts) {
             Ok(schema) => (schema, None),
-            Err(fault) if format != SchemaFormat::Avro => return Err(fault.into()),
-            Err(fault) => match Schema::parse_stored(format, &submitted, &texts) {
-                Ok(schema) if config.validate_new_schemas == Some(false) => (schema, None),
+            Err(fault) if self.format != SchemaFormat::Avro => return Err(fault.into()),
+            Err(fault) => match Schema::parse_stored(self.format, &self.submitted, &texts) {
+                Ok(schema) if self.config.validate_new_schemas == Some(false) => (schema, None),
                 Ok(schema) => {
                     (schema, Some(with_remedy(fault, "the config validateNewSchemas=false allows this")))
                 }
-                Err(_) if schema_type.is_empty() && has_other_format(&submitted) => {
+                Err(_) if !self.has_schema_type && has_other_format(&self.submitted) => {
                     return Err(with_remedy(fault, "without schemaType, a schema is read as Avro"));
                 }
                 Err(_) => return Err(fault.into()),
             },
         };
-        let attributes = Attributes { references, metadata, rule_set };
-        let printed = schema.text();
-        let normalized = schema.normalized();
-        Ok(Self {
-            state,
-            subject,
-            config,
-            schema,
-            fault,
-            attributes,
-            submitted,
-            printed,
-            normalized,
-            normalize,
-        })
+        Ok(Parsed { printed: schema.text(), normalized: schema.normalized(), schema, fault })
     }
 
     /// The text that a registration stores.
-    pub(super) fn text(&self) -> &str {
-        if self.normalize { &self.normalized } else { &self.printed }
+    pub(super) fn text<'p>(&self, parsed: &'p Parsed) -> &'p str {
+        if self.normalize { &parsed.normalized } else { &parsed.printed }
     }
 
     /// Returns the text that an import stores. It is the submitted text, so that the GUID stays the same as
     /// in the other registry. Only a Protobuf descriptor in base64 is printed.
-    pub(super) fn imported_text(&self) -> &str {
-        let is_descriptor =
-            self.schema.format() == SchemaFormat::Protobuf && !self.submitted.contains([';', '{']);
-        if is_descriptor { &self.printed } else { &self.submitted }
+    pub(super) fn imported_text<'p>(&'p self, parsed: &'p Parsed) -> &'p str {
+        let is_descriptor = self.format == SchemaFormat::Protobuf && !self.submitted.contains([';', '{']);
+        if is_descriptor { &parsed.printed } else { &self.submitted }
     }
 
     /// Returns the attributes of a new version. Metadata and rules that were not submitted come from the
@@ -252,17 +267,25 @@ impl<'a> Candidate<'a> {
     }
 
     /// Finds the newest of `versions` that has this schema, with the submitted attributes or else with the
-    /// inherited ones. `versions` must be in ascending order.
-    pub(super) fn find_among<'v>(&self, versions: &[&'v Version]) -> Option<&'v Version> {
+    /// inherited ones. `versions` must be in ascending order. The text must be valid only if none is found.
+    pub(super) fn find_among<'v>(
+        &self,
+        versions: &[&'v Version],
+    ) -> Result<Option<&'v Version>, RegistryError> {
         let find = |wanted: &Attributes| {
             let newest_first = || versions.iter().rev().copied();
             let alike: Vec<_> =
                 newest_first().filter(|held| self.has_attributes(&held.content, wanted)).collect();
-            let exact = alike.iter().find(|held| self.has_exact_text(&held.content));
-            let found = exact.or_else(|| alike.iter().find(|held| self.has_text(&held.content))).copied();
-            found.or_else(|| newest_first().find(|held| self.writes_out(&held.content, wanted)))
+            let with_text = |text| alike.iter().copied().find(|held| self.is_text_of(&held.content, text));
+            with_text(&self.submitted).or_else(|| {
+                let parsed = self.parsed().ok()?;
+                with_text(self.text(parsed))
+                    .or_else(|| alike.iter().copied().find(|held| self.has_text(&held.content)))
+                    .or_else(|| newest_first().find(|held| self.writes_out(&held.content, wanted, parsed)))
+                    .or_else(|| alike.iter().copied().find(|held| self.drops_edition(&held.content, parsed)))
+            })
         };
-        find(&self.attributes).or_else(|| {
+        let found = find(&self.attributes).or_else(|| {
             let mut inherited = self.inherited_attributes();
             if let Some(metadata) = &mut inherited.metadata
                 && self.attributes.property(VERSION_PROPERTY).is_none()
@@ -270,17 +293,25 @@ impl<'a> Candidate<'a> {
                 metadata.forget_version();
             }
             if inherited == self.attributes { None } else { find(&inherited) }
-        })
+        });
+        if found.is_none() {
+            self.parsed()?;
+        }
+        Ok(found)
     }
 
     /// Finds the id that this schema already has in the subject's context, with exactly these attributes.
-    pub(super) fn find_id(&self, attributes: &Attributes) -> Option<(u32, &'a Arc<Content>)> {
+    pub(super) fn find_id(
+        &self,
+        attributes: &Attributes,
+        parsed: &Parsed,
+    ) -> Option<(u32, &'a Arc<Content>)> {
         let context = self.state.contexts.get(self.subject.context())?;
         let deleted = self.state.stored_versions(self.subject).iter().rev().filter(|held| held.is_deleted);
         let own = deleted.filter_map(|held| Some((held.id, context.get(held.id)?)));
-        let exact = [self.text(), &self.submitted].map(|text| content::guid(text, attributes));
+        let exact = [self.text(parsed), &self.submitted].map(|text| content::guid(text, attributes));
         let exact = exact.into_iter().flat_map(|guid| context.with_guid(guid));
-        let similar = context.with_fingerprint(fingerprint(self.schema.format(), &self.printed));
+        let similar = context.with_fingerprint(fingerprint(self.format, &parsed.printed));
         let similar = similar.filter(|(_, entry)| entry.content.attributes == *attributes);
         own.chain(exact)
             .chain(similar.take(SIMILAR_SCHEMAS_MAX))
@@ -314,35 +345,49 @@ impl<'a> Candidate<'a> {
 
     /// Whether this is the stored schema with the types of its references written out. Java's serializers
     /// know an Avro schema only in that form.
-    fn writes_out(&self, stored: &Content, wanted: &Attributes) -> bool {
+    fn writes_out(&self, stored: &Content, wanted: &Attributes, parsed: &Parsed) -> bool {
         let references = &stored.attributes.references;
-        let is_avro = [stored.format, self.schema.format()] == [SchemaFormat::Avro; 2];
+        let is_avro = [stored.format, self.format] == [SchemaFormat::Avro; 2];
         if !is_avro || references.is_empty() || !wanted.references.is_empty() {
             return false;
         }
         let written_out = || self.state.parse(self.subject, stored).ok()?.self_contained();
         self.has_attributes(stored, &Attributes { references: references.clone(), ..wanted.clone() })
-            && written_out().is_some_and(|text| text == self.printed)
+            && written_out().is_some_and(|text| text == parsed.printed)
     }
 
-    fn has_exact_text(&self, stored: &Content) -> bool {
-        stored.format == self.schema.format()
-            && (*stored.text == *self.text() || *stored.text == self.submitted)
+    /// Whether this is the stored Protobuf schema of an edition in the form of proto2. The schemas that
+    /// serializers send have that form.
+    fn drops_edition(&self, stored: &Content, parsed: &Parsed) -> bool {
+        let as_proto2 = || {
+            let texts = self.state.referenced_texts(self.subject, &stored.attributes.references).ok()?;
+            let parse = |text: &str| Schema::parse(SchemaFormat::Protobuf, text, &texts).ok();
+            let schema = parse(&stored.text).filter(|schema| schema.text().starts_with("edition"))?;
+            Some(parse(&schema.serialized()?)?.normalized())
+        };
+        [stored.format, self.format] == [SchemaFormat::Protobuf; 2]
+            && stored.text.contains("edition")
+            && as_proto2().is_some_and(|normalized| normalized == parsed.normalized)
+    }
+
+    fn is_text_of(&self, stored: &Content, text: &str) -> bool {
+        stored.format == self.format && *stored.text == *text
     }
 
     /// Whether the stored schema has this text, apart from printing. A schema that is stored in its
     /// normalized form matches every text with that form, even without `normalize`.
     fn has_text(&self, stored: &Content) -> bool {
-        if self.has_exact_text(stored) {
+        if self.is_text_of(stored, &self.submitted) {
             return true;
         }
-        if stored.format != self.schema.format() {
-            return false;
+        let Some(own) = self.parsed().ok().filter(|_| stored.format == self.format) else { return false };
+        if self.is_text_of(stored, self.text(own)) {
+            return true;
         }
         if let Some(&[printed, normalized]) = stored.digests.get() {
-            let wanted = digest(&self.normalized);
+            let wanted = digest(&own.normalized);
             if printed != wanted
-                && printed != digest(&self.printed)
+                && printed != digest(&own.printed)
                 && !(self.normalize && normalized == wanted)
             {
                 return false;
@@ -352,8 +397,8 @@ impl<'a> Candidate<'a> {
         let printed = schema.text();
         let normalized = schema.normalized();
         stored.digests.get_or_init(|| [digest(&printed), digest(&normalized)]);
-        printed == self.printed
-            || printed == self.normalized
-            || (self.normalize && normalized == self.normalized)
+        printed == own.printed
+            || printed == own.normalized
+            || (self.normalize && normalized == own.normalized)
     }
 }

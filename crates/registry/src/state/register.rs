@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::content::Attributes;
 use super::content::rules::VERSION_PROPERTY;
-use super::identity::{Candidate, missing_reference};
+use super::identity::{Candidate, Parsed, missing_reference};
 use super::record::Key;
 use super::{Content, Decision, NUMBER_MAX, Name, Record, RegistryError, State, Submission, Version};
 
@@ -27,7 +27,7 @@ impl State {
         if let (true, Some(id)) = (is_importing, id) {
             return candidate.import(id, wanted);
         }
-        if let Some(known) = candidate.find_live(wanted).filter(|known| id.is_none_or(|id| id == known.id)) {
+        if let Some(known) = candidate.find_live(wanted)?.filter(|known| id.is_none_or(|id| id == known.id)) {
             return Ok(Decision { records: Vec::new(), outcome: known.clone() });
         }
         self.settings.require_writable(subject)?;
@@ -45,7 +45,7 @@ impl State {
 impl Candidate<'_> {
     /// Finds the live version with this schema among those that `wanted` allows (see
     /// [`Submission::version`]).
-    fn find_live(&self, wanted: i32) -> Option<&Version> {
+    fn find_live(&self, wanted: i32) -> Result<Option<&Version>, RegistryError> {
         let mut versions: Vec<&Version> = self.state.live_versions(self.subject).collect();
         match u32::try_from(wanted) {
             Ok(0) => versions.reverse(),
@@ -57,7 +57,8 @@ impl Candidate<'_> {
 
     fn add_version(&self, wanted: i32, force: bool) -> Result<Decision<Version>, RegistryError> {
         let subject = self.subject;
-        self.require_valid()?;
+        let parsed = self.parsed()?;
+        self.require_valid(parsed)?;
         let number = self.next_number()?;
         if wanted > 0 && wanted.unsigned_abs() != number {
             let reason = format!("Version is not one more than previous version; the next is {number}");
@@ -69,12 +70,12 @@ impl Candidate<'_> {
             properties.insert(VERSION_PROPERTY.to_owned(), number.to_string());
         }
         if !force {
-            self.require_compatible(&attributes)?;
+            self.require_compatible(&attributes, parsed)?;
         }
-        let (id, content) = if let Some((id, content)) = self.find_id(&attributes) {
+        let (id, content) = if let Some((id, content)) = self.find_id(&attributes, parsed) {
             (id, Arc::clone(content))
         } else {
-            let content = Content::new(self.schema.format(), self.text().to_owned(), attributes);
+            let content = Content::new(self.format, self.text(parsed).to_owned(), attributes);
             (after(self.state.highest_id(subject.context()), "ids of this context")?, Arc::new(content))
         };
         let mut decision =
@@ -88,8 +89,8 @@ impl Candidate<'_> {
         Ok(decision)
     }
 
-    fn require_valid(&self) -> Result<(), RegistryError> {
-        if let Some(fault) = &self.fault {
+    fn require_valid(&self, parsed: &Parsed) -> Result<(), RegistryError> {
+        if let Some(fault) = &parsed.fault {
             return Err(fault.clone());
         }
         for reference in &self.attributes.references {
@@ -101,10 +102,10 @@ impl Candidate<'_> {
         self.attributes.rule_set.as_ref().map_or(Ok(()), |rules| rules.check())
     }
 
-    fn require_compatible(&self, attributes: &Attributes) -> Result<(), RegistryError> {
+    fn require_compatible(&self, attributes: &Attributes, parsed: &Parsed) -> Result<(), RegistryError> {
         let subject = self.subject;
         let earlier: Vec<&Version> = self.state.live_versions(subject).collect();
-        let reasons = self.incompatibilities(attributes, &earlier);
+        let reasons = self.incompatibilities(&parsed.schema, attributes, &earlier);
         if reasons.is_empty() {
             return Ok(());
         }
@@ -123,6 +124,7 @@ impl Candidate<'_> {
         let subject = self.subject;
         let held = self.state.content_of(subject.context(), id);
         if held.is_some_and(|held| !self.is(held)) {
+            self.parsed()?;
             let reason =
                 format!("Overwrite new schema with id {id} is not permitted: the id has another schema.");
             return Err(RegistryError::not_permitted(reason));
@@ -137,10 +139,12 @@ impl Candidate<'_> {
         if let Some(known) = self.state.stored(subject, number) {
             return self.import_again(id, known);
         }
-        let content = held.cloned().unwrap_or_else(|| {
-            let text = self.imported_text().to_owned();
-            Arc::new(Content::new(self.schema.format(), text, self.attributes.clone()))
-        });
+        let content = if let Some(held) = held {
+            Arc::clone(held)
+        } else {
+            let text = self.imported_text(self.parsed()?).to_owned();
+            Arc::new(Content::new(self.format, text, self.attributes.clone()))
+        };
         Ok(self.append(Version { subject: subject.clone(), number, id, is_deleted: false, content }))
     }
 

@@ -3,7 +3,7 @@
 use klamm_schema::SchemaFormat;
 use serde_json::{Value, json};
 
-use super::{Registry, code, record, record_text, with};
+use super::{Registry, code, record, record_text, submission, with};
 use crate::state::content::fingerprint::fingerprint;
 use crate::state::replay::Skipped;
 use crate::state::{Deleted, Level, Mode, Name, State};
@@ -123,10 +123,39 @@ fn a_schema_with_an_invalid_default_is_still_found_and_gets_new_versions() {
     assert_eq!(registry.register("a", record(&["x", "y?"])), Ok((8, 2)));
 }
 
+fn protobuf(text: &str) -> Value {
+    json!({ "schemaType": "PROTOBUF", "schema": text })
+}
+
 #[test]
-fn a_stored_schema_that_cannot_be_parsed_is_not_skipped_in_checks() {
-    let mut registry = Registry::taking_over(&[(CONFLUENT, Some(value(7, "{")))]);
-    assert_eq!(code(registry.register("a", record(&["x"]))), 409);
+fn a_version_that_cannot_be_parsed_blocks_neither_its_producers_nor_its_correction() {
+    let broken = "syntax = \"proto3\"; message Order { Part part = 1; }";
+    let corrected = format!("{broken} message Part {{}}");
+    let mut registry = Registry::taking_over(&[(CONFLUENT, Some(with(value(7, ""), protobuf(broken))))]);
+    registry.configure("a", json!({ "compatibilityLevel": "FULL_TRANSITIVE" })).unwrap();
+    let reasons = registry.state.check_compatibility(&Name::new("a"), None, submission(protobuf(broken)));
+    assert_eq!(reasons, Ok(Vec::new()));
+    assert_eq!(code(registry.register("a", record(&["x"]))), 409, "the format is still known");
+    assert_eq!(registry.register("a", protobuf(&corrected)), Ok((8, 2)));
+    assert_eq!(registry.look_up("a", protobuf(broken)), Ok((7, 1)));
+    assert_eq!(registry.register("a", protobuf(broken)), Ok((7, 1)));
+    assert_eq!(code(registry.register("a", protobuf(&corrected.replace("Part part", "bool part")))), 409);
+    assert_eq!(code(registry.register("a", protobuf(&broken.replace("Part", "Other")))), 42201);
+    assert_eq!(code(registry.look_up("a", protobuf(&broken.replace("Part", "Other")))), 42201);
+    assert_eq!(code(registry.register("b", protobuf(broken))), 42201);
+}
+
+#[test]
+fn a_text_of_an_edition_is_found_by_what_serializers_send() {
+    let text = "edition = \"2023\"; message M { int32 a = 1 [features.field_presence = IMPLICIT]; }";
+    let mut registry = Registry::default();
+    let version = registry.submit("a", submission(protobuf(text))).unwrap();
+    assert!(version.content.text.starts_with("edition = \"2023\";"));
+    let descriptor = registry.state.parse(&version.subject, &version.content).unwrap().serialized().unwrap();
+    let from_java = "message M { optional int32 a = 1 [features = { field_presence: IMPLICIT }]; }";
+    assert_eq!(registry.look_up("a", protobuf(&descriptor)), Ok((1, 1)));
+    assert_eq!(registry.register("a", protobuf(from_java)), Ok((1, 1)));
+    assert_eq!(code(registry.look_up("a", protobuf("message M { optional int32 a = 1; }"))), 40403);
 }
 
 #[test]
