@@ -5,6 +5,7 @@ use prost_reflect::prost::encoding::encode_varint;
 use prost_reflect::{DynamicMessage, FileDescriptor, Kind, MessageDescriptor, ReflectMessage, Value};
 use serde_json::Value as Json;
 
+use super::wire::clear_implicit_defaults;
 use super::{dates, qualified};
 use crate::error::EncodeError;
 
@@ -17,13 +18,14 @@ pub(super) fn encode(file: &FileDescriptor, text: &str, name: Option<&str>) -> R
         json = parse(&dates::from_iso(&descriptor, text)?)?;
         message = DynamicMessage::deserialize(descriptor.clone(), &json);
     }
-    let message = message.map_err(|error| {
+    let mut message = message.map_err(|error| {
         let path = path_to_fault(&descriptor, &json).unwrap_or_default();
         EncodeError(format!("{}{path}: {error}", descriptor.name()))
     })?;
     if let Some(path) = missing_field(&message) {
         return Err(EncodeError(format!("{}{path}: the required field is missing", descriptor.name())));
     }
+    clear_implicit_defaults(&mut message);
     let mut bytes = indexes(&descriptor);
     bytes.extend(message.encode_to_vec());
     Ok(bytes)
