@@ -108,6 +108,17 @@ fn count_public_paths(source: &Source, counts: &mut BTreeMap<String, usize>) -> 
     Ok(())
 }
 
+/// Whether an element of a descriptor has a standard option that the library's `descriptor.proto` lacks.
+fn has_newer_options(element: &DynamicMessage) -> bool {
+    // Custom options have the numbers from 1000.
+    if element.descriptor().name().ends_with("Options") {
+        return element.unknown_fields().any(|option| option.number() < 1000);
+    }
+    let values =
+        element.fields().flat_map(|(_, value)| value.as_list().unwrap_or(std::slice::from_ref(value)));
+    values.filter_map(Value::as_message).any(has_newer_options)
+}
+
 /// A file whose names are not resolved yet.
 #[derive(Default)]
 struct Source {
@@ -157,7 +168,8 @@ impl Source {
         }
         check_serialized(&whole)?;
         let dialect = if descriptor.syntax() == "proto3" { Dialect::Proto3 } else { Dialect::Proto2 };
-        let declarations = Declarations { dialect, has_features: is_edition, ..Declarations::default() };
+        let has_features = is_edition || has_newer_options(&whole);
+        let declarations = Declarations { dialect, has_features, ..Declarations::default() };
         let serialized = whole.encode_to_vec();
         Ok(Self { descriptor, serialized: Some(serialized), declarations, ..Self::default() })
     }

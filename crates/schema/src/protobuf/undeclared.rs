@@ -52,9 +52,7 @@ impl Undeclared {
                 });
                 // An empty list sets nothing, so only the text can keep it.
                 if is_declared && option.aggregate_value() != EMPTY_LIST {
-                    element
-                        .options
-                        .push(spelled_out(option, |name| resolve(&element.scope, name, is_extension)));
+                    element.options.push(spelled_out(option, &element.scope, is_extension));
                 } else {
                     undeclared.0.entry(element.path.clone()).or_default().push((index, option));
                 }
@@ -83,8 +81,10 @@ impl Undeclared {
 /// Gives the extensions in a declared option their full names, and gives `inf` and `nan` their values.
 fn spelled_out(
     mut option: UninterpretedOption,
-    full_name: impl Fn(&str) -> Option<String>,
+    scope: &str,
+    is_extension: impl Fn(&str) -> bool + Copy,
 ) -> UninterpretedOption {
+    let full_name = |name: &str| resolve(scope, name, is_extension);
     for part in option.name.iter_mut().filter(|part| part.is_extension) {
         if let Some(full_name) = full_name(&part.name_part) {
             part.name_part = format!(".{full_name}");
@@ -97,7 +97,10 @@ fn spelled_out(
         _ => {}
     }
     if let Some(tokens) = &mut option.aggregate_value {
-        *tokens = with_full_names(tokens, full_name);
+        // `protoc` searches from the type of the value, which is usually declared beside its option.
+        let beside = option.name.first().map_or("", |first| first.name_part.trim_start_matches('.'));
+        *tokens =
+            with_full_names(tokens, |name| resolve(beside, name, is_extension).or_else(|| full_name(name)));
     }
     option
 }

@@ -80,6 +80,7 @@ fn options_have_all_values() {
     ] {
         assert_printed(&format!("package p; {DECLARED} option {option};"), part);
     }
+    assert_printed("enum E { A = 0 [feature_support.removal_error = 'x']; }", "{ removal_error: \"x\" }");
     let long = format!("option ({}) = [{}1];", "a".repeat(500), "1,".repeat(10_000));
     assert_refused(&long, &[], "line 1", "the list is too long");
 }
