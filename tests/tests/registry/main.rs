@@ -13,6 +13,8 @@ mod harness;
 #[path = "../security/pki.rs"]
 #[expect(dead_code, reason = "the tests of listeners use the rest")]
 mod pki;
+mod protobuf_files;
+mod protobuf_verdicts;
 mod routes;
 mod security;
 mod sizing;

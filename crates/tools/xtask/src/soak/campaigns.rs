@@ -322,6 +322,12 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         work: tests("klamm-schema", &[], &["values_of_10_000_writers", "printed_for_10_000_seeds"]),
     },
     Campaign {
+        name: "protoc",
+        what: "the verdicts on 5,000 generated Protobuf files, against protoc",
+        minutes: 3,
+        work: tests("klamm-tests", &["registry"], &["five_thousand_files"]),
+    },
+    Campaign {
         name: "containers",
         what: "the files of deploy/, the packages, the dashboard and the image",
         minutes: 20,
