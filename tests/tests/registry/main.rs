@@ -15,6 +15,8 @@ mod loss;
 #[path = "../security/pki.rs"]
 #[expect(dead_code, reason = "the tests of listeners use the rest")]
 mod pki;
+mod protobuf_files;
+mod protobuf_verdicts;
 mod records;
 mod routes;
 mod security;
