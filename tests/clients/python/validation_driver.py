@@ -109,7 +109,8 @@ def commit(producer: Producer) -> str:
 
 def produce(bootstrap: str) -> None:
     outcomes: list[str] = []
-    producer = new_producer(bootstrap, "none")
+    settings = ["none"]
+    producer = new_producer(bootstrap, *settings)
     for verb, *words in map(str.split, sys.stdin):
         if verb == "send":
             send(producer, words, outcomes)
@@ -117,10 +118,14 @@ def produce(bootstrap: str) -> None:
             producer.begin_transaction()
         elif verb == "commit":
             outcomes.append(commit(producer))
+            if outcomes[-1] == "aborted":
+                # librdkafka keeps its epoch and skips the refused sequence, so its next transaction would fail too.
+                producer = new_producer(bootstrap, *settings)
         else:
             producer.flush()
             if verb == "producer":
-                producer = new_producer(bootstrap, *words)
+                settings = words
+                producer = new_producer(bootstrap, *settings)
     producer.flush()
     print(*outcomes, sep="\n")
 

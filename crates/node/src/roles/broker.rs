@@ -91,23 +91,12 @@ impl BrokerRole {
     /// Binds the listeners, opens the logs, and starts to register; clients are not served yet. To be called on the
     /// data runtime.
     pub(crate) async fn start(start: BrokerStart<'_>) -> Result<Self, NodeError> {
-        let BrokerStart {
-            config,
-            derived,
-            cluster_id,
-            known_quorum,
-            fs,
-            runtimes,
-            telemetry,
-            links,
-            audit,
-            tier,
-            open_files_max,
-        } = start;
+        let BrokerStart { config, derived, cluster_id, known_quorum, runtimes, links, audit, tier, .. } =
+            start;
         let bound = BoundSockets::bind(config, derived.socket_server.listen_backlog, links.clone()).await?;
         let known_controllers = KnownControllers::new(&config.log_dirs[0], config.quorum.addresses.clone());
         let options = BrokerOptions {
-            config: BrokerConfig { tier, ..derived::broker(config, cluster_id, open_files_max) },
+            config: BrokerConfig { tier, ..derived::broker(config, cluster_id, start.open_files_max) },
             quorum: tokio::task::block_in_place(|| known_controllers.addresses()),
             known_quorum: known_quorum.clone(),
             inter_broker_listener: config.listeners.inter_broker.clone(),
@@ -121,7 +110,7 @@ impl BrokerRole {
             controller_channels: links.channels(&config.listeners.to_controllers),
             control: runtimes.control,
         };
-        let mut starting = StartingBroker::open(fs, options).await?;
+        let mut starting = StartingBroker::open(start.fs, options).await?;
         let coordinators =
             Coordinators::start(&mut starting, derived.coordinators.clone(), config.settings.clone());
         let broker = Arc::new(starting.start());
@@ -137,7 +126,7 @@ impl BrokerRole {
             cluster_id,
             broker: &broker,
             coordinators: &coordinators,
-            telemetry,
+            telemetry: start.telemetry,
             key_stores: renewal.clone(),
             client_metrics: client_metrics.clone(),
             validation: validation.clone(),
