@@ -77,7 +77,7 @@ const TABLE: [Row; 34] = [
     row(CONTROLLER, 5, &[TYPES, RECORD, METADATA, CONTROL, LOG, RPC, PB]),
     row(BROKER, 5, &[OS, TYPES, RECORD, CONFIG, METADATA, REPLICA, LOG, SECURITY, TIER, RPC, PB]),
     row(REGISTRY, 5, &[TYPES, RECORD, SCHEMA, PROTOCOL, CLIENT]),
-    row(PERF, 5, &[TYPES, RECORD, PROTOCOL, CLIENT]),
+    row(PERF, 5, &[TYPES, RECORD, SCHEMA, PROTOCOL, CLIENT]),
     row(CLI_RECORDS, 6, &[TYPES, RECORD, SCHEMA, PROTOCOL, LOG, CLIENT, REGISTRY]),
     row(
         BROKER_COORDINATORS,
@@ -90,6 +90,7 @@ const TABLE: [Row; 34] = [
         &[
             OS,
             TYPES,
+            SCHEMA,
             RECORD,
             PB,
             CONFIG,
@@ -109,6 +110,7 @@ const TABLE: [Row; 34] = [
         &[
             OS,
             TYPES,
+            SCHEMA,
             RECORD,
             PB,
             CONFIG,
