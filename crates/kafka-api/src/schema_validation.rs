@@ -1,7 +1,7 @@
 //! Schema validation: what all Produce requests of a broker share for it.
 //!
-//! `batch.rs` judges the records of one batch. `handlers/records/produce/validated.rs` decides on which thread
-//! that happens, and when the schemas are read again.
+//! `batch.rs` judges the records of one batch. `handlers/records/produce/validated.rs` decides on which
+//! thread that happens, and when the schemas are read again.
 
 pub(crate) mod batch;
 

@@ -45,7 +45,8 @@ pub struct ProduceLoad {
     /// Records per second; if not given, as fast as responses arrive.
     #[arg(long, value_name = "N")]
     rate: Option<f64>,
-    /// Begin each value with this schema id, for a topic that validates ids. The rest does not fit the schema.
+    /// Begin each value with this schema id, for a topic that validates ids. The rest does not fit the
+    /// schema.
     #[arg(long, value_name = "ID", value_parser = clap::value_parser!(u32).range(1..))]
     schema_id: Option<u32>,
 }

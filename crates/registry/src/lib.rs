@@ -5,8 +5,8 @@
 //! ```
 //!
 //! **For:** serving schemas from a topic of any Kafka cluster ([`RegistryServer`]), looking them up for
-//! a broker ([`Catalog`]), and calling any registry ([`client`]). **Not for:** the rules of the formats, which
-//! are in `schema`.
+//! a broker ([`Catalog`]), and calling any registry ([`client`]). **Not for:** the rules of the formats,
+//! which are in `schema`.
 //!
 //! **Called by:** `node`, `cli`, `console`. **Calls:** `client`, `schema`.
 

@@ -76,8 +76,8 @@ impl Store {
         RwLockReadGuard::map(self.0.local.read(), |copy| &copy.state)
     }
 
-    /// Like [`Self::read`], but returns `None` unless the whole topic has been read. Without `may_block` it also
-    /// returns `None` while records are being applied.
+    /// Like [`Self::read`], but returns `None` unless the whole topic has been read. Without `may_block` it
+    /// also returns `None` while records are being applied.
     pub(crate) fn read_loaded(&self, may_block: bool) -> Option<impl Deref<Target = State> + '_> {
         let local = &self.0.local;
         let copy = if may_block { local.read() } else { local.try_read()? };

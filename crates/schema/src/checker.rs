@@ -61,8 +61,8 @@ impl Checker {
         }))
     }
 
-    /// Returns the type as Confluent's serializers name it: Avro's top-level type, the message that Protobuf's
-    /// indexes choose, or the `title` of a JSON schema.
+    /// Returns the type as Confluent's serializers name it: Avro's top-level type, the message that
+    /// Protobuf's indexes choose, or the `title` of a JSON schema.
     pub fn record_type(&self, framed: &Framed<'_>) -> RecordType {
         let name = match &self.0 {
             Parsed::Avro(decoder) => decoder.type_name(),

@@ -1,5 +1,5 @@
-//! Brokers refuse records whose schemas are not registered for their topic. `serializers` shows that with others'
-//! clients, and the tests here with single requests.
+//! Brokers refuse records whose schemas are not registered for their topic. `serializers` shows that with
+//! others' clients, and the tests here with single requests.
 
 mod formats;
 mod sender;
@@ -35,8 +35,8 @@ fn strategy_class(strategy: &str) -> String {
     format!("io.confluent.kafka.serializers.subject.{strategy}Strategy")
 }
 
-/// Starts three nodes. Node 1 leads the validated topics, the tests register schemas at node 2, and node 3 has the
-/// only replica of the registry's topic.
+/// Starts three nodes. Node 1 leads the validated topics, the tests register schemas at node 2, and node 3
+/// has the only replica of the registry's topic.
 async fn three_nodes() -> Cluster {
     let cluster = start(ClusterSpec::default().with("transaction.state.log.num.partitions", "1")).await;
     let configs = setup::configs(&[("cleanup.policy", "compact")]);

@@ -26,8 +26,8 @@ pub(crate) fn spawn_for_client<T: Send + 'static>(
 
 /// Like [`spawn_for_client`], once `permits` has one for the work. The result is `None` after a panic.
 ///
-/// A task of its own waits for the permit. A connection whose client does not read stops polling, and would keep a
-/// permit from all others.
+/// A task of its own waits for the permit. A connection whose client does not read stops polling, and would
+/// keep a permit from all others.
 pub(crate) async fn run_with_permit<T: Send + 'static>(
     permits: Arc<Semaphore>,
     work: impl FnOnce(OwnedSemaphorePermit) -> T + Send + 'static,

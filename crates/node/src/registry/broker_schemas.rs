@@ -1,7 +1,7 @@
 //! Gives a broker the schemas with which it validates records.
 //!
-//! A node that serves the registry uses the registry's copy of the topic. Any other node starts to read the topic
-//! when the first batch needs it, so a cluster without validated topics does nothing for this.
+//! A node that serves the registry uses the registry's copy of the topic. Any other node starts to read the
+//! topic when the first batch needs it, so a cluster without validated topics does nothing for this.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
@@ -20,7 +20,8 @@ use super::RunningRegistry;
 use super::settings::{CLIENT_CONFIG, read_client};
 use crate::settings::node_config::NodeConfig;
 
-/// How long a batch waits for the rest of the node's start, since clients are served before the registry runs.
+/// How long a batch waits for the rest of the node's start, since clients are served before the registry
+/// runs.
 const START_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long the alarm lasts after the last refused batch, if the schemas stay unreadable.
 const ALARM_TIME: Duration = Duration::from_secs(60);

@@ -155,7 +155,8 @@ impl ConfigSchema for TableSchema {
         }
     }
 
-    /// The rules of schema validation, and those of tiered storage with the defaults that all brokers have now.
+    /// The rules of schema validation, and those of tiered storage with the defaults that all brokers have
+    /// now.
     fn validate_change(
         &self,
         image: &MetadataImage,

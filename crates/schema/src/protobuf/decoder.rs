@@ -52,7 +52,8 @@ impl ProtobufDecoder {
         Ok(best.ok_or(DecodeError::UnknownMessage { path })??)
     }
 
-    /// The full names of the types that the path at the start of `indexes` may mean, and the bytes of that path.
+    /// The full names of the types that the path at the start of `indexes` may mean, and the bytes of that
+    /// path.
     pub(crate) fn type_names<'a>(&self, indexes: &'a [u8]) -> Option<(Vec<String>, &'a [u8])> {
         let (path, rest) = path(indexes)?;
         let types = [true, false].into_iter().filter_map(|counts_entries| self.find(&path, counts_entries));

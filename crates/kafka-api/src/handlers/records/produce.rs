@@ -10,8 +10,8 @@
 //! With `acks=0` there is no response, so a failure closes the connection; otherwise the client would not notice it.
 //!
 //! The first batch of a transaction to a partition waits until the transaction coordinator has confirmed the
-//! partition (`produce/transactional.rs`). A batch for a topic with schema validation may wait for its schemas
-//! (`produce/validated.rs`).
+//! partition (`produce/transactional.rs`). A batch for a topic with schema validation may wait for its
+//! schemas (`produce/validated.rs`).
 
 pub(crate) mod rejected_sequences;
 mod transactional;

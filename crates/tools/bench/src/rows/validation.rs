@@ -1,5 +1,5 @@
-//! The row that measures the cost of schema validation: the same records go to a topic without the check of ids and to
-//! one with it. With `--baseline`, an older build shows what the first kind of topic pays.
+//! The row that measures the cost of schema validation: the same records go to a topic without the check of
+//! ids and to one with it. With `--baseline`, an older build shows what the first kind of topic pays.
 
 use anyhow::{Context, ensure};
 use klamm_client::{OwnedRecord, Producer, ProducerOptions};
@@ -66,7 +66,8 @@ async fn sample(run: &mut Run<'_>, entry: &Entry, load: &Produce) -> anyhow::Res
     Ok(sample)
 }
 
-/// Appends the record that a registry would write. The clusters serve no registry, since other rows share them.
+/// Appends the record that a registry would write. The clusters serve no registry, since other rows share
+/// them.
 async fn register(side: &Side, topic: &str) -> anyhow::Result<()> {
     let subject = format!("{topic}-value");
     let key = json!({"keytype": "SCHEMA", "subject": subject, "version": 1, "magic": 1});

@@ -1,9 +1,10 @@
-//! Batches for topics with schema validation: they are appended only once their records are known to be valid.
+//! Batches for topics with schema validation: they are appended only once their records are known to be
+//! valid.
 //!
 //! Most batches are judged at once, from memory. The others are *held*, and the connection reads no further
-//! request until they are decided, which keeps its batches in order. A held batch is judged on a thread that may
-//! block. If it has an id that this broker does not know, the broker first catches up with the registry, once for
-//! the whole request. The request's other partitions do not wait.
+//! request until they are decided, which keeps its batches in order. A held batch is judged on a thread that
+//! may block. If it has an id that this broker does not know, the broker first catches up with the registry,
+//! once for the whole request. The request's other partitions do not wait.
 
 use std::sync::Arc;
 
