@@ -84,7 +84,9 @@ impl RegistryServer {
         let _entered = handle.enter();
         let client =
             ClientOptions { client_id: crate::CLIENT_ID.to_owned(), security, ..ClientOptions::default() };
-        let monitor = Monitor::new(Store::open(bootstrap, client, topic));
+        let store = Store::open(bootstrap, client, topic);
+        store.start_claiming();
+        let monitor = Monitor::new(store);
         let service = Arc::new(Service::new(monitor.clone(), Logins::new(users, audit)));
         let server = Self { runtime: Some(runtime), monitor };
         for socket in sockets {

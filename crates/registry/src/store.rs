@@ -71,9 +71,14 @@ impl Store {
         let local = Arc::new(LocalCopy::default());
         let reader = Reader::start(Arc::clone(&partition), Arc::clone(&local));
         let claims = Arc::new(IdClaims::new(Arc::clone(&partition), Arc::clone(&local)));
-        tasks::spawn(Box::pin(Arc::clone(&claims).review()));
         let writing = tokio::sync::Mutex::default();
         Self(Arc::new(Shared { partition, local, reader, claims, writing, conflicts: AtomicU64::new(0) }))
+    }
+
+    /// Starts to claim the ids that the topic has got without a claim. A store that only reads must not do
+    /// that, since its user may lack the right.
+    pub(crate) fn start_claiming(&self) {
+        tasks::spawn(Box::pin(Arc::clone(&self.0.claims).review()));
     }
 
     /// Returns the state as far as this node has read the topic. No record is applied while the guard lives,

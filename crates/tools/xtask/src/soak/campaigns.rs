@@ -348,7 +348,7 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
     Campaign {
         name: "protoc",
         what: "the verdicts on 5,000 generated Protobuf files, against protoc",
-        minutes: 3,
+        minutes: 5,
         work: tests("klamm-tests", &["registry"], &["five_thousand_files"]),
     },
     Campaign {
