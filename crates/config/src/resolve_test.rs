@@ -90,7 +90,7 @@ fn a_topic_has_all_of_its_settings() {
     let started_with = started([("log.retention.minutes", "2"), ("klamm.write.caching", "true")]);
     let layers = BrokerLayers { own: &(), all: &(), started_with: &started_with };
     let config = TopicConfig::resolve(&values([("cleanup.policy", "compact")]), layers);
-    assert_eq!(config.iter().count(), 38);
+    assert_eq!(config.iter().count(), 43);
     assert_eq!(config.get("retention.ms"), Some(Value::Integer(120_000)));
     assert_eq!(config.get("write.caching"), Some(Value::Boolean(true)));
     assert_eq!(config.get("cleanup.policy"), Some(Value::List(vec!["compact".into()])));
