@@ -65,7 +65,10 @@ impl RecordDecoder {
             Ok(json) => {
                 return Some(Decoded { schema: decoding.schema, json: json.replace(['\r', '\n'], " ") });
             }
-            Err(reason) if reason.is_unknown_id() => {}
+            Err(reason) if reason.is_unknown_id() && may_be_number(record, part) => {}
+            Err(Undecoded::Request(error)) if error.is_not_found() => {
+                self.warn(format!("the registry has no schema {}", decoding.schema));
+            }
             Err(Undecoded::Data(_)) => self.warn(format!("their data do not fit schema {}", decoding.schema)),
             Err(reason) => self.warn(reason.to_string()),
         }
@@ -79,4 +82,13 @@ impl RecordDecoder {
             self.warnings.insert(reason);
         }
     }
+}
+
+/// Whether the key or value has the size of a 64-bit number. Many of those begin like a schema id.
+fn may_be_number(record: &ConsumedRecord, part: RecordPart) -> bool {
+    let bytes = match part {
+        RecordPart::Key => &record.key,
+        RecordPart::Value => &record.value,
+    };
+    bytes.as_ref().is_some_and(|bytes| bytes.len() == size_of::<i64>())
 }

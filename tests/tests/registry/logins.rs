@@ -69,7 +69,7 @@ async fn a_scram_password_stays_off_plain_http_and_a_writer_cannot_mark_its_topi
 
     let own = Standalone::start(&[address], &["--topic", "own", "--command-config", &file("writer")]);
     own.api.wait_ready().await;
-    assert_eq!(own.api.register("a", &numbered_schema(1)).await.ok()["id"], 1);
+    assert_eq!(own.api.register("a", &numbered_schema(1)).await.ok()["id"], 2);
     admin("topic delete meanings --yes").await.text();
     let rows = admin("topic list --json").await.rows();
     assert!(rows.len() == 1 && rows[0]["topic"] == "own" && rows[0]["internal"] == false, "{rows:?}");

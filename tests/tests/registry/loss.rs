@@ -52,6 +52,12 @@ async fn ids_outlive_the_deletion_and_the_trimming_of_their_topic() {
     assert_eq!(register(&last, "a", 3).await, 5_001);
     assert_eq!(register(&last, ":.test:a", 3).await, 2);
     assert_eq!(last.api.get("/schemas/ids/5000").await.code(), 40_403);
+    drop(last);
+
+    let moved = Standalone::start(&cluster.bootstrap(), &["--topic", "elsewhere"]);
+    moved.api.wait_ready().await;
+    assert_eq!(register(&moved, "a", 4).await, 5_002, "another topic does not start over");
+    a_lost_id_is_named(&terminal, &moved).await;
 }
 
 /// Writes a schema as a registry that claims no ids would, and waits until a new registry has claimed its id.
@@ -80,6 +86,17 @@ async fn take_over_an_id(cluster: &Cluster, terminal: &Terminal, id: u32) -> Sta
     });
     claimed.await.unwrap();
     registry
+}
+
+/// The first value has the lost id 40. The second is a plain 64-bit number, which only looks like the id 41.
+async fn a_lost_id_is_named(terminal: &Terminal, registry: &Standalone) {
+    terminal.klamm("topic create payments --partitions 1").await.text();
+    let values = "000000002802\n0000000029000000\n";
+    terminal.klamm_with("topic produce payments --value-encoding hex", values).await.text();
+    let consume = format!("topic consume payments --schema-registry http://{}", registry.api.address);
+    let outcome = terminal.klamm(&consume).await;
+    outcome.assert(0, &["the registry has no schema 40"]);
+    assert!(!outcome.stderr.contains("schema 41"), "{outcome:?}");
 }
 
 async fn the_topic_is_internal(terminal: &Terminal) {

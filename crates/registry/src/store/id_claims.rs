@@ -6,6 +6,7 @@
 //! Apache Kafka and older versions of Klamm take no claims. The registry then works without them.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use klamm_client::{ApiError, ClientError, NodeAddress};
@@ -34,11 +35,13 @@ pub(super) struct IdClaims {
     local: Arc<LocalCopy>,
     /// When the cluster last refused to take claims at all.
     refused_at: Mutex<Option<Instant>>,
+    /// Whether the state has learned the cluster's highest ids once.
+    has_learned: AtomicBool,
 }
 
 impl IdClaims {
     pub(super) fn new(partition: Arc<Partition>, local: Arc<LocalCopy>) -> Self {
-        Self { partition, local, refused_at: Mutex::default() }
+        Self { partition, local, refused_at: Mutex::default(), has_learned: AtomicBool::new(false) }
     }
 
     /// Claims `ids`, and returns whether they may be written. If not, the state has learned what the cluster
@@ -47,6 +50,11 @@ impl IdClaims {
         if self.is_paused() {
             let copy = self.local.read();
             return Ok(ids.iter().all(|(context, id)| *id > copy.state.last_given_id(context)));
+        }
+        // The controller compares a claim only with those of the same topic, and this one may be new.
+        if !self.has_learned.load(Ordering::Acquire) {
+            self.learn(leader).await?;
+            return Ok(false);
         }
         let mut result = self.send(&leader.address, leader.topic_id, ids).await;
         // The leader may lack the setting that names the topic. A registry in a node begins with a broker
@@ -135,6 +143,7 @@ impl IdClaims {
         let given = GivenIds { floor: highest.remove("floor").unwrap_or(0), highest };
         // The lock may be held during a long decision.
         tokio::task::block_in_place(|| self.local.note_given(given.clone()));
+        self.has_learned.store(true, Ordering::Release);
         Ok(given)
     }
 

@@ -4,10 +4,10 @@
 //! | request | name of the resource | entries |
 //! | --- | --- | --- |
 //! | DescribeConfigs | empty | one for each topic that holds schemas, by its name |
-//! | DescribeConfigs | a topic | `floor`, and the highest id of each context, whose name begins with a dot |
+//! | DescribeConfigs | a topic | `floor`, and the highest id of each context in any topic; its name begins with a dot |
 //! | IncrementalAlterConfigs | a topic | sets `topic.id`, and claims an id in each context that it names |
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_config::keys;
 use klamm_metadata::{MetadataImage, SchemaMark};
@@ -47,8 +47,16 @@ pub(crate) fn entries(
     if topic.is_empty() {
         return topics(cluster, image).iter().map(|name| entry(name, None)).collect();
     }
-    let ids = image.highest_schema_ids(topic).chain([(FLOOR, image.schema_id_floor())]);
-    ids.map(|(name, id)| entry(name, Some(id))).collect()
+    // Records do not name their registry's topic, so a registry that is given another topic must not start
+    // over.
+    let mut highest = BTreeMap::from([(FLOOR, image.schema_id_floor())]);
+    for mark in image.schema_marks() {
+        if let SchemaMark::HighestId { context, id, .. } = mark {
+            let known = highest.entry(context).or_default();
+            *known = id.max(*known);
+        }
+    }
+    highest.into_iter().map(|(name, id)| entry(name, Some(id))).collect()
 }
 
 /// Translates a registry's change of `topic` to the keys under which the controller stores the marks.
