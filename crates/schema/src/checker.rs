@@ -81,9 +81,7 @@ impl Checker {
         let data = framed.data.unwrap_or(framed.indexes);
         match &self.0 {
             Parsed::Avro(decoder) => decoder.decode(data).err().map(|error| error.to_string()),
-            Parsed::Protobuf(decoder) => {
-                decoder.decode(framed.indexes, framed.data).err().map(|error| error.to_string())
-            }
+            Parsed::Protobuf(decoder) => decoder.problem(framed.indexes, framed.data),
             Parsed::Json(schema) => match std::str::from_utf8(data) {
                 Ok(text) => schema.encode(text).err().map(|error| error.to_string()),
                 Err(error) => Some(error.to_string()),

@@ -124,6 +124,9 @@ pub(super) fn for_code(code: ErrorCode) -> &'static str {
         ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge => {
             "the topic's max.message.bytes sets the limit"
         }
+        ErrorCode::InvalidRecord => {
+            "a topic with schema validation needs --schema, and a compacted one a key"
+        }
         ErrorCode::GroupIdNotFound => "`klamm group list` shows the groups that exist",
         ErrorCode::NonEmptyGroup | ErrorCode::UnknownMemberId => {
             "stop its members first; `klamm group describe --members` shows them"

@@ -45,14 +45,23 @@ impl AvroDecoder {
         (!matches!(root, Type::Union(_))).then(|| self.model.name_of(root))
     }
 
-    pub(crate) fn decode(&self, mut data: &[u8]) -> Result<String, DecodeError> {
-        let value = GenericDatumReader::builder(&self.structure).build()?.read_value(&mut data)?;
-        if !data.is_empty() {
-            return Err(DecodeError::TrailingBytes { count: data.len() });
-        }
+    pub(crate) fn decode(&self, data: &[u8]) -> Result<String, DecodeError> {
+        let root = &self.model.root;
+        let is_plain_bytes =
+            matches!(root, Type::Primitive(Primitive::Bytes, _)) && Logical::of(&self.model, root).is_none();
+        let value = match self.read(data) {
+            // For the schema `"bytes"`, Confluent's serializers leave out the length.
+            Err(_) if is_plain_bytes => Value::Bytes(data.to_vec()),
+            value => value?,
+        };
         let mut text = JsonText { model: &self.model, dates: self.dates, text: String::new() };
-        text.value(&value, &self.model.root);
+        text.value(&value, root);
         Ok(text.text)
+    }
+
+    fn read(&self, mut data: &[u8]) -> Result<Value, DecodeError> {
+        let value = GenericDatumReader::builder(&self.structure).build()?.read_value(&mut data)?;
+        if data.is_empty() { Ok(value) } else { Err(DecodeError::TrailingBytes { count: data.len() }) }
     }
 }
 

@@ -5,6 +5,7 @@ mod json;
 use prost_reflect::{DynamicMessage, FileDescriptor, MessageDescriptor, ReflectMessage, Value};
 
 use super::dates;
+use super::encode::missing_field;
 use super::load::load;
 use crate::error::{DecodeError, SchemaError};
 use crate::iso::Dates;
@@ -25,17 +26,33 @@ impl ProtobufDecoder {
         Ok(Self { file: load(schema, references)?.1, dates: Dates::Plain })
     }
 
-    /// Decodes a message. `indexes` begins with the path to its type. The message follows the path, unless
+    /// Reads a message. `indexes` begins with the path to its type. The message follows the path, unless
     /// `data` holds it.
-    pub(crate) fn decode(&self, indexes: &[u8], data: Option<&[u8]>) -> Result<String, DecodeError> {
+    fn read(&self, indexes: &[u8], data: Option<&[u8]>) -> Result<DynamicMessage, DecodeError> {
         let named = path(indexes)
             .ok_or(DecodeError::DamagedMessagePath)
             .and_then(|(path, rest)| self.message(path, data.unwrap_or(rest)));
-        let message = match named {
-            Ok(message) => message,
-            Err(error) if data.is_some() && !indexes.is_empty() => return Err(error),
-            Err(error) => self.message_without_path(data.unwrap_or(indexes)).ok_or(error)?,
-        };
+        match named {
+            Err(error) if data.is_none() || indexes.is_empty() => {
+                self.message_without_path(data.unwrap_or(indexes)).ok_or(error)
+            }
+            named => named,
+        }
+    }
+
+    /// Returns why a consumer could not read the message. Generated code also refuses one that lacks a
+    /// required field.
+    pub(crate) fn problem(&self, indexes: &[u8], data: Option<&[u8]>) -> Option<String> {
+        match self.read(indexes, data) {
+            Ok(message) => missing_field(&message)
+                .map(|path| format!("{}{path}: the required field is missing", message.descriptor().name()))
+                .or_else(|| json::to_string(&message).err().map(|error| error.to_string())),
+            Err(error) => Some(error.to_string()),
+        }
+    }
+
+    pub(crate) fn decode(&self, indexes: &[u8], data: Option<&[u8]>) -> Result<String, DecodeError> {
+        let message = self.read(indexes, data)?;
         let mut text = json::to_string(&message)?;
         // JSON has no form for fields that the schema lacks, so they are at least counted.
         let unknown = unknown_fields(&message);

@@ -3,6 +3,8 @@
 use std::io::Write;
 
 use klamm_protocol::ErrorCode;
+use klamm_registry::RegistryOptions;
+use klamm_registry::client::SCHEMA_TOPIC_WARNING;
 use serde::Serialize;
 
 use super::{complain, say, schema_topic};
@@ -42,6 +44,8 @@ pub(super) fn confirm(args: &DeleteArgs) -> Result<(), Failure> {
     // A command that cannot be confirmed fails at once, without a connection.
     if args.dry_run || args.confirm.is_possible() {
         block_on(async { schema_topic::warn(&args.connect.cluster(|_| {}).await?, &args.names).await })?;
+    } else if args.names.iter().any(|name| name == RegistryOptions::TOPIC) {
+        say(&format!("{} {SCHEMA_TOPIC_WARNING}", RegistryOptions::TOPIC));
     }
     if args.dry_run {
         return Ok(());
