@@ -8,8 +8,10 @@ ARCHIVE holds node-1..3 (log.dirs), expected.json and, from format 3 on, the obj
 Exit status 0 only if every record, topic, setting, group offset, transaction, user, ACL, quota, schema and queue is as it was, and the cluster takes new records.
 """
 import hashlib
+import itertools
 import json
 import os
+import random
 import shutil
 import signal
 import socket
@@ -24,14 +26,19 @@ from pathlib import Path
 VOTERS = "1@127.0.0.1:{0},2@127.0.0.1:{1},3@127.0.0.1:{2}"
 
 
+def is_free(port):
+    with socket.socket() as probe:
+        try:
+            probe.bind(("127.0.0.1", port))
+        except OSError:
+            return False
+    return True
+
+
 def free_ports(count):
-    socks = [socket.socket() for _ in range(count)]
-    for s in socks:
-        s.bind(("127.0.0.1", 0))
-    ports = [s.getsockname()[1] for s in socks]
-    for s in socks:
-        s.close()
-    return ports
+    """Ports below those that the system gives to outgoing connections, which could take one before its node listens."""
+    candidates = random.sample(range(5000, 10000), 1000)
+    return list(itertools.islice(filter(is_free, candidates), count))
 
 
 class Cluster:
