@@ -167,8 +167,8 @@ async fn bytes_stay_exact_where_they_must(terminal: &Terminal) {
     terminal.klamm_with("topic produce numbers --value-encoding hex", numbers).await.text();
     let read = terminal.klamm("topic consume numbers").await;
     assert_eq!(read.stdout, terminal.klamm("topic consume numbers --raw").await.stdout);
-    read.assert(0, &["do not fit schema 1"]);
-    assert_eq!(read.stderr.lines().count(), 1, "{read:?}");
+    read.assert(0, &["the registry has no schema 07070707", "do not fit schema 1"]);
+    assert_eq!(read.stderr.lines().count(), 2, "the number causes no warning: {read:?}");
 }
 
 async fn settings_are_changed_and_subjects_deleted(terminal: &Terminal) {
