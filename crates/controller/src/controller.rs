@@ -352,23 +352,38 @@ async fn found(raft: Raft, founders: BTreeMap<u64, ControllerNode>, this: u64) {
     }
 }
 
-/// Reads the quorum id from the committed metadata. A node that belongs to another quorum must stop.
-async fn settle(
+/// Binds the node to the quorum of the committed metadata, as soon as that has an id.
+///
+/// If the recovered metadata has one, the node is bound before this returns. Other voters keep the first
+/// response of this one, so it must not name a quorum that this controller's log has replaced.
+fn settle(
     identity: NodeIdentity,
     mut committed: watch::Receiver<MetadataImage>,
     status: watch::Sender<ControllerStatus>,
-) {
-    // An error means that the state machine is gone, which is detected elsewhere.
-    let Ok(image) = committed.wait_for(|image| image.quorum_id.is_some()).await.map(|image| image.clone())
-    else {
-        return;
-    };
-    let settle = |quorum| identity.quorum().settle_by_log(quorum, image.history.replaced_quorums());
-    if let Some(Err(foreign)) = image.quorum_id.map(settle) {
+) -> impl Future<Output = ()> {
+    let mut is_settled = try_settle(&identity, &committed.borrow_and_update().clone(), &status);
+    async move {
+        // An error means that the state machine is gone, which is detected elsewhere.
+        while !is_settled && committed.changed().await.is_ok() {
+            let image = committed.borrow_and_update().clone();
+            is_settled = try_settle(&identity, &image, &status);
+        }
+    }
+}
+
+/// Returns whether `image` has a quorum id. A node that belongs to another quorum must stop.
+fn try_settle(
+    identity: &NodeIdentity,
+    image: &MetadataImage,
+    status: &watch::Sender<ControllerStatus>,
+) -> bool {
+    let Some(quorum) = image.quorum_id else { return false };
+    if let Err(foreign) = identity.quorum().settle_by_log(quorum, image.history.replaced_quorums()) {
         status.send_modify(|status| {
             status.failure.get_or_insert_with(|| foreign.to_string());
         });
     }
+    true
 }
 
 /// Keeps the status up to date until Raft stops.
