@@ -38,8 +38,8 @@ pub use convert::{
 };
 pub use delta::{MetadataDelta, PartitionStep};
 pub use image::{
-    AclIndex, BrokerLoad, ClusterImage, ConfigurationsImage, DEAD_LETTERS_LEVEL, FeaturesImage,
-    GROUP_VERSION, IndexedPattern, METADATA_VERSION, METADATA_VERSION_LEVELS, MetadataImage,
+    AclIndex, BrokerLoad, ClusterImage, ConfigurationsImage, DEAD_LETTERS_LEVEL, DELETION_VERSION,
+    FeaturesImage, GROUP_VERSION, IndexedPattern, METADATA_VERSION, METADATA_VERSION_LEVELS, MetadataImage,
     MetadataProvenance, OFFLINE_REPLICAS_LEVEL, OfflineReplicasImage, ProducerIdsImage, QUORUM_ID_LEVEL,
     SECURITY_LEVEL, SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION, TopicImage, TopicsImage,
     UNCLEAN_EPOCH_LEVEL, UNVERIFIED_ELR_LEVEL, VALIDATION_VERSION, supported_features, validation_switch,

@@ -204,6 +204,12 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
     Difference {
         steps: "features",
         kafka: &[],
+        klamm: &["Feature: klamm.deletion.version *"],
+        why: "the trash needs nodes that all have it",
+    },
+    Difference {
+        steps: "features",
+        kafka: &[],
         klamm: &["Feature: klamm.validation.version *"],
         why: "schema validation needs brokers that all have it",
     },

@@ -39,6 +39,10 @@ pub const TRANSACTION_VERSION: &str = "transaction.version";
 /// settings. It is no level of `metadata.version`, since Kafka's tools have no name for a higher one.
 pub const VALIDATION_VERSION: &str = "klamm.validation.version";
 
+/// The feature whose level 1 allows the records that guard deletions, such as those of the trash. An older
+/// node cannot read them, so it cannot be lowered.
+pub const DELETION_VERSION: &str = "klamm.deletion.version";
+
 /// The level of `metadata.version` from which a partition may remember its last unclean election.
 pub const UNCLEAN_EPOCH_LEVEL: u16 = 2;
 
@@ -74,6 +78,7 @@ pub fn supported_features() -> Vec<FeatureRange> {
         |name: &str, (level_min, level_max)| FeatureRange { name: name.to_owned(), level_min, level_max };
     vec![
         range(GROUP_VERSION, (0, 1)),
+        range(DELETION_VERSION, (0, 1)),
         range(VALIDATION_VERSION, (0, 1)),
         range(METADATA_VERSION, METADATA_VERSION_LEVELS),
         range(SHARE_VERSION, (0, DEAD_LETTERS_LEVEL)),

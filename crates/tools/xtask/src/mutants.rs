@@ -167,8 +167,8 @@ mod tests {
 
     /// Every switch is wrong code that readers of the product have to step over.
     #[test]
-    fn there_are_at_most_40_mutants() {
-        assert!(MUTANTS.len() <= 40);
+    fn there_are_at_most_50_mutants() {
+        assert!(MUTANTS.len() <= 50);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! The mutants: at most 40 bugs that lose records, duplicate them or grant access.
+//! The mutants: at most 50 bugs that lose records, duplicate them or grant access.
 //!
 //! To add one, put the bug behind `mutant!("NAME")` of `klamm_types`, below the right code. Then add a row here with the
 //! tests that must catch it.
