@@ -10,6 +10,7 @@
 //! - [`Cluster`]: the known brokers and partition leaders, and one connection to each broker in use.
 //! - [`Admin`], [`Producer`], [`Consumer`], [`GroupConsumer`], [`ShareConsumer`]: the operations on a cluster.
 //! - [`status`]: the state of partitions and disks, the lag of a commit, and the offsets of a reset.
+//! - [`loss`]: how many records a change would delete.
 //! - [`why`]: what is wrong with a cluster, by its causes.
 //!
 //! Every queue is bounded. [`ClientError::is_retryable`] returns whether a retry makes sense. If the connection was
@@ -24,6 +25,7 @@ mod connection;
 mod consumer;
 mod error;
 mod group_consumer;
+pub mod loss;
 mod offsets;
 mod options;
 mod partitioner;

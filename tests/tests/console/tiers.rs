@@ -28,4 +28,21 @@ async fn a_tiered_topic_shows_both_tiers_and_its_remote_records() {
     assert!(page.contains("<h2>Tiers</h2>"), "{page}");
     browser.see("/topics/orders/record?p=0&o=0", "from the store").await;
     assert!(!browser.get("/topics/plain/partitions").await.body.contains("Tiers"));
+
+    let change = async |name: &str, value: &str, more: &[(&str, &str)]| {
+        let fields = [&[("name", name), ("value", value), ("operation", "set")], more].concat();
+        browser.post("/topics/orders/settings", &fields).await
+    };
+    assert_eq!(change("remote.log.delete.on.disable", "true", &[]).await.status, 303);
+    for (name, value, warning) in [
+        ("retention.ms", "60000", "up to 3 records of orders: those that exceed retention.ms"),
+        ("retention.bytes", "0", "about 3 records of orders"),
+        ("remote.storage.enable", "false", "3 records of orders: those that only the object store has"),
+    ] {
+        let page = change(name, value, &[]).await.body;
+        assert!(page.contains(&format!("this deletes {warning}")), "{page}");
+    }
+    browser.see("/topics/orders/record?p=0&o=0", "from the store").await;
+    assert_eq!(change("retention.ms", "60000", &[("confirmed", "true")]).await.status, 303);
+    browser.see("/topics/orders/settings", ">60000<").await;
 }

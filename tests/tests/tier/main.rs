@@ -6,6 +6,7 @@ mod backups;
 mod compaction;
 mod faults;
 mod kafka;
+mod questions;
 mod reads;
 mod replicas;
 mod restore;

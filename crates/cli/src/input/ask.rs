@@ -23,6 +23,13 @@ impl ConfirmArgs {
         self.yes || io::stdin().is_terminal()
     }
 
+    /// Like [`Self::confirm`], but goes on if there is no terminal. This is for the commands that scripts
+    /// run without `--yes`. A script that redirects standard error would wait at a question that it hides.
+    pub(crate) fn confirm_on_terminal(self, question: &str) -> Result<(), Failure> {
+        let is_attended = io::stdin().is_terminal() && io::stderr().is_terminal();
+        if is_attended { self.confirm(question, "--yes skips the question") } else { Ok(()) }
+    }
+
     /// Asks for confirmation on the terminal.
     ///
     /// # Errors

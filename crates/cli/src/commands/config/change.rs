@@ -2,12 +2,14 @@
 
 use std::io::{self, Write};
 
-use klamm_client::{Admin, ConfigOperation, ConfigResource};
+use klamm_client::{Admin, ClientError, ConfigOperation, ConfigResource, loss};
 use serde::Serialize;
 
 use super::resource::rejected;
+use crate::clock::now;
 use crate::exit::Failure;
-use crate::output::{Format, json};
+use crate::input::ask::ConfirmArgs;
+use crate::output::{Format, json, say};
 
 /// A setting, and what to do with it.
 pub(crate) type Operation = (String, ConfigOperation);
@@ -30,18 +32,30 @@ pub(crate) fn operation(text: &str) -> Result<Operation, &'static str> {
     }
 }
 
-/// Changes settings, or only asks whether that could be done.
+/// Changes settings, or only asks whether that could be done. If the change deletes records, this says how
+/// many, and asks on a terminal.
 pub(crate) async fn apply(
     admin: &Admin,
     resource: &ConfigResource,
     changes: &[Operation],
     dry_run: bool,
+    confirm: ConfirmArgs,
 ) -> Result<(), Failure> {
-    let answer = if dry_run {
-        admin.check_configs(resource, changes).await
-    } else {
-        admin.alter_configs(resource, changes).await
-    };
+    let refused = |error| refused(resource, error);
+    let warnings = loss::before_change(admin, resource, changes, now()).await.map_err(refused)?;
+    for warning in &warnings {
+        say(warning);
+    }
+    if dry_run {
+        return admin.check_configs(resource, changes).await.map_err(refused);
+    }
+    if !warnings.is_empty() {
+        confirm.confirm_on_terminal("make this change?")?;
+    }
+    admin.alter_configs(resource, changes).await.map_err(refused)
+}
+
+fn refused(resource: &ConfigResource, error: ClientError) -> Failure {
     let subject = match resource {
         ConfigResource::Topic(name) => format!("topic {name}"),
         ConfigResource::Broker(id) => format!("broker {id}"),
@@ -50,7 +64,7 @@ pub(crate) async fn apply(
         ConfigResource::Group(name) => format!("group {name}"),
         ConfigResource::ClientMetrics(name) => format!("client metrics {name}"),
     };
-    answer.map_err(|error| rejected(&subject, error))
+    rejected(&subject, error)
 }
 
 /// A change, in JSON.

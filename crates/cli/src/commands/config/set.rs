@@ -5,6 +5,7 @@ use std::io::Write;
 use super::change::{ChangeRow, Operation, apply, operation};
 use super::resource::ResourceArg;
 use crate::exit::{Exit, Failure};
+use crate::input::ask::ConfirmArgs;
 use crate::session::{ConnectArgs, FormatArgs};
 
 /// The settings to change. All are changed, or none.
@@ -20,6 +21,8 @@ pub struct SetArgs {
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
+    confirm: ConfirmArgs,
+    #[command(flatten)]
     connect: ConnectArgs,
     #[command(flatten)]
     format: FormatArgs,
@@ -27,7 +30,7 @@ pub struct SetArgs {
 
 pub(super) async fn run(args: &SetArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
     let admin = args.connect.admin().await?;
-    apply(&admin, &args.resource.resource, &args.changes, args.dry_run).await?;
+    apply(&admin, &args.resource.resource, &args.changes, args.dry_run, args.confirm).await?;
     let resource = args.resource.to_string();
     ChangeRow::print(stdout, args.format.format(), &resource, &args.changes, args.dry_run)?;
     Ok(Exit::Done)

@@ -7,6 +7,7 @@ use klamm_client::ConfigOperation;
 use super::change::{ChangeRow, Operation, apply};
 use super::resource::ResourceArg;
 use crate::exit::{Exit, Failure};
+use crate::input::ask::ConfirmArgs;
 use crate::session::{ConnectArgs, FormatArgs};
 
 /// The settings to reset to their defaults.
@@ -22,6 +23,8 @@ pub struct UnsetArgs {
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
+    confirm: ConfirmArgs,
+    #[command(flatten)]
     connect: ConnectArgs,
     #[command(flatten)]
     format: FormatArgs,
@@ -31,7 +34,7 @@ pub(super) async fn run(args: &UnsetArgs, stdout: &mut impl Write) -> Result<Exi
     let admin = args.connect.admin().await?;
     let changes: Vec<Operation> =
         args.names.iter().map(|name| (name.clone(), ConfigOperation::Delete)).collect();
-    apply(&admin, &args.resource.resource, &changes, args.dry_run).await?;
+    apply(&admin, &args.resource.resource, &changes, args.dry_run, args.confirm).await?;
     ChangeRow::print(stdout, args.format.format(), &args.resource.to_string(), &changes, args.dry_run)?;
     Ok(Exit::Done)
 }

@@ -88,7 +88,14 @@ pub(super) fn run(args: &AcceptLossArgs, stdout: &mut impl Write) -> Result<Exit
     let changes =
         [(SETTING.to_owned(), ConfigOperation::Append(format!("{topic}:{}:{start}..{end}", at.partition)))];
     block_on(async {
-        change::apply(&args.connect.admin().await?, &ConfigResource::AllBrokers, &changes, args.dry_run).await
+        change::apply(
+            &args.connect.admin().await?,
+            &ConfigResource::AllBrokers,
+            &changes,
+            args.dry_run,
+            args.confirm,
+        )
+        .await
     })?;
     let row = AcceptedRow {
         topic: at.topic.to_string(),

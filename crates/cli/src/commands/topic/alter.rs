@@ -9,6 +9,7 @@ use super::complain;
 use crate::commands::config::change::{ChangeRow, Operation, apply, operation};
 use crate::commands::config::resource::rejected;
 use crate::exit::{Exit, Failure};
+use crate::input::ask::ConfirmArgs;
 use crate::reassignment::goals::{check_possible, follow, preview, print_moves, until_fulfilled};
 use crate::session::{ConnectArgs, FormatArgs};
 
@@ -34,6 +35,8 @@ pub struct AlterArgs {
     #[arg(long, requires = "replication_factor")]
     no_wait: bool,
     #[command(flatten)]
+    confirm: ConfirmArgs,
+    #[command(flatten)]
     connect: ConnectArgs,
     #[command(flatten)]
     format: FormatArgs,
@@ -46,7 +49,7 @@ pub(super) async fn run(args: &AlterArgs, stdout: &mut impl Write) -> Result<Exi
     let mut exit = Exit::Done;
     for name in args.names.iter().filter(|_| !changes.is_empty()) {
         let resource = ConfigResource::Topic(name.clone());
-        match apply(&admin, &resource, &changes, args.dry_run).await {
+        match apply(&admin, &resource, &changes, args.dry_run, args.confirm).await {
             Ok(()) => ChangeRow::print(
                 stdout,
                 args.format.format(),

@@ -2,6 +2,7 @@
 
 use std::io::Write;
 
+use klamm_client::loss;
 use klamm_protocol::ErrorCode;
 use klamm_registry::RegistryOptions;
 use klamm_registry::client::SCHEMA_TOPIC_WARNING;
@@ -43,7 +44,13 @@ struct DeletedRow<'a> {
 pub(super) fn confirm(args: &DeleteArgs) -> Result<(), Failure> {
     // A command that cannot be confirmed fails at once, without a connection.
     if args.dry_run || args.confirm.is_possible() {
-        block_on(async { schema_topic::warn(&args.connect.cluster(|_| {}).await?, &args.names).await })?;
+        block_on(async {
+            let admin = args.connect.admin().await?;
+            for warning in loss::before_deletion(&admin, &args.names).await {
+                say(&warning);
+            }
+            schema_topic::warn(admin.cluster(), &args.names).await
+        })?;
     } else if args.names.iter().any(|name| name == RegistryOptions::TOPIC) {
         say(&format!("{} {SCHEMA_TOPIC_WARNING}", RegistryOptions::TOPIC));
     }

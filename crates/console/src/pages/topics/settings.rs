@@ -4,13 +4,13 @@ use askama::Template;
 use axum::Form;
 use axum::extract::{Path, Query};
 use axum::response::{IntoResponse as _, Redirect, Response};
-use klamm_client::{ConfigEntry, ConfigOperation, ConfigResource, ConfigSource};
+use klamm_client::{ConfigEntry, ConfigOperation, ConfigResource, ConfigSource, loss};
 use serde::Deserialize;
 
 use crate::app::App;
 use crate::failure::Failure;
 use crate::html::page::{self, Frame, Section};
-use crate::html::text::{bytes, span};
+use crate::html::text::{bytes, now, span};
 use crate::html::token::Token;
 use crate::pages::topics::topic::Head;
 
@@ -92,6 +92,20 @@ pub(crate) struct SettingForm {
     value: String,
     /// `set`, or `unset` to go back to the default.
     operation: String,
+    /// Whether the user has seen what the change deletes.
+    #[serde(default)]
+    confirmed: bool,
+}
+
+/// The question before a change that deletes records.
+#[derive(Template)]
+#[template(path = "confirm_setting.html")]
+struct ConfirmPage {
+    frame: Frame,
+    head: Head,
+    token: Token,
+    form: SettingForm,
+    warnings: Vec<String>,
 }
 
 /// `POST /topics/{name}/settings`
@@ -100,7 +114,7 @@ pub(crate) async fn change(
     Path(name): Path<String>,
     Form(form): Form<SettingForm>,
 ) -> Result<Response, Failure> {
-    app.changeable(&name).await?;
+    let topic = app.changeable(&name).await?;
     let setting = form.name.trim();
     if setting.is_empty() {
         return Err(Failure::form("Setting", "write its name, as retention.ms"));
@@ -110,6 +124,16 @@ pub(crate) async fn change(
         _ => ConfigOperation::Set(form.value.trim().to_owned()),
     };
     let resource = ConfigResource::Topic(name.clone());
-    app.admin().alter_configs(&resource, &[(setting.to_owned(), operation)]).await?;
+    let changes = [(setting.to_owned(), operation)];
+    let warnings = match form.confirmed {
+        true => Vec::new(),
+        false => loss::before_change(app.admin(), &resource, &changes, now()).await?,
+    };
+    if !warnings.is_empty() {
+        let frame = app.frame(Section::Topics);
+        let head = Head::new(&topic, "settings");
+        return Ok(page::show(&ConfirmPage { frame, head, token: app.token(), form, warnings }));
+    }
+    app.admin().alter_configs(&resource, &changes).await?;
     Ok(Redirect::to(&format!("/topics/{name}/settings")).into_response())
 }
