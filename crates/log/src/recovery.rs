@@ -322,6 +322,8 @@ impl ActiveSegment {
                 active.first_timestamp = Some(batch.header.max_timestamp()).filter(|t| t.0 >= 0);
             }
         }
+        // A restart must not begin the wait for `max.compaction.lag.ms` again.
+        active.created = active.first_timestamp.map_or(now, |first| first.min(now));
         Ok(active)
     }
 }

@@ -315,6 +315,7 @@ mod tests {
                     last_stable_offset: Offset(last_stable_offset),
                     high_watermark: end,
                     compacted_end: Offset::ZERO,
+                    cleaner_passes: 0,
                     segments: &[active],
                 },
                 pointer: Some(TierPointer { end: Offset(tiered_end), ..TierPointer::EMPTY.next() }),

@@ -56,6 +56,7 @@ pub(super) fn settings(context: &TierContext, partition: &PartitionHandle) -> Ti
         garbage_interval_ms: limits.garbage_interval_ms,
         delete_delay_ms: config.file_delete_delay_ms,
         retry_backoff_ms: (limits.retry_backoff_ms.cast_signed(), limits.retry_backoff_max_ms.cast_signed()),
+        has_compaction_deadline: config.max_compaction_lag_ms < i64::MAX,
         ..TierSettings::new(mode(&image, partition))
     }
 }
@@ -114,6 +115,7 @@ fn show(
         last_stable_offset,
         high_watermark,
         compacted_end: if role.is_leader { compacted_end(log, wall)? } else { Offset::ZERO },
+        cleaner_passes: log.cleaner_passes(),
         segments: &segments,
     };
     let pointer = partition.tier_pointer();

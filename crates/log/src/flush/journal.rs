@@ -7,7 +7,8 @@
 //! A *reset* syncs all segments with bytes in the journal and then empties it. That happens when it is full,
 //! and before such a segment is truncated, replaced or deleted, because a replay would undo that change
 //! (`journal-reset-order`). The file keeps its length, so that later syncs only overwrite blocks and need not
-//! update the file system's metadata.
+//! update the file system's metadata. The frames from before a reset are overwritten with zeros later, since
+//! they may hold records that have been erased from their logs.
 //!
 //! The file is extended in a few large steps ahead of its frames, and a second file records that length. So a
 //! journal that was shortened or removed differs from one whose last write a power cut has torn.
@@ -90,6 +91,8 @@ struct OpenFile {
     end: u64,
     /// What [`LENGTH_FILE`] has; 0 without that file.
     len: u64,
+    /// The bytes from `end` to here may be left from earlier frames.
+    used_end: u64,
 }
 
 /// The result of [`Journal::write`].
@@ -177,6 +180,7 @@ impl Journal {
         if end > file.len {
             file.len = self.extend(file.handle.as_ref(), end)?;
         }
+        file.used_end = file.used_end.max(end);
         write_all_at(file.handle.as_ref(), bytes, file.end).describe("write", &self.path)?;
         self.sync(file.handle.as_ref())?;
         file.end = end;
@@ -209,7 +213,7 @@ impl Journal {
         let salt = Salt::random();
         write_all_at(handle.as_ref(), &format::header(salt), 0).describe("write", &self.path)?;
         self.sync(handle.as_ref())?;
-        Ok(OpenFile { handle, salt, end: HEADER_LEN, len })
+        Ok(OpenFile { handle, salt, end: HEADER_LEN, len, used_end: HEADER_LEN })
     }
 
     fn sync(&self, file: &dyn LogFile) -> Result<(), StorageError> {
@@ -237,7 +241,7 @@ impl Journal {
         self.sync_segments(state)?;
         let Some(file) = state.file.take() else { return Ok(()) };
         match self.start_over(file.handle, file.len) {
-            Ok(file) => state.file = Some(file),
+            Ok(empty) => state.file = Some(OpenFile { used_end: file.used_end, ..empty }),
             // A copy-on-write file system needs space even to overwrite.
             Err(error) if error.is_full() && self.dir.check().is_ok() => Self::discard(&self.dir)?,
             Err(error) => return Err(self.dir.fail(error)),
@@ -253,6 +257,20 @@ impl Journal {
         }
         // After another thread's sync has failed, the journal may have the only copy of the bytes.
         self.dir.check().map_err(io::Error::other).describe("reset", &self.path)
+    }
+
+    /// Overwrites what is left of the frames from before the last reset. This needs no sync, since a replay
+    /// ignores those frames and a start removes the file.
+    pub(crate) fn erase_old_frames(&self) -> Result<(), StorageError> {
+        let mut state = self.state.lock();
+        let Some(file) = state.file.as_mut().filter(|file| file.used_end > file.end) else { return Ok(()) };
+        let zeros = vec![0; (file.used_end - file.end) as usize];
+        match write_all_at(file.handle.as_ref(), &zeros, file.end).describe("write", &self.path) {
+            Ok(()) => file.used_end = file.end,
+            Err(error) if error.is_full() => {}
+            Err(error) => return Err(self.dir.fail(error)),
+        }
+        Ok(())
     }
 
     /// Syncs all segments with bytes in the journal, and removes its file. A later write creates it again.

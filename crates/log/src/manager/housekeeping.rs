@@ -71,6 +71,9 @@ impl LogManager {
                 self.schedule_disk_work(managed.flusher.queue(), log, checkpoints, now);
                 result = result.and(self.maintain(log, retention, now));
             }
+            if retention {
+                result = result.and(managed.journal.erase_old_frames().map_err(LogError::from));
+            }
             if high_watermarks {
                 // This also writes the recovery points that have moved since the last time.
                 result = result.and(self.write_checkpoints(managed));

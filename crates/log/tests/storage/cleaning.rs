@@ -634,6 +634,17 @@ fn a_segment_is_rolled_when_its_records_are_due_for_compaction() {
 }
 
 #[test]
+fn a_restart_does_not_delay_the_roll_for_compaction() {
+    let mut bed = Bed::new(LogConfig { max_compaction_lag_ms: 5_000, ..config() });
+    bed.put("a", "1");
+    bed.log().flush().unwrap();
+    bed.now = NOW.plus_millis(4_000);
+    bed.restart_after_power_cut();
+    bed.log().seal_expired_segment(NOW.plus_millis(5_001)).unwrap();
+    assert_eq!(bed.log().segment_count(), 2);
+}
+
+#[test]
 fn a_topic_that_is_not_compacted_is_left_alone_until_it_is() {
     let mut bed =
         Bed::new(LogConfig { cleanup_policy: CleanupPolicy { delete: true, compact: false }, ..config() });

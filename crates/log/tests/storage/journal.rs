@@ -210,3 +210,23 @@ fn a_journal_without_a_recorded_length_is_replayed() {
     let (recovered, replayed) = open(&disk, JournalLimits::default());
     assert_eq!((ends(&recovered), replayed.is_damaged), (vec![2], false));
 }
+
+#[test]
+fn the_records_of_a_deleted_log_leave_the_journal_and_those_of_others_stay() {
+    let fs = MemoryFs::new();
+    let (manager, _) = open(&fs, JournalLimits::default());
+    let logs = [create(&manager, 0), create(&manager, 1)];
+    let has_value = |len: usize| {
+        let journal = read_file(&fs, &Path::new(DIR).join(JOURNAL_FILE), 1 << 30).unwrap();
+        journal.split(|byte| *byte != b'v').any(|run| run.len() >= len)
+    };
+    append_durably(&manager, &logs[..1], 1_000);
+    manager.delete(&partition(0), NOW).unwrap();
+    append_durably(&manager, &logs[1..], 20);
+    assert!(has_value(500));
+    manager.tick(NOW.plus_millis(300_000)).unwrap();
+    assert!(!has_value(30));
+    append_durably(&manager, &logs[1..], 20);
+    let (recovered, replayed) = open(&after_power_cut(&fs), JournalLimits::default());
+    assert_eq!((ends(&recovered), replayed.is_damaged), (vec![3], false));
+}

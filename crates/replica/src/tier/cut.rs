@@ -4,18 +4,38 @@ use std::ops::Range;
 
 use klamm_types::{LeaderEpoch, Offset, TierPointer};
 
-use super::{TierSegment, TierView, Upload};
+use super::{TierLog, TierSegment, TierView, Upload};
+
+/// Changes whenever records may have left a compacted log. A copy that began at another revision may still
+/// have them.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Revision {
+    log_start_offset: Offset,
+    compacted_end: Offset,
+    cleaner_passes: u64,
+}
+
+impl Revision {
+    pub(super) const fn of(log: &TierLog<'_>) -> Self {
+        let TierLog { log_start_offset, compacted_end, cleaner_passes, .. } = *log;
+        Self { log_start_offset, compacted_end, cleaner_passes }
+    }
+}
 
 /// Returns the upload that is due after `pointer`, if any. The oldest pending record has waited for
-/// `waited_ms`.
+/// `waited_ms`. `copied` is the revision at which the copy of a compacted log began, if this leader knows it.
 pub(super) fn next_upload(
     view: &TierView<'_>,
     pointer: &TierPointer,
     leader_epoch: LeaderEpoch,
     waited_ms: i64,
+    copied: Option<Revision>,
 ) -> Option<Upload> {
-    let offsets =
-        if pointer.is_copy { cut_copy(view, pointer, waited_ms) } else { cut_tiered(view, waited_ms) };
+    let offsets = if pointer.is_copy {
+        cut_copy(view, pointer, waited_ms, copied)
+    } else {
+        cut_tiered(view, waited_ms)
+    };
     let offsets = offsets.filter(|offsets| !offsets.is_empty() && offsets.end >= pointer.end)?;
     let previous = Some(*pointer).filter(|pointer| !pointer.is_empty() && offsets.start == pointer.end);
     Some(Upload { sequence: pointer.next().sequence, leader_epoch, offsets, previous })
@@ -43,10 +63,17 @@ fn has_reached_lag(view: &TierView<'_>, segment: &TierSegment, waited_ms: i64) -
 
 /// Chooses the range for a compacted topic. The upload either extends the copy in the store, or replaces it
 /// with the whole log.
-fn cut_copy(view: &TierView<'_>, pointer: &TierPointer, waited_ms: i64) -> Option<Range<Offset>> {
+fn cut_copy(
+    view: &TierView<'_>,
+    pointer: &TierPointer,
+    waited_ms: i64,
+    copied: Option<Revision>,
+) -> Option<Range<Offset>> {
     let log = &view.log;
     let whole = log.log_start_offset..log.last_stable_offset;
-    if pointer.bytes / 2 > log.size() {
+    // A new leader cannot tell what the copy has, so it replaces the copy once.
+    let may_have_erased = view.settings.has_compaction_deadline && copied != Some(Revision::of(log));
+    if may_have_erased || pointer.bytes / 2 > log.size() {
         return Some(whole);
     }
     let start = view.pending_start();

@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use klamm_types::{LeaderEpoch, Offset, TierPointer, Timestamp};
 
+use super::cut::Revision;
 use super::garbage::{Garbage, Seen};
 use super::pending::Pending;
 use super::{PointerProposal, TierEffect, TierMode, TierOutcome, TierSettings, TierTask, TierView, cut};
@@ -44,6 +45,8 @@ struct Leadership {
     is_accepted: bool,
     /// The sequence and the excess for which retention has found nothing to drop.
     fruitless: Option<(u64, u64)>,
+    /// The revision of the log at which this leader has last uploaded all of it, or has begun to.
+    copied: Option<Revision>,
     garbage: Garbage,
     proposing: Retry,
     retaining: Retry,
@@ -205,6 +208,7 @@ impl Leadership {
             proposal: None,
             is_accepted: false,
             fruitless: None,
+            copied: None,
             garbage: Garbage::new(now),
             proposing: Retry::default(),
             retaining: Retry::default(),
@@ -250,8 +254,11 @@ impl Leadership {
         let may_upload = self.uploading.is_over(view.now) && self.proposing.is_over(view.now);
         if may_upload
             && view.settings.uploads()
-            && let Some(upload) = cut::next_upload(view, &pointer, self.epoch, waited_ms)
+            && let Some(upload) = cut::next_upload(view, &pointer, self.epoch, waited_ms, self.copied)
         {
+            if upload.previous.is_none() {
+                self.copied = Some(Revision::of(&view.log));
+            }
             return Some(TierTask::Upload(upload));
         }
         if self.garbage.has_strays_above(&pointer) {
@@ -330,7 +337,10 @@ impl Leadership {
                 let TierPointer { is_copy, discarded_end, .. } = *current;
                 self.prepare(TierPointer { is_copy, discarded_end, ..written }, Some(upload.offsets.start));
             }
-            (TierTask::Upload(_), TierOutcome::Uploaded(_) | TierOutcome::Failed) => self.garbage.suspect(),
+            (TierTask::Upload(upload), TierOutcome::Uploaded(_) | TierOutcome::Failed) => {
+                self.copied.take_if(|_| upload.previous.is_none());
+                self.garbage.suspect();
+            }
             (TierTask::Retain { .. }, TierOutcome::Retained(Some(pointer))) => self.prepare(pointer, None),
             (TierTask::Retain { pointer, excess_bytes, .. }, TierOutcome::Retained(None)) => {
                 self.fruitless = Some((pointer.sequence, excess_bytes));
@@ -338,6 +348,7 @@ impl Leadership {
             (TierTask::Propose(_), TierOutcome::Accepted) => self.is_accepted = true,
             (TierTask::Propose(_), TierOutcome::Rejected) => {
                 self.proposal = None;
+                self.copied = None;
                 self.garbage.suspect();
             }
             (TierTask::Collect { .. }, TierOutcome::Collected { highest_sequence }) => {

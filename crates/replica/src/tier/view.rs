@@ -37,6 +37,8 @@ pub struct TierSettings {
     /// A compacted log up to this size is always uploaded whole, which takes no more calls than adding to its
     /// copy.
     pub whole_copy_bytes_max: u64,
+    /// Whether the topic has a `max.compaction.lag.ms`, which then holds for its copy too.
+    pub has_compaction_deadline: bool,
 }
 
 impl TierSettings {
@@ -54,6 +56,7 @@ impl TierSettings {
             delete_delay_ms: 60_000,
             retry_backoff_ms: (500, 30_000),
             whole_copy_bytes_max: 1 << 20,
+            has_compaction_deadline: false,
         }
     }
 
@@ -80,6 +83,8 @@ pub struct TierLog<'a> {
     pub high_watermark: Offset,
     /// Below this offset compaction may have removed tombstones and markers.
     pub compacted_end: Offset,
+    /// How many passes the cleaner has completed since the log was opened.
+    pub cleaner_passes: u64,
     /// The local segments, oldest first. The last one is the active segment.
     pub segments: &'a [TierSegment],
 }

@@ -172,6 +172,7 @@ impl Cleaner {
         done.last_horizon = rules.last_horizon;
         done.first_retained = rules.first_retained;
         pass.store_end(done.end)?;
+        pass.log.compaction.count_pass();
         Ok(done)
     }
 

@@ -1,7 +1,7 @@
 //! How far a log and its other replicas are compacted. The cleaner and the broker read this without waiting
 //! for a disk.
 
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 use klamm_types::Offset;
 
@@ -21,6 +21,8 @@ pub(crate) struct CompactionProgress {
     cleaned_by_others: AtomicI64,
     /// The end of the last tombstone or marker that compaction has removed, here or on a leader.
     removed_end: AtomicI64,
+    /// How many passes have been completed since the log was opened.
+    passes: AtomicU64,
 }
 
 impl CompactionProgress {
@@ -46,6 +48,14 @@ impl CompactionProgress {
 
     pub(super) fn raise_removed_end(&self, end: Offset) {
         self.removed_end.fetch_max(end.0, Ordering::AcqRel);
+    }
+
+    pub(super) fn passes(&self) -> u64 {
+        self.passes.load(Ordering::Acquire)
+    }
+
+    pub(super) fn count_pass(&self) {
+        self.passes.fetch_add(1, Ordering::AcqRel);
     }
 
     /// Lowers `removed_end` to `end`, from which on the log's records are removed.

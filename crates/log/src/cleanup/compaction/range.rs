@@ -54,6 +54,12 @@ impl LogReader {
         self.compaction.removed_end()
     }
 
+    /// How many passes the cleaner has completed since the log was opened. A read that begins after this call
+    /// finds no record that these passes have removed.
+    pub fn cleaner_passes(&self) -> u64 {
+        self.compaction.passes()
+    }
+
     /// Raises [`removed_end`](Self::removed_end).
     pub fn note_removed(&self, end: Offset) {
         self.compaction.raise_removed_end(end);

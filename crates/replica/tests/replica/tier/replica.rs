@@ -21,6 +21,7 @@ pub(crate) struct Replica {
     /// The first offset of an open transaction.
     pub(crate) open_at: Option<i64>,
     pub(crate) compacted_end: i64,
+    pub(crate) cleaner_passes: u64,
     pub(crate) pointer: Option<TierPointer>,
     pub(crate) metadata_offset: i64,
     /// `None` if the image on the disk is always current.
@@ -49,6 +50,7 @@ impl Replica {
             local_start: 0,
             open_at: None,
             compacted_end: 0,
+            cleaner_passes: 0,
             pointer: None,
             metadata_offset: 0,
             stored_offset: None,
@@ -123,6 +125,7 @@ impl Replica {
                 last_stable_offset: self.open_at.map_or(end, Offset),
                 high_watermark: end,
                 compacted_end: Offset(self.compacted_end),
+                cleaner_passes: self.cleaner_passes,
                 segments: &self.segments,
             },
             pointer: self.pointer,

@@ -217,6 +217,46 @@ fn a_copy_starts_over_when_it_is_twice_the_log_or_the_log_is_small() {
 }
 
 #[test]
+fn with_a_deadline_an_idle_copy_is_replaced_once_after_each_removal_and_election() {
+    let changes: [fn(&mut Replica); 4] = [
+        |replica| replica.cleaner_passes += 1,
+        |replica| replica.compacted_end = 15,
+        |replica| replica.leader_epoch = Some(LeaderEpoch(2)),
+        |replica| replica.machine = Tiering::new(),
+    ];
+    for has_deadline in [false, true] {
+        let mut replica = Replica::started(TierMode::Copy);
+        replica.settings.has_compaction_deadline = has_deadline;
+        assert_eq!(replica.append(10).roll().upload(), Some(0..10));
+        assert_eq!(replica.append(5).roll().upload(), Some(10..15));
+        for change in changes {
+            change(&mut replica);
+            assert_eq!([replica.upload(), replica.upload()], [has_deadline.then_some(0..15), None]);
+        }
+    }
+}
+
+#[test]
+fn a_copy_is_replaced_again_if_that_failed_or_the_cleaner_ran_meanwhile() {
+    let mut replica = Replica::uploaded(TierMode::Copy);
+    replica.settings.has_compaction_deadline = true;
+    replica.cleaner_passes = 1;
+    let upload = replica.expect_upload();
+    replica.end(TierOutcome::Failed);
+    replica.now += 500;
+    assert_eq!(replica.expect_upload(), upload);
+    replica.finish_upload(&upload);
+    replica.expect_proposal();
+    replica.end(TierOutcome::Rejected);
+    replica.now += 500;
+    assert_eq!(replica.expect_upload(), upload);
+    replica.cleaner_passes = 2;
+    replica.finish_upload(&upload);
+    replica.commit();
+    assert_eq!([replica.upload(), replica.upload()], [Some(0..10), None]);
+}
+
+#[test]
 fn the_copy_of_a_topic_that_is_no_longer_compacted_is_replaced() {
     let mut replica = Replica::uploaded(TierMode::Copy);
     replica.settings.mode = TierMode::Tiered;

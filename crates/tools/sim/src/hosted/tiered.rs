@@ -50,6 +50,7 @@ impl Hosted {
                 last_stable_offset: self.log.last_stable_offset(),
                 high_watermark: self.log.high_watermark(),
                 compacted_end: Offset::ZERO,
+                cleaner_passes: 0,
                 segments: &segments.collect::<Vec<_>>(),
             },
             pointer: self.tiered.pointer,
