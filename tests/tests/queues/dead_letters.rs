@@ -52,6 +52,11 @@ impl Letter {
 
 /// All letters that `topic` has now.
 pub(crate) async fn read_letters(client: &Client, topic: &str) -> Vec<Letter> {
+    read_dated_letters(client, topic).await.into_iter().map(|(_, letter)| letter).collect()
+}
+
+/// Like [`read_letters`], each with the time at which it was written.
+pub(crate) async fn read_dated_letters(client: &Client, topic: &str) -> Vec<(i64, Letter)> {
     let view = client.topic(topic).await.unwrap();
     let mut letters = Vec::new();
     for partition in view.partitions.iter().map(|view| view.partition) {
@@ -62,9 +67,11 @@ pub(crate) async fn read_letters(client: &Client, topic: &str) -> Vec<Letter> {
         let complete = wait_for("the end of the letters", PATIENCE, async || {
             let records =
                 consumer.poll(Duration::from_millis(50)).await.map_err(|error| error.to_string())?;
-            for letter in records.into_iter().map(Letter::parse) {
+            for record in records {
+                let written = record.timestamp.0;
+                let letter = Letter::parse(record);
                 assert_eq!(letter.place.0 % i32::try_from(view.partitions.len()).unwrap(), partition.0);
-                letters.push(letter);
+                letters.push((written, letter));
             }
             let end = consumer.high_watermark(&at);
             if end.is_some() && consumer.position(&at) >= end {

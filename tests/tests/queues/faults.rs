@@ -23,7 +23,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::history::{BACKOFF_MS, DELIVERY_LIMIT, History, LOCK_MS};
 use self::load::{Observed, Worker};
-use crate::dead_letters::{create_topic, read_letters};
+use crate::dead_letters::{create_topic, read_dated_letters};
 use crate::session::{GROUP_KEY, SHARE_KEY, find_coordinator};
 use crate::{PATIENCE, nodes};
 
@@ -123,11 +123,13 @@ async fn run(faults: &[Fault]) {
     campaign.until_drained().await;
     campaign.until_pruned().await;
 
-    let letters = read_letters(&campaign.cluster.client(), LETTERS).await;
+    let letters = read_dated_letters(&campaign.cluster.client(), LETTERS).await;
+    // A fetch stays unseen until its deliveries are in the history, so this order misses none.
+    let unseen: Vec<_> = campaign.observed.unseen.lock().values().cloned().collect();
     let mut history = campaign.observed.history.lock().clone();
-    for letter in letters {
+    for (written, letter) in letters {
         assert_eq!((&*letter.topic, &*letter.group), (TOPIC, GROUP));
-        history.entry(letter.place).or_default().letters.push(letter);
+        history.entry(letter.place).or_default().add_letter(letter, written, &unseen);
     }
     for (fault, stalls) in stalls {
         println!("{fault:?}: until each partition has a new accept: {stalls}");

@@ -102,6 +102,7 @@ impl Member {
     /// A share session for `partitions`, all of which the broker of `connection` must lead.
     pub(crate) fn session(&self, connection: Connection, topic_id: Uuid, partitions: Vec<i32>) -> Session {
         Session {
+            has_lost_response: false,
             connection,
             group: self.group.clone(),
             member: self.id.clone(),
@@ -118,8 +119,10 @@ pub(crate) struct Session {
     group: String,
     member: String,
     topic_id: Uuid,
-    partitions: Vec<i32>,
+    pub(crate) partitions: Vec<i32>,
     epoch: i32,
+    /// Whether the last fetch has got no response. The broker may then have acquired records for it.
+    pub(crate) has_lost_response: bool,
 }
 
 impl Session {
@@ -142,8 +145,9 @@ impl Session {
             topics: vec![topic],
             ..ShareFetchRequest::default()
         };
-        let response =
-            self.connection.call_within(&request, TIMEOUT).await.map_err(|error| error.to_string())?;
+        let response = self.connection.call_within(&request, TIMEOUT).await;
+        self.has_lost_response = response.is_err();
+        let response = response.map_err(|error| error.to_string())?;
         let partitions: Vec<_> = response.responses.iter().flat_map(|topic| &topic.partitions).collect();
         let acquired: Vec<_> = partitions.iter().copied().flat_map(acquired).collect();
         let mut codes = partitions.iter().map(|partition| partition.error_code).chain([response.error_code]);

@@ -3,10 +3,10 @@
 //! - An acknowledged record stays at the acknowledged offset forever (`acknowledged-is-committed`).
 //! - All readers see the same record at an offset (`visible-never-changes`, `committed-never-truncated`).
 //! - A value is in the log at most once, and a producer's values are in the order in which they were sent.
-//! - A leader is confirmed only for a time at which no other replica had taken over
+//! - A leader is confirmed only for a time at which no other replica had taken over in a clean election
 //!   (`confirmed-leader-is-current`).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_record::Batches;
 use klamm_types::{BrokerId, LeaderEpoch, Offset, PartitionId, Timestamp};
@@ -30,6 +30,8 @@ pub(crate) struct Oracle {
     seen: BTreeMap<(PartitionId, Offset), Value>,
     /// The leader of each epoch, and when it began to lead.
     leaders: BTreeMap<(PartitionId, LeaderEpoch), (BrokerId, Timestamp)>,
+    /// The epochs that began with an unclean election.
+    unclean: BTreeSet<(PartitionId, LeaderEpoch)>,
     /// The committed records of a compacted topic, which are checked in place of the acknowledged ones.
     pub(crate) committed: BTreeMap<PartitionId, Committed>,
 }
@@ -57,15 +59,21 @@ impl Oracle {
         self.leaders.entry((partition, epoch)).or_insert((id, now));
     }
 
+    pub(crate) fn on_unclean_election(&mut self, partition: PartitionId, epoch: LeaderEpoch) {
+        self.unclean.insert((partition, epoch));
+    }
+
     /// Checks that a leader whose followers have confirmed it for the time `at` had not been replaced by
-    /// then.
+    /// then. The check ends at the next unclean election, which may choose a replica that it does not ask.
     pub(crate) fn check_confirmed(
         &self,
         partition: PartitionId,
         (id, epoch): (BrokerId, LeaderEpoch),
         at: Timestamp,
     ) {
-        let mut later = self.leaders.range((partition, epoch)..=(partition, LeaderEpoch(i32::MAX)));
+        let end = (partition, LeaderEpoch(i32::MAX));
+        let unclean = self.unclean.range((partition, epoch)..end).find(|(_, unclean)| *unclean > epoch);
+        let mut later = self.leaders.range((partition, epoch)..*unclean.unwrap_or(&end));
         let successor = later.find(|(_, (leader, since))| *leader != id && *since < at);
         assert!(
             successor.is_none(),

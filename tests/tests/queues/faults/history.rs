@@ -15,11 +15,14 @@ pub(super) const DELIVERY_LIMIT: i16 = 4;
 pub(super) const BACKOFF_MS: i64 = 100;
 /// Brokers convert between two clocks, each of which is rounded to milliseconds.
 const ROUNDING_MS: i64 = 2;
+/// A broker that was paused may serve a fetch this long after its member has given up on it.
+const LATE_FETCH_MS: i64 = 5_000;
 
 /// A record that its producer has got an offset for. Records of aborted transactions are not among them.
 #[derive(Clone, Debug)]
 pub(super) struct Produced {
     pub(super) value: Bytes,
+    pub(super) sent: i64,
     pub(super) due: Option<i64>,
 }
 
@@ -28,6 +31,13 @@ pub(super) struct Produced {
 pub(super) struct Span {
     pub(super) sent: i64,
     pub(super) received: i64,
+}
+
+/// A fetch whose response no member has processed. It may have delivered any record of its partitions once.
+#[derive(Clone, Debug)]
+pub(super) struct UnseenFetch {
+    pub(super) partitions: Vec<i32>,
+    pub(super) span: Span,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -70,11 +80,33 @@ pub(super) struct Trace {
     pub(super) produced: Option<Produced>,
     pub(super) deliveries: Vec<Delivery>,
     pub(super) letters: Vec<Letter>,
+    /// The number of unseen fetches that may have delivered the record before its last letter.
+    unseen_deliveries: usize,
 }
 
 pub(super) type History = BTreeMap<Place, Trace>;
 
 impl Trace {
+    pub(super) fn add_letter(&mut self, letter: Letter, written: i64, unseen: &[UnseenFetch]) {
+        let produced = self.produced.as_ref().map_or(i64::MAX, |produced| produced.sent);
+        let may_have_delivered = |fetch: &&UnseenFetch| {
+            fetch.partitions.contains(&letter.place.0)
+                && fetch.span.sent <= written + ROUNDING_MS
+                && fetch.span.received >= produced - LATE_FETCH_MS
+        };
+        let count = unseen.iter().filter(may_have_delivered).count();
+        // A new leader may deliver the record again, and write another letter.
+        self.unseen_deliveries = self.unseen_deliveries.max(count);
+        self.letters.push(letter);
+    }
+
+    /// Whether the members can have got the record with every count up to the limit. A count that a new leader
+    /// repeats is one attempt.
+    fn may_have_reached_limit(&self) -> bool {
+        let is_missing = |count: &i16| self.deliveries.iter().all(|delivery| delivery.count != *count);
+        (1..=DELIVERY_LIMIT).filter(is_missing).count() <= self.unseen_deliveries
+    }
+
     /// The first rule that is broken, once the group has finished the record.
     pub(super) fn check(&self) -> Result<(), &'static str> {
         let produced =
@@ -90,7 +122,7 @@ impl Trace {
             require(letter.value.as_ref() == Some(&produced.value), "the letter has another value")?;
             let is_justified = match &*letter.message {
                 REJECTED_MESSAGE => self.any_may_have(Verdict::Reject),
-                LIMIT_MESSAGE => letter.count == DELIVERY_LIMIT,
+                LIMIT_MESSAGE => letter.count == DELIVERY_LIMIT && self.may_have_reached_limit(),
                 _ => false,
             };
             require(is_justified, "a record that was not given up has a letter")?;
@@ -159,13 +191,15 @@ fn the_checker_finds_each_kind_of_violation() {
         message: message.to_owned(),
         ..Letter::default()
     };
-    let check = |deliveries: &[Delivery], letters: &[Letter]| {
-        let produced = Some(Produced { value: value.clone(), due: Some(100) });
-        Trace { produced, deliveries: deliveries.to_vec(), letters: letters.to_vec() }
-            .check()
-            .err()
-            .unwrap_or("")
+    let check_with = |deliveries: &[Delivery], letters: &[Letter], unseen: &[UnseenFetch]| {
+        let produced = Some(Produced { value: value.clone(), sent: 0, due: Some(100) });
+        let mut trace = Trace { produced, deliveries: deliveries.to_vec(), ..Trace::default() };
+        for letter in letters {
+            trace.add_letter(letter.clone(), 5_000, unseen);
+        }
+        trace.check().err().unwrap_or("")
     };
+    let check = |deliveries: &[Delivery], letters: &[Letter]| check_with(deliveries, letters, &[]);
     let accepted = |sent, count| delivery(sent, count, Accept, Succeeded);
     let released = || delivery(100, 1, Release, Succeeded);
 
@@ -188,4 +222,15 @@ fn the_checker_finds_each_kind_of_violation() {
         assert_eq!(check(&[released()], &[unjustified]), "a record that was not given up has a letter");
     }
     assert!(Trace { deliveries: vec![accepted(100, 1)], ..Trace::default() }.check().is_err());
+
+    let attempts = [1, 2, 3, 4].map(|count| delivery(i64::from(count) * 1_000, count, Release, Succeeded));
+    let given_up = [letter(DELIVERY_LIMIT, LIMIT_MESSAGE)];
+    let unseen =
+        |index, sent| UnseenFetch { partitions: vec![index], span: Span { sent, received: sent + 1 } };
+    assert_eq!(check(&attempts, &given_up), "");
+    assert_eq!(check_with(&attempts[..3], &given_up, &[unseen(0, 4_000)]), "");
+    assert_eq!(
+        check_with(&attempts[..3], &given_up, &[unseen(1, 4_000), unseen(0, 6_000), unseen(0, -6_000)]),
+        "a record that was not given up has a letter"
+    );
 }

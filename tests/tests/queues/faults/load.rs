@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::history::{Acknowledgement, Delivery, History, LOCK_MS, Outcome, Produced, Span};
+use super::history::{Acknowledgement, Delivery, History, LOCK_MS, Outcome, Produced, Span, UnseenFetch};
 use super::{GROUP, PARTITIONS, TOPIC};
 use crate::session::{Acquired, Member, Session, Verdict};
 
@@ -27,6 +27,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(20);
 #[derive(Default)]
 pub(super) struct Observed {
     pub(super) history: Mutex<History>,
+    /// The fetches whose deliveries are not in the history, by a random number.
+    pub(super) unseen: Mutex<BTreeMap<u64, UnseenFetch>>,
     /// For each partition, when the last fetch was sent that led to a confirmed accept.
     pub(super) progress: Mutex<BTreeMap<i32, i64>>,
     /// The next member that has records holds them until their locks have expired.
@@ -46,7 +48,7 @@ pub(super) async fn produce(client: Client, index: i32, observed: Arc<Observed>,
     let at = partition(index);
     let mut number = 0;
     while !stop.is_cancelled() {
-        let mut sent = Vec::new();
+        let mut pending = Vec::new();
         for _ in 0..5 {
             number += 1;
             let plan =
@@ -55,9 +57,10 @@ pub(super) async fn produce(client: Client, index: i32, observed: Arc<Observed>,
             let due = random.one_in(5).then(|| setup::now().0 + random.below(1_500).cast_signed());
             let mut record = OwnedRecord::of_value(setup::now(), value.clone());
             record.headers.extend(due.map(|due| ("klamm-deliver-at".into(), Some(due.to_string().into()))));
-            sent.push((producer.send(&at, record).await.unwrap(), Produced { value, due }));
+            let sent = record.timestamp.0;
+            pending.push((producer.send(&at, record).await.unwrap(), Produced { value, sent, due }));
         }
-        for (delivery, produced) in sent {
+        for (delivery, produced) in pending {
             let offset =
                 delivery.wait().await.unwrap().offset.expect("the producer has few batches in flight");
             observed.history.lock().entry((index, offset.0)).or_default().produced = Some(produced);
@@ -152,12 +155,32 @@ impl Worker {
 
     async fn work(&mut self, session: &mut Session) -> Result<(), Ending> {
         let sent = setup::now().0;
-        let records =
-            session.fetch(self.random.pick(&[3, 20, 200]).unwrap()).await.map_err(|_| Ending::Failed)?;
+        let id = self.random.next_u64();
+        let partitions = session.partitions.clone();
+        let unseen = |received| UnseenFetch { partitions: partitions.clone(), span: Span { sent, received } };
+        self.observed.unseen.lock().insert(id, unseen(i64::MAX));
+        let records = session.fetch(self.random.pick(&[3, 20, 200]).unwrap()).await;
         let fetch = Span { sent, received: setup::now().0 };
-        if records.is_empty() {
-            return Ok(());
+        let result = match records {
+            Ok(records) if records.is_empty() => Ok(()),
+            Ok(records) => self.process(session, fetch, records).await,
+            Err(_) => Err(Ending::Failed),
+        };
+        if session.has_lost_response {
+            self.observed.unseen.lock().insert(id, unseen(fetch.received));
+        } else {
+            self.observed.unseen.lock().remove(&id);
         }
+        result
+    }
+
+    /// Acknowledges the records of a fetch, and adds their deliveries to the history.
+    async fn process(
+        &self,
+        session: &mut Session,
+        fetch: Span,
+        records: Vec<Acquired>,
+    ) -> Result<(), Ending> {
         let is_killed = self.observed.kills_member.swap(false, Ordering::Relaxed);
         if self.observed.pauses_member.swap(false, Ordering::Relaxed) {
             sleep(Duration::from_millis((2 * LOCK_MS).unsigned_abs())).await;

@@ -73,10 +73,7 @@ pub(super) fn lease_of(world: &mut World, id: BrokerId, partition: PartitionId) 
     let Some(at) = witnesses.and_then(|witnesses| witnesses.confirmed_at(now, answer_of)) else {
         return Some(process.lease_until);
     };
-    // An unclean election may choose a replica that the leader does not ask.
-    if !world.scenario.has_unclean_elections() {
-        world.oracle.check_confirmed(partition, (id, replica.leader_epoch()), at);
-    }
+    world.oracle.check_confirmed(partition, (id, replica.leader_epoch()), at);
     let until = at.plus_millis(CONFIRMED_LEASE_MS);
     world.served_without_session += u64::from(now < until);
     Some(until)
@@ -84,7 +81,13 @@ pub(super) fn lease_of(world: &mut World, id: BrokerId, partition: PartitionId) 
 
 /// Records the leaderships of a broker that has applied metadata.
 pub(super) fn note_leaders(world: &mut World, id: BrokerId) {
-    let Some(process) = &world.brokers[World::index(id)].process else { return };
+    let broker = &world.brokers[World::index(id)];
+    let Some(process) = &broker.process else { return };
+    for (_, partition, known) in broker.stored.topics.partitions() {
+        if let Some(epoch) = known.last_unclean_epoch {
+            world.oracle.on_unclean_election(partition, epoch);
+        }
+    }
     for (partition, hosted) in process.replicas.iter().filter(|(_, hosted)| hosted.replica.is_leader()) {
         world.oracle.on_leading(*partition, (id, hosted.replica.leader_epoch()), world.scheduler.now());
     }

@@ -179,9 +179,6 @@ fn disturb(world: &mut World) {
         return;
     };
     let offset = Offset(world.chance.range(0, log.high_watermark().0.unsigned_abs()).cast_signed());
-    // The offset is moved to the start of a batch, so that the checks can compare whole batches.
-    let tiered = world.tiers.batches.range((partition, offset)..(partition, log.high_watermark())).next();
-    let offset = tiered.map_or(log.high_watermark(), |((_, base), _)| *base);
     world.tiers.deleted_below.entry(partition).or_insert(Offset::ZERO).advance_to(offset);
     world.with_replica(broker, None, partition, |hosted, now, out| {
         if hosted.enter(now, out) && hosted.replica.is_leader() {

@@ -155,9 +155,11 @@ fn check_retention(world: &World, partition: PartitionId, old: &TierPointer, new
         return;
     }
     assert!(new.start <= old.end, "TIER-1: {new:?} drops records that {old:?} lacks");
-    for bytes in world.tiers.batches.range((partition, from)..(partition, new.start)).map(|(_, bytes)| bytes)
-    {
-        let batch = Batches::new(bytes).next().and_then(Result::ok).expect("a whole batch");
+    // The first dropped record may lie inside a batch.
+    let before = world.tiers.batches.range((partition, Offset::ZERO)..(partition, new.start)).rev();
+    let batches =
+        before.map(|(_, bytes)| Batches::new(bytes).next().and_then(Result::ok).expect("a whole batch"));
+    for batch in batches.take_while(|batch| batch.next_offset() > from) {
         let age_ms = world.scheduler.now().millis_since(batch.max_timestamp());
         assert!(
             tiering.retention_ms.is_some_and(|limit| age_ms > limit),
