@@ -274,6 +274,7 @@ impl<S: Shard> CoordinatorRuntime<S> {
         Context {
             now: self.0.clock.now(),
             wall: self.0.clock.wall(),
+            agreed: self.0.clock.agreed(),
             random: 0,
             next_offset: Offset(-1),
             image: self.0.replicas.image(),

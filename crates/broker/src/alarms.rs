@@ -10,6 +10,10 @@ pub enum AlarmCode {
     IssuerKeysMissing,
     /// The certificate of a listener has expired, or expires soon.
     CertificateExpired,
+    /// The clocks of the nodes differ by more than a minute.
+    ClockDisagrees,
+    /// A default of this broker would delete more than the cluster's, which holds instead.
+    DefaultsDiffer,
     /// A log on this broker cannot be opened or has failed.
     ReplicaOffline,
     /// Writes or syncs in a log directory do not end, and its disk is not demoted.
@@ -52,6 +56,8 @@ impl AlarmCode {
     pub const ALL: &[Self] = &[
         Self::IssuerKeysMissing,
         Self::CertificateExpired,
+        Self::ClockDisagrees,
+        Self::DefaultsDiffer,
         Self::ReplicaOffline,
         Self::DiskHung,
         Self::DiskDemoted,
@@ -76,6 +82,8 @@ impl AlarmCode {
         match self {
             Self::IssuerKeysMissing => "issuer-keys-missing",
             Self::CertificateExpired => "certificate-expired",
+            Self::ClockDisagrees => "clock-disagrees",
+            Self::DefaultsDiffer => "defaults-differ",
             Self::ReplicaOffline => "replica-offline",
             Self::DiskHung => "disk-hung",
             Self::DiskDemoted => "disk-demoted",

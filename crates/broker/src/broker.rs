@@ -11,6 +11,7 @@
 
 mod alarms;
 mod backup_age;
+mod defaults_alarm;
 mod ports;
 mod start;
 

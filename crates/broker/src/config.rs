@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use klamm_metadata::DeletionDefaults;
 use klamm_tier::TierConfig;
 use klamm_types::BrokerId;
 
@@ -59,5 +60,23 @@ impl BrokerConfig {
             producer_id_expiration_ms: 86_400_000,
             tier: None,
         }
+    }
+
+    /// The values of [`properties`](Self::properties) that delete. Longer ones of other brokers replace them.
+    pub fn deletion_defaults(&self) -> DeletionDefaults {
+        DeletionDefaults::of_file(|name| self.properties.get(name).map(String::as_str))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use klamm_config::Table;
+
+    use super::*;
+
+    #[test]
+    fn the_built_in_defaults_that_delete_are_those_of_the_table() {
+        let of_table = |name: &str| Table::Server.find(name).unwrap().default;
+        assert_eq!(DeletionDefaults::of_file(|_| None), DeletionDefaults::of_file(of_table));
     }
 }

@@ -33,6 +33,7 @@ pub mod broker;
 pub mod clock;
 pub mod config;
 pub mod controller;
+mod deletion_log;
 pub mod metadata;
 pub mod metrics;
 pub mod partition;

@@ -44,7 +44,7 @@ type Key = (TopicId, PartitionId);
 /// The replicas of a broker.
 #[derive(Debug)]
 pub struct ReplicaManager {
-    config: BrokerConfig,
+    pub(crate) config: BrokerConfig,
     pub(crate) context: Arc<PartitionContext>,
     dirs: Arc<LogDirs>,
     cleaner: Arc<LogCleaner>,

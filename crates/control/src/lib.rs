@@ -33,10 +33,12 @@ mod schema_marks;
 mod tier_control;
 mod topics;
 
+pub use brokers::clocks::ClockPoll;
 pub use brokers::cluster_control::{
     ClusterControl, HeartbeatRequest, HeartbeatResponse, LifecycleError, RecoveryVerdict, RegisterRequest,
     Registered,
 };
+pub use brokers::defaults::DefaultsControl;
 pub use brokers::liveness::{Evidence, Liveness, Suspicion};
 pub use brokers::stopping::{StopCheck, StopRequests, Voters};
 pub use config::{ControlConfig, ControlConfigError};

@@ -20,6 +20,7 @@
 //!   timeout.
 
 mod appender;
+mod cluster_clock;
 mod controller;
 mod deferred_responses;
 mod handle;
@@ -28,6 +29,7 @@ mod quorum;
 mod sessions;
 mod settings;
 
+pub(crate) use cluster_clock::ClockReport;
 pub(crate) use controller::{ActiveController, leader_location};
 pub(crate) use handle::{ControllerHandle, DecisionContext};
 pub(crate) use quorum::{LAG_MAX, QuorumView, ReplicaView, VoterChange};

@@ -21,7 +21,12 @@ impl Clock {
     }
 }
 
-/// Wall-clock time, for display only; no decision depends on it.
+/// Milliseconds since the machine was started, suspension included.
+pub(crate) fn uptime() -> Timestamp {
+    Timestamp(i64::try_from(klamm_os::uptime().as_millis()).unwrap_or(i64::MAX))
+}
+
+/// The machine's clock, which may be wrong. Decisions use the time of the `ClusterClock` instead.
 pub(crate) fn wall_clock() -> Timestamp {
     #[expect(clippy::disallowed_methods, reason = "the shell around the system's clock")]
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);

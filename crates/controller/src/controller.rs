@@ -285,6 +285,7 @@ fn call_timeouts(timing: RaftTiming) -> CallTimeouts {
 
 fn active_settings(options: &ControllerOptions) -> ActiveSettings {
     ActiveSettings {
+        node_id: options.node_id,
         control: options.control.clone(),
         schema: Arc::clone(&options.schema),
         inter_broker_listener: options.inter_broker_listener.clone(),

@@ -25,6 +25,7 @@ fn context() -> Context {
     Context {
         now: Timestamp(0),
         wall: Timestamp(0),
+        agreed: Some(Timestamp(0)),
         random: 1,
         next_offset: Offset(1 << 40),
         image: Arc::default(),

@@ -18,6 +18,8 @@ pub struct Context {
     pub now: Timestamp,
     /// Milliseconds since 1970, for timestamps in records.
     pub wall: Timestamp,
+    /// The time by which offsets and transactional ids expire; `None` while the nodes agree on none.
+    pub agreed: Option<Timestamp>,
     /// A new random number for each step, used for ids such as member ids.
     pub random: u128,
     /// The offset of the first record that this step writes.

@@ -42,6 +42,7 @@ pub use cleanup::compaction::{
     Aborted, Candidate, CleanableRange, Cleaner, CleanerSchedule, CleanerStats, CleaningError, Throttle,
     Uncleanable,
 };
+pub use cleanup::expiry::{DeletionTime, LocalRetention, Removal, RemovalReason, SegmentFacts};
 pub use config::*;
 pub use damage::{
     RangeRead, RepairError, RepairSource, Repaired, SCRUB_POSITION_FILE, ScrubPosition, StableOffsets,

@@ -4,10 +4,11 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
-use klamm_types::{LeaderEpoch, LeaderEpochCache, Offset, ProducerId, Timestamp, TopicId};
+use klamm_types::{LeaderEpoch, LeaderEpochCache, Offset, ProducerId, TopicId};
 use parking_lot::{Mutex, RwLock};
 
 use crate::cleanup::compaction::CompactionProgress;
+use crate::cleanup::expiry::DeletionTime;
 use crate::config::LogConfig;
 use crate::damage::KnownDamage;
 use crate::disk::partition_dir::PartitionDir;
@@ -201,11 +202,12 @@ impl Log {
         self.writer().state.producers.entries()
     }
 
-    /// Removes producers that have been idle for longer than `limits` allow.
-    pub fn expire_producers(&self, now: Timestamp, limits: &ProducerLimits) {
+    /// Removes producers that have been idle for longer than `limits` allow. A producer's idle time begins at
+    /// the first call after its last write, so this must be called periodically.
+    pub fn expire_producers(&self, time: impl Into<DeletionTime>, limits: &ProducerLimits) {
         let mut writer = self.writer();
         if !writer.state.producers.is_empty() {
-            writer.state.producers.expire(now, limits.expiration_ms);
+            writer.state.producers.expire(time.into(), limits.expiration_ms);
         }
     }
 

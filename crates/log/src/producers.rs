@@ -3,12 +3,18 @@
 //! The state is derived from the batches of the log: replaying them from a [snapshot](snapshot) rebuilds it.
 //! A producer takes a fixed amount of memory ([`ProducerEntry`], about 200 bytes including the map). Their
 //! number is limited: above the limit, those that have been idle longest are removed as if expired.
+//!
+//! Producers expire by the broker's time, because a backfill has old timestamps and must still be recognised
+//! when it retries (`producers-expire-by-broker-time`). A write only clears the producer's
+//! [`idle_since`](ProducerEntry::idle_since), and the next search for expired producers sets it. So appends,
+//! replication and replays need no clock.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use klamm_record::{BatchHeader, EndTxnMarker, TransactionResult};
 use klamm_types::{CoordinatorEpoch, Offset, ProducerEpoch, ProducerId, Timestamp, mutant};
 
+use crate::cleanup::expiry::DeletionTime;
 use crate::error::ProducerError;
 use crate::producers::sequence::comes_after;
 use crate::segment::index::AbortedTxn;
@@ -272,6 +278,7 @@ impl Producers {
         entry.advance_epoch(batch.producer_epoch());
         entry.coordinator_epoch = entry.coordinator_epoch.max(marker.coordinator_epoch);
         entry.last_timestamp = batch.max_timestamp();
+        entry.idle_since = None;
         let first_offset = entry.txn_first_offset.take()?;
         self.open.remove(&first_offset);
         self.unreplicated.insert(first_offset, last_offset);
@@ -312,9 +319,15 @@ impl Producers {
     }
 
     /// Forgets producers that have written nothing for `expiration_ms`, unless they have a transaction open.
-    pub(crate) fn expire(&mut self, now: Timestamp, expiration_ms: i64) {
+    pub(crate) fn expire(&mut self, time: DeletionTime, expiration_ms: i64) {
+        // Without an agreed time, the wall time may be too early as well.
+        let Some(agreed) = time.agreed else { return };
         self.entries.retain(|_, entry| {
-            entry.txn_first_offset.is_some() || now.millis_since(entry.last_timestamp) < expiration_ms
+            let mut idle_since = *entry.idle_since.get_or_insert(time.wall.max(agreed));
+            if mutant!("backfill-expires-producer") {
+                idle_since = entry.last_timestamp;
+            }
+            entry.txn_first_offset.is_some() || agreed.millis_since(idle_since) < expiration_ms
         });
         self.entries.shrink_to_fit();
     }
@@ -325,8 +338,12 @@ impl Producers {
             return;
         }
         let idle = self.entries.iter().filter(|(_, entry)| entry.txn_first_offset.is_none());
-        let mut oldest: Vec<(Timestamp, ProducerId)> =
-            idle.map(|(id, entry)| (entry.last_timestamp, *id)).collect();
+        // Among producers that wrote between the same two searches, the offsets give the order.
+        let last_write = |entry: &ProducerEntry| {
+            let offset = entry.batches().last().map_or(Offset(i64::MAX), |last| last.last_offset);
+            (entry.idle_since.unwrap_or(Timestamp(i64::MAX)), offset)
+        };
+        let mut oldest: Vec<_> = idle.map(|(id, entry)| (last_write(entry), *id)).collect();
         let count = (self.entries_max / 10).max(1).min(oldest.len());
         if count < oldest.len() {
             oldest.select_nth_unstable(count);
@@ -381,6 +398,7 @@ impl Default for ProducerEntry {
             epoch: ProducerEpoch::NONE,
             coordinator_epoch: CoordinatorEpoch::NONE,
             last_timestamp: Timestamp::NONE,
+            idle_since: None,
             txn_first_offset: None,
             batches: [BatchMetadata::NONE; ProducerEntry::BATCHES],
             len: 0,

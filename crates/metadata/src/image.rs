@@ -3,6 +3,7 @@
 mod acl_index;
 mod cluster;
 mod configs;
+mod defaults;
 mod features;
 mod goals;
 mod history;
@@ -15,6 +16,7 @@ mod topics;
 pub use acl_index::{AclIndex, IndexedPattern};
 pub use cluster::ClusterImage;
 pub use configs::ConfigurationsImage;
+pub use defaults::{DefaultsOwner, DeletionDefaults};
 pub use features::{
     DEAD_LETTERS_LEVEL, DELETION_VERSION, FeaturesImage, GROUP_VERSION, HISTORY_LEVEL, METADATA_VERSION,
     METADATA_VERSION_LEVELS, OFFLINE_REPLICAS_LEVEL, PLANNER_LEVEL, QUORUM_ID_LEVEL, SECURITY_LEVEL,

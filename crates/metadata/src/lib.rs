@@ -2,6 +2,7 @@
 //!
 //! **For:** the records of the metadata log ([`MetadataRecord`]), the image that results from them
 //! ([`MetadataImage`]), and the changes between two images for one broker ([`LocalReplicaChanges`]).
+//! It also has the time on which the nodes agree ([`AgreedClock`]).
 //!
 //! ```text
 //!   log entry --decode--> records --MetadataDelta::replay--> (delta, new image) --> publishers
@@ -15,6 +16,7 @@
 //! **Invariants** (`docs/internals/invariants.md`): `epochs-only-grow`, `deterministic-replay`,
 //! `valid-replica-sets`.
 
+mod agreed_clock;
 mod config_resource;
 mod convert;
 mod delta;
@@ -29,6 +31,9 @@ mod shown_level;
 mod snapshot;
 mod snapshot_records;
 
+pub use agreed_clock::{
+    AgreedClock, CLOCK_TOLERANCE_MS, ClockFault, ClockVerdict, JUMP_HOLD_MS, clocks_agree,
+};
 pub use config_resource::ConfigResource;
 pub use convert::history::{position_from_pb, position_to_pb};
 pub use convert::tiers::{pointer_from_pb, pointer_to_pb};
@@ -44,6 +49,7 @@ pub use image::{
     SECURITY_LEVEL, SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION, TopicImage, TopicsImage,
     UNCLEAN_EPOCH_LEVEL, UNVERIFIED_ELR_LEVEL, VALIDATION_VERSION, supported_features, validation_switch,
 };
+pub use image::{DefaultsOwner, DeletionDefaults};
 pub use image::{Goal, NodeGoal, PLANNER_LEVEL, SchemaMark};
 pub use image::{HISTORY_LEVEL, HistoryImage, HistoryPosition, Timeline};
 pub use image::{REMOTE_STORAGE_ENABLE, TIER_LEVEL, TiersImage, is_always_copied, is_tiered};

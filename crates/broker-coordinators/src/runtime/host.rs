@@ -98,6 +98,7 @@ impl<S: Shard> ShardHost<S> {
         Context {
             now: self.clock.now(),
             wall: self.clock.wall(),
+            agreed: self.clock.agreed(),
             random: self.random.uuid(),
             next_offset,
             image: self.replicas.image(),

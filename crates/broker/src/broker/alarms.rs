@@ -5,6 +5,7 @@
 use klamm_types::Timestamp;
 
 use super::Broker;
+use super::defaults_alarm::differing_defaults;
 use crate::alarms::{Alarm, AlarmCode};
 use crate::partition::PartitionHandle;
 use crate::replica_manager::ReplicaManager;
@@ -22,6 +23,13 @@ impl Broker {
     /// The alarms that are active now. This reads memory only and takes no lock that a hung disk may hold.
     pub fn alarms(&self) -> Vec<Alarm> {
         let mut alarms: Vec<_> = self.alarm_sources.lock().iter().filter_map(|source| source()).collect();
+        alarms.extend(self.clock().alarm());
+        let config = &self.replicas().config;
+        alarms.extend(differing_defaults(
+            &self.replicas().image(),
+            config.node_id,
+            config.deletion_defaults(),
+        ));
         alarms.extend(self.replicas().offline_alarms());
         alarms.extend(self.replicas().log_dirs().disk_alarms());
         alarms.extend(self.replicas().partitions().iter().filter_map(halted_follower));

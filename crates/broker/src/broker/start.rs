@@ -66,7 +66,7 @@ impl StartingBroker {
     }
 
     async fn open_replicas(fs: Arc<dyn LogFs>, options: BrokerOptions) -> Result<Self, BrokerStartError> {
-        let clock = Clock::start();
+        let clock = Clock::start_in_cluster();
         let dirs = open_dirs(Arc::clone(&fs), options.config.clone(), clock).await?;
         let directory = dirs.registration_id().ok_or(BrokerStartError::NoDirectoryId)?;
         let identity = NodeIdentity::new(&options.config.cluster_id, options.config.node_id)
@@ -251,6 +251,7 @@ impl Links {
         let _on_control = options.control.enter();
         BrokerLifecycle::start(LifecycleOptions {
             facts: facts(options, directory, self.replicas.log_dirs()),
+            defaults: options.config.deletion_defaults(),
             client: self.controller.clone(),
             cache: Arc::clone(&self.metadata),
             incarnations: Box::new(Arc::clone(&self.replicas)),

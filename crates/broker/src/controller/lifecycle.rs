@@ -19,6 +19,7 @@ mod confirmations;
 mod registration;
 mod session;
 mod stream;
+mod time_keeper;
 
 use std::error::Error as _;
 use std::fmt;
@@ -26,6 +27,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use klamm_metadata::DeletionDefaults;
 use klamm_rpc::Deadline;
 use klamm_types::BrokerEpoch;
 use tokio::sync::watch;
@@ -84,6 +86,8 @@ pub trait RegistrationListener: Send + Sync + fmt::Debug + 'static {
 pub struct LifecycleOptions {
     /// The broker's data for its registration.
     pub facts: RegistrationFacts,
+    /// The values of the broker's file that delete, which heartbeats report.
+    pub defaults: DeletionDefaults,
     pub client: ControllerClient,
     /// Has the applied metadata offset, which heartbeats report.
     pub cache: Arc<MetadataCache>,

@@ -66,7 +66,12 @@ impl PartitionHandle {
         let deadline = self.context.clock.after(timeout);
         let mut io = StepIo::deleting(id);
         let request = DeletionRequest { id: Some(id), offset, deadline };
+        let before = self.shared.log.log_start_offset();
         self.run(state, Event::DeletionRequested(request), &mut io);
+        let deleted = before..self.shared.log.log_start_offset();
+        if !deleted.is_empty() {
+            crate::deletion_log::note(self.partition(), "DeleteRecords", deleted, None);
+        }
         let outcome = match io.deleted {
             Some(outcome) => Outcome::Known(outcome.map_err(Into::into)),
             None => {

@@ -292,7 +292,7 @@ impl ReplicaManager {
         image: &MetadataImage,
         mut config_of: impl FnMut(&TopicName) -> Arc<LogConfig>,
     ) -> BTreeSet<Key> {
-        let mut all = false;
+        let mut all = self.deletion_defaults(delta.base()) != self.deletion_defaults(image);
         let mut names = BTreeSet::new();
         for resource in delta.changed_configs() {
             match resource {

@@ -5,12 +5,14 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use klamm_log::LogError;
+use klamm_log::{LogDir, LogError, Removal};
+use klamm_types::TopicPartition;
 use tokio::task::coop::consume_budget;
 use tokio::time::{Interval, MissedTickBehavior};
 
 use super::ReplicaManager;
 use crate::blocking::run_blocking;
+use crate::deletion_log;
 use crate::scan_pause::ScanPause;
 use crate::storage::log_dirs::LogDirs;
 
@@ -110,17 +112,26 @@ impl ReplicaManager {
     }
 
     /// Each directory has its own turns, so that a hung disk does not delay the others.
-    async fn maintain_logs(&self) {
+    async fn maintain_logs(self: &Arc<Self>) {
         let of_dirs = self.logs().directories().into_iter().map(|(dir, _)| {
             let dir = Arc::clone(dir);
-            let clock = self.context.clock;
-            self.repeat_blocking(move |dirs| dirs.manager.tick_dir(&dir, clock.wall()))
+            let replicas = Arc::clone(self);
+            self.repeat_blocking(move |_| replicas.maintain_dir(&dir))
         });
         let remember = |dirs: &LogDirs| {
             dirs.try_remember();
+            deletion_log::log_sums();
             Ok(())
         };
         tokio::join!(join_all(of_dirs), self.repeat_blocking(remember));
+    }
+
+    fn maintain_dir(&self, dir: &Arc<LogDir>) -> Result<(), LogError> {
+        let expiration_ms = self.deletion_defaults(&self.image()).producer_id_expiration_ms();
+        let mut log = |partition: &TopicPartition, Removal { reason, offsets, bytes, .. }| {
+            deletion_log::note(partition, reason.name(), offsets, Some(bytes));
+        };
+        self.logs().tick_dir(dir, self.context.clock.deletion_time(), expiration_ms.unwrap_or(0), &mut log)
     }
 
     async fn repeat_blocking(

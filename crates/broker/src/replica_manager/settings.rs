@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use klamm_log::LogConfig;
-use klamm_metadata::{ConfigResource, MetadataImage};
+use klamm_metadata::{ConfigResource, DeletionDefaults, MetadataImage};
 use klamm_replica::{Durability, ReplicaConfig};
 use klamm_types::TopicName;
 
@@ -24,6 +24,11 @@ impl ReplicaManager {
         properties
     }
 
+    /// The cluster's values of the defaults that delete.
+    pub(super) fn deletion_defaults(&self, image: &MetadataImage) -> DeletionDefaults {
+        image.defaults_for(self.config.node_id, self.config.deletion_defaults())
+    }
+
     /// The settings of the log cleaner.
     pub(crate) fn cleaner_config(&self) -> CleanerConfig {
         CleanerConfig::from_properties(&self.properties(&self.image()))
@@ -32,7 +37,9 @@ impl ReplicaManager {
     /// The defaults for topics. Invalid values were rejected when they were set; if there is one
     /// nevertheless, only that value is ignored.
     fn topic_defaults(&self, image: &MetadataImage) -> LogConfig {
-        let (config, errors) = LogConfig::from_kept_broker_properties(&self.properties(image));
+        let mut properties = self.properties(image);
+        properties.extend(self.deletion_defaults(image).iter().map(|(name, value)| (name.to_owned(), value)));
+        let (config, errors) = LogConfig::from_kept_broker_properties(&properties);
         for error in errors {
             tracing::error!(%error, "ignoring invalid broker setting");
         }

@@ -27,6 +27,7 @@ pub use config::CleanerConfig;
 
 use crate::alarms::{Alarm, AlarmCode};
 use crate::clock::Clock;
+use crate::deletion_log;
 use crate::metrics::BrokerMetrics;
 use crate::scan_pause::rare_scan_pause;
 use crate::supervision::ReportOnPanic;
@@ -223,9 +224,10 @@ impl Shared {
         self.wake.wait_while_for(&mut state, waits, backoff);
     }
 
-    /// Returns the log that needs cleaning most, and updates the metrics of all logs.
+    /// Returns the log that needs cleaning most, and updates the metrics of all logs. Compaction waits for
+    /// an agreed time, since tombstones expire by it.
     fn next_log(&self) -> Option<Arc<Log>> {
-        let now = self.clock.wall();
+        let now = self.clock.agreed()?;
         let mut failed = Vec::new();
         let logs = self.logs.logs().into_iter();
         let found: Vec<_> = logs.filter_map(|log| find_cleanable(log, now, &mut failed)).collect();
@@ -263,8 +265,9 @@ impl Shared {
     fn clean(&self, cleaner: &mut Cleaner, log: &Log) {
         let partition = log.partition();
         let mut progress = Progress { shared: self, log };
+        let time = self.clock.deletion_time();
         // A pass replaces segments only by complete ones, and the next pass starts with an empty map.
-        let cleaned = catch_unwind(AssertUnwindSafe(|| cleaner.clean(log, self.clock.wall(), &mut progress)));
+        let cleaned = catch_unwind(AssertUnwindSafe(|| cleaner.clean(log, time, &mut progress)));
         let mut state = self.lock();
         let Ok(cleaned) = cleaned else {
             state.schedule.on_failed(partition, PANICKED.to_owned(), self.clock.wall());
@@ -276,9 +279,16 @@ impl Shared {
                 state.schedule.on_cleaned(partition, &stats);
                 drop(state);
                 self.metrics.cleaned_bytes.add(stats.bytes_before);
-                self.metrics.cleaner_removed_bytes.add(stats.bytes_before.saturating_sub(stats.bytes_after));
-                let (end, before, after) = (stats.end, stats.bytes_before, stats.bytes_after);
-                tracing::debug!(%partition, %end, before, after, "log cleaner: partition cleaned");
+                let removed = stats.bytes_before.saturating_sub(stats.bytes_after);
+                self.metrics.cleaner_removed_bytes.add(removed);
+                if removed > 0 {
+                    deletion_log::note(
+                        partition,
+                        "compaction",
+                        log.log_start_offset()..stats.end,
+                        Some(removed),
+                    );
+                }
             }
             Err(CleaningError::Aborted | CleaningError::Changed) => state.schedule.on_aborted(partition),
             Err(error) => {

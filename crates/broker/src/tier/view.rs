@@ -10,6 +10,7 @@ use klamm_types::{Offset, Timestamp};
 
 use super::context::TierContext;
 use super::report::Backlog;
+use crate::deletion_log;
 use crate::partition::PartitionHandle;
 
 /// The result of a poll.
@@ -80,9 +81,17 @@ pub(super) fn poll(context: &TierContext, partition: &PartitionHandle, machine: 
             match effect {
                 TierEffect::AdvanceLogStart { leader_epoch, offset } => {
                     partition.advance_log_start(leader_epoch, offset);
+                    if log.log_start_offset() > log_start {
+                        deletion_log::note(
+                            partition.partition(),
+                            "remote retention",
+                            log_start..offset,
+                            None,
+                        );
+                    }
                 }
                 TierEffect::Trim(pointer) => {
-                    polled.log_error = log.trim_local(&pointer, context.clock.wall()).err();
+                    polled.log_error = log.trim_local(&pointer, context.clock.deletion_time()).err();
                 }
                 TierEffect::FindBackup => context.bucket.find_backup(),
                 TierEffect::Start(task) => polled.task = Some(task),
@@ -101,7 +110,10 @@ fn show(
     machine: &mut Tiering,
     effects: &mut Vec<TierEffect>,
 ) -> Result<Option<Backlog>, LogError> {
-    let wall = context.clock.wall();
+    let agreed = context.clock.agreed();
+    let wall = agreed.unwrap_or_else(|| context.clock.wall());
+    let mut settings = settings(context, partition);
+    settings.retention_ms.take_if(|_| agreed.is_none());
     let role = partition.role();
     let log = partition.log();
     let last_stable_offset = log.last_stable_offset();
@@ -123,7 +135,7 @@ fn show(
     let view = TierView {
         now: context.clock.now(),
         wall,
-        settings: settings(context, partition),
+        settings,
         leader_epoch: role.is_leader.then_some(role.leader_epoch),
         log,
         pointer,

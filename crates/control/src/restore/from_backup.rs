@@ -11,9 +11,9 @@ use klamm_types::{BrokerId, QuorumId};
 
 use super::merge::Merge;
 use super::{RestoreControl, next_timeline};
-use crate::Randomness;
 use crate::decision::draft::Draft;
 use crate::partitions::placement::{ReplicaPlacer, UsableBroker};
+use crate::{DefaultsControl, Randomness};
 
 /// Settings that name replicas or offsets of the lost cluster.
 const STALE_SETTINGS: [&str; 3] = [
@@ -28,7 +28,8 @@ impl RestoreControl<'_> {
     /// The result has none of the backup's timelines, so the quorum accepts no broker with a disk of the lost
     /// cluster. It lists no broker until one registers. Partitions have no leader, and their epochs and the
     /// producer ids jump far ahead. If `brokers` is empty, replicas keep their broker ids. Otherwise they are
-    /// spread over `brokers`, with at most one replica of a partition on each.
+    /// spread over `brokers`, with at most one replica of a partition on each. The lost brokers' defaults
+    /// that delete keep holding.
     pub fn found_from_backup(
         &self,
         quorum: QuorumId,
@@ -56,6 +57,7 @@ impl RestoreControl<'_> {
             }
             draft.push(record);
         }
+        DefaultsControl::new(self.image).restored().into_iter().for_each(|record| draft.push(record));
         let timeline = Timeline { restored_at: Some(self.next_offset), ..next_timeline(&[], randomness) };
         let image = Merge::new(draft.image(), draft.image()).image(timeline, randomness);
         MetadataImage { quorum_id: Some(quorum), ..image }

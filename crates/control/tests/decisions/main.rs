@@ -15,6 +15,7 @@ mod placement;
 mod planner;
 mod reassignments;
 mod restore;
+mod retention;
 mod schema_marks;
 mod tiers;
 mod topics;

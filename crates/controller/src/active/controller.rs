@@ -113,7 +113,7 @@ impl ActiveController {
             return;
         }
         let appender = Appender::new(self.raft.clone(), term, committed);
-        let mut leading = Leadership::new(term, appender, &self.settings.control, self.now());
+        let mut leading = Leadership::new(term, appender, &self.settings, self.now());
         if leading.bootstrap(&self.settings.control).await.is_err() {
             return;
         }

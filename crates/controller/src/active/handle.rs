@@ -8,6 +8,7 @@ use klamm_metadata::{MetadataImage, MetadataRecord};
 use klamm_types::{BrokerEpoch, BrokerId, Offset, Timestamp};
 use tokio::sync::{mpsc, oneshot};
 
+use super::cluster_clock::ClusterClock;
 use super::quorum::{QuorumView, VoterChange};
 use super::sessions::{LastHeard, SessionEvent};
 use crate::ControllerError;
@@ -38,6 +39,12 @@ pub(crate) struct DecisionContext<'a> {
     pub(crate) next_offset: Offset,
     /// Monotonic.
     pub(crate) now: Timestamp,
+    /// The time for deletions; `None` if nothing may be deleted by time.
+    #[allow(dead_code, reason = "only some decisions delete by time")]
+    pub(crate) agreed_time: Option<Timestamp>,
+    /// The time for stamps.
+    pub(crate) wall: Timestamp,
+    pub(crate) clocks: &'a mut ClusterClock,
 }
 
 /// Sends the response once it is committed, with the last offset that it depends on.

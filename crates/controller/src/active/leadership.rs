@@ -4,14 +4,15 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use klamm_control::planner::{Planner, Step, reason_name};
 use klamm_control::{
-    ClusterControl, ControlConfig, ControlResult, Evidence, FeatureControl, LeaderBalancer, Liveness,
-    LogReports, Randomness as _, ReplicationControl, RestoreControl, StopRequests, Suspicion,
+    ClusterControl, ControlConfig, ControlResult, DefaultsControl, Evidence, FeatureControl, LeaderBalancer,
+    Liveness, LogReports, Randomness as _, ReplicationControl, RestoreControl, StopRequests, Suspicion,
 };
 use klamm_metadata::{MetadataImage, MetadataRecord};
 use klamm_rpc::NodeAddress;
 use klamm_types::{BrokerEpoch, BrokerId, Offset, QuorumId, Timestamp};
 
 use super::appender::{Appender, NotAppended};
+use super::cluster_clock::ClusterClock;
 use super::deferred_responses::DeferredResponses;
 use super::handle::{DecisionContext, PreparedEntries, Request};
 use super::quorum::{CaughtUp, QuorumView};
@@ -28,6 +29,9 @@ pub(crate) struct Leadership {
     pub(crate) sessions: Sessions,
     pub(crate) liveness: Liveness,
     pub(crate) heard: LastHeard,
+    clocks: ClusterClock,
+    /// The last offset of an image whose stored defaults were compared.
+    defaults_offset: Option<Offset>,
     log_reports: LogReports,
     pub(crate) caught_up: CaughtUp,
     balancer: LeaderBalancer,
@@ -71,8 +75,8 @@ pub(crate) struct ProbeOrder {
 }
 
 impl Leadership {
-    pub(crate) fn new(term: u64, appender: Appender, control: &ControlConfig, now: Timestamp) -> Self {
-        let liveness = Liveness::take_over(appender.latest(), control, now);
+    pub(crate) fn new(term: u64, appender: Appender, settings: &ActiveSettings, now: Timestamp) -> Self {
+        let liveness = Liveness::take_over(appender.latest(), &settings.control, now);
         Self {
             term,
             appender,
@@ -80,6 +84,8 @@ impl Leadership {
             sessions: Sessions::default(),
             liveness,
             heard: LastHeard::default(),
+            clocks: ClusterClock::new(settings.node_id),
+            defaults_offset: None,
             log_reports: LogReports::default(),
             caught_up: CaughtUp::default(),
             balancer: LeaderBalancer::new(),
@@ -94,6 +100,16 @@ impl Leadership {
             randomness: SystemRandomness,
             has_timeline: false,
         }
+    }
+
+    /// The time for deletions; `None` if nothing may be deleted by time.
+    pub(crate) fn agreed_time(&self) -> Option<Timestamp> {
+        self.clocks.agreed()
+    }
+
+    /// The time for stamps.
+    pub(crate) fn wall(&self) -> Timestamp {
+        self.clocks.wall()
     }
 
     /// Whether `committed` ends with an entry of this leadership. Then everything before it is committed,
@@ -160,6 +176,9 @@ impl Leadership {
         now: Timestamp,
     ) -> Option<PreparedEntries> {
         let mut context = DecisionContext {
+            agreed_time: self.agreed_time(),
+            wall: self.wall(),
+            clocks: &mut self.clocks,
             image: self.appender.latest(),
             config: &settings.control,
             schema: settings.schema.as_ref(),
@@ -210,10 +229,21 @@ impl Leadership {
         ClusterControl::new(appender.latest(), control, appender.next_offset(), now)
     }
 
+    /// Removes the defaults of removed brokers and of a restored backup that make no difference.
+    async fn release_defaults(&mut self) -> Result<(), StaleImage> {
+        let offset = self.appender.last_offset();
+        if self.defaults_offset.replace(offset) != Some(offset) {
+            let released = DefaultsControl::new(self.appender.latest()).release_matched();
+            self.carry_out(released).await?;
+        }
+        Ok(())
+    }
+
     /// Runs what is due by time: fences silent brokers, moves leaderships to preferred replicas, elects
     /// missing leaders.
     pub(crate) async fn tick(&mut self, settings: &ActiveSettings, now: Timestamp) -> Result<(), StaleImage> {
         self.maybe_start_timeline().await?;
+        self.release_defaults().await?;
         let control = &settings.control;
         let silent = Self::cluster(&self.appender, control, now).fence_silent(&mut self.liveness);
         for broker in self.carry_out(silent).await?.into_iter().flatten() {

@@ -4,9 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_control::{ConfigSchema, ControlConfig};
+use klamm_types::BrokerId;
 
 #[derive(Clone)]
 pub(crate) struct ActiveSettings {
+    pub(crate) node_id: BrokerId,
     pub(crate) control: ControlConfig,
     pub(crate) schema: Arc<dyn ConfigSchema + Send + Sync>,
     pub(crate) inter_broker_listener: Option<String>,

@@ -8,16 +8,18 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use futures_util::{FutureExt as _, Stream};
 use klamm_control::{
-    ClusterControl, ControlResult, Evidence, HeartbeatRequest, HeartbeatResponse, LifecycleError, LostLog,
+    ClusterControl, ControlResult, DefaultsControl, Evidence, HeartbeatRequest, HeartbeatResponse, LostLog,
     LostLogs, OfflineReplica, OfflineReport, Recovered, RecoveryKind, RecoveryVerdict, RegisterRequest,
     ReplicationControl,
 };
-use klamm_metadata::{DirectoryId, IncarnationId, RecordError, endpoint_from_pb, feature_from_pb};
+use klamm_metadata::{
+    DeletionDefaults, DirectoryId, IncarnationId, RecordError, endpoint_from_pb, feature_from_pb,
+};
 use klamm_pb::controller::v1 as pb;
 use klamm_rpc::stubs::controller::v1::broker_lifecycle_server::BrokerLifecycle;
 use klamm_rpc::{LinkPeer, RejectionLog};
 use klamm_types::{
-    BrokerEpoch, BrokerId, EpochEntry, LeaderEpoch, LeaderEpochCache, Offset, PartitionId, TopicId,
+    BrokerEpoch, BrokerId, EpochEntry, LeaderEpoch, LeaderEpochCache, Offset, PartitionId, Timestamp, TopicId,
 };
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -26,8 +28,7 @@ use tonic::{Code, Request, Response, Status, Streaming};
 use super::ServiceDependencies;
 use super::request_error::to_request_error;
 use crate::ControllerError;
-use crate::active::SessionEvent;
-use crate::clock::wall_clock;
+use crate::active::{ClockReport, SessionEvent};
 use crate::raft::WatchReceiver as _;
 
 /// How many responses may wait for a broker that does not read them.
@@ -293,27 +294,48 @@ impl Session {
             self.dependencies.handle.session(SessionEvent::Opened { broker, epoch, stream: self.number })?;
             self.opened = Some((broker, epoch));
         }
+        // The other brokers must know these values before this one is unfenced and leads.
+        if let Some(file) = message.deletion_defaults.as_deref().map(DeletionDefaults::parse) {
+            let handle = &self.dependencies.handle;
+            handle
+                .lifecycle(move |context| DefaultsControl::new(context.image).report(broker, epoch, file))
+                .await?;
+        }
+        let wall = message.wall_time_ms.map(Timestamp);
         let decided = self.dependencies.handle.lifecycle(move |context| {
-            context.heard.note(broker, wall_clock());
+            context.heard.note(broker, context.wall);
             let control =
                 ClusterControl::new(context.image, context.config, context.next_offset, context.now);
-            outcome(match hears_no_peer {
+            let decided = match hears_no_peer {
                 true => control.heartbeat_of_isolated(context.liveness, &request),
                 false => control.heartbeat(context.liveness, &request),
-            })
+            };
+            outcome(decided.map(|result| {
+                let clocks = context.clocks.on_heartbeat(context.image, broker, wall);
+                result.map(|response| (response, clocks))
+            }))
         });
-        let (_, outcome): (_, Result<HeartbeatResponse, LifecycleError>) = decided.await?;
+        let (offset, outcome) = decided.await?;
         until_confirmed(&self.dependencies).await?;
         let result = match outcome {
-            Ok(response) => R::Accepted(pb::HeartbeatAccepted {
-                caught_up: response.caught_up,
-                fenced: response.fenced,
-                may_shut_down: response.may_shut_down,
-                session_timeout_ms: response.session_timeout_ms,
-            }),
+            Ok((response, clocks)) => R::Accepted(accepted(response, clocks, offset)),
             Err(error) => R::Refusal(to_request_error(&error)),
         };
         Ok(pb::HeartbeatResponse { sequence: message.sequence, result: Some(result) })
+    }
+}
+
+fn accepted(response: HeartbeatResponse, clocks: ClockReport, offset: Offset) -> pb::HeartbeatAccepted {
+    let (agreement, agreed_time_ms) = clocks.verdict.to_pb();
+    pb::HeartbeatAccepted {
+        caught_up: response.caught_up,
+        fenced: response.fenced,
+        may_shut_down: response.may_shut_down,
+        session_timeout_ms: response.session_timeout_ms,
+        clock_agreement: agreement.into(),
+        agreed_time_ms,
+        metadata_offset: Some(offset.0),
+        controller_clock_error_ms: clocks.controller_error_ms,
     }
 }
 

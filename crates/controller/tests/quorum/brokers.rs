@@ -129,6 +129,7 @@ async fn hold_session(
                     want_shutdown: false,
                     sequence,
                     hears_no_peer: false,
+                    ..Default::default()
                 };
                 if heartbeats.send(heartbeat).await.is_err() {
                     return;
@@ -283,6 +284,7 @@ fn stale_epochs_are_refused() {
         want_shutdown: false,
         sequence: 7,
         hears_no_peer: false,
+        ..Default::default()
     };
     let mut client = BrokerLifecycleClient::new(cluster.channel(1));
     let answer = cluster.calls.block_on(async {

@@ -65,6 +65,7 @@ impl TestShard {
         Context {
             now: self.now,
             wall: self.wall(),
+            agreed: Some(self.wall()),
             random: self.steps,
             next_offset: Offset(i64::try_from(self.log.len()).unwrap()),
             image: Arc::clone(&self.image),

@@ -56,6 +56,7 @@ impl Bed {
         Context {
             now: Timestamp(self.now),
             wall: Timestamp(1_766_000_000_000 + self.now),
+            agreed: Some(Timestamp(1_766_000_000_000 + self.now)),
             random: self.now.unsigned_abs().into(),
             next_offset: Offset(i64::try_from(self.log.len()).unwrap()),
             image: Arc::new(MetadataImage::empty()),

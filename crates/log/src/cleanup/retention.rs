@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use klamm_types::{Offset, Timestamp};
 
-use crate::config::LogConfig;
+use super::expiry::{DeletionTime, LocalRetention, Removal, SegmentFacts};
 use crate::error::{AppendError, LogError};
 use crate::log::Log;
 use crate::read::offsets::Offsets;
@@ -33,15 +33,20 @@ impl Log {
     /// Reads in progress can continue: [`remove_deleted`](Self::remove_deleted) removes the files after
     /// `file.delete.delay.ms`.
     pub fn apply_retention(&self, now: Timestamp) -> Result<usize, LogError> {
+        Ok(self.remove_expired(now.into())?.iter().map(|removal| removal.segments).sum())
+    }
+
+    /// Like [`apply_retention`](Self::apply_retention), and returns what was removed and why.
+    pub(crate) fn remove_expired(&self, time: DeletionTime) -> Result<Vec<Removal>, LogError> {
         self.dir.log_dir().check()?;
         if self.dir.is_deleted() {
-            return Ok(0);
+            return Ok(Vec::new());
         }
-        let gone = self.writer().retire_expired(self.keeps_all(), now)?;
-        if gone > 0 {
+        let removals = self.writer().retire_expired(self.keeps_all(), time)?;
+        if !removals.is_empty() {
             self.notify_listener();
         }
-        Ok(gone)
+        Ok(removals)
     }
 
     /// Removes the files of segments that left the log `file.delete.delay.ms` ago or longer. Returns how many
@@ -50,7 +55,12 @@ impl Log {
         let delay = self.config().file_delete_delay_ms;
         loop {
             let writer = self.writer();
-            let due = writer.state.deleted.first().filter(|(since, _)| now.millis_since(*since) >= delay);
+            // The clock may have been set back.
+            let due = writer
+                .state
+                .deleted
+                .first()
+                .filter(|(since, _)| now.millis_since(*since).saturating_abs() >= delay);
             let Some((_, segment)) = due.cloned() else { return Ok(writer.state.deleted.len()) };
             // Freeing a gibibyte may take a second, and appends must not wait for that. The segment stays in
             // the list meanwhile, so that no other gets its names.
@@ -80,11 +90,12 @@ impl LogWriter<'_> {
         }
     }
 
-    fn retire_expired(&mut self, keeps_all: bool, now: Timestamp) -> Result<usize, LogError> {
-        let config = self.config();
-        let mut count = self.expired(&config, keeps_all, now)?;
+    fn retire_expired(&mut self, keeps_all: bool, time: DeletionTime) -> Result<Vec<Removal>, LogError> {
+        let now = time.wall;
+        let removals = self.expired(keeps_all, time.agreed)?;
+        let mut count: usize = removals.iter().map(|removal| removal.segments).sum();
         if count == 0 {
-            return Ok(0);
+            return Ok(removals);
         }
         if count == self.segments().len() {
             let end = self.log_end_offset();
@@ -105,7 +116,7 @@ impl LogWriter<'_> {
         }
         self.forget_epochs_below(kept[0].base_offset());
         self.check_invariants();
-        Ok(count)
+        Ok(removals)
     }
 
     /// Stores the segment list, and renames the files of `gone` to `.deleted`. The oldest go first, so that a
@@ -122,49 +133,40 @@ impl LogWriter<'_> {
         Ok(self.dir.sync()?)
     }
 
-    /// How many segments, from the oldest, need not be kept.
-    fn expired(&self, config: &LogConfig, keeps_all: bool, now: Timestamp) -> Result<usize, LogError> {
+    /// The segments, from the oldest, that need not be kept.
+    fn expired(&self, keeps_all: bool, agreed: Option<Timestamp>) -> Result<Vec<Removal>, LogError> {
         let segments = self.segments();
-        let high_watermark = self.high_watermark();
-        let log_start = self.log_start_offset();
+        let mut retention = LocalRetention::new(self.log_start_offset()..self.high_watermark());
         // The oldest records go first, and the leader decides about those in the object store.
-        let delete = config.cleanup_policy.delete && !keeps_all && self.remote_offsets().is_none();
-        let mut surplus = match config.retention_bytes {
-            Some(keep) if delete => self.size_bytes().saturating_sub(keep),
-            _ => 0,
-        };
-        let mut count = 0;
-        for (i, segment) in segments.iter().enumerate() {
-            let is_active = i + 1 == segments.len();
-            let end = segments.get(i + 1).map_or(self.log_end_offset(), |next| next.base_offset());
-            if is_active && segment.size() == 0 || end > high_watermark {
-                break;
-            }
-            let below_start = end <= log_start;
-            let oversize = !is_active && surplus >= segment.size().max(1);
-            // The age of lost records is unknown, but those after them are younger.
-            let is_damaged = segment.size() == 0 || self.is_damaged_in(segment.base_offset(), end);
-            let dated_by = if is_damaged { segments.get(i + 1) } else { Some(segment) };
-            let goes = match dated_by.filter(|dated_by| delete && dated_by.size() > 0) {
-                Some(dated_by) => below_start || oversize || is_too_old(dated_by, config, now)?,
-                None => below_start || oversize,
-            };
-            if !goes {
-                break;
-            }
-            surplus = surplus.saturating_sub(segment.size());
-            count = i + 1;
+        if !keeps_all && self.remote_offsets().is_none() {
+            retention = retention.with_limits(&self.config(), self.size_bytes(), agreed);
         }
-        Ok(count)
+        for (i, segment) in segments.iter().enumerate() {
+            let next = segments.get(i + 1);
+            let end = next.map_or(self.log_end_offset(), |next| next.base_offset());
+            let offsets = segment.base_offset()..end;
+            let mut facts =
+                SegmentFacts { offsets, bytes: segment.size(), is_active: next.is_none(), newest: None };
+            if retention.needs_age(&facts) {
+                // The age of lost records is unknown, but those after them are younger.
+                let is_damaged = segment.size() == 0 || self.is_damaged_in(segment.base_offset(), end);
+                let dated_by = if is_damaged { next } else { Some(segment) };
+                if let Some(dated_by) = dated_by.filter(|dated_by| dated_by.size() > 0) {
+                    facts.newest = newest_time(dated_by)?;
+                }
+            }
+            if !retention.try_remove(&facts) {
+                break;
+            }
+        }
+        Ok(retention.into_removals())
     }
 }
 
-fn is_too_old(segment: &Segment, config: &LogConfig, now: Timestamp) -> Result<bool, LogError> {
-    let Some(retention_ms) = config.retention_ms else { return Ok(false) };
+fn newest_time(segment: &Segment) -> Result<Option<Timestamp>, LogError> {
     let newest = segment.max_timestamp()?.timestamp;
     // Records without timestamps are as old as their file, as in Kafka.
-    let newest = if newest.0 >= 0 { Some(newest) } else { segment.modified()? };
-    Ok(newest.is_some_and(|newest| now.millis_since(newest) > retention_ms))
+    Ok(if newest.0 >= 0 { Some(newest) } else { segment.modified()? })
 }
 
 pub(crate) fn into_log_error(error: AppendError) -> LogError {

@@ -3,15 +3,16 @@
 
 use std::sync::Arc;
 
-use klamm_types::{Offset, Timestamp};
+use klamm_types::{Offset, Timestamp, TopicPartition};
 
 use super::{LogManager, ManagedDir};
+use crate::cleanup::expiry::{DeletionTime, Removal};
 use crate::disk::checkpoint::OffsetCheckpoint;
 use crate::disk::log_dir::{LogDir, OffsetKind};
 use crate::error::LogError;
 use crate::flush::flusher::FlushQueue;
 use crate::flush::queues::Task;
-use crate::log::Log;
+use crate::log::{Log, ProducerLimits};
 
 /// When each kind of work was last done.
 #[derive(Clone, Copy, Debug)]
@@ -27,9 +28,10 @@ impl Schedule {
     }
 }
 
-/// Returns whether `interval_ms` has passed since `last`, and starts the next interval if so.
+/// Returns whether `interval_ms` has passed since `last`, and starts the next interval if so. A clock that
+/// was set back does not delay the work.
 fn is_due(last: &mut Timestamp, interval_ms: i64, now: Timestamp) -> bool {
-    let due = now.millis_since(*last) >= interval_ms;
+    let due = now.millis_since(*last).saturating_abs() >= interval_ms;
     if due {
         *last = now;
     }
@@ -45,12 +47,23 @@ impl LogManager {
     /// Returns the first error, after all work that does not depend on the failed step. A directory with a
     /// failed disk is out of service.
     pub fn tick(&self, now: Timestamp) -> Result<(), LogError> {
-        self.dirs.iter().map(|managed| self.tick_dir(&managed.dir, now)).fold(Ok(()), Result::and)
+        let tick = |managed: &ManagedDir| self.tick_dir(&managed.dir, now.into(), 0, &mut |_, _| {});
+        self.dirs.iter().map(tick).fold(Ok(()), Result::and)
     }
 
     /// Does the work of [`tick`](Self::tick) for one directory. If each directory has its own thread, a hung
-    /// disk does not delay the others.
-    pub fn tick_dir(&self, dir: &Arc<LogDir>, now: Timestamp) -> Result<(), LogError> {
+    /// disk does not delay the others. Producers are kept for at least `producer_expiration_ms`, and
+    /// `on_removed` is called for what retention removes.
+    pub fn tick_dir(
+        &self,
+        dir: &Arc<LogDir>,
+        time: DeletionTime,
+        producer_expiration_ms: i64,
+        on_removed: &mut dyn FnMut(&TopicPartition, Removal),
+    ) -> Result<(), LogError> {
+        let now = time.wall;
+        let expiration_ms = self.options.producers.expiration_ms.max(producer_expiration_ms);
+        let producers = ProducerLimits { expiration_ms, ..self.options.producers };
         let Some(managed) = self.managed(dir) else { return Ok(()) };
         let mut schedule = managed.schedule.lock();
         let options = &self.options;
@@ -69,7 +82,16 @@ impl LogManager {
             let logs = self.logs_in(&managed.dir);
             for log in &logs {
                 self.schedule_disk_work(managed.flusher.queue(), log, checkpoints, now);
-                result = result.and(self.maintain(log, retention, now));
+                if retention {
+                    log.expire_producers(time, &producers);
+                    let removals = log.remove_expired(time);
+                    removals
+                        .iter()
+                        .flatten()
+                        .for_each(|removal| on_removed(log.partition(), removal.clone()));
+                    result = result.and(removals.map(drop));
+                }
+                result = result.and(log.remove_deleted(now).map(drop));
             }
             if retention {
                 result = result.and(managed.journal.erase_old_frames().map_err(LogError::from));
@@ -95,16 +117,6 @@ impl LogManager {
         } else if bytes >= self.options.checkpoint_bytes_max || (all && bytes > 0) {
             queue.request_chore(log, Task::Checkpoint);
         }
-    }
-
-    /// Removes the files of deleted segments. With `retention`, first applies retention and expires idle
-    /// producers.
-    fn maintain(&self, log: &Log, retention: bool, now: Timestamp) -> Result<(), LogError> {
-        if retention {
-            log.apply_retention(now)?;
-            log.expire_producers(now, &self.options.producers);
-        }
-        log.remove_deleted(now).map(|_| ())
     }
 
     /// Writes the recovery points, high watermarks, log starts and fingerprints of a directory, as far as

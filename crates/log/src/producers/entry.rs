@@ -42,6 +42,9 @@ pub struct ProducerEntry {
     pub coordinator_epoch: CoordinatorEpoch,
     /// When it last wrote, by its own timestamps.
     pub last_timestamp: Timestamp,
+    /// A time of the broker since which it has not written; `None` until the next search for expired
+    /// producers.
+    pub idle_since: Option<Timestamp>,
     /// The first offset of its open transaction.
     pub txn_first_offset: Option<Offset>,
     /// Its newest batches, oldest first; `len` of them count.
@@ -131,5 +134,6 @@ impl ProducerEntry {
             self.len += 1;
         }
         self.last_timestamp = batch.timestamp;
+        self.idle_since = None;
     }
 }

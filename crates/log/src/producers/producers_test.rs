@@ -218,10 +218,30 @@ fn the_silent_expire_unless_their_transaction_is_open() {
     let mut producers = Producers::new(10);
     producers.on_batch(&header(1, 0, 0, 0, 1));
     producers.on_batch(&transactional(2, 0, 1));
-    producers.expire(NOW.plus_millis(999), 1000);
+    producers.expire(NOW.into(), 1000);
+    producers.expire(NOW.plus_millis(999).into(), 1000);
     assert_eq!(producers.entries().len(), 2);
-    producers.expire(NOW.plus_millis(1000), 1000);
+    producers.expire(NOW.plus_millis(1000).into(), 1000);
     let left: Vec<_> = producers.entries().into_iter().map(|(id, _)| id).collect();
+    assert_eq!(left, [ProducerId(2)]);
+}
+
+#[test]
+fn a_backfill_expires_by_the_brokers_time_also_after_a_snapshot() {
+    let later = NOW.plus_millis(30 * 86_400_000);
+    let mut producers = Producers::new(10);
+    producers.on_batch(&header(1, 0, 0, 0, 1));
+    producers.on_batch(&header(2, 0, 0, 1, 1));
+    producers.expire(later.into(), 1000);
+    producers.on_batch(&header(2, 0, 1, 2, 1));
+    let mut loaded = Producers::new(10);
+    snapshot::load(&mut loaded, &snapshot::encode(&producers)).unwrap();
+    assert_eq!(loaded.entries(), producers.entries());
+    loaded.expire(DeletionTime { wall: later.plus_millis(5000), agreed: None }, 1000);
+    loaded.expire(later.plus_millis(999).into(), 1000);
+    assert!(matches!(loaded.check(&header(1, 0, 0, 0, 1), None), Ok(SequenceCheck::Duplicate(_))));
+    loaded.expire(later.plus_millis(1000).into(), 1000);
+    let left: Vec<_> = loaded.entries().into_iter().map(|(id, _)| id).collect();
     assert_eq!(left, [ProducerId(2)]);
 }
 

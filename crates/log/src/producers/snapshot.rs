@@ -3,13 +3,15 @@
 //! ```text
 //!   version i16 = 1 | crc u32 | count i32 | entries
 //!     | "KLM1" | count i32 | older batches | count i32 | ended transactions
+//!     | "KLM2" | for each entry, since when the producer is idle i64
 //! ```
 //!
 //! The part up to the entries has Kafka's format, which contains only the newest batch of a producer. The
 //! rest is covered by the same CRC-32C and is ignored by Kafka. It has the other four batches, so that
 //! duplicates are recognised after a restart, whether no batch is missing since sequence 0 (the highest bit
 //! of their count), and the transactions whose marker was not below the high watermark yet, so that the last
-//! stable offset does not jump.
+//! stable offset does not jump. The last part is absent if no producer is known to be idle, and releases up to
+//! 0.3.0 ignore it.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -23,6 +25,7 @@ use crate::error::{Describe as _, LogError};
 const VERSION: i16 = 1;
 const CRC_END: usize = 6;
 const OLDER_BATCHES: [u8; 4] = *b"KLM1";
+const IDLE_TIMES: [u8; 4] = *b"KLM2";
 /// In the count of a producer's older batches: no batch is missing from sequence 0 on.
 const IS_WHOLE: u8 = 0x80;
 
@@ -81,6 +84,12 @@ pub(crate) fn encode(producers: &Producers) -> Vec<u8> {
         bytes.extend_from_slice(&first_offset.0.to_be_bytes());
         bytes.extend_from_slice(&last_offset.0.to_be_bytes());
     }
+    if entries.iter().any(|(_, entry)| entry.idle_since.is_some()) {
+        bytes.extend_from_slice(&IDLE_TIMES);
+        for (_, entry) in &entries {
+            bytes.extend_from_slice(&entry.idle_since.unwrap_or(Timestamp::NONE).0.to_be_bytes());
+        }
+    }
     let crc = crc32c::crc32c(&bytes[CRC_END..]);
     bytes[2..CRC_END].copy_from_slice(&crc.to_be_bytes());
     bytes
@@ -118,6 +127,12 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Content, &'static str> {
         for _ in 0..i32::from_be_bytes(cursor.take()?) {
             let first_offset = Offset(i64::from_be_bytes(cursor.take()?));
             unreplicated.insert(first_offset, Offset(i64::from_be_bytes(cursor.take()?)));
+        }
+        if cursor.take() == Ok(IDLE_TIMES) {
+            for (_, entry) in &mut entries {
+                let since = Timestamp(i64::from_be_bytes(cursor.take()?));
+                entry.idle_since = (since != Timestamp::NONE).then_some(since);
+            }
         }
     }
     Ok(Content { entries, unreplicated })

@@ -5,6 +5,7 @@ use klamm_types::{LeaderEpochCache, Offset, TierPointer, Timestamp};
 
 use super::local_start::LocalStart;
 use super::{Agreement, CutState, ExportError};
+use crate::cleanup::expiry::DeletionTime;
 use crate::cleanup::retention::into_log_error;
 use crate::config::LogConfig;
 use crate::error::LogError;
@@ -17,15 +18,18 @@ impl Log {
     /// `tiered` has them and this log [agrees](crate::LogReader::agreement) with it. The log start stays. An
     /// active segment that has expired is rolled, also if it has not been uploaded, so call this with an
     /// empty pointer too. Returns the number of removed segments.
-    pub fn trim_local(&self, tiered: &TierPointer, now: Timestamp) -> Result<usize, LogError> {
+    pub fn trim_local(&self, tiered: &TierPointer, time: impl Into<DeletionTime>) -> Result<usize, LogError> {
+        let DeletionTime { wall: now, agreed } = time.into();
         self.dir.log_dir().check()?;
         let config = self.config();
         if self.dir.is_deleted() || !config.trims_locally() {
             return Ok(0);
         }
-        unless_full(self.roll_if_locally_expired(&config, now))?;
+        // No segment has expired at the beginning of time.
+        let agreed = agreed.unwrap_or(Timestamp(i64::MIN));
+        unless_full(self.roll_if_locally_expired(&config, agreed))?;
         let truncations = self.truncations();
-        match self.trimmable_end(tiered, &config, now)? {
+        match self.trimmable_end(tiered, &config, agreed)? {
             Some(end) => self.trim_to(end, truncations, now),
             None => Ok(0),
         }

@@ -107,6 +107,12 @@ pub struct HeartbeatRequest {
     /// refutes a report that it is unresponsive nor unfences it.
     #[prost(bool, tag = "7")]
     pub hears_no_peer: bool,
+    /// The machine's clock, in milliseconds since 1970. Releases up to 7376100 do not send it.
+    #[prost(int64, optional, tag = "9")]
+    pub wall_time_ms: ::core::option::Option<i64>,
+    /// The defaults of the broker's file that delete, as NAME=VALUE;NAME=VALUE. Sent until its metadata has them.
+    #[prost(string, optional, tag = "10")]
+    pub deletion_defaults: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HeartbeatResponse {
@@ -137,6 +143,18 @@ pub struct HeartbeatAccepted {
     /// In force from this answer on; it grows after long pauses.
     #[prost(uint32, tag = "4")]
     pub session_timeout_ms: u32,
+    /// Releases up to 7376100 send none of the following fields.
+    #[prost(enumeration = "ClockAgreement", tag = "6")]
+    pub clock_agreement: i32,
+    /// The cluster's time in milliseconds since 1970, with AGREED and ALONE.
+    #[prost(int64, tag = "7")]
+    pub agreed_time_ms: i64,
+    /// The last offset of the controller's metadata. A broker that stays behind it deletes nothing by time.
+    #[prost(int64, optional, tag = "8")]
+    pub metadata_offset: ::core::option::Option<i64>,
+    /// How far the clock of the controller is ahead, if it is outvoted and its node has no broker.
+    #[prost(int64, optional, tag = "9")]
+    pub controller_clock_error_ms: ::core::option::Option<i64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReportDeathRequest {
@@ -277,6 +295,46 @@ impl RecoveryVerdict {
             "CLEAN" => Some(Self::Clean),
             "CRASHED_DURABLE" => Some(Self::CrashedDurable),
             "LOSSY" => Some(Self::Lossy),
+            _ => None,
+        }
+    }
+}
+/// The result of comparing the clocks of the brokers and of the active controller.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ClockAgreement {
+    Unspecified = 0,
+    /// Most clocks, and at least two, agree.
+    Agreed = 1,
+    /// The cluster has only one clock.
+    Alone = 2,
+    /// Only one of several clocks is known.
+    TooFew = 3,
+    /// No majority of the known clocks agrees.
+    Split = 4,
+}
+impl ClockAgreement {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "CLOCK_AGREEMENT_UNSPECIFIED",
+            Self::Agreed => "AGREED",
+            Self::Alone => "ALONE",
+            Self::TooFew => "TOO_FEW",
+            Self::Split => "SPLIT",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "CLOCK_AGREEMENT_UNSPECIFIED" => Some(Self::Unspecified),
+            "AGREED" => Some(Self::Agreed),
+            "ALONE" => Some(Self::Alone),
+            "TOO_FEW" => Some(Self::TooFew),
+            "SPLIT" => Some(Self::Split),
             _ => None,
         }
     }

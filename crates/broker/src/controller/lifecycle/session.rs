@@ -121,6 +121,11 @@ impl Session {
         heartbeat
     }
 
+    /// When the heartbeat was sent to which the next response belongs.
+    pub(super) fn oldest_sent_at(&self) -> Option<Timestamp> {
+        self.outstanding.front().map(|oldest| oldest.at)
+    }
+
     /// When to give up the stream if there is no response; `None` if no heartbeat is outstanding.
     pub(super) fn silent_at(&self) -> Option<Timestamp> {
         let patience = (self.timeout_ms / 3).clamp(SILENCE_MS.0, SILENCE_MS.1);

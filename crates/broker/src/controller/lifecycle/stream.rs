@@ -1,9 +1,10 @@
 //! The streams of a session, one after the other, to the active controller.
 
+use klamm_metadata::{METADATA_VERSION, PLANNER_LEVEL};
 use klamm_pb::controller::v1 as pb;
 use klamm_rpc::stubs::controller::v1::broker_lifecycle_client::BrokerLifecycleClient;
 use klamm_rpc::{Deadline, NodeAddress, RpcError};
-use klamm_types::{ErrorCode, Offset, Timestamp};
+use klamm_types::{BrokerId, ErrorCode, Offset, Timestamp};
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
@@ -12,7 +13,9 @@ use tonic::{Status, Streaming};
 use tracing::{debug, info, warn};
 
 use super::session::{Heartbeat, HeartbeatOutcome, HeartbeatResponse, OUTSTANDING_MAX, Session};
+use super::time_keeper::TimeKeeper;
 use super::{BrokerPhase, LifecycleOptions, RequestedTransitions};
+use crate::Clock;
 
 /// How long opening a stream may take.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(1);
@@ -40,6 +43,9 @@ pub(super) struct SessionStreams<'a> {
     options: &'a LifecycleOptions,
     epoch: i64,
     session: Session,
+    time: TimeKeeper,
+    /// The defaults of the options, as the metadata stores them.
+    defaults: String,
     requested: watch::Receiver<RequestedTransitions>,
     /// Some stream of this session has been answered since the last one broke.
     is_answered: bool,
@@ -52,7 +58,17 @@ impl<'a> SessionStreams<'a> {
         requested: watch::Receiver<RequestedTransitions>,
     ) -> Self {
         let session = Session::new(registered.heartbeat_interval_ms, registered.session_timeout_ms);
-        Self { options, epoch: registered.broker_epoch, session, requested, is_answered: false }
+        let time = TimeKeeper::new(options.clock);
+        let defaults = options.defaults.to_string();
+        Self {
+            options,
+            epoch: registered.broker_epoch,
+            session,
+            time,
+            defaults,
+            requested,
+            is_answered: false,
+        }
     }
 
     /// Maintains the session until it ends. Calls `contact` for each response with the broker's state
@@ -157,19 +173,33 @@ impl<'a> SessionStreams<'a> {
         let requested = *self.requested.borrow();
         let now = self.options.clock.now();
         let Heartbeat { sequence, applied, requested } = self.session.heartbeat(now, applied, requested);
+        let caller = self.options.client.identity().caller();
+        let deletion_defaults = self.defaults_to_report(BrokerId(caller.node_id));
         let message = pb::HeartbeatRequest {
-            caller: Some(self.options.client.identity().caller()),
+            caller: Some(caller),
             broker_epoch: self.epoch,
             applied_offset: applied.0,
             want_fence: requested.fence || requested.is_blocked,
             want_shutdown: requested.shutdown,
             sequence,
             hears_no_peer: requested.hears_no_peer,
+            wall_time_ms: Some(Clock::own_wall().0),
+            deletion_defaults,
         };
         heartbeats.try_send(message).map_err(|_| {
             let reason = "the stream takes no more heartbeats".to_owned();
             StreamEnd::Broken(RpcError::Lost { reason })
         })
+    }
+
+    /// Returns the defaults unless the metadata has them or cannot store them. An image from before this
+    /// registration says nothing about that.
+    fn defaults_to_report(&self, broker: BrokerId) -> Option<String> {
+        let image = self.options.cache.image();
+        let is_settled = image.provenance.last_offset.0 >= self.epoch
+            && (image.features.level(METADATA_VERSION) < PLANNER_LEVEL
+                || image.stored_defaults_of(broker) == Some(self.defaults.as_str()));
+        (!is_settled).then(|| self.defaults.clone())
     }
 
     fn on_answer(
@@ -185,6 +215,9 @@ impl<'a> SessionStreams<'a> {
         };
         match answer.result {
             Some(Outcome::Accepted(accepted)) => {
+                if let Some(sent_at) = self.session.oldest_sent_at() {
+                    self.time.on_response(&accepted, sent_at, self.options.cache.applied_offset());
+                }
                 let accepted = HeartbeatResponse {
                     fenced: accepted.fenced,
                     may_shut_down: accepted.may_shut_down,

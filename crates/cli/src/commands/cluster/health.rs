@@ -159,8 +159,12 @@ impl Seen {
         let mut problems = Vec::new();
         for (broker, alarms) in &self.alarms {
             match alarms {
+                // A rolling change of the brokers' files waits for health while their defaults differ.
                 Ok(alarms) => problems.extend(
-                    alarms.iter().map(|alarm| format!("broker {broker}: {} [{}]", alarm.message, alarm.code)),
+                    alarms
+                        .iter()
+                        .filter(|alarm| alarm.code != "defaults-differ")
+                        .map(|alarm| format!("broker {broker}: {} [{}]", alarm.message, alarm.code)),
                 ),
                 Err(_) if is_listed(*broker) => {}
                 Err(error) => problems.push(format!("broker {broker} does not report its alarms: {error}")),

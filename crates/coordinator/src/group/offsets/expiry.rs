@@ -5,6 +5,8 @@
 //! | has members | the commit, unless a member subscribes to the topic; never during a rebalance |
 //! | all members left | the last member left, or a later commit |
 //! | never had members | the commit |
+//!
+//! The longest value of all brokers holds, and nothing expires without an agreed time.
 
 use std::sync::Arc;
 
@@ -36,6 +38,8 @@ impl OffsetStep<'_, '_> {
     /// Deletes expired offsets, and groups that have neither members nor offsets.
     pub(in crate::group) fn expire_offsets(&mut self) {
         let start = self.shard.sweeps.next_expiry.take().unwrap_or_default();
+        let of_cluster = self.step.context.image.cluster_defaults().offsets_retention_ms();
+        let retention_ms = self.shard.config.offsets_retention_ms.max(of_cluster.unwrap_or(0));
         let (mut room, mut looked_at) = (BatchRoom::default(), 0);
         let ids: Vec<GroupId> = self.shard.groups.iter_from(&start).map(|(id, _)| Arc::clone(id)).collect();
         for id in ids {
@@ -43,8 +47,7 @@ impl OffsetStep<'_, '_> {
                 return self.continue_expiry_at(id);
             }
             let Some(group) = self.shard.group(&id) else { continue };
-            let expired =
-                expired_partitions(group, self.step.context, self.shard.config.offsets_retention_ms);
+            let expired = expired_partitions(group, self.step.context, retention_ms);
             looked_at += 1 + group.offsets.iter().count();
             self.delete_partitions(&id, expired, &mut room);
             if room.is_full() {
@@ -79,7 +82,7 @@ fn is_abandoned(group: &Group) -> bool {
 
 /// The partitions whose offsets have expired. An offset with a pending change does not expire.
 fn expired_partitions(group: &Group, context: &Context, retention_ms: i64) -> Vec<Partition> {
-    let wall = context.wall;
+    let Some(wall) = context.agreed else { return Vec::new() };
     let empty_since = match &group.membership {
         Membership::Simple | Membership::Share(_) => None,
         Membership::Classic(classic) => match classic.state() {

@@ -49,8 +49,14 @@ impl TestShard {
         run: impl FnOnce(&mut ShareShard, &Context, &mut StateEffects),
     ) -> Option<Result<StateOutcome, StateError>> {
         let next_offset = Offset(self.log.len().try_into().unwrap());
-        let context =
-            Context { now: self.now, wall: self.now, random: 0, next_offset, image: self.image.clone() };
+        let context = Context {
+            now: self.now,
+            wall: self.now,
+            agreed: Some(self.now),
+            random: 0,
+            next_offset,
+            image: self.image.clone(),
+        };
         let mut effects = Effects::default();
         run(&mut self.shard, &context, &mut effects);
         self.log.extend(effects.records.iter().map(ShareShard::encode));

@@ -63,6 +63,7 @@ impl Coordinator {
         Context {
             now: Timestamp(now),
             wall: Timestamp(1_766_000_000_000 + now),
+            agreed: Some(Timestamp(1_766_000_000_000 + now)),
             random: self.epoch.unsigned_abs().into(),
             next_offset: Offset(i64::try_from(self.log.len()).unwrap()),
             image: Arc::new(MetadataImage::empty()),

@@ -26,7 +26,8 @@ pub(crate) struct Group {
 impl Group {
     pub(crate) fn new(now: Timestamp) -> Self {
         let image = Arc::new(MetadataImage::empty());
-        let context = Context { now, wall: now, random: 0, next_offset: Offset::ZERO, image };
+        let context =
+            Context { now, wall: now, agreed: Some(now), random: 0, next_offset: Offset::ZERO, image };
         Self { shard: GroupShard::new(Arc::default()), context }
     }
 

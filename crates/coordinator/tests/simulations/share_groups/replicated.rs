@@ -57,6 +57,7 @@ impl<S: Shard, Request> Replicated<S, Request> {
         Context {
             now: network.now().monotonic,
             wall: network.now().wall,
+            agreed: Some(network.now().wall),
             random: network.random.next_u64().into(),
             next_offset: Offset(self.log.len().try_into().unwrap()),
             image: Arc::clone(&self.image),

@@ -39,8 +39,14 @@ struct Queue {
 impl Queue {
     fn new(waiting: i64) -> Self {
         let time = Timestamp(0);
-        let context =
-            Context { now: time, wall: time, random: 0, next_offset: Offset(0), image: Arc::new(image()) };
+        let context = Context {
+            now: time,
+            wall: time,
+            agreed: Some(time),
+            random: 0,
+            next_offset: Offset(0),
+            image: Arc::new(image()),
+        };
         let mut states = ShareShard::new(StateConfig::default());
         let operation =
             StateOperation::Initialize { state_epoch: 1, start_offset: Some(Offset(0)), issued_at: None };

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use klamm_config::{
     BrokerLayers, Candidate, DynamicValues, Kind, Resolved, Scope, ServerSettings, Setting, Source, Table,
-    resolve_group, resolve_own, resolve_topic, store_setting,
+    resolve_group, resolve_own, resolve_topic, store_setting, topic_synonyms,
 };
-use klamm_metadata::{ConfigResource, MetadataImage};
+use klamm_metadata::{ConfigResource, DefaultsOwner, DeletionDefaults, MetadataImage};
 use klamm_pb::controller::v1::ConfigEntry;
 use klamm_protocol::messages::create_topics_response::CreatableTopicConfigs;
 use klamm_protocol::messages::describe_configs_response::{
@@ -57,6 +57,8 @@ pub(crate) struct ConfigView {
     image: Arc<MetadataImage>,
     settings: Arc<ServerSettings>,
     broker: BrokerId,
+    /// The defaults that hold instead of this broker's, because they keep more.
+    longer: DeletionDefaults,
 }
 
 /// The values that are set for one resource, if any.
@@ -70,7 +72,26 @@ impl DynamicValues for Own<'_> {
 
 impl ConfigView {
     pub(crate) fn of(cluster: &Cluster) -> Self {
-        Self { image: cluster.metadata.image(), settings: cluster.settings.clone(), broker: cluster.broker }
+        let image = cluster.metadata.image();
+        let broker = cluster.broker;
+        let file = DeletionDefaults::of_file(|name| cluster.settings.given_by_name(name));
+        let longer =
+            image.defaults_for(broker, file).beyond(image.with_dynamic(DefaultsOwner::Broker(broker), file));
+        Self { image, settings: cluster.settings.clone(), broker, longer }
+    }
+
+    /// Puts the cluster's value of the broker setting `name` in front of this broker's own values.
+    fn with_longer(&self, name: &'static str, mut resolved: Resolved) -> Resolved {
+        let Some(value) = self.longer.get(name) else { return resolved };
+        let candidate = Candidate { name, value: Some(value), source: Source::StaticBroker };
+        if resolved.source == Source::Resource {
+            resolved.candidates.insert(1, candidate);
+        } else {
+            resolved.value.clone_from(&candidate.value);
+            resolved.source = candidate.source;
+            resolved.candidates.insert(0, candidate);
+        }
+        resolved
     }
 
     pub(crate) fn image(&self) -> &MetadataImage {
@@ -109,7 +130,11 @@ impl ConfigView {
         let all = self.own(&ConfigResource::BrokerDefault);
         let layers = BrokerLayers { own: &broker, all: &all, started_with: &self.settings };
         let shown = Table::Topic.settings().iter().filter(|setting| !setting.internal);
-        let resolved: Vec<_> = shown.map(|setting| (setting, resolve_topic(setting, own, layers))).collect();
+        let resolve = |setting: &'static Setting| {
+            let of_broker = topic_synonyms(setting.name).first().map_or(setting.name, |synonym| synonym.name);
+            (setting, self.with_longer(of_broker, resolve_topic(setting, own, layers)))
+        };
+        let resolved: Vec<_> = shown.map(resolve).collect();
         resolved.into_iter()
     }
 
@@ -120,8 +145,14 @@ impl ConfigView {
         let layers = BrokerLayers { own: &own, all: &all, started_with: &self.settings };
         let given = |setting: &Setting| self.settings.given_by_name(setting.name).is_some();
         let shown = Table::Server.settings().iter().filter(|setting| !setting.internal || given(setting));
-        let shown =
-            shown.map(|setting| self.describe(setting, layers.resolve(setting), Owner::Broker, detail));
+        let shown = shown.map(|setting| {
+            self.describe(
+                setting,
+                self.with_longer(setting.name, layers.resolve(setting)),
+                Owner::Broker,
+                detail,
+            )
+        });
         let dynamic = own.0.into_iter().flat_map(|own| own.iter());
         shown.chain(dynamic.filter_map(|(name, value)| self.store_of_listener(name, value, detail))).collect()
     }

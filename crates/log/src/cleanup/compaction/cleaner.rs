@@ -16,6 +16,7 @@ use super::rules::{BatchOutcome, CleaningRules, NeededBatches};
 use super::survivors::Survivors;
 use super::transactions::{AbortedTransactions, RemainingTransactions};
 use super::{CleaningError, Throttle};
+use crate::cleanup::expiry::DeletionTime;
 use crate::disk::log_dir::OffsetKind;
 use crate::error::{LogError, ReadError};
 use crate::log::Log;
@@ -58,6 +59,8 @@ struct Pass<'l> {
     start: Offset,
     end: Offset,
     now: Timestamp,
+    /// The time for deletions; [`Timestamp::NONE`], at which nothing has expired, if there is none.
+    agreed: Timestamp,
 }
 
 impl std::fmt::Debug for Cleaner {
@@ -89,12 +92,22 @@ impl Cleaner {
     pub fn clean(
         &mut self,
         log: &Log,
-        now: Timestamp,
+        time: impl Into<DeletionTime>,
+        throttle: &mut dyn Throttle,
+    ) -> Result<Option<CleanerStats>, CleaningError> {
+        self.clean_at(log, time.into(), throttle)
+    }
+
+    /// This is not generic, so that it is compiled with the optimisation level of this crate.
+    fn clean_at(
+        &mut self,
+        log: &Log,
+        time: DeletionTime,
         throttle: &mut dyn Throttle,
     ) -> Result<Option<CleanerStats>, CleaningError> {
         let _rewriting = log.rewriting.try_lock().ok_or(CleaningError::Changed)?;
         let truncations = log.truncations();
-        let compacted = match Pass::prepare(log, truncations, now) {
+        let compacted = match Pass::prepare(log, truncations, time) {
             Ok(Some(pass)) => self.run(&pass, throttle).map(Some),
             Ok(None) => Ok(None),
             Err(error) => Err(error),
@@ -134,7 +147,7 @@ impl Cleaner {
             end,
             last_offset: last_offset(pass.log),
             removable_end: removable_end(pass.log),
-            now: pass.now,
+            now: pass.agreed,
             horizon: pass.now.plus_millis(config.delete_retention_ms),
             aborted: AbortedTransactions::new(pass.aborted_from(Offset::ZERO)?),
             remaining: RemainingTransactions::default(),
@@ -210,11 +223,12 @@ impl Cleaner {
 
 impl<'l> Pass<'l> {
     /// Flushes the part to be compacted, and returns the work to do.
-    fn prepare(log: &'l Log, truncations: u64, now: Timestamp) -> Result<Option<Self>, CleaningError> {
+    fn prepare(log: &'l Log, truncations: u64, time: DeletionTime) -> Result<Option<Self>, CleaningError> {
+        let agreed = time.agreed.unwrap_or(Timestamp::NONE);
         // Recovery expects batches after the recovery point to be as appended, so advance it first.
         log.checkpoint()?;
         log.dir.log_dir().raise_recovery_point(log.partition(), || log.recovery_point())?;
-        let Some(found) = log.cleanable_range(now)? else { return Ok(None) };
+        let Some(found) = log.cleanable_range(agreed)? else { return Ok(None) };
         log.store_log_start()?;
         let all = log.segments();
         let bound = found.first_uncleanable_offset.min(log.recovery_point());
@@ -232,7 +246,8 @@ impl<'l> Pass<'l> {
             ends: ends[..count].to_vec(),
             start: found.first_dirty_offset,
             end,
-            now,
+            now: time.wall,
+            agreed,
         }))
     }
 

@@ -21,6 +21,7 @@ const CONTROL: &str = "klamm-control";
 const CONTROLLER: &str = "klamm-controller";
 const COORDINATOR: &str = "klamm-coordinator";
 const LOG: &str = "klamm-log";
+const METADATA: &str = "klamm-metadata";
 const REPLICA: &str = "klamm-replica";
 const SECURITY: &str = "klamm-security";
 
@@ -31,6 +32,24 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         package: LOG,
         bug: "etcd #14370: an append is acknowledged before it is flushed",
         tests: Tests { programs: &["storage"], names: &["faults::an_io_error"] },
+    },
+    Mutant {
+        name: "own-retention-deletes",
+        package: METADATA,
+        bug: "a broker deletes by the default of its own file, although the others keep more",
+        tests: Tests { programs: &["decisions"], names: &["the_longest_default_holds"] },
+    },
+    Mutant {
+        name: "own-clock-deletes",
+        package: METADATA,
+        bug: "a broker deletes by its own clock, although the others contradict it",
+        tests: Tests { programs: &["klamm_metadata"], names: &["a_clock_that_jumps_between_heartbeats"] },
+    },
+    Mutant {
+        name: "backfill-expires-producer",
+        package: LOG,
+        bug: "a producer expires by the timestamps of its records, so the retry of a backfill is a duplicate",
+        tests: Tests { programs: &["klamm_log"], names: &["a_backfill_expires_by_the_brokers_time"] },
     },
     Mutant {
         name: "failed-sync-repeated",

@@ -56,6 +56,7 @@ impl Coordinator {
         Context {
             now: self.now,
             wall: self.now.plus_millis(1_700_000_000_000),
+            agreed: Some(self.now.plus_millis(1_700_000_000_000)),
             random: u128::from(self.requests) << 64 | 0x4b4c,
             next_offset: Offset(i64::try_from(self.log.len()).unwrap()),
             image: Arc::clone(&self.image),

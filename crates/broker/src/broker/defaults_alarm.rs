@@ -1,0 +1,35 @@
+//! The alarm of a broker whose own defaults would delete more than the cluster's do.
+
+use klamm_metadata::{DefaultsOwner, DeletionDefaults, MetadataImage};
+use klamm_types::BrokerId;
+
+use crate::alarms::{Alarm, AlarmCode};
+
+/// Returns one alarm for each setting in which `broker` does not apply the value of its `file`.
+pub(super) fn differing_defaults(
+    image: &MetadataImage,
+    broker: BrokerId,
+    file: DeletionDefaults,
+) -> Vec<Alarm> {
+    let this = DefaultsOwner::Broker(broker);
+    let own = image.with_dynamic(this, file);
+    let alarm = |(name, applied): (&str, String)| {
+        let others = image.stored_defaults().filter(|(owner, _)| *owner != this);
+        let longer = others.filter_map(|(owner, values)| {
+            Some((owner, image.with_dynamic(owner, values).beyond(own).get(name)?))
+        });
+        let (owner, value) = longer.min_by_key(|(_, value)| *value != applied)?;
+        let other = match owner {
+            DefaultsOwner::Broker(id) if image.cluster.broker(id).is_some() => format!("broker {id} has"),
+            DefaultsOwner::Broker(id) => format!("the removed broker {id} had"),
+            DefaultsOwner::Restored => "the restored backup has".to_owned(),
+        };
+        let message = format!(
+            "has {name}={}, but {other} {name}={value}, so '{applied}' holds, which keeps more; give all brokers \
+             the same value",
+            own.get(name)?
+        );
+        Some(Alarm { code: AlarmCode::DefaultsDiffer, message })
+    };
+    image.defaults_for(broker, file).beyond(own).iter().filter_map(alarm).collect()
+}

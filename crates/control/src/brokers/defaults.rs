@@ -1,0 +1,54 @@
+//! Stores the [defaults that delete](DeletionDefaults) of each broker, and ends those of removed brokers and of
+//! a restored cluster once they make no difference.
+
+use klamm_metadata::{DefaultsOwner, DeletionDefaults, MetadataImage, MetadataRecord};
+use klamm_types::{BrokerEpoch, BrokerId};
+
+use crate::{ControlResult, goals};
+
+/// Decisions about the brokers' defaults, on one image.
+#[derive(Clone, Copy, Debug)]
+pub struct DefaultsControl<'a> {
+    image: &'a MetadataImage,
+}
+
+impl<'a> DefaultsControl<'a> {
+    pub fn new(image: &'a MetadataImage) -> Self {
+        Self { image }
+    }
+
+    /// Stores the values of a broker's file, unless the report is from an earlier registration.
+    pub fn report(&self, broker: BrokerId, epoch: BrokerEpoch, file: DeletionDefaults) -> ControlResult<()> {
+        let is_current = self.image.cluster.broker(broker).is_some_and(|known| known.epoch == epoch);
+        let is_stored = self.image.stored_defaults_of(broker).map(DeletionDefaults::parse) == Some(file);
+        let is_new = is_current && !is_stored && !file.is_empty() && goals::is_available(self.image);
+        ControlResult::stepwise(
+            Vec::from_iter(is_new.then(|| file.record(DefaultsOwner::Broker(broker)))),
+            (),
+        )
+    }
+
+    /// Removes each value of an owner that is gone, if the registered brokers keep as much without it. So
+    /// neither the removal of a broker nor a restore shortens a retention.
+    pub fn release_matched(&self) -> ControlResult<()> {
+        let image = self.image;
+        let is_registered =
+            |owner| matches!(owner, DefaultsOwner::Broker(id) if image.cluster.broker(id).is_some());
+        let (present, gone): (Vec<_>, Vec<_>) =
+            image.stored_defaults().partition(|(owner, _)| is_registered(*owner));
+        let present = present.into_iter().map(|(owner, values)| image.with_dynamic(owner, values));
+        let kept = present.fold(DeletionDefaults::default(), DeletionDefaults::longest);
+        let changed = |(owner, values): (DefaultsOwner, DeletionDefaults)| -> Option<MetadataRecord> {
+            let left = values.only_those_of(image.with_dynamic(owner, values).beyond(kept));
+            (left != values).then(|| left.record(owner))
+        };
+        ControlResult::stepwise(gone.into_iter().filter_map(changed).collect(), ())
+    }
+
+    /// Returns the record that carries the values of this image, a backup, into a restored cluster. The new
+    /// brokers may have the ids of the lost ones, so the values get an owner of their own.
+    pub(crate) fn restored(&self) -> Option<MetadataRecord> {
+        self.image.stored_defaults().next()?;
+        Some(self.image.cluster_defaults().record(DefaultsOwner::Restored))
+    }
+}

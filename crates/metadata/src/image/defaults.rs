@@ -1,0 +1,305 @@
+//! The brokers' defaults that decide when data is deleted, and the values that hold for the whole cluster
+//! (`longest-default-holds`).
+//!
+//! Each broker reports the values of its file, and the controller stores them beside the planner's goals, as
+//! settings of [`ConfigResource::Planner`]. So backups have them, and nodes that do not know the keys keep them.
+//!
+//! | key | the values of |
+//! | --- | --- |
+//! | `defaults/ID` | this broker; after its removal, those that no registered broker matches |
+//! | `defaults/restored` | the cluster from whose backup this one was restored, as far as no broker matches them |
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::ops::Bound;
+
+use klamm_types::{BrokerId, mutant};
+
+use crate::{ConfigResource, MetadataImage, MetadataRecord};
+
+const PREFIX: &str = "defaults/";
+const RESTORED: &str = "restored";
+const DAY_MS: i64 = 86_400_000;
+
+const RETENTION_MS: &str = "log.retention.ms";
+const OFFSETS_RETENTION_MINUTES: &str = "offsets.retention.minutes";
+const PRODUCER_EXPIRATION_MS: &str = "producer.id.expiration.ms";
+const TRANSACTIONAL_ID_EXPIRATION_MS: &str = "transactional.id.expiration.ms";
+const TRASH_RETENTION_MS: &str = "klamm.trash.retention.ms";
+
+/// The bits of a cleanup policy.
+const POLICIES: [(&str, i64); 2] = [("compact", 1), ("delete", 2)];
+
+/// How the values of a setting are compared.
+#[derive(Clone, Copy)]
+enum Kind {
+    /// A greater value keeps more, and a negative one keeps everything.
+    Limit,
+    /// Like `Limit`, but -2 means the topic's whole retention, which no local limit exceeds.
+    LocalLimit,
+    /// A kind of cleanup happens only if both values name it.
+    Policy,
+}
+
+/// The name, the kind and the built-in value of each setting.
+const SETTINGS: [(&str, Kind, i64); 12] = [
+    (RETENTION_MS, Kind::Limit, 7 * DAY_MS),
+    ("log.retention.bytes", Kind::Limit, -1),
+    ("log.cleanup.policy", Kind::Policy, 2),
+    ("log.local.retention.ms", Kind::LocalLimit, -2),
+    ("log.local.retention.bytes", Kind::LocalLimit, -2),
+    ("log.cleaner.delete.retention.ms", Kind::Limit, DAY_MS),
+    ("log.cleaner.min.compaction.lag.ms", Kind::Limit, 0),
+    ("log.cleaner.max.compaction.lag.ms", Kind::Limit, i64::MAX),
+    (OFFSETS_RETENTION_MINUTES, Kind::Limit, 10_080),
+    (TRANSACTIONAL_ID_EXPIRATION_MS, Kind::Limit, 7 * DAY_MS),
+    (PRODUCER_EXPIRATION_MS, Kind::Limit, DAY_MS),
+    (TRASH_RETENTION_MS, Kind::Limit, DAY_MS),
+];
+
+impl Kind {
+    fn parse(self, text: &str) -> Option<i64> {
+        match self {
+            Self::Limit => text.trim().parse().ok().map(|value: i64| value.max(-1)),
+            Self::LocalLimit => text.trim().parse().ok().filter(|value| *value >= -2),
+            Self::Policy => {
+                let mut parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());
+                parts
+                    .try_fold(0, |bits, part| Some(bits | POLICIES.iter().find(|(name, _)| *name == part)?.1))
+            }
+        }
+    }
+
+    fn text(self, value: i64) -> String {
+        match self {
+            Self::Limit | Self::LocalLimit => value.to_string(),
+            Self::Policy => {
+                let named = POLICIES.iter().filter(|(_, bit)| value & bit != 0);
+                named.map(|(name, _)| *name).collect::<Vec<_>>().join(",")
+            }
+        }
+    }
+
+    /// The value that deletes only what both values delete.
+    fn longest(self, one: i64, other: i64) -> i64 {
+        match self {
+            Self::Policy => one & other,
+            Self::Limit | Self::LocalLimit if one < 0 || other < 0 => one.min(other),
+            Self::Limit | Self::LocalLimit => one.max(other),
+        }
+    }
+}
+
+/// Values of the settings that delete. A setting without a value does not count in a comparison.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct DeletionDefaults([Option<i64>; SETTINGS.len()]);
+
+impl DeletionDefaults {
+    /// The values of a broker whose file has the settings that `given` returns. All others have their built-in
+    /// values.
+    pub fn of_file<'a>(given: impl Fn(&str) -> Option<&'a str>) -> Self {
+        let in_unit = |name, unit_ms: i64| {
+            Kind::Limit.parse(given(name)?).map(|value| value.saturating_mul(unit_ms).max(-1))
+        };
+        let in_other_unit =
+            in_unit("log.retention.minutes", 60_000).or_else(|| in_unit("log.retention.hours", 3_600_000));
+        let value = |(name, _, built_in)| in_other_unit.filter(|_| name == RETENTION_MS).or(Some(built_in));
+        Self(SETTINGS.map(value)).overridden(given)
+    }
+
+    /// Parses the form that `Display` writes. Unknown settings are left out.
+    pub fn parse(text: &str) -> Self {
+        let values: BTreeMap<_, _> = text.split(';').filter_map(|pair| pair.split_once('=')).collect();
+        Self::default().overridden(|name| values.get(name).copied())
+    }
+
+    fn overridden<'a>(mut self, given: impl Fn(&str) -> Option<&'a str>) -> Self {
+        for (value, (name, kind, _)) in self.0.iter_mut().zip(SETTINGS) {
+            *value = given(name).and_then(|text| kind.parse(text)).or(*value);
+        }
+        self
+    }
+
+    /// The values that delete only what both `self` and `other` delete.
+    #[must_use]
+    pub fn longest(mut self, other: Self) -> Self {
+        for ((value, other), (_, kind, _)) in self.0.iter_mut().zip(other.0).zip(SETTINGS) {
+            *value = value.zip(other).map(|(one, other)| kind.longest(one, other)).or(*value).or(other);
+        }
+        self
+    }
+
+    /// Only the values that keep something which `other` deletes.
+    #[must_use]
+    pub fn beyond(mut self, other: Self) -> Self {
+        let longest = self.longest(other);
+        for ((value, longest), other) in self.0.iter_mut().zip(longest.0).zip(other.0) {
+            value.take_if(|_| longest == other);
+        }
+        self
+    }
+
+    /// Only the settings that have a value in `other`.
+    #[must_use]
+    pub fn only_those_of(mut self, other: Self) -> Self {
+        self.0.iter_mut().zip(other.0).for_each(|(value, other)| *value = other.and(*value));
+        self
+    }
+
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// The settings that have a value, as a broker's file would have them.
+    pub fn iter(&self) -> impl Iterator<Item = (&'static str, String)> + use<> {
+        self.0
+            .into_iter()
+            .zip(SETTINGS)
+            .filter_map(|(value, (name, kind, _))| Some((name, kind.text(value?))))
+    }
+
+    /// The value of the setting `name`, if it has one.
+    pub fn get(&self, name: &str) -> Option<String> {
+        let (value, (_, kind, _)) = self.0.into_iter().zip(SETTINGS).find(|(_, row)| row.0 == name)?;
+        Some(kind.text(value?))
+    }
+
+    fn number(&self, name: &str) -> Option<i64> {
+        self.0.into_iter().zip(SETTINGS).find(|(_, row)| row.0 == name)?.0
+    }
+
+    pub fn offsets_retention_ms(&self) -> Option<i64> {
+        self.number(OFFSETS_RETENTION_MINUTES).map(|minutes| minutes.saturating_mul(60_000))
+    }
+
+    pub fn transactional_id_expiration_ms(&self) -> Option<i64> {
+        self.number(TRANSACTIONAL_ID_EXPIRATION_MS)
+    }
+
+    pub fn producer_id_expiration_ms(&self) -> Option<i64> {
+        self.number(PRODUCER_EXPIRATION_MS)
+    }
+
+    /// Returns the record that stores these values for `owner`, or that removes its entry if there are none.
+    pub fn record(&self, owner: DefaultsOwner) -> MetadataRecord {
+        let value = (!self.is_empty()).then(|| self.to_string());
+        MetadataRecord::ConfigChanged { resource: ConfigResource::Planner, key: owner.key(), value }
+    }
+}
+
+impl fmt::Display for DeletionDefaults {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let pairs: Vec<_> = self.iter().map(|(name, value)| format!("{name}={value}")).collect();
+        f.write_str(&pairs.join(";"))
+    }
+}
+
+/// The origin of stored defaults.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum DefaultsOwner {
+    Broker(BrokerId),
+    /// The cluster from whose backup this one was restored.
+    Restored,
+}
+
+impl DefaultsOwner {
+    /// Returns `None` for the other settings of [`ConfigResource::Planner`].
+    pub fn parse(key: &str) -> Option<Self> {
+        match key.strip_prefix(PREFIX)? {
+            RESTORED => Some(Self::Restored),
+            id => id.parse().ok().map(|id| Self::Broker(BrokerId(id))),
+        }
+    }
+
+    fn key(self) -> String {
+        match self {
+            Self::Broker(id) => format!("{PREFIX}{id}"),
+            Self::Restored => format!("{PREFIX}{RESTORED}"),
+        }
+    }
+}
+
+impl MetadataImage {
+    /// The stored values of each owner, without dynamic settings.
+    pub fn stored_defaults(&self) -> impl Iterator<Item = (DefaultsOwner, DeletionDefaults)> {
+        let from = (Bound::Included(PREFIX), Bound::Unbounded);
+        let stored = self.configs.resource(&ConfigResource::Planner).map(|all| all.range::<str, _>(from));
+        let own = stored.into_iter().flatten().take_while(|(key, _)| key.starts_with(PREFIX));
+        own.filter_map(|(key, value)| Some((DefaultsOwner::parse(key)?, DeletionDefaults::parse(value))))
+    }
+
+    /// The stored values of `broker`, in the form that `Display` writes.
+    pub fn stored_defaults_of(&self, broker: BrokerId) -> Option<&str> {
+        self.configs.value(&ConfigResource::Planner, &DefaultsOwner::Broker(broker).key())
+    }
+
+    /// Overrides the values of `owner` with the dynamic settings for all brokers, and then with its own.
+    pub fn with_dynamic(&self, owner: DefaultsOwner, values: DeletionDefaults) -> DeletionDefaults {
+        let values = values.overridden(|name| self.configs.value(&ConfigResource::BrokerDefault, name));
+        match owner {
+            DefaultsOwner::Broker(id) => {
+                values.overridden(|name| self.configs.value(&ConfigResource::Broker(id), name))
+            }
+            DefaultsOwner::Restored => values,
+        }
+    }
+
+    /// The longest value of each setting. It has none until a broker has reported or a dynamic one is set.
+    pub fn cluster_defaults(&self) -> DeletionDefaults {
+        let all = self.stored_defaults().map(|(owner, values)| self.with_dynamic(owner, values));
+        let dynamic = || self.with_dynamic(DefaultsOwner::Restored, DeletionDefaults::default());
+        all.reduce(DeletionDefaults::longest).unwrap_or_else(dynamic)
+    }
+
+    /// The values that `broker` applies. Its `file` counts even if the controller has not stored it.
+    pub fn defaults_for(&self, broker: BrokerId, file: DeletionDefaults) -> DeletionDefaults {
+        let own = self.with_dynamic(DefaultsOwner::Broker(broker), file);
+        if mutant!("own-retention-deletes") {
+            return own;
+        }
+        let others = self.stored_defaults().filter(|(owner, _)| *owner != DefaultsOwner::Broker(broker));
+        others.map(|(owner, values)| self.with_dynamic(owner, values)).fold(own, DeletionDefaults::longest)
+    }
+
+    /// The cluster's `klamm.trash.retention.ms`.
+    pub fn trash_retention_ms(&self) -> i64 {
+        self.cluster_defaults().number(TRASH_RETENTION_MS).unwrap_or(DAY_MS)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn file(settings: &[(&str, &'static str)]) -> DeletionDefaults {
+        DeletionDefaults::of_file(|name| settings.iter().find(|pair| pair.0 == name).map(|pair| pair.1))
+    }
+
+    #[test]
+    fn the_longest_value_deletes_only_what_both_delete() {
+        for (name, one, other, longest) in [
+            (RETENTION_MS, "5", "7", "7"),
+            (RETENTION_MS, "-1", "7", "-1"),
+            ("log.retention.bytes", "-5", "7", "-1"),
+            ("log.local.retention.ms", "-2", "7", "-2"),
+            ("log.local.retention.ms", "-2", "-1", "-2"),
+            ("log.cleanup.policy", "compact", "delete", ""),
+            ("log.cleanup.policy", "delete, compact", "compact", "compact"),
+            (TRASH_RETENTION_MS, "0", "1", "1"),
+        ] {
+            let [one, other] = [one, other].map(|value| file(&[(name, value)]));
+            assert_eq!(one.longest(other), other.longest(one));
+            assert_eq!(one.longest(other).get(name).as_deref(), Some(longest), "{name}");
+            assert_eq!(DeletionDefaults::parse(&one.longest(other).to_string()), one.longest(other));
+        }
+    }
+
+    #[test]
+    fn the_finest_unit_of_retention_counts() {
+        let hours = ("log.retention.hours", "-1");
+        let minutes = ("log.retention.minutes", "2");
+        assert_eq!(file(&[hours]).number(RETENTION_MS), Some(-1));
+        assert_eq!(file(&[hours, minutes]).number(RETENTION_MS), Some(120_000));
+        assert_eq!(file(&[hours, minutes, (RETENTION_MS, "9")]).number(RETENTION_MS), Some(9));
+    }
+}
