@@ -28,8 +28,12 @@ pub enum AlarmCode {
     LogDamaged,
     /// No replica can read some offsets of a log.
     NoSoundCopy,
-    /// The directory of a partition without another replica was gone at the start.
+    /// The directory of a partition is gone, and no other replica is known to have its records.
     OnlyCopyMissing,
+    /// Logs that belong to no replica were set aside, and are still in the log directories.
+    StrayLogs,
+    /// This broker cannot read the object store, and others can.
+    BrokerLacksStore,
     /// Calls to an active broker fail.
     PeerUnreachable,
     /// No replication stream from a leader can be opened.
@@ -66,6 +70,8 @@ impl AlarmCode {
         Self::LogDamaged,
         Self::NoSoundCopy,
         Self::OnlyCopyMissing,
+        Self::StrayLogs,
+        Self::BrokerLacksStore,
         Self::PeerUnreachable,
         Self::FetchFailing,
         Self::CleanerPanicked,
@@ -92,6 +98,8 @@ impl AlarmCode {
             Self::LogDamaged => "log-damaged",
             Self::NoSoundCopy => "no-sound-copy",
             Self::OnlyCopyMissing => "only-copy-missing",
+            Self::StrayLogs => "stray-logs",
+            Self::BrokerLacksStore => "broker-lacks-store",
             Self::PeerUnreachable => "peer-unreachable",
             Self::FetchFailing => "fetch-failing",
             Self::CleanerPanicked => "cleaner-panicked",

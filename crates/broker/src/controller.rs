@@ -7,3 +7,4 @@ pub(crate) mod load_reporter;
 pub(crate) mod log_reporter;
 pub(crate) mod offline_reporter;
 pub mod producer_ids;
+pub(crate) mod store_reporter;

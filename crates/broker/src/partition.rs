@@ -31,6 +31,7 @@ mod offsets;
 mod ports;
 mod read;
 mod reader;
+mod remote_records;
 mod replication;
 mod role;
 mod step_io;
@@ -80,6 +81,7 @@ pub use waiters::{Interest, PartitionWakeUp, WakeTarget, Watch};
 
 use disks::PartitionDisks;
 use lock::{Entered, PartitionLock};
+use remote_records::RemoteRecords;
 use waiting_appends::WaitingAppends;
 
 /// The environment shared by all partitions of a broker.
@@ -180,6 +182,7 @@ impl PartitionHandle {
                 log: log.reader().clone(),
                 role: ArcSwap::from_pointee(Role::unassigned()),
                 tier_pointer: ArcSwapOption::empty(),
+                remote_records: RemoteRecords::default(),
                 waiters: Arc::default(),
                 context,
                 traffic: PartitionTraffic::default(),
@@ -245,6 +248,7 @@ impl PartitionHandle {
             self.run_event(&mut state, Event::EpochsRebuilt(log.leader_epochs()));
         }
         self.adopt_log_start(&mut state);
+        self.update_lack(&mut state);
         self.leave(state);
     }
 

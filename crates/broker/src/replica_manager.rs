@@ -7,9 +7,11 @@ mod lags;
 mod maintenance;
 mod moves;
 mod offline;
+mod opening;
 mod removed;
 mod requested_scrubs;
 mod settings;
+mod store_watch;
 mod tier_host;
 
 use std::collections::HashMap;
@@ -37,6 +39,7 @@ pub use lags::{LaggingReplica, ReplicaLags};
 pub(crate) use offline::UnreportedReplica;
 use removed::RemovedLogs;
 use requested_scrubs::RequestedScrubs;
+use store_watch::StoreWatch;
 
 /// One partition, by identity.
 type Key = (TopicId, PartitionId);
@@ -55,6 +58,7 @@ pub struct ReplicaManager {
     pub(crate) removed: RemovedLogs,
     moves: Arc<DirMoves>,
     pub(crate) requested_scrubs: RequestedScrubs,
+    pub(crate) store_watch: StoreWatch,
     image: ArcSwap<MetadataImage>,
     /// The current broker epoch, which new replicas get.
     broker_epoch: AtomicI64,
@@ -102,6 +106,7 @@ impl ReplicaManager {
             hosted: RwLock::default(),
             removed: RemovedLogs::default(),
             requested_scrubs: RequestedScrubs::default(),
+            store_watch: StoreWatch::default(),
             image: ArcSwap::default(),
             broker_epoch: AtomicI64::new(BrokerEpoch::NONE.0),
             applying: Mutex::new(()),

@@ -13,6 +13,7 @@ mod deleted_topics;
 mod disk_work;
 mod error;
 mod host;
+mod lookout;
 mod proposer;
 mod replica_task;
 mod report;

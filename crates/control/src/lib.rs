@@ -64,6 +64,7 @@ pub use partitions::replication_control::ReplicationControl;
 pub use partitions::settings::{
     DEFAULT_WRITE_CACHING, MIN_INSYNC_REPLICAS, UNCLEAN_LEADER_ELECTION_ENABLE, WRITE_CACHING,
 };
+pub use partitions::store_access::StoreReport;
 pub use producer_id_control::{PRODUCER_ID_BLOCK, ProducerIdBlock, ProducerIdControl, ProducerIdError};
 pub use restore::{Adoption, RestoreControl, RestoreError};
 pub use tier_control::{CommitTiersRequest, TierControl, TierError, TierProposal};

@@ -13,3 +13,4 @@ pub(crate) mod reassignment;
 pub(crate) mod recovery;
 pub(crate) mod replication_control;
 pub(crate) mod settings;
+pub(crate) mod store_access;

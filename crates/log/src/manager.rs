@@ -28,13 +28,17 @@ mod missing_logs;
 mod move_recovery;
 mod move_switch;
 mod startup;
+mod strays;
 
 pub use crate::disk::log_dir::HIGH_WATERMARK_FILE;
 pub use log_move::{LogMove, MoveError, MoveProgress, MoveStep};
+pub use missing_logs::MISSING_PARTITIONS_FILE;
 pub use startup::{DirContent, DirStart, METADATA_DIR, StartReport, make_log_dir};
+pub use strays::Stray;
 
 use deletion::DeletedDir;
 use housekeeping::Schedule;
+use strays::Strays;
 
 /// In a directory with more logs, the files that only Kafka needs would delay the shutdown.
 const COMPLETED_LOGS_MAX: usize = 10_000;
@@ -103,6 +107,7 @@ pub struct LogManager {
     /// Held while a log is created or deleted.
     changes: Mutex<()>,
     deleted: Mutex<Vec<DeletedDir>>,
+    strays: Mutex<Strays>,
     /// The moves that the start has found, until they are taken.
     interrupted: Mutex<Vec<LogMove>>,
 }
@@ -122,6 +127,8 @@ struct ManagedDir {
     /// Partitions that have a directory here and no open log. Their files and their checkpoint entries are
     /// left unchanged.
     unopened: BTreeSet<TopicPartition>,
+    /// The content of the file `missing-partitions`.
+    missing: Mutex<BTreeSet<TopicPartition>>,
     /// Partitions that are being switched to or from this directory. Their checkpoint entries are kept, since
     /// a crash may leave their logs here.
     switching: Mutex<BTreeSet<TopicPartition>>,

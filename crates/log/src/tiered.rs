@@ -8,7 +8,8 @@
 //! ```
 //!
 //! A log [exports](export) ranges of offsets, [trims](trim) segments that the store has, and can
-//! [restart](restart) after records that it never had. Its leader epochs always reach down to the log start.
+//! [restart](restart) after records that it never had, or [get them back](refill). Its leader epochs always
+//! reach down to the log start.
 //!
 //! # Invariants
 //! - `trim-keeps-log-start`: trimming never raises the log start, also not after a crash.
@@ -20,6 +21,7 @@ mod agreement;
 mod export;
 pub(crate) mod local_start;
 mod offsets;
+mod refill;
 mod restart;
 mod state;
 mod state_at;

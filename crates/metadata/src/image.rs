@@ -10,6 +10,7 @@ mod history;
 mod offline;
 mod producer_ids;
 mod schema_marks;
+mod store_marks;
 mod tiers;
 mod topics;
 
@@ -29,6 +30,7 @@ use klamm_types::{Offset, QuorumId};
 pub use offline::OfflineReplicasImage;
 pub use producer_ids::ProducerIdsImage;
 pub use schema_marks::SchemaMark;
+pub use store_marks::store_mark_key;
 pub use tiers::{REMOTE_STORAGE_ENABLE, TiersImage, is_always_copied, is_tiered};
 pub use topics::{BrokerLoad, TopicImage, TopicsImage};
 

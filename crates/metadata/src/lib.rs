@@ -42,6 +42,7 @@ pub use convert::{
     feature_from_pb, feature_to_pb, from_batch, recovery_from_pb, recovery_to_pb, to_batch,
 };
 pub use delta::{MetadataDelta, PartitionStep};
+pub use image::store_mark_key;
 pub use image::{
     AclIndex, BrokerLoad, ClusterImage, ConfigurationsImage, DEAD_LETTERS_LEVEL, DELETION_VERSION,
     FeaturesImage, GROUP_VERSION, IndexedPattern, METADATA_VERSION, METADATA_VERSION_LEVELS, MetadataImage,

@@ -108,6 +108,8 @@ pub struct FollowerFetch {
     /// Its high watermark. If the leader's is higher, the leader responds at once even without new records
     /// (KIP-1166).
     pub high_watermark: Offset,
+    /// The follower cannot serve the records below this offset: see [`Event::LackChanged`].
+    pub lacks_until: Offset,
 }
 
 impl FollowerFetch {
@@ -279,6 +281,9 @@ pub enum Event {
     /// event. Send it before each registration that may elect this replica. An elected replica whose log does
     /// not continue them [waits](crate::Replica::awaits_tiered_records) until this is true.
     TieredCompared { continues: bool },
+    /// From now on the replica cannot serve the records below `until`, because they are neither on its disk
+    /// nor in a store that it can read. An offset up to the log start means that it lacks nothing.
+    LackChanged { until: Offset },
     /// The caller has changed the log of a replica that waits for tiered records. It may have appended in the
     /// epoch in which the replica is elected.
     LogReplaced(LogPosition),

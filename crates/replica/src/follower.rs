@@ -127,6 +127,15 @@ impl Follower {
         self.maybe_fetch(partition, step);
     }
 
+    /// Replaces the outstanding fetch, which on an idle partition would never end.
+    pub(crate) fn fetch_again(&mut self, partition: &mut Partition, step: &mut Step<'_>) {
+        if let FetchState::Outstanding(outstanding) = self.fetch {
+            step.push(Effect::CancelFetch(outstanding.id));
+            self.fetch = FetchState::Ready;
+            self.maybe_fetch(partition, step);
+        }
+    }
+
     /// Cancels the outstanding fetch, if any, because this replica no longer follows in this epoch.
     pub(crate) fn stop(self, step: &mut Step<'_>) {
         if let FetchState::Outstanding(outstanding) = self.fetch {
@@ -164,6 +173,7 @@ impl Follower {
             last_epoch: log.epoch_before(offset),
             log_start_offset: log.log_start_offset,
             high_watermark: log.high_watermark,
+            lacks_until: partition.lacks_until,
         };
         match self.fetch {
             FetchState::Ready if flushed_offset == offset || self.may_fetch_ahead() => {
@@ -242,7 +252,8 @@ impl Follower {
         }
     }
 
-    /// Skips the records that are in the object store. Those in this log are there too, so nothing is lost.
+    /// Skips the records that are in the object store. The caller [has seen](crate::tier::Evidence::allows)
+    /// that those in this log are there too.
     fn on_tiered(
         &mut self,
         id: FetchId,

@@ -269,7 +269,7 @@ impl Leader {
         }
         // KAFKA-15021: a replica that may not join must not hold back the high watermark, however close it
         // is.
-        let may_join = Self::may_join(broker, progress, partition);
+        let may_join = self.may_join(broker, progress, partition);
         let lag_max_ms = self.lag_max_ms(broker, partition);
         may_join && progress.is_about_to_join(now, partition.log.log_end_offset, lag_max_ms)
     }

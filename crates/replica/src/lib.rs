@@ -36,6 +36,7 @@ mod invariants;
 mod isr;
 mod leader;
 mod log_position;
+mod opening;
 mod partition;
 mod registration;
 mod replica;
@@ -54,6 +55,7 @@ pub use event::{
 pub use isr::{Delivery, IsrChange, IsrState, PendingIsr};
 pub use leader::{CONFIRMED_LEASE_MS, Confirmation, Fetched, FollowerProgress, Witnesses};
 pub use log_position::{LogPosition, LogPositionError};
+pub use opening::{FoundLog, Opening, Reliance};
 pub use registration::{BrokerState, BrokerStates, Durability, LeaderRecovery, Registration, ReplicaConfig};
 pub use replica::Replica;
 pub use suspension::{Input, Suspension, SuspensionEffect, SuspensionEvent};

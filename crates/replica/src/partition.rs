@@ -73,6 +73,8 @@ pub(crate) struct Partition {
     /// The leader epoch in which this replica was elected although its log does not continue the tiered
     /// records.
     pub(crate) awaited_epoch: Option<LeaderEpoch>,
+    /// The replica cannot serve the records below this offset.
+    pub(crate) lacks_until: Offset,
     pub(crate) sequence: Sequence,
 }
 

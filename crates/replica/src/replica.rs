@@ -73,6 +73,7 @@ impl Replica {
             accepted_minimum: None,
             continues_tiered: true,
             awaited_epoch: None,
+            lacks_until: Offset::ZERO,
             sequence: Sequence::default(),
         };
         Self { partition, role: Role::Unassigned }
@@ -112,6 +113,7 @@ impl Replica {
             Event::Truncated { log_end_offset } => self.on_truncated(log_end_offset, step),
             Event::EpochsRebuilt(epochs) => self.on_epochs_rebuilt(epochs, step),
             Event::TieredCompared { continues } => self.on_tiered_compared(continues, step),
+            Event::LackChanged { until } => self.on_lack_changed(until, step),
             Event::LogReplaced(log) => self.on_log_replaced(log),
             Event::Flushed(token) => self.on_flushed(token, step),
             Event::FollowerFetched { id, fetch } => self.on_follower_fetched(id, &fetch, step),

@@ -185,6 +185,7 @@ mod tests {
             last_epoch: LeaderEpoch(1),
             log_start_offset: Offset::ZERO,
             high_watermark: Offset::ZERO,
+            lacks_until: Offset::ZERO,
         })
     }
 

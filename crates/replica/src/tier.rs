@@ -22,16 +22,22 @@
 //! # Invariants
 //! TIER-1, TIER-2, TIER-3 and TIER-6 of `docs/internals/invariants.md`.
 
+mod access;
 mod cut;
 mod effect;
+mod gap;
 mod garbage;
 mod machine;
 mod pending;
+mod sighting;
 mod sweeper;
 mod view;
 
+pub use access::{Access, Probe, StoreAccess};
 pub use effect::{PointerProposal, TierEffect, TierOutcome, TierTask, Upload};
+pub use gap::{DiscardedGap, GapRemedy, Holding};
 pub use machine::{TierStatus, Tiering};
+pub use sighting::{Evidence, Restart, Sighting};
 pub use sweeper::{SweepEffect, SweepOutcome, SweepView, TopicSweeper};
 pub use view::{TierLog, TierMode, TierSegment, TierSettings, TierView};
 

@@ -7,6 +7,7 @@
 
 mod load;
 mod parts;
+mod presence;
 mod range;
 mod read;
 mod suspects;

@@ -6,6 +6,7 @@ mod backups;
 mod compaction;
 mod faults;
 mod kafka;
+mod missing_store;
 mod questions;
 mod reads;
 mod replicas;

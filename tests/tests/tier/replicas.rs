@@ -23,8 +23,8 @@ use crate::{PATIENCE, nodes};
 
 const TIERED: (&str, &str) = ("remote.storage.enable", "true");
 /// Records leave the local disks as soon as they are uploaded.
-const TRIMMED: (&str, &str) = ("local.retention.ms", "200");
-const KEPT: (&str, &str) = ("local.retention.ms", "-2");
+pub(crate) const TRIMMED: (&str, &str) = ("local.retention.ms", "200");
+pub(crate) const KEPT: (&str, &str) = ("local.retention.ms", "-2");
 /// Only rolled segments are uploaded, which have ten records.
 const ONLY_AT_ROLLS: (&str, &str) = ("klamm.remote.upload.interval.ms", "3600000");
 
@@ -56,7 +56,7 @@ pub(crate) fn directory(cluster: &Cluster, node: u16, topic: &Topic) -> PathBuf 
 }
 
 /// The base offset and the file of each segment of a replica.
-fn segments(cluster: &Cluster, node: u16, topic: &Topic) -> Vec<(i64, PathBuf)> {
+pub(crate) fn segments(cluster: &Cluster, node: u16, topic: &Topic) -> Vec<(i64, PathBuf)> {
     let paths = fs::read_dir(directory(cluster, node, topic)).unwrap().map(|entry| entry.unwrap().path());
     let segment = |path: PathBuf| match FileKind::parse_path(&path)? {
         (base_offset, FileKind::Log) => Some((base_offset.0, path)),
@@ -83,7 +83,7 @@ async fn until_partition(
     .await;
 }
 
-async fn until_in_sync(cluster: &Cluster, topic: &Topic, brokers: &[i32]) {
+pub(crate) async fn until_in_sync(cluster: &Cluster, topic: &Topic, brokers: &[i32]) {
     until_partition(cluster, topic, &format!("the in-sync set {brokers:?}"), |partition| {
         let mut in_sync: Vec<_> = partition.in_sync_replicas.iter().map(|broker| broker.0).collect();
         in_sync.sort_unstable();
@@ -195,8 +195,8 @@ async fn a_new_replica_gets_more_producers_than_fit_into_one_message() {
 }
 
 #[tokio::test]
-async fn an_overtaken_follower_catches_up_and_leads_while_the_store_is_gone() {
-    let Some(store) = TestStore::minio("an_overtaken_follower_catches_up").unwrap() else { return };
+async fn an_overtaken_follower_keeps_its_log_until_it_sees_the_store_and_then_leads_without_it() {
+    let Some(store) = TestStore::minio("an_overtaken_follower_keeps_its_log").unwrap() else { return };
     let mut cluster = Cluster::start(&spec(3, &store, &[])).await.unwrap();
     let topic = create(&cluster, &store, "events", &[1, 2], &[]).await;
     topic.produce(0..5).await;
@@ -204,12 +204,18 @@ async fn an_overtaken_follower_catches_up_and_leads_while_the_store_is_gone() {
     topic.set(&[TRIMMED]).await;
     topic.produce(5..20).await;
     topic.until_offset(OffsetSpec::EarliestLocal, 20).await;
+    topic.set(&[KEPT]).await;
     store.proxy().set_fault(Some(StoreFault::Gone));
     topic.produce(20..25).await;
 
     cluster.node(2).restart().unwrap();
+    cluster.wait_ready().await.unwrap();
+    until("a failed look", async || metric(&cluster, 2, "klamm_remote_failing_replicas").await > 0).await;
+    assert_eq!(segments(&cluster, 2, &topic)[0].0, 0);
+    store.proxy().set_fault(None);
     until_in_sync(&cluster, &topic, &[1, 2]).await;
     compare(&[1, 2].map(|node| directory(&cluster, node, &topic))).unwrap();
+    store.proxy().set_fault(Some(StoreFault::Gone));
     cluster.node(1).kill().unwrap();
     topic.produce(25..26).await;
     assert_eq!((topic.leader().await, topic.offset(OffsetSpec::Earliest).await), (2, 0));

@@ -33,7 +33,9 @@ impl Broker {
         alarms.extend(self.replicas().offline_alarms());
         alarms.extend(self.replicas().log_dirs().disk_alarms());
         alarms.extend(self.replicas().partitions().iter().filter_map(halted_follower));
-        alarms.extend(missing_only_copies(self.replicas()));
+        alarms.extend(self.replicas().missing_copy_alarms());
+        alarms.extend(self.replicas().stray_alarm());
+        alarms.extend(self.replicas().store_watch.alarm());
         alarms.extend(self.repairs.alarms());
         alarms.extend(self.replicas().log_cleaner().alarms());
         alarms.extend(self.peers.links.alarms());
@@ -52,19 +54,6 @@ impl Broker {
     pub fn alarm_since(&self, code: AlarmCode) -> Option<Timestamp> {
         self.alarm_starts.lock().get(&code).copied()
     }
-}
-
-fn missing_only_copies(replicas: &ReplicaManager) -> impl Iterator<Item = Alarm> {
-    replicas.log_dirs().missing.iter().filter_map(|partition| {
-        let replica = replicas.partition_by_name(&partition.topic, partition.partition).ok()?;
-        (replica.role().replicas == 1).then(|| Alarm {
-            code: AlarmCode::OnlyCopyMissing,
-            message: format!(
-                "the directory of {partition}, which has no other replica, was gone at the start, and its offsets \
-                 begin again at 0; stop the node and put the directory back, or restart it to accept the loss"
-            ),
-        })
-    })
 }
 
 fn missing_store(replicas: &ReplicaManager) -> Option<Alarm> {

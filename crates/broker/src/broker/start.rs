@@ -26,6 +26,7 @@ use crate::controller::lifecycle::{BrokerLifecycle, LifecycleOptions, Registrati
 use crate::controller::log_reporter::LogReporter;
 use crate::controller::offline_reporter::OfflineReporter;
 use crate::controller::producer_ids::{ControllerBlocks, ProducerIds};
+use crate::controller::store_reporter::StoreReporter;
 use crate::metadata::{ImageStore, LoaderFault, MetadataCache, MetadataLoader, MetadataPublisher};
 use crate::metrics::BrokerMetrics;
 use crate::partition::{PartitionContext, SessionLease};
@@ -287,6 +288,9 @@ impl Links {
         let reporter = LogReporter { replicas: Arc::clone(&self.replicas), client: self.controller.clone() };
         let reporting = reporter.run(shutdown.clone().cancelled_owned());
         tasks.spawn_on(essential("the reporter of log ends", reporting), control);
+        let reporter =
+            StoreReporter { replicas: Arc::clone(&self.replicas), client: self.controller.clone() };
+        tasks.spawn(essential("the reporter of the object store", reporter.run()));
     }
 }
 

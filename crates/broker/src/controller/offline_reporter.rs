@@ -131,7 +131,8 @@ impl OfflineReporter {
         let (count, without_room) = (unreported.len(), full.len());
         let replicas = unreported.into_iter().map(to_pb).collect();
         let full = full.into_iter().map(to_pb).collect();
-        let report = pb::ReportOfflineReplicasRequest { caller: None, broker_epoch: epoch.0, replicas, full };
+        let report =
+            pb::ReportOfflineReplicasRequest { broker_epoch: epoch.0, replicas, full, ..Default::default() };
         match self.client.call(report, REQUEST_TIMEOUT).await {
             Ok(offset) => {
                 if count > 0 {

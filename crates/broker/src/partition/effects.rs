@@ -198,12 +198,19 @@ impl PartitionHandle {
 
     fn truncate_to(&self, offset: Offset) -> Event {
         let before = self.shared.log.log_end_offset();
+        let bytes_before = self.shared.log.size_bytes();
+        let high_watermark = self.shared.log.high_watermark();
         match self.shared.log.truncate_to(offset, self.wall()) {
             Ok(log_end_offset) => {
                 // The log end may be unchanged if only an epoch without records was removed.
                 if log_end_offset < before {
+                    let dropped_bytes = bytes_before.saturating_sub(self.shared.log.size_bytes());
+                    let reason = match log_end_offset < high_watermark {
+                        true => "an unclean election has replaced these records",
+                        false => "the leader has not committed these records",
+                    };
                     tracing::info!(
-                        partition = %self.partition, %before, %log_end_offset,
+                        partition = %self.partition, %before, %log_end_offset, dropped_bytes, reason,
                         "log truncated"
                     );
                 }
@@ -214,10 +221,13 @@ impl PartitionHandle {
     }
 
     fn restart_at(&self, offset: Offset) -> Event {
-        match self.shared.log.truncate_fully_and_start_at(offset, self.wall()) {
+        let log = &self.shared.log;
+        let dropped = log.local_start_offset()..log.log_end_offset();
+        let dropped_bytes = log.size_bytes();
+        match log.truncate_fully_and_start_at(offset, self.wall()) {
             Ok(()) => {
                 tracing::info!(
-                    partition = %self.partition, %offset,
+                    partition = %self.partition, %offset, ?dropped, dropped_bytes,
                     "log emptied; it restarts at the leader's log start offset"
                 );
                 Event::Truncated { log_end_offset: offset }

@@ -91,6 +91,7 @@ impl PartitionHandle {
         }
         let config = (state.config != config).then_some(config);
         state.config = config.unwrap_or(state.config);
+        self.update_lack(state);
         self.apply_registration(state, Event::RegistrationChanged { config, registration, brokers });
         self.shared.log.set_retention(state.replica.is_leader());
         self.adopt_log_start(state);

@@ -7,6 +7,7 @@ use klamm_log::LogReader;
 use klamm_replica::Acks;
 use klamm_types::{LeaderEpoch, TierPointer, Timestamp, TopicId, TopicPartition};
 
+use super::remote_records::RemoteRecords;
 use super::waiters::{Interest, PartitionWakeUp, Waiters, WakeTarget, Watch};
 use super::{NotServing, PartitionContext, ReadFrom, Role};
 use crate::metrics::Counter;
@@ -19,6 +20,7 @@ pub struct PartitionReader {
     pub(super) log: Arc<LogReader>,
     pub(super) role: ArcSwap<Role>,
     pub(super) tier_pointer: ArcSwapOption<TierPointer>,
+    pub(crate) remote_records: RemoteRecords,
     pub(super) waiters: Arc<Waiters>,
     pub(super) context: Arc<PartitionContext>,
     pub(super) traffic: PartitionTraffic,
@@ -57,8 +59,13 @@ impl PartitionReader {
     }
 
     pub(crate) fn set_tier_pointer(&self, pointer: Option<TierPointer>) {
-        if self.tier_pointer() != pointer {
+        let old = self.tier_pointer();
+        if old != pointer {
             self.tier_pointer.store(pointer.map(Arc::new));
+        }
+        // After tiering is turned off, consumers of old offsets wait until the leader has raised the log start.
+        if old.zip(pointer).is_some_and(|(old, new)| new.discarded_end > old.discarded_end) {
+            self.remote_records.needs_poll.notify_one();
         }
     }
 

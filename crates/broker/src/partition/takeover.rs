@@ -62,10 +62,13 @@ impl Takeover {
 }
 
 impl PartitionHandle {
-    /// Parses the state that a leader has sent, before the lock is taken. A damaged one counts as no
-    /// response.
+    /// Parses the state that a leader has sent, before the lock is taken. It counts as no response if it
+    /// is damaged, or if this follower has not seen the records before it in the store.
     pub(super) fn tiered_answer(&self, state: &[u8], log_start_offset: Offset) -> (FetchResponse, StepIo) {
         match CutState::from_bytes(state) {
+            Ok(state) if !self.may_restart_at(state.offset(), log_start_offset) => {
+                (FetchResponse::Unreachable, StepIo::default())
+            }
             Ok(state) => {
                 let start =
                     TieredStart { log_start_offset, offset: state.offset(), epochs: state.epochs().clone() };
@@ -83,10 +86,12 @@ impl PartitionHandle {
         let Some(state) = io.state.take() else { return Event::FollowerAppendDropped };
         let log = &self.shared.log;
         let before = (log.log_start_offset(), log.log_end_offset());
+        let dropped = log.local_start_offset()..log.log_end_offset();
+        let dropped_bytes = log.size_bytes();
         match log.restart_with_state(log_start, &state, self.wall()) {
             Ok(()) => {
                 tracing::info!(
-                    partition = %self.partition, offset = %state.offset(), %log_start,
+                    partition = %self.partition, offset = %state.offset(), %log_start, ?dropped, dropped_bytes,
                     "log restarts after records that are in the object store"
                 );
                 Event::Truncated { log_end_offset: state.offset() }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use klamm_log::{Log, LogConfig, ManagerError};
+use klamm_log::{Log, LogConfig};
 use klamm_metadata::{
     ConfigResource, DeletedReplica, LeaderRecovery, MetadataDelta, MetadataImage, PartitionRegistration,
     ReplicaChange,
@@ -15,7 +15,6 @@ use klamm_types::{BrokerEpoch, BrokerId, TopicName, TopicPartition};
 use super::removed::RemovedLog;
 use super::{Hosted, Key, ReplicaManager};
 use crate::blocking::run_blocking;
-use crate::partition::{PartitionHandle, Setup};
 use crate::storage::cordon;
 
 impl ReplicaManager {
@@ -41,7 +40,10 @@ impl ReplicaManager {
         let delete = move || {
             let _applying = manager.applying.lock();
             if manager.removed.remove(&log) {
-                manager.delete_log(log.partition());
+                manager.delete_log(
+                    log.partition(),
+                    "the replica was moved, and no remaining one needs this log",
+                );
             }
         };
         in_background(delete).await;
@@ -86,6 +88,7 @@ impl ReplicaManager {
         self.give_up_unassigned(image);
         self.step(&MetadataDelta::between(MetadataImage::empty(), image.clone()), image, true);
         self.set_strays_aside(image);
+        self.forget_missing_logs();
         self.moves.resume(self);
         self.has_settings.store(true, Ordering::Release);
         self.look_for_offline();
@@ -99,12 +102,9 @@ impl ReplicaManager {
         let mut config_of = self.log_configs(image);
         let mut touched: BTreeSet<Key> = self.touched_by_settings(delta, image, &mut config_of);
         for change in changes.leaders.iter().chain(&changes.followers) {
-            // If a directory is missing, the replica's log may be in it, so it must not start with an empty
-            // one.
             let had_replica = |old: &Arc<PartitionRegistration>| old.replicas.contains(&self.config.node_id);
             let may_have_log = is_first || change.old.as_ref().is_some_and(had_replica);
-            let may_create = !may_have_log || self.dirs.is_complete();
-            self.host(change, config_of(&change.name), may_create);
+            self.host(change, config_of(&change.name), may_have_log);
             touched.insert((change.topic, change.partition));
         }
         touched.extend(self.touched_by_brokers(delta, image));
@@ -145,7 +145,7 @@ impl ReplicaManager {
         let Some(log) = self.logs().get(&partition).filter(is_its) else { return };
         let moved = image.topics.partition(key.0, key.1).filter(|_| log.topic_id().is_some());
         if delta.skips_records() {
-            self.set_aside(&partition);
+            self.set_aside(&partition, "the metadata lacks this replica, and no record says why");
         } else if let Some(new) = moved.filter(|_| log.size_bytes() > 0) {
             tracing::info!(%partition, "replica removed; its log stays until an in-sync replica reports no damage");
             let old = delta.base().topics.partition(key.0, key.1);
@@ -153,13 +153,19 @@ impl ReplicaManager {
             self.removed
                 .insert(key, RemovedLog { log, scrub_epoch: needs_scrub.then_some(new.leader_epoch) });
         } else {
-            self.delete_log(&partition);
+            self.delete_log(
+                &partition,
+                "the metadata log has deleted the topic, or moved this empty replica",
+            );
         }
     }
 
-    fn delete_log(&self, partition: &TopicPartition) {
+    pub(super) fn delete_log(&self, partition: &TopicPartition, reason: &str) {
+        let Some(log) = self.logs().get(partition) else { return };
+        let offsets = log.local_start_offset()..log.log_end_offset();
+        let bytes = log.size_bytes();
         match self.logs().delete(partition, self.context.clock.wall()) {
-            Ok(()) => tracing::info!(%partition, "log deleted"),
+            Ok(()) => tracing::info!(%partition, ?offsets, bytes, reason, "log deleted"),
             Err(error) => tracing::error!(%partition, %error, "cannot delete log"),
         }
     }
@@ -175,25 +181,14 @@ impl ReplicaManager {
             let is_stray = key.is_none_or(|key| !hosted.contains_key(&key));
             drop(hosted);
             if is_stray && !self.removed.contains(&log) {
-                self.set_aside(name);
+                self.set_aside(name, "this broker has no replica of the partition");
             }
-        }
-    }
-
-    fn set_aside(&self, partition: &TopicPartition) {
-        match self.logs().set_aside(partition) {
-            Ok(place) => tracing::warn!(
-                %partition,
-                kept = %place.display(),
-                "log renamed to -stray: this broker has no replica of the partition; remove the directory if the partition was deleted or moved"
-            ),
-            Err(error) => tracing::error!(%partition, %error, "cannot rename stray log"),
         }
     }
 
     /// Creates a replica for `change`, unless it exists or has been reported as offline. An offline replica is
     /// not tried again before the next registration, because the cluster no longer counts on it.
-    fn host(&self, change: &ReplicaChange, config: Arc<LogConfig>, may_create: bool) {
+    fn host(&self, change: &ReplicaChange, config: Arc<LogConfig>, may_have_log: bool) {
         let key = (change.topic, change.partition);
         let hosted = self.hosted.read();
         let is_settled =
@@ -202,7 +197,7 @@ impl ReplicaManager {
         if is_settled {
             return;
         }
-        let replica = match self.open(change, config, may_create) {
+        let replica = match self.open(change, config, may_have_log) {
             Ok(partition) => Hosted::Online(partition),
             Err(reason) => {
                 let partition = TopicPartition::new(change.name.clone(), change.partition);
@@ -215,74 +210,6 @@ impl ReplicaManager {
         if is_offline {
             self.look_for_offline();
         }
-    }
-
-    fn open(
-        &self,
-        change: &ReplicaChange,
-        config: Arc<LogConfig>,
-        may_create: bool,
-    ) -> Result<PartitionHandle, String> {
-        let partition = TopicPartition::new(change.name.clone(), change.partition);
-        let now = self.context.clock.wall();
-        let log = self.existing_log(change, &partition);
-        let log = match log {
-            Some(log) => log,
-            None if !may_create => {
-                return Err("its log may be in a directory that is not in service".to_owned());
-            }
-            None => {
-                let preferred = self.moves.take_preferred(&partition);
-                let made = self.logs().create_in(
-                    preferred.as_deref(),
-                    &partition,
-                    change.topic,
-                    Arc::clone(&config),
-                    now,
-                );
-                made.map_err(|error: ManagerError| error.to_string())?
-            }
-        };
-        log.set_config(Arc::clone(&config));
-        let flush_queue = self.logs().flush_queue(&log).ok_or("its directory is out of service")?.clone();
-        let setup = Setup {
-            disk: Arc::clone(self.dirs.disk_of(&log).ok_or("its directory is not configured")?),
-            context: Arc::clone(&self.context),
-            timers: self.timers.clone(),
-            broker_epoch: self.broker_epoch(),
-            config: self.replica_config(&config),
-        };
-        PartitionHandle::open(change.topic, log, flush_queue, setup).map_err(|error| error.to_string())
-    }
-
-    /// The existing log, if it belongs to this topic. A log of an earlier topic with the same name is set
-    /// aside, and so is one without a topic id unless it is empty. No record has said that they were deleted.
-    fn existing_log(&self, change: &ReplicaChange, partition: &TopicPartition) -> Option<Arc<Log>> {
-        let log = self.logs().get(partition)?;
-        if self.removed.remove(&log) {
-            // Compaction did not wait for it while it was not assigned, so it may have missed tombstones.
-            let is_same_topic = log.topic_id() == Some(change.topic);
-            if is_same_topic {
-                self.set_aside(partition);
-            } else {
-                self.delete_log(partition);
-            }
-            return None;
-        }
-        if log.topic_id() == Some(change.topic) {
-            return Some(log);
-        }
-        let reason = match log.topic_id() {
-            Some(_) => "the log belongs to another topic with the same name",
-            None => "the log names no topic: its partition.metadata is missing or was never completed",
-        };
-        tracing::warn!(%partition, found = ?log.topic_id(), expected = %change.topic, "{reason}");
-        if log.topic_id().is_none() && log.size_bytes() == 0 {
-            self.delete_log(partition);
-        } else {
-            self.set_aside(partition);
-        }
-        None
     }
 
     /// Applies changed settings. Returns the replicas concerned.
@@ -351,6 +278,11 @@ impl ReplicaManager {
         };
         let config = self.replica_config(&partition.log().config());
         partition.set_tier_pointer(image.tiers.pointer(key.0, key.1).copied());
+        if self.tier.is_none()
+            && (partition.tier_pointer().is_some() || partition.log().config().remote.storage_enable)
+        {
+            self.store_watch.needed.notify_one();
+        }
         partition.on_image(config, registration(new), broker_states(key, new, image));
     }
 }

@@ -11,7 +11,7 @@ use klamm_log::{
 };
 use klamm_metadata::DirectoryId;
 use klamm_replica::DiskHealth;
-use klamm_types::{BrokerEpoch, DurationCounts, Timestamp, TopicPartition};
+use klamm_types::{BrokerEpoch, DurationCounts, Timestamp};
 use tokio::sync::watch;
 
 use crate::alarms::{Alarm, AlarmCode};
@@ -38,8 +38,6 @@ pub struct LogDirs {
     recovery: RecoveryVerdict,
     is_complete: bool,
     all_opened: bool,
-    /// The partitions whose directory was gone at the start.
-    pub(crate) missing: Vec<TopicPartition>,
 }
 
 /// The state of the log directories at the start, for the broker's registration.
@@ -85,12 +83,6 @@ impl LogDirs {
             recovery: recovery_verdict(&report),
             is_complete: report.dirs.iter().all(|dir| dir.result.is_ok()),
             all_opened: report.dirs.iter().all(|dir| dir.result.as_ref().is_ok_and(is_opened)),
-            missing: report
-                .dirs
-                .iter()
-                .flat_map(|dir| &dir.result)
-                .flat_map(|dir| dir.missing.clone())
-                .collect(),
         };
         dirs.listen();
         dirs.cordon(config.properties.get(cordon::SETTING).map_or("", String::as_str));

@@ -26,7 +26,9 @@
 //!
 //! Each log directory has its own tasks for repairs and scrubs, so that a hung disk delays no other.
 //! `takeover.rs` handles a related case: an elected replica lacks records that the object store has.
+//! `gaps.rs` hands the repair records that a replica has trimmed and the store has discarded.
 
+mod gaps;
 mod peers;
 mod removed;
 mod requested;
@@ -120,6 +122,7 @@ impl Repairs {
             removed::delete_removed_logs(Arc::clone(&shared)),
         ));
         tasks.spawn(essential("the takeover of tiered records", takeover::run(Arc::clone(&shared))));
+        tasks.spawn(essential("the closing of gaps", gaps::run(Arc::clone(&shared))));
         Self { shared, tasks: Mutex::new(tasks) }
     }
 
@@ -218,8 +221,12 @@ impl Shared {
         let damage = log.damage();
         let known = self.failures.lock().get(&key(partition)).map(|failure| failure.damage.clone());
         let metrics = self.replicas.metrics();
-        for range in damage.iter().filter(|range| !known.as_ref().is_some_and(|known| known.contains(range)))
-        {
+        // Records that are copied back after tiering was turned off are no sign of a bad disk.
+        let refilled_end = partition.refilled_offsets().map(|refilled| refilled.end);
+        let is_new = |range: &&DamagedRange| {
+            Some(range.end) != refilled_end && !known.as_ref().is_some_and(|known| known.contains(range))
+        };
+        for range in damage.iter().filter(is_new) {
             metrics.damaged_ranges.add(1);
             tracing::error!(
                 partition = %name, offsets = %range, dir = %log.log_dir().path().display(),

@@ -13,6 +13,7 @@ use klamm_types::TierPointer;
 
 use super::context::TierContext;
 use super::error::TaskError;
+use super::lookout::Lookout;
 use super::report::{Activity, Failure, Report};
 use super::{millis, random, view};
 use crate::partition::PartitionHandle;
@@ -29,6 +30,7 @@ struct ReplicaTask {
     partition: PartitionHandle,
     machine: Tiering,
     running: Option<(Activity, BoxFuture<'static, Ended>)>,
+    lookout: Lookout,
     failure: Option<Failure>,
 }
 
@@ -43,8 +45,11 @@ pub(super) fn is_needed(context: &TierContext, partition: &PartitionHandle) -> b
 pub(super) async fn run(context: Arc<TierContext>, partition: PartitionHandle) {
     // A random delay spreads the polls and the uploads of many partitions over the interval.
     let interval_ms = context.tier.limits().task_interval_ms.max(1);
-    tokio::time::sleep(Duration::from_millis(random() % interval_ms.unsigned_abs())).await;
-    let mut task = ReplicaTask { context, partition, machine: Tiering::new(), running: None, failure: None };
+    let delay = Duration::from_millis(random() % interval_ms.unsigned_abs());
+    let _ = tokio::time::timeout(delay, partition.remote_records.needs_poll.notified()).await;
+    let lookout = Lookout::default();
+    let mut task =
+        ReplicaTask { context, partition, machine: Tiering::new(), running: None, lookout, failure: None };
     while is_needed(&task.context, &task.partition) && task.poll().await.is_some() {
         task.wait().await;
     }
@@ -60,6 +65,7 @@ impl ReplicaTask {
         let (polled, machine) = self.context.disk_work.run(self.partition.log(), polling).await?;
         self.machine = machine;
         self.note(Activity::Trim, polled.log_error.map(TaskError::from));
+        self.lookout.maybe_start(&self.context, &self.partition, polled.unseen);
         if let Some(task) = polled.task {
             let activity = Activity::of(&task);
             self.running =
@@ -69,9 +75,10 @@ impl ReplicaTask {
             self.end_task(TierOutcome::Failed);
         }
         let now = self.context.clock.now();
-        if self.running.is_none() {
-            let is_deposed =
-                |failure: &Failure| polled.backlog.is_none() && failure.activity != Activity::Trim;
+        if self.running.is_none() && self.lookout.running.is_none() {
+            let is_deposed = |failure: &Failure| {
+                polled.backlog.is_none() && !matches!(failure.activity, Activity::Look | Activity::Trim)
+            };
             self.failure
                 .take_if(|failure| is_deposed(failure) || failure.is_over(now, &self.context.tier.limits()));
         }
@@ -85,15 +92,22 @@ impl ReplicaTask {
         Some(())
     }
 
-    /// Waits until the running task ends, or the next poll is due.
+    /// Waits until the running task or look ends, or the next poll is due.
     async fn wait(&mut self) {
         let clock = self.context.clock;
         let next_poll = clock.after(millis(self.context.tier.limits().task_interval_ms));
         let retry_at = self.machine.retry_at(clock.now()).filter(|_| self.running.is_none());
-        let wakeup = clock.instant(retry_at.map_or(next_poll, |at| at.min(next_poll)));
+        let retries = retry_at.into_iter().chain(self.lookout.retry_at(clock.now()));
+        let wakeup = clock.instant(retries.fold(next_poll, Ord::min));
+        let looking = OptionFuture::from(self.lookout.running.as_mut());
         let running = OptionFuture::from(self.running.as_mut().map(|(_, running)| running));
         let (outcome, error) = tokio::select! {
             Some(ended) = running => ended,
+            Some(looked) = looking => {
+                self.lookout.on_ended(&self.context, looked.is_err());
+                return self.note(Activity::Look, looked.err());
+            }
+            () = self.partition.remote_records.needs_poll.notified() => return,
             () = tokio::time::sleep_until(wakeup) => return,
         };
         if let Some((activity, _)) = self.running.take() {

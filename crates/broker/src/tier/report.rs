@@ -73,6 +73,7 @@ pub(super) struct Failure {
 pub(super) enum Activity {
     Upload,
     Propose,
+    Look,
     Trim,
     Retain,
     Collect,
@@ -94,6 +95,7 @@ impl Activity {
             Self::Retain => "apply retention to remote records",
             Self::Propose => "commit a change of remote records",
             Self::Collect => "delete unused objects",
+            Self::Look => "find the uploaded records",
             Self::Trim => "apply local retention",
         }
     }

@@ -1,12 +1,14 @@
 //! Builds the [`TierView`] of a replica, polls the state machine with it, and carries out the effects on the
 //! log. `replica_task.rs` runs this on a blocking thread.
 
+use std::ops::Range;
+
 use klamm_log::{Log, LogError};
 use klamm_metadata::{METADATA_VERSION, MetadataImage, TIER_LEVEL, is_always_copied};
 use klamm_replica::tier::{
-    TierEffect, TierLog, TierMode, TierSegment, TierSettings, TierTask, TierView, Tiering,
+    Evidence, TierEffect, TierLog, TierMode, TierSegment, TierSettings, TierTask, TierView, Tiering,
 };
-use klamm_types::{Offset, Timestamp};
+use klamm_types::{Offset, TierPointer, Timestamp};
 
 use super::context::TierContext;
 use super::report::Backlog;
@@ -19,6 +21,8 @@ pub(super) struct Polled {
     pub(super) task: Option<TierTask>,
     /// What remains to be uploaded; `None` unless the replica leads.
     pub(super) backlog: Option<Backlog>,
+    /// Offsets that local retention would remove, if the replica had seen them in the store.
+    pub(super) unseen: Option<Range<Offset>>,
     pub(super) log_error: Option<LogError>,
 }
 
@@ -80,19 +84,17 @@ pub(super) fn poll(context: &TierContext, partition: &PartitionHandle, machine: 
         for effect in effects.drain(..) {
             match effect {
                 TierEffect::AdvanceLogStart { leader_epoch, offset } => {
+                    let is_discarded = partition.discarded_gap().is_some_and(|gap| gap.offsets.end <= offset);
+                    let reason = if is_discarded { "tiering turned off" } else { "remote retention" };
                     partition.advance_log_start(leader_epoch, offset);
                     if log.log_start_offset() > log_start {
-                        deletion_log::note(
-                            partition.partition(),
-                            "remote retention",
-                            log_start..offset,
-                            None,
-                        );
+                        deletion_log::note(partition.partition(), reason, log_start..offset, None);
                     }
                 }
-                TierEffect::Trim(pointer) => {
-                    polled.log_error = log.trim_local(&pointer, context.clock.deletion_time()).err();
-                }
+                TierEffect::Trim(pointer) => match trim(context, partition, pointer) {
+                    Ok(unseen) => polled.unseen = unseen,
+                    Err(error) => polled.log_error = Some(error),
+                },
                 TierEffect::FindBackup => context.bucket.find_backup(),
                 TierEffect::Start(task) => polled.task = Some(task),
             }
@@ -102,6 +104,30 @@ pub(super) fn poll(context: &TierContext, partition: &PartitionHandle, machine: 
         }
     }
     polled
+}
+
+/// Applies local retention to the records that the replica has seen in the store. Returns the offsets for
+/// which it must look first.
+fn trim(
+    context: &TierContext,
+    partition: &PartitionHandle,
+    pointer: TierPointer,
+) -> Result<Option<Range<Offset>>, LogError> {
+    let log = partition.log();
+    let time = context.clock.deletion_time();
+    let expired = log.expired_locally(&pointer, time)?;
+    let sighting = partition.remote_records.sighting.load_full();
+    let seen =
+        Evidence { now: context.clock.now(), pointer, sighting: sighting.as_deref() }.trimmable(&expired);
+    if !seen.is_empty() {
+        let bytes_before = log.size_bytes();
+        if log.trim_seen(&pointer, &seen, time)? > 0 {
+            let bytes = bytes_before.saturating_sub(log.size_bytes());
+            let offsets = seen.start..log.local_start_offset();
+            deletion_log::note(partition.partition(), "local retention", offsets, Some(bytes));
+        }
+    }
+    Ok((seen.end < expired.end).then(|| log.local_start_offset()..expired.end))
 }
 
 fn show(

@@ -340,6 +340,39 @@ async fn a_log_that_no_record_has_deleted_is_set_aside() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn no_empty_log_stands_in_for_the_only_copy() {
+    use klamm_log::fs::LogFs as _;
+
+    let mut cluster = Cluster::of(&[1]).await;
+    let without_topic = MetadataImage::clone(&cluster.image());
+    cluster.create_topic(&[1], &[]).await;
+    cluster.append(1, Acks::All, &["a"]).await.unwrap();
+    let log_end = |cluster: &Cluster| {
+        cluster.nodes[&1].manager.partition(TOPIC, ZERO).map(|replica| replica.log().log_end_offset().0)
+    };
+    cluster.publish(vec![MetadataRecord::ImageRestored(Box::new(without_topic))]).await;
+    cluster.create_topic(&[1], &[]).await;
+    assert_eq!(log_end(&cluster), Ok(1), "the stray log is back");
+
+    let dir = cluster::path("/data", &format!("{}-0", topic()));
+    cluster.shut_down(1).await;
+    cluster.disks[&1].remove_file(&dir.join("partition.metadata")).unwrap();
+    cluster.start(1).await;
+    assert_eq!(log_end(&cluster), Ok(1), "the log has its id back");
+
+    cluster.shut_down(1).await;
+    cluster.disks[&1].rename(&dir, "/elsewhere".as_ref()).unwrap();
+    for _ in 0..2 {
+        cluster.start(1).await;
+        assert_eq!(log_end(&cluster), Err(PartitionUnavailable::Offline));
+        cluster.shut_down(1).await;
+    }
+    cluster.disks[&1].remove_file(&cluster::path("/data", klamm_log::MISSING_PARTITIONS_FILE)).unwrap();
+    cluster.start(1).await;
+    assert_eq!(log_end(&cluster), Ok(0), "an operator has accepted the loss");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn deleting_a_topic_deletes_its_log_and_fails_pending_requests() {
     let mut cluster = Cluster::of(&[1, 2]).await;
     cluster.create_topic(&[1, 2], &[("min.insync.replicas", "2")]).await;

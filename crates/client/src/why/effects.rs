@@ -12,7 +12,7 @@ use crate::{BlockedPartition, PartitionView};
 /// How many partitions one line names.
 const NAMED_MAX: usize = 3;
 /// The codes of faults that keep replicas out of sync.
-const REPLICA_FAULTS: [&str; 13] = [
+const REPLICA_FAULTS: [&str; 15] = [
     "broker-down",
     "broker-fenced",
     "broker-unreachable",
@@ -21,6 +21,8 @@ const REPLICA_FAULTS: [&str; 13] = [
     "disk-hung",
     "disk-demoted",
     "replica-offline",
+    "only-copy-missing",
+    "broker-lacks-store",
     "leader-lacks-records",
     "leader-awaits-store",
     "log-damaged",

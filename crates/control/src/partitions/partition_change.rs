@@ -59,6 +59,8 @@ pub(crate) struct PartitionChangeBuilder<'a> {
     /// Brokers that serve already, but that clients may not reach for a moment. They are elected only if no
     /// other replica can lead.
     pub(crate) newcomers: &'a [BrokerId],
+    /// Brokers that cannot read the partition's records in the object store. They come after the newcomers.
+    pub(crate) without_store: Vec<BrokerId>,
     /// Replicas that are offline, whatever the state of their brokers.
     pub(crate) offline: Vec<BrokerId>,
     /// Whether a broker may be elected.
@@ -118,7 +120,11 @@ impl PartitionChangeBuilder<'_> {
             self.target.isr = vec![leader];
             return false;
         }
-        let preferred = self.target.preferred_leader();
+        let lacks_store = |broker: &BrokerId| self.without_store.contains(broker);
+        // If the store is down for the current leader too, the preferred one is no worse.
+        let is_no_worse =
+            |broker: &BrokerId| !lacks_store(broker) || self.old.leader.as_ref().is_some_and(lacks_store);
+        let preferred = self.target.preferred_leader().filter(is_no_worse);
         if self.election == Election::Preferred && preferred.is_some_and(|broker| self.is_electable(broker)) {
             self.target.leader = preferred;
             return false;
@@ -129,9 +135,9 @@ impl PartitionChangeBuilder<'_> {
         if self.target.leader.as_ref().is_some_and(stays) {
             return false;
         }
-        let electable = || self.target.replicas.iter().copied().filter(|broker| self.is_electable(*broker));
-        let known = electable().find(|broker| !self.newcomers.contains(broker));
-        self.target.leader = known.or_else(|| electable().next());
+        let electable = self.target.replicas.iter().copied().filter(|broker| self.is_electable(*broker));
+        self.target.leader =
+            electable.min_by_key(|broker| (lacks_store(broker), self.newcomers.contains(broker)));
         if self.target.leader.is_none() && self.target.isr.is_empty() {
             self.elect_eligible_replica();
         }
@@ -155,6 +161,7 @@ impl PartitionChangeBuilder<'_> {
     fn elect_eligible_replica(&mut self) {
         let mut eligible = self.eligible_replicas();
         eligible.retain(|broker| self.may_be_elected(*broker));
+        eligible.sort_by_key(|broker| self.without_store.contains(broker));
         let verified = eligible.iter().find(|broker| !self.is_unverified(**broker));
         let leader = verified.or(eligible.first().filter(|_| self.election == Election::Unclean)).copied();
         self.target.leader = leader;

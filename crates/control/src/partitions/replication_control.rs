@@ -97,6 +97,7 @@ impl<'a> ReplicationControl<'a> {
             reserves_epochs: self.image.features.level(METADATA_VERSION) >= HISTORY_LEVEL,
             forget_elr: false,
             newcomers: &[],
+            without_store: self.without_store(located),
             offline: registration.replicas.iter().copied().filter(is_offline).collect(),
             may_lead: eligibility.may_lead,
             may_stay: eligibility.may_stay,

@@ -271,3 +271,39 @@ fn turning_off_gives_up_the_copy_of_a_topic_that_is_always_copied() {
     let emptied = cluster.image.tiers.pointer(topic, partition).expect("it stays");
     assert!(emptied.is_empty() && emptied.is_copy, "{emptied:?}");
 }
+
+/// Returns how many leaderships have moved.
+fn report_store(cluster: &mut Cluster, broker: i32, reads: bool, hands_over: bool) -> usize {
+    let report = StoreReport { broker: b(broker), epoch: cluster.epoch(broker), reads, hands_over };
+    let result = cluster.replication().store_reported(&report, &[]).expect("the broker is registered");
+    cluster.commit(result)
+}
+
+#[test]
+fn a_broker_without_the_store_leads_a_tiered_partition_only_if_no_other_can() {
+    let mut cluster = Cluster::new(3);
+    cluster.set_level(TIER_LEVEL);
+    cluster.topic("t", 1, &[&[1, 2, 3]]);
+    cluster.topic("plain", 1, &[&[1, 2, 3]]);
+    set(&mut cluster, REMOTE_STORAGE_ENABLE, "true").expect("legal");
+    let leaders = |cluster: &Cluster| ["t", "plain"].map(|topic| state(&cluster.partition(topic, 0)).0);
+
+    // The store is down for all.
+    for broker in [1, 2, 3] {
+        assert_eq!(report_store(&mut cluster, broker, false, false), 0);
+    }
+    assert_eq!(report_store(&mut cluster, 1, false, true), 0);
+
+    report_store(&mut cluster, 3, true, false);
+    assert_eq!(report_store(&mut cluster, 1, false, true), 1);
+    assert_eq!((leaders(&cluster), cluster.partition("t", 0).isr), ([Some(3), Some(1)], ids(&[1, 2, 3])));
+    assert_eq!(cluster.elect(ElectionKind::Preferred, "t"), Err(ElectionError::PreferredNotAvailable));
+
+    report_store(&mut cluster, 2, true, false);
+    cluster.die(3);
+    assert_eq!(leaders(&cluster), [Some(2), Some(1)]);
+    cluster.die(2);
+    assert_eq!(leaders(&cluster), [Some(1), Some(1)]);
+    report_store(&mut cluster, 1, true, false);
+    assert_eq!(cluster.image.brokers_without_store().count(), 0);
+}

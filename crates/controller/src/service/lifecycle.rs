@@ -10,7 +10,7 @@ use futures_util::{FutureExt as _, Stream};
 use klamm_control::{
     ClusterControl, ControlResult, DefaultsControl, Evidence, HeartbeatRequest, HeartbeatResponse, LostLog,
     LostLogs, OfflineReplica, OfflineReport, Recovered, RecoveryKind, RecoveryVerdict, RegisterRequest,
-    ReplicationControl,
+    ReplicationControl, StoreReport,
 };
 use klamm_metadata::{
     DeletionDefaults, DirectoryId, IncarnationId, RecordError, endpoint_from_pb, feature_from_pb,
@@ -128,16 +128,21 @@ impl BrokerLifecycle for LifecycleService {
         use pb::report_offline_replicas_response::Result as R;
         let (peer, message) = LinkPeer::split(request);
         let broker = self.dependencies.admit(peer, message.caller.as_ref())?;
+        let store = store_report_from_pb(broker, &message);
         let report = offline_report_from_pb(broker, message)?;
         let decided = self.dependencies.handle.lifecycle(move |context| {
             let newcomers = context.liveness.newcomers(context.now);
-            outcome(
-                ReplicationControl::new(context.image, context.config).replicas_offline(&report, &newcomers),
-            )
+            let control = ReplicationControl::new(context.image, context.config);
+            outcome(match &store {
+                Some(store) => control.store_reported(store, &newcomers),
+                None => control.replicas_offline(&report, &newcomers),
+            })
         });
         let result = match decided.await? {
             (offset, Ok(replicas)) => {
-                if replicas > 0 {
+                if replicas > 0 && store.is_some() {
+                    tracing::info!(%broker, partitions = replicas, "leaders moved: the broker cannot read the object store");
+                } else if replicas > 0 {
                     tracing::info!(%broker, replicas, "broker reported offline replicas");
                 }
                 R::Applied(pb::Applied { offset: offset.0 })
@@ -369,6 +374,16 @@ fn register_from_pb(broker: BrokerId, message: pb::RegisterRequest) -> Result<Re
         cordoned: message.cordoned,
         marker_epoch: message.marker_epoch.map(BrokerEpoch),
         verdict,
+    })
+}
+
+fn store_report_from_pb(broker: BrokerId, message: &pb::ReportOfflineReplicasRequest) -> Option<StoreReport> {
+    let access = message.store_access();
+    (access != pb::StoreAccess::Unspecified).then_some(StoreReport {
+        broker,
+        epoch: BrokerEpoch(message.broker_epoch),
+        reads: access == pb::StoreAccess::Reads,
+        hands_over: access == pb::StoreAccess::FailsAlone,
     })
 }
 

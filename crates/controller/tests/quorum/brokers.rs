@@ -384,7 +384,7 @@ fn what_a_broker_cannot_serve_is_led_elsewhere_and_known_to_all() {
             caller: Some(caller(11)),
             broker_epoch,
             replicas: replicas.clone(),
-            full: Vec::new(),
+            ..Default::default()
         };
         let mut client = BrokerLifecycleClient::new(cluster.channel(cluster.active()));
         let answer = cluster.calls.block_on(client.report_offline_replicas(request)).unwrap().into_inner();

@@ -79,7 +79,7 @@ fn invalid_calls_are_refused_and_change_nothing() {
             caller: Some(caller(1)),
             broker_epoch: 0,
             replicas,
-            full: Vec::new(),
+            ..Default::default()
         };
         let wrong_node = raft::RaftHeader { to_node: 3, ..header.clone().unwrap() };
         let torn = [raft::SnapshotRequest { part: Some(raft::snapshot_request::Part::Data(Bytes::new())) }];

@@ -31,11 +31,16 @@ impl Fingerprint {
 impl LogReader {
     /// The log's entry in the checkpoint of fingerprints: the newest one below the recovery point.
     pub(crate) fn fingerprint_entry(&self) -> Option<Offset> {
+        self.fingerprint_entry_of(self.topic_id)
+    }
+
+    /// The entry that the log would have if it belonged to this topic.
+    pub(crate) fn fingerprint_entry_of(&self, topic_id: Option<TopicId>) -> Option<Offset> {
         let segments = self.segments();
         let recovery_point = self.recovery_point();
         let segment = segments.iter().rev().find(|segment| segment.base_offset() < recovery_point)?;
         let fingerprint = segment.fingerprint().filter(|first| first.offset < recovery_point)?;
-        Some(fingerprint.pack(self.topic_id))
+        Some(fingerprint.pack(topic_id))
     }
 
     /// Durably removes the log's entry from the checkpoint of fingerprints if a truncation is about to remove

@@ -59,7 +59,7 @@ impl KnownDamage {
     }
 
     /// Replaces the ranges within `offsets` by `found`, and drops those that end at or below `local_start`.
-    pub(super) fn replace_in(&self, offsets: Range<Offset>, found: &[DamagedRange], local_start: Offset) {
+    pub(crate) fn replace_in(&self, offsets: Range<Offset>, found: &[DamagedRange], local_start: Offset) {
         let mut known = self.ranges.write();
         let outside = known.iter().flat_map(|range| {
             let before = DamagedRange { start: range.start, end: range.end.min(offsets.start) };

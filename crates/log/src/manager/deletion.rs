@@ -7,6 +7,7 @@ use std::sync::Arc;
 use klamm_types::{Timestamp, TopicPartition};
 use uuid::Uuid;
 
+use super::strays::STRAY;
 use super::{LogManager, ManagerError};
 use crate::disk::fs::LogFs;
 use crate::disk::log_dir::LogDir;
@@ -15,9 +16,6 @@ use crate::log::Log;
 
 /// Ends the name of a partition's directory that waits for its removal.
 pub(super) const DELETED: &str = "-delete";
-
-/// Ends the name of a partition's directory that was set aside.
-const STRAY: &str = "-stray";
 
 /// The longest name that file systems allow, in bytes.
 pub(super) const NAME_LEN_MAX: usize = 255;
@@ -48,11 +46,12 @@ impl LogManager {
     }
 
     /// Sets a log aside that belongs to no replica, like Kafka: its directory gets the suffix `-stray` and
-    /// stays until an operator removes it. If the metadata was lost, it may be the only copy. Returns the new
+    /// stays until an operator moves it away. If the metadata was lost, it may be the only copy. Returns the new
     /// path.
     pub fn set_aside(&self, partition: &TopicPartition) -> Result<PathBuf, ManagerError> {
         let mut place = PathBuf::new();
         self.take_away(partition, STRAY, |_, path| place = path)?;
+        self.note_stray(place.clone());
         Ok(place)
     }
 

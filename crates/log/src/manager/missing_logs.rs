@@ -1,17 +1,90 @@
 //! Finds partition directories that were removed while the node was stopped.
 //!
 //! Without this check the broker would create empty logs in their place, and register as one that has lost
-//! nothing.
+//! nothing. The file `missing-partitions` remembers them across restarts, with one name in each line.
 
 use std::collections::BTreeSet;
+use std::io;
 use std::path::PathBuf;
 
 use klamm_types::{Offset, TopicPartition};
 
+use super::LogManager;
 use super::deletion::was_taken_away;
 use crate::disk::checkpoint::OffsetCheckpoint;
+use crate::disk::fs::{read_file, replace_file};
 use crate::disk::log_dir::{LogDir, OffsetKind};
-use crate::error::LogError;
+use crate::error::{Describe as _, LogError};
+
+/// The name of the file in a log directory.
+pub const MISSING_PARTITIONS_FILE: &str = "missing-partitions";
+const FILE_BYTES_MAX: u64 = 256 << 20;
+
+impl LogManager {
+    /// Whether `partition` had records here, and its directory was gone at this start or an earlier one.
+    pub fn is_missing(&self, partition: &TopicPartition) -> bool {
+        self.dirs.iter().any(|managed| managed.missing.lock().contains(partition))
+    }
+
+    /// Durably forgets the missing partitions that are not `needed`.
+    pub fn forget_missing(&self, needed: impl Fn(&TopicPartition) -> bool) -> Result<(), LogError> {
+        for managed in &self.dirs {
+            let mut missing = managed.missing.lock().clone();
+            let count = missing.len();
+            missing.retain(&needed);
+            if missing.len() < count {
+                write(&managed.dir, &missing)?;
+                *managed.missing.lock() = missing;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Adds `found` to the file of `dir`, and removes the partitions that are back. Returns the new content.
+pub(super) fn record(
+    dir: &LogDir,
+    found: &[TopicPartition],
+    all_dirs: &[PathBuf],
+) -> Result<BTreeSet<TopicPartition>, LogError> {
+    let path = dir.path().join(MISSING_PARTITIONS_FILE);
+    let bytes = match read_file(dir.fs().as_ref(), &path, FILE_BYTES_MAX) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+        read => read.describe("read", &path)?,
+    };
+    let stored: BTreeSet<_> =
+        String::from_utf8_lossy(&bytes).lines().filter_map(TopicPartition::parse_dir_name).collect();
+    let mut missing = stored.clone();
+    missing.retain(|partition| !has_directory(dir, partition, all_dirs));
+    missing.extend(found.iter().cloned());
+    if missing != stored {
+        write(dir, &missing)?;
+    }
+    Ok(missing)
+}
+
+fn write(dir: &LogDir, missing: &BTreeSet<TopicPartition>) -> Result<(), LogError> {
+    let path = dir.path().join(MISSING_PARTITIONS_FILE);
+    if missing.is_empty() {
+        match dir.fs().remove_file(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            removed => removed.describe("remove", &path)?,
+        }
+        return Ok(dir.sync()?);
+    }
+    let lines: Vec<_> = missing.iter().map(ToString::to_string).collect();
+    let text = lines.join("\n") + "\n";
+    match replace_file(dir.fs().as_ref(), &path, text.as_bytes()).describe("replace", &path) {
+        // A broker must start on a full disk. It then knows the partitions only until it stops.
+        Err(error) if error.is_full() => Ok(()),
+        written => Ok(written?),
+    }
+}
+
+fn has_directory(dir: &LogDir, partition: &TopicPartition, all_dirs: &[PathBuf]) -> bool {
+    let name = partition.to_string();
+    all_dirs.iter().any(|other| dir.fs().stat(&other.join(&name)).is_ok_and(|found| found.is_some()))
+}
 
 /// The partitions that had flushed records in `dir`, and now have a directory in none of `all_dirs`. `names`
 /// are the directories in `dir`; they show which partitions the broker itself has deleted or set aside.
@@ -26,9 +99,9 @@ pub(super) fn find(
             read => read?,
         };
     let is_missing = |partition: &TopicPartition| {
-        let name = partition.to_string();
-        let is_in = |other: &PathBuf| dir.fs().stat(&other.join(&name)).is_ok_and(|found| found.is_some());
-        !names.contains(&name) && !was_taken_away(partition, names) && !all_dirs.iter().any(is_in)
+        !names.contains(&partition.to_string())
+            && !was_taken_away(partition, names)
+            && !has_directory(dir, partition, all_dirs)
     };
     let with_records = points.0.into_iter().filter(|(_, point)| *point > Offset::ZERO);
     Ok(with_records.map(|(partition, _)| partition).filter(is_missing).collect())

@@ -77,6 +77,7 @@ struct PreparedDir {
     partitions: BTreeSet<TopicPartition>,
     strays: Vec<String>,
     missing: Vec<TopicPartition>,
+    all_missing: BTreeSet<TopicPartition>,
 }
 
 /// The partitions that are in more than one log directory, with these directories.
@@ -104,6 +105,7 @@ impl LogManager {
             logs: RwLock::default(),
             changes: Mutex::default(),
             deleted: Mutex::default(),
+            strays: Mutex::default(),
             interrupted: Mutex::default(),
             options,
         };
@@ -168,12 +170,14 @@ impl LogManager {
             // registration.
             siblings.note_loss(fs, path)?;
         }
+        let all_missing = missing_logs::record(&dir, &missing, &self.options.dirs)?;
         for name in names {
             if deletion::is_deleted_name(&name) {
                 deletion::remove_dir_all(fs, &path.join(&name))?;
             } else if let Some(partition) = TopicPartition::parse_dir_name(&name) {
                 partitions.insert(partition);
             } else if name != METADATA_DIR && !move_recovery::is_of_move(&name) {
+                self.note_stray(path.join(&name));
                 strays.push(name);
             }
         }
@@ -189,6 +193,7 @@ impl LogManager {
             partitions,
             strays,
             missing,
+            all_missing,
         })
     }
 
@@ -211,6 +216,7 @@ impl LogManager {
             partitions,
             strays,
             missing,
+            all_missing,
         } = prepared;
         let (journal, replayed) = journal;
         let open = |partition: &TopicPartition| {
@@ -251,6 +257,7 @@ impl LogManager {
             schedule,
             log_count: logs.len().into(),
             unopened,
+            missing: Mutex::new(all_missing),
             switching: Mutex::default(),
             points_lost,
             _lock: lock,

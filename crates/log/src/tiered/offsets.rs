@@ -10,7 +10,8 @@ use parking_lot::Mutex;
 ///
 /// # Invariants
 /// - `trimmed_end` changes only under the writer's lock. It rises after a `.local-start` file has recorded
-///   the new offset (`trimmed-is-recorded`), and before the segments below it leave the log.
+///   the new offset (`trimmed-is-recorded`), and before the segments below it leave the log. It falls only
+///   to 0.
 /// - An export is listed from before it reads the last stable offset until it is dropped. Compaction passes
 ///   the end of no listed export, and removes no tombstone or marker from the start of one on.
 #[derive(Debug)]

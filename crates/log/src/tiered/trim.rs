@@ -1,6 +1,8 @@
 //! Local retention: removes old segments that the object store has. The broker calls it periodically on every
 //! replica.
 
+use std::ops::Range;
+
 use klamm_types::{LeaderEpochCache, Offset, TierPointer, Timestamp};
 
 use super::local_start::LocalStart;
@@ -14,23 +16,42 @@ use crate::read::offsets::DamagedRange;
 use crate::segment::Segment;
 
 impl Log {
-    /// Removes the segments that `local.retention.ms` and `local.retention.bytes` no longer keep, as far as
-    /// `tiered` has them and this log [agrees](crate::LogReader::agreement) with it. The log start stays. An
-    /// active segment that has expired is rolled, also if it has not been uploaded, so call this with an
-    /// empty pointer too. Returns the number of removed segments.
-    pub fn trim_local(&self, tiered: &TierPointer, time: impl Into<DeletionTime>) -> Result<usize, LogError> {
-        let DeletionTime { wall: now, agreed } = time.into();
+    /// The offsets of the segments that `local.retention.ms` and `local.retention.bytes` do not keep, as far
+    /// as `tiered` has them and this log [agrees](crate::LogReader::agreement) with it. An active segment that
+    /// has expired is rolled, also if it has not been uploaded, so call this with an empty pointer too.
+    pub fn expired_locally(
+        &self,
+        tiered: &TierPointer,
+        time: impl Into<DeletionTime>,
+    ) -> Result<Range<Offset>, LogError> {
+        let agreed = agreed_or_earliest(time.into());
         self.dir.log_dir().check()?;
         let config = self.config();
+        let start = self.local_start_offset();
         if self.dir.is_deleted() || !config.trims_locally() {
+            return Ok(start..start);
+        }
+        unless_full(self.roll_if_locally_expired(&config, agreed))?;
+        Ok(start..self.trimmable_end(self.trim_bound(tiered), &config, agreed)?.unwrap_or(start))
+    }
+
+    /// Removes those [expired](Self::expired_locally) segments that lie within `seen`, the offsets that the
+    /// caller has found in the store. The log start stays. Returns the number of removed segments.
+    pub fn trim_seen(
+        &self,
+        tiered: &TierPointer,
+        seen: &Range<Offset>,
+        time: impl Into<DeletionTime>,
+    ) -> Result<usize, LogError> {
+        let time = time.into();
+        self.dir.log_dir().check()?;
+        let config = self.config();
+        let truncations = self.truncations();
+        if !config.trims_locally() || seen.start > self.local_start_offset() {
             return Ok(0);
         }
-        // No segment has expired at the beginning of time.
-        let agreed = agreed.unwrap_or(Timestamp(i64::MIN));
-        unless_full(self.roll_if_locally_expired(&config, agreed))?;
-        let truncations = self.truncations();
-        match self.trimmable_end(tiered, &config, agreed)? {
-            Some(end) => self.trim_to(end, truncations, now),
+        match self.trimmable_end(self.trim_bound(tiered).min(seen.end), &config, agreed_or_earliest(time))? {
+            Some(end) => self.trim_to(end, truncations, time.wall),
             None => Ok(0),
         }
     }
@@ -38,11 +59,7 @@ impl Log {
     /// The offsets of the oldest segments, if their files are lost and the store has all of them. A repair
     /// may [leave them there](Self::trim_lost_start).
     pub fn lost_tiered_start(&self, tiered: &TierPointer) -> Option<DamagedRange> {
-        let segments = self.segments();
-        let [first, next, ..] = &segments[..] else { return None };
-        let lost = DamagedRange { start: self.local_start_offset(), end: next.base_offset() };
-        let is_lost = first.size() == 0 && lost.start < lost.end && self.is_damaged_in(lost.start, lost.end);
-        (is_lost && self.config().trims_locally() && lost.end <= self.trim_bound(tiered)).then_some(lost)
+        self.lost_start().filter(|lost| self.config().trims_locally() && lost.end <= self.trim_bound(tiered))
     }
 
     /// Trims the offsets of [`lost_tiered_start`](Self::lost_tiered_start), whatever their age, and returns
@@ -163,14 +180,13 @@ impl Log {
         }
     }
 
-    /// The base offset of the oldest segment to keep; `None` if all are kept.
+    /// The base offset of the oldest segment to keep, which is at most `bound`; `None` if all are kept.
     fn trimmable_end(
         &self,
-        tiered: &TierPointer,
+        bound: Offset,
         config: &LogConfig,
         now: Timestamp,
     ) -> Result<Option<Offset>, LogError> {
-        let bound = self.trim_bound(tiered);
         let mut surplus =
             config.local_retention_bytes().map_or(0, |keep| self.size_bytes().saturating_sub(keep));
         let mut end = None;
@@ -215,6 +231,11 @@ impl Log {
         log_dir.fail_on_disk_error(LocalStart::remove_others(&self.dir, offset).map_err(LogError::from))?;
         Ok(is_complete)
     }
+}
+
+/// Without an agreed time no segment has expired, as at the beginning of time.
+fn agreed_or_earliest(time: DeletionTime) -> Timestamp {
+    time.agreed.unwrap_or(Timestamp(i64::MIN))
 }
 
 /// Ignores a full disk: trimming frees space, so it must not need any.

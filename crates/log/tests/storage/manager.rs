@@ -187,7 +187,11 @@ fn only_a_partition_that_was_removed_from_outside_counts_as_lost() {
     assert!(report.lacks_dir, "the controller has not heard of it yet");
     manager.remember_dirs().unwrap();
     drop(manager);
-    assert!(!open(&fs, &["/a", "/b"]).1.lacks_dir);
+    let (manager, report) = open(&fs, &["/a", "/b"]);
+    assert!(!report.lacks_dir && manager.is_missing(&partition(3)) && !manager.is_missing(&partition(2)));
+    manager.forget_missing(|_| false).unwrap();
+    drop(manager);
+    assert!(!open(&fs, &["/a", "/b"]).0.is_missing(&partition(3)));
 }
 
 #[test]
@@ -844,4 +848,53 @@ fn a_shutdown_closes_the_logs_after_one_that_fails() {
         let log = manager.get(&partition(number)).unwrap();
         assert_eq!((log.log_end_offset(), log.recovery_point()), (Offset(1), Offset(1)));
     }
+}
+
+#[test]
+fn a_log_without_its_partition_metadata_is_recognised_and_gets_its_id_back() {
+    let own = TopicId([1; 16]);
+    // Only the longer log has a segment list, which can also rule out a topic.
+    for (appends, of_other) in [(1, None), (10, Some(false))] {
+        let fs = MemoryFs::new();
+        let (manager, _) = open(&fs, &["/a"]);
+        let config = Arc::new(LogConfig { segment_bytes: 4096, ..LogConfig::default() });
+        let log = manager.create(&partition(0), own, config, NOW).unwrap();
+        for _ in 0..appends {
+            append_bytes(&log, 1_000).unwrap();
+        }
+        manager.shut_down(BrokerEpoch(1)).unwrap();
+        fs.remove_file(Path::new("/a/orders-0/partition.metadata")).unwrap();
+        drop(open(&fs, &["/a"]));
+        let (manager, _) = open(&fs, &["/a"]);
+        let log = manager.get(&partition(0)).unwrap();
+        assert_eq!((log.is_of_topic(own), log.is_of_topic(TopicId([2; 16]))), (Some(true), of_other));
+        append(&manager.adopt(&partition(0), own, NOW).unwrap()).unwrap();
+        assert_eq!((manager.count(), manager.strays()), (1, Vec::new()));
+        manager.shut_down(BrokerEpoch(2)).unwrap();
+        let log = open(&fs, &["/a"]).0.get(&partition(0)).unwrap();
+        assert_eq!((log.topic_id(), log.log_end_offset()), (Some(own), Offset(appends + 1)));
+        assert_eq!(log.damage(), []);
+    }
+}
+
+#[test]
+fn a_stray_is_listed_until_it_is_brought_back_or_moved_away() {
+    let fs = MemoryFs::new();
+    let (manager, _) = open(&fs, &["/a"]);
+    let places = [3, 1].map(|appends| {
+        let log = create(&manager, 0);
+        (0..appends).for_each(|_| _ = append(&log).unwrap());
+        log.flush().unwrap();
+        manager.set_aside(&partition(0)).unwrap()
+    });
+    drop(manager);
+    let (manager, _) = open(&fs, &["/a"]);
+    assert_eq!(manager.strays().len(), 2);
+    let bring_back = |id| manager.bring_back(&partition(0), TopicId([id; 16]), Arc::default(), NOW).unwrap();
+    assert!(bring_back(2).is_none());
+    assert_eq!(bring_back(1).unwrap().log_end_offset(), Offset(3));
+    assert_eq!(manager.strays().into_iter().map(|stray| stray.path).collect::<Vec<_>>(), places[1..]);
+    fs.rename(&places[1], Path::new("/elsewhere")).unwrap();
+    manager.tick(NOW.plus_millis(10_000)).unwrap();
+    assert_eq!(manager.strays(), []);
 }

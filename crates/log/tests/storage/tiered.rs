@@ -12,7 +12,7 @@ use std::sync::Arc;
 use klamm_log::fs::{LogFs, MemoryFs};
 use klamm_log::{
     Agreement, AppendOrigin, CutState, Duplicate, Export, ExportError, Exported, FetchIsolation, Log,
-    LogConfig, LogManager, ManagerOptions, ProducerEntry, ReadError, RemoteConfig,
+    LogConfig, LogError, LogManager, ManagerOptions, ProducerEntry, ReadError, RemoteConfig,
 };
 use klamm_record::{BatchHeader, Batches};
 use klamm_types::{
@@ -55,10 +55,15 @@ fn pointer(log: &Log, end: Offset) -> TierPointer {
     TierPointer { sequence: 1, newest, start: Offset::ZERO, end, last_epoch, ..TierPointer::EMPTY }
 }
 
+/// Applies local retention as a replica that finds everything in the store.
+fn trim_expired(log: &Log, tiered: &TierPointer, now: Timestamp) -> Result<usize, LogError> {
+    log.trim_seen(tiered, &log.expired_locally(tiered, now)?, now)
+}
+
 /// Trims the first `count` segments, and returns the local start.
 fn trim(log: &Log, count: usize) -> Offset {
     let end = roll(log, count);
-    assert_eq!(log.trim_local(&pointer(log, end), LATER).unwrap(), count);
+    assert_eq!(trim_expired(log, &pointer(log, end), LATER).unwrap(), count);
     end
 }
 
@@ -276,18 +281,18 @@ fn only_what_is_committed_uploaded_and_of_the_same_history_is_trimmed() {
     let copy = TierPointer { is_copy: true, ..tiered };
     let later_start = TierPointer { start: Offset(1), ..tiered };
     for refused in [TierPointer::EMPTY, diverged, ahead, copy, later_start] {
-        assert_eq!(log.trim_local(&refused, LATER).unwrap(), 0, "{refused:?}");
+        assert_eq!(trim_expired(log, &refused, LATER).unwrap(), 0, "{refused:?}");
     }
-    assert_eq!(log.trim_local(&tiered, NOW).unwrap(), 0, "too young");
+    assert_eq!(trim_expired(log, &tiered, NOW).unwrap(), 0, "too young");
     log.set_config(Arc::new(replicas::config(700)));
-    assert_eq!(log.trim_local(&tiered, LATER).unwrap(), 0, "not enabled");
+    assert_eq!(trim_expired(log, &tiered, LATER).unwrap(), 0, "not enabled");
     log.set_config(Arc::new(config()));
-    assert_eq!(log.trim_local(&tiered, LATER).unwrap(), 3);
+    assert_eq!(trim_expired(log, &tiered, LATER).unwrap(), 3);
 
     let follower = Replica::open(MemoryFs::new(), &config());
     append_from(&follower.log, &batches, Offset::ZERO);
     follower.log.advance_high_watermark(roll(&follower.log, 2).plus(-1));
-    assert_eq!(follower.log.trim_local(&tiered, LATER).unwrap(), 1);
+    assert_eq!(trim_expired(&follower.log, &tiered, LATER).unwrap(), 1);
 }
 
 #[test]
@@ -296,7 +301,7 @@ fn local_retention_by_size_keeps_at_least_that_much() {
     let log = &replica.log;
     let remote = RemoteConfig { local_retention_ms: -1, local_retention_bytes: 2_000, ..config().remote };
     log.set_config(Arc::new(LogConfig { remote, ..config() }));
-    assert!(log.trim_local(&pointer(log, log.log_end_offset()), LATER).unwrap() > 0);
+    assert!(trim_expired(log, &pointer(log, log.log_end_offset()), LATER).unwrap() > 0);
     assert!((2_000..2_700).contains(&log.size_bytes()), "{}", log.size_bytes());
 }
 
@@ -307,9 +312,9 @@ fn an_idle_log_is_rolled_and_leaves_the_disk_entirely() {
     let (replica, _) = whole(7);
     let log = &replica.log;
     let end = log.log_end_offset();
-    assert_eq!(log.trim_local(&TierPointer::EMPTY, LATER).unwrap(), 0);
+    assert_eq!(trim_expired(log, &TierPointer::EMPTY, LATER).unwrap(), 0);
     assert_eq!(log.local_segments().unwrap().last().unwrap().base_offset, end);
-    log.trim_local(&pointer(log, end), LATER).unwrap();
+    trim_expired(log, &pointer(log, end), LATER).unwrap();
     assert_eq!((log.size_bytes(), log.segment_count()), (0, 1));
     assert_tail_of(&replica.restarted(|_| ()).log, &original.log, end);
 }
@@ -327,8 +332,8 @@ fn a_timestamp_in_the_future_does_not_keep_a_segment() {
     let future = DataBatch { records: 1, value_len: 5, timestamp: i64::MAX / 2, producer: None };
     log.append_as_follower(&future.build_at(0, 0, &mut SplitMix64::new(0)), NOW).unwrap();
     log.advance_high_watermark(Offset(1));
-    assert_eq!(log.trim_local(&pointer(log, Offset(1)), NOW).unwrap(), 0);
-    assert_eq!(log.trim_local(&pointer(log, Offset(1)), Timestamp(i64::MAX / 4)).unwrap(), 1);
+    assert_eq!(trim_expired(log, &pointer(log, Offset(1)), NOW).unwrap(), 0);
+    assert_eq!(trim_expired(log, &pointer(log, Offset(1)), Timestamp(i64::MAX / 4)).unwrap(), 1);
 }
 
 #[test]
@@ -417,4 +422,14 @@ fn a_log_that_is_trimmed_while_it_moves_keeps_both_starts() {
 fn offsets_of(bytes: &[u8]) -> Range<Offset> {
     let batches: Vec<_> = Batches::new(bytes).map(Result::unwrap).collect();
     batches[0].base_offset()..batches[batches.len() - 1].next_offset()
+}
+
+#[test]
+fn only_segments_within_the_seen_offsets_are_trimmed() {
+    let (replica, _) = whole(1);
+    let log = &replica.log;
+    let tiered = pointer(log, roll(log, 3));
+    assert_eq!(log.expired_locally(&tiered, LATER).unwrap(), Offset::ZERO..tiered.end);
+    assert_eq!(log.trim_seen(&tiered, &(Offset(1)..tiered.end), LATER).unwrap(), 0);
+    assert_eq!(log.trim_seen(&tiered, &(Offset::ZERO..tiered.end.plus(-1)), LATER).unwrap(), 2);
 }

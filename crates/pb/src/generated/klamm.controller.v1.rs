@@ -182,6 +182,9 @@ pub struct ReportOfflineReplicasRequest {
     /// replica is in sync; a follower leaves the ISR.
     #[prost(message, repeated, tag = "4")]
     pub full: ::prost::alloc::vec::Vec<OfflineReplica>,
+    /// A report with this field has no replicas. Controllers before 0.4.0 ignore it.
+    #[prost(enumeration = "StoreAccess", tag = "5")]
+    pub store_access: i32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct OfflineReplica {
@@ -366,6 +369,41 @@ impl DeathEvidence {
             "DEATH_EVIDENCE_UNSPECIFIED" => Some(Self::Unspecified),
             "PEER_STREAM_ENDED" => Some(Self::PeerStreamEnded),
             "PEER_UNRESPONSIVE" => Some(Self::PeerUnresponsive),
+            _ => None,
+        }
+    }
+}
+/// Whether a broker can read the object store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum StoreAccess {
+    Unspecified = 0,
+    Reads = 1,
+    /// The broker is elected last for tiered partitions.
+    Fails = 2,
+    /// It also hands them over to replicas that can read the store.
+    FailsAlone = 3,
+}
+impl StoreAccess {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "STORE_ACCESS_UNSPECIFIED",
+            Self::Reads => "STORE_ACCESS_READS",
+            Self::Fails => "STORE_ACCESS_FAILS",
+            Self::FailsAlone => "STORE_ACCESS_FAILS_ALONE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "STORE_ACCESS_UNSPECIFIED" => Some(Self::Unspecified),
+            "STORE_ACCESS_READS" => Some(Self::Reads),
+            "STORE_ACCESS_FAILS" => Some(Self::Fails),
+            "STORE_ACCESS_FAILS_ALONE" => Some(Self::FailsAlone),
             _ => None,
         }
     }

@@ -86,6 +86,10 @@ pub struct PartitionFetch {
     /// The follower's log is empty, and it wants no records that the object store has (KIP-1023).
     #[prost(bool, tag = "12")]
     pub skips_tiered: bool,
+    /// The follower cannot serve the records below this offset, because they are neither on its disk nor in a store that
+    /// it can read. Brokers before 0.4.0 neither send nor read it.
+    #[prost(int64, tag = "13")]
+    pub lacks_until: i64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FetchResponse {

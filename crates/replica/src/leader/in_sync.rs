@@ -27,13 +27,28 @@ impl Leader {
     }
 
     /// Whether the follower may be in the set: its fetches come from the registered broker epoch, and it is
-    /// neither fenced nor shutting down.
-    pub(super) fn may_join(broker: BrokerId, progress: &FollowerProgress, partition: &Partition) -> bool {
+    /// neither fenced nor shutting down. One that lacks records may be only if the set is too small otherwise.
+    pub(super) fn may_join(
+        &self,
+        broker: BrokerId,
+        progress: &FollowerProgress,
+        partition: &Partition,
+    ) -> bool {
         let Some(fetched) = progress.fetched() else { return false };
-        partition
-            .brokers
-            .get(broker)
-            .is_some_and(|state| !state.fenced && !state.shutting_down && state.epoch == fetched.broker_epoch)
+        let is_active = partition.brokers.get(broker).is_some_and(|state| {
+            !state.fenced && !state.shutting_down && state.epoch == fetched.broker_epoch
+        });
+        is_active
+            && (!self.lacks_records(broker, partition)
+                || self.isr.committed().len() < partition.required_in_sync())
+    }
+
+    /// Whether the follower cannot serve some old records that this leader can (`in-sync-serves-all`).
+    fn lacks_records(&self, broker: BrokerId, partition: &Partition) -> bool {
+        let served_from = partition.log.log_start_offset.max(partition.lacks_until);
+        let fetched = self.followers.get(broker).and_then(FollowerProgress::fetched);
+        fetched.is_some_and(|fetched| fetched.lacks_until > served_from)
+            && !mutant!("incomplete-replica-in-sync")
     }
 
     fn wants_to_join(
@@ -51,7 +66,7 @@ impl Leader {
         }
         // With too few replicas in sync the high watermark does not move. A follower that has exceeded the
         // lag limit since would still reach it, and would join and leave repeatedly.
-        Self::may_join(broker, progress, partition)
+        self.may_join(broker, progress, partition)
             && progress.fetched().is_some_and(|fetched| fetched.end_offset >= needed)
             && !self.has_to_leave(broker, partition, now)
     }
@@ -92,8 +107,17 @@ impl Leader {
         let stays = |broker: &BrokerId| {
             *broker == partition.broker || !self.has_to_leave(*broker, partition, step.now)
         };
-        if !committed.iter().all(stays) {
-            let members = committed.iter().copied().filter(stays).collect();
+        // A follower that lacks old records still makes new ones durable, so it stays while producers need it.
+        let is_complete = |broker: &BrokerId| !self.lacks_records(*broker, partition);
+        if committed.iter().all(|broker| stays(broker) && is_complete(broker)) {
+            return;
+        }
+        let (mut members, incomplete): (Vec<_>, Vec<_>) =
+            committed.iter().copied().filter(stays).partition(is_complete);
+        let needed = partition.required_in_sync().saturating_sub(members.len());
+        members.extend(incomplete.into_iter().take(needed));
+        if members.len() < committed.len() {
+            members.sort_unstable();
             self.propose(IsrChange::Shrink, members, partition, step);
         }
     }

@@ -22,6 +22,8 @@ pub struct Fetched {
     pub end_offset: Offset,
     /// The first offset of its log.
     pub log_start_offset: Offset,
+    /// The follower cannot serve the records below this offset.
+    pub lacks_until: Offset,
     /// The follower's broker epoch.
     pub broker_epoch: BrokerEpoch,
     /// When the leader received the fetch.
@@ -69,8 +71,9 @@ impl FollowerProgress {
                 target = (at, offset);
             }
         }
-        let FollowerFetch { log_start_offset, broker_epoch, .. } = *fetch;
-        self.fetched = Some(Fetched { end_offset, log_start_offset, broker_epoch, at: now, target });
+        let FollowerFetch { log_start_offset, lacks_until, broker_epoch, .. } = *fetch;
+        self.fetched =
+            Some(Fetched { end_offset, log_start_offset, lacks_until, broker_epoch, at: now, target });
     }
 
     /// Whether `fetch` acknowledges more than the recorded fetch of the same process. A late report does not.
@@ -144,6 +147,7 @@ mod tests {
             last_epoch: LeaderEpoch(1),
             log_start_offset: Offset::ZERO,
             high_watermark: Offset::ZERO,
+            lacks_until: Offset::ZERO,
         }
     }
 

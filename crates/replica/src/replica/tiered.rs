@@ -1,8 +1,10 @@
-//! Makes an elected replica wait until its log continues the records in the object store. These records are
-//! final, so no leader may write others at their offsets.
+//! Handles the events that say how a replica's log relates to the object store.
 //!
-//! Until then it is a follower without a leader, so it neither serves nor fetches, and the caller may change
-//! its log.
+//! An elected replica waits until its log continues the records in the store. These records are final, so no
+//! leader may write others at their offsets. Until then it is a follower without a leader, so it neither
+//! serves nor fetches, and the caller may change its log.
+
+use klamm_types::Offset;
 
 use super::{Replica, Role};
 use crate::log_position::LogPosition;
@@ -17,6 +19,21 @@ impl Replica {
     /// The value of the last [`Event::TieredCompared`](crate::Event::TieredCompared).
     pub fn continues_tiered(&self) -> bool {
         self.partition.continues_tiered
+    }
+
+    /// The value of the last [`Event::LackChanged`](crate::Event::LackChanged).
+    pub fn lacks_until(&self) -> Offset {
+        self.partition.lacks_until
+    }
+
+    pub(super) fn on_lack_changed(&mut self, until: Offset, step: &mut Step<'_>) {
+        self.expect_no_operation();
+        self.partition.lacks_until = until;
+        match &mut self.role {
+            Role::Leader(leader) => leader.on_brokers_changed(&mut self.partition, step),
+            Role::Follower(follower) => follower.fetch_again(&mut self.partition, step),
+            Role::Unassigned | Role::Failed => {}
+        }
     }
 
     pub(super) fn on_tiered_compared(&mut self, continues: bool, step: &mut Step<'_>) {

@@ -9,7 +9,8 @@ use klamm_types::{LeaderEpoch, Offset, TierPointer, Timestamp};
 pub enum TierEffect {
     /// Raise the log start, if this replica still leads in this epoch. Followers learn it by fetching.
     AdvanceLogStart { leader_epoch: LeaderEpoch, offset: Offset },
-    /// Apply local retention to the segments that this pointer covers.
+    /// Apply local retention to the segments that this pointer covers, as far as the replica
+    /// [has seen](super::Evidence::trimmable) their records in the store.
     Trim(TierPointer),
     /// Look up the newest backup and then the owner of the bucket, for the `backup_offset` of later views.
     FindBackup,

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use klamm_types::{LeaderEpoch, Offset, TierPointer, Timestamp};
+use klamm_types::{LeaderEpoch, Offset, TierPointer, Timestamp, mutant};
 
 use super::cut::Revision;
 use super::garbage::{Garbage, Seen};
@@ -43,6 +43,8 @@ struct Leadership {
     /// The proposed pointer. It is kept until the image has its sequence, or the controller rejects it.
     proposal: Option<PointerProposal>,
     is_accepted: bool,
+    /// Whether tiering was turned off during this leadership.
+    has_seen_discard: bool,
     /// The sequence and the excess for which retention has found nothing to drop.
     fruitless: Option<(u64, u64)>,
     /// The revision of the log at which this leader has last uploaded all of it, or has begun to.
@@ -144,6 +146,10 @@ impl Tiering {
     fn observe(&mut self, view: &TierView<'_>) {
         if self.leadership.as_ref().map(|leadership| leadership.epoch) != view.leader_epoch {
             self.leadership = view.leader_epoch.map(|epoch| Leadership::new(epoch, view.now));
+        } else if let (Some(leadership), Some(old), Some(new)) =
+            (&mut self.leadership, self.seen, view.pointer)
+        {
+            leadership.has_seen_discard |= new.discarded_end > old.pointer.discarded_end;
         }
         let old = self.seen.map(|seen| seen.pointer);
         if old != view.pointer {
@@ -166,13 +172,14 @@ impl Tiering {
         let pointer = view.pointer.unwrap_or(TierPointer::EMPTY);
         let mut offset = pointer.start;
         let missing = view.pending_start()..view.log.local_start_offset;
-        if !missing.is_empty() && missing.end <= pointer.discarded_end {
-            // This replica trimmed these offsets before tiering was turned off, which discarded them from the
-            // store too. They are gone on purpose, so the log start moves past them.
+        let has_consent = self.leadership.as_ref().is_some_and(|leadership| leadership.has_seen_discard)
+            || mutant!("later-leader-skips-gap");
+        if !missing.is_empty() && missing.end <= pointer.discarded_end && has_consent {
+            // Turning tiering off deletes the records that the leader of that moment lacks.
             offset = missing.end;
         } else if !missing.is_empty() {
-            // The metadata has lost commits. Skipping the gap would delete all older records, so an operator
-            // decides.
+            // Skipping the gap would delete records that the store or another replica may have. It closes as
+            // `gap.rs` decides, or by an operator if the metadata has lost commits.
             self.status.gap = Some(missing);
         }
         // A new leader's high watermark may still be lower.
@@ -207,6 +214,7 @@ impl Leadership {
             epoch,
             proposal: None,
             is_accepted: false,
+            has_seen_discard: false,
             fruitless: None,
             copied: None,
             garbage: Garbage::new(now),

@@ -19,6 +19,7 @@ fn fetch(epoch: i32, offset: i64, last_epoch: i32, log_start: i64, high_watermar
         last_epoch: LeaderEpoch(last_epoch),
         log_start_offset: Offset(log_start),
         high_watermark: Offset(high_watermark),
+        lacks_until: Offset::ZERO,
     }
 }
 

@@ -1,5 +1,6 @@
 //! The decisions of tiered storage, case by case.
 
+mod dropping;
 mod garbage;
 mod replica;
 mod retention;

@@ -1,12 +1,12 @@
 //! Replicas of a partition with records in an object store.
 
 use klamm_replica::{
-    Acks, Alarm, AppendError, Effect, Event, FetchError, FetchId, FetchResponse, FollowerFetch, ReadDenied,
-    Registration, TieredStart,
+    Acks, Alarm, AppendError, Effect, Event, FetchError, FetchId, FetchResponse, FollowerFetch,
+    FollowerFetchId, ReadDenied, Registration, TieredStart,
 };
 use klamm_types::{LeaderEpoch, Offset, Timestamp};
 
-use crate::solo::{FOREVER, Solo, advances, config, entry, image, log, registration};
+use crate::solo::{FOREVER, Solo, advances, config, entry, image, log, members, proposal, registration};
 
 fn tiered(id: u64, log_start: i64, offset: i64, epochs: &[(i32, i64)]) -> Event {
     let epochs = log(0, 0, i64::MAX, epochs).epochs().clone();
@@ -159,4 +159,44 @@ fn a_leader_that_missed_another_leaders_uploads_waits_when_it_is_elected_again()
         [Effect::CompleteAppend { outcome: Err(AppendError::LeadershipLost { .. }), .. }]
     ));
     assert!(solo.replica.awaits_tiered_records());
+}
+
+/// Leads offsets 0 to 9 in epoch 2.
+fn leading(isr: &[i32]) -> Solo {
+    let mut solo = Solo::new(config(), log(0, 10, 10, &[(1, 0)]));
+    solo.step(image(registration(1, isr, 2, 2)));
+    solo
+}
+
+/// The set that the leader proposes after a fetch at its log end, if it proposes one.
+fn after_fetch(solo: &mut Solo, broker: i32, lacks_until: i64) -> Option<Vec<i32>> {
+    let fetch = FollowerFetch { lacks_until: Offset(lacks_until), ..solo.fetch_of(broker, 10, 1) };
+    let effects = solo.step(Event::FollowerFetched { id: FollowerFetchId(7), fetch });
+    let proposes = effects.iter().any(|effect| matches!(effect, Effect::ProposeIsr(_)));
+    proposes.then(|| members(&proposal(&effects)).into_iter().map(|(broker, _)| broker).collect())
+}
+
+#[test]
+fn a_follower_that_lacks_old_records_is_in_sync_only_if_producers_need_it() {
+    assert_eq!(after_fetch(&mut leading(&[1, 2, 3]), 2, 4), Some(vec![1, 3]));
+    assert_eq!(after_fetch(&mut leading(&[1, 2]), 2, 4), None);
+    assert_eq!(after_fetch(&mut leading(&[1]), 2, 4), Some(vec![1, 2]));
+    let mut solo = leading(&[1, 3]);
+    assert_eq!(after_fetch(&mut solo, 2, 4), None);
+    assert_eq!(after_fetch(&mut solo, 2, 0), Some(vec![1, 2, 3]));
+
+    let mut solo = leading(&[1, 2, 3]);
+    solo.step(Event::LackChanged { until: Offset(4) });
+    assert_eq!(after_fetch(&mut solo, 2, 4), None, "the leader has no more");
+    assert_eq!(members(&proposal(&solo.step(Event::LackChanged { until: Offset(0) }))), [(1, 11), (3, 13)]);
+}
+
+#[test]
+fn an_idle_follower_reports_what_it_lacks_at_once() {
+    let mut solo = Solo::following(log(0, 10, 10, &[(1, 0)]));
+    let effects = solo.step(Event::LackChanged { until: Offset(4) });
+    assert!(
+        matches!(effects[..], [Effect::CancelFetch(FetchId(1)), Effect::Fetch { fetch, .. }] if fetch.lacks_until == Offset(4)),
+        "{effects:?}"
+    );
 }

@@ -352,3 +352,25 @@ async fn a_manifest_of_many_pages_is_read_in_two_calls_or_remembered() {
     assert_eq!(*bed.remote.manifest(PARTITION, newest).await.unwrap(), trailer.manifest);
     assert_eq!(bed.store.stats(Call::Get).calls, 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_confirmation_reads_each_object_of_its_offsets_once_and_never_the_cache() {
+    let uploads = uploaded(Uploads::new(CHUNK_BYTES, 2), 5, 10, 10);
+    let bed = Bed::new(&uploads);
+    let confirm = |offsets: Range<i64>| {
+        bed.remote.confirm(PARTITION, &bed.pointer, Offset(offsets.start)..Offset(offsets.end))
+    };
+    confirm(40..50).await.unwrap();
+    assert_eq!(bed.store.stats(Call::Get).calls, 1);
+    assert_eq!(bed.read_to_end(0, MIB).await.len(), 50);
+    confirm(0..50).await.unwrap();
+    assert!(matches!(confirm(0..51).await, Err(RemoteError::OutOfRange { .. })));
+    let keys: Vec<_> = bed.memory.objects().into_keys().collect();
+    bed.memory.remove(&keys[2]);
+    confirm(0..20).await.unwrap();
+    confirm(30..50).await.unwrap();
+    assert!(confirm(0..21).await.unwrap_err().is_damage());
+    // Without the newest manifest no object can be found.
+    bed.memory.remove(&keys[4]);
+    assert!(confirm(0..0).await.unwrap_err().is_damage());
+}

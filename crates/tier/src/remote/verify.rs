@@ -120,7 +120,7 @@ impl Remote {
         Ok(numbers.len())
     }
 
-    async fn stored_manifest(
+    pub(super) async fn stored_manifest(
         &self,
         partition: PartitionKey,
         segment: SegmentRef,

@@ -1,9 +1,13 @@
 //! A store in a directory: an object is the file at its key. Several nodes may share the directory.
+//!
+//! Unlike a bucket, a path can lead to another place from one call to the next: below a file system that is
+//! not mounted lies an empty directory, which takes writes. So the store has a hidden file with a random name,
+//! its *identity*. Once a process has seen that file, every call fails while it is absent.
 
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -11,11 +15,14 @@ use klamm_log::fs::{LogFs, OpenMode, RealFs, read_exact_at, write_all_at};
 use ring::rand::SystemRandom;
 use tokio::sync::Semaphore;
 
+use super::open::PROBE_PREFIX;
 use super::threads::Threads;
 use super::{Backend, GETS_MAX, OTHER_CALLS_MAX, Object, PUTS_MAX, Store, StoreError};
 
 /// The subdirectory in which files are written until they are complete.
 const INCOMING: &str = ".incoming";
+/// The subdirectory with the identity. It has several if nodes have made their first puts at the same time.
+const IDENTITY: &str = ".identity";
 /// A temporary file that is this much older than the one being written was left by a crash.
 const ABANDONED_AFTER_MS: i64 = 3_600_000;
 /// A rename is repeated because a concurrent deletion removes empty directories, including one that a put has
@@ -25,7 +32,7 @@ const RENAME_ATTEMPTS: usize = 8;
 impl Store {
     /// Opens the store in `root`. As with a bucket, calls fail while the directory does not exist.
     pub fn directory(root: &Path) -> io::Result<Self> {
-        let files = Files { fs: Arc::new(RealFs), root: root.to_owned() };
+        let files = Files::new(Arc::new(RealFs), root);
         let threads = Semaphore::new(PUTS_MAX + GETS_MAX + OTHER_CALLS_MAX);
         let backend = Directory { files: Arc::new(files), threads: Arc::new(threads) };
         Ok(Self::new(root.display().to_string(), Arc::new(backend), Some(Threads::start()?)))
@@ -49,7 +56,8 @@ impl Directory {
         let task = tokio::task::spawn_blocking(move || {
             let _permit = permit;
             files.check_root()?;
-            work(&files)
+            let result = work(&files);
+            files.check_root().and(result)
         });
         task.await.unwrap_or(Err(StoreError::Closed))
     }
@@ -89,22 +97,60 @@ impl Backend for Directory {
 struct Files {
     fs: Arc<dyn LogFs>,
     root: PathBuf,
+    /// The path of the identity, once this process has seen one.
+    identity: OnceLock<PathBuf>,
 }
 
 impl Files {
+    fn new(fs: Arc<dyn LogFs>, root: &Path) -> Self {
+        Self { fs, root: root.to_owned(), identity: OnceLock::new() }
+    }
+
+    /// Fails unless the directory exists, and is the one that earlier calls have used.
     fn check_root(&self) -> Result<(), StoreError> {
-        match self.fs.stat(&self.root).map_err(|error| self.failed("", &error))? {
-            Some(stat) if stat.is_dir => Ok(()),
-            _ => Err(StoreError::NoBucket { name: format!("the directory {}", self.root.display()) }),
+        let stat = |path| self.fs.stat(path).map_err(|error| self.failed("", &error));
+        if let Some(identity) = self.identity.get()
+            && stat(identity)?.is_some()
+        {
+            return Ok(());
         }
+        let root = self.root.display();
+        if !stat(&self.root)?.is_some_and(|stat| stat.is_dir) {
+            return Err(StoreError::NoBucket { name: format!("the directory {root}") });
+        }
+        if self.identity.get().is_some_and(|identity| !matches!(self.fs.stat(identity), Ok(Some(_)))) {
+            let reason = format!(
+                "{root} is not the directory that this node has used; mount its file system again, or restart the \
+                 node if the store has moved"
+            );
+            return Err(StoreError::Unreachable { reason });
+        }
+        let dir = self.root.join(IDENTITY);
+        if let Some(name) = self.fs.list(&dir).into_iter().flatten().map(|entry| entry.name).min() {
+            self.identity.get_or_init(|| dir.join(name));
+        }
+        Ok(())
+    }
+
+    fn create_identity(&self) -> io::Result<()> {
+        let dir = self.root.join(IDENTITY);
+        let path = dir.join(random_name()?);
+        self.fs.create_dir_all(&dir)?;
+        self.fs.open(&path, OpenMode::Truncate)?.sync_data()?;
+        self.fs.sync_dir(&dir)?;
+        self.fs.sync_dir(&self.root)?;
+        self.identity.get_or_init(|| path);
+        Ok(())
     }
 
     fn put(&self, key: &str, bytes: &[u8]) -> io::Result<()> {
+        // A node checks its settings also where the store is not mounted.
+        if self.identity.get().is_none() && !key.starts_with(PROBE_PREFIX) {
+            self.create_identity()?;
+        }
         let incoming = self.root.join(INCOMING);
         self.fs.create_dir_all(&incoming)?;
-        let random =
-            ring::rand::generate(&SystemRandom::new()).map_err(|_| io::Error::other("no randomness"))?;
-        let temporary = incoming.join(format!("{:032x}", u128::from_be_bytes(random.expose())));
+        let temporary = incoming.join(random_name()?);
         let result = self.write(&temporary, bytes).and_then(|()| self.publish(&temporary, key));
         if result.is_err() {
             let _ = self.fs.remove_file(&temporary);
@@ -208,6 +254,11 @@ impl Files {
     }
 }
 
+fn random_name() -> io::Result<String> {
+    let random = ring::rand::generate(&SystemRandom::new()).map_err(|_| io::Error::other("no randomness"))?;
+    Ok(format!("{:032x}", u128::from_be_bytes(random.expose())))
+}
+
 fn is_absent(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
 }
@@ -218,10 +269,44 @@ mod tests {
 
     use super::*;
 
+    #[tokio::test]
+    async fn a_mount_point_and_another_store_take_no_objects_and_lack_none() {
+        let parent = tempfile::tempdir().unwrap();
+        let [root, away, other] = ["store", "away", "other"].map(|name| parent.path().join(name));
+        let bytes = Bytes::from_static(b"records");
+        for dir in [&root, &other] {
+            std::fs::create_dir(dir).unwrap();
+            Store::directory(dir).unwrap().put("t/0/a", bytes.clone()).await.unwrap();
+        }
+        let store = Store::directory(&root).unwrap();
+        store.list("t").await.unwrap();
+        std::fs::rename(&root, &away).unwrap();
+        std::fs::create_dir(&root).unwrap();
+        // A node that starts meanwhile must not take the mount point for its store.
+        let late = Store::directory(&root).unwrap();
+        late.put("probe/a", bytes.clone()).await.unwrap();
+        for is_foreign in [false, true] {
+            if is_foreign {
+                std::fs::remove_dir_all(&root).unwrap();
+                std::fs::rename(&other, &root).unwrap();
+            }
+            let is_refused = |result| matches!(result, Err(StoreError::Unreachable { .. }));
+            assert!(is_refused(store.put("t/0/b", bytes.clone()).await));
+            assert!(is_refused(store.get_all("t/0/a").await.map(drop)));
+            assert!(is_refused(store.list("").await.map(drop)));
+            assert!(is_refused(store.delete(&["t/0/a".to_owned()]).await));
+            assert_eq!((root.join("t/0/a").exists(), root.join("t/0/b").exists()), (is_foreign, false));
+        }
+        std::fs::rename(&root, &other).unwrap();
+        std::fs::rename(&away, &root).unwrap();
+        store.put("t/0/b", bytes.clone()).await.unwrap();
+        assert_eq!(late.get_all("t/0/b").await, Ok(bytes));
+    }
+
     #[test]
     fn after_a_power_cut_an_object_is_whole_or_absent_and_a_stored_one_is_there() {
         let fs = MemoryFs::new();
-        let files = |fs: MemoryFs| Files { fs: Arc::new(fs), root: "/store".into() };
+        let files = |fs: MemoryFs| Files::new(Arc::new(fs), Path::new("/store"));
         fs.create_dir_all(Path::new("/store")).unwrap();
         fs.sync_dir(Path::new("/")).unwrap();
         fs.record();

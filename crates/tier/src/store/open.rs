@@ -11,7 +11,7 @@ use super::threads::Threads;
 use super::{Call, Store, StoreError};
 use crate::config::location::{ENDPOINT, Location, SOURCE, SettingProblem, URL};
 
-const PROBE_PREFIX: &str = "probe/";
+pub(super) const PROBE_PREFIX: &str = "probe/";
 
 impl Store {
     /// Reads files with credentials, but calls neither the store nor a token service. `tls` is needed if the

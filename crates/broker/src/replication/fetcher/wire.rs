@@ -59,6 +59,7 @@ pub(crate) fn fetch_to_pb(fetch_id: u64, key: PartitionKey, fetch: &FollowerFetc
         high_watermark: fetch.high_watermark.0,
         bytes_max: None,
         skips_tiered: false,
+        lacks_until: fetch.lacks_until.0,
     }
 }
 
@@ -84,6 +85,7 @@ pub(crate) fn fetch_from_pb(
         last_epoch: LeaderEpoch(fetch.last_epoch),
         log_start_offset: Offset(fetch.log_start_offset),
         high_watermark: Offset(fetch.high_watermark),
+        lacks_until: Offset(fetch.lacks_until),
     };
     Ok((key, fetch))
 }
@@ -164,6 +166,7 @@ mod tests {
             last_epoch: LeaderEpoch::NONE,
             log_start_offset: Offset(10),
             high_watermark: Offset(90),
+            lacks_until: Offset(20),
         };
         let sent = fetch_to_pb(5, key, &fetch);
         assert_eq!(fetch_from_pb(BrokerId(2), &sent), Ok((key, fetch)));

@@ -66,6 +66,9 @@ pub(super) fn check_logs(
             // The scrub is asked about first, because the damage must include what it has found.
             Some(_) if asked.scrub_epoch.is_some_and(is_unread) => LogCondition::Damaged,
             Some(log) if log.has_suspects() || !log.damage().is_empty() => LogCondition::Damaged,
+            Some(_) if replica.as_ref().is_some_and(|replica| replica.lacked_offsets().is_some()) => {
+                LogCondition::Damaged
+            }
             Some(_) => LogCondition::Sound,
             None if hosted.removed(topic, partition).is_some() => LogCondition::Removed,
             None => LogCondition::Absent,

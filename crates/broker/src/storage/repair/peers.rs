@@ -79,7 +79,12 @@ impl ReplicaCalls {
     }
 
     /// Reads batches from `offset` on from the log on `broker`. Returns `None` if the call fails.
-    async fn read(&self, broker: BrokerId, partition: &PartitionHandle, offset: Offset) -> Option<RangeRead> {
+    pub(super) async fn read(
+        &self,
+        broker: BrokerId,
+        partition: &PartitionHandle,
+        offset: Offset,
+    ) -> Option<RangeRead> {
         let channel = self.peers.channels.channel(&self.peers.address(broker)?, TrafficClass::Bulk).ok()?;
         let limit = TrafficClass::Bulk.limits().message_bytes_max;
         let mut client = ReplicationClient::new(channel).max_decoding_message_size(limit);

@@ -174,6 +174,7 @@ impl Attempt<'_> {
     async fn run(&self) -> Result<(), Error> {
         let Takeover { epoch, tiered } = self.takeover;
         let log = Arc::clone(self.partition.log());
+        let own_start = log.local_start_offset();
         let own_end = log.log_end_offset();
         let agreement = run_blocking(move || log.confirmed_agreement(&tiered)).await??;
         // The store is read before the log is changed, because the log may be the only other copy.
@@ -185,6 +186,14 @@ impl Attempt<'_> {
             None => None,
         };
         let is_copied = agreement != Agreement::Agrees && tiered.is_copy && stored.is_some();
+        let dropped = if agreement == Agreement::Agrees { own_end..own_end } else { own_start..own_end };
+        let dropped_bytes = if dropped.is_empty() { 0 } else { self.partition.log().size_bytes() };
+        if stored.is_some() && !dropped.is_empty() {
+            // A copy is downloaded in place of the log, so all of it must be there.
+            let needed =
+                if is_copied { tiered.start..tiered.end } else { own_start..own_end.min(tiered.end) };
+            self.remote()?.confirm(remote_key(self.partition), &tiered, needed).boxed().await?;
+        }
         if is_copied {
             self.download(tiered).boxed().await?;
         }
@@ -199,7 +208,7 @@ impl Attempt<'_> {
         })
         .await?;
         tracing::info!(
-            partition = %self.partition.partition(), ?agreement, %own_end, tiered_end = %tiered.end,
+            partition = %self.partition.partition(), ?agreement, ?dropped, dropped_bytes, tiered_end = %tiered.end,
             "leading after the records in the object store"
         );
         Ok(())

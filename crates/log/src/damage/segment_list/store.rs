@@ -52,9 +52,13 @@ impl LogFlusher<'_> {
         }
         let path = self.dir.file(SEGMENT_LIST_FILE);
         let mut stored = self.flush.segment_list.lock();
-        let list = self
-            .current_list(flushed_end)
-            .map(|list| SegmentList { start: list.start.max(start_min), ..list });
+        // The owner may be the only trace of the topic of a log that has lost its `partition.metadata`.
+        let listed_owner = stored.content.as_ref().and_then(|listed| listed.owner);
+        let list = self.current_list(flushed_end).map(|list| SegmentList {
+            owner: list.owner.or(listed_owner),
+            start: list.start.max(start_min),
+            ..list
+        });
         if list.as_ref().is_ok_and(|list| stored.is_current(list)) {
             return self.expect_list(&mut stored);
         }

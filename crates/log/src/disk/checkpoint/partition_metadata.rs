@@ -22,7 +22,10 @@ pub fn read_topic_id(fs: &dyn LogFs, path: &Path) -> Result<Option<TopicId>, Log
 
 /// The topic's id in `text`, which is that of the file at `path`.
 pub(crate) fn parse_topic_id(text: &str, path: &Path) -> Result<TopicId, LogError> {
-    let damaged = |reason: String| LogError::Damaged { path: path.to_owned(), reason };
+    let damaged = |reason: String| LogError::Damaged {
+        path: path.to_owned(),
+        reason: format!("{reason}; move this file away and start again, and the broker writes a new one"),
+    };
     let mut lines = text.lines();
     if lines.next() != Some("version: 0") {
         return Err(damaged("the first line is not 'version: 0'".to_owned()));
@@ -36,9 +39,7 @@ pub(crate) fn parse_topic_id(text: &str, path: &Path) -> Result<TopicId, LogErro
     let checksum =
         text.split_inclusive('\n').find_map(|line| line.strip_prefix("checksum: ")?.strip_suffix('\n'));
     if checksum.is_some_and(|checksum| checksum.trim_end().parse() != Ok(crc32c::crc32c(id.as_bytes()))) {
-        return Err(damaged(
-            "the topic id does not match its checksum; copy the file from another replica".to_owned(),
-        ));
+        return Err(damaged("the topic id does not match its checksum".to_owned()));
     }
     match id.parse() {
         Ok(id) if id != TopicId::ZERO => Ok(id),

@@ -3,15 +3,16 @@
 use std::collections::HashSet;
 
 use klamm_log::fs::{FaultKind, FaultRule, MemoryFs, Operation};
-use klamm_log::{Log, LogError};
+use klamm_log::{FetchIsolation, Log, LogError, Repaired};
 use klamm_types::{Offset, SplitMix64};
 
 use super::{
-    LATER, append_from, assert_tail_of, config, header, local_start_files, pointer, roll, trim, whole,
+    LATER, append_from, assert_tail_of, config, header, local_start_files, pointer, records_from, roll, trim,
+    trim_expired, whole,
 };
 use crate::crash::plans::{Effort, fingerprint, plans};
 use crate::node::Node;
-use crate::repair::replicas::{NOW, Replica};
+use crate::repair::replicas::{NOW, Peers, Replica};
 
 /// A history, and a replica that has all of it and never trims.
 struct Truth {
@@ -86,7 +87,7 @@ fn crash_trims(seed: u64, effort: Effort, depth: usize) -> usize {
     trim(node.log(), 2);
     trim(node.log(), 1);
     node.log().remove_deleted(LATER.plus_millis(1_000_000)).unwrap();
-    node.log().trim_local(&pointer(node.log(), end), LATER).unwrap();
+    trim_expired(node.log(), &pointer(node.log(), end), LATER).unwrap();
     after_each_crash(&fs, effort, depth, &|log, is_done| {
         assert_eq!(log.log_end_offset(), end);
         assert!(!is_done || log.local_start_offset() == end);
@@ -173,7 +174,7 @@ fn fail_each_call(truth: &Truth, batches: usize, work: &dyn Fn(&Log) -> Result<(
 fn a_trim_survives_the_failure_of_any_call() {
     let truth = Truth::new(3);
     let tiered = pointer(&truth.replica.log, truth.roll(3));
-    assert!(fail_each_call(&truth, 35, &|log| log.trim_local(&tiered, LATER).map(drop)) > 20);
+    assert!(fail_each_call(&truth, 35, &|log| trim_expired(log, &tiered, LATER).map(drop)) > 20);
 }
 
 #[test]
@@ -196,7 +197,7 @@ fn a_full_disk_is_trimmed() {
         fs.set_capacity(Some(1));
         fs.record();
         let local_start = roll(log, 2);
-        assert_eq!(log.trim_local(&pointer(log, local_start), LATER).unwrap(), 2);
+        assert_eq!(trim_expired(log, &pointer(log, local_start), LATER).unwrap(), 2);
         log.remove_deleted(LATER.plus_millis(1_000_000)).unwrap();
         assert!(fs.space_used() < used);
         fs.set_capacity(None);
@@ -206,4 +207,42 @@ fn a_full_disk_is_trimmed() {
         });
         assert_eq!(local_start_files(&fs).len(), 1);
     }
+}
+
+#[test]
+fn a_crash_while_trimming_is_undone_leaves_no_silent_hole() {
+    let truth = Truth::new(1);
+    let (fs, node) = truth.node(usize::MAX);
+    let remote = Offset::ZERO..trim(node.log(), 3);
+    let refill = |log: &Log| {
+        assert_eq!(log.remote_offsets().is_some(), log.begin_refill(&remote, Offset::ZERO).unwrap());
+        let can_read = log.read(Offset::ZERO, 100, FetchIsolation::LogEnd).is_ok();
+        assert_eq!(can_read, log.damage().is_empty());
+        log.repair(&mut Peers::new([&truth.replica]), &mut Repaired::default(), NOW).unwrap();
+        assert_tail_of(log, &truth.replica.log, Offset::ZERO);
+    };
+    fs.record();
+    refill(node.log());
+    let count = after_each_crash(&fs, Effort::SAMPLE, 0, &|log, is_done| {
+        assert!(!is_done || (log.remote_offsets().is_none() && log.damage().is_empty()));
+        refill(log);
+    });
+    assert!(count > 10, "{count}");
+}
+
+#[test]
+fn trimming_is_undone_from_a_log_start_within_a_batch() {
+    let truth = Truth::new(1);
+    let mut headers = truth.batches.iter().map(|batch| header(batch)).skip(1);
+    let first = headers.find(|header| header.last_offset() > header.base_offset()).unwrap().base_offset();
+    let (fs, node) = truth.node(usize::MAX);
+    let log = node.log();
+    let remote = first.next()..trim(log, 4);
+    for log in [log, &truth.replica.log] {
+        log.advance_log_start(remote.start).unwrap();
+    }
+    assert!(log.begin_refill(&remote, first).unwrap());
+    log.repair(&mut Peers::new([&truth.replica]), &mut Repaired::default(), NOW).unwrap();
+    assert_eq!(records_from(log, remote.start), records_from(&truth.replica.log, remote.start));
+    assert!(log.damage().is_empty() && local_start_files(&fs).is_empty());
 }

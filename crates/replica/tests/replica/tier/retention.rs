@@ -101,9 +101,6 @@ fn turning_off_moves_the_log_start_to_the_leaders_local_start() {
     let mut replica = Replica::uploaded(TierMode::Tiered);
     replica.append(5).roll().local_start = 10;
     replica.turn_off();
-    replica.leader_epoch = None;
-    assert_eq!((replica.poll(), replica.log_start), (None, 0));
-    replica.leader_epoch = Some(LeaderEpoch(2));
     assert_eq!((replica.poll(), replica.log_start), (None, 10));
     assert!(!replica.trims());
     replica.settings.mode = TierMode::Tiered;
@@ -112,13 +109,23 @@ fn turning_off_moves_the_log_start_to_the_leaders_local_start() {
 }
 
 #[test]
-fn a_leader_that_had_trimmed_more_before_turning_off_skips_what_it_lacks() {
-    let mut replica = Replica::uploaded(TierMode::Tiered);
-    replica.append(5).roll().local_start = 10;
-    replica.publish(TierPointer { end: Offset(4), discarded_end: Offset(10), ..replica.current().next() });
-    assert_eq!((replica.poll(), replica.log_start), (None, 10));
-    assert!(replica.commit().pointer.is_empty());
-    assert_eq!(replica.upload(), Some(10..15));
+fn a_later_leader_that_had_trimmed_more_deletes_nothing() {
+    for is_polled_as_follower in [true, false] {
+        let mut replica = Replica::uploaded(TierMode::Tiered);
+        replica.append(5).roll().local_start = 10;
+        replica.turn_off();
+        if is_polled_as_follower {
+            replica.leader_epoch = None;
+            replica.poll();
+        }
+        replica.leader_epoch = Some(LeaderEpoch(2));
+        assert_eq!((replica.poll(), replica.log_start), (None, 0));
+        assert_eq!(replica.machine.status().gap, Some(Offset(0)..Offset(10)));
+        replica.settings.mode = TierMode::Tiered;
+        assert_eq!((replica.poll(), replica.log_start), (None, 0));
+        replica.local_start = 0;
+        assert_eq!(replica.upload(), Some(0..10));
+    }
 }
 
 #[test]

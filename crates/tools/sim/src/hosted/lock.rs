@@ -126,6 +126,7 @@ impl Hosted {
             Input::LogFailed => self.fail(now, out),
             Input::FetchCompleted { fetch, answer, records } => {
                 self.arriving = records;
+                let answer = self.unless_unseen(now, answer);
                 self.feed(now, Event::FetchCompleted { fetch, answer }, out);
             }
             Input::IsrProposalCompleted { proposal, answer } => {

@@ -1,8 +1,12 @@
 //! What a replica of a tiered topic does with its log: it trims, restarts with a state, and takes over tiered
 //! records.
 
-use klamm_log::{Agreement, CutState, TakeoverError};
-use klamm_replica::tier::{TierEffect, TierLog, TierSegment, TierSettings, TierView, Tiering};
+use std::ops::Range;
+
+use klamm_log::{Agreement, CutState, LogError, TakeoverError};
+use klamm_replica::tier::{
+    Evidence, Restart, Sighting, TierEffect, TierLog, TierSegment, TierSettings, TierView, Tiering,
+};
 use klamm_replica::{
     DeletionRequest, Event, FetchBounds, FetchResponse, FollowerFetchId, Input, Registration, TieredStart,
 };
@@ -20,6 +24,9 @@ pub(crate) struct TierState {
     /// The number of the task that runs.
     pub(crate) task: Option<u64>,
     pub(crate) backup_offset: Option<Offset>,
+    pub(crate) sighting: Option<Sighting>,
+    /// The offsets that the replica must see in the store before it restarts or trims.
+    pub(crate) unseen: Option<Range<Offset>>,
 }
 
 impl Hosted {
@@ -72,7 +79,7 @@ impl Hosted {
                 false
             }
             TierEffect::Trim(pointer) => {
-                if self.log.trim_local(pointer, now).is_err() {
+                if self.trim(now, *pointer).is_err() {
                     self.submit(now, Input::LogFailed, out);
                 }
                 false
@@ -80,6 +87,31 @@ impl Hosted {
             TierEffect::FindBackup | TierEffect::Start(_) => true,
         });
         effects
+    }
+
+    fn trim(&mut self, now: Timestamp, pointer: TierPointer) -> Result<(), LogError> {
+        let expired = self.log.expired_locally(&pointer, now)?;
+        let seen = Evidence { now, pointer, sighting: self.tiered.sighting.as_ref() }.trimmable(&expired);
+        self.log.trim_seen(&pointer, &seen, now)?;
+        if seen.end < expired.end {
+            self.tiered.unseen.get_or_insert(self.log.local_start_offset()..expired.end);
+        }
+        Ok(())
+    }
+
+    /// Returns `answer`, or no response in place of a state whose earlier records the replica has not seen.
+    pub(super) fn unless_unseen(&mut self, now: Timestamp, answer: FetchResponse) -> FetchResponse {
+        let FetchResponse::Tiered(start) = &answer else { return answer };
+        let end = self.log.log_end_offset();
+        let local = self.log.local_start_offset().max(start.log_start_offset).min(end)..end;
+        let restart = Restart { local, offset: start.offset, is_needed: false };
+        let pointer = self.tiered.pointer.unwrap_or(TierPointer::EMPTY);
+        let evidence = Evidence { now, pointer, sighting: self.tiered.sighting.as_ref() };
+        if evidence.allows(&restart) {
+            return answer;
+        }
+        self.tiered.unseen = evidence.may_allow(&restart).then_some(restart.local);
+        FetchResponse::Unreachable
     }
 
     pub(crate) fn delete_records(&mut self, now: Timestamp, offset: Offset, out: &mut Vec<Request>) {

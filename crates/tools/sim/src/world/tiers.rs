@@ -221,6 +221,7 @@ fn poll(world: &mut World, broker: BrokerId, partition: PartitionId) {
         return;
     }
     tasks::take_over(world, broker, partition);
+    tasks::look(world, broker, partition);
     let settings = settings(world);
     let metadata_offset = world.broker(broker).stored.provenance.last_offset;
     let ignores_backups = world.tiers.ignores_backups;

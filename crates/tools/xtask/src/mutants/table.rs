@@ -113,6 +113,36 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         tests: Tests { programs: &["replica"], names: &["a_follower_joins_no_sooner"] },
     },
     Mutant {
+        name: "trimmed-without-looking",
+        package: REPLICA,
+        bug: "a replica drops local segments on the word of the pointer",
+        tests: Tests { programs: &["replica"], names: &["only_what_a_replica_has_just_seen"] },
+    },
+    Mutant {
+        name: "incomplete-replica-in-sync",
+        package: REPLICA,
+        bug: "a follower that lacks old records stays in sync",
+        tests: Tests { programs: &["replica"], names: &["a_follower_that_lacks_old_records"] },
+    },
+    Mutant {
+        name: "later-leader-skips-gap",
+        package: REPLICA,
+        bug: "after tiering was turned off, each new leader deletes what it has trimmed",
+        tests: Tests { programs: &["replica"], names: &["a_later_leader_that_had_trimmed_more"] },
+    },
+    Mutant {
+        name: "silent-replica-has-nothing",
+        package: REPLICA,
+        bug: "a leader deletes discarded records that a replica which is down may have",
+        tests: Tests { programs: &["replica"], names: &["a_gap_is_copied_back"] },
+    },
+    Mutant {
+        name: "empty-log-stands-in",
+        package: REPLICA,
+        bug: "an empty log takes the place of the last one with records",
+        tests: Tests { programs: &["replica"], names: &["an_empty_log_replaces_none"] },
+    },
+    Mutant {
         name: "commit-without-proposed-member",
         package: REPLICA,
         bug: "the high watermark waits only for the committed ISR while a larger one is proposed",

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use klamm_control::{CommitTiersRequest, TierProposal};
 use klamm_log::{Export, Log};
-use klamm_replica::tier::{PointerProposal, TierOutcome, TierTask, Upload};
+use klamm_replica::tier::{PointerProposal, Sighting, TierOutcome, TierTask, Upload};
 use klamm_tier::segment::{PartitionKey, Retention, SegmentEnd, SegmentWriter, WrittenSegment};
 use klamm_types::{BrokerId, PartitionId, SegmentName, TierPointer};
 
@@ -168,4 +168,23 @@ pub(super) fn take_over(world: &mut World, broker: BrokerId, partition: Partitio
             hosted.take_over(now, trailer.as_ref(), out);
         });
     }
+}
+
+/// Lets a replica see the records that it is about to drop, if the store responds and has them.
+pub(super) fn look(world: &mut World, broker: BrokerId, partition: PartitionId) {
+    let hosted = world.broker(broker).process.as_ref().and_then(|process| process.replicas.get(&partition));
+    let wanted = hosted.and_then(|hosted| hosted.tiered.pointer.zip(hosted.tiered.unseen.clone()));
+    let Some((pointer, offsets)) = wanted else { return };
+    let key = key_of(world, partition);
+    let bucket = &world.tiers.bucket;
+    let has_all = bucket.segments(key, &pointer).is_ok_and(|segments| {
+        let mut needed =
+            segments.iter().filter(|entry| entry.end > offsets.start && entry.start < offsets.end);
+        needed.all(|entry| bucket.trailer(key, entry.segment).is_ok())
+    });
+    let is_seen = has_all && read(world).is_some();
+    world.with_replica(broker, None, partition, |hosted, at, _| {
+        hosted.tiered.unseen = None;
+        hosted.tiered.sighting = is_seen.then_some(Sighting { pointer, offsets, at });
+    });
 }

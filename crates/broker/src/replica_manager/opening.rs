@@ -1,0 +1,174 @@
+//! Finds the log of a new replica, or creates one, and sets aside the logs that belong to no replica.
+//!
+//! An empty log never stands in for one that had records (`missing-log-not-recreated`): the controller would
+//! elect it as complete. So while the controller counts on this replica, the broker takes any log that may be
+//! the right one, and without one the replica stays offline. Otherwise it copies the records from the leader.
+
+use std::sync::Arc;
+
+use klamm_log::{Log, LogConfig, MISSING_PARTITIONS_FILE, ManagerError};
+use klamm_metadata::ReplicaChange;
+use klamm_replica::{FoundLog, Opening, Reliance};
+use klamm_types::{BrokerId, Offset, TopicPartition};
+
+use super::{Hosted, ReplicaManager};
+use crate::alarms::{Alarm, AlarmCode};
+use crate::partition::{PartitionHandle, Setup};
+
+impl ReplicaManager {
+    /// Opens the replica of `change`. It `may_have_log` unless a record has just assigned it to this broker.
+    pub(super) fn open(
+        &self,
+        change: &ReplicaChange,
+        config: Arc<LogConfig>,
+        may_have_log: bool,
+    ) -> Result<PartitionHandle, String> {
+        let partition = TopicPartition::new(change.name.clone(), change.partition);
+        let found = self.find_log(change, &partition, &config).map_err(|error| error.to_string())?;
+        let log = match found {
+            Some(log) => log,
+            None if may_have_log && !self.dirs.is_complete() => {
+                return Err("its log may be in a directory that is not in service".to_owned());
+            }
+            None if may_have_log
+                && self.logs().is_missing(&partition)
+                && !self.reliance(change).may_start_empty() =>
+            {
+                return Err(
+                    "its directory is missing, and no other replica is known to have its records".to_owned()
+                );
+            }
+            None => {
+                let preferred = self.moves.take_preferred(&partition);
+                let now = self.context.clock.wall();
+                let made = self.logs().create_in(
+                    preferred.as_deref(),
+                    &partition,
+                    change.topic,
+                    Arc::clone(&config),
+                    now,
+                );
+                made.map_err(|error| error.to_string())?
+            }
+        };
+        log.set_config(Arc::clone(&config));
+        let flush_queue = self.logs().flush_queue(&log).ok_or("its directory is out of service")?.clone();
+        let setup = Setup {
+            disk: Arc::clone(self.dirs.disk_of(&log).ok_or("its directory is not configured")?),
+            context: Arc::clone(&self.context),
+            timers: self.timers.clone(),
+            broker_epoch: self.broker_epoch(),
+            config: self.replica_config(&config),
+        };
+        PartitionHandle::open(change.topic, log, flush_queue, setup).map_err(|error| error.to_string())
+    }
+
+    /// The log that this broker has of the replica, if any. Another log with its name is put out of the way.
+    fn find_log(
+        &self,
+        change: &ReplicaChange,
+        partition: &TopicPartition,
+        config: &Arc<LogConfig>,
+    ) -> Result<Option<Arc<Log>>, ManagerError> {
+        let reliance = self.reliance(change);
+        let now = self.context.clock.wall();
+        if let Some(log) = self.logs().get(partition) {
+            let found = FoundLog {
+                is_of_topic: log.is_of_topic(change.topic),
+                has_id: log.topic_id().is_some(),
+                was_removed: self.removed.remove(&log),
+            };
+            match found.opening(reliance) {
+                Opening::Use => return Ok(Some(log)),
+                Opening::Adopt => {
+                    tracing::warn!(%partition, topic_id = %change.topic, "the log's partition.metadata is lost; writing it again");
+                    return self.logs().adopt(partition, change.topic, now).map(Some);
+                }
+                Opening::SetAside(reason) => self.set_aside(partition, reason),
+                Opening::Delete => self.delete_log(partition, "the replica was moved, and its topic deleted"),
+            }
+        }
+        if !reliance.counts_on_this {
+            return Ok(None);
+        }
+        let stray = self.logs().bring_back(partition, change.topic, Arc::clone(config), now)?;
+        if let Some(log) = &stray {
+            tracing::warn!(%partition, log_end = %log.log_end_offset(), "a -stray log is in service again: the metadata has its replica");
+        }
+        Ok(stray)
+    }
+
+    fn reliance(&self, change: &ReplicaChange) -> Reliance {
+        let me = self.config.node_id;
+        let complete = || change.new.isr.iter().chain(&change.new.elr);
+        Reliance {
+            counts_on_this: complete().chain(&change.new.last_known_elr).any(|broker| *broker == me),
+            has_other_complete: complete().any(|broker: &BrokerId| *broker != me),
+        }
+    }
+
+    /// Renames a log to `-stray`, since no record has said that it was deleted. One that never had a record is
+    /// deleted.
+    pub(super) fn set_aside(&self, partition: &TopicPartition, reason: &str) {
+        let Some(log) = self.logs().get(partition) else { return };
+        let bytes = log.size_bytes();
+        if bytes == 0 && log.log_end_offset() == Offset::ZERO {
+            return self.delete_log(partition, reason);
+        }
+        let offsets = log.local_start_offset()..log.log_end_offset();
+        match self.logs().set_aside(partition) {
+            Ok(place) => tracing::warn!(
+                %partition, ?offsets, bytes, reason, kept = %place.display(),
+                "log renamed to -stray; it may be the only copy of its records"
+            ),
+            Err(error) => tracing::error!(%partition, %error, "cannot rename stray log"),
+        }
+    }
+
+    /// Forgets the missing directories that keep no replica offline.
+    pub(super) fn forget_missing_logs(&self) {
+        let image = self.image();
+        let is_offline = |partition: &TopicPartition| {
+            let key =
+                image.topics.topic_by_name(&partition.topic).map(|topic| (topic.id, partition.partition));
+            key.is_some_and(|key| matches!(self.hosted.read().get(&key), Some(Hosted::Offline { .. })))
+        };
+        if let Err(error) = self.logs().forget_missing(is_offline) {
+            tracing::warn!(%error, "cannot write the file {MISSING_PARTITIONS_FILE}");
+        }
+    }
+
+    /// One alarm for each replica that is offline because its directory is missing.
+    pub(crate) fn missing_copy_alarms(&self) -> Vec<Alarm> {
+        let image = self.image();
+        let hosted = self.hosted.read();
+        let offline = hosted.iter().filter(|(_, replica)| matches!(replica, Hosted::Offline { .. }));
+        let names = offline.filter_map(|((topic, number), _)| {
+            Some(TopicPartition::new(image.topics.topic(*topic)?.name.clone(), *number))
+        });
+        let alarm = |partition| Alarm {
+            code: AlarmCode::OnlyCopyMissing,
+            message: format!(
+                "the directory of {partition} is gone, and no other replica was known to have its records; stop the \
+                 node, put the directory back and start it"
+            ),
+        };
+        names.filter(|partition| self.logs().is_missing(partition)).map(alarm).collect()
+    }
+
+    /// One alarm for all logs that are set aside. It names the largest.
+    pub(crate) fn stray_alarm(&self) -> Option<Alarm> {
+        let strays = self.logs().strays();
+        let largest = strays.iter().max_by_key(|stray| stray.bytes)?.path.display();
+        let bytes: u64 = strays.iter().map(|stray| stray.bytes).sum();
+        let logs = match strays.len() {
+            1 => format!("the log {largest} with {bytes} bytes belongs"),
+            count => format!("{count} logs with {bytes} bytes, such as {largest}, belong"),
+        };
+        let message = format!(
+            "{logs} to no replica, and may be the only copy of some records; move the directories that end with \
+             -stray out of the log directory, and keep them until you know that their partitions were deleted or moved"
+        );
+        Some(Alarm { code: AlarmCode::StrayLogs, message })
+    }
+}

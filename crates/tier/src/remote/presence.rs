@@ -1,0 +1,69 @@
+//! Checks that the store has the objects of some offsets, before a replica drops its own copy of them.
+//!
+//! The cache is not used: it has what this broker has uploaded or read earlier, wherever that was stored. A
+//! store writes an object completely or not at all, so the last byte of each shows that it is there.
+
+use std::ops::Range;
+
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use klamm_types::{Offset, SegmentRef, TierPointer};
+
+use super::{Remote, RemoteError};
+use crate::segment::{PartitionKey, PieceRange};
+
+/// How many objects are checked at once.
+const CONCURRENT_OBJECTS: usize = 4;
+
+impl Remote {
+    /// Fails unless the store has the newest manifest of `pointer`, and all objects with records in `offsets`.
+    /// Offsets below the pointer's start are deleted, and need no objects. This takes about one small read for
+    /// each object.
+    pub async fn confirm(
+        &self,
+        partition: PartitionKey,
+        pointer: &TierPointer,
+        offsets: Range<Offset>,
+    ) -> Result<(), RemoteError> {
+        let lacks = |offset| RemoteError::OutOfRange { offset, start: pointer.start, end: pointer.end };
+        let newest = pointer.newest.ok_or_else(|| lacks(offsets.start))?;
+        let manifest = self.stored_manifest(partition, newest).await?;
+        let mut next = offsets.start.max(pointer.start);
+        while next < offsets.end {
+            let page = match manifest.page_for(next) {
+                Some(page) => Some(self.stored_manifest(partition, page.segment).await?),
+                None => None,
+            };
+            let listed = page.as_ref().unwrap_or(&manifest);
+            listed.recent_for(next).ok_or_else(|| lacks(next))?;
+            let mut pieces = Vec::new();
+            while let Some(entry) = listed.recent_for(next).filter(|_| next < offsets.end) {
+                pieces.extend(pieces_of(partition, entry.segment));
+                if entry.segment == newest {
+                    // The manifest was read from this piece.
+                    pieces.pop();
+                }
+                next = entry.end;
+            }
+            let reads = stream::iter(pieces).map(|piece| self.read_last_byte(piece));
+            reads.buffer_unordered(CONCURRENT_OBJECTS).try_collect::<()>().await?;
+        }
+        Ok(())
+    }
+
+    /// Reads one byte of `segment`, to show that this broker can read the store.
+    pub async fn probe(&self, partition: PartitionKey, segment: SegmentRef) -> Result<(), RemoteError> {
+        match pieces_of(partition, segment).pop() {
+            Some(piece) => self.read_last_byte(piece).await,
+            None => Err(RemoteError::inconsistent(partition, segment)),
+        }
+    }
+
+    async fn read_last_byte(&self, piece: PieceRange) -> Result<(), RemoteError> {
+        self.0.parts.store.get(&piece.key, piece.bytes.end - 1..piece.bytes.end).await?;
+        Ok(())
+    }
+}
+
+fn pieces_of(partition: PartitionKey, segment: SegmentRef) -> Vec<PieceRange> {
+    partition.locate(segment.name, 0..segment.batches_len + u64::from(segment.trailer_len))
+}
