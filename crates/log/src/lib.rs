@@ -60,9 +60,8 @@ pub use flush::journal::{JOURNAL_FILE, Journal, JournalLimits, JournalReplay};
 pub use flush::state::FlushListener;
 pub use log::{Log, ProducerLimits};
 pub use manager::{
-    DirContent, DirStart, HIGH_WATERMARK_FILE, LogManager, LogMove, LogStart, METADATA_DIR,
-    MISSING_PARTITIONS_FILE, ManagerError, ManagerOptions, MoveError, MoveProgress, MoveStep, StartReport,
-    Stray, make_log_dir,
+    DirContent, DirStart, HIGH_WATERMARK_FILE, LogManager, LogMove, LogStart, METADATA_DIR, ManagerError,
+    ManagerOptions, MoveError, MoveProgress, MoveStep, StartReport, Stray, make_log_dir,
 };
 pub use producers::{BatchMetadata, ProducerEntry, TransactionGuard};
 pub use read::offsets::{DamagedRange, Offsets as LogOffsets};

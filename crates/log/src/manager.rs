@@ -32,7 +32,6 @@ mod strays;
 
 pub use crate::disk::log_dir::HIGH_WATERMARK_FILE;
 pub use log_move::{LogMove, MoveError, MoveProgress, MoveStep};
-pub use missing_logs::MISSING_PARTITIONS_FILE;
 pub use startup::{DirContent, DirStart, METADATA_DIR, StartReport, make_log_dir};
 pub use strays::Stray;
 

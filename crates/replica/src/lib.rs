@@ -55,7 +55,7 @@ pub use event::{
 pub use isr::{Delivery, IsrChange, IsrState, PendingIsr};
 pub use leader::{CONFIRMED_LEASE_MS, Confirmation, Fetched, FollowerProgress, Witnesses};
 pub use log_position::{LogPosition, LogPositionError};
-pub use opening::{FoundLog, Opening, Reliance};
+pub use opening::{FoundLog, Opening};
 pub use registration::{BrokerState, BrokerStates, Durability, LeaderRecovery, Registration, ReplicaConfig};
 pub use replica::Replica;
 pub use suspension::{Input, Suspension, SuspensionEffect, SuspensionEvent};

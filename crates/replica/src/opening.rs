@@ -1,16 +1,6 @@
-//! Decides what a broker does with the log that it finds for a new replica, and whether the replica may start
-//! without the log that it had (`missing-log-not-recreated`).
+//! Decides what a broker does with the log that it finds for a new replica (`missing-log-not-recreated`).
 
 use klamm_types::mutant;
-
-/// How much the partition depends on this replica, according to the metadata.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Reliance {
-    /// The replica is in the ISR, the ELR or the last known ELR, so it may be elected with the log that it has.
-    pub counts_on_this: bool,
-    /// Another replica is in the ISR or the ELR.
-    pub has_other_complete: bool,
-}
 
 /// A log with the name of the replica's partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -21,6 +11,8 @@ pub struct FoundLog {
     pub has_id: bool,
     /// Whether it was kept after a reassignment had removed its replica.
     pub was_removed: bool,
+    /// Whether the replica is in the ISR, the ELR or the last known ELR, and so may be elected with its log.
+    pub is_counted_on: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -34,15 +26,8 @@ pub enum Opening {
     Delete,
 }
 
-impl Reliance {
-    /// Whether a replica whose log is known to be missing may start with an empty one, and copy the records.
-    pub fn may_start_empty(self) -> bool {
-        self.has_other_complete || mutant!("empty-log-stands-in")
-    }
-}
-
 impl FoundLog {
-    pub fn opening(self, reliance: Reliance) -> Opening {
+    pub fn opening(self) -> Opening {
         match self.is_of_topic {
             Some(false) if self.was_removed => Opening::Delete,
             Some(false) => Opening::SetAside("the log belongs to another topic with the same name"),
@@ -51,7 +36,7 @@ impl FoundLog {
             Some(true) if self.has_id => Opening::Use,
             Some(true) => Opening::Adopt,
             // The broker has served this topic, so it has put a log of an earlier one out of the way.
-            None if reliance.counts_on_this && !mutant!("empty-log-stands-in") => Opening::Adopt,
+            None if self.is_counted_on && !mutant!("empty-log-stands-in") => Opening::Adopt,
             None => Opening::SetAside("the log names no topic, and other replicas have the partition"),
         }
     }

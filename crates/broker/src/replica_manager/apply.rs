@@ -88,7 +88,6 @@ impl ReplicaManager {
         self.give_up_unassigned(image);
         self.step(&MetadataDelta::between(MetadataImage::empty(), image.clone()), image, true);
         self.set_strays_aside(image);
-        self.forget_missing_logs();
         self.moves.resume(self);
         self.has_settings.store(true, Ordering::Release);
         self.look_for_offline();
@@ -102,9 +101,12 @@ impl ReplicaManager {
         let mut config_of = self.log_configs(image);
         let mut touched: BTreeSet<Key> = self.touched_by_settings(delta, image, &mut config_of);
         for change in changes.leaders.iter().chain(&changes.followers) {
+            // If a directory is missing, the replica's log may be in it, so it must not start with an empty
+            // one.
             let had_replica = |old: &Arc<PartitionRegistration>| old.replicas.contains(&self.config.node_id);
             let may_have_log = is_first || change.old.as_ref().is_some_and(had_replica);
-            self.host(change, config_of(&change.name), may_have_log);
+            let may_create = !may_have_log || self.dirs.is_complete();
+            self.host(change, config_of(&change.name), may_create);
             touched.insert((change.topic, change.partition));
         }
         touched.extend(self.touched_by_brokers(delta, image));
@@ -112,6 +114,7 @@ impl ReplicaManager {
         for key in touched {
             self.update_replica(key, image);
         }
+        self.forget_missing_logs(image);
     }
 
     /// Closes the replicas that the image does not assign to this broker; their logs are set aside as strays.
@@ -188,7 +191,7 @@ impl ReplicaManager {
 
     /// Creates a replica for `change`, unless it exists or has been reported as offline. An offline replica is
     /// not tried again before the next registration, because the cluster no longer counts on it.
-    fn host(&self, change: &ReplicaChange, config: Arc<LogConfig>, may_have_log: bool) {
+    fn host(&self, change: &ReplicaChange, config: Arc<LogConfig>, may_create: bool) {
         let key = (change.topic, change.partition);
         let hosted = self.hosted.read();
         let is_settled =
@@ -197,7 +200,7 @@ impl ReplicaManager {
         if is_settled {
             return;
         }
-        let replica = match self.open(change, config, may_have_log) {
+        let replica = match self.open(change, config, may_create) {
             Ok(partition) => Hosted::Online(partition),
             Err(reason) => {
                 let partition = TopicPartition::new(change.name.clone(), change.partition);

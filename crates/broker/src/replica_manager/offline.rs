@@ -120,6 +120,7 @@ impl ReplicaManager {
                 last_epoch: log.latest_epoch().unwrap_or(LeaderEpoch::NONE).0,
                 log_end_offset: log.log_end_offset().0,
                 recent_epochs: recent_epochs(&log.leader_epochs()),
+                was_missing: self.logs().is_missing(handle.partition()),
             })
         });
         lost.collect()

@@ -1,42 +1,34 @@
 //! Finds the log of a new replica, or creates one, and sets aside the logs that belong to no replica.
 //!
-//! An empty log never stands in for one that had records (`missing-log-not-recreated`): the controller would
-//! elect it as complete. So while the controller counts on this replica, the broker takes any log that may be
-//! the right one, and without one the replica stays offline. Otherwise it copies the records from the leader.
+//! An empty log never stands in for one that had records (`missing-log-not-recreated`). While the controller
+//! counts on this replica, the broker takes any log that may be the right one. If that log is gone, the broker
+//! says so in its reports, and the controller elects no empty log.
 
 use std::sync::Arc;
 
-use klamm_log::{Log, LogConfig, MISSING_PARTITIONS_FILE, ManagerError};
-use klamm_metadata::ReplicaChange;
-use klamm_replica::{FoundLog, Opening, Reliance};
-use klamm_types::{BrokerId, Offset, TopicPartition};
+use klamm_log::{Log, LogConfig, ManagerError};
+use klamm_metadata::{MetadataImage, PartitionRegistration, ReplicaChange};
+use klamm_replica::{FoundLog, Opening};
+use klamm_types::{Offset, TopicPartition};
 
-use super::{Hosted, ReplicaManager};
+use super::ReplicaManager;
 use crate::alarms::{Alarm, AlarmCode};
 use crate::partition::{PartitionHandle, Setup};
 
 impl ReplicaManager {
-    /// Opens the replica of `change`. It `may_have_log` unless a record has just assigned it to this broker.
+    /// Opens the replica of `change`. Without a log it stays offline, unless the broker `may_create` one.
     pub(super) fn open(
         &self,
         change: &ReplicaChange,
         config: Arc<LogConfig>,
-        may_have_log: bool,
+        may_create: bool,
     ) -> Result<PartitionHandle, String> {
         let partition = TopicPartition::new(change.name.clone(), change.partition);
         let found = self.find_log(change, &partition, &config).map_err(|error| error.to_string())?;
         let log = match found {
             Some(log) => log,
-            None if may_have_log && !self.dirs.is_complete() => {
+            None if !may_create => {
                 return Err("its log may be in a directory that is not in service".to_owned());
-            }
-            None if may_have_log
-                && self.logs().is_missing(&partition)
-                && !self.reliance(change).may_start_empty() =>
-            {
-                return Err(
-                    "its directory is missing, and no other replica is known to have its records".to_owned()
-                );
             }
             None => {
                 let preferred = self.moves.take_preferred(&partition);
@@ -70,15 +62,17 @@ impl ReplicaManager {
         partition: &TopicPartition,
         config: &Arc<LogConfig>,
     ) -> Result<Option<Arc<Log>>, ManagerError> {
-        let reliance = self.reliance(change);
+        let PartitionRegistration { isr, elr, last_known_elr, .. } = &*change.new;
+        let is_counted_on = [isr, elr, last_known_elr].iter().any(|set| set.contains(&self.config.node_id));
         let now = self.context.clock.wall();
         if let Some(log) = self.logs().get(partition) {
             let found = FoundLog {
                 is_of_topic: log.is_of_topic(change.topic),
                 has_id: log.topic_id().is_some(),
                 was_removed: self.removed.remove(&log),
+                is_counted_on,
             };
-            match found.opening(reliance) {
+            match found.opening() {
                 Opening::Use => return Ok(Some(log)),
                 Opening::Adopt => {
                     tracing::warn!(%partition, topic_id = %change.topic, "the log's partition.metadata is lost; writing it again");
@@ -88,7 +82,7 @@ impl ReplicaManager {
                 Opening::Delete => self.delete_log(partition, "the replica was moved, and its topic deleted"),
             }
         }
-        if !reliance.counts_on_this {
+        if !is_counted_on {
             return Ok(None);
         }
         let stray = self.logs().bring_back(partition, change.topic, Arc::clone(config), now)?;
@@ -96,15 +90,6 @@ impl ReplicaManager {
             tracing::warn!(%partition, log_end = %log.log_end_offset(), "a -stray log is in service again: the metadata has its replica");
         }
         Ok(stray)
-    }
-
-    fn reliance(&self, change: &ReplicaChange) -> Reliance {
-        let me = self.config.node_id;
-        let complete = || change.new.isr.iter().chain(&change.new.elr);
-        Reliance {
-            counts_on_this: complete().chain(&change.new.last_known_elr).any(|broker| *broker == me),
-            has_other_complete: complete().any(|broker: &BrokerId| *broker != me),
-        }
     }
 
     /// Renames a log to `-stray`, since no record has said that it was deleted. One that never had a record is
@@ -125,35 +110,36 @@ impl ReplicaManager {
         }
     }
 
-    /// Forgets the missing directories that keep no replica offline.
-    pub(super) fn forget_missing_logs(&self) {
-        let image = self.image();
-        let is_offline = |partition: &TopicPartition| {
-            let key =
-                image.topics.topic_by_name(&partition.topic).map(|topic| (topic.id, partition.partition));
-            key.is_some_and(|key| matches!(self.hosted.read().get(&key), Some(Hosted::Offline { .. })))
+    /// Forgets the missing directories of replicas that are in sync again, or are not this broker's.
+    pub(super) fn forget_missing_logs(&self, image: &MetadataImage) {
+        let me = self.config.node_id;
+        let is_behind = |partition: &TopicPartition| {
+            let topic = image.topics.topic_by_name(&partition.topic);
+            let known = topic.and_then(|topic| topic.partition(partition.partition));
+            known.is_some_and(|known| known.replicas.contains(&me) && !known.isr.contains(&me))
         };
-        if let Err(error) = self.logs().forget_missing(is_offline) {
-            tracing::warn!(%error, "cannot write the file {MISSING_PARTITIONS_FILE}");
+        if let Err(error) = self.logs().forget_missing(is_behind) {
+            tracing::warn!(%error, "cannot write the list of missing partitions");
         }
     }
 
-    /// One alarm for each replica that is offline because its directory is missing.
+    /// One alarm for each replica whose directory went missing, and that has no leader to copy from.
     pub(crate) fn missing_copy_alarms(&self) -> Vec<Alarm> {
-        let image = self.image();
-        let hosted = self.hosted.read();
-        let offline = hosted.iter().filter(|(_, replica)| matches!(replica, Hosted::Offline { .. }));
-        let names = offline.filter_map(|((topic, number), _)| {
-            Some(TopicPartition::new(image.topics.topic(*topic)?.name.clone(), *number))
+        let mut replicas = self.partitions();
+        replicas.retain(|replica| {
+            replica.role().leader.is_none()
+                && replica.log().log_end_offset() == Offset::ZERO
+                && self.logs().is_missing(replica.partition())
         });
-        let alarm = |partition| Alarm {
+        let alarm = |replica: PartitionHandle| Alarm {
             code: AlarmCode::OnlyCopyMissing,
             message: format!(
-                "the directory of {partition} is gone, and no other replica was known to have its records; stop the \
-                 node, put the directory back and start it"
+                "the directory of {} was gone at a start, and no other replica has shown its records; start the other \
+                 replicas, or stop the node and put the directory back in place of the empty one",
+                replica.partition()
             ),
         };
-        names.filter(|partition| self.logs().is_missing(partition)).map(alarm).collect()
+        replicas.into_iter().map(alarm).collect()
     }
 
     /// One alarm for all logs that are set aside. It names the largest.

@@ -359,17 +359,6 @@ async fn no_empty_log_stands_in_for_the_only_copy() {
     cluster.disks[&1].remove_file(&dir.join("partition.metadata")).unwrap();
     cluster.start(1).await;
     assert_eq!(log_end(&cluster), Ok(1), "the log has its id back");
-
-    cluster.shut_down(1).await;
-    cluster.disks[&1].rename(&dir, "/elsewhere".as_ref()).unwrap();
-    for _ in 0..2 {
-        cluster.start(1).await;
-        assert_eq!(log_end(&cluster), Err(PartitionUnavailable::Offline));
-        cluster.shut_down(1).await;
-    }
-    cluster.disks[&1].remove_file(&cluster::path("/data", klamm_log::MISSING_PARTITIONS_FILE)).unwrap();
-    cluster.start(1).await;
-    assert_eq!(log_end(&cluster), Ok(0), "an operator has accepted the loss");
 }
 
 #[tokio::test(flavor = "multi_thread")]

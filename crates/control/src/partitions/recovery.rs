@@ -6,7 +6,8 @@
 //! replicas whose brokers may still be starting.
 //!
 //! Acknowledged records may be lost. Kafka elects the last known leader without checking its log, which may
-//! be empty while another replica still has nearly everything.
+//! be empty while another replica still has nearly everything. If all logs are empty because their
+//! directories went missing, only an operator's unclean election gives the partition a leader.
 //!
 //! The same reports decide which replica leads if the eligible ones have crashed (`comparison`).
 
@@ -15,7 +16,7 @@ use std::collections::BTreeMap;
 use klamm_metadata::{MetadataRecord, PartitionRegistration};
 use klamm_types::{
     BrokerEpoch, BrokerId, LeaderEpoch, LeaderEpochCache, Offset, PartitionId, Timestamp, TopicId,
-    TopicPartition,
+    TopicPartition, mutant,
 };
 
 use crate::partitions::comparison::ComparedLogs;
@@ -42,6 +43,8 @@ struct PartitionLogReports {
     since: Timestamp,
     by_broker: BTreeMap<BrokerId, LogReport>,
     compared: ComparedLogs,
+    /// Whether a replica has reported that it had records before its directory went missing.
+    had_records: bool,
 }
 
 /// A broker's report about its logs of partitions that [need
@@ -67,6 +70,8 @@ pub struct LostLog {
     pub log_end_offset: Offset,
     /// The end of the log's history of leader epochs. Empty if the broker is too old to report it.
     pub recent_epochs: LeaderEpochCache,
+    /// The replica had records, and has not been in sync since its directory went missing.
+    pub was_missing: bool,
 }
 
 /// A partition that has a leader again.
@@ -117,7 +122,9 @@ impl ReplicationControl<'_> {
                 since: now,
                 by_broker: BTreeMap::new(),
                 compared: ComparedLogs::default(),
+                had_records: false,
             });
+            received.had_records |= log.was_missing;
             let report = LogReport { leader_epoch, broker_epoch, last_epoch, log_end_offset };
             received.by_broker.insert(broker, report);
             received.compared.insert(broker, report, log.recent_epochs.clone(), now);
@@ -148,6 +155,11 @@ impl ReplicationControl<'_> {
             true => (RecoveryKind::Restored, MEMBERS_WAIT_MS),
             false => (RecoveryKind::Lost, OTHER_REPLICAS_WAIT_MS),
         };
+        // An empty log must not stand in for one that had records (`missing-log-not-recreated`).
+        let are_all_empty = received.by_broker.values().all(|report| report.log_end_offset == Offset::ZERO);
+        if received.had_records && are_all_empty && !mutant!("empty-log-elected") {
+            return None;
+        }
         let wait_for_all = now.millis_since(received.since) < wait_ms;
         Some((self.recover_partition(name, &received.by_broker, wait_for_all).ok()?, kind))
     }

@@ -45,6 +45,7 @@ impl Reports {
             last_epoch: recent_epochs.latest().map_or(LeaderEpoch::NONE, |latest| latest.epoch),
             log_end_offset: Offset(end),
             recent_epochs,
+            was_missing: false,
         };
         let logs = LostLogs { broker: b(id), epoch: self.cluster.epoch(id), logs: vec![log] };
         let result = self.cluster.replication().logs_reported(&mut self.received, &logs, self.cluster.now);

@@ -171,6 +171,7 @@ impl Reports {
         let topic = cluster.image.topics.topic_by_name(&name("t")).expect("it exists").id;
         let (last_epoch, log_end_offset) = (LeaderEpoch(0), Offset(end));
         let recent_epochs = LeaderEpochCache::new();
+        // Broker 3 is empty only if its directory went missing.
         let log = LostLog {
             topic,
             partition: PartitionId(0),
@@ -178,6 +179,7 @@ impl Reports {
             last_epoch,
             log_end_offset,
             recent_epochs,
+            was_missing: end == 0 && id == 3,
         };
         let unknown = LostLog { partition: PartitionId(9), ..log.clone() };
         let lost_logs = LostLogs { broker: b(id), epoch, logs: vec![unknown, log] };
@@ -193,6 +195,16 @@ fn recovered(leader: i32, end: i64) -> Vec<Recovered> {
         log_end_offset: Offset(end),
         kind: RecoveryKind::Lost,
     }]
+}
+
+#[test]
+fn an_empty_log_is_not_elected_in_place_of_a_missing_one() {
+    let mut cluster = lost();
+    let mut reports = Reports(LogReports::default());
+    for broker in [3, 1, 2] {
+        assert_eq!(reports.report(&mut cluster, broker, 0), Ok(vec![]));
+    }
+    assert_eq!(reports.report(&mut cluster, 2, 7), Ok(recovered(2, 7)));
 }
 
 #[test]

@@ -424,6 +424,7 @@ fn lost_logs_from_pb(broker: BrokerId, message: pb::ReportLogsRequest) -> Result
             last_epoch: LeaderEpoch(log.last_epoch),
             log_end_offset: Offset(log.log_end_offset),
             recent_epochs,
+            was_missing: log.was_missing,
         })
     };
     let logs = message.logs.into_iter().map(log).collect::<Result<_, _>>()?;

@@ -17,11 +17,12 @@ use crate::disk::log_dir::{LogDir, OffsetKind};
 use crate::error::{Describe as _, LogError};
 
 /// The name of the file in a log directory.
-pub const MISSING_PARTITIONS_FILE: &str = "missing-partitions";
+const MISSING_PARTITIONS_FILE: &str = "missing-partitions";
 const FILE_BYTES_MAX: u64 = 256 << 20;
 
 impl LogManager {
-    /// Whether `partition` had records here, and its directory was gone at this start or an earlier one.
+    /// Whether `partition` had records here, and its directory was gone at this start or an earlier one,
+    /// unless that has been [forgotten](Self::forget_missing).
     pub fn is_missing(&self, partition: &TopicPartition) -> bool {
         self.dirs.iter().any(|managed| managed.missing.lock().contains(partition))
     }
@@ -41,12 +42,8 @@ impl LogManager {
     }
 }
 
-/// Adds `found` to the file of `dir`, and removes the partitions that are back. Returns the new content.
-pub(super) fn record(
-    dir: &LogDir,
-    found: &[TopicPartition],
-    all_dirs: &[PathBuf],
-) -> Result<BTreeSet<TopicPartition>, LogError> {
+/// Adds `found` to the file of `dir`, and returns the new content.
+pub(super) fn record(dir: &LogDir, found: &[TopicPartition]) -> Result<BTreeSet<TopicPartition>, LogError> {
     let path = dir.path().join(MISSING_PARTITIONS_FILE);
     let bytes = match read_file(dir.fs().as_ref(), &path, FILE_BYTES_MAX) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
@@ -55,7 +52,6 @@ pub(super) fn record(
     let stored: BTreeSet<_> =
         String::from_utf8_lossy(&bytes).lines().filter_map(TopicPartition::parse_dir_name).collect();
     let mut missing = stored.clone();
-    missing.retain(|partition| !has_directory(dir, partition, all_dirs));
     missing.extend(found.iter().cloned());
     if missing != stored {
         write(dir, &missing)?;

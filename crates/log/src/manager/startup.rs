@@ -170,7 +170,7 @@ impl LogManager {
             // registration.
             siblings.note_loss(fs, path)?;
         }
-        let all_missing = missing_logs::record(&dir, &missing, &self.options.dirs)?;
+        let all_missing = missing_logs::record(&dir, &missing)?;
         for name in names {
             if deletion::is_deleted_name(&name) {
                 deletion::remove_dir_all(fs, &path.join(&name))?;

@@ -242,6 +242,9 @@ pub struct LostLog {
     /// The newest leader epochs of the log, oldest first; at most 8.
     #[prost(message, repeated, tag = "6")]
     pub recent_epochs: ::prost::alloc::vec::Vec<EpochStart>,
+    /// The replica had records, and has not been in sync since its directory went missing.
+    #[prost(bool, tag = "7")]
+    pub was_missing: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EpochStart {

@@ -118,10 +118,16 @@ async fn partition_directories_that_were_removed_restored_or_copied_cost_no_reco
     scene.until_logged(1, "the directory of a partition is missing").await;
     scene.until_logged(1, "it is a copy of partition 3").await;
     scene.until_health(2, "broker 1: the replica of orders-2 is offline").await;
-    scene.until_health(2, "broker 1: the directory of single-0, which has no other replica, was gone").await;
+    scene.until_health(2, "broker 1: the directory of single-0 was gone").await;
     scene.stop(1).await;
     fs::remove_dir_all(data.join("orders-2")).unwrap();
     scene.cluster.node(1).restart().unwrap();
+    // A restart does not accept the loss of the only copy. An unclean election does.
+    scene.cluster.wait_ready().await.unwrap();
+    scene.until_health(2, "broker 1: the directory of single-0 was gone").await;
+    let elected =
+        Verbs::at(&scene.cluster, 1).run(&["partition", "elect", "single-0", "--unclean", "--yes"]).await;
+    assert!(elected.status.success(), "{elected:?}");
     scene.assert_whole().await;
 }
 

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use klamm_replica::tier::*;
-use klamm_replica::{FoundLog, Opening, Reliance};
+use klamm_replica::{FoundLog, Opening};
 use klamm_types::*;
 
 use super::replica::Replica;
@@ -113,12 +113,12 @@ fn a_broker_fails_alone_only_if_others_keep_reading() {
 
 #[test]
 fn an_empty_log_replaces_none_that_the_partition_depends_on() {
-    let last = Reliance { counts_on_this: true, has_other_complete: false };
-    let spare = Reliance { counts_on_this: false, has_other_complete: true };
-    assert!(spare.may_start_empty() && !last.may_start_empty());
-    let nameless = |is_of_topic| FoundLog { is_of_topic, has_id: false, was_removed: false };
-    assert_eq!(nameless(None).opening(last), Opening::Adopt);
-    assert_eq!(nameless(Some(true)).opening(spare), Opening::Adopt);
-    assert!(matches!(nameless(None).opening(spare), Opening::SetAside(_)));
-    assert!(matches!(nameless(Some(false)).opening(last), Opening::SetAside(_)));
+    let nameless = |is_of_topic, is_counted_on| {
+        FoundLog { is_of_topic, has_id: false, was_removed: false, is_counted_on }.opening()
+    };
+    assert_eq!([nameless(None, true), nameless(Some(true), false)], [Opening::Adopt; 2]);
+    assert!(matches!(
+        [nameless(None, false), nameless(Some(false), true)],
+        [Opening::SetAside(_), Opening::SetAside(_)]
+    ));
 }

@@ -65,6 +65,7 @@ pub(super) fn report_logs(world: &mut World, id: BrokerId) {
         let is_durable =
             known.is_lost() || known.elr.contains(&id) || log.flushed_end_offset() >= log.log_end_offset();
         is_durable.then(|| LostLog {
+            was_missing: false,
             topic: topic.id,
             partition,
             leader_epoch: known.leader_epoch,

@@ -137,9 +137,15 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         tests: Tests { programs: &["replica"], names: &["a_gap_is_copied_back"] },
     },
     Mutant {
+        name: "empty-log-elected",
+        package: CONTROL,
+        bug: "an empty log leads a partition whose directories went missing",
+        tests: Tests { programs: &["decisions"], names: &["an_empty_log_is_not_elected"] },
+    },
+    Mutant {
         name: "empty-log-stands-in",
         package: REPLICA,
-        bug: "an empty log takes the place of the last one with records",
+        bug: "an empty log takes the place of one that has lost its partition.metadata",
         tests: Tests { programs: &["replica"], names: &["an_empty_log_replaces_none"] },
     },
     Mutant {
