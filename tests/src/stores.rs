@@ -26,7 +26,8 @@ use crate::cluster::{ClusterSpec, HarnessError};
 use crate::skip;
 
 /// Intervals with which uploads, retention, backups and deletions happen within seconds.
-pub const QUICK: [(&str, &str); 8] = [
+pub const QUICK: [(&str, &str); 9] = [
+    ("klamm.trash.retention.ms", "0"),
     ("klamm.remote.upload.interval.ms", "1000"),
     ("klamm.remote.backup.interval.ms", "1000"),
     ("klamm.remote.garbage.interval.ms", "200"),

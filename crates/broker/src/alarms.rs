@@ -54,6 +54,8 @@ pub enum AlarmCode {
     ObjectDamaged,
     /// The newest backup of the metadata is much older than the settings say.
     BackupLate,
+    /// Another history of this cluster has written to the object store.
+    StoreContested,
 }
 
 impl AlarmCode {
@@ -82,6 +84,7 @@ impl AlarmCode {
         Self::TieredGap,
         Self::ObjectDamaged,
         Self::BackupLate,
+        Self::StoreContested,
     ];
 
     pub fn name(self) -> &'static str {
@@ -110,6 +113,7 @@ impl AlarmCode {
             Self::TieredGap => "tiered-gap",
             Self::ObjectDamaged => "object-damaged",
             Self::BackupLate => "backup-late",
+            Self::StoreContested => "store-contested",
         }
     }
 }

@@ -1,30 +1,33 @@
 //! Backs up the metadata to the object store, so that `klamm restore` can rebuild the cluster from the store
 //! alone.
+//!
+//! This file has the task that decides when. `writer.rs` writes and deletes backups, and `claim.rs` carries
+//! out `klamm tier claim`.
 
+mod claim;
 mod schema_copies;
+mod writer;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_metadata::{METADATA_VERSION, MetadataImage, TIER_LEVEL};
-use klamm_tier::backup::{self, Backup, BackupError, BackupName, BackupSchedule};
-use klamm_tier::{Ownership, OwnershipError, StoreError, TierConfig};
-use klamm_types::{BrokerId, Offset, QuorumId, Timestamp};
+use klamm_rpc::Deadline;
+use klamm_tier::OwnershipError;
+use klamm_tier::backup::BackupSchedule;
+use klamm_types::{BrokerId, Offset, Timestamp};
 use tokio::sync::watch;
 
-use self::schema_copies::{SchemaCopies, SchemasMissing};
-use crate::blocking::run_blocking;
+pub use self::claim::{ClaimPreview, TopicPreview};
+use self::schema_copies::SchemaCopies;
+pub use self::writer::{BackupFailure, Backups};
 use crate::clock::Clock;
 use crate::config::BrokerConfig;
-use crate::metadata::{ImageFile, MetadataCache};
 use crate::peers::BrokerPeers;
 use crate::replica_manager::ReplicaManager;
-use crate::tier::claimant;
-
-/// How often a broker that is not active checks whether it has become active.
-const INACTIVE_PAUSE: Duration = Duration::from_millis(500);
-/// The time for the upload of schemas, beyond the intervals after which it begins.
-const SCHEMA_UPLOAD_MS: i64 = 5_000;
+use crate::tier::TierService;
+pub use crate::tier::bucket::reading::{histories, read};
+pub use crate::tier::error::BucketError;
 
 /// What a broker knows of its cluster's backups. The status is updated once per
 /// `klamm.remote.backup.interval.ms`.
@@ -38,43 +41,11 @@ pub struct BackupStatus {
     pub failure: Option<BackupFailure>,
 }
 
-#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum BackupFailure {
-    #[error(transparent)]
-    Ownership(#[from] OwnershipError),
-    #[error("cannot encode the backup: {0}")]
-    Encoding(#[from] BackupError),
-    #[error(transparent)]
-    Schemas(#[from] SchemasMissing),
-    #[error(
-        "the metadata is at offset {offset}, before its newest backup {key}, as after a start from old copies of the \
-         disks; restore that backup, or remove the backups after this offset"
-    )]
-    Ahead { key: String, offset: Offset },
-}
-
-impl BackupFailure {
-    /// Whether the failure lasts until an operator acts.
-    pub(crate) fn is_lasting(&self) -> bool {
-        !matches!(self, Self::Ownership(OwnershipError::Store(_)) | Self::Encoding(_) | Self::Schemas(_))
-    }
-}
-
-impl From<StoreError> for BackupFailure {
-    fn from(error: StoreError) -> Self {
-        Self::Ownership(error.into())
-    }
-}
-
 /// The task that makes the backups. Every broker runs it, and makes a backup if those with lower ids have
 /// not.
 pub(crate) struct BackupTask {
-    tier: TierConfig,
+    backups: Arc<Backups>,
     node: BrokerId,
-    cluster_id: String,
-    metadata: Arc<MetadataCache>,
-    schemas: SchemaCopies,
-    clock: Clock,
     schedule: BackupSchedule,
     status: watch::Sender<BackupStatus>,
 }
@@ -83,20 +54,25 @@ impl BackupTask {
     /// Returns `None` if the broker has no object store.
     pub(crate) fn new(
         config: &BrokerConfig,
+        tiering: Option<&TierService>,
         peers: BrokerPeers,
         replicas: Arc<ReplicaManager>,
         clock: Clock,
     ) -> Option<Self> {
-        Some(Self {
-            tier: config.tier.clone()?,
-            node: config.node_id,
+        let backups = Arc::new(Backups {
+            tier: Arc::clone(replicas.tier()?),
+            bucket: tiering?.bucket(),
             cluster_id: config.cluster_id.clone(),
             metadata: Arc::clone(&peers.metadata),
             schemas: SchemaCopies { peers, replicas },
             clock,
-            schedule: BackupSchedule::default(),
-            status: watch::Sender::default(),
-        })
+        });
+        let schedule = BackupSchedule::default();
+        Some(Self { backups, node: config.node_id, schedule, status: watch::Sender::default() })
+    }
+
+    pub(crate) fn backups(&self) -> Arc<Backups> {
+        Arc::clone(&self.backups)
     }
 
     pub(crate) fn status(&self) -> watch::Receiver<BackupStatus> {
@@ -105,78 +81,68 @@ impl BackupTask {
 
     /// Checks once per interval whether a backup is due, and makes it. Never completes.
     pub(crate) async fn run(mut self) {
-        let interval = Duration::from_millis(self.tier.limits.backup_interval_ms.unsigned_abs());
-        let mut backoff = self.tier.limits.backoff();
+        let limits = self.backups.tier.limits();
+        let interval = Duration::from_millis(limits.backup_interval_ms.unsigned_abs());
+        let mut backoff = limits.backoff();
+        let node = self.node;
+        let is_ready = move |image: &MetadataImage| {
+            let has_level = image.features.level(METADATA_VERSION) >= TIER_LEVEL;
+            image.cluster.is_active(node) && has_level && image.quorum_id.is_some()
+        };
         loop {
-            let image = self.metadata.image();
-            let is_ready =
-                image.cluster.is_active(self.node) && image.features.level(METADATA_VERSION) >= TIER_LEVEL;
-            let Some(quorum) = image.quorum_id.filter(|_| is_ready) else {
+            let image = self.backups.metadata.image();
+            if !is_ready(&image) {
                 drop(image);
-                tokio::time::sleep(INACTIVE_PAUSE).await;
+                // The next pass looks at the result.
+                let _ = self.backups.metadata.wait_until(is_ready, Deadline::after(interval)).await;
                 continue;
-            };
-            let failure = self.round(image, quorum).await.err();
-            let pause = match &failure {
-                None | Some(BackupFailure::Ownership(OwnershipError::Foreign { .. })) => {
-                    backoff.reset();
-                    interval
-                }
-                Some(_) => backoff.next_pause().min(interval),
+            }
+            self.schedule.on_round(self.backups.clock.wall(), image.provenance.last_offset);
+            drop(image);
+            let failure = self.round().await.err();
+            let pause = if failure.is_some() {
+                backoff.next_pause().min(interval)
+            } else {
+                backoff.reset();
+                interval
             };
             self.publish(failure);
             tokio::time::sleep(pause).await;
         }
     }
 
-    async fn round(&mut self, image: Arc<MetadataImage>, quorum: QuorumId) -> Result<(), BackupFailure> {
-        let store = &self.tier.store;
-        let offset = image.provenance.last_offset;
-        let made_at = self.clock.wall();
-        self.schedule.on_round(made_at, offset);
-        let listed = backup::list(store).await?;
-        let owner = Ownership::new(store.clone()).confirm(&claimant(&image, quorum)).await?;
-        let newest = listed.last().filter(|name| name.owner == owner).map(|name| name.offset);
-        if let Some(ahead) = self.schedule.ahead_of(newest, offset) {
-            return Err(BackupFailure::Ahead { key: BackupName { owner, offset: ahead }.key(), offset });
-        }
+    async fn round(&mut self) -> Result<(), BackupFailure> {
+        let surveyed = self.backups.bucket.survey().await?;
+        let image = Arc::clone(&surveyed.image);
+        // The grace cannot count from a backup without a time, so it is made again once the time is known.
+        let has_time = self.backups.clock.agreed().is_some();
+        let newest = surveyed.own.iter().rfind(|name| name.made_at.is_some() || !has_time);
         let rank =
             image.cluster.brokers().filter(|broker| broker.is_active() && broker.id < self.node).count();
-        if !self.schedule.on_listed(newest, offset, rank) {
-            return Ok(());
+        if self.schedule.on_listed(newest.map(|name| name.offset), image.provenance.last_offset, rank) {
+            let name = self.backups.write(&image, surveyed.owner).await?;
+            self.schedule.on_backup(Some(name.offset));
         }
-        let name = BackupName { owner, offset };
-        let image = self.schemas.complete(&image, self.schema_patience()).await?;
-        let file = ImageFile { cluster_id: self.cluster_id.clone(), image };
-        let key = self.tier.backup_key.clone();
-        let sealing =
-            run_blocking(move || Backup { made_at, image: file.to_bytes().into() }.seal(name, key.as_ref()));
-        let bytes = sealing.await.map_err(|_| StoreError::Closed)??;
-        tracing::debug!(%offset, bytes = bytes.len(), "backing up the metadata");
-        backup::put(store, name, bytes, &listed).await?;
-        self.schedule.on_backup(Some(offset));
+        // The new backup does not count yet, since a restore may have claimed the bucket during its write.
+        if surveyed.may_delete {
+            self.backups.prune(&surveyed).await?;
+        }
         Ok(())
-    }
-
-    /// How long a backup waits for the copy of the schemas. A leader of 0.3.0 copies them only once in a
-    /// backup interval.
-    fn schema_patience(&self) -> Duration {
-        let limits = &self.tier.limits;
-        let tasks_ms = limits.task_interval_ms.saturating_mul(2).saturating_add(SCHEMA_UPLOAD_MS);
-        Duration::from_millis(limits.backup_interval_ms.saturating_add(tasks_ms).unsigned_abs())
     }
 
     /// Logs a failure when it begins or changes its kind, not in each round.
     fn publish(&self, failure: Option<BackupFailure>) {
-        let store = &self.tier.store;
+        let store = self.backups.tier.store();
         let before = self.status.borrow().failure.as_ref().map(BackupFailure::is_lasting);
         match &failure {
             _ if failure.as_ref().map(BackupFailure::is_lasting) == before => {}
-            Some(BackupFailure::Ownership(error @ OwnershipError::Foreign { .. })) => tracing::error!(
-                %store, %error,
-                "no backups or uploads; restore that cluster with `klamm restore`, or give this one another \
-                 klamm.remote.url"
-            ),
+            Some(BackupFailure::Bucket(BucketError::Ownership(error @ OwnershipError::Foreign { .. }))) => {
+                tracing::error!(
+                    %store, %error,
+                    "no backups or uploads; restore that cluster with `klamm restore`, or give this one another \
+                     klamm.remote.url"
+                );
+            }
             Some(error) if error.is_lasting() => tracing::error!(%store, %error, "no backups are made"),
             Some(error) => tracing::warn!(%store, %error, "cannot back up the metadata; retrying"),
             None => tracing::info!(%store, "backups of the metadata work again"),

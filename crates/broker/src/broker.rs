@@ -31,7 +31,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use crate::alarms::AlarmCode;
-use crate::backup::BackupStatus;
+use crate::backup::{BackupStatus, Backups};
 use crate::clock::Clock;
 use crate::config::BrokerConfig;
 use crate::controller::client::{ControllerClient, ControllerError};
@@ -140,7 +140,7 @@ pub struct Broker {
     lease: SessionLease,
     isolation: watch::Receiver<Isolation>,
     is_blocked: watch::Receiver<bool>,
-    backups: Option<watch::Receiver<BackupStatus>>,
+    backups: Option<(Arc<Backups>, watch::Receiver<BackupStatus>)>,
     shutdown: CancellationToken,
     loader: tokio::sync::Mutex<Option<oneshot::Receiver<LoaderFault>>>,
     tasks: parking_lot::Mutex<JoinSet<()>>,
@@ -187,7 +187,12 @@ impl Broker {
 
     /// `None` without an object store.
     pub fn backup_status(&self) -> Option<BackupStatus> {
-        self.backups.as_ref().map(|status| status.borrow().clone())
+        self.backups.as_ref().map(|(_, status)| status.borrow().clone())
+    }
+
+    /// The backups in the object store, and the claim to it; `None` if the broker has no store.
+    pub fn backups(&self) -> Option<Arc<Backups>> {
+        self.backups.as_ref().map(|(backups, _)| Arc::clone(backups))
     }
 
     /// Whether the active controller has said that this node has no vote in the metadata quorum.

@@ -6,12 +6,12 @@
 //! [`TierService`] runs a `replica_task` for each tiered replica, and one task each for deleted topics, for
 //! damaged objects, for the bucket's backups and for proposals to the controller.
 
-mod bucket;
+pub(crate) mod bucket;
 mod context;
 mod damage;
 mod deleted_topics;
 mod disk_work;
-mod error;
+pub(crate) mod error;
 mod host;
 mod lookout;
 mod proposer;
@@ -23,7 +23,6 @@ mod view;
 
 use std::time::Duration;
 
-pub(crate) use bucket::claimant;
 pub(crate) use host::TierHost;
 pub use klamm_tier::Tier;
 pub use report::TierGauges;

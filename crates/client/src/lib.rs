@@ -44,9 +44,9 @@ pub use admin::{
     Reassignment, SecurityAdmin, TopicDescription, TopicSummary, TransactionDescription, TransactionSummary,
     UserDescription,
 };
+pub use admin::{ClaimPreview, ClaimedTopic, PartitionTiers, TierAdmin, TierStatus, VerifiedPart};
 pub use admin::{DeadLetterTopic, ShareGroup, ShareRecords, StreamsMember, StreamsStatus};
 pub use admin::{FeatureDescription, GoalChange, LifecycleAdmin, PlannerAdmin};
-pub use admin::{PartitionTiers, TierAdmin, TierStatus, VerifiedPart};
 pub use cluster::Cluster;
 pub use connection::{Connection, PendingResponse};
 pub use consumer::{ConsumedRecord, Consumer, ConsumerOptions, Position, Reset, Stall};

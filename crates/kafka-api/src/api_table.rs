@@ -59,6 +59,8 @@ pub struct ApiDependencies {
     /// For the APIs that read and write records.
     pub data: DataDependencies,
     pub share_coordinator: Arc<dyn ShareStateApi>,
+    /// The backups in the object store; `None` if the broker has no store.
+    pub backups: Option<Arc<klamm_broker::backup::Backups>>,
     pub groups: Arc<dyn Groups>,
     pub transactions: Arc<dyn TransactionApi>,
 }
@@ -74,14 +76,17 @@ pub fn api_table(dependencies: ApiDependencies) -> Result<ApiTable, TableError> 
         supported_features,
         data,
         share_coordinator,
+        backups,
         groups,
         transactions,
     } = dependencies;
-    let changes = Arc::new(ConfigChanges::new(cluster.clone(), log_levels.clone(), key_stores));
+    let changes = ConfigChanges::new(cluster.clone(), log_levels.clone(), key_stores);
+    let changes = Arc::new(changes.with_backups(backups.clone()));
     let features = ClusterFeatures::new(cluster.clone(), supported_features);
     let plane = data.plane.clone();
     let describe_configs = DescribeConfigsHandler::new(cluster.clone(), log_levels, alarms)
         .with_data_plane(plane.clone())
+        .with_backups(backups)
         .with_share_partitions(data.share_partitions.clone());
     let of_transactions = TransactionDependencies {
         cluster: cluster.clone(),

@@ -69,7 +69,9 @@ pub(crate) fn quorum(QuorumCommand::Recover { mut node, from, voters }: QuorumCo
             "created a new quorum: {}\n\
              Start this node, and the other voters without a metadata log.\n\
              Brokers return newer metadata when they connect. What none of them has is lost: check the ACLs, since \
-             revoked ones may be back.",
+             revoked ones may be back.\n\
+             If the object store has newer backups, the cluster deletes nothing there and reports store-contested. \
+             `klamm restore` then brings back more, if no broker has its disk.",
             summary(&report)
         ))
     })

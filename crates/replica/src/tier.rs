@@ -16,11 +16,11 @@
 //!                         ├──▶ Propose ──▶ the image has the pointer ──▶ AdvanceLogStart, Trim
 //!   Retain ──▶ Retained ──┘                          │
 //!                                                    ▼
-//!                                       a backup has it too ──▶ Collect
+//!                                       a backup has it too ──▶ the grace passes ──▶ Collect
 //! ```
 //!
 //! # Invariants
-//! TIER-1, TIER-2, TIER-3 and TIER-6 of `docs/internals/invariants.md`.
+//! TIER-1, TIER-2, TIER-3, TIER-6 and TIER-9 of `docs/internals/invariants.md`.
 
 mod access;
 mod cut;

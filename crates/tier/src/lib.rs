@@ -6,8 +6,8 @@
 //! **Not for:** deciding what is uploaded or deleted, which `klamm-replica` does, or which upload counts,
 //! which the metadata log says.
 //!
-//! **Called by:** the broker, the node, the tools. **Calls:** `klamm-log`, `klamm-record`, and
-//! `object_store`.
+//! **Called by:** the broker, the node, the tools. **Calls:** `klamm-log`, `klamm-metadata`,
+//! `klamm-record`, and `object_store`.
 
 pub mod backup;
 mod cache;

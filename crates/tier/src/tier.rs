@@ -23,6 +23,11 @@ impl Tier {
         Self { limits: ArcSwap::from_pointee(config.limits.clone()), config, remote }
     }
 
+    /// The settings with which the broker was started.
+    pub fn config(&self) -> &TierConfig {
+        &self.config
+    }
+
     pub fn store(&self) -> &Store {
         &self.config.store
     }

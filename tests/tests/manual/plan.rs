@@ -50,6 +50,8 @@ const NOT_RUN: &[&str] = &[
     "klamm server server.properties --override",
     // It needs a lost cluster. `tier/restore.rs` runs it.
     "klamm restore ",
+    // It needs a contested store. `tier/histories.rs` runs it.
+    "klamm tier claim",
     // They need a damaged log. `cluster/damage.rs` reads them from the page and runs them.
     "klamm log verify data",
     "klamm partition accept-loss ",

@@ -29,10 +29,8 @@ async fn another_broker_backs_up_when_the_first_cannot_and_three_backups_are_kep
         wait_for("a backup with the topic", PATIENCE, has_topic).await.unwrap();
     }
     let has_three = async || {
-        store
-            .keys("cluster")
-            .await
-            .and_then(|keys| if keys.len() == 3 { Ok(()) } else { Err(keys.join(" ")) })
+        let names = backup::list(store.objects()).await.unwrap();
+        if names.len() == 3 { Ok(()) } else { Err(format!("{names:?}")) }
     };
     wait_for("three backups", PATIENCE, has_three).await.unwrap();
 }

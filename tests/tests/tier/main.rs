@@ -5,6 +5,7 @@
 mod backups;
 mod compaction;
 mod faults;
+mod histories;
 mod kafka;
 mod missing_store;
 mod questions;

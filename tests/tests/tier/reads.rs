@@ -314,11 +314,12 @@ async fn allow_only(cluster: &Cluster, resource: ResourceType, name: &str, opera
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn status_needs_describe_on_the_topic_and_verify_alter_on_the_cluster() {
+async fn status_needs_describe_on_the_topic_and_verify_and_claim_alter_on_the_cluster() {
     let store = TestStore::directory().unwrap();
     let spec = nodes(1, &store)
         .with("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")
-        .with("allow.everyone.if.no.acl.found", "true");
+        .with("allow.everyone.if.no.acl.found", "true")
+        .with("klamm.audit.log.file", "audit");
     let cluster = Cluster::start(&spec).await.unwrap();
     for name in ["orders", "salaries"] {
         let at = create(&cluster.admin(), name, &TIERED).await;
@@ -327,6 +328,12 @@ async fn status_needs_describe_on_the_topic_and_verify_alter_on_the_cluster() {
     }
     let (code, text, errors) = klamm_tier(&cluster, &["verify"]).await;
     assert!(code == Some(0) && text.contains("orders") && text.contains("salaries"), "{text}{errors}");
+
+    let admin = TierAdmin::new(cluster.admin());
+    admin.claim().await.unwrap();
+    let audit = || std::fs::read_to_string(cluster.home(1).join("audit")).unwrap_or_default();
+    crate::topic::until("the claim in the audit log", async || audit().contains("object-store : claim"))
+        .await;
 
     allow_only(&cluster, ResourceType::Topic, "orders", Operation::Describe).await;
     allow_only(&cluster, ResourceType::Topic, "salaries", Operation::Create).await;
@@ -337,6 +344,9 @@ async fn status_needs_describe_on_the_topic_and_verify_alter_on_the_cluster() {
     });
     let (code, errors) = refused.await.unwrap();
     assert!(code == Some(1) && errors.contains("CLUSTER_AUTHORIZATION_FAILED"), "{errors}");
+    for error in [admin.preview_claim().await.unwrap_err(), admin.claim().await.unwrap_err()] {
+        assert!(error.to_string().contains("CLUSTER_AUTHORIZATION_FAILED"), "{error}");
+    }
 
     let (code, text, errors) = klamm_tier(&cluster, &["status"]).await;
     assert!(code == Some(0) && text.contains("orders") && !text.contains("salaries"), "{text}{errors}");

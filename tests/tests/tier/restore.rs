@@ -272,6 +272,10 @@ async fn a_replaced_cluster_that_still_runs_deletes_nothing_that_the_new_one_nee
     old.admin().alter_configs(&ConfigResource::Topic("expiring".to_owned()), &[expire]).await.unwrap();
     until_logged(&mut old, "belongs to another cluster").await;
     start_all(&mut new).await;
+    // The old cluster has objected, so the new one deletes nothing until an operator has chosen it.
+    crate::uploads::until_alarm(&new, "store-contested", Some("another history")).await;
+    let (code, text) = crate::histories::claim(&new, &["--yes"]);
+    assert_eq!(code, Some(0), "{text}");
     // By the time that the new cluster has collected garbage of its own, the old one would have too.
     let marker = create(&new, "marker", TIERED).await;
     produce(&new, &marker, 0..1).await;

@@ -11,12 +11,14 @@ use klamm_tests::cluster::{Cluster, wait_for};
 use klamm_tests::stores::{StoreFault, TestStore};
 use klamm_types::{BrokerId, LeaderEpoch, Offset, SegmentName};
 
+use crate::histories::claim;
 use crate::restore::{start_all, until_uploaded};
 use crate::topic::{RECORD_BYTES, Topic, metric, until, until_metric};
 use crate::{PATIENCE, nodes};
 
 /// Records leave the local disks as soon as they are uploaded.
-const TRIMMED: [(&str, &str); 2] = [("remote.storage.enable", "true"), ("local.retention.ms", "200")];
+pub(crate) const TRIMMED: [(&str, &str); 2] =
+    [("remote.storage.enable", "true"), ("local.retention.ms", "200")];
 const COPY_QUOTA: &str = "remote.log.manager.copy.max.bytes.per.second";
 
 async fn start(node_count: u16, store: &TestStore, settings: &[(&str, &str)]) -> (Cluster, Topic) {
@@ -340,7 +342,7 @@ async fn committed_offsets_are_copied_without_a_setting_and_other_topics_are_not
     assert_eq!((plain.pointer(&cluster), plain.keys().await), (None, Vec::new()));
 }
 
-fn copy_tree(from: &Path, to: &Path) {
+pub(crate) fn copy_tree(from: &Path, to: &Path) {
     fs::create_dir(to).unwrap();
     for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
         let target = to.join(entry.file_name());
@@ -378,11 +380,23 @@ async fn metadata_that_is_set_back_raises_alarms_and_deletes_nothing_until_an_op
     start_all(&mut cluster).await;
 
     until_alarm(&cluster, "tiered-gap", Some("offsets 5 to 9 of events-0")).await;
-    until_alarm(&cluster, "backup-late", Some("before its newest backup")).await;
+    until_alarm(&cluster, "store-contested", Some("another history")).await;
+    // The alarm outlasts a restart, and metadata that has passed the offset of every backup.
+    for bytes in 3_000_000..3_000_100 {
+        topic.set(&[("max.message.bytes", &bytes.to_string())]).await;
+    }
+    cluster.node(1).kill().unwrap();
+    start_all(&mut cluster).await;
+    until_alarm(&cluster, "store-contested", Some("another history")).await;
     assert_eq!((topic.offset(OffsetSpec::Earliest).await, topic.keys().await), (0, objects));
+    until_uploaded(&cluster, topic.at(), 10).await;
 
-    store.objects().delete(&store.keys("cluster").await.unwrap()).await.unwrap();
-    until_alarm(&cluster, "backup-late", None).await;
+    let (code, text) = claim(&cluster, &["--yes"]);
+    assert!(
+        code == Some(0) && text.contains("backups of other histories") && text.contains("events"),
+        "{text}"
+    );
+    until_alarm(&cluster, "store-contested", None).await;
     cluster.admin().delete_records(topic.at(), Some(Offset(10))).await.unwrap();
     until_alarm(&cluster, "tiered-gap", None).await;
     topic.produce(10..12).await;

@@ -157,13 +157,6 @@ impl StartingBroker {
         let isolation = links.start_silence_watch(&options, &lifecycle, lease.clone(), &mut tasks);
         let is_blocked = links.start_disk_watch(&options, &lifecycle, &mut tasks);
         let peers = links.peers(&options);
-        let backups =
-            BackupTask::new(&options.config, peers.clone(), Arc::clone(&links.replicas), links.clock);
-        let backups = backups.map(|task| {
-            let status = task.status();
-            tasks.spawn(essential("the backup of the metadata", task.run()));
-            status
-        });
         let Links { identity, clock, controller, metadata, replicas, .. } = links;
         let service = ReplicaService::new(identity, Arc::clone(&replicas) as _, options.silence_timeout_ms);
         let repairs = Repairs::start(Arc::clone(&replicas), peers.clone(), clock);
@@ -180,6 +173,13 @@ impl StartingBroker {
         if let Some(tiering) = &tiering {
             tasks.spawn(essential("the uploads to the object store", Arc::clone(tiering).run()));
         }
+        let backups =
+            BackupTask::new(&options.config, tiering.as_deref(), peers.clone(), Arc::clone(&replicas), clock);
+        let backups = backups.map(|task| {
+            let shared = (task.backups(), task.status());
+            tasks.spawn(essential("the backup of the metadata", task.run()));
+            shared
+        });
         Broker {
             metadata,
             store,

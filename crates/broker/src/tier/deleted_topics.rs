@@ -74,13 +74,18 @@ async fn sweep(context: &TierContext, topic: TopicId) -> (TopicId, SweepOutcome)
 async fn delete_objects(context: &TierContext, topic: TopicId) -> Result<SweepOutcome, StoreError> {
     let _slot = context.housekeeping.acquire().await;
     let store = context.tier.store();
-    let keys = store.list(&PartitionKey::topic_prefix(topic)).await?.into_iter().map(|object| object.key);
-    let keys: Vec<_> = keys.filter(|key| PartitionKey::parse(key).is_some()).collect();
+    let mut objects = store.list(&PartitionKey::topic_prefix(topic)).await?;
+    objects.retain(|object| PartitionKey::parse(&object.key).is_some());
+    let bytes: u64 = objects.iter().map(|object| object.len).sum();
+    let keys: Vec<_> = objects.into_iter().map(|object| object.key).collect();
     if keys.is_empty() {
         return Ok(SweepOutcome::FoundNone);
     }
+    if !context.bucket.may_delete() {
+        return Ok(SweepOutcome::Failed);
+    }
     store.delete(&keys).await?;
     context.reports.deleted_objects.add(keys.len() as u64);
-    tracing::info!(%topic, objects = keys.len(), "deleted the objects of a deleted topic");
+    tracing::info!(%topic, objects = keys.len(), bytes, "deleted the objects of a deleted topic");
     Ok(SweepOutcome::Deleted)
 }

@@ -5,13 +5,25 @@ use klamm_tier::segment::FormatError;
 use klamm_tier::{OwnershipError, RemoteError, StoreError};
 
 use crate::controller::client::ControllerError;
+use crate::metadata::NotApplied;
 
-#[derive(Clone, Debug, thiserror::Error)]
-pub(super) enum BucketError {
+/// Why a cluster does not know that it may write to its bucket.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum BucketError {
     #[error(transparent)]
     Ownership(#[from] OwnershipError),
     #[error("the metadata quorum has no id yet")]
     NoQuorumId,
+    #[error("cannot compare the object store with the newest metadata: {0}")]
+    Controller(#[from] ControllerError),
+    #[error("cannot compare the object store with the newest metadata: {0}")]
+    Lagging(#[from] NotApplied),
+}
+
+impl From<StoreError> for BucketError {
+    fn from(error: StoreError) -> Self {
+        Self::Ownership(error.into())
+    }
 }
 
 #[derive(Debug, thiserror::Error)]

@@ -157,7 +157,7 @@ async fn execute(context: Arc<TierContext>, partition: PartitionHandle, task: Ti
             retain(&context, key, &pointer, Retention { log_start, expired_before, excess_bytes }).await
         }
         TierTask::Propose(proposal) => return propose(&context, key, &proposal).await,
-        TierTask::Collect { pointer } => collect(&context, key, &pointer).await,
+        TierTask::Collect { pointer } => collect(&context, &partition, &pointer).await,
     };
     match result {
         Ok(outcome) => (outcome, None),
@@ -188,23 +188,44 @@ async fn propose(context: &TierContext, key: PartitionKey, proposal: &PointerPro
     };
     // If the wait times out, a later poll finds the new pointer.
     let _ = context.metadata.wait_until(has_commit, Deadline::after(IMAGE_TIMEOUT)).await;
+    if proposal.uploaded_from.is_some() {
+        context.bucket.on_uploaded();
+    }
     (TierOutcome::Accepted, None)
 }
 
 async fn collect(
     context: &TierContext,
-    key: PartitionKey,
+    partition: &PartitionHandle,
     pointer: &TierPointer,
 ) -> Result<TierOutcome, TaskError> {
     let _slot = context.housekeeping.acquire().await;
     let store = context.tier.store();
-    let keys: Vec<_> = store.list(&key.prefix()).await?.into_iter().map(|object| object.key).collect();
+    let key = partition.tier_key();
+    let objects = store.list(&key.prefix()).await?;
+    let keys: Vec<_> = objects.iter().map(|object| object.key.clone()).collect();
     let sequences = keys.iter().filter_map(|key| PartitionKey::parse(key)).map(|(_, name, _)| name.sequence);
     let highest_sequence = sequences.max().unwrap_or(0);
-    let dead = context.tier.remote().dead_keys(key, pointer, keys).await?;
+    let is_replaced = partition.tier_pointer().is_some_and(|current| current.sequence > pointer.sequence);
+    let dead = match context.tier.remote().dead_keys(key, pointer, keys).await {
+        // A leader with a shorter grace has deleted this manifest. A later round has a later pointer.
+        Err(error) if error.is_damage() && is_replaced => Vec::new(),
+        result => result?,
+    };
     if !dead.is_empty() {
+        if !context.bucket.may_delete() {
+            return Ok(TierOutcome::Failed);
+        }
         store.delete(&dead).await?;
         context.reports.deleted_objects.add(dead.len() as u64);
+        let deleted = objects.iter().filter(|object| dead.binary_search(&object.key).is_ok());
+        tracing::info!(
+            partition = %partition.partition(),
+            objects = dead.len(),
+            bytes = deleted.map(|object| object.len).sum::<u64>(),
+            remote_start = %pointer.start,
+            "deleted objects that neither the partition nor a backup of the grace needs"
+        );
     }
     Ok(TierOutcome::Collected { highest_sequence })
 }

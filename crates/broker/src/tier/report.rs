@@ -324,6 +324,7 @@ mod tests {
                 metadata_offset: Offset::ZERO,
                 stored_metadata_offset: Offset::ZERO,
                 backup_offset: None,
+                aged_pointer: None,
             };
             machine.poll(&view, &mut Vec::new());
             add(&reports, 0, Backlog::new(&view, machine.status()), None);

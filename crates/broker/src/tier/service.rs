@@ -58,7 +58,14 @@ impl TierService {
     pub(crate) fn new(setup: TierSetup) -> Arc<Self> {
         let TierSetup { tier, host, metadata, image_store, controller, clock } = setup;
         let stopping = CancellationToken::new();
-        let bucket = Arc::new(Bucket::new(Arc::clone(&tier), Arc::clone(&host), clock));
+        let bucket = Bucket::new(
+            Arc::clone(&tier),
+            Arc::clone(&host),
+            Arc::clone(&metadata),
+            controller.clone(),
+            clock,
+        );
+        let bucket = Arc::new(bucket);
         let damage = DamageWatch::new(Arc::clone(&tier), Arc::clone(&host));
         let context = Arc::new(TierContext {
             proposer: PointerProposer::new(controller, Arc::clone(&host)),
@@ -96,6 +103,10 @@ impl TierService {
         self.context.disk_work.drain().await;
     }
 
+    pub(crate) fn bucket(&self) -> Arc<Bucket> {
+        Arc::clone(&self.context.bucket)
+    }
+
     pub fn gauges(&self) -> TierGauges {
         self.context.reports.gauges(self.context.clock.now())
     }
@@ -104,6 +115,7 @@ impl TierService {
         let context = &self.context;
         let mut alarms = context.reports.alarms(context.clock.now(), &context.tier.limits());
         alarms.extend(self.damage.alarms());
+        alarms.extend(context.bucket.alarm());
         alarms
     }
 

@@ -168,6 +168,7 @@ fn show(
         metadata_offset: image.provenance.last_offset,
         stored_metadata_offset: context.image_store.written_offset(),
         backup_offset: context.bucket.backup_offset(&image),
+        aged_pointer: context.bucket.aged_pointer(&image, partition.tier_key(), pointer),
     };
     machine.poll(&view, effects);
     Ok(role.is_leader.then(|| Backlog::new(&view, machine.status())))

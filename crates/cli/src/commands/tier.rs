@@ -12,6 +12,7 @@ use super::say;
 use crate::exit::{Exit, Failure};
 use crate::session::{ConnectArgs, block_on};
 
+mod claim;
 mod status;
 mod verify;
 
@@ -22,6 +23,8 @@ pub enum TierCommand {
     Status(status::StatusArgs),
     /// Read the objects of tiered partitions and compare them with their checksums. Exits with 1 if one is damaged.
     Verify(verify::VerifyArgs),
+    /// Make this cluster the only owner of its object store. Shows what it would then delete, and asks.
+    Claim(claim::ClaimArgs),
 }
 
 impl TierCommand {
@@ -29,6 +32,7 @@ impl TierCommand {
         match self {
             Self::Status(args) => block_on(status::run(&args, stdout)),
             Self::Verify(args) => block_on(verify::run(&args, stdout)),
+            Self::Claim(args) => claim::run(&args, stdout),
         }
     }
 }

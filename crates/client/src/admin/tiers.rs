@@ -1,4 +1,5 @@
-//! The tiers of partitions, and the check of their remote objects. This is Klamm's own use of DescribeConfigs.
+//! The tiers of partitions, the check of their remote objects, and the claim to the object store. This is Klamm's
+//! own use of DescribeConfigs and IncrementalAlterConfigs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -9,7 +10,10 @@ use futures_util::future::join_all;
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use klamm_protocol::messages::describe_configs_response::DescribeConfigsResourceResult as Entry;
-use klamm_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
+use klamm_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use klamm_protocol::messages::{
+    DescribeConfigsRequest, DescribeConfigsResponse, IncrementalAlterConfigsRequest,
+};
 use klamm_types::{BrokerId, Offset, PartitionId, TopicName, TopicPartition};
 use tokio::time::timeout;
 
@@ -18,6 +22,7 @@ use crate::error::{ApiError, ClientError};
 
 const STATUS_RESOURCE: i8 = 110;
 const VERIFY_RESOURCE: i8 = 111;
+const CLAIM_RESOURCE: i8 = 117;
 
 /// A tiered partition, as its leader sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,6 +63,29 @@ pub struct VerifiedPart {
     pub bytes: u64,
     /// Offsets that cannot be read, and why.
     pub damage: Vec<(Range<Offset>, String)>,
+}
+
+/// What a claim to the object store would change.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClaimPreview {
+    /// Why the cluster may not delete in the store.
+    pub reason: String,
+    /// The number of backups that other histories have made under the newest claim.
+    pub other_backups: u64,
+    /// The key of the newest of them; empty if there is none.
+    pub newest_other_backup: String,
+    pub grace_ms: i64,
+    pub topics: Vec<ClaimedTopic>,
+}
+
+/// A topic with objects that the cluster does not need, or without some that it needs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClaimedTopic {
+    pub name: String,
+    /// The number of objects that are not needed. `bytes` is their size.
+    pub objects: u64,
+    pub bytes: u64,
+    pub damaged_partitions: u64,
 }
 
 #[derive(Clone, Debug)]
@@ -114,6 +142,56 @@ impl TierAdmin {
         let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
         self.0.look_up(&request, |response| Ok(verified(&response, start)?)).await
     }
+
+    /// Has a broker compare the store with the metadata. Returns `None` if the store is this cluster's alone.
+    pub async fn preview_claim(&self) -> Result<Option<ClaimPreview>, ClientError> {
+        let resource = DescribeConfigsResource {
+            resource_type: CLAIM_RESOURCE,
+            resource_name: String::new(),
+            configuration_keys: None,
+        };
+        let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
+        self.0.look_up(&request, |response| Ok(claim_preview(&response)?)).await
+    }
+
+    /// Makes this cluster the only owner of its store. It is repeated after a failure, which does no harm.
+    pub async fn claim(&self) -> Result<(), ClientError> {
+        let claim =
+            AlterableConfig { name: "claim".to_owned(), config_operation: 0, value: Some("true".to_owned()) };
+        let resource = AlterConfigsResource {
+            resource_type: CLAIM_RESOURCE,
+            resource_name: String::new(),
+            configs: vec![claim],
+        };
+        let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
+        self.0
+            .look_up(&request, |response| {
+                let result = response.responses.first().ok_or_else(malformed)?;
+                Ok(ApiError::check(result.error_code, result.error_message.as_deref())?)
+            })
+            .await
+    }
+}
+
+fn claim_preview(response: &DescribeConfigsResponse) -> Result<Option<ClaimPreview>, ApiError> {
+    let result = response.results.first().ok_or_else(malformed)?;
+    ApiError::check(result.error_code, result.error_message.as_deref())?;
+    let Some(found) = result.configs.iter().find(|entry| entry.name == "found") else { return Ok(None) };
+    let topics = result.configs.iter().filter(|entry| entry.name == "topic").map(|entry| {
+        Ok(ClaimedTopic {
+            name: entry.documentation.clone().unwrap_or_default(),
+            objects: field(entry, "objects")?,
+            bytes: field(entry, "bytes")?,
+            damaged_partitions: field(entry, "damaged_partitions")?,
+        })
+    });
+    Ok(Some(ClaimPreview {
+        reason: found.documentation.clone().unwrap_or_default(),
+        other_backups: field(found, "backups")?,
+        newest_other_backup: field(found, "newest_backup")?,
+        grace_ms: field(found, "grace_ms")?,
+        topics: topics.collect::<Result<_, ApiError>>()?,
+    }))
 }
 
 fn partitions(response: DescribeConfigsResponse) -> Result<Vec<(TopicPartition, PartitionTiers)>, ApiError> {

@@ -59,6 +59,7 @@ impl Whole {
             supported_features: supported_features(),
             share_coordinator: Arc::new(crate::fixtures::share_state::NoShareState),
             data: test.data_dependencies(Arc::new(NoProducerIds)),
+            backups: None,
             groups: groups.clone(),
             transactions: Arc::new(crate::fixtures::transactions::NoTransactions),
         };

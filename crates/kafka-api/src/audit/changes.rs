@@ -86,6 +86,7 @@ fn settings<'a>(resource_type: i8, name: &str, keys: impl Iterator<Item = &'a St
         8 => "broker-logger",
         16 => "client-metrics",
         32 => "group",
+        117 => "object-store",
         _ => "unknown",
     };
     format!("{kind} {name}: {}", listed(keys).join(", "))

@@ -14,7 +14,7 @@ use klamm_security::Operation;
 use super::{
     AccessCheck, Authorize, CLUSTER_DENIED, Decision, GROUP_DENIED, TOPIC_DENIED, message, remove_denied,
 };
-use crate::handlers::configs::{alarms, plan, schema_marks, share_records, tiers};
+use crate::handlers::configs::{alarms, plan, schema_marks, share_records, store_claim, tiers};
 
 /// Kafka's numbers of resource types in these requests.
 const TOPIC: i8 = 2;
@@ -49,6 +49,8 @@ fn is_allowed(access: &AccessCheck, operation: Operation, kind: i8, name: &str) 
         }
         // It reads from the object store, past all quotas.
         tiers::VERIFY_RESOURCE_TYPE => access.cluster(Operation::Alter),
+        // A claim lets the cluster delete what another one has written, and its preview lists the store.
+        store_claim::RESOURCE_TYPE => access.cluster(Operation::Alter),
         // The same permission as for reassignments and for changes of the voters.
         plan::RESOURCE_TYPE => access.cluster(Operation::Alter),
         schema_marks::RESOURCE_TYPE if operation == Operation::DescribeConfigs => {

@@ -11,5 +11,6 @@ pub(crate) mod plan;
 pub(crate) mod resource;
 pub(crate) mod schema_marks;
 pub(crate) mod share_records;
+pub(crate) mod store_claim;
 pub(crate) mod tiers;
 pub(crate) mod view;

@@ -68,6 +68,7 @@ pub(crate) fn socket_server(parts: HandlerDependencies<'_>) -> Result<Arc<Socket
             producer_ids,
             share_partitions: coordinators.share_partitions.clone(),
         },
+        backups: broker.backups(),
         groups: Arc::new(coordinators.groups.clone()),
         transactions: Arc::new(coordinators.transactions.clone()),
     })?;

@@ -12,7 +12,8 @@ pub enum TierEffect {
     /// Apply local retention to the segments that this pointer covers, as far as the replica
     /// [has seen](super::Evidence::trimmable) their records in the store.
     Trim(TierPointer),
-    /// Look up the newest backup and then the owner of the bucket, for the `backup_offset` of later views.
+    /// Look up the newest backup and then the owner of the bucket, for the `backup_offset` and the
+    /// `aged_pointer` of later views.
     FindBackup,
     /// Start a task. At most one runs at a time.
     Start(TierTask),

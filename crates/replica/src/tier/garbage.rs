@@ -1,10 +1,11 @@
 //! Decides when a leader lists its partition and deletes dead objects.
 //!
 //! An object that is dead for one pointer is dead for all later ones. So a round picks a pointer, waits until
-//! a backup has it and running reads have ended, and then deletes what that pointer does not need. Clocks
-//! only decide when objects are deleted, never which.
+//! a backup has it and running reads have ended, and then deletes what that pointer does not need. If the
+//! backup at the start of the grace has an earlier pointer, the round takes that one. The store keeps that
+//! backup, so the grace outlasts restarts and changes of the leader.
 
-use klamm_types::{Offset, TierPointer, Timestamp};
+use klamm_types::{Offset, TierPointer, Timestamp, mutant};
 
 use super::{QUIET_INTERVALS, TierEffect, TierView};
 
@@ -25,16 +26,30 @@ pub(super) struct Garbage {
     listed_at: Timestamp,
     /// Whether objects may have died since the last round began.
     is_suspected: bool,
+    /// The sequence from which on the suspected objects are dead. Rounds go on until one has reached it.
+    suspected_sequence: u64,
+    /// The sequence of the pointer of the last round that has listed the partition.
+    collected_sequence: u64,
     round: Option<Seen>,
     /// The highest sequence of stray objects, which were uploaded but never committed. They are dead only
     /// once the pointer's sequence has reached theirs.
     stray_sequence: u64,
+    /// The highest sequence in the last listing, which may be more than one round skips.
+    highest_sequence: u64,
 }
 
 impl Garbage {
     /// A new leader expects garbage, since the previous one may have left an upload unfinished.
     pub(super) const fn new(now: Timestamp) -> Self {
-        Self { listed_at: now, is_suspected: true, round: None, stray_sequence: 0 }
+        Self {
+            listed_at: now,
+            is_suspected: true,
+            suspected_sequence: 0,
+            collected_sequence: 0,
+            round: None,
+            stray_sequence: 0,
+            highest_sequence: 0,
+        }
     }
 
     pub(super) const fn suspect(&mut self) {
@@ -48,26 +63,53 @@ impl Garbage {
         seen: Seen,
         effects: &mut Vec<TierEffect>,
     ) -> Option<TierPointer> {
-        let intervals = if self.is_suspected { 1 } else { QUIET_INTERVALS };
+        let is_expected = self.is_suspected || self.collected_sequence < self.suspected_sequence;
+        let intervals = if is_expected { 1 } else { QUIET_INTERVALS };
         let pause_ms = view.settings.garbage_interval_ms.saturating_mul(intervals);
         let is_due = view.now.millis_since(self.listed_at) >= pause_ms;
         if is_due && self.round.is_none() && !self.has_strays_above(&seen.pointer) {
             self.round = Some(seen);
-            self.is_suspected = false;
+            if std::mem::take(&mut self.is_suspected) {
+                self.suspected_sequence = seen.pointer.sequence;
+            }
         }
         let round = self.round?;
-        if view.backup_offset.is_none_or(|backup| backup < round.metadata_offset) {
+        let is_backed_up = view.backup_offset.is_some_and(|backup| backup >= round.metadata_offset);
+        let Some(aged) = view.aged_pointer.filter(|_| is_backed_up) else {
             effects.push(TierEffect::FindBackup);
             return None;
+        };
+        if view.now.millis_since(round.at) < view.settings.delete_delay_ms {
+            return None;
         }
-        (view.now.millis_since(round.at) >= view.settings.delete_delay_ms).then_some(round.pointer)
+        if aged.sequence >= round.pointer.sequence || mutant!("objects-deleted-within-grace") {
+            return Some(round.pointer);
+        }
+        if aged.sequence <= self.collected_sequence {
+            // No more objects have outlived the grace, so the round ends without a listing.
+            self.end_round(view.now, &seen.pointer);
+            return None;
+        }
+        Some(aged)
     }
 
-    pub(super) fn on_collected(&mut self, now: Timestamp, highest_sequence: u64, current: &TierPointer) {
+    pub(super) fn on_collected(
+        &mut self,
+        now: Timestamp,
+        collected: &TierPointer,
+        highest_sequence: u64,
+        current: &TierPointer,
+    ) {
+        self.collected_sequence = collected.sequence;
+        self.highest_sequence = highest_sequence;
+        self.end_round(now, current);
+    }
+
+    fn end_round(&mut self, now: Timestamp, current: &TierPointer) {
         self.round = None;
         self.listed_at = now;
-        self.is_suspected |= highest_sequence > current.sequence;
-        self.stray_sequence = highest_sequence.min(current.sequence.saturating_add(SKIPS_MAX));
+        self.is_suspected |= self.highest_sequence > current.sequence;
+        self.stray_sequence = self.highest_sequence.min(current.sequence.saturating_add(SKIPS_MAX));
     }
 
     /// Ends a failed round. The next one takes the newest pointer, since another leader may have deleted the

@@ -359,8 +359,8 @@ impl Leadership {
                 self.copied = None;
                 self.garbage.suspect();
             }
-            (TierTask::Collect { .. }, TierOutcome::Collected { highest_sequence }) => {
-                self.garbage.on_collected(now, highest_sequence, current);
+            (TierTask::Collect { pointer }, TierOutcome::Collected { highest_sequence }) => {
+                self.garbage.on_collected(now, &pointer, highest_sequence, current);
             }
             (TierTask::Collect { .. }, TierOutcome::Failed) => self.garbage.on_failed(),
             (TierTask::Retain { .. } | TierTask::Propose(_), TierOutcome::Failed) => {}

@@ -124,9 +124,12 @@ pub struct TierView<'a> {
     pub metadata_offset: Offset,
     /// The last offset of the image on this broker's disk.
     pub stored_metadata_offset: Offset,
-    /// The offset of a backup that was the newest while this cluster owned the bucket; `None` if none is
-    /// known.
+    /// The offset of a backup that was the newest while this history alone used the bucket; `None` if none
+    /// is known.
     pub backup_offset: Option<Offset>,
+    /// The partition's pointer in a backup that is at least the grace old; `None` until it has been looked
+    /// up. It is empty if there is no such backup, and the current pointer if the grace is off.
+    pub aged_pointer: Option<TierPointer>,
 }
 
 impl TierView<'_> {

@@ -15,7 +15,7 @@ use ring::hkdf::{HKDF_SHA256, Salt};
 use ring::hmac;
 use ring::rand::{SecureRandom, SystemRandom};
 
-use super::BackupName;
+use super::name::BackupName;
 
 const FORMAT: &[u8] = b"klamm backup 1\n";
 const PLAIN: u8 = 0;
@@ -156,10 +156,14 @@ mod tests {
     use klamm_types::{Offset, QuorumId};
 
     use super::*;
-    use crate::ownership::Owner;
+    use crate::backup::Owner;
 
-    const NAME: BackupName =
-        BackupName { owner: Owner { generation: 1, quorum: QuorumId([7; 16]) }, offset: Offset(5) };
+    const NAME: BackupName = BackupName {
+        owner: Owner { generation: 1, quorum: QuorumId([7; 16]) },
+        offset: Offset(5),
+        position: None,
+        made_at: None,
+    };
     const BACKUP: Backup = Backup { made_at: Timestamp(3), image: Bytes::from_static(b"password hash") };
 
     fn key(letters: &[&str]) -> BackupKey {

@@ -21,13 +21,6 @@ pub struct BackupSchedule {
 }
 
 impl BackupSchedule {
-    /// Returns the offset of the newest backup, if an earlier round found the same one and the metadata at
-    /// `offset` has still not reached it. The metadata has then been set back, and none of its own backups
-    /// would count as the newest.
-    pub fn ahead_of(&self, listed: Option<Offset>, offset: Offset) -> Option<Offset> {
-        listed.filter(|newest| self.newest == listed && *newest > offset)
-    }
-
     /// Begins a round, in which the broker's metadata is at `offset`.
     pub fn on_round(&mut self, now: Timestamp, offset: Offset) {
         if Some(offset) > self.newest {
@@ -99,16 +92,5 @@ mod tests {
         schedule.on_listed(Some(Offset(8)), Offset(8), 1);
         schedule.on_round(Timestamp(30), Offset(8));
         assert_eq!(schedule.pending_since(), None);
-    }
-
-    #[test]
-    fn a_backup_is_ahead_only_if_the_metadata_has_not_reached_it_a_round_later() {
-        let mut schedule = BackupSchedule::default();
-        let listed = Some(Offset(9));
-        assert_eq!(schedule.ahead_of(listed, Offset(5)), None);
-        schedule.on_listed(listed, Offset(5), 0);
-        assert_eq!(schedule.ahead_of(listed, Offset(8)), listed);
-        assert_eq!(schedule.ahead_of(listed, Offset(9)), None);
-        assert_eq!(schedule.ahead_of(Some(Offset(12)), Offset(9)), None);
     }
 }

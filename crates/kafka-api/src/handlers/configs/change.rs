@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use klamm_broker::backup::Backups;
 use klamm_broker::storage::cordon;
 use klamm_config::keys;
 use klamm_pb::controller::v1::config_operation::Kind;
@@ -23,6 +24,7 @@ use crate::handlers::configs::log_levels::LogLevels;
 use crate::handlers::configs::plan;
 use crate::handlers::configs::resource::{ResourceKind, broker_of};
 use crate::handlers::configs::schema_marks;
+use crate::handlers::configs::store_claim;
 
 pub use key_stores::KeyStores;
 
@@ -66,6 +68,7 @@ pub(crate) struct ConfigChanges {
     cluster: Arc<Cluster>,
     loggers: Arc<dyn LogLevels>,
     stores: Arc<dyn KeyStores>,
+    backups: Option<Arc<Backups>>,
 }
 
 impl ConfigChanges {
@@ -74,7 +77,11 @@ impl ConfigChanges {
         loggers: Arc<dyn LogLevels>,
         stores: Arc<dyn KeyStores>,
     ) -> Self {
-        Self { cluster, loggers, stores }
+        Self { cluster, loggers, stores, backups: None }
+    }
+
+    pub(crate) fn with_backups(self, backups: Option<Arc<Backups>>) -> Self {
+        Self { backups, ..self }
     }
 
     /// Applies the changes, or only validates them. Each resource succeeds or fails on its own. The results are in
@@ -94,6 +101,10 @@ impl ConfigChanges {
         for change in changes {
             let Some(times) = times.remove(&(change.kind, change.name.clone())) else { continue };
             let (kind, name) = (change.kind, change.name.clone());
+            if kind == store_claim::RESOURCE_TYPE {
+                outcomes.push((kind, name, self.claim_store(&change, validate_only).await));
+                continue;
+            }
             let checked = key_stores::check(&self.stores, &self.cluster, &change).await;
             let result = match checked.and_then(|()| self.prepare(change, times, validate_only)) {
                 Ok(Some(resource)) => {
@@ -113,6 +124,16 @@ impl ConfigChanges {
             }
         }
         outcomes
+    }
+
+    async fn claim_store(&self, change: &ResourceChange, validate_only: bool) -> Result<(), ApiError> {
+        let is_claim =
+            matches!(&change.operations[..], [one] if one.kind == SET && one.key == store_claim::CLAIM);
+        if !is_claim || !change.name.is_empty() {
+            let reason = "The resource of the object store has no name, and only its key `claim` can be set.";
+            return Err(ApiError::new(ErrorCode::InvalidRequest, reason));
+        }
+        store_claim::claim(self.backups.as_deref(), validate_only).await
     }
 
     /// The change to submit to the controller. `None` if it concerns only this node and is already made.

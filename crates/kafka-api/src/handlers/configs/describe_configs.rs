@@ -7,6 +7,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use klamm_broker::backup::Backups;
 use klamm_broker_coordinators::SharePartitions;
 use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use klamm_protocol::messages::describe_configs_response::{
@@ -27,6 +28,7 @@ use crate::handlers::configs::plan;
 use crate::handlers::configs::resource::{ResourceKind, broker_of};
 use crate::handlers::configs::schema_marks;
 use crate::handlers::configs::share_records;
+use crate::handlers::configs::store_claim;
 use crate::handlers::configs::tiers;
 use crate::handlers::configs::view::{ConfigView, Detail, log_level};
 use crate::handlers::records::data_plane::DataPlane;
@@ -41,13 +43,14 @@ pub(crate) struct DescribeConfigsHandler {
     alarms: Arc<dyn Alarms>,
     share_partitions: Option<SharePartitions>,
     plane: Option<Arc<DataPlane>>,
+    backups: Option<Arc<Backups>>,
 }
 
 type Entries = Vec<DescribeConfigsResourceResult>;
 
 impl DescribeConfigsHandler {
     pub(crate) fn new(cluster: Arc<Cluster>, loggers: Arc<dyn LogLevels>, alarms: Arc<dyn Alarms>) -> Self {
-        Self { cluster, loggers, alarms, share_partitions: None, plane: None }
+        Self { cluster, loggers, alarms, share_partitions: None, plane: None, backups: None }
     }
 
     pub(crate) fn with_share_partitions(self, partitions: SharePartitions) -> Self {
@@ -56,6 +59,10 @@ impl DescribeConfigsHandler {
 
     pub(crate) fn with_data_plane(self, plane: Arc<DataPlane>) -> Self {
         Self { plane: Some(plane), ..self }
+    }
+
+    pub(crate) fn with_backups(self, backups: Option<Arc<Backups>>) -> Self {
+        Self { backups, ..self }
     }
 
     fn entries(&self, view: &ConfigView, kind: i8, name: &str, detail: Detail) -> Result<Entries, ApiError> {
@@ -194,6 +201,15 @@ impl Handler for DescribeConfigsHandler {
             let cluster = Arc::clone(&self.cluster);
             return PendingResponse::later(async move {
                 let results = vec![plan::describe(&cluster, resource).await];
+                Response::Message(DescribeConfigsResponse { throttle_time_ms: 0, results })
+            });
+        }
+        if let Some(resource) =
+            resources.pop_if(|resource| is_alone && resource.resource_type == store_claim::RESOURCE_TYPE)
+        {
+            let backups = self.backups.clone();
+            return PendingResponse::later(async move {
+                let results = vec![store_claim::describe(backups.as_deref(), resource).await];
                 Response::Message(DescribeConfigsResponse { throttle_time_ms: 0, results })
             });
         }

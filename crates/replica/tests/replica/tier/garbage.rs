@@ -118,3 +118,27 @@ fn a_failed_round_is_repeated_with_the_newest_pointer_and_lets_uploads_pass() {
     replica.now += 60_000;
     expect_round(&mut replica, 3);
 }
+
+#[test]
+fn objects_outlive_their_pointer_by_the_grace_also_under_new_leaders() {
+    let mut replica = Replica::uploaded(TierMode::Tiered);
+    let before = replica.current();
+    replica.backup_offset = Some(i64::MAX);
+    replica.turn_off();
+    let next_hour = |replica: &mut Replica, aged| {
+        assert_eq!(replica.poll(), None);
+        replica.aged = Some(aged);
+        replica.now += HOUR;
+        let task = replica.poll();
+        task.inspect(|_| replica.end(TierOutcome::Collected { highest_sequence: 2 }))
+    };
+    for epoch in [1, 2] {
+        replica.leader_epoch = Some(LeaderEpoch(epoch));
+        assert_eq!(next_hour(&mut replica, TierPointer::EMPTY), None, "no backup is old enough");
+        assert_eq!(next_hour(&mut replica, before), Some(TierTask::Collect { pointer: before }));
+        assert_eq!(next_hour(&mut replica, before), None, "a listing would find nothing new");
+    }
+    let pointer = replica.current();
+    assert_eq!(next_hour(&mut replica, pointer), Some(TierTask::Collect { pointer }));
+    assert_eq!(next_hour(&mut replica, pointer), None);
+}

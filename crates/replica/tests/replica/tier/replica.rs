@@ -27,6 +27,8 @@ pub(crate) struct Replica {
     /// `None` if the image on the disk is always current.
     pub(crate) stored_offset: Option<i64>,
     pub(crate) backup_offset: Option<i64>,
+    /// The pointer at the start of the grace; `None` if the grace is off.
+    pub(crate) aged: Option<TierPointer>,
     /// Those of the last poll.
     pub(crate) effects: Vec<TierEffect>,
 }
@@ -55,6 +57,7 @@ impl Replica {
             metadata_offset: 0,
             stored_offset: None,
             backup_offset: None,
+            aged: None,
             effects: Vec::new(),
         }
     }
@@ -132,6 +135,7 @@ impl Replica {
             metadata_offset: Offset(self.metadata_offset),
             stored_metadata_offset: Offset(self.stored_offset.unwrap_or(self.metadata_offset)),
             backup_offset: self.backup_offset.map(Offset),
+            aged_pointer: self.aged.or(self.pointer),
         };
         self.effects.clear();
         self.machine.poll(&view, &mut self.effects);

@@ -27,6 +27,8 @@ pub(crate) struct TierState {
     pub(crate) sighting: Option<Sighting>,
     /// The offsets that the replica must see in the store before it restarts or trims.
     pub(crate) unseen: Option<Range<Offset>>,
+    /// The pointer at the start of the grace; `None` if the grace is off.
+    pub(crate) aged_pointer: Option<TierPointer>,
 }
 
 impl Hosted {
@@ -64,6 +66,7 @@ impl Hosted {
             metadata_offset,
             stored_metadata_offset: metadata_offset,
             backup_offset: self.tiered.backup_offset,
+            aged_pointer: self.tiered.aged_pointer.or(self.tiered.pointer),
         };
         let mut effects = Vec::new();
         self.tiered.machine.poll(&view, &mut effects);

@@ -4,14 +4,14 @@
 mod checks;
 mod tasks;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use klamm_control::CommitTiersRequest;
 use klamm_metadata::MetadataImage;
 use klamm_replica::tier::{TierEffect, TierMode, TierOutcome, TierSettings};
 use klamm_tier::segment::PartitionKey;
-use klamm_types::{BrokerId, Offset, PartitionId};
+use klamm_types::{BrokerId, Offset, PartitionId, TierPointer};
 
 use super::damage::running_log;
 use super::{Happening, World};
@@ -21,6 +21,8 @@ use crate::message::Instance;
 pub(super) use checks::{check_end, check_reader, is_settled};
 
 const TICK_US: u64 = 100_000;
+/// The grace of topics without a limit of size. The others have none.
+const GRACE_US: u64 = 500_000;
 
 /// The object store, and what the checks must remember about it.
 #[derive(Default)]
@@ -31,6 +33,8 @@ pub(super) struct Tiers {
     /// No call that has begun takes effect after this time.
     busy_until_us: u64,
     newest_backup: Option<MetadataImage>,
+    /// The backups that must find their objects, with their times: those of the grace, and the one before.
+    graced_backups: VecDeque<(u64, MetadataImage)>,
     /// The backup from which another cluster was restored, which now owns the bucket.
     restored_from: Option<MetadataImage>,
     tasks: u64,
@@ -103,6 +107,9 @@ pub(super) fn happen(world: &mut World, step: Step) {
             let offset = image.provenance.last_offset;
             if world.tiers.newest_backup.as_ref().is_none_or(|newest| newest.provenance.last_offset < offset)
             {
+                if has_grace(world) {
+                    world.tiers.graced_backups.push_back((world.scheduler.now_us(), (*image).clone()));
+                }
                 world.tiers.newest_backup = Some(*image);
             }
         }
@@ -216,6 +223,22 @@ fn back_up(world: &mut World) {
     }
 }
 
+fn has_grace(world: &World) -> bool {
+    world.scenario.tiering.is_some_and(|tiering| tiering.retention_bytes.is_none())
+}
+
+/// Forgets the backups from before the grace, and returns the pointer in the one at its start.
+fn aged_pointer(world: &mut World, partition: PartitionId) -> TierPointer {
+    let topic = key_of(world, partition).topic;
+    let now_us = world.scheduler.now_us();
+    let is_aged = |(made_us, _): &&(u64, MetadataImage)| made_us + GRACE_US <= now_us;
+    let backups = &mut world.tiers.graced_backups;
+    backups.drain(..backups.iter().take_while(is_aged).count().saturating_sub(1));
+    let pointer =
+        backups.front().filter(is_aged).and_then(|(_, image)| image.tiers.pointer(topic, partition));
+    pointer.copied().unwrap_or(TierPointer::EMPTY)
+}
+
 fn poll(world: &mut World, broker: BrokerId, partition: PartitionId) {
     if running_log(world, broker, partition).is_none() {
         return;
@@ -225,11 +248,13 @@ fn poll(world: &mut World, broker: BrokerId, partition: PartitionId) {
     let settings = settings(world);
     let metadata_offset = world.broker(broker).stored.provenance.last_offset;
     let ignores_backups = world.tiers.ignores_backups;
+    let aged_pointer = has_grace(world).then(|| aged_pointer(world, partition));
     let mut polled = None;
     world.with_replica(broker, None, partition, |hosted, now, out| {
         if ignores_backups {
             hosted.tiered.backup_offset = Some(metadata_offset);
         }
+        hosted.tiered.aged_pointer = aged_pointer;
         let effects = hosted.poll_tiering(now, settings, metadata_offset, out);
         polled = Some((Caller { broker, instance: hosted.instance, partition }, effects));
     });

@@ -24,6 +24,7 @@ const LOG: &str = "klamm-log";
 const METADATA: &str = "klamm-metadata";
 const REPLICA: &str = "klamm-replica";
 const SECURITY: &str = "klamm-security";
+const TIER: &str = "klamm-tier";
 
 pub(crate) const MUTANTS: &[Mutant] = &[
     // Storage
@@ -171,6 +172,25 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         package: REPLICA,
         bug: "the high watermark counts what a follower has fetched instead of what it has flushed",
         tests: Tests { programs: &["replica"], names: &["only_the_flushed_offset_of_a_follower"] },
+    },
+    // Deletions in the object store
+    Mutant {
+        name: "other-history-ignored",
+        package: TIER,
+        bug: "a copy of a cluster deletes objects although the store has backups that it lacks",
+        tests: Tests { programs: &["klamm_tier"], names: &["a_copy_may_not_delete"] },
+    },
+    Mutant {
+        name: "copy-deletes-without-notice",
+        package: TIER,
+        bug: "a copy of the newest disks deletes objects before the original can object",
+        tests: Tests { programs: &["klamm_tier"], names: &["a_copy_of_the_newest_state"] },
+    },
+    Mutant {
+        name: "objects-deleted-within-grace",
+        package: REPLICA,
+        bug: "an object is deleted although a backup of the grace needs it",
+        tests: Tests { programs: &["replica"], names: &["objects_outlive_their_pointer_by_the_grace"] },
     },
     // Elections
     Mutant {

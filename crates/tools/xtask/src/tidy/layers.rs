@@ -69,7 +69,7 @@ const TABLE: [Row; 34] = [
     row(OS, 2, &[]),
     row(LOG, 3, &[OS, TYPES, RECORD]),
     row(SECURITY, 3, &[TYPES, CONFIG, METADATA]),
-    row(TIER, 4, &[TYPES, RECORD, PB, LOG]),
+    row(TIER, 4, &[TYPES, RECORD, PB, METADATA, LOG]),
     row(RPC, 4, &[OS, TYPES, PB]),
     row(CLIENT, 4, &[SECURITY, TYPES, RECORD, PB, PROTOCOL]),
     // A tool that drives the layers below it; nothing but tests may use it.

@@ -168,14 +168,13 @@ fn check_retention(world: &World, partition: PartitionId, old: &TierPointer, new
     }
 }
 
-/// Checks, after each deletion, that every object that is still needed exists (TIER-3).
+/// Checks, after each deletion, that every object that is still needed exists (TIER-3 and TIER-9).
 pub(super) fn check_needed_objects(world: &World) {
     let committed = world.quorum.image(world.quorum.committed());
     let tiers = &world.tiers;
     let images = [Some(&committed), tiers.newest_backup.as_ref(), tiers.restored_from.as_ref()];
-    for (image, partition) in
-        images.into_iter().flatten().flat_map(|image| partitions(world).map(move |p| (image, p)))
-    {
+    let images = images.into_iter().flatten().chain(tiers.graced_backups.iter().map(|(_, image)| image));
+    for (image, partition) in images.flat_map(|image| partitions(world).map(move |p| (image, p))) {
         let key = key_of(world, partition);
         let pointer = pointer_in(world, image, partition);
         let stored: BTreeSet<_> = tiers.bucket.list(key).into_iter().map(|(_, name)| name).collect();

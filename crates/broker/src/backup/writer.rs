@@ -1,0 +1,107 @@
+//! Writes a backup of the metadata to the store, and deletes the outdated ones.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use klamm_metadata::MetadataImage;
+use klamm_tier::backup::{Backup, BackupError, BackupName};
+use klamm_tier::ownership::Owner;
+use klamm_tier::{OwnershipError, RemoteError, StoreError, Tier};
+
+use super::schema_copies::{SchemaCopies, SchemasMissing};
+use crate::blocking::run_blocking;
+use crate::clock::Clock;
+use crate::metadata::{ImageFile, MetadataCache};
+use crate::tier::bucket::{Bucket, Surveyed};
+use crate::tier::error::BucketError;
+
+/// The time for the upload of schemas, beyond the intervals after which it begins.
+const SCHEMA_UPLOAD_MS: i64 = 5_000;
+
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum BackupFailure {
+    #[error(transparent)]
+    Bucket(#[from] BucketError),
+    #[error("cannot encode the backup: {0}")]
+    Encoding(#[from] BackupError),
+    #[error(transparent)]
+    Schemas(#[from] SchemasMissing),
+    #[error(transparent)]
+    Remote(#[from] RemoteError),
+}
+
+impl BackupFailure {
+    /// Whether the failure lasts until an operator acts.
+    pub(crate) fn is_lasting(&self) -> bool {
+        matches!(self, Self::Bucket(BucketError::Ownership(error)) if !matches!(error, OwnershipError::Store(_)))
+    }
+}
+
+impl From<StoreError> for BackupFailure {
+    fn from(error: StoreError) -> Self {
+        Self::Bucket(error.into())
+    }
+}
+
+/// A broker's access to the backups of its cluster.
+pub struct Backups {
+    pub(super) tier: Arc<Tier>,
+    pub(super) bucket: Arc<Bucket>,
+    pub(super) cluster_id: String,
+    pub(super) metadata: Arc<MetadataCache>,
+    pub(super) schemas: SchemaCopies,
+    pub(super) clock: Clock,
+}
+
+impl std::fmt::Debug for Backups {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Backups").finish_non_exhaustive()
+    }
+}
+
+impl Backups {
+    pub(super) async fn write(
+        &self,
+        image: &MetadataImage,
+        owner: Owner,
+    ) -> Result<BackupName, BackupFailure> {
+        let made_at = self.clock.wall();
+        let position = image.history.position();
+        let name = BackupName {
+            owner,
+            offset: image.provenance.last_offset,
+            position,
+            // The grace counts from this time, so a time that is too early would shorten it.
+            made_at: position.and(self.clock.agreed()).map(|agreed| agreed.max(made_at)),
+        };
+        let image = self.schemas.complete(image, self.schema_patience()).await?;
+        let file = ImageFile { cluster_id: self.cluster_id.clone(), image };
+        let key = self.tier.config().backup_key.clone();
+        let sealing =
+            run_blocking(move || Backup { made_at, image: file.to_bytes().into() }.seal(name, key.as_ref()));
+        let bytes = sealing.await.map_err(|_| StoreError::Closed)??;
+        tracing::debug!(offset = %name.offset, bytes = bytes.len(), "backing up the metadata");
+        self.tier.store().put(&name.key(), bytes).await?;
+        Ok(name)
+    }
+
+    /// Deletes the backups from before the grace, and the marks that a backup has replaced.
+    pub(super) async fn prune(&self, surveyed: &Surveyed) -> Result<(), StoreError> {
+        let grace = self.bucket.grace(&surveyed.image);
+        let keys = surveyed.survey.outdated(&surveyed.own, grace);
+        self.tier.store().delete(&keys).await?;
+        let backups = keys.iter().filter(|key| BackupName::parse(key).is_some()).count();
+        if backups > 0 {
+            tracing::info!(backups, grace_ms = grace.retention_ms, "deleted backups that newer ones replace");
+        }
+        Ok(())
+    }
+
+    /// How long a backup waits for the copy of the schemas. A leader of 0.3.0 copies them only once in a
+    /// backup interval.
+    fn schema_patience(&self) -> Duration {
+        let limits = self.tier.limits();
+        let tasks_ms = limits.task_interval_ms.saturating_mul(2).saturating_add(SCHEMA_UPLOAD_MS);
+        Duration::from_millis(limits.backup_interval_ms.saturating_add(tasks_ms).unsigned_abs())
+    }
+}

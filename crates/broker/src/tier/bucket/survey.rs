@@ -1,0 +1,219 @@
+//! Makes the calls that a [`Survey`] needs, and writes the claims and objections that follow from it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use klamm_metadata::{HistoryPosition, MetadataImage};
+use klamm_pb::controller::v1 as pb;
+use klamm_rpc::Deadline;
+use klamm_tier::backup::{BackupName, Mark};
+use klamm_tier::ownership::{Claimant, Notice, Owner, Survey, Verdict};
+use klamm_tier::{Ownership, OwnershipError, Tier};
+use klamm_types::{BrokerEpoch, Offset, Timestamp};
+
+use super::reading::history_in;
+use crate::clock::Clock;
+use crate::controller::client::ControllerClient;
+use crate::metadata::MetadataCache;
+use crate::tier::error::BucketError;
+use crate::tier::host::TierHost;
+
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A bucket to which this cluster may write.
+pub(crate) struct Surveyed {
+    pub(crate) survey: Survey,
+    /// The metadata with which the survey was compared.
+    pub(crate) image: Arc<MetadataImage>,
+    pub(crate) owner: Owner,
+    /// This history's backups under `owner`, oldest first.
+    pub(crate) own: Vec<BackupName>,
+    pub(crate) is_contested: bool,
+    pub(crate) may_delete: bool,
+}
+
+pub(super) struct Surveyor {
+    tier: Arc<Tier>,
+    host: Arc<dyn TierHost>,
+    metadata: Arc<MetadataCache>,
+    controller: ControllerClient,
+    clock: Clock,
+    ownership: Ownership,
+    /// The result of the last survey that has had one.
+    verdict: Option<Verdict>,
+    /// The claim under which this broker has found another history, and has left a mark if one was due.
+    disputed: Option<Owner>,
+    notice: Notice,
+    /// The positions in backups of release 0.3.0, so that each is read once.
+    read_positions: BTreeMap<BackupName, Option<HistoryPosition>>,
+}
+
+impl Surveyor {
+    pub(super) fn new(
+        tier: Arc<Tier>,
+        host: Arc<dyn TierHost>,
+        metadata: Arc<MetadataCache>,
+        controller: ControllerClient,
+        clock: Clock,
+    ) -> Self {
+        Self {
+            ownership: Ownership::new(tier.store().clone()),
+            tier,
+            host,
+            metadata,
+            controller,
+            clock,
+            verdict: None,
+            disputed: None,
+            notice: Notice::default(),
+            read_positions: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn contested_by(&self) -> Option<String> {
+        match &self.verdict {
+            Some(Verdict::Contested { key, .. }) => Some(key.clone()),
+            _ => None,
+        }
+    }
+
+    /// Lists the bucket and judges it. `on_doubt` is called as soon as the bucket may not be this history's
+    /// alone, since finding that out may take long.
+    pub(super) async fn survey(&mut self, on_doubt: impl FnOnce() + Send) -> Result<Surveyed, BucketError> {
+        let listed_at = self.clock.now();
+        let survey = self.list().await?;
+        let (mut image, mut claimant) = self.current()?;
+        let mut verdict = survey.judge(&claimant);
+        if !matches!(verdict, Verdict::Owned(_)) {
+            on_doubt();
+            self.settle(&survey, &verdict, &claimant).await?;
+            (image, claimant) = self.current()?;
+            verdict = survey.judge(&claimant);
+        }
+        self.note(&verdict);
+        let is_alone = matches!(verdict, Verdict::Owned(_));
+        let is_contested = matches!(verdict, Verdict::Contested { .. });
+        let mut owner = match verdict {
+            Verdict::Owned(owner) | Verdict::Contested { owner, .. } => owner,
+            Verdict::Unowned => self.ownership.claim(Owner::after(None, claimant.quorum)).await?,
+            Verdict::Foreign(owner) => return Err(OwnershipError::Foreign { owner }.into()),
+            Verdict::Unknown => return Err(OwnershipError::Unknown.into()),
+            Verdict::ClaimLost(owner) => return Err(OwnershipError::ClaimLost { owner }.into()),
+        };
+        let mut own = survey.own_backups(owner, &claimant);
+        let may_delete = is_alone && self.has_given_notice(&image, &own, listed_at);
+        if may_delete && owner.quorum != claimant.quorum {
+            // The metadata forgets a replaced quorum in the end, so its successor needs a claim of its own.
+            owner = self.ownership.claim(survey.next_claim(claimant.quorum)).await?;
+            own.clear();
+        }
+        Ok(Surveyed { survey, image, owner, own, is_contested, may_delete })
+    }
+
+    /// Makes this history the owner. The claim's mark follows a commit, so every other history lacks it.
+    pub(super) async fn claim(&mut self) -> Result<(), BucketError> {
+        self.commit().await?;
+        let (_, claimant) = self.current()?;
+        let owner = self.ownership.survey().await?.next_claim(claimant.quorum);
+        let mark = claimant.mark(owner).ok_or(BucketError::NoQuorumId)?;
+        self.tier.store().put(&Mark { is_claim: true, ..mark }.key(), Bytes::new()).await?;
+        self.ownership.claim(owner).await?;
+        tracing::info!(store = %self.tier.store(), claim = %owner.key(), "claimed the object store on request");
+        Ok(())
+    }
+
+    fn current(&self) -> Result<(Arc<MetadataImage>, Claimant), BucketError> {
+        let image = self.metadata.image();
+        let claimant = Claimant::of(&image).ok_or(BucketError::NoQuorumId)?;
+        Ok((image, claimant))
+    }
+
+    async fn list(&mut self) -> Result<Survey, BucketError> {
+        let mut survey = self.ownership.survey().await?;
+        self.read_positions.retain(|name, _| survey.backups.binary_search(name).is_ok());
+        let owner = survey.claims.last().copied();
+        for &name in survey.backups.iter().filter(|name| name.position.is_none() && Some(name.owner) == owner)
+        {
+            if !self.read_positions.contains_key(&name) {
+                let history = history_in(self.tier.config(), name).await?;
+                self.read_positions.insert(name, history.and_then(|history| history.position()));
+            }
+        }
+        let read = self.read_positions.iter().filter_map(|(name, position)| Some((*name, (*position)?)));
+        survey.read_positions = read.collect();
+        Ok(survey)
+    }
+
+    /// Makes sure that this broker does not merely lag behind `survey`, and objects if another history is
+    /// there. The objection is a mark after a commit, which even a copy of the newest disks lacks.
+    async fn settle(
+        &mut self,
+        survey: &Survey,
+        first: &Verdict,
+        before: &Claimant,
+    ) -> Result<(), BucketError> {
+        let (Verdict::Contested { owner, .. } | Verdict::Foreign(owner)) = *first else { return Ok(()) };
+        let may_lag = before.has_made(owner);
+        if self.disputed == Some(owner) || !(may_lag || survey.may_object(owner, before)) {
+            return Ok(());
+        }
+        match self.commit().await {
+            Ok(()) => {}
+            Err(error) if may_lag => return Err(error),
+            // A broker without a quorum is no running cluster, and has no objection.
+            Err(_) => return Ok(()),
+        }
+        let (_, claimant) = self.current()?;
+        let objects = match survey.judge(&claimant) {
+            Verdict::Contested { .. } => true,
+            Verdict::Foreign(_) => survey.may_object(owner, &claimant),
+            _ => return Ok(()),
+        };
+        if let Some(mark) = claimant.mark(owner).filter(|_| objects) {
+            self.tier.store().put(&mark.key(), Bytes::new()).await?;
+        }
+        self.disputed = Some(owner);
+        Ok(())
+    }
+
+    /// Commits a record, and waits until this broker has applied it. A block of producer ids serves as that
+    /// record, since it changes nothing else and controllers of all releases hand one out.
+    async fn commit(&self) -> Result<(), BucketError> {
+        let request =
+            pb::AllocateProducerIdsRequest { caller: None, broker_epoch: self.host.broker_epoch().0 };
+        let block = self.controller.call(request, COMMIT_TIMEOUT).await?;
+        let has_block = |image: &MetadataImage| image.producer_ids.end().0 > block.first;
+        self.metadata.wait_until(has_block, Deadline::after(COMMIT_TIMEOUT)).await?;
+        Ok(())
+    }
+
+    fn note(&mut self, verdict: &Verdict) {
+        let store = self.tier.store();
+        match (verdict, self.contested_by()) {
+            (Verdict::Contested { key, .. }, None) => tracing::warn!(
+                %store, object = %key,
+                "another history of this cluster uses the object store; nothing is deleted there"
+            ),
+            (Verdict::Owned(_), Some(_)) => {
+                tracing::info!(%store, "the object store is this cluster's alone");
+            }
+            _ => {}
+        }
+        if matches!(verdict, Verdict::Owned(_)) {
+            self.disputed = None;
+        }
+        self.verdict = Some(verdict.clone());
+    }
+
+    fn has_given_notice(&mut self, image: &MetadataImage, own: &[BackupName], listed_at: Timestamp) -> bool {
+        // A broker's epoch is the offset of its registration.
+        let epoch = self.host.broker_epoch();
+        let run_start = Offset(epoch.0).max(image.history.restored_at().unwrap_or(Offset::ZERO));
+        if epoch != BrokerEpoch::NONE && own.last().is_some_and(|newest| newest.offset >= run_start) {
+            self.notice.give(run_start, self.clock.now());
+        }
+        self.notice.has_passed(run_start, listed_at, self.tier.limits().backup_interval_ms)
+    }
+}
