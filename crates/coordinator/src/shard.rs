@@ -115,6 +115,11 @@ pub trait Shard: Clone + Send + Sync + 'static {
     /// Applies or drops the records of a producer's transaction, which ended at `offset`.
     fn replay_end_transaction(&mut self, offset: Offset, producer: ProducerId, committed: bool);
 
+    /// What `record` deletes if a timer wrote it, for the log of the broker.
+    fn expired_by(_record: &Self::Record) -> Option<&'static str> {
+        None
+    }
+
     /// The record's key and value; no value means a tombstone.
     fn encode(record: &Self::Record) -> (Bytes, Option<Bytes>);
 

@@ -12,6 +12,7 @@ mod questions;
 mod reads;
 mod replicas;
 mod restore;
+mod retention;
 mod schemas;
 mod settings;
 mod stores;

@@ -146,7 +146,15 @@ impl<S: Shard> ActiveShard<S> {
         }
         self.next_tick_min = now.plus_millis(1);
         self.open.has_timer_step = true;
-        self.step(None, Atomicity::Divisible, |state, context, effects| state.on_tick(context, effects));
+        let mut expired = Vec::new();
+        self.step(None, Atomicity::Divisible, |state, context, effects| {
+            state.on_tick(context, effects);
+            expired.extend(effects.records.iter().filter_map(S::expired_by));
+        });
+        if let Some(what) = expired.first() {
+            let partition = self.host.partition.partition();
+            tracing::info!(%partition, count = expired.len(), "deleted unused {what}");
+        }
         self.flush();
     }
 

@@ -150,6 +150,11 @@ impl Shard for GroupShard {
         self.end_transaction(producer, committed);
     }
 
+    fn expired_by(record: &GroupRecord) -> Option<&'static str> {
+        let what = "group offsets beyond offsets.retention.minutes, or of deleted topics";
+        matches!(record, GroupRecord::Offset { value: None, .. }).then_some(what)
+    }
+
     fn encode(record: &GroupRecord) -> (Bytes, Option<Bytes>) {
         codec::encode(record)
     }

@@ -134,6 +134,10 @@ impl Shard for TransactionShard {
         // The topic has no transactional records.
     }
 
+    fn expired_by(record: &TransactionRecord) -> Option<&'static str> {
+        record.value.is_none().then_some("transactional ids beyond transactional.id.expiration.ms")
+    }
+
     fn encode(record: &TransactionRecord) -> (Bytes, Option<Bytes>) {
         super::codec::encode(record)
     }

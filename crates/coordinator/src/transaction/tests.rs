@@ -713,3 +713,16 @@ proptest! {
         prop_assert_eq!(bed.add(newest, true), ErrorCode::None);
     }
 }
+
+#[test]
+fn an_id_expires_only_by_an_agreed_time() {
+    let mut bed = Bed::new();
+    bed.init(None).unwrap();
+    bed.now += TransactionConfig::default().id_expiration_ms;
+    let context = bed.context();
+    bed.shard.expire_ids(&Context { agreed: None, ..context.clone() }, &mut TransactionEffects::default());
+    assert!(bed.shard.value(ID).is_some());
+    let mut effects = TransactionEffects::default();
+    bed.shard.expire_ids(&context, &mut effects);
+    assert_eq!(effects.records.iter().filter_map(TransactionShard::expired_by).count(), 1);
+}

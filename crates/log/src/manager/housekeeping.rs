@@ -20,11 +20,13 @@ pub(super) struct Schedule {
     checkpoints: Timestamp,
     high_watermarks: Timestamp,
     retention: Timestamp,
+    /// The last run of retention had no agreed time, so the next one is due as soon as there is one.
+    was_undated: bool,
 }
 
 impl Schedule {
     pub(super) fn starting(now: Timestamp) -> Self {
-        Self { checkpoints: now, high_watermarks: now, retention: now }
+        Self { checkpoints: now, high_watermarks: now, retention: now, was_undated: false }
     }
 }
 
@@ -69,7 +71,11 @@ impl LogManager {
         let options = &self.options;
         let checkpoints = is_due(&mut schedule.checkpoints, options.checkpoint_interval_ms, now);
         let high_watermarks = is_due(&mut schedule.high_watermarks, options.high_watermark_interval_ms, now);
-        let retention = is_due(&mut schedule.retention, options.retention_interval_ms, now);
+        let retention = is_due(&mut schedule.retention, options.retention_interval_ms, now)
+            || schedule.was_undated && time.agreed.is_some();
+        if retention {
+            schedule.was_undated = time.agreed.is_none();
+        }
         if self.has_dirs_to_remove(dir, now) {
             // Update the checkpoints before the removal: a partition that has an entry and no directory looks
             // lost after a crash. The error is ignored, because the removal must free its space on a full

@@ -1,5 +1,6 @@
 //! Tests the expiry and deletion of offsets in groups with members, and the deletion of such groups.
 
+use klamm_metadata::{DefaultsOwner, DeletionDefaults, MetadataDelta};
 use klamm_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -11,7 +12,7 @@ use klamm_protocol::messages::txn_offset_commit_request::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
 use klamm_protocol::messages::{OffsetCommitRequest, OffsetDeleteRequest, TxnOffsetCommitRequest};
-use klamm_types::ProducerId;
+use klamm_types::{BrokerId, ProducerId};
 
 use super::*;
 
@@ -94,6 +95,24 @@ fn offsets_of_an_empty_group_expire_after_its_last_member_left() {
     assert_eq!(test.topics_with_offsets(), ["t"]);
     test.advance(2_000);
     assert!(test.shard.group(GROUP).is_none(), "the group goes with its last offset");
+}
+
+#[test]
+fn offsets_stay_without_an_agreed_time_and_within_the_retention_of_another_broker() {
+    let mut test = forgetful_shard();
+    test.commit_for(&Client::new(), &["t"]);
+    test.now = test.now.plus_millis(2 * i64::from(RETENTION_MS));
+    test.step(|shard, context, effects| {
+        crate::Shard::on_tick(shard, &crate::Context { agreed: None, ..context.clone() }, effects);
+    });
+    let owner = DefaultsOwner::Broker(BrokerId(2));
+    let mut delta = MetadataDelta::new(test.image.as_ref().clone());
+    delta.replay(&DeletionDefaults::parse("offsets.retention.minutes=2").record(owner)).unwrap();
+    test.image = delta.image().clone().into();
+    test.advance(59_000);
+    assert_eq!(test.topics_with_offsets(), ["t"]);
+    test.advance(2_000);
+    assert!(test.shard.group(GROUP).is_none());
 }
 
 #[test]

@@ -1,0 +1,96 @@
+//! Retention is the cluster's: neither a restore nor a new broker shortens it.
+
+use std::fs;
+
+use bytes::Bytes;
+use klamm_client::{
+    ConfigOperation, ConfigResource, Isolation, OffsetSpec, OwnedRecord, Producer, ProducerOptions,
+};
+use klamm_tests::cluster::{Cluster, NodeRoles, wait_for};
+use klamm_tests::setup;
+use klamm_tests::stores::TestStore;
+use klamm_types::TopicPartition;
+
+use crate::restore::{create, restore, start_all, until_uploaded, wipe};
+use crate::uploads::until_alarm;
+use crate::{PATIENCE, nodes};
+
+const FOREVER: &str = "log.retention.hours=-1";
+
+/// Writes a record that is 30 days old.
+async fn backfill(cluster: &Cluster, at: &TopicPartition) {
+    let record = OwnedRecord::of_value(setup::now().plus_millis(-30 * 86_400_000), Bytes::from("old"));
+    let producer = Producer::new(cluster.client(), ProducerOptions::default());
+    producer.send(at, record).await.unwrap().wait().await.unwrap();
+}
+
+async fn log_start(cluster: &Cluster, at: &TopicPartition) -> Option<i64> {
+    let query = [(at.clone(), OffsetSpec::Earliest)];
+    let (_, found) = cluster.client().offsets(&query, Isolation::ReadUncommitted).await.into_iter().next()?;
+    Some(found.ok()?.offset?.0)
+}
+
+async fn until_deleted(cluster: &Cluster, at: &TopicPartition) {
+    let deleted = async || (log_start(cluster, at).await == Some(1)).then_some(()).ok_or(at.to_string());
+    wait_for("retention", PATIENCE, deleted).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_restore_and_a_new_broker_without_the_setting_keep_the_old_retention() {
+    let store = TestStore::directory().unwrap();
+    let mut cluster = Cluster::start(&nodes(1, &store).with("log.retention.hours", "-1")).await.unwrap();
+    let tiered = create(&cluster, "tiered", "remote.storage.enable=true").await;
+    backfill(&cluster, &tiered).await;
+    until_uploaded(&cluster, &tiered, 1).await;
+
+    wipe(&mut cluster);
+    let file = cluster.home(1).join("server.properties");
+    let settings = fs::read_to_string(&file).unwrap();
+    assert!(settings.contains(FOREVER));
+    fs::write(&file, settings.replace(FOREVER, "")).unwrap();
+    let (code, output) = restore(&cluster, &["--yes"]);
+    assert_eq!(code, Some(0), "{output}");
+    start_all(&mut cluster).await;
+    until_alarm(&cluster, "defaults-differ", Some("the restored backup has log.retention.ms=-1")).await;
+    cluster.add_node(&nodes(1, &store), 2, NodeRoles::Broker).unwrap();
+    cluster.wait_ready().await.unwrap();
+
+    // New partitions go to the broker with the fewest, so each broker gets one topic of each pair.
+    let mut kept = vec![tiered];
+    for name in ["one", "other"] {
+        kept.push(create(&cluster, name, "").await);
+        backfill(&cluster, &kept[kept.len() - 1]).await;
+    }
+    for name in ["brief", "short"] {
+        let at = create(&cluster, name, "retention.ms=86400000").await;
+        backfill(&cluster, &at).await;
+        until_deleted(&cluster, &at).await;
+    }
+    let admin = cluster.admin();
+    assert_eq!(
+        admin.describe_producers(&kept[1]).await.unwrap().len(),
+        1,
+        "the backfill's producer is known"
+    );
+    for at in &kept {
+        assert_eq!(log_start(&cluster, at).await, Some(0), "{at}");
+        let shown = admin.describe_configs(&ConfigResource::Topic(at.topic.to_string())).await.unwrap();
+        let retention = shown.into_iter().find(|entry| entry.name == "retention.ms").unwrap();
+        assert_eq!(retention.value.as_deref(), Some("-1"));
+    }
+
+    let week = [("log.retention.ms".to_owned(), ConfigOperation::Set("604800000".to_owned()))];
+    admin.alter_configs(&ConfigResource::AllBrokers, &week).await.unwrap();
+    until_alarm(&cluster, "defaults-differ", None).await;
+    for at in &kept {
+        until_deleted(&cluster, at).await;
+    }
+    let logged = async || {
+        let log = [1, 2].map(|id| cluster.node(id).log_end(10_000)).concat();
+        log.lines()
+            .any(|line| line.contains("deleted records") && line.contains("brief-0"))
+            .then_some(())
+            .ok_or(log)
+    };
+    wait_for("a line about the deletion", PATIENCE, logged).await.unwrap();
+}
