@@ -24,5 +24,5 @@ pub use config::{TierConfig, TierLimits};
 pub use ownership::{Claimant, Ownership, OwnershipError};
 pub use remote::{LoadWaiter, NotReady, Remote, RemoteError, RemoteRange, RemoteRead, RemoteStats, Verified};
 pub use retry::with_retries;
-pub use store::{Call, Fault, MemoryStore, Object, Store, StoreError};
+pub use store::{Call, FailingCall, Fault, MemoryStore, Object, Store, StoreError};
 pub use tier::Tier;

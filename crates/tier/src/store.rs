@@ -1,16 +1,18 @@
-//! One interface to all object stores: it has immutable objects by key, deadlines, and limits on concurrent
-//! calls.
+//! One interface to all object stores: it has immutable objects by key, limits on concurrent calls, and an end
+//! for calls that make no progress.
 //!
 //! A key is a path of ASCII letters, digits, `-`, `_` and `.`, with `/` between its parts. No key may be a
-//! directory of another. A call is made once: callers retry, with a backoff. A call that fails may still take
+//! directory of another. Callers retry a failed call, with a backoff. A call that fails may still take
 //! effect, even later.
 
 mod cloud;
 pub mod conformance;
 mod directory;
 mod error;
+mod failures;
 mod memory;
 mod open;
+mod progress;
 mod stats;
 mod threads;
 
@@ -25,6 +27,8 @@ use bytes::Bytes;
 use tokio::sync::Semaphore;
 
 pub use self::error::StoreError;
+pub use self::failures::FailingCall;
+use self::failures::Failures;
 pub use self::memory::{Fault, MemoryStore};
 use self::stats::Counters;
 pub use self::stats::{Call, CallStats};
@@ -36,10 +40,11 @@ const GETS_MAX: usize = 32;
 /// The limit on concurrent listings and deletions together.
 const OTHER_CALLS_MAX: usize = 8;
 
-const RANGE_DEADLINE: Duration = Duration::from_secs(10);
-const DEADLINE: Duration = Duration::from_secs(60);
-/// The maximum number of keys that one call of the backend deletes. GCS deletes them one by one, and all must
-/// fit into the deadline.
+/// How long the read of a range may make no progress. It is short, since a consumer waits for it.
+const RANGE_SILENCE_MAX: Duration = Duration::from_secs(10);
+/// How long any other call may make no progress.
+const SILENCE_MAX: Duration = Duration::from_secs(60);
+/// The maximum number of keys that one call of the backend deletes, which is the size of a batch in Azure.
 const DELETE_KEYS_MAX: usize = 256;
 
 /// An entry of a listing.
@@ -51,6 +56,7 @@ pub struct Object {
 }
 
 /// The calls that each kind of store implements. [`Store`] passes only valid keys, and no empty ranges.
+/// A call that may take long must report its [progress].
 #[async_trait]
 trait Backend: Send + Sync + 'static {
     async fn put(&self, key: &str, bytes: Bytes) -> Result<(), StoreError>;
@@ -59,11 +65,6 @@ trait Backend: Send + Sync + 'static {
     /// Lists the objects below `dir`, which is empty or ends with `/`, in any order.
     async fn list(&self, dir: &str) -> Result<Vec<Object>, StoreError>;
     async fn delete(&self, keys: &[String]) -> Result<(), StoreError>;
-
-    /// The deadline of a whole listing.
-    fn list_deadline(&self) -> Duration {
-        DEADLINE
-    }
 }
 
 /// A handle to an object store. Calls run on the store's own threads, and end when their future is dropped.
@@ -80,6 +81,9 @@ struct Shared {
     gets: Semaphore,
     others: Semaphore,
     counters: Counters,
+    failures: Failures,
+    /// The key of the object with which [`Store::recheck`] tries the store.
+    probe_key: String,
 }
 
 impl Store {
@@ -92,6 +96,8 @@ impl Store {
             gets: Semaphore::new(GETS_MAX),
             others: Semaphore::new(OTHER_CALLS_MAX),
             counters: Counters::default(),
+            failures: Failures::default(),
+            probe_key: open::new_probe_key(),
         }))
     }
 
@@ -99,7 +105,7 @@ impl Store {
     pub async fn put(&self, key: &str, bytes: Bytes) -> Result<(), StoreError> {
         let key = valid_key(key)?.to_owned();
         let len = bytes.len() as u64;
-        self.call(Call::Put, DEADLINE, |backend| async move { backend.put(&key, bytes).await }).await?;
+        self.call(Call::Put, SILENCE_MAX, |backend| async move { backend.put(&key, bytes).await }).await?;
         self.0.counters.add_bytes(Call::Put, len);
         Ok(())
     }
@@ -113,7 +119,7 @@ impl Store {
         if range.is_empty() {
             return Ok(Bytes::new());
         }
-        let bytes = self.read(key, Some(range.clone()), RANGE_DEADLINE).await?;
+        let bytes = self.read(key, Some(range.clone())).await?;
         if bytes.len() as u64 != range.end - range.start {
             return Err(StoreError::TooShort { key: key.to_owned(), end: range.end });
         }
@@ -122,18 +128,17 @@ impl Store {
 
     /// Reads a whole object.
     pub async fn get_all(&self, key: &str) -> Result<Bytes, StoreError> {
-        self.read(key, None, DEADLINE).await
+        self.read(key, None).await
     }
 
-    async fn read(
-        &self,
-        key: &str,
-        range: Option<Range<u64>>,
-        deadline: Duration,
-    ) -> Result<Bytes, StoreError> {
-        let key = valid_key(key)?.to_owned();
-        let bytes =
-            self.call(Call::Get, deadline, |backend| async move { backend.get(&key, range).await }).await?;
+    async fn read(&self, key: &str, range: Option<Range<u64>>) -> Result<Bytes, StoreError> {
+        let owned_key = valid_key(key)?.to_owned();
+        let owned_range = range.clone();
+        let silence_max = if range.is_some() { RANGE_SILENCE_MAX } else { SILENCE_MAX };
+        let get = |backend: Arc<dyn Backend>| async move { backend.get(&owned_key, owned_range).await };
+        let result = self.call(Call::Get, silence_max, get).await;
+        self.0.failures.on_read(key, range, result.as_ref().err());
+        let bytes = result?;
         self.0.counters.add_bytes(Call::Get, bytes.len() as u64);
         Ok(bytes)
     }
@@ -152,14 +157,18 @@ impl Store {
             objects.sort_unstable();
             Ok(objects)
         };
-        self.call(Call::List, self.0.backend.list_deadline(), list).await
+        self.call(Call::List, SILENCE_MAX, list).await
     }
 
     /// Deletes objects. A missing object is not an error. After an error, any of them may still exist.
     pub async fn delete(&self, keys: &[String]) -> Result<(), StoreError> {
         keys.iter().try_for_each(|key| valid_key(key).map(drop))?;
-        for keys in keys.chunks(DELETE_KEYS_MAX).map(<[String]>::to_vec) {
-            self.call(Call::Delete, DEADLINE, |backend| async move { backend.delete(&keys).await }).await?;
+        for keys in keys.chunks(DELETE_KEYS_MAX) {
+            let owned_keys = keys.to_vec();
+            let delete = |backend: Arc<dyn Backend>| async move { backend.delete(&owned_keys).await };
+            let result = self.call(Call::Delete, SILENCE_MAX, delete).await;
+            self.0.failures.on_deletion(keys, result.as_ref().err());
+            result?;
         }
         Ok(())
     }
@@ -172,7 +181,7 @@ impl Store {
     async fn call<T, F>(
         &self,
         call: Call,
-        deadline: Duration,
+        silence_max: Duration,
         start: impl FnOnce(Arc<dyn Backend>) -> F,
     ) -> Result<T, StoreError>
     where
@@ -188,8 +197,8 @@ impl Store {
         let _slot = slots.acquire().await.map_err(|_| StoreError::Closed)?;
         let work = start(Arc::clone(&shared.backend));
         let timed = async move {
-            let timed_out = StoreError::TimedOut { call, after: deadline };
-            tokio::time::timeout(deadline, work).await.unwrap_or(Err(timed_out))
+            let timed_out = StoreError::TimedOut { call, after: silence_max };
+            progress::until_stalled(silence_max, work).await.unwrap_or(Err(timed_out))
         };
         let result = match &shared.threads {
             Some(threads) => threads.run(timed).await,

@@ -17,8 +17,11 @@ pub(crate) const SECRET_KEY: &str = "klamm.remote.secret.access.key";
 pub(crate) const FILE: &str = "klamm.remote.credentials.file";
 pub(crate) const ROLE: &str = "klamm.remote.credentials.role";
 pub(crate) const SOURCE_ENDPOINT: &str = "klamm.remote.credentials.endpoint";
+const ENCRYPTION: &str = "klamm.remote.encryption";
+const ENCRYPTION_KEY: &str = "klamm.remote.encryption.key.id";
 
-const ALL: [&str; 8] = [ENDPOINT, REGION, SOURCE, KEY_ID, SECRET_KEY, FILE, ROLE, SOURCE_ENDPOINT];
+const ALL: [&str; 10] =
+    [ENDPOINT, REGION, SOURCE, KEY_ID, SECRET_KEY, FILE, ROLE, SOURCE_ENDPOINT, ENCRYPTION, ENCRYPTION_KEY];
 /// The settings that the query of the URL may give.
 const IN_QUERY: [(&str, &str); 3] = [("credentials", SOURCE), ("endpoint", ENDPOINT), ("region", REGION)];
 const URL_FORMS: &str =
@@ -59,9 +62,17 @@ pub struct Bucket {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Cloud {
-    S3 { region: String },
+    S3 { region: String, encryption: Option<Encryption> },
     Google,
     Azure { account: String },
+}
+
+/// The server-side encryption that is requested for each object, as some policies of S3 buckets demand.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Encryption {
+    /// The value of the header `x-amz-server-side-encryption`.
+    pub(crate) algorithm: String,
+    pub(crate) key_id: Option<String>,
 }
 
 /// The source of the credentials. A node never looks for them anywhere else.
@@ -128,7 +139,7 @@ impl Location {
         let endpoint = given.address(ENDPOINT)?;
         let mut parts = path.split('/');
         let cloud = match scheme {
-            "s3" => Cloud::S3 { region: given.region(endpoint.is_some())? },
+            "s3" => Cloud::S3 { region: given.region(endpoint.is_some())?, encryption: given.encryption()? },
             "gs" => Cloud::Google,
             "az" => Cloud::Azure { account: parts.next().ok_or_else(malformed)?.to_owned() },
             _ => return Err(malformed()),
@@ -214,6 +225,26 @@ impl<'a> Given<'a> {
                 REGION,
                 format!("is needed for Amazon's S3; for another store set {ENDPOINT}"),
             )),
+        }
+    }
+
+    fn encryption(&mut self) -> Result<Option<Encryption>, SettingProblem> {
+        let algorithm = self.take(ENCRYPTION);
+        let key_id = self.take(ENCRYPTION_KEY);
+        match (algorithm.as_deref(), &key_id) {
+            (Some("aws:kms" | "aws:kms:dsse"), Some(id))
+                if !id.bytes().all(|byte| byte.is_ascii_graphic()) =>
+            {
+                Err(SettingProblem::new(ENCRYPTION_KEY, "must be the id, alias or ARN of a KMS key"))
+            }
+            (Some("aws:kms" | "aws:kms:dsse"), _) | (Some("AES256") | None, None) => {
+                Ok(algorithm.map(|algorithm| Encryption { algorithm, key_id }))
+            }
+            (Some("AES256") | None, Some(_)) => Err(SettingProblem::new(
+                ENCRYPTION_KEY,
+                format!("needs {ENCRYPTION}=aws:kms or aws:kms:dsse"),
+            )),
+            (Some(_), _) => Err(SettingProblem::new(ENCRYPTION, "must be AES256, aws:kms or aws:kms:dsse")),
         }
     }
 
@@ -335,6 +366,10 @@ mod tests {
             (format!("{s3} credentials=web-identity credentials.file=/t"), ROLE),
             (format!("{s3} {web} credentials.endpoint=http://sts.example"), SOURCE_ENDPOINT),
             (format!("url=az://a/b {web}"), ROLE),
+            (format!("{s3} encryption=kms"), ENCRYPTION),
+            (format!("{s3} encryption=AES256 encryption.key.id=k"), ENCRYPTION_KEY),
+            (format!("{s3} encryption=aws:kms encryption.key.id=é"), ENCRYPTION_KEY),
+            ("url=gs://b credentials=instance encryption=AES256".to_owned(), ENCRYPTION),
         ] {
             let error = Location::from_text(&settings).expect_err(&settings);
             assert_eq!(error.name, name, "{settings}: {error}");

@@ -16,6 +16,7 @@ use ring::rand::SystemRandom;
 use tokio::sync::Semaphore;
 
 use super::open::PROBE_PREFIX;
+use super::progress::Progress;
 use super::threads::Threads;
 use super::{Backend, GETS_MAX, OTHER_CALLS_MAX, Object, PUTS_MAX, Store, StoreError};
 
@@ -66,11 +67,14 @@ impl Directory {
 #[async_trait]
 impl Backend for Directory {
     async fn put(&self, key: &str, bytes: Bytes) -> Result<(), StoreError> {
+        // A file system does not show how far a call has got, and it may be behind a slow link.
+        Progress::current().allow_for(bytes.len() as u64);
         let key = key.to_owned();
         self.run(move |files| files.put(&key, &bytes).map_err(|error| files.failed(&key, &error))).await
     }
 
     async fn get(&self, key: &str, range: Option<Range<u64>>) -> Result<Bytes, StoreError> {
+        Progress::current().allow_for(range.as_ref().map_or(0, |range| range.end - range.start));
         let key = key.to_owned();
         self.run(move |files| match files.get(&key, range) {
             Ok(bytes) => Ok(bytes),

@@ -30,7 +30,7 @@ pub enum StoreError {
     /// The store has responded with an error, such as 503, or the disk has failed.
     #[error("the object store has failed: {reason}")]
     Failed { reason: String },
-    #[error("a {call} call of the object store did not end within {} s", after.as_secs())]
+    #[error("a {call} call of the object store made no progress for {} s", after.as_secs())]
     TimedOut { call: Call, after: Duration },
     #[error("the object store is closed")]
     Closed,

@@ -18,7 +18,7 @@ pub enum Fault {
     Refused,
     /// The call takes effect, but returns an error.
     AppliedButFailed,
-    /// The call has no effect and never ends, so its deadline passes.
+    /// The call has no effect and never ends, so it times out.
     Hangs,
 }
 

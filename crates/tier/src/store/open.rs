@@ -13,6 +13,11 @@ use crate::config::location::{ENDPOINT, Location, SOURCE, SettingProblem, URL};
 
 pub(super) const PROBE_PREFIX: &str = "probe/";
 
+pub(super) fn new_probe_key() -> String {
+    let random = ring::rand::generate(&SystemRandom::new()).map(|random| random.expose());
+    format!("{PROBE_PREFIX}{:016x}", u64::from_be_bytes(random.unwrap_or_default()))
+}
+
 impl Store {
     /// Reads files with credentials, but calls neither the store nor a token service. `tls` is needed if the
     /// location [says so](Location::needs_tls).
@@ -31,8 +36,7 @@ impl Store {
     /// Writes, reads, lists and deletes a small object. The error names the setting that most likely causes
     /// the first failure.
     pub async fn probe(&self) -> Result<(), SettingProblem> {
-        let random = ring::rand::generate(&SystemRandom::new()).map(|random| random.expose());
-        let key = format!("{PROBE_PREFIX}{:016x}", u64::from_be_bytes(random.unwrap_or_default()));
+        let key = new_probe_key();
         let content = Bytes::from(key.clone());
         self.put(&key, content.clone()).await.map_err(|error| self.blame(Call::Put, &error))?;
         let checked = self.find_probe(&key, &content).await;

@@ -65,7 +65,7 @@ async fn a_call_that_hangs_ends_at_its_deadline_and_frees_its_slot() {
     let puts = (0..=PUTS_MAX).map(|_| store.put("a", Bytes::new()));
     let results = futures_util::future::join_all(puts).await;
     assert!(results.iter().all(|result| matches!(result, Err(StoreError::TimedOut { call: Call::Put, .. }))));
-    assert_eq!(start.elapsed(), 2 * DEADLINE);
+    assert_eq!(start.elapsed(), 2 * SILENCE_MAX);
     memory.set_fault(None);
     store.put("a", Bytes::from_static(b"abc")).await.unwrap();
     assert_eq!(store.stats(Call::Put), CallStats { calls: 6, failures: 5, bytes: 3 });

@@ -5,6 +5,7 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::*;
+use crate::store::progress::until_stalled;
 use crate::{Location, Store};
 
 const KEYS: &str = "credentials=keys access.key.id=id secret.access.key=secret";
@@ -13,14 +14,23 @@ const FAR_FUTURE: &str = "2200-01-01T00:00:00Z";
 /// The start of a request line, and the status and body of the response to it.
 type Rule = (&'static str, u16, String);
 
-/// An HTTP server that keeps its requests. Those without a rule succeed, with an empty body.
+/// An HTTP server that keeps its requests.
 struct Mock {
     url: String,
     requests: Arc<Mutex<Vec<String>>>,
 }
 
 impl Mock {
+    /// Requests without a rule succeed, with an empty body.
     async fn start(rules: Vec<Rule>) -> Self {
+        Self::responding(move |request| {
+            let rule = rules.iter().find(|(start, ..)| request.starts_with(start));
+            rule.map_or((200, String::new()), |(_, status, body)| (*status, body.clone()))
+        })
+        .await
+    }
+
+    async fn responding(mut respond: impl FnMut(&str) -> (u16, String) + Send + 'static) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mock =
             Self { url: format!("http://{}", listener.local_addr().unwrap()), requests: Arc::default() };
@@ -29,8 +39,7 @@ impl Mock {
             loop {
                 let mut stream = BufReader::new(listener.accept().await.unwrap().0);
                 let request = read_request(&mut stream).await;
-                let rule = rules.iter().find(|(start, ..)| request.starts_with(start));
-                let (status, body) = rule.map_or((200, ""), |(_, status, body)| (*status, body));
+                let (status, body) = respond(&request);
                 requests.lock().push(request);
                 let head = format!("HTTP/1.1 {status} X\r\nConnection: close\r\nETag: x\r\nContent-Length");
                 let _ = stream.write_all(format!("{head}: {}\r\n\r\n{body}", body.len()).as_bytes()).await;
@@ -48,11 +57,19 @@ impl Mock {
     }
 }
 
+async fn read_head(stream: &mut BufReader<TcpStream>) -> String {
+    let mut head = String::new();
+    while !head.ends_with("\r\n\r\n") && stream.read_line(&mut head).await.unwrap() > 0 {}
+    head
+}
+
+fn content_length(head: &str) -> u64 {
+    head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok()).unwrap_or(0)
+}
+
 async fn read_request(stream: &mut BufReader<TcpStream>) -> String {
-    let mut request = String::new();
-    while !request.ends_with("\r\n\r\n") && stream.read_line(&mut request).await.unwrap() > 0 {}
-    let len = request.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
-    stream.take(len.unwrap_or(0)).read_to_string(&mut request).await.unwrap();
+    let mut request = read_head(stream).await;
+    stream.take(content_length(&request)).read_to_string(&mut request).await.unwrap();
     request
 }
 
@@ -60,8 +77,12 @@ fn open(settings: &str) -> Result<Store, SettingProblem> {
     Store::open(&Location::from_text(settings)?.unwrap(), None)
 }
 
+fn error_body(code: &str) -> String {
+    format!("<Error><Code>{code}</Code><Message>Why.\nRequestId: 7</Message></Error>")
+}
+
 fn refusal(status: u16, code: &str) -> Vec<Rule> {
-    vec![("", status, format!("<Error><Code>{code}</Code><Message>Why.\nRequestId: 7</Message></Error>"))]
+    vec![("", status, error_body(code))]
 }
 
 async fn put(store: &Store) -> Result<(), StoreError> {
@@ -116,17 +137,172 @@ async fn a_response_that_makes_the_library_panic_fails_one_call() {
     assert_eq!(put(&store).await, Ok(()));
 }
 
+/// The body of a page with one key.
+fn page(key: &str, next: Option<&str>) -> String {
+    let next = next.map(|token| format!("<NextContinuationToken>{token}</NextContinuationToken>"));
+    format!(
+        "<ListBucketResult><Contents><Key>{key}</Key><Size>1</Size><LastModified>{FAR_FUTURE}</LastModified>\
+         </Contents>{}</ListBucketResult>",
+        next.unwrap_or_default()
+    )
+}
+
+#[tokio::test]
+async fn a_listing_repeats_only_the_page_that_got_a_503() {
+    for cloud in [format!("url=s3://b/p {KEYS}"), "url=gs://b/p credentials=instance".to_owned()] {
+        let mut is_busy = false;
+        let mock = Mock::responding(move |request| {
+            if request.starts_with("GET /computeMetadata/") {
+                return (200, r#"{"access_token":"t","expires_in":3600}"#.to_owned());
+            }
+            is_busy = !is_busy;
+            match request.contains("continuation-token=second") {
+                _ if is_busy => (503, error_body("SlowDown")),
+                false => (200, page("p/t/a", Some("second"))),
+                true => (200, page("p/t/b", None)),
+            }
+        })
+        .await;
+        let service =
+            if cloud.contains("gs:") { format!("credentials.endpoint={}", mock.url) } else { String::new() };
+        let listed = mock.store(&format!("{cloud} {service}")).list("t").await.unwrap();
+        assert_eq!(listed.iter().map(|object| &object.key).collect::<Vec<_>>(), ["t/a", "t/b"]);
+        assert_eq!((mock.count("prefix=p%2Ft%2F"), mock.count("token=second")), (4, 2), "{cloud}");
+    }
+}
+
+#[tokio::test]
+async fn a_listing_that_is_denied_or_has_no_end_fails() {
+    for (status, body, requests) in [(403, error_body("AccessDenied"), 1), (200, page("a", Some("same")), 2)]
+    {
+        let mock = Mock::start(vec![("", status, body)]).await;
+        mock.store(&format!("url=s3://b {KEYS}")).list("").await.unwrap_err();
+        assert_eq!(mock.count(""), requests);
+    }
+}
+
+#[tokio::test]
+async fn a_checksum_is_sent_once_the_bucket_has_demanded_it() {
+    const HEADER: &str = "x-amz-checksum-sha256: LXEWQrcmsEQBYnyp+6wy9chTD7GQPMTbAiWHF5IaSIE=";
+    for (is_locked, requests) in [(true, (3, 2)), (false, (2, 0))] {
+        let mock = Mock::responding(move |request| match request.contains(HEADER) == is_locked {
+            true => (200, String::new()),
+            false => (400, error_body("InvalidRequest")),
+        })
+        .await;
+        let store = mock.store(&format!("url=s3://b {KEYS}"));
+        assert_eq!((put(&store).await, put(&store).await), (Ok(()), Ok(())));
+        assert_eq!((mock.count(""), mock.count(HEADER)), requests);
+    }
+}
+
+#[tokio::test]
+async fn encryption_is_requested_for_writes_only() {
+    let mock = Mock::start(Vec::new()).await;
+    let store = mock.store(&format!("url=s3://b {KEYS} encryption=aws:kms encryption.key.id=alias/logs"));
+    put(&store).await.unwrap();
+    store.get_all("k").await.unwrap();
+    assert_eq!(mock.count("x-amz-server-side-encryption: aws:kms\r"), 1);
+    assert_eq!(mock.count("x-amz-server-side-encryption-aws-kms-key-id: alias/logs\r"), 1);
+    assert_eq!(mock.count(";x-amz-server-side-encryption;"), 1, "the header is signed");
+}
+
+#[tokio::test]
+async fn objects_are_deleted_one_by_one_if_the_bulk_request_does_not_work() {
+    let keys = ["a", "b"].map(str::to_owned);
+    let deleted = "<DeleteResult><Deleted><Key>a</Key></Deleted></DeleteResult>".to_owned();
+    for (status, body, singles, works) in [
+        (200, deleted, 0, true),
+        (200, "<DeleteResult></DeleteResult>".to_owned(), 2, true),
+        (400, error_body("InvalidArgument"), 2, true),
+        (405, error_body("MethodNotAllowed"), 2, true),
+        (501, error_body("NotImplemented"), 2, true),
+        (503, error_body("SlowDown"), 0, false),
+    ] {
+        let mock = Mock::start(vec![("POST", status, body)]).await;
+        let result = mock.store(&format!("url=s3://b {KEYS}")).delete(&keys).await;
+        assert_eq!((mock.count("DELETE /b/"), result.is_ok()), (singles, works), "{status}");
+    }
+    let denied =
+        "<DeleteResult><Error><Key>a</Key><Code>AccessDenied</Code><Message/></Error></DeleteResult>";
+    let mock =
+        Mock::start(vec![("POST", 200, denied.to_owned()), ("", 403, error_body("AccessDenied"))]).await;
+    let result = mock.store(&format!("url=s3://b {KEYS}")).delete(&keys).await;
+    assert!(matches!(result, Err(StoreError::Denied { .. })), "{result:?}");
+}
+
+/// Serves one request over a link that takes `pause` for each `STEP` bytes. A response has `response_len`
+/// bytes.
+async fn serve_slowly(listener: TcpListener, pause: Duration, response_len: usize) {
+    const STEP: usize = 256 << 10;
+    let mut stream = BufReader::new(listener.accept().await.unwrap().0);
+    let head = read_head(&mut stream).await;
+    let mut buffer = vec![0; STEP];
+    for _ in 0..content_length(&head) as usize / STEP {
+        stream.read_exact(&mut buffer).await.unwrap();
+        tokio::time::advance(pause).await;
+    }
+    let head = format!("HTTP/1.1 200 OK\r\nETag: x\r\nContent-Length: {response_len}\r\n\r\n");
+    stream.write_all(head.as_bytes()).await.unwrap();
+    for _ in 0..response_len / STEP {
+        stream.write_all(&buffer).await.unwrap();
+        tokio::time::advance(pause).await;
+    }
+}
+
 #[tokio::test(start_paused = true)]
-async fn a_listing_may_take_long_as_long_as_it_advances() {
-    let pages = |pause: Duration| {
-        let page = move |len| async move {
-            tokio::time::sleep(pause).await;
-            Ok(Object { key: "k".to_owned(), len })
+async fn a_transfer_on_a_slow_link_outlasts_the_silence_that_ends_a_call() {
+    const LEN: usize = 32 << 20;
+    const SILENCE_MAX: Duration = Duration::from_secs(10);
+    // While a blocking task runs, the clock advances only where the mock says so, and not in each wait for
+    // the socket.
+    let (_hold, released) = std::sync::mpsc::channel::<()>();
+    tokio::task::spawn_blocking(move || released.recv());
+    for response_len in [0, LEN] {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let settings = format!("url=s3://b {KEYS} endpoint=http://{}", listener.local_addr().unwrap());
+        let Ok(Some(Location::Bucket(bucket))) = Location::from_text(&settings) else { panic!("a bucket") };
+        let backend = CloudBackend::new(&bucket, None).unwrap();
+        tokio::spawn(serve_slowly(listener, Duration::from_secs(1), response_len));
+        let start = tokio::time::Instant::now();
+        let transfer = async {
+            match response_len {
+                0 => backend.put("k", vec![0; LEN].into()).await.map(|()| LEN),
+                _ => backend.get("k", None).await.map(|bytes| bytes.len()),
+            }
         };
-        stream::iter(0..10).then(page).boxed()
+        assert_eq!(until_stalled(SILENCE_MAX, transfer).await, Some(Ok(LEN)));
+        assert!(start.elapsed() > 12 * SILENCE_MAX);
+    }
+}
+
+#[tokio::test]
+async fn a_token_is_used_until_the_store_rejects_it_while_its_renewal_fails() {
+    let dir = tempfile::tempdir().unwrap();
+    let check = async |(settings, rules, _, sent_to_store): (String, Vec<Rule>, &str, &str)| {
+        // Each token is due for renewal at once.
+        let due = |body: &str| {
+            let soon = body.replace(FAR_FUTURE, "2001-01-01T00:00:00Z").replace("7000000000", "1");
+            soon.replace("3600", "0")
+        };
+        let mut steps_left = rules.len();
+        let service = Mock::responding(move |request| {
+            let rule = rules.iter().find(|(start, ..)| steps_left > 0 && request.starts_with(start));
+            steps_left = steps_left.saturating_sub(1);
+            rule.map_or((500, error_body("Down")), |(_, status, body)| (*status, due(body)))
+        })
+        .await;
+        let mock = Mock::start(vec![("GET", 401, error_body("ExpiredToken"))]).await;
+        let store = mock.store(&format!("{settings} credentials.endpoint={}", service.url));
+        put(&store).await.unwrap();
+        while !store.get_all("k").await.unwrap_err().to_string().contains("the token cannot be renewed: ") {
+            assert!(mock.count("") < 600, "{settings}: no renewal is tried");
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+        assert_eq!(put(&store).await, Ok(()), "{settings}");
+        assert_eq!(mock.count(sent_to_store), mock.count(""), "{settings}");
     };
-    assert_eq!(collect_listing(pages(DEADLINE / 2)).await.map(|objects| objects.len()), Ok(10));
-    assert!(matches!(collect_listing(pages(DEADLINE * 2)).await, Err(StoreError::TimedOut { .. })));
+    futures_util::future::join_all(sources(&file(&dir, "jwt")).into_iter().map(check)).await;
 }
 
 #[tokio::test]

@@ -16,19 +16,32 @@ use object_store::{CredentialProvider, StaticCredentialProvider};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use super::renewed::Renewed;
 use super::transport::{Failure, Transport};
 use super::{azure_builder, cause, s3_builder};
 use crate::config::location::{FILE, SECRET_KEY, SOURCE, SettingProblem, Source};
 
 const FILE_BYTES_MAX: u64 = 64 << 10;
 const REREAD_AFTER: Duration = Duration::from_secs(1);
-/// This timeout is shorter than the deadline of any call, so that the error names the source and not the
-/// store.
-const SOURCE_TIMEOUT: Duration = Duration::from_secs(8);
 /// A placeholder for the bucket or account of a store that is built only for its provider of credentials.
 pub(super) const UNUSED: &str = "unused";
 
 pub(super) type Provider<T> = Arc<dyn CredentialProvider<Credential = T>>;
+
+/// The credentials of a store.
+pub(super) struct Credentials<T> {
+    pub(super) provider: Provider<T>,
+    pub(super) renewal_error: RenewalError,
+}
+
+/// Returns why the token could not be renewed, if the last attempt has failed.
+pub(super) type RenewalError = Box<dyn Fn() -> Option<String> + Send + Sync>;
+
+impl<T> From<Provider<T>> for Credentials<T> {
+    fn from(provider: Provider<T>) -> Self {
+        Self { provider, renewal_error: Box::new(|| None) }
+    }
+}
 
 /// The source of credentials has failed, so the store was not called.
 #[derive(Debug, thiserror::Error)]
@@ -45,15 +58,12 @@ pub(super) fn for_s3(
     source: &Source,
     region: &str,
     transport: &Transport,
-) -> Result<Provider<AwsCredential>, SettingProblem> {
+) -> Result<Credentials<AwsCredential>, SettingProblem> {
     let builder = s3_builder(transport, UNUSED).with_region(region);
     let builder = match source {
         Source::Keys { id, secret } => {
-            return Ok(fixed(AwsCredential {
-                key_id: id.clone(),
-                secret_key: secret.0.clone(),
-                token: None,
-            }));
+            let keys = AwsCredential { key_id: id.clone(), secret_key: secret.0.clone(), token: None };
+            return Ok(fixed(keys).into());
         }
         Source::File(path) => return from_file(path, parse_aws_file),
         Source::WebIdentity { token_file, role, endpoint } => {
@@ -75,11 +85,12 @@ pub(super) fn for_s3(
 pub(super) fn for_azure(
     source: &Source,
     transport: &Transport,
-) -> Result<Provider<AzureCredential>, SettingProblem> {
+) -> Result<Credentials<AzureCredential>, SettingProblem> {
     let builder = azure_builder(transport, UNUSED, UNUSED);
     let builder = match source {
         Source::Keys { secret, .. } => {
-            return parse_azure_secret(&secret.0).map_err(|problem| SettingProblem::new(SECRET_KEY, problem));
+            let parsed = parse_azure_secret(&secret.0).map(Credentials::from);
+            return parsed.map_err(|problem| SettingProblem::new(SECRET_KEY, problem));
         }
         Source::File(path) => return from_file(path, parse_azure_secret),
         Source::WebIdentity { token_file, role, endpoint } => {
@@ -161,10 +172,11 @@ pub(super) fn readable(path: &Path) -> Result<String, SettingProblem> {
 pub(super) fn from_file<T: Send + Sync + 'static>(
     path: &Path,
     parse: impl Fn(&str) -> Result<Provider<T>, String> + Send + Sync + 'static,
-) -> Result<Provider<T>, SettingProblem> {
+) -> Result<Credentials<T>, SettingProblem> {
     let file = FromFile { path: path.to_owned(), parse: Box::new(parse), loaded: Mutex::new(None) };
     file.provider().map_err(|problem| SettingProblem::new(FILE, problem))?;
-    Ok(Arc::new(file))
+    let provider: Provider<T> = Arc::new(file);
+    Ok(provider.into())
 }
 
 type Parse<T> = dyn Fn(&str) -> Result<Provider<T>, String> + Send + Sync;
@@ -214,12 +226,19 @@ impl<T: Send + Sync> CredentialProvider for FromFile<T> {
     }
 }
 
-/// Marks the errors of a token service, whose 403 or 404 says nothing about the store.
-pub(super) fn from_service<T: Send + Sync + 'static>(provider: Provider<T>) -> Provider<T> {
-    Arc::new(FromService(provider))
+/// Provides the last token of a service while its renewal fails; `object_store` alone gives a token up five
+/// minutes before it expires. Also marks the service's errors, whose 403 or 404 says nothing about the store.
+pub(super) fn from_service<T: Send + Sync + 'static>(service: Provider<T>) -> Credentials<T> {
+    let token = Renewed::new();
+    let provider = Arc::new(FromService { service, token: token.clone() });
+    Credentials { provider, renewal_error: Box::new(move || token.error()) }
 }
 
-struct FromService<T>(Provider<T>);
+struct FromService<T> {
+    /// It calls the service only if its own token is due for renewal.
+    service: Provider<T>,
+    token: Renewed<Arc<T>>,
+}
 
 impl<T> fmt::Debug for FromService<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -228,15 +247,17 @@ impl<T> fmt::Debug for FromService<T> {
 }
 
 #[async_trait]
-impl<T: Send + Sync> CredentialProvider for FromService<T> {
+impl<T: Send + Sync + 'static> CredentialProvider for FromService<T> {
     type Credential = T;
 
     async fn get_credential(&self) -> object_store::Result<Arc<T>> {
-        let reason = match tokio::time::timeout(SOURCE_TIMEOUT, self.0.get_credential()).await {
-            Ok(Ok(credential)) => return Ok(credential),
-            Ok(Err(error)) => cause::<Failure>(&error).map_or_else(|| error.to_string(), Failure::to_string),
-            Err(_) => format!("their source did not respond within {} s", SOURCE_TIMEOUT.as_secs()),
+        let service = Arc::clone(&self.service);
+        let fetch = async move {
+            let reason = |error: object_store::Error| {
+                cause::<Failure>(&error).map_or_else(|| error.to_string(), Failure::to_string)
+            };
+            service.get_credential().await.map_err(reason)
         };
-        Err(NoCredentials(reason).into())
+        Ok(self.token.get(fetch).await.map_err(NoCredentials)?)
     }
 }

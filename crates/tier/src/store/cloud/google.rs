@@ -17,7 +17,9 @@ use object_store::gcp::GcpCredential;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use super::credentials::{NoCredentials, Provider, UNUSED, from_file, from_service, read_secret, readable};
+use super::credentials::{
+    Credentials, NoCredentials, UNUSED, from_file, from_service, read_secret, readable,
+};
 use super::google_builder;
 use super::transport::Transport;
 use crate::config::location::{SOURCE, SettingProblem, Source};
@@ -30,7 +32,7 @@ const LIFETIME_MAX_S: u64 = 86_400;
 pub(super) fn credentials(
     source: &Source,
     transport: &Transport,
-) -> Result<Provider<GcpCredential>, SettingProblem> {
+) -> Result<Credentials<GcpCredential>, SettingProblem> {
     let transport = transport.clone();
     let grant = match source {
         Source::Keys { .. } => return Err(SettingProblem::new(SOURCE, "cannot be keys for gs://")),

@@ -1,34 +1,32 @@
 //! HTTP/1.1 for `object_store`, on hyper and rustls. It follows no redirect and uses no proxy.
 
 use std::error::Error;
-use std::io;
+use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use futures_util::future::BoxFuture;
-use http::{StatusCode, Uri, header};
+use bytes::Bytes;
+use http::{StatusCode, header};
 use http_body_util::{BodyExt, Limited};
-use hyper::body::Incoming;
+use hyper::body::{Body, Frame, Incoming, SizeHint};
 use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector as TcpConnector};
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::rt::{TokioExecutor, TokioTimer};
 use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody, HttpResponse,
     HttpResponseBody, HttpService,
 };
 use rustls::ClientConfig;
-use rustls::pki_types::ServerName;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio_rustls::TlsConnector;
-use tower_service::Service;
 
-use crate::config::location::{host_of, is_loopback};
+use super::connector::Connector;
+use crate::store::progress::Progress;
 
-/// The time limit for the name lookup, TCP and TLS together.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// The size of the parts in which a request's body is sent. Each counts as progress.
+const SLICE_BYTES: usize = 64 << 10;
+/// How many bytes may still be in the socket's buffer after the last was written: Linux's default limit.
+const BUFFERED_BYTES_MAX: u64 = 4 << 20;
 /// Idle connections are closed before the 20 s after which S3 closes them. Otherwise a request that is just
 /// being sent could fail.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -45,6 +43,13 @@ pub(super) enum Failure {
     Refused { host: String, status: StatusCode, code: String, message: String },
 }
 
+impl Failure {
+    /// Whether the store is overloaded or has a fault of its own, so that the same request may succeed later.
+    pub(super) fn is_transient_refusal(&self) -> bool {
+        matches!(self, Self::Refused { status, .. } if matches!(status.as_u16(), 408 | 429 | 500 | 502..=504))
+    }
+}
+
 fn describe(status: StatusCode, code: &str, message: &str) -> String {
     match (code, message) {
         ("", "") => status.to_string(),
@@ -55,17 +60,14 @@ fn describe(status: StatusCode, code: &str, message: &str) -> String {
 
 /// A pool of connections. Clones share it.
 #[derive(Clone, Debug)]
-pub(super) struct Transport(Client<Connector, HttpRequestBody>);
+pub(super) struct Transport(Client<Connector, Sliced>);
 
 impl Transport {
     /// Creates an empty pool. Without `tls`, only `http://` works.
     pub(super) fn new(tls: Option<Arc<ClientConfig>>) -> Self {
-        let mut tcp = TcpConnector::new();
-        tcp.enforce_http(false);
-        tcp.set_nodelay(true);
         let mut builder = Client::builder(TokioExecutor::new());
         builder.pool_timer(TokioTimer::new()).pool_idle_timeout(IDLE_TIMEOUT);
-        Self(builder.build(Connector { tcp, tls: tls.map(TlsConnector::from) }))
+        Self(builder.build(Connector::new(tls)))
     }
 }
 
@@ -81,11 +83,21 @@ impl HttpService for Transport {
     async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let host = request.uri().authority().map(ToString::to_string).unwrap_or_default();
         request.headers_mut().insert(header::USER_AGENT, header::HeaderValue::from_static(USER_AGENT));
+        let progress = Progress::current();
+        let request =
+            request.map(|body| Sliced { body, rest: Bytes::new(), sent: 0, progress: progress.clone() });
         let response = self.0.request(request).await.map_err(|error| no_response(&host, &error))?;
+        progress.note();
         if !response.status().is_success() {
             return Err(HttpError::new(HttpErrorKind::Unknown, refusal(host, response).await));
         }
-        Ok(response.map(|body| HttpResponseBody::new(body.map_err(move |error| no_response(&host, &error)))))
+        Ok(response.map(|body| {
+            let body = body.map_frame(move |frame| {
+                progress.note();
+                frame
+            });
+            HttpResponseBody::new(body.map_err(move |error| no_response(&host, &error)))
+        }))
     }
 }
 
@@ -121,56 +133,42 @@ fn shown(text: Option<&str>) -> String {
     text.unwrap_or_default().trim().chars().take_while(|c| !c.is_control()).take(MESSAGE_CHARS_MAX).collect()
 }
 
-trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Socket for T {}
-
-impl Connection for Box<dyn Socket> {
-    fn connected(&self) -> Connected {
-        Connected::new()
-    }
+/// A request's body in small parts. hyper asks for the next part when the socket has taken earlier ones, which
+/// shows that the upload advances.
+struct Sliced {
+    body: HttpRequestBody,
+    /// What is left of the last frame of `body`.
+    rest: Bytes,
+    sent: u64,
+    progress: Progress,
 }
 
-#[derive(Clone)]
-struct Connector {
-    tcp: TcpConnector,
-    tls: Option<TlsConnector>,
-}
+impl Body for Sliced {
+    type Data = Bytes;
+    type Error = HttpError;
 
-impl Connector {
-    async fn open(mut self, uri: Uri) -> io::Result<Box<dyn Socket>> {
-        if cfg!(test) && !is_loopback(&uri) {
-            return Err(io::Error::other("tests connect only to loopback"));
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, HttpError>>> {
+        let this = self.get_mut();
+        while this.rest.is_empty() {
+            let Some(frame) = ready!(Pin::new(&mut this.body).poll_frame(context)?) else {
+                return Poll::Ready(None);
+            };
+            this.rest = frame.into_data().unwrap_or_default();
         }
-        let stream = self.tcp.call(uri.clone()).await.map_err(|error| match error.source() {
-            Some(cause) => io::Error::other(cause.to_string()),
-            None => io::Error::other(error),
-        })?;
-        let stream = stream.into_inner();
-        if uri.scheme_str() != Some("https") {
-            return Ok(Box::new(stream));
-        }
-        let tls = self.tls.ok_or_else(|| io::Error::other("no certificates are trusted"))?;
-        let name = ServerName::try_from(host_of(&uri).to_owned()).map_err(io::Error::other)?;
-        let secured = tls.connect(name, stream).await;
-        Ok(Box::new(secured.map_err(|error| io::Error::other(format!("TLS failed: {error}")))?))
-    }
-}
-
-impl Service<Uri> for Connector {
-    type Response = TokioIo<Box<dyn Socket>>;
-    type Error = io::Error;
-    type Future = BoxFuture<'static, io::Result<Self::Response>>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
+        let slice = this.rest.split_to(this.rest.len().min(SLICE_BYTES));
+        this.sent += slice.len() as u64;
+        this.progress.allow_for(this.sent.min(BUFFERED_BYTES_MAX));
+        Poll::Ready(Some(Ok(Frame::data(slice))))
     }
 
-    fn call(&mut self, uri: Uri) -> Self::Future {
-        let opening = self.clone().open(uri);
-        Box::pin(async move {
-            let late = |_| io::Error::other(format!("no connection within {} s", CONNECT_TIMEOUT.as_secs()));
-            tokio::time::timeout(CONNECT_TIMEOUT, opening).await.map_err(late)?.map(TokioIo::new)
-        })
+    fn is_end_stream(&self) -> bool {
+        self.rest.is_empty() && self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        SizeHint::with_exact(self.rest.len() as u64 + self.body.size_hint().lower())
     }
 }
