@@ -40,6 +40,8 @@ pub enum AlarmCode {
     FetchFailing,
     /// The compaction of a log ends in a panic.
     CleanerPanicked,
+    /// A replica of a compacted topic cannot be compacted, for another reason.
+    CompactionFails,
     /// The dead letters of a share group cannot be written.
     DeadLettersFailing,
     /// Batches are refused, because the schemas for their validation cannot be read.
@@ -52,6 +54,10 @@ pub enum AlarmCode {
     TieredGap,
     /// An object with records is missing from the store, or altered.
     ObjectDamaged,
+    /// Reads from the object store keep failing.
+    StoreUnreadable,
+    /// Deletions in the object store keep failing.
+    StoreUndeletable,
     /// The newest backup of the metadata is much older than the settings say.
     BackupLate,
     /// Another history of this cluster has written to the object store.
@@ -77,12 +83,15 @@ impl AlarmCode {
         Self::PeerUnreachable,
         Self::FetchFailing,
         Self::CleanerPanicked,
+        Self::CompactionFails,
         Self::DeadLettersFailing,
         Self::SchemasUnreadable,
         Self::TieringFails,
         Self::UploadsLate,
         Self::TieredGap,
         Self::ObjectDamaged,
+        Self::StoreUnreadable,
+        Self::StoreUndeletable,
         Self::BackupLate,
         Self::StoreContested,
     ];
@@ -106,12 +115,15 @@ impl AlarmCode {
             Self::PeerUnreachable => "peer-unreachable",
             Self::FetchFailing => "fetch-failing",
             Self::CleanerPanicked => "cleaner-panicked",
+            Self::CompactionFails => "compaction-fails",
             Self::DeadLettersFailing => "dead-letters-failing",
             Self::SchemasUnreadable => "schemas-unreadable",
             Self::TieringFails => "tiering-fails",
             Self::UploadsLate => "uploads-late",
             Self::TieredGap => "tiered-gap",
             Self::ObjectDamaged => "object-damaged",
+            Self::StoreUnreadable => "store-unreadable",
+            Self::StoreUndeletable => "store-undeletable",
             Self::BackupLate => "backup-late",
             Self::StoreContested => "store-contested",
         }

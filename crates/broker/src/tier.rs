@@ -4,11 +4,13 @@
 //! Reads of remote records are in `partition/read/remote.rs`.
 //!
 //! [`TierService`] runs a `replica_task` for each tiered replica, and one task each for deleted topics, for
-//! damaged objects, for the bucket's backups and for proposals to the controller.
+//! damaged objects, for failed calls, for the bucket's backups and for proposals to the controller.
 
+mod access;
 pub(crate) mod bucket;
 mod context;
 mod damage;
+mod damage_file;
 mod deleted_topics;
 mod disk_work;
 pub(crate) mod error;

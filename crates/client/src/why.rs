@@ -3,6 +3,7 @@
 //! [`Facts::collect`] asks all nodes at once, and [`Facts::findings`] is a pure function of their responses. Each cause
 //! is one finding, and its effects are listed as its evidence. `klamm why` and the console show the findings.
 
+mod advice;
 mod causes;
 mod effects;
 mod facts;
@@ -37,6 +38,7 @@ pub struct Finding {
     pub evidence: Vec<String>,
     /// What to do, if the command alone does not say it.
     pub advice: String,
+    /// A command that helps, and never deletes a record.
     pub command: String,
     /// The nodes that the finding is about. The set is empty if it concerns the whole cluster.
     pub nodes: BTreeSet<BrokerId>,

@@ -57,7 +57,7 @@ fn restore(args: RestoreArgs) -> Result<ExitCode, RestoreError> {
     restore.check_brokers(&plan)?;
     if restore.follows_another()? {
         complain(
-            "a restore has already run, and this one replaces it; if that was on another node, empty the directories there",
+            "a restore has already run, and this one replaces it; if that was on another node, move the directories there away",
         );
     }
     if let Err(refusal) = confirm.ask("take the object store from the old cluster, and restore this?") {

@@ -68,6 +68,9 @@ use crate::read::offsets::DamagedRange;
 use crate::read::reader::LogReader;
 use crate::segment::floor_segment;
 
+/// The file of a log directory in which the broker keeps the damage that it has found in the object store.
+pub const REMOTE_DAMAGE_FILE: &str = "remote-damage";
+
 impl LogReader {
     /// Marks the segment with `offset` as suspect, because a reader has found invalid bytes there.
     pub fn suspect(&self, offset: Offset) {

@@ -45,7 +45,8 @@ pub use cleanup::compaction::{
 pub use cleanup::expiry::{DeletionTime, LocalRetention, Removal, RemovalReason, SegmentFacts};
 pub use config::*;
 pub use damage::{
-    RangeRead, RepairError, RepairSource, Repaired, SCRUB_POSITION_FILE, ScrubPosition, StableOffsets,
+    REMOTE_DAMAGE_FILE, RangeRead, RepairError, RepairSource, Repaired, SCRUB_POSITION_FILE, ScrubPosition,
+    StableOffsets,
 };
 pub use disk::file_cache::FileCache;
 pub use disk::log_dir::{

@@ -15,6 +15,7 @@ use crate::ports;
 
 const SLOW_DOWN: &str =
     "<Error><Code>SlowDown</Code><Message>Please reduce your request rate.</Message></Error>";
+const DENIED: &str = "<Error><Code>AccessDenied</Code><Message>Access Denied</Message></Error>";
 
 /// What happens to each request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -27,6 +28,21 @@ pub enum StoreFault {
     Hangs,
     /// It reaches the store, and its connection is closed in place of the response.
     LosesResponses,
+    /// It gets the status 403 if it reads an object.
+    DeniesReads,
+    /// It gets the status 403 if it deletes objects.
+    DeniesDeletions,
+}
+
+impl StoreFault {
+    fn applies_to(self, request: &[u8]) -> bool {
+        let line = request.split(|byte| *byte == b'\r').next().unwrap_or_default();
+        match self {
+            Self::DeniesReads => line.starts_with(b"GET ") && !line.contains(&b'?'),
+            Self::DeniesDeletions => line.starts_with(b"DELETE ") || line.starts_with(b"POST "),
+            _ => true,
+        }
+    }
 }
 
 /// Stops accepting connections when it is dropped.
@@ -121,7 +137,7 @@ impl Shared {
 
     fn copy_requests(
         &self,
-        mut client: &TcpStream,
+        client: &TcpStream,
         mut server: &TcpStream,
         drops_response: &AtomicBool,
         is_pending: &AtomicBool,
@@ -132,14 +148,13 @@ impl Shared {
             self.requests.fetch_add(1, Relaxed);
             let delay = *self.delay.lock();
             thread::sleep(delay);
-            let fault = *self.fault.lock();
+            let fault = self.fault.lock().filter(|fault| fault.applies_to(&request));
             match fault {
                 Some(StoreFault::Gone) => return Ok(()),
                 Some(StoreFault::Hangs) => {}
-                Some(StoreFault::Unavailable) => {
-                    let head =
-                        format!("HTTP/1.1 503 Service Unavailable\r\nContent-Length: {}", SLOW_DOWN.len());
-                    client.write_all(format!("{head}\r\n\r\n{SLOW_DOWN}").as_bytes())?;
+                Some(StoreFault::Unavailable) => refuse(client, "503 Service Unavailable", SLOW_DOWN)?,
+                Some(StoreFault::DeniesReads | StoreFault::DeniesDeletions) => {
+                    refuse(client, "403 Forbidden", DENIED)?;
                 }
                 Some(StoreFault::LosesResponses) | None => {
                     drops_response.store(fault.is_some(), Relaxed);
@@ -168,6 +183,10 @@ impl Shared {
             client.write_all(&buffer[..len])?;
         }
     }
+}
+
+fn refuse(mut client: &TcpStream, status: &str, body: &str) -> io::Result<()> {
+    client.write_all(format!("HTTP/1.1 {status}\r\nContent-Length: {}\r\n\r\n{body}", body.len()).as_bytes())
 }
 
 /// The head and the body of a request, which must give its length.

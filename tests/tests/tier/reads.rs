@@ -10,6 +10,7 @@ use klamm_client::{
     ConsumedRecord, Isolation, NewTopic, OffsetSpec, Operation, OwnedRecord, PatternType, Permission,
     Producer, ProducerOptions, ResourcePattern, ResourceType, SecurityAdmin, TierAdmin,
 };
+use klamm_log::REMOTE_DAMAGE_FILE;
 use klamm_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use klamm_protocol::messages::fetch_response::PartitionData;
 use klamm_protocol::messages::offset_for_leader_epoch_request::{
@@ -28,6 +29,7 @@ use klamm_types::{BrokerId, Offset, PartitionId, Timestamp, TopicId, TopicName, 
 use serde_json::{Value, json};
 use tokio::process::Command;
 
+use crate::topic::until;
 use crate::uploads::until_alarm;
 use crate::{PATIENCE, nodes};
 
@@ -245,8 +247,11 @@ async fn s3_serves_consumers_of_every_replica_and_its_faults_skip_nothing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_command_line_shows_both_tiers_and_finds_a_damaged_object() {
     let store = TestStore::directory().unwrap();
-    let cluster =
-        Cluster::start(&nodes(1, &store).with("klamm.remote.upload.interval.ms", "3600000")).await.unwrap();
+    // With the long interval of backups, no sample finds the damage.
+    let spec = nodes(1, &store)
+        .with("klamm.remote.upload.interval.ms", "3600000")
+        .with("klamm.remote.backup.interval.ms", "3600000");
+    let mut cluster = Cluster::start(&spec).await.unwrap();
     let client = cluster.client();
     create(&cluster.admin(), "plain", &[]).await;
     let at = create(&cluster.admin(), "orders", &TIERED).await;
@@ -287,8 +292,16 @@ async fn the_command_line_shows_both_tiers_and_finds_a_damaged_object() {
     assert_eq!(code, Some(1), "{text}");
     assert!(errors.contains("orders-0, offsets 5-9") && errors.contains(&key), "{errors}");
     until_alarm(&cluster, "object-damaged", Some("orders-0 from offset 5 to 9")).await;
+    let known = cluster.home(1).join("data").join(REMOTE_DAMAGE_FILE);
+    until("the damage is stored", async || known.exists()).await;
+    cluster.node(1).kill().unwrap();
+    cluster.node(1).restart().unwrap();
+    cluster.wait_ready().await.unwrap();
+    until_alarm(&cluster, "object-damaged", Some("orders-0 from offset 5 to 9")).await;
     store.objects().put(&key, intact.clone()).await.unwrap();
     until_alarm(&cluster, "object-damaged", None).await;
+    until("the damage is forgotten", async || !known.exists()).await;
+    let leader = cluster.client().leader(&at).await.unwrap();
 
     store.objects().put(&key, altered).await.unwrap();
     let failed = wait_for("the error", PATIENCE, async || {

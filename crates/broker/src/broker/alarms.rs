@@ -77,7 +77,7 @@ fn halted_follower(replica: &PartitionHandle) -> Option<Alarm> {
     let partition = replica.partition();
     let message = format!(
         "broker {leader} leads {partition} and lacks committed records that this replica has; if its disk was \
-         restored from a copy, stop it, remove its directory {partition} and start it"
+         restored from a copy, stop it, move its directory {partition} out of log.dirs and start it"
     );
     Some(Alarm { code: AlarmCode::LeaderLacksRecords, message })
 }

@@ -164,6 +164,7 @@ impl StartingBroker {
             TierService::new(TierSetup {
                 tier: Arc::clone(tier),
                 host: Arc::clone(&replicas) as _,
+                logs: Arc::clone(&replicas.log_dirs().manager),
                 metadata: Arc::clone(&metadata),
                 image_store: Arc::clone(&store),
                 controller: controller.clone(),

@@ -3,7 +3,7 @@
 //! Each thread repeatedly picks the dirtiest log and cleans it. If there is none, it waits for
 //! `log.cleaner.backoff.ms`. The threads run at the lowest priority, so that requests are served first.
 //!
-//! A log that cannot be cleaned is logged with the reason, counted in the metrics, and retried every few
+//! A log that cannot be cleaned is logged with the reason, raises an alarm, and is retried every few
 //! minutes. A panic is treated in the same way: the content of a log may cause it, so a restart would not
 //! help.
 
@@ -36,6 +36,8 @@ use crate::supervision::ReportOnPanic;
 pub const THREAD_PREFIX: &str = "klamm-cleaner-";
 /// Why a log is uncleanable after a panic.
 const PANICKED: &str = "the cleaner has panicked";
+/// Why a damaged log is uncleanable. Its damage has an alarm of its own.
+const AWAITS_REPAIR: &str = "it waits for its repair";
 
 /// Metrics of this broker's compacted logs, as of the last check.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
@@ -65,6 +67,8 @@ struct Shared {
 
 struct State {
     config: CleanerConfig,
+    /// Whether `config` is the broker's, and not the placeholder without threads.
+    is_configured: bool,
     schedule: CleanerSchedule,
     /// The partitions already reported as uncleanable.
     uncleanable: BTreeMap<TopicPartition, Uncleanable>,
@@ -89,6 +93,7 @@ impl LogCleaner {
     pub fn new(logs: Arc<LogManager>, clock: Clock, metrics: Arc<BrokerMetrics>) -> Self {
         let state = State {
             config: CleanerConfig { threads: 0, ..CleanerConfig::from_properties(&BTreeMap::new()) },
+            is_configured: false,
             schedule: CleanerSchedule::default(),
             uncleanable: BTreeMap::new(),
             dirty_ratio_max: 0.0,
@@ -104,6 +109,7 @@ impl LogCleaner {
     /// Applies new settings. If there are too many threads, the surplus ones end after their current log.
     pub fn set_config(&self, config: CleanerConfig) {
         let mut state = self.shared.lock();
+        state.is_configured = true;
         if state.config == config || state.is_stopping {
             return;
         }
@@ -165,14 +171,38 @@ impl LogCleaner {
         }
     }
 
-    /// An alarm for each log on which the cleaner panics.
+    /// An alarm for each log that cannot be compacted, or one for all if the cleaner is turned off.
     pub(crate) fn alarms(&self) -> Vec<Alarm> {
         let state = self.shared.lock();
-        let alarm = |log: &Uncleanable| Alarm {
-            code: AlarmCode::CleanerPanicked,
-            message: format!("{} is not compacted, since {PANICKED}; the log has the place", log.partition),
+        if state.is_configured && state.config.threads_wanted() == 0 {
+            drop(state);
+            return Vec::from_iter(self.alarm_without_threads());
+        }
+        let alarm = |Uncleanable { partition, reason, .. }: &Uncleanable| match reason.as_str() {
+            AWAITS_REPAIR => None,
+            PANICKED => Some(Alarm {
+                code: AlarmCode::CleanerPanicked,
+                message: format!("{partition} is not compacted, since {PANICKED}; the log has the place"),
+            }),
+            _ => Some(Alarm {
+                code: AlarmCode::CompactionFails,
+                message: format!(
+                    "{partition} cannot be compacted, so it grows and keeps deleted values: {reason}"
+                ),
+            }),
         };
-        state.uncleanable.values().filter(|log| log.reason == PANICKED).map(alarm).collect()
+        state.uncleanable.values().filter_map(alarm).collect()
+    }
+
+    fn alarm_without_threads(&self) -> Option<Alarm> {
+        let logs = self.shared.logs.logs();
+        let compacted = logs.iter().filter(|log| log.config().cleanup_policy.compact);
+        let partition = compacted.map(|log| log.partition()).min()?;
+        let message = format!(
+            "compacts neither {partition} nor any other replica; set log.cleaner.enable=true, and log.cleaner.threads \
+             to 1 or more"
+        );
+        Some(Alarm { code: AlarmCode::CompactionFails, message })
     }
 }
 
@@ -313,6 +343,13 @@ fn find_cleanable(
 ) -> Option<(Arc<Log>, CleanableRange, Arc<LogConfig>)> {
     let config = log.config();
     if !config.cleanup_policy.compact || log.log_dir().is_avoided() || LogMove::is_copying(&log) {
+        return None;
+    }
+    // The schedule forgets the failures of a log that is no candidate, so the log is due right after its repair.
+    if !log.damage().is_empty() {
+        let partition = log.partition().clone();
+        let reason = AWAITS_REPAIR.to_owned();
+        failed.push(Uncleanable { partition, reason, since: now, dirty_bytes: log.size_bytes() });
         return None;
     }
     // As in Kafka, an idle log keeps its active segment, unless the topic has a deadline for compaction. If

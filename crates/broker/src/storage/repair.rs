@@ -140,7 +140,9 @@ impl Repairs {
         let alarms = partitions.iter().filter_map(|partition| {
             let damage = partition.log().damage();
             let error = failures.get(&key(partition)).map(|failure| &failure.error);
-            (!damage.is_empty()).then(|| alarm(partition, &damage, error))
+            // A log may lack its producers or an index although no offset is damaged.
+            let is_stuck = error.is_some_and(|error| !is_transient(error));
+            (is_stuck || !damage.is_empty()).then(|| alarm(partition, &damage, error))
         });
         alarms
             .chain(partitions.iter().filter_map(|partition| self.shared.takeovers.alarm(partition)))
@@ -184,7 +186,7 @@ impl Shared {
         let mut pause = ScanPause::default();
         while self.tick().await && dir.check().is_ok() {
             self.failures.lock().retain(|(topic, partition), _| {
-                self.replicas.partition(*topic, *partition).is_ok_and(|replica| replica.log().needs_repair())
+                self.replicas.partition(*topic, *partition).is_ok_and(|replica| has_work(&replica))
             });
             for partition in self.partitions_in(&dir).into_iter().filter(|partition| self.is_due(partition)) {
                 let shared = Arc::clone(&self);
@@ -196,12 +198,14 @@ impl Shared {
         }
     }
 
-    /// Whether the log has suspect segments, or needs a repair whose pause after a failure has ended.
+    /// Whether the log has work whose pause after a failure has ended. A new suspect need not wait for a
+    /// failed copy.
     fn is_due(&self, partition: &PartitionHandle) -> bool {
-        let may_retry = || {
-            self.failures.lock().get(&key(partition)).is_none_or(|failure| failure.retry_at <= Instant::now())
+        let may_retry = |failure: &Failure| {
+            let is_of_copy = !matches!(failure.error, RepairError::Interrupted(_));
+            failure.retry_at <= Instant::now() || is_of_copy && partition.log().has_suspects()
         };
-        partition.log().has_suspects() || partition.log().needs_repair() && may_retry()
+        has_work(partition) && self.failures.lock().get(&key(partition)).is_none_or(may_retry)
     }
 
     /// Examines the suspect segments of one log, and copies its damaged ranges from the other replicas or the
@@ -209,14 +213,10 @@ impl Shared {
     fn repair(&self, partition: &PartitionHandle) {
         let log = partition.log();
         let name = partition.partition();
-        match log.examine_suspects() {
-            Ok(()) | Err(CleaningError::Changed) => {}
-            Err(error) => {
-                tracing::warn!(partition = %name, %error, "cannot examine a log after a failed read");
-            }
-        }
+        let unexamined =
+            log.examine_suspects().err().filter(|error| !matches!(error, CleaningError::Changed));
         if !log.needs_repair() || self.stop.is_cancelled() {
-            return;
+            return self.on_result(partition, unexamined.map(RepairError::from), Vec::new());
         }
         let damage = log.damage();
         let known = self.failures.lock().get(&key(partition)).map(|failure| failure.damage.clone());
@@ -253,26 +253,30 @@ impl Shared {
             let Repaired { segments, fetched_bytes, .. } = done;
             tracing::info!(partition = %name, segments, fetched_bytes, "repaired log");
         }
-        match result {
-            Ok(()) => drop(self.failures.lock().remove(&key(partition))),
-            Err(error) => self.on_failure(partition, error, damage),
-        }
+        self.on_result(partition, result.err().or(unexamined.map(RepairError::from)), damage);
     }
 
     /// Logs a failed repair unless the last one failed in the same way, and schedules the next attempt.
-    fn on_failure(&self, partition: &PartitionHandle, error: RepairError, damage: Vec<DamagedRange>) {
+    fn on_result(&self, partition: &PartitionHandle, error: Option<RepairError>, damage: Vec<DamagedRange>) {
         let mut failures = self.failures.lock();
+        let Some(error) = error else { return drop(failures.remove(&key(partition))) };
         let before = failures.get(&key(partition));
         let is_new = before.is_none_or(|before| before.error.to_string() != error.to_string());
-        let is_transient =
-            matches!(error, RepairError::Interrupted(CleaningError::Changed | CleaningError::Aborted));
-        if is_new && !is_transient {
+        if is_new && !is_transient(&error) {
             let Alarm { message, .. } = alarm(partition, &damage, Some(&error));
             tracing::error!(partition = %partition.partition(), "{message}");
         }
         let pause = before.map_or(TICK, |before| (before.pause * 2).min(RETRY_PAUSE_MAX));
         failures.insert(key(partition), Failure { error, damage, pause, retry_at: Instant::now() + pause });
     }
+}
+
+fn has_work(partition: &PartitionHandle) -> bool {
+    partition.log().has_suspects() || partition.log().needs_repair()
+}
+
+fn is_transient(error: &RepairError) -> bool {
+    matches!(error, RepairError::Interrupted(CleaningError::Changed | CleaningError::Aborted))
 }
 
 fn key(partition: &PartitionHandle) -> (TopicId, PartitionId) {
@@ -282,7 +286,8 @@ fn key(partition: &PartitionHandle) -> (TopicId, PartitionId) {
 /// The alarm for a damaged replica. `error` is why its last repair has failed, if one has.
 fn alarm(partition: &PartitionHandle, damage: &[DamagedRange], error: Option<&RepairError>) -> Alarm {
     let name = partition.partition();
-    let accept = |range| format!("`klamm partition accept-loss {name} --offsets {range}`");
+    let accept =
+        |range| format!("`klamm partition accept-loss {name} --offsets {range}`, which loses these records");
     let place = match damage {
         [] => String::new(),
         [range] => format!(" at offsets {range}"),
@@ -290,12 +295,19 @@ fn alarm(partition: &PartitionHandle, damage: &[DamagedRange], error: Option<&Re
     };
     let (code, state) = match error {
         None => (AlarmCode::LogDamaged, "it is being repaired".to_owned()),
-        Some(error @ RepairError::NoSoundCopy(range)) => {
-            (AlarmCode::NoSoundCopy, format!("{error}: restore the segment, or run {}", accept(range)))
-        }
+        Some(error @ RepairError::NoSoundCopy(range)) => (
+            AlarmCode::NoSoundCopy,
+            format!(
+                "{error}: restore the segment; without a copy of it, all that is left is {}",
+                accept(range)
+            ),
+        ),
         Some(error @ RepairError::PeersUnavailable(range)) => (
             AlarmCode::LogDamaged,
-            format!("{error}: start the other replicas, or if they are gone, run {}", accept(range)),
+            format!(
+                "{error}: start the other replicas; if they are gone, all that is left is {}",
+                accept(range)
+            ),
         ),
         Some(error) => (AlarmCode::LogDamaged, format!("the repair has failed and is tried again: {error}")),
     };

@@ -1,5 +1,5 @@
 //! Raises an alarm for each partition in whose remote objects this broker has found damage, and clears it
-//! when the damage is gone.
+//! when the damage is gone. The alarm stays through a change of leader, and [through a restart](damage_file).
 //!
 //! It also checks a random offset from time to time. That detects brokers that do not share one store, for
 //! example because each has the store's directory on its own disk.
@@ -7,33 +7,77 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use klamm_log::LogManager;
+use klamm_metadata::MetadataImage;
 use klamm_tier::RemoteError;
 use klamm_tier::segment::PartitionKey;
 use klamm_types::{Offset, TierPointer};
 use parking_lot::Mutex;
-use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep_until};
+use tokio::sync::Notify;
+use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, sleep_until};
 
+use super::damage_file::{self, KnownRanges};
 use super::host::TierHost;
 use super::{Tier, millis, random};
 use crate::alarms::{Alarm, AlarmCode};
+use crate::blocking::run_blocking;
+
+/// How often a broker that starts looks whether it has the current metadata.
+const START_POLL_MS: i64 = 200;
 
 pub(super) struct DamageWatch {
     tier: Arc<Tier>,
     host: Arc<dyn TierHost>,
-    alarms: Mutex<BTreeMap<PartitionKey, Alarm>>,
+    logs: Arc<LogManager>,
+    /// For each damaged partition, the words that follow its name in the alarm.
+    damage: Mutex<BTreeMap<PartitionKey, String>>,
+    checked: Notify,
 }
 
 impl DamageWatch {
-    pub(super) fn new(tier: Arc<Tier>, host: Arc<dyn TierHost>) -> Self {
-        Self { tier, host, alarms: Mutex::default() }
+    pub(super) fn new(tier: Arc<Tier>, host: Arc<dyn TierHost>, logs: Arc<LogManager>) -> Self {
+        Self { tier, host, logs, damage: Mutex::default(), checked: Notify::new() }
     }
 
     pub(super) fn alarms(&self) -> Vec<Alarm> {
-        self.alarms.lock().values().cloned().collect()
+        let image = self.host.image();
+        let alarm = |(key, place): (&PartitionKey, &String)| {
+            let topic = &image.topics.topic(key.topic)?.name;
+            let message = format!(
+                "the object store cannot serve {topic}-{} {place}; `klamm tier verify {topic}` lists all damage",
+                key.partition
+            );
+            Some(Alarm { code: AlarmCode::ObjectDamaged, message })
+        };
+        self.damage.lock().iter().filter_map(alarm).collect()
+    }
+
+    /// Never returns.
+    pub(super) async fn run(&self) {
+        let logs = Arc::clone(&self.logs);
+        let stored = run_blocking(move || damage_file::load(&logs)).await.unwrap_or_default();
+        for (key, ranges) in &stored {
+            for offsets in ranges {
+                self.tier.remote().suspect_range(*key, offsets.clone());
+                let place =
+                    || format!("from offset {}, as this broker found before its restart", offsets.start);
+                self.damage.lock().entry(*key).or_insert_with(place);
+            }
+        }
+        // Older metadata lacks the damaged offsets, which would then pass for deleted.
+        while !self.is_current(&self.host.image()) {
+            sleep(millis(START_POLL_MS)).await;
+        }
+        tokio::join!(self.check_suspects(), self.keep_stored(stored));
+    }
+
+    /// Whether `image` has this broker's registration, and so everything from before its start.
+    fn is_current(&self, image: &MetadataImage) -> bool {
+        image.cluster.broker(self.host.node_id()).is_some_and(|own| own.epoch == self.host.broker_epoch())
     }
 
     /// Checks a new suspicion at once, and known damage in every task interval. Never returns.
-    pub(super) async fn run(&self) {
+    async fn check_suspects(&self) {
         let remote = self.tier.remote();
         let mut next_round = Instant::now();
         let sample_interval = millis(self.tier.limits().backup_interval_ms);
@@ -49,19 +93,40 @@ impl DamageWatch {
                 () = sleep_until(next_round) => true,
                 () = remote.next_suspicion() => false,
             };
-            for key in remote.suspected_partitions() {
-                if !is_round && self.alarms.lock().contains_key(&key) {
+            for key in remote.suspects().into_keys() {
+                if !is_round && self.damage.lock().contains_key(&key) {
                     continue;
                 }
                 // A failed call does not show whether the objects are damaged, so the alarm stays as it is.
                 match self.check(key).await {
-                    Ok(Some(alarm)) => drop(self.alarms.lock().insert(key, alarm)),
-                    Ok(None) => drop(self.alarms.lock().remove(&key)),
+                    Ok(Some(place)) => drop(self.damage.lock().insert(key, place)),
+                    Ok(None) => drop(self.damage.lock().remove(&key)),
                     Err(error) => tracing::debug!(partition = %key, %error, "cannot check damaged objects"),
                 }
             }
+            self.checked.notify_one();
             if is_round {
                 next_round = Instant::now() + millis(self.tier.limits().task_interval_ms);
+            }
+        }
+    }
+
+    /// Writes the damage to the disks when it has changed. The checks do not wait for that. Never returns.
+    async fn keep_stored(&self, mut stored: KnownRanges) {
+        loop {
+            self.checked.notified().await;
+            let mut known = self.tier.remote().suspects();
+            known.retain(|key, _| self.damage.lock().contains_key(key));
+            if known == stored {
+                continue;
+            }
+            let logs = Arc::clone(&self.logs);
+            match run_blocking(move || damage_file::store(&logs, &known).map(|()| known)).await {
+                Ok(Ok(written)) => stored = written,
+                Ok(Err(error)) => {
+                    tracing::warn!(%error, "cannot store the known remote damage; it is tried again");
+                }
+                Err(_) => {}
             }
         }
     }
@@ -77,7 +142,8 @@ impl DamageWatch {
         }
     }
 
-    async fn check(&self, key: PartitionKey) -> Result<Option<Alarm>, RemoteError> {
+    /// Returns the place and the reason of the partition's first damage.
+    async fn check(&self, key: PartitionKey) -> Result<Option<String>, RemoteError> {
         let remote = self.tier.remote();
         let current = || {
             self.host.image().tiers.pointer(key.topic, key.partition).copied().unwrap_or(TierPointer::EMPTY)
@@ -88,16 +154,8 @@ impl DamageWatch {
         if damage.is_some() && current() != pointer {
             damage = remote.recheck(key, &current()).await?;
         }
-        let topic = self.host.image().topics.topic(key.topic).map(|topic| topic.name.clone());
-        Ok(topic.zip(damage).map(|(topic, (offsets, error))| Alarm {
-        code: AlarmCode::ObjectDamaged,
-        message: format!(
-            "the object store cannot serve {topic}-{} from offset {} to {}: {error}; `klamm tier verify {topic}` \
-             lists all damage",
-            key.partition,
-            offsets.start,
-            offsets.end.0 - 1
-        ),
-    }))
+        Ok(damage.map(|(offsets, error)| {
+            format!("from offset {} to {}: {error}", offsets.start, offsets.end.0 - 1)
+        }))
     }
 }

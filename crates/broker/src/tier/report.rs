@@ -211,7 +211,8 @@ fn gap_alarm(partition: &TopicPartition, backlog: &Backlog) -> Option<Alarm> {
     let gap = backlog.status.gap.as_ref()?;
     let message = format!(
         "offsets {} to {} of {partition} are neither on this leader nor among its remote records, so its uploads have \
-         stopped; elect a replica that has them, or delete the records before offset {}",
+         stopped; elect a replica that has them; if there is none, only `klamm topic trim` to offset {} is left, which \
+         also deletes all older records",
         gap.start,
         gap.end.0 - 1,
         gap.end

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use klamm_log::LogManager;
 use klamm_rpc::LogLimiter;
 use klamm_tier::segment::PartitionKey;
 use tokio::sync::Semaphore;
@@ -18,7 +19,7 @@ use super::host::TierHost;
 use super::proposer::PointerProposer;
 use super::report::{Reports, TierGauges};
 use super::upload::Uploader;
-use super::{Tier, deleted_topics, millis, replica_task};
+use super::{Tier, access, deleted_topics, millis, replica_task};
 use crate::alarms::Alarm;
 use crate::clock::Clock;
 use crate::controller::client::ControllerClient;
@@ -42,6 +43,7 @@ pub struct TierService {
 pub(crate) struct TierSetup {
     pub(crate) tier: Arc<Tier>,
     pub(crate) host: Arc<dyn TierHost>,
+    pub(crate) logs: Arc<LogManager>,
     pub(crate) metadata: Arc<MetadataCache>,
     pub(crate) image_store: Arc<ImageStore>,
     pub(crate) controller: ControllerClient,
@@ -56,7 +58,7 @@ impl std::fmt::Debug for TierService {
 
 impl TierService {
     pub(crate) fn new(setup: TierSetup) -> Arc<Self> {
-        let TierSetup { tier, host, metadata, image_store, controller, clock } = setup;
+        let TierSetup { tier, host, logs, metadata, image_store, controller, clock } = setup;
         let stopping = CancellationToken::new();
         let bucket = Bucket::new(
             Arc::clone(&tier),
@@ -66,7 +68,7 @@ impl TierService {
             clock,
         );
         let bucket = Arc::new(bucket);
-        let damage = DamageWatch::new(Arc::clone(&tier), Arc::clone(&host));
+        let damage = DamageWatch::new(Arc::clone(&tier), Arc::clone(&host), logs);
         let context = Arc::new(TierContext {
             proposer: PointerProposer::new(controller, Arc::clone(&host)),
             uploader: Uploader::new(Arc::clone(&tier), Arc::clone(&bucket), clock),
@@ -91,6 +93,7 @@ impl TierService {
                 self.context.proposer.run(),
                 self.context.bucket.run(),
                 deleted_topics::run(&self.context),
+                access::run(&self.context.tier),
                 self.damage.run()
             )
         };
@@ -114,6 +117,7 @@ impl TierService {
     pub(crate) fn alarms(&self) -> Vec<Alarm> {
         let context = &self.context;
         let mut alarms = context.reports.alarms(context.clock.now(), &context.tier.limits());
+        alarms.extend(access::alarms(&context.tier));
         alarms.extend(self.damage.alarms());
         alarms.extend(context.bucket.alarm());
         alarms

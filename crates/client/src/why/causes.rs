@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use klamm_types::{BrokerId, Timestamp};
 
 use super::facts::{BrokerFacts, Missing};
-use super::{Facts, Finding, Severity};
+use super::{Facts, Finding, Severity, advice};
 use crate::status::DiskSpace;
 use crate::{BrokerAlarm, BrokerDescription, LogDirDescription};
 
@@ -13,6 +13,8 @@ pub(super) const NO_QUORUM: &str = "no-quorum";
 /// The alarms that both ends of a link raise. They become one finding for all brokers, and the first alarm hides the
 /// second, which it explains.
 const LINK_ALARMS: [&str; 2] = ["peer-unreachable", "fetch-failing"];
+/// The alarms that mean that consumers cannot read some records.
+const FAILING_ALARMS: [&str; 3] = ["no-sound-copy", "object-damaged", "store-unreadable"];
 const AWAIT_HEALTH: &str = "klamm cluster health --wait 600";
 
 pub(super) fn find(facts: &Facts) -> Vec<Finding> {
@@ -21,9 +23,16 @@ pub(super) fn find(facts: &Facts) -> Vec<Finding> {
     findings.extend(absent.chain(unregistered(facts)));
     let voters = absent_voters(facts, &findings);
     let is_all_there = findings.is_empty();
-    for (id, broker) in facts.brokers.iter().filter_map(|(id, seen)| Some((*id, seen.as_ref().ok()?))) {
-        findings.extend(of_broker(id, broker));
+    let brokers = || facts.brokers.iter().filter_map(|(id, seen)| Some((*id, seen.as_ref().ok()?)));
+    let mut alarms = brokers().flat_map(|(_, broker)| &broker.alarms);
+    let store_fault = alarms.find(|alarm| advice::is_about_store(&alarm.code));
+    let mut of_brokers: Vec<_> =
+        brokers().flat_map(|(id, broker)| of_broker(id, broker, store_fault)).collect();
+    // A store that is away fills the disks, so it comes before them.
+    if of_brokers.iter().any(|finding| finding.code == "disk-full") {
+        of_brokers.sort_by_key(|finding| !advice::is_about_store(&finding.code));
     }
+    findings.extend(of_brokers);
     // Links to a dead broker fail too until it is fenced, and are then not a fault of their own.
     findings
         .extend(broken_links(facts).filter(|_| is_all_there || !facts.brokers.values().any(Result::is_err)));
@@ -42,7 +51,7 @@ fn no_quorum(facts: &Facts) -> Option<Finding> {
     };
     let what = "no controller is active, so no leader is elected and nothing can be changed".to_owned();
     let finding = Finding::new(NO_QUORUM, what, "klamm cluster quorum");
-    let advice = "start a majority of the controllers; if their disks are lost, see `klamm quorum recover`";
+    let advice = "start a majority of the controllers; only if their disks are lost, see `klamm quorum recover --help`";
     Some(Finding { severity: Severity::Failing, evidence, ..finding.advising(advice) })
 }
 
@@ -128,8 +137,8 @@ fn absent_voters(facts: &Facts, known: &[Finding]) -> Vec<Finding> {
     .collect()
 }
 
-fn of_broker(id: BrokerId, broker: &BrokerFacts) -> Vec<Finding> {
-    let mut findings: Vec<_> = broker.dirs.iter().filter_map(|dir| of_dir(id, dir)).collect();
+fn of_broker(id: BrokerId, broker: &BrokerFacts, store_fault: Option<&BrokerAlarm>) -> Vec<Finding> {
+    let mut findings: Vec<_> = broker.dirs.iter().filter_map(|dir| of_dir(id, dir, store_fault)).collect();
     let has_failed_dir = broker.dirs.iter().any(|dir| dir.error.is_some());
     let mut by_code: BTreeMap<&str, Vec<&BrokerAlarm>> = BTreeMap::new();
     for alarm in broker.alarms.iter().filter(|alarm| !LINK_ALARMS.contains(&alarm.code.as_str())) {
@@ -149,7 +158,7 @@ fn of_broker(id: BrokerId, broker: &BrokerFacts) -> Vec<Finding> {
     findings
 }
 
-fn of_dir(id: BrokerId, dir: &LogDirDescription) -> Option<Finding> {
+fn of_dir(id: BrokerId, dir: &LogDirDescription, store_fault: Option<&BrokerAlarm>) -> Option<Finding> {
     let path = &dir.path;
     if let Some(error) = &dir.error {
         let finding = Finding::new(
@@ -157,7 +166,8 @@ fn of_dir(id: BrokerId, dir: &LogDirDescription) -> Option<Finding> {
             format!("directory {path} of broker {id} is out of service"),
             format!("klamm partition dirs --broker {id}"),
         );
-        let advice = "replace the disk and restart the node, which fills it again";
+        let advice = "replace the disk and restart the node, which fills it again; keep the old disk until the cluster is \
+                      healthy, since it may have the only copy of some records";
         return Some(Finding { evidence: vec![error.to_string()], ..finding.advising(advice).on(id) });
     }
     let total = dir.total_bytes?;
@@ -169,10 +179,7 @@ fn of_dir(id: BrokerId, dir: &LogDirDescription) -> Option<Finding> {
             format!("klamm partition dirs --broker {id}"),
         );
         let evidence = vec![format!("{} of {} MiB are free", free >> 20, total >> 20)];
-        Finding {
-            evidence,
-            ..finding.advising("shorten the retention of its largest topics, or add a broker").on(id)
-        }
+        Finding { evidence, ..finding.advising(advice::for_full_disk(store_fault)).on(id) }
     })
 }
 
@@ -184,20 +191,15 @@ fn broken_links(facts: &Facts) -> Option<Finding> {
         .find_map(|code| of_alarms(&alarms().filter(|(_, alarm)| alarm.code == code).collect::<Vec<_>>()))
 }
 
-/// Merges alarms with the same code into one finding. It suggests the command in the first alarm's message, if any.
+/// Merges alarms with the same code into one finding. It suggests a harmless command of the first alarm, if any.
 fn of_alarms(alarms: &[(BrokerId, &BrokerAlarm)]) -> Option<Finding> {
     let line = |(id, alarm): &(BrokerId, &BrokerAlarm)| format!("broker {id}: {}", alarm.message);
     let (first, others) = alarms.split_first()?;
-    let named = first.1.message.rsplit('`').skip(1).step_by(2).find(|quoted| quoted.starts_with("klamm "));
-    // The command in that alarm gives up records which another replica may still have.
-    let named = named.filter(|_| first.1.code != "log-damaged");
-    let finding = Finding::new(&first.1.code, line(first), named.unwrap_or(AWAIT_HEALTH));
+    let code = first.1.code.as_str();
+    let command = advice::harmless_command(&first.1.message).unwrap_or(AWAIT_HEALTH);
+    let finding = Finding::new(code, line(first), command).advising(advice::for_alarm(code));
     Some(Finding {
-        severity: if matches!(first.1.code.as_str(), "no-sound-copy" | "object-damaged") {
-            Severity::Failing
-        } else {
-            Severity::AtRisk
-        },
+        severity: if FAILING_ALARMS.contains(&code) { Severity::Failing } else { Severity::AtRisk },
         since: alarms.iter().filter_map(|(_, alarm)| alarm.since).min(),
         evidence: others.iter().map(line).collect(),
         nodes: alarms.iter().map(|(id, _)| *id).collect(),

@@ -94,6 +94,16 @@ fn alarm(facts: &mut Facts, id: i32, code: &str, message: &str) {
     });
 }
 
+fn full_dir() -> LogDirDescription {
+    LogDirDescription {
+        path: "/d".to_owned(),
+        error: None,
+        total_bytes: Some(1 << 40),
+        usable_bytes: Some(1),
+        replicas: Vec::new(),
+    }
+}
+
 fn codes(facts: &Facts) -> Vec<String> {
     facts.findings().into_iter().map(|finding| finding.code).collect()
 }
@@ -123,14 +133,7 @@ fn a_replica_is_behind_only_if_nothing_explains_it() {
     assert_eq!(codes(&facts(&[1, 2, 3])), [""; 0]);
     let mut lagging = facts(&[1, 2]);
     assert_eq!(codes(&lagging), ["replica-behind"]);
-    let dir = LogDirDescription {
-        path: "/d".to_owned(),
-        error: None,
-        total_bytes: Some(1 << 40),
-        usable_bytes: Some(1),
-        replicas: Vec::new(),
-    };
-    broker(&mut lagging, 3).dirs.push(dir);
+    broker(&mut lagging, 3).dirs.push(full_dir());
     assert_eq!(codes(&lagging), ["disk-full"]);
 
     let mut moving = facts(&[1, 2]);
@@ -160,10 +163,41 @@ fn a_cut_is_one_finding_for_both_ends() {
 }
 
 #[test]
-fn an_alarm_brings_its_command() {
+fn an_alarm_brings_its_command_only_if_that_deletes_nothing() {
+    let command = |message: &str| {
+        let mut facts = facts(&[1, 2, 3]);
+        alarm(&mut facts, 2, "any", message);
+        facts.findings().remove(0).command
+    };
+    for harmless in [
+        "klamm tier verify t",
+        "klamm topic create dlq --config errors.deadletterqueue.group.enable=true",
+        "klamm topic alter dlq --config errors.deadletterqueue.group.enable=true",
+    ] {
+        assert_eq!(command(&format!("run `{harmless}`, or else `klamm topic trim t`")), harmless);
+    }
+    for harmful in [
+        "klamm partition accept-loss t-0 --offsets 3..6",
+        "klamm partition elect --unclean t-0",
+        "klamm topic alter t --config retention.ms=1",
+        "klamm topic delete t",
+        "klamm tier claim --yes",
+        "klamm txn abort billing",
+        "klamm tier verify t; klamm topic delete t",
+    ] {
+        assert_eq!(command(&format!("run `{harmful}`")), "klamm cluster health --wait 600");
+    }
+}
+
+#[test]
+fn a_store_that_is_away_comes_before_the_disks_that_it_fills() {
     let mut facts = facts(&[1, 2, 3]);
-    alarm(&mut facts, 2, "no-sound-copy", "t-0 is lost; `klamm partition accept-loss t-0` skips it");
-    assert_eq!(facts.findings()[0].command, "klamm partition accept-loss t-0");
+    broker(&mut facts, 1).dirs.push(full_dir());
+    assert!(facts.findings()[0].advice.starts_with("add a disk or a broker"));
+    alarm(&mut facts, 3, "tiering-fails", "has failed to upload records of t-0");
+    assert_eq!(codes(&facts), ["tiering-fails", "disk-full"]);
+    let advice = &facts.findings()[1].advice;
+    assert!(advice.contains("resolve tiering-fails first") && !advice.contains("retention"), "{advice}");
 }
 
 #[test]

@@ -39,7 +39,7 @@ pub enum Obstacle {
     NoTarget { needed: usize, usable: usize },
     #[error("no other broker has room for its {bytes} bytes")]
     NoRoom { bytes: u64 },
-    #[error("it has no leader to copy from; start one of its brokers, or delete the topic")]
+    #[error("it has no leader to copy from; start one of its brokers")]
     NoLeader,
     #[error("broker {broker}, to which it moves, is down")]
     TargetDown { broker: BrokerId },

@@ -142,7 +142,7 @@ impl Connection {
                 "a voter is of another cluster: one of the two has the wrong CLUSTER_ID or controller.quorum.voters"
             }
             RpcError::ForeignQuorum { .. } => {
-                "a voter is of another quorum: one of the two was created with empty disks next to the other; stop that one and empty its disks"
+                "a voter is of another quorum: one of the two was created with empty disks next to the other; stop that one and move its directories away"
             }
             _ => return,
         };

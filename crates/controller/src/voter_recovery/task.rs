@@ -200,7 +200,7 @@ impl VoterRecovery {
                 %one, quorum_of_one = %its, %other, quorum_of_other = %others, held_back,
                 "two controllers belong to different quorums: after `klamm quorum recover`, move away the metadata log \
                  of one that stays in the former quorum; otherwise stop the one that was created later with empty disks, \
-                 and empty its disk; until then this controller, whose disk is empty, joins neither"
+                 and move its directories away; until then this controller, whose disk is empty, joins neither"
             );
         }
     }

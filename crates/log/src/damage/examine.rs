@@ -50,7 +50,7 @@ impl Log {
     /// transaction index or history of leader epochs is rebuilt.
     ///
     /// # Errors
-    /// After an error the segment is no longer suspect, until another read fails in it.
+    /// After an error the segment stays suspect, unless the log has changed meanwhile.
     pub fn examine_suspects(&self) -> Result<(), CleaningError> {
         self.examine_all_suspects(false)?;
         Ok(self.store_segment_list()?)
@@ -65,12 +65,15 @@ impl Log {
     }
 
     pub(super) fn examine_all_suspects(&self, must_reach_end: bool) -> Result<(), CleaningError> {
-        for segment in self.segments().iter() {
-            if segment.condition.take_suspect() {
-                self.examine(segment, must_reach_end, &mut ())?;
+        let mut result = Ok(());
+        for segment in self.segments().iter().filter(|segment| segment.condition.take_suspect()) {
+            let examined = self.examine(segment, must_reach_end, &mut ());
+            if examined.as_ref().is_err_and(|error| !matches!(error, CleaningError::Changed)) {
+                segment.condition.suspect();
             }
+            result = result.and(examined);
         }
-        Ok(())
+        result
     }
 
     pub(super) fn examine(

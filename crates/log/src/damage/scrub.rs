@@ -80,7 +80,12 @@ impl Log {
             Ok(()) => self.store_segment_list()?,
             // The segment's records were removed, or were read and written again.
             Err(CleaningError::Changed) => {}
-            Err(error) => return Err(error),
+            Err(CleaningError::Aborted) => return Err(CleaningError::Aborted),
+            Err(error) => {
+                // The repair examines it again, and raises an alarm if that fails too.
+                segment.condition.suspect();
+                return Err(error);
+            }
         }
         Ok(next)
     }

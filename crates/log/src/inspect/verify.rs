@@ -9,7 +9,7 @@ use super::finding::{Place, Problem, VerifyReport};
 use super::kind::{CLEAN_SHUTDOWN_FILE, ContentKind};
 use super::partition::{self, Checkpointed};
 use super::state::StateFile;
-use crate::damage::SCRUB_POSITION_FILE;
+use crate::damage::{REMOTE_DAMAGE_FILE, SCRUB_POSITION_FILE};
 use crate::disk::checkpoint::{MetaProperties, OffsetCheckpoint};
 use crate::disk::fs::{DirEntry, LogFs};
 use crate::disk::log_dir::{FINGERPRINT_FILE, LOG_START_FILE, RECOVERY_POINT_FILE};
@@ -182,7 +182,7 @@ fn note_directory(path: &Path, name: &str, report: &mut VerifyReport) {
 fn check_file(fs: &dyn LogFs, path: &Path, name: &str, report: &mut VerifyReport) {
     const READ_BEFORE: [&str; 5] =
         [FINGERPRINT_FILE, RECOVERY_POINT_FILE, HIGH_WATERMARK_FILE, LOG_START_FILE, CLEAN_SHUTDOWN_FILE];
-    if READ_BEFORE.contains(&name) || name == LOCK_FILE || name == SCRUB_POSITION_FILE {
+    if READ_BEFORE.contains(&name) || [LOCK_FILE, SCRUB_POSITION_FILE, REMOTE_DAMAGE_FILE].contains(&name) {
         return;
     }
     match ContentKind::of_name(name) {

@@ -50,7 +50,7 @@ pub enum MetadataToolError {
     NotVoter,
     #[error("most voters still accept connections ({voters}); stop them if the quorum is really lost")]
     NotLost { voters: String },
-    #[error("{} belongs to another cluster or quorum than {}; leave out or empty the wrong one", one.display(), other.display())]
+    #[error("{} belongs to another cluster or quorum than {}; leave out the wrong one, or move its files away", one.display(), other.display())]
     Unrelated { one: PathBuf, other: PathBuf },
     #[error(transparent)]
     Image(#[from] klamm_control::RestoreError),

@@ -109,9 +109,6 @@ impl Remote {
             self.0.served_bytes.fetch_add(len, Relaxed);
             self.0.runs.lock().advance(partition, start..next, run + len);
         }
-        if matches!(&read, Err(NotReady::Failed(error)) if error.is_damage()) {
-            self.suspect(partition, start);
-        }
         if run > 0 {
             walk.prefetch(next..end, (run / 4).clamp(PREFETCH_BYTES.start, PREFETCH_BYTES.end));
         }
@@ -182,6 +179,26 @@ impl Walk<'_> {
         offset: Offset,
         waiter: &LoadWaiter,
     ) -> Result<SegmentEntry, NotReady<RemoteError>> {
+        self.noting_damage(offset, self.find_segment(offset, waiter))
+    }
+
+    /// Makes `offset` a suspect if `result` shows damage.
+    fn noting_damage<T>(
+        &self,
+        offset: Offset,
+        result: Result<T, NotReady<RemoteError>>,
+    ) -> Result<T, NotReady<RemoteError>> {
+        if let Err(NotReady::Failed(error)) = &result {
+            self.remote.suspect_after(self.partition, offset, error);
+        }
+        result
+    }
+
+    fn find_segment(
+        &self,
+        offset: Offset,
+        waiter: &LoadWaiter,
+    ) -> Result<SegmentEntry, NotReady<RemoteError>> {
         let parts = &self.remote.0.parts;
         let mut manifest = parts.manifest(self.partition, self.newest, waiter)?;
         if let Some(page) = manifest.page_for(offset) {
@@ -204,12 +221,12 @@ impl Walk<'_> {
             0 => return Ok(None),
             1 => PartLoad::OnlyChunk(self.partition, entry),
             _ => {
-                let index = parts.index(self.partition, entry, waiter)?;
+                let index = self.noting_damage(offset, parts.index(self.partition, entry, waiter))?;
                 let Some(number) = index.chunk_for(offset) else { return Ok(None) };
                 PartLoad::Chunk(self.partition, entry.segment.name, index, number)
             }
         };
-        parts.chunk(&load, waiter).map(Some)
+        self.noting_damage(offset, parts.chunk(&load, waiter)).map(Some)
     }
 
     /// Prefetches the chunk that has the start of `offsets`, and `window` bytes after it. Does not wait.

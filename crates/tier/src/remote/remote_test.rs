@@ -270,6 +270,24 @@ async fn a_missing_or_altered_object_is_an_error_for_its_offsets_alone() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn damage_that_a_lookup_by_time_finds_is_remembered_until_it_is_gone() {
+    let uploads = small();
+    let key = |segment: usize| PARTITION.key(uploads.entries[segment].segment.name, 0);
+    let bed = Bed::new(&uploads);
+    let [first, _] = [1, 4].map(|segment| bed.memory.remove(&key(segment)).unwrap());
+    for start in [10, 40] {
+        let offsets = Offset(start)..bed.pointer.end;
+        bed.remote.offset_for_timestamp(PARTITION, &bed.pointer, offsets, Timestamp(0)).await.unwrap_err();
+    }
+    let damaged = async || Some(bed.remote.recheck(PARTITION, &bed.pointer).await.unwrap()?.0.start);
+    assert_eq!(damaged().await, Some(Offset(10)));
+    bed.memory.insert(&key(1), first);
+    assert_eq!(damaged().await, Some(Offset(40)));
+    bed.add(&uploads);
+    assert_eq!((damaged().await, bed.remote.suspects().len()), (None, 0));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_read_names_the_aborted_transactions_that_overlap_it() {
     let mut uploads = Uploads::new(250, 3);
     uploads.aborted = vec![aborted(2, 95), aborted(41, 43), aborted(44, 46)];

@@ -24,7 +24,8 @@ impl Remote {
             return Ok(None);
         };
         let walk = Walk { remote: self, partition, newest };
-        let manifest = self.manifest(partition, newest).await?;
+        let suspect = |error: &RemoteError| self.suspect_after(partition, pointer.start, error);
+        let manifest = self.manifest(partition, newest).await.inspect_err(suspect)?;
         let mut offsets = offsets.start.max(pointer.start)..offsets.end.min(pointer.end);
         while !offsets.is_empty() {
             if let Some(page) = manifest.page_for(offsets.start).filter(|page| page.max_timestamp < target) {
@@ -55,12 +56,13 @@ impl Remote {
         let start = start.max(pointer.start);
         let Some(newest) = pointer.newest.filter(|_| start < pointer.end) else { return Ok(None) };
         let walk = Walk { remote: self, partition, newest };
+        let suspect = |error: &RemoteError| self.suspect_after(partition, start, error);
 
         // The largest timestamp of a segment or page may be that of a deleted record, so only those count
         // that lie wholly above `start`.
-        let manifest = self.manifest(partition, newest).await?;
+        let manifest = self.manifest(partition, newest).await.inspect_err(suspect)?;
         let first_page = match manifest.page_for(start) {
-            Some(page) => Some(self.manifest(partition, page.segment).await?),
+            Some(page) => Some(self.manifest(partition, page.segment).await.inspect_err(suspect)?),
             None => None,
         };
         let segments = first_page.iter().flat_map(|page| &page.recent).chain(&manifest.recent);
@@ -73,7 +75,9 @@ impl Remote {
             let in_chunk = walk.search(first, start, move |chunk| chunk.max_timestamp_from(start)).await?;
             max = max.max(in_chunk.unwrap_or(Timestamp::NONE));
             if first.chunk_count > 1 {
-                let index = until_ready(|waiter| self.0.parts.index(partition, first, waiter)).await?;
+                let index = until_ready(|waiter| self.0.parts.index(partition, first, waiter))
+                    .await
+                    .inspect_err(suspect)?;
                 let later = index.chunks.iter().filter(|chunk| chunk.end > start).skip(1);
                 max = later.map(|chunk| chunk.max_timestamp).fold(max, Ord::max);
             }
@@ -99,7 +103,8 @@ impl Remote {
         if entry.chunk_count <= 1 {
             return Ok(vec![offsets.start]);
         }
-        let index = until_ready(|waiter| self.0.parts.index(partition, entry, waiter)).await?;
+        let index = until_ready(|waiter| self.0.parts.index(partition, entry, waiter)).await;
+        let index = index.inspect_err(|error| self.suspect_after(partition, offsets.start, error))?;
         let mut start = offsets.start;
         let mut starts = Vec::new();
         for chunk in index.chunks.iter().filter(|chunk| chunk.end > offsets.start) {

@@ -169,7 +169,8 @@ async fn a_loss_without_a_sound_copy_is_reported_until_it_is_accepted() {
     let suggested = format!("`klamm {}`", accept[..accept.len() - 1].join(" "));
     assert!(!health_with(&cluster, &suggested).await);
     let finding = crate::planner::why::expect(&Verbs::at(&cluster, 1), "", "no-sound-copy").await;
-    assert!(finding["command"].as_str().unwrap().starts_with("klamm partition accept-loss"), "{finding}");
+    assert!(finding["what"].as_str().unwrap().contains(&format!("{suggested}, which loses")), "{finding}");
+    assert_eq!(finding["command"], "klamm cluster health --wait 600");
     let alarms =
         metric(&cluster.admin_endpoint(1), "klamm_broker_active_alarms{code=\"no-sound-copy\"}").await;
     assert_eq!(alarms, Ok(1));

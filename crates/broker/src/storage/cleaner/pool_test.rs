@@ -129,6 +129,24 @@ fn a_log_that_cannot_be_cleaned_is_named_and_holds_up_no_other() {
     eventually(|| bed.cleaner.gauges().uncleanable_partitions == 1);
     assert_eq!((bed.size(1), bed.metrics.alarms.get()), (before, 1));
     assert!(bed.cleaner.gauges().uncleanable_bytes > before / 2);
+    let [alarm] = &bed.cleaner.alarms()[..] else { panic!("one alarm") };
+    assert!(alarm.code == AlarmCode::CompactionFails && alarm.message.contains("settings-1"), "{alarm:?}");
+
+    // Once the damage is known, its own alarm says more.
+    bed.logs.get(&partition(1)).unwrap().examine_suspects().unwrap();
+    eventually(|| bed.cleaner.alarms().is_empty());
+    assert_eq!(bed.cleaner.gauges().uncleanable_partitions, 1);
+}
+
+#[test]
+fn a_cleaner_that_is_turned_off_has_an_alarm_while_a_log_needs_it() {
+    let bed = Bed::new(1);
+    assert_eq!(bed.cleaner.alarms(), []);
+    bed.cleaner.set_config(CleanerConfig { threads: 0, ..defaults() });
+    let [alarm] = &bed.cleaner.alarms()[..] else { panic!("one alarm") };
+    assert!(alarm.code == AlarmCode::CompactionFails && alarm.message.contains("settings-0"), "{alarm:?}");
+    bed.logs.get(&partition(0)).unwrap().set_config(config(false));
+    assert_eq!(bed.cleaner.alarms(), []);
 }
 
 #[test]

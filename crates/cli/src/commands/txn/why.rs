@@ -14,6 +14,7 @@ use crate::clock::{duration, now, shown};
 use crate::commands::config::resource::rejected;
 use crate::exit::{Exit, Failure};
 use crate::input::places::{PartitionArg, partitions_of};
+use crate::output::columns::printable;
 use crate::output::shell::quoted;
 use crate::output::{Format, json};
 use crate::session::{ConnectArgs, FormatArgs};
@@ -123,8 +124,10 @@ impl OpenRow {
     fn advice(&self, at: &TopicPartition) -> String {
         match (self.status, &self.transactional_id) {
             (Status::Ongoing, Some(id)) => {
-                let id = id.escape_debug();
-                format!("`klamm txn abort {id}` ends the transaction now; its time-out does so later")
+                let id = printable(&quoted(id)).to_string();
+                format!(
+                    "its producer or its time-out ends the transaction; `klamm txn abort {id}` does so now, and discards its records"
+                )
             }
             (Status::Completing, _) => {
                 "its marker is being written; if this lasts, see `klamm cluster health`".to_owned()
@@ -134,7 +137,7 @@ impl OpenRow {
             }
             _ => format!(
                 "the transaction hangs, unless you may not describe its transactional id; \
-                 `klamm txn abort --hanging {at}` ends it"
+                 `klamm txn abort --hanging {at}` ends it, and discards its records"
             ),
         }
     }
@@ -175,11 +178,10 @@ pub(in crate::commands) async fn holding_transaction(
 ) -> Result<Option<Finding>, ClientError> {
     let Some(open) = oldest_transaction(admin, at).await? else { return Ok(None) };
     let since = Timestamp(open.start_timestamp_ms.unwrap_or(open.last_timestamp_ms));
-    let (code, command) = match (open.status, &open.transactional_id) {
-        (Status::Hanging, _) => ("transaction-hanging", format!("klamm txn abort --hanging {at}")),
+    let code = match open.status {
+        Status::Hanging => "transaction-hanging",
         _ if now().millis_since(since) < HOLDING_MS => return Ok(None),
-        (Status::Ongoing, Some(id)) => ("transaction-open", format!("klamm txn abort {}", quoted(id))),
-        _ => ("transaction-open", format!("klamm txn why {at}")),
+        _ => "transaction-open",
     };
     let what = format!(
         "an open transaction keeps readers of committed records in {at} at offset {}",
@@ -191,7 +193,8 @@ pub(in crate::commands) async fn holding_transaction(
     Ok(Some(Finding {
         since: Some(since),
         evidence: evidence.collect(),
-        ..Finding::new(code, what, command)
+        advice: open.advice(at),
+        ..Finding::new(code, what, format!("klamm txn why {at}"))
     }))
 }
 

@@ -163,7 +163,9 @@ impl LogState {
         let ratio = found.dirty_ratio();
         let has_expired =
             is_past(self.horizon, 0) || self.first_retained.is_some_and(|first| first < found.removable_end);
-        let is_due = is_overdue || ratio > config.min_cleanable_dirty_ratio || has_expired;
+        let is_dirty = is_overdue || ratio > config.min_cleanable_dirty_ratio;
+        // Only a pass shows that a failure is over.
+        let is_due = is_dirty || has_expired || self.failure.is_some();
         is_due.then_some((is_overdue, ratio))
     }
 }

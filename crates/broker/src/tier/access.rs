@@ -1,0 +1,55 @@
+//! Raises alarms while reads or deletions in the object store fail, whichever part of the broker makes them.
+//!
+//! The store remembers such calls. This task has it try them again, so an alarm ends only when they work.
+
+use std::time::Duration;
+
+use klamm_tier::{Call, FailingCall, TierLimits};
+
+use super::{Tier, millis};
+use crate::alarms::{Alarm, AlarmCode};
+
+/// The longest pause between two attempts while it is not known whether a failure lasts.
+const EARLY_PAUSE_MS_MAX: i64 = 5_000;
+/// For how many of these pauses a call must keep failing before an alarm is raised.
+const FAILING_PAUSES: u32 = 2;
+/// After how many of its longest pauses a part that has not repeated a deletion is taken to have given it up.
+const ABANDONED_PAUSES: i64 = 3;
+
+/// Never returns.
+pub(super) async fn run(tier: &Tier) {
+    loop {
+        let limits = tier.limits();
+        let is_known = !alarms(tier).is_empty();
+        tokio::time::sleep(if is_known { millis(limits.task_interval_ms) } else { early_pause(&limits) })
+            .await;
+        let retry_ms = limits.retry_backoff_max_ms.cast_signed().saturating_add(limits.task_interval_ms);
+        let abandoned_ms = retry_ms.max(limits.backup_interval_ms).saturating_mul(ABANDONED_PAUSES);
+        tier.store().recheck(millis(abandoned_ms)).await;
+    }
+}
+
+pub(super) fn alarms(tier: &Tier) -> Vec<Alarm> {
+    let duration_min = early_pause(&tier.limits()) * FAILING_PAUSES;
+    let failing = [Call::Get, Call::Delete].into_iter().filter_map(|call| tier.store().failing(call));
+    failing.filter(|failing| failing.duration() >= duration_min).map(|failing| alarm(&failing)).collect()
+}
+
+fn early_pause(limits: &TierLimits) -> Duration {
+    millis(limits.task_interval_ms.min(EARLY_PAUSE_MS_MAX))
+}
+
+fn alarm(failing: &FailingCall) -> Alarm {
+    let (code, verb, effect) = match failing.call {
+        Call::Get => (AlarmCode::StoreUnreadable, "read from", "consumers of remote records wait"),
+        _ => (AlarmCode::StoreUndeletable, "delete from", "expired and erased records stay in it"),
+    };
+    let FailingCall { key, error, .. } = failing;
+    let seconds = failing.duration().as_secs();
+    Alarm {
+        code,
+        message: format!(
+            "has failed to {verb} the object store for {seconds} s, so {effect}: {key}: {error}"
+        ),
+    }
+}
