@@ -8,3 +8,4 @@ pub(crate) mod log_reporter;
 pub(crate) mod offline_reporter;
 pub mod producer_ids;
 pub(crate) mod store_reporter;
+pub(crate) mod trash_watch;

@@ -13,6 +13,7 @@ mod requested_scrubs;
 mod settings;
 mod store_watch;
 mod tier_host;
+mod trash;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -73,6 +74,8 @@ pub struct ReplicaManager {
     offline_changed: Notify,
     /// Notified when there may be replicas of partitions without a leader.
     leaderless_changed: Notify,
+    /// Notified when the logs in the trash may have changed.
+    trash_changed: Notify,
 }
 
 /// A replica that the metadata gives to this broker.
@@ -114,6 +117,7 @@ impl ReplicaManager {
             has_flush_limits: AtomicBool::new(false),
             offline_changed: Notify::new(),
             leaderless_changed: Notify::new(),
+            trash_changed: Notify::new(),
         })
     }
 

@@ -31,6 +31,7 @@ mod security;
 mod tiers;
 mod topics;
 mod transactions;
+mod trash;
 
 pub use alarms::{BrokerAlarm, BrokerAlarms};
 pub use cluster_info::{BrokerDescription, ClusterDescription};
@@ -49,6 +50,7 @@ pub use security::{SecurityAdmin, UserDescription};
 pub use tiers::{ClaimPreview, ClaimedTopic, PartitionTiers, TierAdmin, TierStatus, VerifiedPart};
 pub use topics::{CreatedTopic, NewTopic, PartitionDescription, TopicDescription, TopicSummary};
 pub use transactions::{PartitionProducer, TransactionDescription, TransactionSummary};
+pub use trash::{DeletedTopic, Trash, TrashAdmin};
 
 #[derive(Clone, Debug)]
 pub struct Admin {

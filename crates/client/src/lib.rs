@@ -46,6 +46,7 @@ pub use admin::{
 };
 pub use admin::{ClaimPreview, ClaimedTopic, PartitionTiers, TierAdmin, TierStatus, VerifiedPart};
 pub use admin::{DeadLetterTopic, ShareGroup, ShareRecords, StreamsMember, StreamsStatus};
+pub use admin::{DeletedTopic, Trash, TrashAdmin};
 pub use admin::{FeatureDescription, GoalChange, LifecycleAdmin, PlannerAdmin};
 pub use cluster::Cluster;
 pub use connection::{Connection, PendingResponse};

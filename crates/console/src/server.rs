@@ -21,7 +21,7 @@ use crate::html::page::Problem;
 use crate::html::picture::SAMPLE_INTERVAL;
 use crate::pages::cluster::{access, broker, overview, partitions};
 use crate::pages::groups::{self, group, reset};
-use crate::pages::topics::{self, live, messages, produce, record, settings, topic};
+use crate::pages::topics::{self, deleted, live, messages, produce, record, settings, topic};
 use crate::pages::{search, subjects};
 use crate::state::loader::{Loader, LoaderThread};
 
@@ -175,6 +175,10 @@ fn router(site: Site) -> Router {
         .route("/topics/{name}/groups", get(topic::groups))
         .route("/topics/{name}/settings", get(settings::show).post(settings::change))
         .route("/topics/{name}/delete", get(topic::ask_delete).post(topic::delete))
+        .route("/deleted-topics", get(deleted::list))
+        .route("/deleted-topic", get(deleted::show))
+        .route("/deleted-topic/undelete", post(deleted::undelete))
+        .route("/deleted-topic/erase", post(deleted::erase))
         .route("/groups", get(groups::list::show))
         .route("/group", get(group::show))
         .route("/group/reset", get(reset::preview).post(reset::apply))

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use klamm_metadata::{
-    ConfigResource, Goal, METADATA_VERSION, MetadataImage, MetadataRecord, PLANNER_LEVEL, QUORUM_ID_LEVEL,
-    VALIDATION_VERSION, shown_level, validation_switch,
+    ConfigResource, DELETION_VERSION, Goal, METADATA_VERSION, MetadataImage, MetadataRecord, PLANNER_LEVEL,
+    QUORUM_ID_LEVEL, VALIDATION_VERSION, shown_level, validation_switch,
 };
 use klamm_types::{BrokerId, ErrorCode, QuorumId, TopicName};
 
@@ -73,6 +73,11 @@ pub enum FeatureError {
         /// The requested level.
         level: u16,
     },
+    /// `FEATURE_UPDATE_FAILED`: a node without the feature would stop at records that the log may contain.
+    #[error(
+        "{DELETION_VERSION} cannot be lowered, since older versions cannot read the metadata that it allows"
+    )]
+    DeletionDowngrade,
     /// `FEATURE_UPDATE_FAILED`: without the feature, brokers could join that ignore the topic's setting.
     #[error("{VALIDATION_VERSION} cannot be lowered while the topic {topic} has {setting}=true")]
     ValidationInUse { topic: TopicName, setting: &'static str },
@@ -82,7 +87,9 @@ impl HasErrorCode for FeatureError {
     fn error_code(&self) -> ErrorCode {
         match self {
             Self::NamedTwice { .. } => ErrorCode::InvalidRequest,
-            Self::MetadataDowngrade { .. } | Self::ValidationInUse { .. } => ErrorCode::FeatureUpdateFailed,
+            Self::MetadataDowngrade { .. } | Self::DeletionDowngrade | Self::ValidationInUse { .. } => {
+                ErrorCode::FeatureUpdateFailed
+            }
             Self::WrongDirection { .. }
             | Self::UnsupportedByController { .. }
             | Self::UnsupportedByBroker { .. } => ErrorCode::InvalidUpdateVersion,
@@ -162,6 +169,9 @@ impl<'a> FeatureControl<'a> {
         if name == METADATA_VERSION && level < current {
             return Err(FeatureError::MetadataDowngrade { current, level });
         }
+        if name == DELETION_VERSION && level < current {
+            return Err(FeatureError::DeletionDowngrade);
+        }
         if name == VALIDATION_VERSION && level < current {
             self.check_no_topic_validates()?;
         }
@@ -180,10 +190,14 @@ impl<'a> FeatureControl<'a> {
     }
 
     fn check_no_topic_validates(&self) -> Result<(), FeatureError> {
-        for (resource, settings) in self.image.configs.resources() {
-            if let ConfigResource::Topic(topic) = resource
-                && let Some(setting) = validation_switch(settings)
-            {
+        let live = self.image.configs.resources().filter_map(|(resource, settings)| match resource {
+            ConfigResource::Topic(topic) => Some((topic, settings)),
+            _ => None,
+        });
+        // A topic in the trash would come back with its settings.
+        let trashed = self.image.trash.topics().map(|trashed| (&trashed.topic.name, &trashed.settings));
+        for (topic, settings) in live.chain(trashed) {
+            if let Some(setting) = validation_switch(settings) {
                 return Err(FeatureError::ValidationInUse { topic: topic.clone(), setting });
             }
         }

@@ -32,6 +32,7 @@ mod restore;
 mod schema_marks;
 mod tier_control;
 mod topics;
+mod trash;
 
 pub use brokers::clocks::ClockPoll;
 pub use brokers::cluster_control::{
@@ -71,3 +72,4 @@ pub use tier_control::{CommitTiersRequest, TierControl, TierError, TierProposal}
 pub use topics::{
     CreatedTopic, DeletedTopic, GrowTopic, NewTopic, RECORDS_PER_REQUEST_MAX, TopicError, TopicReference,
 };
+pub use trash::{TRASH_PARTITIONS_MAX, TRASH_TOPICS_MAX, TrashError, Undelete};

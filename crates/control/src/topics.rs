@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use klamm_metadata::{ConfigResource, MetadataRecord, PartitionRegistration, TopicImage};
-use klamm_types::{BrokerId, ErrorCode, PartitionId, TopicId, TopicName, TopicNameError};
+use klamm_types::{BrokerId, ErrorCode, PartitionId, Timestamp, TopicId, TopicName, TopicNameError};
 
 use crate::configuration_control::ConfigValueError;
 use crate::decision::draft::Draft;
@@ -364,20 +364,24 @@ impl ReplicationControl<'_> {
         Ok(())
     }
 
-    /// Deletes topics. Each succeeds or fails independently.
-    pub fn delete_topics(&self, wanted: &[TopicReference]) -> ControlResult<Vec<Outcome<DeletedTopic>>> {
-        let mut draft = Draft::new(self.image);
+    /// Deletes topics. Each succeeds or fails independently. Their grace in the trash begins at `now`, which is
+    /// `None` while the cluster's clock is in doubt.
+    pub fn delete_topics(
+        &self,
+        wanted: &[TopicReference],
+        now: Option<Timestamp>,
+    ) -> ControlResult<Vec<Outcome<DeletedTopic>>> {
         let mut deleted = BTreeSet::new();
         let mut outcomes = Vec::with_capacity(wanted.len());
         for reference in wanted {
             let outcome = self.find_to_delete(reference).and_then(|found| {
                 if deleted.insert(found.id) { Ok(found) } else { Err(TopicError::NamedTwice) }
             });
-            if let Ok(found) = &outcome {
-                draft.push(MetadataRecord::TopicDeleted { id: found.id });
-            }
             outcomes.push(outcome);
         }
+        let ids: Vec<_> = outcomes.iter().flatten().map(|found| found.id).collect();
+        let mut draft = Draft::new(self.image);
+        crate::trash::delete(&mut draft, &ids, now);
         ControlResult::atomic(draft.records, outcomes)
     }
 
@@ -420,7 +424,7 @@ fn draw_topic_id(draft: &Draft, randomness: &mut dyn Randomness) -> TopicId {
         let id = TopicId(bits.to_be_bytes());
         // Ids below 2^64 are reserved: they include the zero id and Kafka's well-known ones.
         let reserved = bits >> 64 == 0 || id.to_string().starts_with('-');
-        if !reserved && draft.image().topics.topic(id).is_none() {
+        if !reserved && draft.image().live_or_trashed_topic(id).is_none() {
             return id;
         }
         bits = bits.wrapping_mul(0x2360_ed05_1fc6_5da4_4385_df64_9fcc_f645).wrapping_add(1);

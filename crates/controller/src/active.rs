@@ -28,6 +28,7 @@ mod leadership;
 mod quorum;
 mod sessions;
 mod settings;
+mod trash_log;
 
 pub(crate) use cluster_clock::ClockReport;
 pub(crate) use controller::{ActiveController, leader_location};
@@ -35,3 +36,4 @@ pub(crate) use handle::{ControllerHandle, DecisionContext};
 pub(crate) use quorum::{LAG_MAX, QuorumView, ReplicaView, VoterChange};
 pub(crate) use sessions::SessionEvent;
 pub(crate) use settings::ActiveSettings;
+pub(crate) use trash_log::log_trash_changes;

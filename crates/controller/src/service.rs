@@ -16,6 +16,7 @@ mod quorum;
 mod raft;
 mod request_error;
 mod restore;
+mod trash;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -64,6 +64,7 @@ pub use manager::{
     DirContent, DirStart, HIGH_WATERMARK_FILE, LogManager, LogMove, LogStart, METADATA_DIR, ManagerError,
     ManagerOptions, MoveError, MoveProgress, MoveStep, StartReport, Stray, make_log_dir,
 };
+pub use manager::{Revival, TrashedLog};
 pub use producers::{BatchMetadata, ProducerEntry, TransactionGuard};
 pub use read::offsets::{DamagedRange, Offsets as LogOffsets};
 pub use read::reader::LogReader;

@@ -29,11 +29,13 @@ mod move_recovery;
 mod move_switch;
 mod startup;
 mod strays;
+mod trash;
 
 pub use crate::disk::log_dir::HIGH_WATERMARK_FILE;
 pub use log_move::{LogMove, MoveError, MoveProgress, MoveStep};
 pub use startup::{DirContent, DirStart, METADATA_DIR, StartReport, make_log_dir};
 pub use strays::Stray;
+pub use trash::{Revival, TrashedLog};
 
 use deletion::DeletedDir;
 use housekeeping::Schedule;
@@ -107,6 +109,7 @@ pub struct LogManager {
     changes: Mutex<()>,
     deleted: Mutex<Vec<DeletedDir>>,
     strays: Mutex<Strays>,
+    trash: Mutex<trash::TrashedLogs>,
     /// The moves that the start has found, until they are taken.
     interrupted: Mutex<Vec<LogMove>>,
 }
@@ -128,8 +131,8 @@ struct ManagedDir {
     unopened: BTreeSet<TopicPartition>,
     /// The content of the file `missing-partitions`.
     missing: Mutex<BTreeSet<TopicPartition>>,
-    /// Partitions that are being switched to or from this directory. Their checkpoint entries are kept, since
-    /// a crash may leave their logs here.
+    /// Partitions that are being switched to or from this directory, or come back from the trash. Their
+    /// checkpoint entries are kept, since a crash may leave their logs here.
     switching: Mutex<BTreeSet<TopicPartition>>,
     /// The recovery points are lost, and at least one log could not be given a new one. None is written, so
     /// that the next start finds them lost, too.

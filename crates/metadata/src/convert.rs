@@ -6,6 +6,7 @@
 pub(crate) mod history;
 mod marks;
 pub(crate) mod tiers;
+mod trash;
 
 use bytes::Bytes;
 use klamm_pb::metadata::v1 as pb;
@@ -125,6 +126,12 @@ fn to_envelope(record: &MetadataRecord) -> pb::RecordEnvelope {
         MetadataRecord::TopicDeleted { id } => {
             (T::TopicDeleted, pb::TopicDeleted { topic_id: to_bytes(id.0) }.encode_to_vec())
         }
+        MetadataRecord::TopicTrashed { id, sequence, deleted_at } => {
+            trash::trashed(*id, *sequence, *deleted_at)
+        }
+        MetadataRecord::TopicPurged { id } => trash::purged(*id),
+        MetadataRecord::TopicUndeleted { id, name } => trash::undeleted(*id, name),
+        MetadataRecord::TrashedLogsLost { id, broker } => trash::logs_lost(*id, *broker),
         MetadataRecord::PartitionCreated { topic, partition, registration } => {
             (T::PartitionCreated, to_partition(*topic, *partition, registration).encode_to_vec())
         }
@@ -223,6 +230,10 @@ fn from_payload(record_type: pb::RecordType, payload: Bytes) -> Result<MetadataR
             let message: pb::TopicDeleted = decode("topic deleted", payload)?;
             Ok(MetadataRecord::TopicDeleted { id: topic_id(&message.topic_id)? })
         }
+        T::TopicTrashed => trash::from_trashed(&decode("topic trashed", payload)?),
+        T::TopicPurged => trash::from_purged(&decode("topic purged", payload)?),
+        T::TopicUndeleted => trash::from_undeleted(&decode("topic undeleted", payload)?),
+        T::TrashedLogsLost => trash::from_logs_lost(&decode("trashed logs lost", payload)?),
         T::PartitionCreated => from_partition(decode("partition created", payload)?),
         T::PartitionChanged => from_partition_changed(decode("partition changed", payload)?)
             .map(MetadataRecord::PartitionChanged),

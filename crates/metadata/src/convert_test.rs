@@ -169,7 +169,17 @@ fn record() -> impl Strategy<Value = MetadataRecord> {
             epoch: BrokerEpoch(epoch)
         }),
         (topic(), name()).prop_map(|(id, name)| MetadataRecord::TopicCreated { id, name }),
-        topic().prop_map(|id| MetadataRecord::TopicDeleted { id }),
+        (topic(), name(), any::<(u8, u64, Option<i64>)>()).prop_map(|(id, name, (kind, sequence, at))| {
+            match kind % 5 {
+                0 => MetadataRecord::TopicDeleted { id },
+                1 => {
+                    MetadataRecord::TopicTrashed { id, sequence, deleted_at: at.map(klamm_types::Timestamp) }
+                }
+                2 => MetadataRecord::TopicPurged { id },
+                3 => MetadataRecord::TopicUndeleted { id, name },
+                _ => MetadataRecord::TrashedLogsLost { id, broker: BrokerId(i32::from(kind)) },
+            }
+        }),
         (topic(), 0..i32::MAX, partition()).prop_map(|(topic, partition, registration)| {
             MetadataRecord::PartitionCreated { topic, partition: PartitionId(partition), registration }
         }),

@@ -1,15 +1,17 @@
 //! Applies metadata records to an image, and tracks what they changed. Controllers and brokers both build
 //! their images here.
 
+mod trash;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use klamm_types::{BrokerId, PartitionId, TierPointer, TopicId};
+use klamm_types::{BrokerId, PartitionId, TierPointer, TopicId, TopicName};
 
 use crate::image::TopicImage;
 use crate::{
-    ConfigResource, MetadataImage, MetadataProvenance, MetadataRecord, PartitionRegistration, ReplayError,
-    ReplicasOffline,
+    ConfigResource, MetadataImage, MetadataProvenance, MetadataRecord, PartitionChanged,
+    PartitionRegistration, ReplayError, ReplicasOffline,
 };
 
 /// An image, the records applied to it, and what they changed.
@@ -24,6 +26,8 @@ pub struct MetadataDelta {
     pointers: BTreeSet<(TopicId, PartitionId)>,
     created_topics: BTreeSet<TopicId>,
     deleted_topics: BTreeMap<TopicId, Arc<TopicImage>>,
+    purged_topics: BTreeSet<TopicId>,
+    undeleted_topics: BTreeSet<TopicId>,
     brokers: BTreeSet<BrokerId>,
     configs: BTreeSet<ConfigResource>,
     features: BTreeSet<String>,
@@ -41,6 +45,8 @@ impl MetadataDelta {
             pointers: BTreeSet::new(),
             created_topics: BTreeSet::new(),
             deleted_topics: BTreeMap::new(),
+            purged_topics: BTreeSet::new(),
+            undeleted_topics: BTreeSet::new(),
             brokers: BTreeSet::new(),
             configs: BTreeSet::new(),
             features: BTreeSet::new(),
@@ -77,10 +83,12 @@ impl MetadataDelta {
     }
 
     fn find_changed_topics(&mut self, image: &MetadataImage) {
-        let gone = self.base.topics.topics().filter(|topic| image.topics.topic(topic.id).is_none());
+        // A topic with another name was deleted and has come back.
+        let stays = |old: &TopicImage| image.topics.topic(old.id).is_some_and(|new| new.name == old.name);
+        let gone = self.base.topics.topics().filter(|topic| !stays(topic));
         self.deleted_topics = gone.map(|topic| (topic.id, Arc::clone(topic))).collect();
         for topic in image.topics.topics() {
-            let old = self.base.topics.topic(topic.id);
+            let old = self.base.topics.topic(topic.id).filter(|old| stays(old));
             if old.is_none() {
                 self.created_topics.insert(topic.id);
             }
@@ -111,25 +119,22 @@ impl MetadataDelta {
                 self.brokers.insert(*broker);
                 self.forget_offline(*broker);
             }
-            MetadataRecord::TopicCreated { id, name } => {
-                self.image.topics.create_topic(*id, name)?;
-                self.created_topics.insert(*id);
+            MetadataRecord::TopicCreated { id, name } => self.replay_topic_created(*id, name)?,
+            MetadataRecord::TopicDeleted { id } => {
+                self.remove_topic(*id)?;
+                self.image.tiers.delete_topic(*id);
             }
-            MetadataRecord::TopicDeleted { id } => self.replay_topic_deleted(*id)?,
+            MetadataRecord::TopicTrashed { id, sequence, deleted_at } => {
+                self.replay_topic_trashed(*id, *sequence, *deleted_at)?;
+            }
+            MetadataRecord::TopicPurged { id } => self.replay_topic_purged(*id)?,
+            MetadataRecord::TopicUndeleted { id, name } => self.replay_topic_undeleted(*id, name)?,
+            MetadataRecord::TrashedLogsLost { id, broker } => self.replay_trashed_logs_lost(*id, *broker)?,
             MetadataRecord::PartitionCreated { topic, partition, registration } => {
                 self.image.topics.create_partition(*topic, *partition, registration)?;
                 self.partitions.insert((*topic, *partition));
             }
-            MetadataRecord::PartitionChanged(change) => {
-                let old = self.image.topics.partition(change.topic, change.partition).cloned();
-                self.image.topics.change_partition(change)?;
-                self.partitions.insert((change.topic, change.partition));
-                if let (Some(old), Some(replicas)) = (old, &change.replicas) {
-                    let gone: Vec<_> =
-                        old.replicas.iter().copied().filter(|old| !replicas.contains(old)).collect();
-                    self.forget_offline_replicas(&gone, change.topic, change.partition);
-                }
-            }
+            MetadataRecord::PartitionChanged(change) => self.replay_partition_changed(change)?,
             MetadataRecord::ReplicasOffline(offline) => self.replay_replicas_offline(offline)?,
             MetadataRecord::ConfigChanged { resource, key, value } => {
                 self.replay_config_changed(resource, key, value.as_deref())?;
@@ -163,7 +168,28 @@ impl MetadataDelta {
         Ok(())
     }
 
-    fn replay_topic_deleted(&mut self, id: TopicId) -> Result<(), ReplayError> {
+    fn replay_topic_created(&mut self, id: TopicId, name: &TopicName) -> Result<(), ReplayError> {
+        if self.image.trash.topic(id).is_some() {
+            return Err(ReplayError::TopicIdTaken { topic: id });
+        }
+        self.image.topics.create_topic(id, name)?;
+        self.created_topics.insert(id);
+        Ok(())
+    }
+
+    fn replay_partition_changed(&mut self, change: &PartitionChanged) -> Result<(), ReplayError> {
+        let old = self.image.topics.partition(change.topic, change.partition).cloned();
+        self.image.topics.change_partition(change)?;
+        self.partitions.insert((change.topic, change.partition));
+        if let (Some(old), Some(replicas)) = (old, &change.replicas) {
+            let gone: Vec<_> = old.replicas.iter().copied().filter(|old| !replicas.contains(old)).collect();
+            self.forget_offline_replicas(&gone, change.topic, change.partition);
+        }
+        Ok(())
+    }
+
+    /// Removes a topic with its partitions and settings. Its pointers stay.
+    fn remove_topic(&mut self, id: TopicId) -> Result<Arc<TopicImage>, ReplayError> {
         let topic = self.image.topics.delete_topic(id)?;
         if self.image.configs.remove_topic(&topic.name) {
             self.configs.insert(ConfigResource::Topic(topic.name.clone()));
@@ -174,7 +200,6 @@ impl MetadataDelta {
             self.partitions.remove(&partition);
         }
         self.created_topics.remove(&id);
-        self.image.tiers.delete_topic(id);
         if !self.image.offline.is_empty() {
             for (partition, registration) in topic.partitions() {
                 self.forget_offline_replicas(&registration.replicas, id, partition);
@@ -183,7 +208,7 @@ impl MetadataDelta {
         if let Some(before) = self.base.topics.topic(id) {
             self.deleted_topics.insert(id, Arc::clone(before));
         }
-        Ok(())
+        Ok(topic)
     }
 
     fn replay_partition_tiered(
@@ -193,17 +218,17 @@ impl MetadataDelta {
         pointer: TierPointer,
     ) -> Result<(), ReplayError> {
         self.image
-            .topics
-            .partition(topic, partition)
+            .live_or_trashed_topic(topic)
+            .and_then(|known| known.partition(partition))
             .ok_or(ReplayError::UnknownPartition { topic, partition })?;
         self.image.tiers.set(topic, partition, pointer)?;
         self.pointers.insert((topic, partition));
         Ok(())
     }
 
-    /// Refuses a tombstone for a topic that exists, since the topic's objects would be deleted.
+    /// Refuses a tombstone for a topic that exists or can come back, since the topic's objects would be deleted.
     fn replay_tombstone(&mut self, topic: TopicId, exists: bool) -> Result<(), ReplayError> {
-        if exists && self.image.topics.topic(topic).is_some() {
+        if exists && self.image.live_or_trashed_topic(topic).is_some() {
             return Err(ReplayError::TopicIdTaken { topic });
         }
         self.image.tiers.set_tombstone(topic, exists);
@@ -277,6 +302,7 @@ impl MetadataDelta {
             let image = self.image.topics.topic(topic)?;
             let new = image.partition(partition)?;
             let old = self.base.topics.partition(topic, partition);
+            let old = old.filter(|_| !self.deleted_topics.contains_key(&topic));
             Some(PartitionStep { topic: image, partition, old, new })
         })
     }
@@ -286,12 +312,13 @@ impl MetadataDelta {
         self.pointers.iter().copied()
     }
 
-    /// Topics that the base does not have and the image has.
+    /// Topics that the image has, and that the base does not have or that were deleted in between.
     pub fn created_topics(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
         self.created_topics.iter().filter_map(|id| self.image.topics.topic(*id))
     }
 
-    /// Topics that the base has and the image has not, as they were in the base.
+    /// Topics of the base that were deleted, as they were in the base. One that has come back since is also
+    /// among the [created ones](Self::created_topics).
     pub fn deleted_topics(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
         self.deleted_topics.values()
     }

@@ -13,6 +13,7 @@ mod schema_marks;
 mod store_marks;
 mod tiers;
 mod topics;
+mod trash;
 
 pub use acl_index::{AclIndex, IndexedPattern};
 pub use cluster::ClusterImage;
@@ -33,6 +34,7 @@ pub use schema_marks::SchemaMark;
 pub use store_marks::store_mark_key;
 pub use tiers::{REMOTE_STORAGE_ENABLE, TiersImage, is_always_copied, is_tiered};
 pub use topics::{BrokerLoad, TopicImage, TopicsImage};
+pub use trash::{TrashImage, TrashedTopic};
 
 /// The last entry of the metadata log that an image includes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -62,6 +64,8 @@ impl Default for MetadataProvenance {
 pub struct MetadataImage {
     pub provenance: MetadataProvenance,
     pub topics: TopicsImage,
+    /// Deleted topics that can come back.
+    pub trash: TrashImage,
     pub cluster: ClusterImage,
     /// Replicas that their brokers cannot serve.
     pub offline: OfflineReplicasImage,

@@ -30,6 +30,7 @@ mod replay_error;
 mod shown_level;
 mod snapshot;
 mod snapshot_records;
+mod trashed_logs;
 
 pub use agreed_clock::{
     AgreedClock, CLOCK_TOLERANCE_MS, ClockFault, ClockVerdict, JUMP_HOLD_MS, clocks_agree,
@@ -54,6 +55,7 @@ pub use image::{DefaultsOwner, DeletionDefaults};
 pub use image::{Goal, NodeGoal, PLANNER_LEVEL, SchemaMark};
 pub use image::{HISTORY_LEVEL, HistoryImage, HistoryPosition, Timeline};
 pub use image::{REMOTE_STORAGE_ENABLE, TIER_LEVEL, TiersImage, is_always_copied, is_tiered};
+pub use image::{TrashImage, TrashedTopic};
 pub use local_changes::{DeletedReplica, LocalReplicaChanges, ReplicaChange};
 pub use partition::{
     LeaderRecovery, MoveReason, PartitionChanged, PartitionError, PartitionRegistration, PlannerMarks,
@@ -67,3 +69,4 @@ pub use replay_error::ReplayError;
 pub use shown_level::{meant_level, shown_level};
 pub use snapshot::{SnapshotError, SnapshotReader, SnapshotWriter};
 pub use snapshot_records::snapshot_records;
+pub use trashed_logs::{TrashedLogFate, trash_bytes_to_free};

@@ -10,7 +10,8 @@ use crate::{MetadataDelta, PartitionRegistration};
 /// The changes in a [`MetadataDelta`] that affect one broker's replicas; brokers never compare metadata by
 /// hand.
 ///
-/// A partition is in at most one of the lists. All are ordered by topic id and partition.
+/// A partition is in at most one of the lists, unless its topic was deleted and has come back. All are ordered
+/// by topic id and partition.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct LocalReplicaChanges {
     /// Replicas that the broker must give up.

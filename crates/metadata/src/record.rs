@@ -2,7 +2,7 @@
 //! `MetadataDelta::replay` applies them to an image.
 
 use klamm_types::{
-    BrokerEpoch, BrokerId, PartitionId, ProducerId, QuorumId, TierPointer, TopicId, TopicName,
+    BrokerEpoch, BrokerId, PartitionId, ProducerId, QuorumId, TierPointer, Timestamp, TopicId, TopicName,
 };
 
 use crate::{
@@ -32,6 +32,27 @@ pub enum MetadataRecord {
     /// A topic was deleted, with its partitions and settings.
     TopicDeleted {
         id: TopicId,
+    },
+    /// A deleted topic is in the [trash](crate::TrashImage). For a topic that is there already, the record
+    /// sets the time. This record and the next three need `klamm.deletion.version` 1.
+    TopicTrashed {
+        id: TopicId,
+        sequence: u64,
+        deleted_at: Option<Timestamp>,
+    },
+    /// A topic has left the trash, and its records are to be deleted.
+    TopicPurged {
+        id: TopicId,
+    },
+    /// A topic has left the trash and exists again, without partitions and settings yet.
+    TopicUndeleted {
+        id: TopicId,
+        name: TopicName,
+    },
+    /// A broker's logs of a topic in the trash are gone, or may lack records.
+    TrashedLogsLost {
+        id: TopicId,
+        broker: BrokerId,
     },
     /// A partition exists.
     PartitionCreated {
@@ -95,6 +116,9 @@ impl MetadataRecord {
         match self {
             Self::TopicCreated { .. }
             | Self::TopicDeleted { .. }
+            | Self::TopicTrashed { .. }
+            | Self::TopicPurged { .. }
+            | Self::TopicUndeleted { .. }
             | Self::PartitionCreated { .. }
             | Self::ConfigChanged { .. } => true,
             Self::PartitionChanged(change) => change.replicas.is_some(),

@@ -1,6 +1,6 @@
 //! Lists the records that rebuild an image. Snapshots and restored images are stored as these records.
 
-use crate::{MetadataImage, MetadataRecord, ReplicasOffline};
+use crate::{ConfigResource, MetadataImage, MetadataRecord, ReplicasOffline, TopicImage, TrashedTopic};
 
 /// The records that rebuild `image` from an empty one, in an order that depends on `image` alone.
 pub fn snapshot_records(image: &MetadataImage) -> impl Iterator<Item = MetadataRecord> {
@@ -8,16 +8,9 @@ pub fn snapshot_records(image: &MetadataImage) -> impl Iterator<Item = MetadataR
     let features =
         features.map(|(name, level)| MetadataRecord::FeatureLevelSet { name: name.to_owned(), level });
     let brokers = image.cluster.brokers().map(|b| MetadataRecord::BrokerRegistered(b.as_ref().clone()));
-    let topics = image.topics.topics().flat_map(|topic| {
-        let created = MetadataRecord::TopicCreated { id: topic.id, name: topic.name.clone() };
-        let partitions =
-            topic.partitions().map(|(partition, registration)| MetadataRecord::PartitionCreated {
-                topic: topic.id,
-                partition,
-                registration: registration.as_ref().clone(),
-            });
-        std::iter::once(created).chain(partitions)
-    });
+    // The trash comes first, since its topics need their names for a moment.
+    let trash = image.trash.topics().flat_map(|trashed| trashed.records());
+    let topics = trash.chain(image.topics.topics().flat_map(|topic| topic_records(topic)));
     let configs = image.configs.resources().flat_map(|(resource, settings)| {
         settings.iter().map(|(key, value)| MetadataRecord::ConfigChanged {
             resource: resource.clone(),
@@ -52,4 +45,31 @@ pub fn snapshot_records(image: &MetadataImage) -> impl Iterator<Item = MetadataR
     // Timelines come last, or replay would count the snapshot's other records as new ones.
     let timelines = image.history.timelines().copied().map(MetadataRecord::TimelineStarted);
     facts.chain(configs).chain(producer_ids).chain(timelines)
+}
+
+fn topic_records(topic: &TopicImage) -> impl Iterator<Item = MetadataRecord> {
+    let created = MetadataRecord::TopicCreated { id: topic.id, name: topic.name.clone() };
+    let partitions = topic.partitions().map(|(partition, registration)| MetadataRecord::PartitionCreated {
+        topic: topic.id,
+        partition,
+        registration: registration.as_ref().clone(),
+    });
+    std::iter::once(created).chain(partitions)
+}
+
+impl TrashedTopic {
+    /// The records that create the topic and move it to the trash, in an image where its name is free.
+    pub fn records(&self) -> impl Iterator<Item = MetadataRecord> {
+        let id = self.topic.id;
+        let settings = self.settings.iter().map(|(key, value)| MetadataRecord::ConfigChanged {
+            resource: ConfigResource::Topic(self.topic.name.clone()),
+            key: key.clone(),
+            value: Some(value.clone()),
+        });
+        let trashed =
+            MetadataRecord::TopicTrashed { id, sequence: self.sequence, deleted_at: self.deleted_at };
+        let losses =
+            self.lost.iter().map(move |broker| MetadataRecord::TrashedLogsLost { id, broker: *broker });
+        topic_records(&self.topic).chain(settings).chain([trashed]).chain(losses)
+    }
 }

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use browser::{Browser, encoded};
 use bytes::Bytes;
-use klamm_client::{Admin, OwnedRecord, Producer, ProducerOptions};
+use klamm_client::{Admin, OwnedRecord, Producer, ProducerOptions, TrashAdmin};
 use klamm_console::ConsoleOptions;
 use klamm_tests::cluster::{Cluster, ClusterSpec};
 use klamm_tests::steps;
@@ -101,6 +101,31 @@ async fn see_and_change(browser: &Browser, admin: &Admin) {
     assert_eq!(browser.get("/topics/orders").await.status, 200);
     assert_eq!(browser.post("/topics/orders/delete", &[("confirm", "orders")]).await.status, 303);
     assert_eq!(browser.get("/topics/orders").await.status, 404);
+    a_deleted_topic_comes_back_and_is_erased(browser, admin).await;
+}
+
+async fn a_deleted_topic_comes_back_and_is_erased(browser: &Browser, admin: &Admin) {
+    let Ok(trash) = TrashAdmin::new(admin.clone()).list().await.unwrap() else {
+        browser.see("/deleted-topics", "the cluster has no trash").await;
+        return;
+    };
+    let id = trash.topics.last().unwrap().id.to_string();
+    browser.see("/deleted-topics", &format!("/deleted-topic?id={id}")).await;
+    browser.see(&format!("/deleted-topic?id={id}"), "Bring it back as").await;
+    let back = browser.post("/deleted-topic/undelete", &[("id", id.as_str()), ("name", "archive")]).await;
+    assert_eq!(back.status, 303, "{}", back.body);
+    assert_eq!(admin.wait_for_leaders("archive").await.unwrap().topic_id.to_string(), id);
+    browser.see("/topics/archive/delete", "come back</a> for up to 1 d").await;
+    assert_eq!(browser.post("/topics/archive/delete", &[("confirm", "archive")]).await.status, 303);
+    assert_eq!(
+        browser.post("/deleted-topic/erase", &[("id", id.as_str()), ("name", "orders")]).await.status,
+        400
+    );
+    assert_eq!(
+        browser.post("/deleted-topic/erase", &[("id", id.as_str()), ("name", "archive")]).await.status,
+        303
+    );
+    assert_eq!(browser.get(&format!("/deleted-topic?id={id}")).await.status, 404);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -18,6 +18,7 @@ mod schemas;
 mod settings;
 mod stores;
 mod topic;
+mod trash;
 mod uploads;
 
 use std::time::Duration;

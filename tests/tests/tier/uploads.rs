@@ -166,7 +166,7 @@ async fn a_topic_that_is_deleted_just_before_a_crash_leaves_only_foreign_objects
     topic.until_offset(OffsetSpec::EarliestLocal, 5).await;
     let foreign = format!("{}notes.txt", topic.key().prefix());
     store.objects().put(&foreign, Bytes::from_static(b"mine")).await.unwrap();
-    cluster.admin().delete_topics(&["events".to_owned()]).await.unwrap().remove(0).1.unwrap();
+    klamm_client::TrashAdmin::new(cluster.admin()).erase("events", topic.key().topic).await.unwrap();
     until_metric(&cluster, "klamm_remote_deleted_topics", |count| count == 1).await;
     cluster.node(1).kill().unwrap();
     cluster.node(1).restart().unwrap();

@@ -27,6 +27,7 @@ use crate::controller::log_reporter::LogReporter;
 use crate::controller::offline_reporter::OfflineReporter;
 use crate::controller::producer_ids::{ControllerBlocks, ProducerIds};
 use crate::controller::store_reporter::StoreReporter;
+use crate::controller::trash_watch::TrashWatch;
 use crate::metadata::{ImageStore, LoaderFault, MetadataCache, MetadataLoader, MetadataPublisher};
 use crate::metrics::BrokerMetrics;
 use crate::partition::{PartitionContext, SessionLease};
@@ -292,6 +293,8 @@ impl Links {
         let reporter =
             StoreReporter { replicas: Arc::clone(&self.replicas), client: self.controller.clone() };
         tasks.spawn(essential("the reporter of the object store", reporter.run()));
+        let watch = TrashWatch { replicas: Arc::clone(&self.replicas), client: self.controller.clone() };
+        tasks.spawn(essential("the watch of the trash", watch.run()));
     }
 }
 

@@ -136,7 +136,8 @@ fn sizes(replicas: &ReplicaManager, is_complete: bool) -> pb::ReportLoadRequest 
     pb::ReportLoadRequest {
         broker_epoch: replicas.broker_epoch().0,
         capacity_bytes: space.total,
-        free_bytes: space.available,
+        // The trash gives way, so no replica has to move for it.
+        free_bytes: space.available.saturating_add(replicas.log_dirs().trash_bytes()).min(space.total),
         is_cordoned: replicas.log_dirs().is_cordoned(),
         is_complete,
         sizes: by_topic.into_values().collect(),

@@ -74,7 +74,7 @@ impl ReplicaManager {
             self.catch_up(&image);
         }
         // An election may be waiting for the reports of this broker.
-        if delta.changed_brokers().next().is_some() {
+        if delta.changed_brokers().next().is_some() || delta.changes_trash() {
             self.leaderless_changed.notify_one();
         }
     }
@@ -86,6 +86,7 @@ impl ReplicaManager {
             return;
         }
         self.give_up_unassigned(image);
+        self.trash_missed_deletions(image);
         self.step(&MetadataDelta::between(MetadataImage::empty(), image.clone()), image, true);
         self.set_strays_aside(image);
         self.moves.resume(self);
@@ -100,11 +101,13 @@ impl ReplicaManager {
         }
         let mut config_of = self.log_configs(image);
         let mut touched: BTreeSet<Key> = self.touched_by_settings(delta, image, &mut config_of);
+        self.revive_logs(changes.leaders.iter().chain(&changes.followers), &mut config_of);
         for change in changes.leaders.iter().chain(&changes.followers) {
             // If a directory is missing, the replica's log may be in it, so it must not start with an empty
             // one.
             let had_replica = |old: &Arc<PartitionRegistration>| old.replicas.contains(&self.config.node_id);
-            let may_have_log = is_first || change.old.as_ref().is_some_and(had_replica);
+            let may_have_log =
+                is_first || change.old.as_ref().is_some_and(had_replica) || delta.has_undeleted(change.topic);
             let may_create = !may_have_log || self.dirs.is_complete();
             self.host(change, config_of(&change.name), may_create);
             touched.insert((change.topic, change.partition));
@@ -115,6 +118,9 @@ impl ReplicaManager {
             self.update_replica(key, image);
         }
         self.forget_missing_logs(image);
+        if is_first || delta.changes_trash() {
+            self.tidy_trash(delta);
+        }
     }
 
     /// Closes the replicas that the image does not assign to this broker; their logs are set aside as strays.
@@ -125,7 +131,12 @@ impl ReplicaManager {
             partition.is_some_and(|partition| partition.replicas.contains(&node))
         };
         let mut hosted = self.hosted.write();
-        let gone: Vec<_> = hosted.keys().filter(|key| !is_mine(key)).copied().collect();
+        let is_renamed = |key: &Key, replica: &Hosted| match (replica, image.topics.topic(key.0)) {
+            (Hosted::Online(partition), Some(topic)) => partition.partition().topic != topic.name,
+            _ => false,
+        };
+        let gone = hosted.iter().filter(|(key, replica)| !is_mine(key) || is_renamed(key, replica));
+        let gone: Vec<_> = gone.map(|(key, _)| *key).collect();
         let gone: Vec<_> = gone.into_iter().filter_map(|key| Some((key, hosted.remove(&key)?))).collect();
         drop(hosted);
         for (key, replica) in gone {
@@ -147,7 +158,12 @@ impl ReplicaManager {
         let is_its = |log: &Arc<Log>| log.topic_id().is_none_or(|id| id == deleted.topic);
         let Some(log) = self.logs().get(&partition).filter(is_its) else { return };
         let moved = image.topics.partition(key.0, key.1).filter(|_| log.topic_id().is_some());
-        if delta.skips_records() {
+        if deleted.topic_deleted && self.maybe_trash(&partition, deleted.topic, image) {
+            return;
+        }
+        if delta.has_purged(deleted.topic) {
+            self.erase_log(&log);
+        } else if delta.skips_records() {
             self.set_aside(&partition, "the metadata lacks this replica, and no record says why");
         } else if let Some(new) = moved.filter(|_| log.size_bytes() > 0) {
             tracing::info!(%partition, "replica removed; its log stays until an in-sync replica reports no damage");

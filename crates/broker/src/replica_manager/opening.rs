@@ -27,6 +27,9 @@ impl ReplicaManager {
         let found = self.find_log(change, &partition, &config).map_err(|error| error.to_string())?;
         let log = match found {
             Some(log) => log,
+            None if self.logs().is_in_trash(change.topic, change.partition) => {
+                return Err("its log cannot be brought back from the trash".to_owned());
+            }
             None if !may_create => {
                 return Err("its log may be in a directory that is not in service".to_owned());
             }
@@ -56,7 +59,7 @@ impl ReplicaManager {
     }
 
     /// The log that this broker has of the replica, if any. Another log with its name is put out of the way.
-    fn find_log(
+    pub(super) fn find_log(
         &self,
         change: &ReplicaChange,
         partition: &TopicPartition,
@@ -82,7 +85,7 @@ impl ReplicaManager {
                 Opening::Delete => self.delete_log(partition, "the replica was moved, and its topic deleted"),
             }
         }
-        if !is_counted_on {
+        if !is_counted_on || self.logs().is_in_trash(change.topic, change.partition) {
             return Ok(None);
         }
         let stray = self.logs().bring_back(partition, change.topic, Arc::clone(config), now)?;

@@ -165,6 +165,11 @@ impl LogDirs {
         })
     }
 
+    /// The size of the logs in the trash of all directories.
+    pub fn trash_bytes(&self) -> u64 {
+        self.disks.iter().flat_map(|disk| self.manager.trash_bytes(disk.path()).into_values()).sum()
+    }
+
     pub(crate) fn disk_alarms(&self) -> impl Iterator<Item = Alarm> {
         self.disks.iter().filter_map(|disk| {
             let code = if disk.health().is_demoted() { AlarmCode::DiskDemoted } else { AlarmCode::DiskHung };

@@ -6,4 +6,5 @@ mod chaos;
 mod cluster;
 mod replication;
 mod storage;
+mod trash;
 mod wire_replication;

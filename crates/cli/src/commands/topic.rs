@@ -14,10 +14,13 @@ pub(crate) mod consume;
 mod create;
 mod delete;
 mod describe;
+mod erase;
 mod list;
 pub(crate) mod produce;
 mod schema_topic;
+mod trash;
 mod trim;
+mod undelete;
 
 pub(crate) use create::setting;
 
@@ -34,8 +37,10 @@ pub enum TopicCommand {
     Alter(alter::AlterArgs),
     /// Add partitions to a topic.
     AddPartitions(add_partitions::AddPartitionsArgs),
-    /// Delete topics with all their records.
+    /// Delete topics with all their records. By default they can come back for a day.
     Delete(delete::DeleteArgs),
+    /// Bring a deleted topic back, with its records and settings.
+    Undelete(undelete::UndeleteArgs),
     /// Delete the oldest records of a topic.
     Trim(trim::TrimArgs),
     /// Send records from standard input, one per line, or from --value.
@@ -52,10 +57,12 @@ impl TopicCommand {
             Self::Describe(args) => block_on(describe::run(&args, stdout)),
             Self::Alter(args) => block_on(alter::run(&args, stdout)),
             Self::AddPartitions(args) => block_on(add_partitions::run(&args, stdout)),
+            Self::Delete(args) if args.permanently => erase::run(&args, stdout),
             Self::Delete(args) => {
                 delete::confirm(&args)?;
                 block_on(delete::run(&args, stdout))
             }
+            Self::Undelete(args) => block_on(undelete::run(&args, stdout)),
             Self::Trim(args) => trim::run(&args, stdout),
             Self::Produce(args) => block_on(produce::run(&args, stdout)),
             Self::Consume(args) => block_on(consume::run(&args, stdout)),

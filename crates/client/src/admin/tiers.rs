@@ -241,11 +241,15 @@ fn verified(response: &DescribeConfigsResponse, start: Offset) -> Result<Verifie
     })
 }
 
-/// One of an entry's `NAME=VALUE` pairs. A newer broker may send more of them.
 fn field<T: FromStr>(entry: &Entry, name: &str) -> Result<T, ApiError> {
+    pair_value(entry, name).ok_or_else(malformed)
+}
+
+/// One of an entry's `NAME=VALUE` pairs. A newer broker may send more of them.
+pub(super) fn pair_value<T: FromStr>(entry: &Entry, name: &str) -> Option<T> {
     let mut pairs =
         entry.value.iter().flat_map(|value| value.split(' ')).filter_map(|pair| pair.split_once('='));
-    pairs.find(|pair| pair.0 == name).and_then(|pair| pair.1.parse().ok()).ok_or_else(malformed)
+    pairs.find(|pair| pair.0 == name).and_then(|pair| pair.1.parse().ok())
 }
 
 fn malformed() -> ApiError {

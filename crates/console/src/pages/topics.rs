@@ -1,5 +1,6 @@
 //! The list of topics, and the pages of one topic.
 
+pub(crate) mod deleted;
 pub(crate) mod list;
 pub(crate) mod live;
 pub(crate) mod messages;

@@ -196,6 +196,9 @@ impl<'a> ClusterControl<'a> {
             };
             let newcomers = liveness.newcomers(self.now);
             ReplicationControl::remove_from_isr(&mut draft, self.config, request.broker, loss, &newcomers);
+            if loss == Loss::Anything {
+                crate::trash::distrust(&mut draft, request.broker);
+            }
         }
         let epoch = BrokerEpoch(last_entry_offset(self.next_offset, draft.records.len() + 1).0);
         draft.push(MetadataRecord::BrokerRegistered(registration(request, epoch)));
@@ -377,6 +380,7 @@ impl<'a> ClusterControl<'a> {
         let mut draft = Draft::new(self.image);
         let newcomers = liveness.newcomers(self.now);
         ReplicationControl::remove_from_isr(&mut draft, self.config, broker, Loss::Anything, &newcomers);
+        crate::trash::distrust(&mut draft, broker);
         draft.push(MetadataRecord::BrokerUnregistered { broker, epoch: registration.epoch });
         liveness.end_session(broker);
         Ok(ControlResult::stepwise(draft.records, ()))

@@ -83,8 +83,13 @@ impl ReplicationControl<'_> {
         let (eligible, others): (Vec<_>, Vec<_>) =
             reported.partition(|(broker, _)| partition.elr.contains(broker));
         let is_missing = |broker: &BrokerId| log_of(broker).is_none() && self.is_awaited(*broker, located);
+        // An empty log may have lost its files, so it is no witness while a running replica has yet to report.
+        let is_running = |broker: &BrokerId| is_missing(broker) && self.is_active_replica(*broker, located);
+        let expects_more = partition.elr.iter().any(is_running);
+        let witnesses =
+            eligible.iter().filter(|(_, log)| !expects_more || log.report.log_end_offset > Offset::ZERO);
         let is_enough =
-            eligible.len() * 2 > partition.replicas.len() || !partition.replicas.iter().any(is_missing);
+            witnesses.count() * 2 > partition.replicas.len() || !partition.replicas.iter().any(is_missing);
         let waiting = |logs: &[(BrokerId, &ComparedLog)]| {
             logs.iter().filter(|(_, log)| now.millis_since(log.since) >= COMPARISON_WAIT_MS).count()
         };

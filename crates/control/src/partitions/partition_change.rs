@@ -261,7 +261,7 @@ impl PartitionChangeBuilder<'_> {
 /// A controller that runs from an older copy of its disk may elect such a leader, which then takes `acks=1`
 /// writes. If another broker had led in the same epoch in the lost history, replication could not tell their
 /// records apart.
-fn next_leader_epoch(old: LeaderEpoch, alone: Option<BrokerId>) -> Option<LeaderEpoch> {
+pub(crate) fn next_leader_epoch(old: LeaderEpoch, alone: Option<BrokerId>) -> Option<LeaderEpoch> {
     let half = EPOCH_BLOCK / 2;
     let next = old.next()?.0;
     let wanted = match alone {

@@ -58,6 +58,12 @@ impl RestoreControl<'_> {
             draft.push(record);
         }
         DefaultsControl::new(self.image).restored().into_iter().for_each(|record| draft.push(record));
+        // The other topics in the trash had their records only on the lost disks.
+        for id in self.image.trash.topics().map(|trashed| trashed.topic.id) {
+            if !crate::trash::has_objects(self.image, id) {
+                draft.push(MetadataRecord::TopicPurged { id });
+            }
+        }
         let timeline = Timeline { restored_at: Some(self.next_offset), ..next_timeline(&[], randomness) };
         let image = Merge::new(draft.image(), draft.image()).image(timeline, randomness);
         MetadataImage { quorum_id: Some(quorum), ..image }
@@ -71,6 +77,7 @@ fn outlives_the_disks(record: &MetadataRecord) -> bool {
         R::QuorumFounded { .. } | R::BrokerRegistered(_) | R::ReplicasOffline(_) | R::TimelineStarted(_) => {
             false
         }
+        R::TrashedLogsLost { .. } => false,
         // The settings of a single broker name its files and directories, and goals concern the lost cluster.
         R::ConfigChanged { resource: ConfigResource::Broker(_) | ConfigResource::Planner, .. } => false,
         R::ConfigChanged { key, .. } => !STALE_SETTINGS.contains(&key.as_str()),

@@ -78,6 +78,7 @@ impl<'a> Merge<'a> {
         let (first, second) =
             if are_ours_first { (self.ours, self.theirs) } else { (self.theirs, self.ours) };
         let second = has_own_edits(second, first).then_some(second);
+        self.add_trash(draft, first, second);
         for topic in first.topics.topics() {
             self.add_topic(
                 draft,
@@ -95,6 +96,28 @@ impl<'a> Merge<'a> {
         }
     }
 
+    /// Adds the topics of the trash, except those that exist in the merged image. The lost history may have
+    /// brought one back, so its partitions are treated like all others.
+    fn add_trash(&self, draft: &mut Draft, first: &MetadataImage, second: Option<&MetadataImage>) {
+        let exists = |id| {
+            let added = second.and_then(|second| second.topics.topic(id));
+            first.topics.topic(id).is_some()
+                || added.is_some_and(|topic| first.topics.topic_like(&topic.name).is_none())
+        };
+        for trashed in first.trash.topics().chain(second.into_iter().flat_map(|second| second.trash.topics()))
+        {
+            if exists(trashed.topic.id) || draft.image().trash.topic(trashed.topic.id).is_some() {
+                continue;
+            }
+            for mut record in trashed.records() {
+                if let MetadataRecord::PartitionCreated { topic, partition, registration } = &mut record {
+                    *registration = self.partition(*topic, *partition, registration.clone());
+                }
+                draft.push(record);
+            }
+        }
+    }
+
     /// Adds the newer tier pointer of each partition, because replicas may have deleted the records below its
     /// end. A topic that the merge leaves out gets no tombstone, since no record has said that it was
     /// deleted.
@@ -107,12 +130,12 @@ impl<'a> Merge<'a> {
             }
         }
         for ((topic, partition), pointer) in newest {
-            if draft.image().topics.partition(topic, partition).is_some() {
+            if known_partition(draft.image(), topic, partition).is_some() {
                 draft.push(MetadataRecord::PartitionTiered { topic, partition, pointer });
             }
         }
         for topic in self.ours.tiers.tombstones().chain(self.theirs.tiers.tombstones()) {
-            if draft.image().topics.topic(topic).is_none() {
+            if draft.image().live_or_trashed_topic(topic).is_none() {
                 draft.push(MetadataRecord::TierTombstone { topic, exists: true });
             }
         }
@@ -143,17 +166,18 @@ impl<'a> Merge<'a> {
         id: PartitionId,
         assignment: PartitionRegistration,
     ) -> PartitionRegistration {
-        let ours = self.ours.topics.partition(topic, id);
-        let theirs = self.theirs.topics.partition(topic, id);
+        let ours = known_partition(self.ours, topic, id);
+        let theirs = known_partition(self.theirs, topic, id);
         let serves_again = |ours: &PartitionRegistration| {
             theirs.is_none_or(|theirs| {
                 ours.leader_epoch > theirs.leader_epoch && !ours.is_restored_without_leader()
             })
         };
-        if let Some(ours) = ours.filter(|ours| self.is_repeated && serves_again(ours)) {
+        let live = self.ours.topics.partition(topic, id);
+        if let Some(ours) = live.filter(|ours| self.is_repeated && serves_again(ours)) {
             return ours.as_ref().clone();
         }
-        let newest = theirs.map_or(&assignment, AsRef::as_ref);
+        let newest = theirs.unwrap_or(&assignment);
         let complete = [&newest.isr[..], &newest.elr[..]].concat();
         let known = if complete.is_empty() { &newest.last_known_elr } else { &complete };
         let members: Vec<_> =
@@ -188,6 +212,11 @@ impl<'a> Merge<'a> {
     }
 }
 
+/// The partition, whether its topic exists or is in the trash.
+fn known_partition(image: &MetadataImage, topic: TopicId, id: PartitionId) -> Option<&PartitionRegistration> {
+    image.live_or_trashed_topic(topic)?.partition(id).map(AsRef::as_ref)
+}
+
 /// Whether `image` has edits that `other` lacks.
 fn has_own_edits(image: &MetadataImage, other: &MetadataImage) -> bool {
     let edits_of_other = |id| other.history.timeline(id).map_or(0, |known| known.edits);
@@ -213,6 +242,8 @@ fn with_marks(image: &MetadataImage, source: &MetadataImage) -> MetadataImage {
             | R::QuorumFounded { .. }
             | R::BrokerRegistered(_)
             | R::TopicCreated { .. }
+            | R::TopicTrashed { .. }
+            | R::TrashedLogsLost { .. }
             | R::PartitionCreated { .. }
             | R::ConfigChanged { .. }
             | R::ProducerIdsAllocated { .. }

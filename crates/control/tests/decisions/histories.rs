@@ -103,7 +103,7 @@ impl History {
             }
             Step::Delete { topic } => {
                 let wanted = [TopicReference::Name(name(TOPICS[topic]))];
-                let result = self.cluster.replication().delete_topics(&wanted);
+                let result = self.cluster.replication().delete_topics(&wanted, None);
                 self.cluster.commit(result);
             }
             Step::Grow { topic } => {

@@ -19,3 +19,4 @@ mod retention;
 mod schema_marks;
 mod tiers;
 mod topics;
+mod trash;

@@ -196,15 +196,15 @@ fn a_deleted_topic_takes_its_settings_along() {
     let id = cluster.topic("t", 1, &[&[1]]);
     let by_name = TopicReference::Name(name("t"));
     let unknown = [TopicReference::Name(name("u")), TopicReference::Id(TopicId([5; 16]))];
-    let result = cluster.replication().delete_topics(&unknown);
+    let result = cluster.replication().delete_topics(&unknown, None);
     let rejections: Vec<_> =
         result.response.iter().map(|o| o.as_ref().map_err(HasErrorCode::error_code).err()).collect();
     assert_eq!(rejections, [Some(ErrorCode::UnknownTopicOrPartition), Some(ErrorCode::UnknownTopicId)]);
     cluster.config.delete_topic_enable = false;
-    let result = cluster.replication().delete_topics(std::slice::from_ref(&by_name));
+    let result = cluster.replication().delete_topics(std::slice::from_ref(&by_name), None);
     assert_eq!(result.response, [Err(TopicError::DeletionDisabled)]);
     cluster.config.delete_topic_enable = true;
-    let result = cluster.replication().delete_topics(&[TopicReference::Id(id), by_name]);
+    let result = cluster.replication().delete_topics(&[TopicReference::Id(id), by_name], None);
     let outcomes = cluster.commit(result);
     assert_eq!(outcomes[0], Ok(DeletedTopic { id, name: name("t") }));
     assert_eq!(outcomes[1], Err(TopicError::NamedTwice));

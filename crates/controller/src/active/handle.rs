@@ -40,7 +40,6 @@ pub(crate) struct DecisionContext<'a> {
     /// Monotonic.
     pub(crate) now: Timestamp,
     /// The time for deletions; `None` if nothing may be deleted by time.
-    #[allow(dead_code, reason = "only some decisions delete by time")]
     pub(crate) agreed_time: Option<Timestamp>,
     /// The time for stamps.
     pub(crate) wall: Timestamp,

@@ -18,6 +18,7 @@ use super::handle::{DecisionContext, PreparedEntries, Request};
 use super::quorum::{CaughtUp, QuorumView};
 use super::sessions::{LastHeard, Sessions};
 use super::settings::ActiveSettings;
+use super::trash_log::log_trash_changes;
 use crate::ControllerError;
 use crate::clock::SystemRandomness;
 
@@ -47,6 +48,8 @@ pub(crate) struct Leadership {
     last_elected: Timestamp,
     /// The last offset of an image in which no partition without a leader can get one.
     elected_offset: Option<Offset>,
+    /// When the trash was last searched for topics whose grace is over.
+    last_expired: Timestamp,
     randomness: SystemRandomness,
     has_timeline: bool,
 }
@@ -64,6 +67,9 @@ const PLAN_BUSY_MS: i64 = 500;
 const PLAN_IDLE_MS: i64 = 2_000;
 /// A step looks at all partitions, so a planner without work waits a millisecond for this many of them.
 const PLAN_PARTITIONS_PER_MS: usize = 5;
+
+/// The time between two searches of the trash.
+const TRASH_INTERVAL: std::time::Duration = std::time::Duration::from_secs(1);
 
 /// A broker to probe.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -97,6 +103,7 @@ impl Leadership {
             balanced_offset: None,
             last_elected: now,
             elected_offset: None,
+            last_expired: now,
             randomness: SystemRandomness,
             has_timeline: false,
         }
@@ -271,7 +278,17 @@ impl Leadership {
                 tracing::info!(count, "elected leaders for partitions without one");
             }
         }
-        Ok(())
+        self.expire_trash(control, now).await
+    }
+
+    async fn expire_trash(&mut self, control: &ControlConfig, now: Timestamp) -> Result<(), StaleImage> {
+        if !passed(&mut self.last_expired, now, TRASH_INTERVAL) {
+            return Ok(());
+        }
+        let agreed = self.agreed_time();
+        let expired = ReplicationControl::new(self.appender.latest(), control).expire_trash(agreed);
+        log_trash_changes(self.appender.latest(), &expired.records, "klamm.trash.retention.ms has passed");
+        self.carry_out(expired).await.map(drop)
     }
 
     pub(crate) fn is_plan_due(&self, now: Timestamp) -> bool {

@@ -12,7 +12,7 @@ use pb::submit_response::Outcome;
 use tonic::{Request, Response, Status};
 
 use super::decision::Decision;
-use super::{ServiceDependencies, changes, configs, feature_support};
+use super::{ServiceDependencies, changes, configs, feature_support, trash};
 use crate::ControllerError;
 
 /// The timeout of a request without one.
@@ -85,7 +85,7 @@ fn items(change: &Change) -> usize {
         Change::ElectLeaders(change) => change.partitions.len(),
         Change::AlterReassignments(change) => change.partitions.len(),
         Change::UpdateFeatures(change) => change.updates.len(),
-        Change::UnregisterBroker(_) => 1,
+        Change::UnregisterBroker(_) | Change::ChangeTrash(_) => 1,
     }
 }
 
@@ -99,6 +99,7 @@ fn decode(change: Change) -> Decision {
         Change::AlterConfigs(change) => configs::alter_configs(change),
         Change::UpdateFeatures(change) => configs::update_features(change),
         Change::UnregisterBroker(change) => configs::unregister_broker(&change),
+        Change::ChangeTrash(change) => trash::change_trash(change),
     }
 }
 

@@ -11,6 +11,7 @@ use pb::submit_response::Outcome;
 
 use super::decision::{Decision, DecodedItems, unless_validating};
 use super::request_error::{malformed, request_error, to_request_error};
+use crate::active::log_trash_changes;
 
 fn brokers(ids: &[i32]) -> Vec<BrokerId> {
     ids.iter().copied().map(BrokerId).collect()
@@ -78,7 +79,11 @@ pub(super) fn delete_topics(message: pb::DeleteTopics) -> Decision {
     let items = DecodedItems::of(references.iter().map(topic_reference));
     Box::new(move |context| {
         let control = ReplicationControl::new(context.image, context.config);
-        control.delete_topics(items.decoded()).map(|outcomes| {
+        // The agreed time lags after a machine has slept, which must not shorten the grace.
+        let now = context.agreed_time.map(|agreed| agreed.max(context.wall));
+        let result = control.delete_topics(items.decoded(), now);
+        log_trash_changes(context.image, &result.records, "the trash is full");
+        result.map(|outcomes| {
             let outcomes = items.merge_results(outcomes.into_iter().map(result_to_pb).collect());
             let topics =
                 references.into_iter().zip(outcomes).map(|(topic, outcome)| deleted_topic(topic, outcome));

@@ -503,3 +503,61 @@ async fn the_plan_needs_describe_on_the_cluster_and_a_goal_alter() {
     viewer.refuses(ErrorCode::RequestTimedOut.code(), plan).await;
     viewer.refuses(CLUSTER, goal).await;
 }
+
+#[tokio::test]
+async fn an_undelete_under_another_name_needs_the_permissions_for_a_copy() {
+    use Operation::{Create, Delete, DescribeConfigs, Read, Write};
+    use incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+    let request = |key: &str, value: &str| {
+        let config =
+            AlterableConfig { name: key.to_owned(), config_operation: 0, value: Some(value.to_owned()) };
+        let resource_type = crate::handlers::configs::trash::RESOURCE_TYPE;
+        let resource =
+            AlterConfigsResource { resource_type, resource_name: "old".to_owned(), configs: vec![config] };
+        IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false }
+    };
+    let copy = [("old", Delete), ("old", Read), ("old", DescribeConfigs), ("new", Create), ("new", Write)];
+    let cases = [
+        (request("erase", "true"), &copy[..1]),
+        (request("undelete", "old"), &[("old", Delete), ("old", Create)][..]),
+        (request("undelete", "new"), &copy[..]),
+    ];
+    for (request, needed) in cases {
+        for left_out in 0..=needed.len() {
+            let granted = needed.iter().enumerate().filter(|(i, _)| *i != left_out);
+            let acls: Vec<_> =
+                granted.map(|(_, (name, right))| allowed(ResourceType::Topic, name, *right)).collect();
+            // The request has no id, which only the handler notices.
+            let code = if left_out == needed.len() { ErrorCode::InvalidRequest.code() } else { TOPIC };
+            guarded(&acls).await.refuses(code, |_| request.clone()).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_trash_lists_only_topics_that_the_client_may_describe() {
+    let level = |name: &str, level| MetadataRecord::FeatureLevelSet { name: name.to_owned(), level };
+    let mut records = vec![
+        allowed(ResourceType::Topic, "mine", Operation::Describe),
+        level(klamm_metadata::METADATA_VERSION, klamm_metadata::HISTORY_LEVEL),
+        level(klamm_metadata::DELETION_VERSION, 1),
+    ];
+    for (number, name) in [(201, "mine"), (202, "secret")] {
+        let id = klamm_types::TopicId([number; 16]);
+        records.push(MetadataRecord::TopicCreated { id, name: klamm_types::TopicName::new(name).unwrap() });
+        records.push(MetadataRecord::TopicTrashed { id, sequence: number.into(), deleted_at: None });
+    }
+    let request = |_| DescribeConfigsRequest {
+        resources: vec![describe_configs_request::DescribeConfigsResource {
+            resource_type: crate::handlers::configs::trash::RESOURCE_TYPE,
+            resource_name: String::new(),
+            configuration_keys: None,
+        }],
+        ..Default::default()
+    };
+    let check = |_, response: DescribeConfigsResponse| {
+        let names: Vec<_> = response.results[0].configs.iter().map(|entry| entry.name.as_str()).collect();
+        assert_eq!(names, ["/retention.ms", "mine"]);
+    };
+    guarded(&records).await.sweep(request, check).await;
+}

@@ -11,6 +11,7 @@ use klamm_protocol::messages::*;
 use klamm_security::{Operation, PatternType, Permission, ResourceType};
 
 use super::shortened;
+use crate::handlers::configs::trash;
 
 /// How many resources of one request are listed.
 pub(super) const RESOURCES_MAX: usize = 1_000;
@@ -37,8 +38,9 @@ changes! { |request|
     AlterConfigsRequest unless validate_only => request.resources.iter().map(|of| {
         settings(of.resource_type, &of.resource_name, of.configs.iter().map(|config| &config.name))
     });
-    IncrementalAlterConfigsRequest unless validate_only => request.resources.iter().map(|of| {
-        settings(of.resource_type, &of.resource_name, of.configs.iter().map(|config| &config.name))
+    IncrementalAlterConfigsRequest unless validate_only => request.resources.iter().map(|of| match of.resource_type {
+        trash::RESOURCE_TYPE => trash_change(of),
+        kind => settings(kind, &of.resource_name, of.configs.iter().map(|config| &config.name)),
     });
     CreateAclsRequest => request.creations.iter().map(created_acl);
     DeleteAclsRequest => request.filters.iter().map(acl);
@@ -90,6 +92,13 @@ fn settings<'a>(resource_type: i8, name: &str, keys: impl Iterator<Item = &'a St
         _ => "unknown",
     };
     format!("{kind} {name}: {}", listed(keys).join(", "))
+}
+
+/// The values of such a change are an id and a name, which are no secrets.
+fn trash_change(change: &incremental_alter_configs_request::AlterConfigsResource) -> String {
+    let entries =
+        change.configs.iter().map(|one| format!("{}={}", one.name, one.value.as_deref().unwrap_or_default()));
+    format!("trash {}: {}", change.resource_name, listed(entries).join(", "))
 }
 
 fn quotas(entry: &alter_client_quotas_request::EntryData) -> String {

@@ -14,7 +14,7 @@ use klamm_security::Operation;
 use super::{
     AccessCheck, Authorize, CLUSTER_DENIED, Decision, GROUP_DENIED, TOPIC_DENIED, message, remove_denied,
 };
-use crate::handlers::configs::{alarms, plan, schema_marks, share_records, store_claim, tiers};
+use crate::handlers::configs::{alarms, plan, schema_marks, share_records, store_claim, tiers, trash};
 
 /// Kafka's numbers of resource types in these requests.
 const TOPIC: i8 = 2;
@@ -28,9 +28,28 @@ fn is_registry_address(resource: &DescribeConfigsResource) -> bool {
         && matches!(resource.configuration_keys.as_deref(), Some([key]) if key == "klamm.registry.listener")
 }
 
-/// Whether the resource lists the topics that hold schemas. A client gets those that it may describe.
+/// Whether the resource lists the topics that hold schemas, or the deleted ones. A client gets those that it may
+/// describe.
 fn is_topic_list(kind: i8, name: &str) -> bool {
-    kind == schema_marks::RESOURCE_TYPE && name.is_empty()
+    matches!(kind, schema_marks::RESOURCE_TYPE | trash::RESOURCE_TYPE) && name.is_empty()
+}
+
+/// Whether the client may erase the topic `name`, or bring it back under each of `new_names`. Another name is like a
+/// copy of the records and settings, so it needs the permissions for such a copy.
+fn may_change_trash<'a>(
+    access: &AccessCheck,
+    name: &str,
+    mut new_names: impl Iterator<Item = &'a str>,
+) -> bool {
+    let may = |operation, name| access.allows_all_topics(operation) || access.topic(operation, name);
+    let may_copy_to = |new_name| {
+        access.topic(Operation::Read, name)
+            && access.topic(Operation::DescribeConfigs, name)
+            && access.topic(Operation::Write, new_name)
+    };
+    (access.allows_all_topics(Operation::Delete) || access.topic(Operation::Delete, name))
+        && new_names
+            .all(|new_name| may(Operation::Create, new_name) && (new_name == name || may_copy_to(new_name)))
 }
 
 fn is_allowed(access: &AccessCheck, operation: Operation, kind: i8, name: &str) -> bool {
@@ -61,6 +80,7 @@ fn is_allowed(access: &AccessCheck, operation: Operation, kind: i8, name: &str) 
             let is_known = schema_marks::topics(&access.cluster, &access.image).contains(name);
             access.topic(Operation::Write, name) && (is_known || access.cluster(operation))
         }
+        trash::RESOURCE_TYPE if operation == Operation::DescribeConfigs => true,
         _ => access.cluster(operation),
     }
 }
@@ -68,7 +88,9 @@ fn is_allowed(access: &AccessCheck, operation: Operation, kind: i8, name: &str) 
 /// The error for a denied resource of this type.
 fn code_of(kind: i8) -> i16 {
     match kind {
-        TOPIC | tiers::STATUS_RESOURCE_TYPE | schema_marks::RESOURCE_TYPE => TOPIC_DENIED,
+        TOPIC | tiers::STATUS_RESOURCE_TYPE | schema_marks::RESOURCE_TYPE | trash::RESOURCE_TYPE => {
+            TOPIC_DENIED
+        }
         GROUP => GROUP_DENIED,
         _ => CLUSTER_DENIED,
     }
@@ -90,7 +112,7 @@ impl Authorize for DescribeConfigsRequest {
             for list in
                 response.results.iter_mut().filter(|one| is_topic_list(one.resource_type, &one.resource_name))
             {
-                list.configs.retain(|topic| access.sees_topic(&topic.name));
+                list.configs.retain(|entry| entry.name == trash::RETENTION || access.sees_topic(&entry.name));
             }
             response.results.extend(denied.into_iter().map(|one| DescribeConfigsResult {
                 error_code: code_of(one.resource_type),
@@ -108,6 +130,11 @@ macro_rules! alter {
         $(impl Authorize for $request {
             fn authorize(&mut self, access: &Arc<AccessCheck>) -> Decision<$response> {
                 let denied = remove_denied(&mut self.resources, |one| {
+                    if one.resource_type == trash::RESOURCE_TYPE {
+                        let undeletes = one.configs.iter().filter(|config| config.name == trash::UNDELETE);
+                        let new_names = undeletes.filter_map(|config| config.value.as_deref());
+                        return may_change_trash(access, &one.resource_name, new_names);
+                    }
                     is_allowed(access, Operation::AlterConfigs, one.resource_type, &one.resource_name)
                 });
                 Decision::without(denied, |response: &mut $response, denied| {

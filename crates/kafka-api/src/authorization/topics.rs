@@ -156,7 +156,7 @@ impl Authorize for CreatePartitionsRequest {
 impl AccessCheck {
     /// Whether an ACL on the cluster allows the operation for all topics. If not, the ACLs of each topic decide, so
     /// nothing is logged here.
-    fn allows_all_topics(&self, operation: Operation) -> bool {
+    pub(super) fn allows_all_topics(&self, operation: Operation) -> bool {
         self.sees(operation, ResourceType::Cluster, ResourcePattern::CLUSTER)
     }
 }

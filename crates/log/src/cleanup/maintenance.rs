@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use klamm_types::{Offset, Timestamp};
 
 use crate::disk::fs::write_file;
+use crate::disk::log_dir::OffsetKind;
 use crate::disk::names::{FileKind, segment_file_name};
 use crate::error::{Describe as _, LogError, StorageError};
 use crate::log::Log;
@@ -88,6 +89,17 @@ impl Log {
         Offsets::store(&self.offsets.recovery_point, point);
         self.remove_stray_snapshot(before.filter(|before| *before < end))?;
         Ok(point)
+    }
+
+    /// What a checkpoint of the log directory should say about this log.
+    pub(crate) fn checkpoint_entry(&self, kind: OffsetKind) -> Offset {
+        match kind {
+            OffsetKind::RecoveryPoint => self.recovery_point(),
+            OffsetKind::HighWatermark => self.high_watermark(),
+            OffsetKind::LogStart => self.log_start_offset(),
+            OffsetKind::Fingerprint => self.fingerprint_entry().unwrap_or(Offset::ZERO),
+            OffsetKind::Cleaned => self.log_dir().offset_in(kind, self.partition()),
+        }
     }
 
     /// The bytes that were appended since the last checkpoint. A recovery would have to read them.

@@ -19,7 +19,7 @@ use crate::manager::HIGH_WATERMARK_FILE;
 /// Locked by the process that uses the log directory.
 const LOCK_FILE: &str = ".lock";
 /// The suffixes of directories that are being deleted, or are not in use yet.
-const PASSING_DIR_SUFFIXES: [&str; 3] = ["-delete", "-stray", "-future"];
+const PASSING_DIR_SUFFIXES: [&str; 4] = ["-delete", "-stray", "-future", "-trash"];
 
 /// Checks the directory of a partition, or a log directory with all its partitions. Reads every byte of every
 /// log.

@@ -45,6 +45,13 @@ impl LogManager {
         })
     }
 
+    /// Like [`delete`](Self::delete), but the next tick removes the directory.
+    pub fn erase(&self, partition: &TopicPartition, now: Timestamp) -> Result<(), ManagerError> {
+        self.take_away(partition, DELETED, |_, path| {
+            self.deleted.lock().push(DeletedDir { since: now, delay_ms: 0, path });
+        })
+    }
+
     /// Sets a log aside that belongs to no replica, like Kafka: its directory gets the suffix `-stray` and
     /// stays until an operator moves it away. If the metadata was lost, it may be the only copy. Returns the new
     /// path.
@@ -55,7 +62,7 @@ impl LogManager {
         Ok(place)
     }
 
-    fn take_away(
+    pub(super) fn take_away(
         &self,
         partition: &TopicPartition,
         ending: &str,

@@ -76,13 +76,7 @@ impl LogManager {
         if retention {
             schedule.was_undated = time.agreed.is_none();
         }
-        if self.has_dirs_to_remove(dir, now) {
-            // Update the checkpoints before the removal: a partition that has an entry and no directory looks
-            // lost after a crash. The error is ignored, because the removal must free its space on a full
-            // disk too.
-            _ = self.write_checkpoints(managed);
-        }
-        let mut result = self.remove_deleted_dirs(dir, now);
+        let mut result = self.remove_due(dir, now);
         if dir.check().is_ok() {
             managed.dir.doubt_room();
             let logs = self.logs_in(&managed.dir);
@@ -109,6 +103,17 @@ impl LogManager {
             }
         }
         result
+    }
+
+    /// Removes the directories in `dir` of partitions that were deleted long enough ago. Each tick does this.
+    pub fn remove_due(&self, dir: &Arc<LogDir>, now: Timestamp) -> Result<(), LogError> {
+        let Some(managed) = self.managed(dir).filter(|_| self.has_dirs_to_remove(dir, now)) else {
+            return Ok(());
+        };
+        // Update the checkpoints before the removal: a partition that has an entry and no directory looks lost
+        // after a crash. The error is ignored, because the removal must free its space on a full disk too.
+        _ = self.write_checkpoints(managed);
+        self.remove_deleted_dirs(dir, now)
     }
 
     /// Queues the disk work that is due for a log: the flush that its topic's settings require, and either

@@ -11,6 +11,7 @@ use klamm_types::{Offset, TopicPartition};
 
 use super::LogManager;
 use super::deletion::was_taken_away;
+use super::trash::was_trashed;
 use crate::disk::checkpoint::OffsetCheckpoint;
 use crate::disk::fs::{read_file, replace_file};
 use crate::disk::log_dir::{LogDir, OffsetKind};
@@ -97,6 +98,7 @@ pub(super) fn find(
     let is_missing = |partition: &TopicPartition| {
         !names.contains(&partition.to_string())
             && !was_taken_away(partition, names)
+            && !was_trashed(partition, names)
             && !has_directory(dir, partition, all_dirs)
     };
     let with_records = points.0.into_iter().filter(|(_, point)| *point > Offset::ZERO);

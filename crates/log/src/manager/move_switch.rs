@@ -83,14 +83,10 @@ impl LogManager {
             return Err(LogError::Damaged { path, reason: "it belongs to no open log".to_owned() });
         }
         for kind in OffsetKind::ALL {
-            let offset = match kind {
-                OffsetKind::RecoveryPoint if target.points_lost => continue,
-                OffsetKind::RecoveryPoint => log.recovery_point(),
-                OffsetKind::HighWatermark => log.high_watermark(),
-                OffsetKind::LogStart => log.log_start_offset(),
-                OffsetKind::Fingerprint => log.fingerprint_entry().unwrap_or(Offset::ZERO),
-                OffsetKind::Cleaned => source.dir.offset_in(kind, partition),
-            };
+            if kind == OffsetKind::RecoveryPoint && target.points_lost {
+                continue;
+            }
+            let offset = log.checkpoint_entry(kind);
             let differs = |stored: Option<Offset>| stored.unwrap_or(Offset::ZERO) != offset;
             target.dir.update_offset(kind, partition, |stored| differs(stored).then_some(offset))?;
         }

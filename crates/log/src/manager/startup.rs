@@ -11,6 +11,7 @@ use uuid::Uuid;
 
 use super::housekeeping::Schedule;
 use super::move_recovery::{self, MoveRemains};
+use super::trash::TrashedLog;
 use super::{Lock, LogManager, LogStart, ManagedDir, ManagerError, ManagerOptions, deletion, missing_logs};
 use crate::config::LogConfig;
 use crate::disk::checkpoint::{CleanShutdown, MetaProperties, OffsetCheckpoint, Siblings};
@@ -106,6 +107,7 @@ impl LogManager {
             changes: Mutex::default(),
             deleted: Mutex::default(),
             strays: Mutex::default(),
+            trash: Mutex::default(),
             interrupted: Mutex::default(),
             options,
         };
@@ -176,6 +178,8 @@ impl LogManager {
                 deletion::remove_dir_all(fs, &path.join(&name))?;
             } else if let Some(partition) = TopicPartition::parse_dir_name(&name) {
                 partitions.insert(partition);
+            } else if let Some(trashed) = TrashedLog::find(&dir, &name) {
+                self.remember_trashed(trashed);
             } else if name != METADATA_DIR && !move_recovery::is_of_move(&name) {
                 self.note_stray(path.join(&name));
                 strays.push(name);

@@ -26,4 +26,5 @@ mod rot;
 mod small_logs;
 mod tiered;
 mod timeline;
+mod trash;
 mod workload;

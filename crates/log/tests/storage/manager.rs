@@ -20,7 +20,7 @@ use klamm_types::{
 };
 use parking_lot::Mutex;
 
-const NOW: Timestamp = Timestamp(1_700_000_000_000);
+pub(crate) const NOW: Timestamp = Timestamp(1_700_000_000_000);
 
 fn options(dirs: &[&str]) -> ManagerOptions {
     ManagerOptions::new(dirs.iter().map(PathBuf::from).collect(), BrokerId(1), "cluster")
@@ -31,19 +31,19 @@ fn open_with(fs: Arc<dyn LogFs>, options: ManagerOptions) -> Result<(LogManager,
     LogManager::open(fs, options, &|_| Arc::clone(&config), NOW)
 }
 
-fn open(fs: &MemoryFs, dirs: &[&str]) -> (LogManager, StartReport) {
+pub(crate) fn open(fs: &MemoryFs, dirs: &[&str]) -> (LogManager, StartReport) {
     open_with(Arc::new(fs.clone()), options(dirs)).unwrap()
 }
 
-fn partition(number: i32) -> TopicPartition {
+pub(crate) fn partition(number: i32) -> TopicPartition {
     TopicPartition::new(TopicName::new("orders").unwrap(), PartitionId(number))
 }
 
-fn create(manager: &LogManager, number: i32) -> Arc<Log> {
+pub(crate) fn create(manager: &LogManager, number: i32) -> Arc<Log> {
     manager.create(&partition(number), TopicId([1; 16]), Arc::default(), NOW).unwrap()
 }
 
-fn append(log: &Log) -> Result<Offset, AppendError> {
+pub(crate) fn append(log: &Log) -> Result<Offset, AppendError> {
     append_bytes(log, 5)
 }
 

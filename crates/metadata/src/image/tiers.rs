@@ -10,8 +10,8 @@ pub const REMOTE_STORAGE_ENABLE: &str = "remote.storage.enable";
 
 /// The tier pointers of partitions, and the *tombstones* of deleted topics that may still have objects.
 ///
-/// A partition gets its pointer before its first object, and keeps it as long as its topic exists. So every
-/// object belongs to a pointer or a tombstone.
+/// A partition gets its pointer before its first object, and keeps it as long as its topic exists or is in
+/// the trash. So every object belongs to a pointer or a tombstone.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct TiersImage {
     pointers: PersistentMap<(TopicId, PartitionId), TierPointer>,

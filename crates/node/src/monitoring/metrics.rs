@@ -519,6 +519,8 @@ fn of_broker(broker: &Broker, samples: &mut Samples<'_, '_>) -> fmt::Result {
     samples.gauge("broker_offline_log_dirs", "Log directories that are out of service", as_gauge(offline))?;
     let full = broker.replicas().log_dirs().full().len();
     samples.gauge("broker_full_log_dirs", "Log directories whose disks refuse records", as_gauge(full))?;
+    let trash = i64::try_from(broker.replicas().log_dirs().trash_bytes()).unwrap_or(i64::MAX);
+    samples.gauge("broker_trash_bytes", "Bytes in the logs of deleted topics that can come back", trash)?;
     of_broker_counters(broker, samples)
 }
 

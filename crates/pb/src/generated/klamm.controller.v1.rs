@@ -565,7 +565,7 @@ pub struct SubmitRequest {
     /// How long the caller waits. The change may still happen afterwards.
     #[prost(uint32, tag = "2")]
     pub timeout_ms: u32,
-    #[prost(oneof = "submit_request::Change", tags = "3, 4, 5, 6, 7, 8, 9, 10")]
+    #[prost(oneof = "submit_request::Change", tags = "3, 4, 5, 6, 7, 8, 9, 10, 15")]
     pub change: ::core::option::Option<submit_request::Change>,
 }
 /// Nested message and enum types in `SubmitRequest`.
@@ -588,13 +588,15 @@ pub mod submit_request {
         UpdateFeatures(super::UpdateFeatures),
         #[prost(message, tag = "10")]
         UnregisterBroker(super::UnregisterBroker),
+        #[prost(message, tag = "15")]
+        ChangeTrash(super::ChangeTrash),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SubmitResponse {
     #[prost(message, optional, tag = "1")]
     pub applied: ::core::option::Option<Applied>,
-    #[prost(oneof = "submit_response::Outcome", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10")]
+    #[prost(oneof = "submit_response::Outcome", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 15")]
     pub outcome: ::core::option::Option<submit_response::Outcome>,
 }
 /// Nested message and enum types in `SubmitResponse`.
@@ -620,6 +622,8 @@ pub mod submit_response {
         UpdateFeatures(super::UpdateFeaturesOutcome),
         #[prost(message, tag = "10")]
         UnregisterBroker(super::UnregisterBrokerOutcome),
+        #[prost(message, tag = "15")]
+        ChangeTrash(super::ChangeTrashOutcome),
     }
 }
 /// The replicas of one partition, the preferred leader first.
@@ -714,6 +718,46 @@ pub struct DeletedTopic {
     #[prost(bytes = "bytes", tag = "4")]
     pub topic_id: ::prost::bytes::Bytes,
 }
+/// Changes one topic of the trash. A refusal is that of the request as a whole.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ChangeTrash {
+    /// 16 bytes.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub topic_id: ::prost::bytes::Bytes,
+    /// The name by which the change was authorized. It must be the topic's.
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(bool, tag = "3")]
+    pub validate_only: bool,
+    #[prost(oneof = "change_trash::Action", tags = "4, 5, 6")]
+    pub action: ::core::option::Option<change_trash::Action>,
+}
+/// Nested message and enum types in `ChangeTrash`.
+pub mod change_trash {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Undelete {
+        #[prost(string, tag = "1")]
+        pub new_name: ::prost::alloc::string::String,
+        /// Whether a partition may come back without a complete replica.
+        #[prost(bool, tag = "2")]
+        pub accept_loss: bool,
+    }
+    /// Also deletes a topic that exists, past the trash.
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Erase {}
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Action {
+        #[prost(message, tag = "4")]
+        Undelete(Undelete),
+        #[prost(message, tag = "5")]
+        Erase(Erase),
+        /// The broker with this id has lost its logs of the topic, or is about to delete them.
+        #[prost(int32, tag = "6")]
+        LogsLostOn(i32),
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ChangeTrashOutcome {}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CreatePartitions {
     #[prost(message, repeated, tag = "1")]

@@ -108,6 +108,45 @@ pub struct TopicDeleted {
     #[prost(bytes = "bytes", tag = "1")]
     pub topic_id: ::prost::bytes::Bytes,
 }
+/// A deleted topic is in the trash, with its partitions and settings. It keeps its tier pointers. For a topic that is in
+/// the trash already, the record sets the time.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TopicTrashed {
+    /// 16 bytes.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub topic_id: ::prost::bytes::Bytes,
+    /// Orders the trash; a later deletion has a higher one.
+    #[prost(uint64, tag = "2")]
+    pub sequence: u64,
+    /// Milliseconds of Unix time; absent while the cluster's clock is in doubt.
+    #[prost(int64, optional, tag = "3")]
+    pub deleted_at: ::core::option::Option<i64>,
+}
+/// A topic has left the trash, and its records are to be deleted. If it has a pointer, it leaves a tombstone.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TopicPurged {
+    /// 16 bytes.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub topic_id: ::prost::bytes::Bytes,
+}
+/// A topic has left the trash and exists again. Its partitions and settings follow in the same entry.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TopicUndeleted {
+    /// 16 bytes.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub topic_id: ::prost::bytes::Bytes,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+}
+/// A broker's logs of a topic in the trash are gone, or may lack records.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TrashedLogsLost {
+    /// 16 bytes.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub topic_id: ::prost::bytes::Bytes,
+    #[prost(int32, tag = "2")]
+    pub broker_id: i32,
+}
 /// A partition as a whole: when it is created, and in a snapshot.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PartitionCreated {
@@ -378,6 +417,11 @@ pub enum RecordType {
     ImageRestored = 20,
     PartitionTiered = 21,
     TierTombstone = 22,
+    /// The records of the trash need klamm.deletion.version 1.
+    TopicTrashed = 26,
+    TopicPurged = 27,
+    TopicUndeleted = 28,
+    TrashedLogsLost = 29,
 }
 impl RecordType {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -403,6 +447,10 @@ impl RecordType {
             Self::ImageRestored => "IMAGE_RESTORED",
             Self::PartitionTiered => "PARTITION_TIERED",
             Self::TierTombstone => "TIER_TOMBSTONE",
+            Self::TopicTrashed => "TOPIC_TRASHED",
+            Self::TopicPurged => "TOPIC_PURGED",
+            Self::TopicUndeleted => "TOPIC_UNDELETED",
+            Self::TrashedLogsLost => "TRASHED_LOGS_LOST",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -425,6 +473,10 @@ impl RecordType {
             "IMAGE_RESTORED" => Some(Self::ImageRestored),
             "PARTITION_TIERED" => Some(Self::PartitionTiered),
             "TIER_TOMBSTONE" => Some(Self::TierTombstone),
+            "TOPIC_TRASHED" => Some(Self::TopicTrashed),
+            "TOPIC_PURGED" => Some(Self::TopicPurged),
+            "TOPIC_UNDELETED" => Some(Self::TopicUndeleted),
+            "TRASHED_LOGS_LOST" => Some(Self::TrashedLogsLost),
             _ => None,
         }
     }

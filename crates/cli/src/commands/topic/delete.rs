@@ -6,9 +6,10 @@ use klamm_client::loss;
 use klamm_protocol::ErrorCode;
 use klamm_registry::RegistryOptions;
 use klamm_registry::client::SCHEMA_TOPIC_WARNING;
+use klamm_types::TopicId;
 use serde::Serialize;
 
-use super::{complain, say, schema_topic};
+use super::{complain, say, schema_topic, trash};
 use crate::exit::{Exit, Failure};
 use crate::input::ask::ConfirmArgs;
 use crate::output::{Format, json};
@@ -19,17 +20,23 @@ use crate::session::{ConnectArgs, FormatArgs, block_on};
 pub struct DeleteArgs {
     /// Names of the topics.
     #[arg(required = true, value_name = "NAME")]
-    names: Vec<String>,
+    pub(super) names: Vec<String>,
+    /// Erase at once, so that the topics cannot come back. If no topic of a name exists, erases the deleted ones.
+    #[arg(long)]
+    pub(super) permanently: bool,
+    /// Erase only the topic with this id, which `klamm topic list --deleted` shows.
+    #[arg(long, requires = "permanently")]
+    pub(super) id: Option<TopicId>,
     #[command(flatten)]
-    confirm: ConfirmArgs,
+    pub(super) confirm: ConfirmArgs,
     /// Do not fail if a topic does not exist.
     #[arg(long)]
-    if_exists: bool,
+    pub(super) if_exists: bool,
     /// Only show which of them exist.
     #[arg(long)]
-    dry_run: bool,
+    pub(super) dry_run: bool,
     #[command(flatten)]
-    connect: ConnectArgs,
+    pub(super) connect: ConnectArgs,
     #[command(flatten)]
     format: FormatArgs,
 }
@@ -58,7 +65,7 @@ pub(super) fn confirm(args: &DeleteArgs) -> Result<(), Failure> {
         return Ok(());
     }
     let question = format!("delete {} with all records?", args.names.join(", "));
-    args.confirm.confirm(&question, "deleted records cannot be recovered; confirm with --yes")
+    args.confirm.confirm(&question, "this deletes all records of the topics; confirm with --yes")
 }
 
 pub(super) async fn run(args: &DeleteArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
@@ -70,13 +77,13 @@ pub(super) async fn run(args: &DeleteArgs, stdout: &mut impl Write) -> Result<Ex
         admin.delete_topics(&args.names).await?
     };
     let mut exit = Exit::Done;
+    let mut deleted = Vec::new();
     for (name, result) in results {
         match result {
-            Ok(()) => match args.format.format() {
-                Format::Json => json::line(stdout, &DeletedRow { topic: &name, deleted: !args.dry_run })?,
-                Format::Table if args.dry_run => writeln!(stdout, "{name} would be deleted")?,
-                Format::Table => writeln!(stdout, "{name} deleted")?,
-            },
+            Ok(()) => {
+                print(args, &name, "deleted", stdout)?;
+                deleted.push(name);
+            }
             Err(error) if error.code == ErrorCode::UnknownTopicOrPartition && args.if_exists => {
                 say(&format!("{name} does not exist"));
             }
@@ -89,5 +96,23 @@ pub(super) async fn run(args: &DeleteArgs, stdout: &mut impl Write) -> Result<Ex
             }
         }
     }
+    if !args.dry_run && !args.permanently && args.format.format() == Format::Table {
+        stdout.flush()?;
+        trash::note_grace(&admin, &deleted).await;
+    }
     Ok(exit)
+}
+
+/// Prints the result for one topic. `verb` says what was done to it.
+pub(super) fn print(
+    args: &DeleteArgs,
+    name: &str,
+    verb: &str,
+    stdout: &mut impl Write,
+) -> std::io::Result<()> {
+    match args.format.format() {
+        Format::Json => json::line(stdout, &DeletedRow { topic: name, deleted: !args.dry_run }),
+        Format::Table if args.dry_run => writeln!(stdout, "{name} would be {verb}"),
+        Format::Table => writeln!(stdout, "{name} {verb}"),
+    }
 }

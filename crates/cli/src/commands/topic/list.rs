@@ -17,6 +17,9 @@ pub struct ListArgs {
     /// Leave out internal topics.
     #[arg(long)]
     exclude_internal: bool,
+    /// List the deleted topics that can come back, oldest first.
+    #[arg(long, conflicts_with = "exclude_internal")]
+    deleted: bool,
     #[command(flatten)]
     connect: ConnectArgs,
     #[command(flatten)]
@@ -37,6 +40,9 @@ struct TopicRow<'a> {
 
 pub(super) async fn run(args: &ListArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
     let admin = args.connect.admin().await?;
+    if args.deleted {
+        return super::trash::list(&admin, args.format.format(), stdout).await;
+    }
     let mut topics = admin.list_topics().await?;
     let with_schemas = schema_topics(admin.cluster()).await?;
     for topic in &mut topics {

@@ -69,7 +69,7 @@ impl Head {
 
 /// Waits until the broker shows a change that the controller has accepted, so that the next page shows it too. A
 /// deleted topic has no count.
-async fn wait_for_partition_count(app: &App, name: &str, count: Option<usize>) {
+pub(super) async fn wait_for_partition_count(app: &App, name: &str, count: Option<usize>) {
     let deadline = Instant::now() + app.cluster().options().operation_timeout;
     while let Ok(topic) = Topic::describe(app.cluster(), name).await {
         if topic.as_ref().map(|topic| topic.partitions.len()) == count || Instant::now() >= deadline {
@@ -224,6 +224,8 @@ struct DeletePage {
     head: Head,
     token: Token,
     count: Option<Arc<RecordCount>>,
+    /// How long the topic can come back, if it can.
+    grace: Option<String>,
     readers: Option<Readers>,
     data_age: DataAge,
 }
@@ -237,7 +239,7 @@ pub(crate) async fn ask_delete(app: App, Path(name): Path<String>) -> Result<Res
         }
         Ok(Some(Aged::current(Bounds::of(app.cluster(), &partitions_of(&topic)).await.record_count())))
     };
-    let (count, readers) = tokio::join!(count, app.snapshot().readers());
+    let (count, readers, grace) = tokio::join!(count, app.snapshot().readers(), super::deleted::grace(&app));
     let mut data_age = DataAge::default();
     let count = data_age.note("the number of records", Ok(count?)).map(|count| count.value);
     let readers = data_age.note("the groups that read it", Ok(readers?));
@@ -246,6 +248,7 @@ pub(crate) async fn ask_delete(app: App, Path(name): Path<String>) -> Result<Res
         head: Head::new(&topic, "delete"),
         token: app.token(),
         count,
+        grace,
         readers: readers.map(|readers| readers.value.of_topic(&name, 1)),
         data_age,
     }))

@@ -25,6 +25,7 @@ use crate::handlers::configs::plan;
 use crate::handlers::configs::resource::{ResourceKind, broker_of};
 use crate::handlers::configs::schema_marks;
 use crate::handlers::configs::store_claim;
+use crate::handlers::configs::trash;
 
 pub use key_stores::KeyStores;
 
@@ -103,6 +104,10 @@ impl ConfigChanges {
             let (kind, name) = (change.kind, change.name.clone());
             if kind == store_claim::RESOURCE_TYPE {
                 outcomes.push((kind, name, self.claim_store(&change, validate_only).await));
+                continue;
+            }
+            if kind == trash::RESOURCE_TYPE && !change.replace_all && times == 1 {
+                outcomes.push((kind, name, self.change_trash(&change, validate_only).await));
                 continue;
             }
             let checked = key_stores::check(&self.stores, &self.cluster, &change).await;
@@ -189,6 +194,13 @@ impl ConfigChanges {
             operations,
             replace_all: change.replace_all,
         }))
+    }
+
+    async fn change_trash(&self, change: &ResourceChange, validate_only: bool) -> Result<(), ApiError> {
+        let entries = change.operations.iter();
+        let entries = entries.map(|one| (one.key.as_str(), one.value.as_deref().filter(|_| one.kind == SET)));
+        let decoded = trash::decode(&change.name, entries, validate_only)?;
+        trash::apply(&self.cluster, decoded, TIMEOUT).await
     }
 
     /// Only a broker knows its own directories, so a change for another one passes.

@@ -30,6 +30,7 @@ use crate::handlers::configs::schema_marks;
 use crate::handlers::configs::share_records;
 use crate::handlers::configs::store_claim;
 use crate::handlers::configs::tiers;
+use crate::handlers::configs::trash;
 use crate::handlers::configs::view::{ConfigView, Detail, log_level};
 use crate::handlers::records::data_plane::DataPlane;
 
@@ -103,6 +104,7 @@ impl DescribeConfigsHandler {
             None if kind == schema_marks::RESOURCE_TYPE => {
                 Ok(schema_marks::entries(&self.cluster, view.image(), name))
             }
+            None if kind == trash::RESOURCE_TYPE && name.is_empty() => trash::entries(view.image()),
             None => match &self.plane {
                 Some(plane) if kind == tiers::STATUS_RESOURCE_TYPE => tiers::status(plane, name),
                 _ => invalid(format!("Unsupported resource type: {kind}")),

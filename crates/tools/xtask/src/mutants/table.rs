@@ -220,6 +220,19 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         bug: "KIP-966: the ELR is kept when min.insync.replicas changes",
         tests: Tests { programs: &["decisions"], names: &["a_change_of_the_minimum_forgets_the_elr"] },
     },
+    // The trash
+    Mutant {
+        name: "unknown-trashed-log-erased",
+        package: METADATA,
+        bug: "a log in the trash is deleted because old metadata does not know its topic",
+        tests: Tests { programs: &["decisions"], names: &["trashed_logs_go_only_on_evidence"] },
+    },
+    Mutant {
+        name: "replaced-disk-stays-complete-in-trash",
+        package: CONTROL,
+        bug: "an undelete counts on a replica whose disk was replaced",
+        tests: Tests { programs: &["decisions"], names: &["without_a_complete_replica_a_topic_comes_back"] },
+    },
     // The metadata quorum
     Mutant {
         name: "raft-ack-before-flush",

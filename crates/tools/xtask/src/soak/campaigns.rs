@@ -52,6 +52,12 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         work: Work::Simulation(&["--seeds", "100000"]),
     },
     Campaign {
+        name: "trash",
+        what: "10,000 topics are created and deleted",
+        minutes: 2,
+        work: with_nodes(&["tier"], &["deleting_and_creating_10_000_topics"]),
+    },
+    Campaign {
         name: "crashes",
         what: "every state that a power cut can leave of a log",
         minutes: 20,

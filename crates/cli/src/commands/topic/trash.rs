@@ -1,0 +1,93 @@
+//! What the commands about deleted topics share: finding them, listing them, and the note on their grace.
+
+use std::io::Write;
+
+use klamm_client::{Admin, DeletedTopic, Trash, TrashAdmin};
+use klamm_types::{Timestamp, TopicId};
+use serde::Serialize;
+
+use super::say;
+use crate::clock;
+use crate::exit::{Exit, Failure};
+use crate::output::{Format, columns, rows};
+
+/// The hint for a topic that the trash does not have.
+pub(super) const LIST_HINT: &str = "`klamm topic list --deleted` shows what can come back";
+
+/// A deleted topic, in JSON.
+#[derive(Serialize)]
+struct DeletedRow<'a> {
+    topic: &'a str,
+    topic_id: String,
+    partitions: usize,
+    replication_factor: usize,
+    /// Unknown while the cluster's clock is in doubt, like the next.
+    deleted_at_ms: Option<i64>,
+    expires_at_ms: Option<i64>,
+    remote_bytes: u64,
+    incomplete_partitions: usize,
+}
+
+/// Returns the trash, or fails if the cluster has none.
+pub(super) async fn load(admin: &Admin) -> Result<Trash, Failure> {
+    let listed = TrashAdmin::new(admin.clone()).list().await?;
+    listed.map_err(|message| Failure::Impossible { message, hint: "its deleted topics cannot come back" })
+}
+
+/// The deleted topics of this name, oldest first; with `id`, only that one.
+pub(super) fn named<'a>(trash: &'a Trash, name: &str, id: Option<TopicId>) -> Vec<&'a DeletedTopic> {
+    trash.topics.iter().filter(|topic| topic.name == name && id.is_none_or(|id| id == topic.id)).collect()
+}
+
+/// `klamm topic list --deleted`.
+pub(super) async fn list(admin: &Admin, format: Format, stdout: &mut impl Write) -> Result<Exit, Failure> {
+    let trash = load(admin).await?;
+    let topics = trash.topics.iter().map(|topic| DeletedRow {
+        topic: &topic.name,
+        topic_id: topic.id.to_string(),
+        partitions: topic.partitions,
+        replication_factor: topic.replication_factor,
+        deleted_at_ms: topic.deleted_at.map(|at| at.0),
+        expires_at_ms: trash.expiry(topic).map(|at| at.0),
+        remote_bytes: topic.remote_bytes,
+        incomplete_partitions: topic.incomplete_partitions,
+    });
+    let cells = |row: &DeletedRow<'_>| {
+        [
+            row.topic.to_owned(),
+            row.topic_id.clone(),
+            row.partitions.to_string(),
+            clock::shown(row.deleted_at_ms.map(Timestamp)),
+            clock::shown(row.expires_at_ms.map(Timestamp)),
+            columns::or_hyphen((row.remote_bytes > 0).then(|| columns::size(row.remote_bytes))),
+            row.incomplete_partitions.to_string(),
+        ]
+    };
+    let head = ["TOPIC", "ID", "PARTITIONS", "DELETED", "EXPIRES", "REMOTE", "INCOMPLETE"];
+    rows::print(stdout, format, topics, (head, cells))?;
+    if trash.retention_ms == 0 {
+        say("the trash is off, since klamm.trash.retention.ms is 0");
+    }
+    Ok(Exit::Done)
+}
+
+/// Says whether and for how long the topics `deleted` can come back. They are gone already, so a failure to
+/// find that out is no error.
+pub(super) async fn note_grace(admin: &Admin, deleted: &[String]) {
+    let name = match deleted {
+        [] => return,
+        [name] => name.as_str(),
+        _ => "NAME",
+    };
+    match TrashAdmin::new(admin.clone()).list().await {
+        Ok(Ok(trash)) if trash.retention_ms == 0 => {
+            say("this cannot be undone, since klamm.trash.retention.ms is 0");
+        }
+        Ok(Ok(trash)) => {
+            let grace = clock::duration(trash.retention_ms);
+            say(&format!("`klamm topic undelete {name}` undoes this for up to {grace}"));
+        }
+        Ok(Err(reason)) => say(&format!("this cannot be undone: {reason}")),
+        Err(_) => {}
+    }
+}

@@ -1,0 +1,161 @@
+//! Lists, brings back and erases deleted topics. This is Klamm's own use of the requests about settings.
+
+use std::str::FromStr;
+
+use klamm_protocol::ErrorCode;
+use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use klamm_protocol::messages::describe_configs_response::DescribeConfigsResourceResult as Entry;
+use klamm_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use klamm_protocol::messages::{
+    DescribeConfigsRequest, DescribeConfigsResponse, IncrementalAlterConfigsRequest,
+};
+use klamm_types::{Timestamp, TopicId};
+
+use super::Admin;
+use crate::error::{ApiError, ClientError};
+
+const TRASH_RESOURCE: i8 = 115;
+const RETENTION: &str = "/retention.ms";
+
+/// The deleted topics that the client may describe.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Trash {
+    /// `klamm.trash.retention.ms`; 0 if topics are erased at their deletion.
+    pub retention_ms: u64,
+    /// The topics in the order of their deletion. Several may have the same name.
+    pub topics: Vec<DeletedTopic>,
+}
+
+/// A deleted topic that can come back.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DeletedTopic {
+    pub name: String,
+    pub id: TopicId,
+    /// When the grace began; `None` while the cluster's clock is in doubt.
+    pub deleted_at: Option<Timestamp>,
+    pub partitions: usize,
+    pub replication_factor: usize,
+    /// The number of partitions of which no replica with all acknowledged records is left.
+    pub incomplete_partitions: usize,
+    /// The size of its records in the object store.
+    pub remote_bytes: u64,
+}
+
+impl Trash {
+    /// When `topic` will be erased, if that is known.
+    pub fn expiry(&self, topic: &DeletedTopic) -> Option<Timestamp> {
+        Some(Timestamp(topic.deleted_at?.0.saturating_add_unsigned(self.retention_ms)))
+    }
+}
+
+#[derive(Clone, Debug)]
+pub struct TrashAdmin(Admin);
+
+impl TrashAdmin {
+    pub fn new(admin: Admin) -> Self {
+        Self(admin)
+    }
+
+    /// Lists the trash. The inner error says why the cluster has none: it is Apache Kafka, an older Klamm, or
+    /// its upgrade is not complete.
+    pub async fn list(&self) -> Result<Result<Trash, String>, ClientError> {
+        let resource = DescribeConfigsResource {
+            resource_type: TRASH_RESOURCE,
+            resource_name: String::new(),
+            configuration_keys: None,
+        };
+        let request =
+            DescribeConfigsRequest { resources: vec![resource], ..DescribeConfigsRequest::default() };
+        self.0.look_up(&request, |response| Ok(decode(&response)?)).await
+    }
+
+    /// Brings `topic` back as `new_name`. Its partitions get their leaders a moment later. With `accept_loss`,
+    /// it also comes back if acknowledged records may be missing.
+    pub async fn undelete(
+        &self,
+        topic: &DeletedTopic,
+        new_name: &str,
+        accept_loss: bool,
+    ) -> Result<(), ClientError> {
+        let mut entries = vec![("undelete", new_name)];
+        entries.extend(accept_loss.then_some(("accept.loss", "true")));
+        self.change(&topic.name, topic.id, &entries).await
+    }
+
+    /// Erases a topic that exists or is in the trash, so that it cannot come back.
+    pub async fn erase(&self, name: &str, id: TopicId) -> Result<(), ClientError> {
+        self.change(name, id, &[("erase", "true")]).await
+    }
+
+    async fn change(&self, name: &str, id: TopicId, entries: &[(&str, &str)]) -> Result<(), ClientError> {
+        let set = |name: &str, value: String| AlterableConfig {
+            name: name.to_owned(),
+            config_operation: 0,
+            value: Some(value),
+        };
+        let entries = entries.iter().map(|(name, value)| set(name, (*value).to_owned()));
+        let configs = entries.chain([set("id", id.to_string())]).collect();
+        let resource =
+            AlterConfigsResource { resource_type: TRASH_RESOURCE, resource_name: name.to_owned(), configs };
+        let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
+        let response = self.0.change(&request).await?;
+        let result = response.responses.first().ok_or_else(malformed)?;
+        Ok(ApiError::check(result.error_code, result.error_message.as_deref())?)
+    }
+}
+
+fn decode(response: &DescribeConfigsResponse) -> Result<Result<Trash, String>, ApiError> {
+    let result = response.results.first().ok_or_else(malformed)?;
+    if let Err(error) = ApiError::check(result.error_code, result.error_message.as_deref()) {
+        return match error.code {
+            ErrorCode::UnsupportedVersion => Ok(Err(error.message.unwrap_or_default())),
+            // A broker that knows the resource type denies it to no client.
+            ErrorCode::InvalidRequest | ErrorCode::ClusterAuthorizationFailed => {
+                Ok(Err("the cluster has no trash, which needs Klamm 0.4.0 or later".to_owned()))
+            }
+            _ => Err(error),
+        };
+    }
+    let retention = result.configs.iter().find(|entry| entry.name == RETENTION);
+    let retention_ms =
+        retention.and_then(|entry| entry.value.as_deref()?.parse().ok()).ok_or_else(malformed)?;
+    let topics = result.configs.iter().filter(|entry| !entry.name.starts_with('/')).map(|entry| {
+        Ok(DeletedTopic {
+            name: entry.name.clone(),
+            id: field(entry, "id")?,
+            deleted_at: Some(Timestamp(field(entry, "deleted_at")?)).filter(|at| at.0 >= 0),
+            partitions: field(entry, "partitions")?,
+            replication_factor: field(entry, "replicas")?,
+            incomplete_partitions: field(entry, "incomplete")?,
+            remote_bytes: field(entry, "remote_bytes")?,
+        })
+    });
+    Ok(Ok(Trash { retention_ms, topics: topics.collect::<Result<_, ApiError>>()? }))
+}
+
+fn field<T: FromStr>(entry: &Entry, name: &str) -> Result<T, ApiError> {
+    super::tiers::pair_value(entry, name).ok_or_else(malformed)
+}
+
+fn malformed() -> ApiError {
+    let message = Some("the description of the trash cannot be decoded".to_owned());
+    ApiError { code: ErrorCode::UnknownServerError, message }
+}
+
+#[cfg(test)]
+mod tests {
+    use klamm_protocol::messages::describe_configs_response::DescribeConfigsResult;
+
+    use super::*;
+
+    #[test]
+    fn a_broker_that_does_not_know_the_resource_has_no_trash() {
+        for code in [ErrorCode::InvalidRequest, ErrorCode::ClusterAuthorizationFailed] {
+            let result =
+                DescribeConfigsResult { error_code: code.code(), ..DescribeConfigsResult::default() };
+            let response =
+                DescribeConfigsResponse { results: vec![result], ..DescribeConfigsResponse::default() };
+            assert!(decode(&response).unwrap().unwrap_err().contains("needs Klamm 0.4.0"));
+        }
+    }
+}

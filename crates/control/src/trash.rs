@@ -1,0 +1,168 @@
+//! Decides what enters and leaves the [trash](klamm_metadata::TrashImage), in which deleted topics wait for
+//! `klamm.trash.retention.ms`. `undelete` brings them back.
+//!
+//! `trash-keeps-its-grace`: a topic leaves before that time only on request, for newer deletions beyond the
+//! limits, or when none of its logs and objects is left.
+
+mod undelete;
+
+use klamm_metadata::{DELETION_VERSION, MetadataImage, MetadataRecord, TrashedTopic};
+use klamm_types::{BrokerId, ErrorCode, PartitionId, Timestamp, TopicId, TopicName, mutant};
+
+use crate::decision::draft::Draft;
+use crate::{ControlResult, HasErrorCode, ReplicationControl};
+pub use undelete::Undelete;
+
+/// The most topics in the trash, unless one request has deleted more.
+pub const TRASH_TOPICS_MAX: usize = 1_000;
+/// The most partitions in the trash, unless one request has deleted more.
+pub const TRASH_PARTITIONS_MAX: usize = 50_000;
+
+/// Why the trash was not changed.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum TrashError {
+    #[error("the cluster has no trash while {DELETION_VERSION} is 0; raise it with `klamm cluster upgrade`")]
+    Unavailable,
+    #[error("the trash has no topic {name} with the id {id}")]
+    Unknown { name: TopicName, id: TopicId },
+    #[error("delete.topic.enable is false")]
+    DeletionDisabled,
+    #[error("topic {other} exists; bring the deleted one back under another name")]
+    NameTaken { other: TopicName },
+    #[error("the name {name} is reserved for the cluster's own topics")]
+    NameReserved { name: TopicName },
+    #[error(
+        "no replica with all acknowledged records is left of partition {first}{}",
+        more_partitions(*.count)
+    )]
+    Incomplete { first: PartitionId, count: usize },
+    #[error("partition {partition} needs broker {broker}, which is down; start it and try again")]
+    BrokerDown { partition: PartitionId, broker: BrokerId },
+}
+
+fn more_partitions(count: usize) -> String {
+    if count > 1 { format!(" and {} more", count - 1) } else { String::new() }
+}
+
+impl HasErrorCode for TrashError {
+    fn error_code(&self) -> ErrorCode {
+        match self {
+            Self::Unavailable => ErrorCode::UnsupportedVersion,
+            Self::Unknown { .. } => ErrorCode::UnknownTopicId,
+            Self::DeletionDisabled => ErrorCode::TopicDeletionDisabled,
+            Self::NameTaken { .. } => ErrorCode::TopicAlreadyExists,
+            Self::NameReserved { .. } => ErrorCode::InvalidTopicException,
+            Self::Incomplete { .. } => ErrorCode::EligibleLeadersNotAvailable,
+            Self::BrokerDown { .. } => ErrorCode::BrokerNotAvailable,
+        }
+    }
+}
+
+impl<'a> ReplicationControl<'a> {
+    /// Purges the topics whose grace is over. `agreed` is the cluster's agreed time; without it, none is over.
+    /// A topic that was deleted without such a time begins its grace here.
+    pub fn expire_trash(&self, agreed: Option<Timestamp>) -> ControlResult<()> {
+        if self.image.trash.topic_count() == 0 {
+            return ControlResult::stepwise(Vec::new(), ());
+        }
+        let grace_ms = self.image.trash_retention_ms();
+        let due = self.image.trash.topics().filter_map(|trashed| {
+            let id = trashed.topic.id;
+            match (trashed.deleted_at, agreed) {
+                _ if grace_ms == 0 => Some(MetadataRecord::TopicPurged { id }),
+                (Some(at), Some(now)) => {
+                    (now.millis_since(at) >= grace_ms).then_some(MetadataRecord::TopicPurged { id })
+                }
+                (None, Some(_)) => {
+                    Some(MetadataRecord::TopicTrashed { id, sequence: trashed.sequence, deleted_at: agreed })
+                }
+                (_, None) => None,
+            }
+        });
+        ControlResult::stepwise(due.collect(), ())
+    }
+
+    /// Erases a topic that exists or is in the trash.
+    pub fn erase_topic(&self, id: TopicId, name: &TopicName) -> Result<ControlResult<()>, TrashError> {
+        let mut records = Vec::new();
+        if self.image.has_trash() && self.image.topics.topic(id).is_some_and(|topic| topic.name == *name) {
+            // Brokers remove the files of a purged topic without `file.delete.delay.ms`.
+            let sequence = self.image.trash.next_sequence();
+            records.push(MetadataRecord::TopicTrashed { id, sequence, deleted_at: None });
+        } else {
+            self.find_trashed(id, name)?;
+        }
+        if !self.config.delete_topic_enable {
+            return Err(TrashError::DeletionDisabled);
+        }
+        records.push(MetadataRecord::TopicPurged { id });
+        Ok(ControlResult::atomic(records, ()))
+    }
+
+    /// Notes that `broker` has lost its logs of a topic in the trash, or is about to delete them. The topic
+    /// leaves the trash if that leaves no log and no object.
+    pub fn trashed_logs_lost(
+        &self,
+        id: TopicId,
+        name: &TopicName,
+        broker: BrokerId,
+    ) -> Result<ControlResult<()>, TrashError> {
+        let trashed = self.find_trashed(id, name)?;
+        let has_logs = trashed.holders().iter().any(|holder| *holder != broker);
+        let records = if !has_logs && !has_objects(self.image, id) {
+            vec![MetadataRecord::TopicPurged { id }]
+        } else if trashed.lost.contains(&broker) {
+            Vec::new()
+        } else {
+            vec![MetadataRecord::TrashedLogsLost { id, broker }]
+        };
+        Ok(ControlResult::atomic(records, ()))
+    }
+
+    fn find_trashed(&self, id: TopicId, name: &TopicName) -> Result<&'a TrashedTopic, TrashError> {
+        if !self.image.has_trash() {
+            return Err(TrashError::Unavailable);
+        }
+        let found = self.image.trash.topic(id).filter(|trashed| trashed.topic.name == *name);
+        found.map(AsRef::as_ref).ok_or_else(|| TrashError::Unknown { name: name.clone(), id })
+    }
+}
+
+/// Whether the object store has records of the topic.
+pub(crate) fn has_objects(image: &MetadataImage, topic: TopicId) -> bool {
+    image.tiers.of_topic(topic).any(|(_, pointer)| !pointer.is_empty())
+}
+
+/// Deletes the topics `ids`, into the trash if the cluster has one. Beyond the limits, the oldest topics of
+/// earlier requests give way. So one mistake can be undone completely, however many topics it has deleted.
+pub(crate) fn delete(draft: &mut Draft, ids: &[TopicId], now: Option<Timestamp>) {
+    let before = draft.image().trash.clone();
+    if !draft.image().has_trash() || draft.image().trash_retention_ms() == 0 {
+        ids.iter().for_each(|id| draft.push(MetadataRecord::TopicDeleted { id: *id }));
+        return;
+    }
+    for id in ids {
+        let sequence = draft.image().trash.next_sequence();
+        draft.push(MetadataRecord::TopicTrashed { id: *id, sequence, deleted_at: now });
+    }
+    for oldest in before.topics() {
+        let trash = &draft.image().trash;
+        if trash.topic_count() <= TRASH_TOPICS_MAX.max(before.topic_count())
+            && trash.partition_count() <= TRASH_PARTITIONS_MAX.max(before.partition_count())
+        {
+            break;
+        }
+        draft.push(MetadataRecord::TopicPurged { id: oldest.topic.id });
+    }
+}
+
+/// Notes that `broker` may have lost any of its logs in the trash.
+pub(crate) fn distrust(draft: &mut Draft, broker: BrokerId) {
+    if mutant!("replaced-disk-stays-complete-in-trash") {
+        return;
+    }
+    let trash = draft.image().trash.clone();
+    for trashed in trash.topics().filter(|trashed| trashed.holders().contains(&broker)) {
+        draft.push(MetadataRecord::TrashedLogsLost { id: trashed.topic.id, broker });
+    }
+}

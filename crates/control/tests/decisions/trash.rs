@@ -1,0 +1,310 @@
+//! Deleted topics wait in the trash, and come back from it.
+
+use std::collections::BTreeSet;
+
+use klamm_control::*;
+use klamm_metadata::*;
+use klamm_types::*;
+
+use crate::context::{Cluster, b, ids, name, state};
+
+const DAY_MS: i64 = 86_400_000;
+const NOON: Timestamp = Timestamp(1_800_000_000_000);
+
+/// Three brokers with a trash, and the topic `t` on all of them.
+fn cluster() -> (Cluster, TopicId) {
+    let mut cluster = Cluster::new(3);
+    cluster.set_level(HISTORY_LEVEL);
+    commit(&mut cluster, MetadataRecord::FeatureLevelSet { name: DELETION_VERSION.to_owned(), level: 1 });
+    let started =
+        RestoreControl::new(&cluster.image, cluster.next_offset()).start_timeline(&mut cluster.chance);
+    cluster.commit(started.expect("a timeline starts"));
+    let id = cluster.topic("t", 2, &[&[1, 2, 3]]);
+    (cluster, id)
+}
+
+fn commit(cluster: &mut Cluster, record: MetadataRecord) {
+    cluster.commit(ControlResult::atomic(vec![record], ()));
+}
+
+fn delete(cluster: &mut Cluster, topics: &[TopicId], now: Option<Timestamp>) {
+    let wanted: Vec<_> = topics.iter().copied().map(TopicReference::Id).collect();
+    let result = cluster.replication().delete_topics(&wanted, now);
+    assert!(cluster.commit(result).iter().all(Result::is_ok));
+}
+
+fn undelete(cluster: &mut Cluster, id: TopicId, new_name: &str, accept_loss: bool) -> Result<(), TrashError> {
+    let wanted = Undelete { id, name: name("t"), new_name: name(new_name), accept_loss };
+    let result = cluster.replication().undelete_topic(&wanted)?;
+    cluster.commit(result);
+    Ok(())
+}
+
+fn expire(cluster: &mut Cluster, agreed: Option<Timestamp>) -> usize {
+    let result = cluster.replication().expire_trash(agreed);
+    cluster.commit(result);
+    cluster.image.trash.topic_count()
+}
+
+fn give_objects(cluster: &mut Cluster, topic: TopicId) {
+    let name = SegmentName { sequence: 1, leader_epoch: LeaderEpoch(0), nonce: 7 };
+    let pointer = TierPointer {
+        newest: Some(SegmentRef { name, batches_len: 100, trailer_len: 10 }),
+        end: Offset(10),
+        last_epoch: LeaderEpoch(0),
+        bytes: 100,
+        ..TierPointer::EMPTY.next()
+    };
+    commit(cluster, MetadataRecord::PartitionTiered { topic, partition: PartitionId(0), pointer });
+}
+
+/// The leader of `t` after these brokers have reported their log ends, in this order.
+fn leader_after(cluster: &mut Cluster, ends: &[(i32, i64)]) -> Option<i32> {
+    let topic = cluster.image.topics.topic_by_name(&name("t")).expect("it exists").id;
+    let mut reports = LogReports::default();
+    let leader_epoch = cluster.partition("t", 0).leader_epoch;
+    ends.iter().find_map(|&(id, end)| {
+        let log = LostLog {
+            topic,
+            partition: PartitionId(0),
+            leader_epoch,
+            last_epoch: if end == 0 { LeaderEpoch::NONE } else { LeaderEpoch(0) },
+            log_end_offset: Offset(end),
+            recent_epochs: LeaderEpochCache::default(),
+        };
+        let logs = LostLogs { broker: b(id), epoch: cluster.epoch(id), logs: vec![log] };
+        let result = cluster.replication().logs_reported(&mut reports, &logs, cluster.now);
+        result.expect("it is registered").response.first().map(|recovered| recovered.leader.0)
+    })
+}
+
+#[test]
+fn a_topic_comes_back_with_its_id_settings_pointers_and_later_epochs() {
+    let (mut cluster, id) = cluster();
+    give_objects(&mut cluster, id);
+    cluster.reassign("t", Some(&[1, 2])).expect("it is accepted");
+    cluster.reassign("t", Some(&[1, 2, 3])).expect("it is accepted");
+    let before = cluster.image.clone();
+    let old = cluster.partition("t", 0);
+    delete(&mut cluster, &[id], Some(NOON));
+    assert_eq!((cluster.image.topics.topic_count(), cluster.image.tiers.tombstones().count()), (0, 0));
+    let second = cluster.topic("t", 1, &[&[2]]);
+    delete(&mut cluster, &[second], Some(NOON));
+    cluster.topic("t", 1, &[&[3]]);
+    cluster.restart(3, RecoveryVerdict::Lossy);
+    let parts = SnapshotWriter::new(&cluster.image).parts().collect();
+    assert_eq!(SnapshotReader::read_all(parts).as_ref(), Ok(&cluster.image));
+
+    assert_eq!(undelete(&mut cluster, id, "t", false), Err(TrashError::NameTaken { other: name("t") }));
+    for reserved in ["__consumer_offsets", "_schemas"] {
+        assert_eq!(
+            undelete(&mut cluster, id, reserved, false),
+            Err(TrashError::NameReserved { name: name(reserved) })
+        );
+    }
+    assert_eq!(undelete(&mut cluster, id, "u", false), Ok(()));
+    let new = cluster.partition("u", 0);
+    assert_eq!(state(&new), (None, vec![], vec![1, 2], vec![]));
+    assert_eq!((&new.unverified_elr, &new.adding), (&ids(&[1, 2]), &ids(&[3])));
+    assert!(new.leader_epoch > old.leader_epoch && new.partition_epoch > old.partition_epoch);
+    let settings =
+        |image: &MetadataImage, topic| image.configs.resource(&ConfigResource::Topic(name(topic))).cloned();
+    assert_eq!(settings(&cluster.image, "u"), settings(&before, "t"));
+    assert_eq!(cluster.image.tiers, before.tiers);
+    assert!(matches!(undelete(&mut cluster, id, "v", false), Err(TrashError::Unknown { .. })));
+}
+
+#[test]
+fn an_empty_or_outdated_log_does_not_lead_after_an_undelete() {
+    let (mut cluster, id) = cluster();
+    delete(&mut cluster, &[id], Some(NOON));
+    let deleted = cluster.image.clone();
+    undelete(&mut cluster, id, "t", false).expect("all replicas are complete");
+    assert_eq!(
+        leader_after(&mut cluster, &[(1, 0), (2, 0), (3, 9)]),
+        Some(3),
+        "no broker knew of these losses"
+    );
+
+    cluster.image = MetadataImage { provenance: cluster.image.provenance, ..deleted };
+    cluster.restart(1, RecoveryVerdict::Lossy);
+    cluster.restart(2, RecoveryVerdict::Lossy);
+    cluster.die(3);
+    let down = TrashError::BrokerDown { partition: PartitionId(0), broker: b(3) };
+    assert_eq!(undelete(&mut cluster, id, "t", false), Err(down));
+    cluster.restart(3, RecoveryVerdict::CrashedDurable);
+    undelete(&mut cluster, id, "t", false).expect("one replica is complete");
+    assert_eq!(leader_after(&mut cluster, &[(1, 0), (2, 4), (3, 9)]), Some(3));
+}
+
+#[test]
+fn without_a_complete_replica_a_topic_comes_back_only_on_request() {
+    let (mut cluster, id) = cluster();
+    cluster.set_isr("t", &[1, 2]);
+    delete(&mut cluster, &[id], Some(NOON));
+    cluster.restart(1, RecoveryVerdict::Lossy);
+    cluster.die(2);
+    let control = ClusterControl::new(&cluster.image, &cluster.config, cluster.next_offset(), cluster.now);
+    let result = control.unregister(&mut cluster.liveness, b(2)).expect("it is registered");
+    cluster.commit(result);
+    let incomplete = TrashError::Incomplete { first: PartitionId(0), count: 1 };
+    assert_eq!(undelete(&mut cluster, id, "t", false), Err(incomplete));
+    assert_eq!(undelete(&mut cluster, id, "t", true), Ok(()));
+    assert_eq!(leader_after(&mut cluster, &[(1, 0), (3, 4)]), Some(3));
+}
+
+#[test]
+fn the_grace_ends_only_by_the_agreed_time_and_leaves_a_tombstone() {
+    let (mut cluster, id) = cluster();
+    give_objects(&mut cluster, id);
+    delete(&mut cluster, &[id], None);
+    assert_eq!(expire(&mut cluster, None), 1);
+    assert_eq!(expire(&mut cluster, Some(NOON)), 1, "its grace begins only now");
+    assert_eq!(expire(&mut cluster, Some(NOON.plus_millis(DAY_MS - 1))), 1);
+    assert_eq!(expire(&mut cluster, None), 1);
+    assert_eq!(expire(&mut cluster, Some(NOON.plus_millis(DAY_MS))), 0);
+    assert_eq!(cluster.image.tiers.tombstones().collect::<Vec<_>>(), [id]);
+}
+
+#[test]
+fn without_a_grace_or_the_feature_a_deletion_is_final() {
+    let (mut cluster, id) = cluster();
+    delete(&mut cluster, &[id], Some(NOON));
+    let key = "klamm.trash.retention.ms".to_owned();
+    let value = Some("0".to_owned());
+    commit(
+        &mut cluster,
+        MetadataRecord::ConfigChanged { resource: ConfigResource::BrokerDefault, key, value },
+    );
+    assert_eq!(expire(&mut cluster, None), 0);
+    let lower = FeatureUpdate {
+        name: DELETION_VERSION.to_owned(),
+        level: 0,
+        kind: FeatureUpdateKind::UnsafeDowngrade,
+    };
+    let lowered = FeatureControl::new(&cluster.image, &cluster.config).update_features(&[lower]);
+    assert_eq!(lowered.err(), Some(FeatureError::DeletionDowngrade));
+
+    for mut cluster in [cluster, Cluster::new(3)] {
+        let id = cluster.topic("t", 1, &[&[1]]);
+        delete(&mut cluster, &[id], Some(NOON));
+        assert_eq!(cluster.log.last(), Some(&vec![MetadataRecord::TopicDeleted { id }]));
+    }
+}
+
+#[test]
+fn a_topic_leaves_with_its_last_log_unless_it_has_objects() {
+    for has_objects in [false, true] {
+        let (mut cluster, id) = cluster();
+        if has_objects {
+            give_objects(&mut cluster, id);
+        }
+        delete(&mut cluster, &[id], Some(NOON));
+        for broker in [1, 2, 2, 3] {
+            assert_eq!(cluster.image.trash.topic_count(), 1);
+            let result = cluster.replication().trashed_logs_lost(id, &name("t"), b(broker));
+            cluster.commit(result.expect("it is in the trash"));
+        }
+        assert_eq!(cluster.image.trash.topic_count(), usize::from(has_objects));
+    }
+}
+
+#[test]
+fn an_erasure_needs_the_name_that_belongs_to_the_id() {
+    let (mut cluster, id) = cluster();
+    assert!(cluster.replication().erase_topic(id, &name("mine")).is_err());
+    delete(&mut cluster, &[id], Some(NOON));
+    assert!(cluster.replication().erase_topic(id, &name("mine")).is_err());
+    let live = cluster.topic("t", 1, &[&[1]]);
+    for (erased, left) in [(live, 1), (id, 0)] {
+        let result = cluster.replication().erase_topic(erased, &name("t")).expect("it is known");
+        cluster.commit(result);
+        assert_eq!((cluster.image.topics.topic_count(), cluster.image.trash.topic_count()), (0, left));
+    }
+}
+
+#[test]
+fn deleting_10_000_topics_leaves_the_metadata_bounded() {
+    let (mut cluster, _) = cluster();
+    let mut sizes = Vec::new();
+    let mut last = TopicId::ZERO;
+    for round in 1..=10_000 {
+        last = cluster.topic(&format!("t{round:05}"), 1, &[&[1]]);
+        delete(&mut cluster, &[last], Some(NOON));
+        if round % 2_000 == 0 {
+            sizes.push(SnapshotWriter::new(&cluster.image).parts().map(|part| part.len()).sum::<usize>());
+        }
+    }
+    assert!(sizes.iter().all(|size| size.abs_diff(sizes[0]) < 100), "{sizes:?}");
+    let trash = &cluster.image.trash;
+    assert_eq!(trash.topic_count(), TRASH_TOPICS_MAX);
+    assert_eq!(trash.topics().next().map(|oldest| oldest.topic.name.as_str()), Some("t09001"));
+    assert!(trash.topic(last).is_some());
+}
+
+#[test]
+fn one_request_stays_in_the_trash_beyond_the_limit() {
+    let (mut cluster, earlier) = cluster();
+    delete(&mut cluster, &[earlier], Some(NOON));
+    let topic = |number| NewTopic { name: format!("t{number}"), ..NewTopic::default() };
+    let wanted: Vec<_> = (0..TRASH_TOPICS_MAX + 5).map(topic).collect();
+    let result =
+        cluster.replication().create_topics(&wanted, &crate::context::Schema, &mut SplitMix64::new(1));
+    let many: Vec<_> = cluster.commit(result).into_iter().flatten().map(|created| created.id).collect();
+    delete(&mut cluster, &many, Some(NOON));
+    assert!(cluster.image.trash.topics().map(|trashed| trashed.topic.id).eq(many));
+}
+
+#[test]
+fn trashed_logs_go_only_on_evidence() {
+    let (mut cluster, _) = cluster();
+    let older = cluster.image.clone();
+    let id = cluster.topic("u", 1, &[&[1]]);
+    delete(&mut cluster, &[id], Some(NOON));
+    let deleted = cluster.image.clone();
+    let seen_at = deleted.history.position();
+    let fate = |image: &MetadataImage, seen_at| {
+        MetadataDelta::between(MetadataImage::empty(), image.clone()).fate_of_trashed_logs(id, seen_at)
+    };
+    assert_eq!(fate(&deleted, seen_at), TrashedLogFate::Keep);
+    assert_eq!(fate(&older, seen_at), TrashedLogFate::SetAside);
+    let recovered =
+        RestoreControl::new(&older, Offset(100)).recover(&mut cluster.chance).expect("it is supported");
+    assert_eq!(fate(&recovered, seen_at), TrashedLogFate::SetAside);
+
+    expire(&mut cluster, Some(NOON.plus_millis(DAY_MS)));
+    assert_eq!(fate(&cluster.image, seen_at), TrashedLogFate::Erase);
+    assert_eq!(fate(&cluster.image, None), TrashedLogFate::SetAside);
+    let mut step = MetadataDelta::new(deleted);
+    step.replay(&MetadataRecord::TopicPurged { id }).expect("it is in the trash");
+    assert_eq!(step.fate_of_trashed_logs(id, None), TrashedLogFate::Erase);
+}
+
+#[test]
+fn a_recovery_keeps_the_trash_and_a_restore_keeps_its_tiered_topics() {
+    let (mut cluster, tiered) = cluster();
+    give_objects(&mut cluster, tiered);
+    let plain = cluster.topic("plain", 1, &[&[1]]);
+    delete(&mut cluster, &[tiered, plain], Some(NOON));
+    cluster.topic("t", 1, &[&[1]]);
+    let backup = cluster.image.clone();
+    let control = RestoreControl::new(&backup, cluster.next_offset());
+    let trashed = |image: &MetadataImage| image.trash.topics().map(|one| one.topic.id).collect::<Vec<_>>();
+    let restored = control.found_from_backup(QuorumId([1; 16]), &BTreeSet::from([b(7)]), &mut cluster.chance);
+    assert_eq!(trashed(&restored), [tiered]);
+    assert_eq!(
+        restored.trash.partition(tiered, PartitionId(0)).map(|one| one.replicas.clone()),
+        Some(ids(&[7]))
+    );
+    assert_eq!(restored.tiers, backup.tiers);
+
+    let recovered = control.recover(&mut cluster.chance).expect("it is supported");
+    assert_eq!((trashed(&recovered), &recovered.tiers), (vec![tiered, plain], &backup.tiers));
+    cluster.image = recovered;
+    undelete(&mut cluster, tiered, "u", true).expect("it is in the trash");
+    let partition = cluster.partition("u", 0);
+    assert!(
+        partition.is_restored_without_leader() && partition.leader_epoch > LeaderEpoch(1_000),
+        "{partition:?}"
+    );
+}

@@ -1,0 +1,48 @@
+//! Changes of the trash: decodes the request for a decision, and encodes its result.
+
+use klamm_control::{ControlResult, ReplicationControl, Undelete};
+use klamm_pb::controller::v1 as pb;
+use klamm_types::{BrokerId, ErrorCode, TopicId, TopicName};
+use pb::change_trash::Action;
+use pb::submit_response::Outcome;
+
+use super::decision::{Decision, unless_validating};
+use super::request_error::{malformed, request_error, to_request_error};
+use crate::active::{DecisionContext, log_trash_changes};
+
+pub(super) fn change_trash(message: pb::ChangeTrash) -> Decision {
+    Box::new(move |context| match decide(context, &message) {
+        Ok(result) => result.map(|()| Outcome::ChangeTrash(pb::ChangeTrashOutcome {})),
+        Err(refusal) => ControlResult::atomic(Vec::new(), Outcome::Refusal(refusal)),
+    })
+}
+
+fn decide(
+    context: &DecisionContext<'_>,
+    message: &pb::ChangeTrash,
+) -> Result<ControlResult<()>, pb::RequestError> {
+    let id = message.topic_id.as_ref().try_into().map_err(|_| malformed(&"a topic id has 16 bytes"))?;
+    let id = TopicId(id);
+    let name = topic_name(&message.name)?;
+    let control = ReplicationControl::new(context.image, context.config);
+    let (decided, purge_reason) = match &message.action {
+        Some(Action::Undelete(undelete)) => {
+            let new_name = topic_name(&undelete.new_name)?;
+            (control.undelete_topic(&Undelete { id, name, new_name, accept_loss: undelete.accept_loss }), "")
+        }
+        Some(Action::Erase(_)) => (control.erase_topic(id, &name), "an administrator has asked for it"),
+        Some(Action::LogsLostOn(broker @ 0..)) => {
+            (control.trashed_logs_lost(id, &name, BrokerId(*broker)), "none of its logs is left")
+        }
+        Some(Action::LogsLostOn(_)) | None => {
+            return Err(malformed(&"a change of the trash without a valid action"));
+        }
+    };
+    let result = unless_validating(decided.map_err(|error| to_request_error(&error))?, message.validate_only);
+    log_trash_changes(context.image, &result.records, purge_reason);
+    Ok(result)
+}
+
+fn topic_name(name: &str) -> Result<TopicName, pb::RequestError> {
+    TopicName::new(name).map_err(|error| request_error(ErrorCode::InvalidTopicException, error.to_string()))
+}

@@ -1,0 +1,78 @@
+//! Decides what a broker does with its logs of deleted topics: when the metadata changes, and when a disk
+//! fills. `klamm-broker` carries that out.
+
+use klamm_types::{TopicId, mutant};
+
+use crate::{HistoryImage, HistoryPosition, MetadataDelta};
+
+/// The logs in the trash give way while less than this many thousandths of their disk are free. The alert
+/// about a filling disk begins at 100.
+const FREE_PER_MILLE_MIN: u64 = 150;
+
+/// What becomes of a broker's logs of a deleted topic.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum TrashedLogFate {
+    /// The topic is in the trash, so the logs stay.
+    Keep,
+    /// The topic exists, and its replicas on this broker continue with the logs.
+    Revive,
+    /// The topic has left the trash, so the logs are deleted.
+    Erase,
+    /// The metadata does not know the topic, and may be older than the logs or of another history. They are
+    /// set aside as strays.
+    SetAside,
+}
+
+impl MetadataDelta {
+    /// The fate of the logs of `topic` after this step. `seen_at` is the position of the image that made the
+    /// broker move them to the trash, if it is known.
+    ///
+    /// `trashed-logs-go-on-evidence`: they are deleted only if a record of the step says so, or if the image
+    /// is known to descend from that earlier image by records alone.
+    pub fn fate_of_trashed_logs(&self, topic: TopicId, seen_at: Option<HistoryPosition>) -> TrashedLogFate {
+        let image = self.image();
+        if image.trash.topic(topic).is_some() {
+            return TrashedLogFate::Keep;
+        }
+        if image.topics.topic(topic).is_some() {
+            return TrashedLogFate::Revive;
+        }
+        let has_left = self.has_purged(topic) || seen_at.is_some_and(|at| descends_from(&image.history, at));
+        if has_left || mutant!("unknown-trashed-log-erased") {
+            return TrashedLogFate::Erase;
+        }
+        TrashedLogFate::SetAside
+    }
+}
+
+/// Whether `history` has everything up to `position`, and no restore since. A restore may leave topics out.
+fn descends_from(history: &HistoryImage, position: HistoryPosition) -> bool {
+    let mut later = history.timelines().filter(|timeline| timeline.sequence > position.sequence);
+    history.timeline(position.timeline).is_some_and(|known| known.records >= position.records)
+        && later.all(|timeline| timeline.restored_at.is_none())
+}
+
+/// How many of the `trash_bytes` on a disk must go, so that the disk keeps its distance from its alarm.
+///
+/// A remainder that is tiny beside the disk and its free space stays. Deleting it would not help, and a disk
+/// that other programs have filled would have no trash at all.
+pub fn trash_bytes_to_free(total_bytes: u64, free_bytes: u64, trash_bytes: u64) -> u64 {
+    let missing = (total_bytes / 1_000 * FREE_PER_MILLE_MIN).saturating_sub(free_bytes);
+    let negligible = (total_bytes / 1_000).min(free_bytes / 100);
+    missing.min(trash_bytes.saturating_sub(negligible))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_trash_gives_way_below_15_percent_unless_it_is_negligible() {
+        let of_a_million = |free, trash| trash_bytes_to_free(1_000_000, free, trash);
+        assert_eq!(of_a_million(150_000, 800_000), 0);
+        assert_eq!(of_a_million(140_000, 800_000), 10_000);
+        assert_eq!(of_a_million(140_000, 5_000), 4_000);
+        assert_eq!(of_a_million(50_000, 500), 0);
+        assert_eq!(of_a_million(0, 500), 500);
+    }
+}
