@@ -14,7 +14,7 @@ use std::time::Duration;
 use klamm_metadata::{METADATA_VERSION, MetadataImage, TIER_LEVEL};
 use klamm_rpc::Deadline;
 use klamm_tier::OwnershipError;
-use klamm_tier::backup::BackupSchedule;
+use klamm_tier::backup::{BackupName, BackupSchedule, PlainBackups};
 use klamm_types::{BrokerId, Offset, Timestamp};
 use tokio::sync::watch;
 
@@ -47,6 +47,9 @@ pub(crate) struct BackupTask {
     backups: Arc<Backups>,
     node: BrokerId,
     schedule: BackupSchedule,
+    /// The last backup that this task has made.
+    written: Option<BackupName>,
+    plain: PlainBackups,
     status: watch::Sender<BackupStatus>,
 }
 
@@ -68,7 +71,14 @@ impl BackupTask {
             clock,
         });
         let schedule = BackupSchedule::default();
-        Some(Self { backups, node: config.node_id, schedule, status: watch::Sender::default() })
+        Some(Self {
+            backups,
+            node: config.node_id,
+            schedule,
+            written: None,
+            plain: PlainBackups::default(),
+            status: watch::Sender::default(),
+        })
     }
 
     pub(crate) fn backups(&self) -> Arc<Backups> {
@@ -119,13 +129,29 @@ impl BackupTask {
         let newest = surveyed.own.iter().rfind(|name| name.made_at.is_some() || !has_time);
         let rank =
             image.cluster.brokers().filter(|broker| broker.is_active() && broker.id < self.node).count();
+        // The first broker makes most backups, also those from before its restart.
+        let is_of_another = rank > 0 && surveyed.own.last() != self.written.as_ref();
         if self.schedule.on_listed(newest.map(|name| name.offset), image.provenance.last_offset, rank) {
             let name = self.backups.write(&image, surveyed.owner).await?;
             self.schedule.on_backup(Some(name.offset));
+            self.written = Some(name);
         }
         // The new backup does not count yet, since a restore may have claimed the bucket during its write.
         if surveyed.may_delete {
             self.backups.prune(&surveyed).await?;
+            if is_of_another || image.cluster.broker_count() == 1 {
+                self.delete_plain(&surveyed.survey.backups).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn delete_plain(&mut self, listed: &[BackupName]) -> Result<(), BackupFailure> {
+        let tier = self.backups.tier.config();
+        let Some(key) = &tier.backup_key else { return Ok(()) };
+        let backups = self.plain.delete(&tier.store, key, listed).await?;
+        if backups > 0 {
+            tracing::info!(backups, "deleted backups that are not encrypted, since the newest one is");
         }
         Ok(())
     }

@@ -1,12 +1,12 @@
 //! The clock, and points in time and durations as people write and read them.
 
 use chrono::{DateTime, NaiveDate, NaiveDateTime, SecondsFormat};
-pub(crate) use klamm_cli_records::now;
+pub use klamm_cli_records::now;
 use klamm_types::Timestamp;
 
 /// Reads a point in time: `2026-01-31T12:00:00Z`, a prefix of that (in UTC), `@` and milliseconds since 1970, or
 /// how long ago, as `90s`, `15m`, `2h` and `7d`.
-pub(crate) fn time(text: &str) -> Result<Timestamp, String> {
+pub fn time(text: &str) -> Result<Timestamp, String> {
     read(text.trim(), now()).ok_or_else(|| {
         "no point in time: write 2026-01-31T12:00:00Z, 2026-01-31, 15m (ago) or @MILLISECONDS".to_owned()
     })

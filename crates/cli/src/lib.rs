@@ -25,7 +25,7 @@ mod reassignment;
 mod records;
 mod session;
 
-pub use clock::shown as shown_time;
+pub use clock::{now, shown as shown_time, time as parse_time};
 pub use commands::{AdminCommand, run};
 pub use exit::Exit;
 pub use input::ask::ConfirmArgs;

@@ -1,26 +1,35 @@
-//! `klamm restore`, which rebuilds a cluster from its object store.
+//! `klamm restore`, which rebuilds a cluster from an object store.
 
-use std::io::{self, Write};
+mod plan;
+
+use std::io::{self, Write as _};
+use std::path::PathBuf;
 use std::process::ExitCode;
 
-use klamm_cli::{Columns, ConfirmArgs, shown_size, shown_time};
-use klamm_node::{Restore, RestoreError, RestoreOptions, RestorePlan, RestoredPartition};
+use klamm_cli::{ConfirmArgs, shown_size, shown_time};
+use klamm_node::{CopyProgress, Restore, RestoreError, RestoreOptions, RestorePlan};
+use klamm_types::Timestamp;
 
 use crate::recovery::NodeArgs;
 use crate::{EXIT_CONFIGURATION, EXIT_FAILED, complain};
-
-const OFFSETS_TOPIC: &str = "__consumer_offsets";
-/// The last lines of a plan say in words what is lost with these.
-const STATE_TOPICS: [&str; 3] = [OFFSETS_TOPIC, "__share_group_state", "__transaction_state"];
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct RestoreArgs {
     #[command(flatten)]
     node: NodeArgs,
+    /// Use the last backup made at or before this time: 2026-01-31T12:00:00Z, 2h (ago) or @MILLISECONDS.
+    #[arg(long, value_name = "TIME", value_parser = klamm_cli::parse_time)]
+    at: Option<Timestamp>,
+    /// Copy from this store into the empty one of klamm.remote.url. The source is only read, and its cluster may run.
+    #[arg(long, value_name = "URL")]
+    from: Option<String>,
+    /// Settings with the credentials and the backup key of the source. Default: those of this node.
+    #[arg(long, value_name = "FILE", requires = "from")]
+    from_config: Option<PathBuf>,
     /// The ids of the new cluster's brokers, over which the replicas are spread. Default: each replica stays on its id.
     #[arg(long, value_name = "ID,...", value_delimiter = ',', value_parser = clap::value_parser!(i32).range(0..))]
     brokers: Vec<i32>,
-    /// An older backup to use, if the newest is damaged. Some of its objects may have been deleted.
+    /// The backup to use, if the newest is damaged or of another history. With --at, the last one that may be used.
     #[arg(long, value_name = "KEY")]
     backup: Option<String>,
     /// Give up the records of partitions that the plan names as unreadable. Their objects are then deleted.
@@ -36,20 +45,29 @@ pub(crate) struct RestoreArgs {
 pub(crate) fn run(args: RestoreArgs) -> ExitCode {
     restore(args).unwrap_or_else(|error| {
         error.to_string().lines().for_each(complain);
+        if let RestoreError::TooEarly { times: Some((oldest, newest)) } = error {
+            complain(&format!(
+                "the backups are from {} to {}",
+                shown_time(Some(oldest)),
+                shown_time(Some(newest))
+            ));
+        }
         ExitCode::from(if error.is_configuration() { EXIT_CONFIGURATION } else { EXIT_FAILED })
     })
 }
 
 /// A closed stdout does not interrupt a restore; the exit code still shows the result.
 fn restore(args: RestoreArgs) -> Result<ExitCode, RestoreError> {
-    let RestoreArgs { node, brokers, backup, skip_damaged, dry_run, confirm } = args;
-    let restore = Restore::new(&node.into_sources()?, RestoreOptions { brokers, backup, skip_damaged })?;
+    let RestoreArgs { node, at, from, from_config, brokers, backup, skip_damaged, dry_run, confirm } = args;
+    let takes_store = from.is_none();
+    let options = RestoreOptions { brokers, backup, at, from, from_config, skip_damaged };
+    let restore = Restore::new(&node.into_sources()?, options, klamm_cli::now())?;
     if !dry_run {
         restore.check_node()?;
     }
     let plan = restore.plan()?;
     let mut out = io::stdout().lock();
-    let _ = print(&mut out, &plan);
+    let _ = plan::print(&mut out, &plan);
     restore.check_damage(&plan)?;
     if dry_run {
         return Ok(ExitCode::SUCCESS);
@@ -60,15 +78,24 @@ fn restore(args: RestoreArgs) -> Result<ExitCode, RestoreError> {
             "a restore has already run, and this one replaces it; if that was on another node, move the directories there away",
         );
     }
-    if let Err(refusal) = confirm.ask("take the object store from the old cluster, and restore this?") {
+    let question = if takes_store {
+        warn_of_old_cluster(&plan);
+        "take the object store from the old cluster, and restore this?"
+    } else {
+        "copy these records into this node's store, and restore this?"
+    };
+    if let Err(refusal) = confirm.ask(question) {
         complain(&refusal);
         return Ok(ExitCode::from(EXIT_CONFIGURATION));
     }
-    let announced = plan.backup;
-    let restored = restore.run(plan)?;
-    if restored.plan.backup != announced {
+    let announced = (plan.choice.chosen, plan.partitions.clone());
+    let restored = restore.run(plan, &show_progress)?;
+    if restored.plan.choice.chosen != announced.0 {
         let _ = writeln!(out, "\nThe old cluster has made a newer backup, which is restored instead.\n");
-        let _ = print(&mut out, &restored.plan);
+        let _ = plan::print(&mut out, &restored.plan);
+    } else if restored.plan.partitions != announced.1 {
+        let _ = writeln!(out, "\nThe store lacks objects of that plan, so this one is restored instead.\n");
+        let _ = plan::print(&mut out, &restored.plan);
     }
     let _ = writeln!(
         out,
@@ -79,69 +106,20 @@ fn restore(args: RestoreArgs) -> Result<ExitCode, RestoreError> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn print(out: &mut impl Write, plan: &RestorePlan) -> io::Result<()> {
-    let RestorePlan { cluster_id, users, acls, .. } = plan;
-    writeln!(out, "backup:  {}, made {}", plan.backup.key(), shown_time(Some(plan.made_at)))?;
-    writeln!(
-        out,
-        "cluster: {cluster_id}, with its topics, settings and quotas; users: {users}, ACLs: {acls}"
-    )?;
-    writeln!(out, "brokers: {}\n", listed(&plan.brokers))?;
-    let mut table = Columns::new(["TOPIC", "PARTITION", "START", "END", "SIZE", "NEWEST RECORD"]);
-    let is_shown = |partition: &&RestoredPartition| {
-        partition.damage.is_none()
-            && (partition.topic.as_str() != OFFSETS_TOPIC || !partition.pointer.is_empty())
-    };
-    for RestoredPartition { topic, key, pointer, .. } in plan.partitions.iter().filter(is_shown) {
-        table.row([
-            topic.to_string(),
-            key.partition.to_string(),
-            pointer.start.to_string(),
-            pointer.end.to_string(),
-            shown_size(pointer.bytes),
-            shown_time(pointer.newest.map(|_| pointer.max_timestamp)),
-        ]);
-    }
-    table.print(out)?;
-    writeln!(out, "\nmissing after the restore:")?;
-    missing(plan).iter().try_for_each(|line| writeln!(out, "- {line}"))
-}
-
-fn missing(plan: &RestorePlan) -> Vec<String> {
-    let mut lines = vec!["the records of each partition from its END on".to_owned()];
-    for RestoredPartition { topic, key, damage, .. } in &plan.partitions {
-        lines.extend(
-            damage.iter().map(|damage| format!("all records of {topic}-{}: {damage}", key.partition)),
+fn warn_of_old_cluster(plan: &RestorePlan) {
+    let running = Restore::running_brokers(plan);
+    if running.is_empty() {
+        return complain(
+            "no broker of the old cluster responds here; if that cluster runs elsewhere, this restore takes its store, \
+             and --from would leave it alone",
         );
     }
-    let untiered: Vec<_> =
-        plan.untiered_topics.iter().filter(|topic| !STATE_TOPICS.contains(&topic.as_str())).collect();
-    if !untiered.is_empty() {
-        lines.push(format!("all records of topics that are not in the store: {}", listed(untiered)));
-    }
-    let of_offsets = plan.partitions.iter().filter(|partition| partition.topic.as_str() == OFFSETS_TOPIC);
-    let newest_commit = of_offsets.filter_map(|of| of.pointer.newest.map(|_| of.pointer.max_timestamp)).max();
-    lines.push(match newest_commit {
-        Some(time) => {
-            format!("commits of groups after {}, or for some groups earlier", shown_time(Some(time)))
-        }
-        None => "all commits of groups".to_owned(),
-    });
-    if !plan.narrowed_topics.is_empty() {
-        lines.push(format!(
-            "replicas, for lack of brokers; check min.insync.replicas: {}",
-            listed(&plan.narrowed_topics)
-        ));
-    }
-    lines.push("schemas that were registered after the backup; new ones skip a million ids".to_owned());
-    lines.push("changes of the metadata after the backup, and settings of single brokers".to_owned());
-    lines.push(
-        "the progress of share groups, and transactional ids; a transaction at an END may be partial"
-            .to_owned(),
-    );
-    lines
+    complain(&format!("the old cluster still runs: {} accept connections", running.join(", ")));
+    complain("this restore takes its store, and it can then neither upload nor back up");
+    complain("to leave it alone, give this node another klamm.remote.url, and name the old one with --from");
+    complain("the way back after this restore is `klamm tier claim` on the old cluster");
 }
 
-fn listed(items: impl IntoIterator<Item = impl ToString>) -> String {
-    items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(", ")
+fn show_progress(CopyProgress { bytes, total_bytes }: CopyProgress) {
+    let _ = writeln!(io::stderr().lock(), "copied {} of {}", shown_size(bytes), shown_size(total_bytes));
 }

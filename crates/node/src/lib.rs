@@ -35,7 +35,10 @@ pub use klamm_config::keys;
 pub use monitoring::admin_http::{AdminListener, NodeView};
 pub use monitoring::telemetry::{LevelError, Levels, Telemetry};
 pub use registry::{StandaloneRegistry, run_registry};
-pub use restore::{Restore, RestoreError, RestoreOptions, RestorePlan, Restored, RestoredPartition};
+pub use restore::{
+    Choice, CopyProgress, DatedBackup, LiftedLimit, Restore, RestoreError, RestoreOptions, RestorePlan,
+    Restored, RestoredPartition, TopicChange,
+};
 pub use server::{ServerOptions, run};
 pub use settings::checked::CheckedSettings;
 pub use settings::derived::DerivedSettings;

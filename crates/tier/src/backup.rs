@@ -1,15 +1,17 @@
 //! Names and lists the backups of the metadata, from which `klamm restore` rebuilds a cluster.
 //!
 //! `name.rs` has the keys of backups, and of the marks that lie beside them. `envelope.rs` has the format of
-//! a backup, and `schedule.rs` decides which broker makes one.
+//! a backup, and `schedule.rs` decides which broker makes one. `plain.rs` deletes those from before a key.
 
 mod envelope;
 mod name;
+mod plain;
 mod schedule;
 
-pub use self::envelope::{Backup, BackupError, BackupKey};
+pub use self::envelope::{Backup, BackupError, BackupKey, Header, header};
 pub(crate) use self::name::PREFIX;
 pub use self::name::{BackupName, Mark, Owner};
+pub use self::plain::PlainBackups;
 pub use self::schedule::BackupSchedule;
 use crate::store::{Store, StoreError};
 

@@ -5,6 +5,7 @@
 mod access;
 mod backups;
 mod compaction;
+mod erasing;
 mod faults;
 mod histories;
 mod kafka;
@@ -19,6 +20,7 @@ mod settings;
 mod stores;
 mod topic;
 mod trash;
+mod undo;
 mod uploads;
 
 use std::time::Duration;

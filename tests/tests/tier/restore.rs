@@ -60,7 +60,7 @@ pub(crate) fn stated_end(plan: &str, at: &TopicPartition) -> Option<i64> {
     })
 }
 
-async fn until_planned(cluster: &Cluster, what: &str, holds: impl Fn(&str) -> bool) {
+pub(crate) async fn until_planned(cluster: &Cluster, what: &str, holds: impl Fn(&str) -> bool) {
     let planned = async || {
         // Each attempt starts a process.
         tokio::time::sleep(Duration::from_millis(200)).await;
@@ -108,7 +108,7 @@ pub(crate) async fn start_all(cluster: &mut Cluster) {
 }
 
 /// The offset and the value of each committed record.
-async fn records(cluster: &Cluster, at: &TopicPartition) -> Vec<(i64, String)> {
+pub(crate) async fn records(cluster: &Cluster, at: &TopicPartition) -> Vec<(i64, String)> {
     cluster.admin().wait_for_leaders(at.topic.as_str()).await.unwrap();
     let mut logs =
         read_logs(&cluster.client(), [at.clone()].into_iter(), Isolation::ReadCommitted).await.unwrap();
@@ -116,7 +116,7 @@ async fn records(cluster: &Cluster, at: &TopicPartition) -> Vec<(i64, String)> {
     logs.remove(at).unwrap().into_iter().map(|record| (record.offset.0, text(record.value))).collect()
 }
 
-fn numbered(numbers: Range<i64>) -> Vec<(i64, String)> {
+pub(crate) fn numbered(numbers: Range<i64>) -> Vec<(i64, String)> {
     numbers.map(|number| (number, number.to_string())).collect()
 }
 
@@ -294,7 +294,7 @@ async fn a_replaced_cluster_that_still_runs_deletes_nothing_that_the_new_one_nee
     }
 }
 
-async fn until_logged(cluster: &mut Cluster, text: &str) {
+pub(crate) async fn until_logged(cluster: &mut Cluster, text: &str) {
     let node = &*cluster.node(1);
     let logged =
         async || node.log_end(usize::MAX).contains(text).then_some(()).ok_or_else(|| node.log_end(5));

@@ -17,7 +17,8 @@ use klamm_tier::segment::{PartitionKey, SegmentEnd, SegmentWriter, Selection};
 use klamm_tier::{Remote, Store, with_retries};
 use klamm_types::{Offset, PartitionId, SegmentName, TierPointer, Timestamp, TopicName};
 
-use super::{DECOMPRESSED_BYTES_MAX, READ_BYTES, RestoreError};
+use super::error::RestoreError;
+use super::{DECOMPRESSED_BYTES_MAX, READ_BYTES};
 
 const OFFSETS_TOPIC: &str = "__consumer_offsets";
 const BATCH_RECORDS: usize = 100;

@@ -1,22 +1,38 @@
 //! Works out what a backup and the objects in the store can bring back. `klamm restore` shows this plan
 //! before it changes anything.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use klamm_broker::metadata::ImageFile;
-use klamm_metadata::{ConfigResource, MetadataImage, TopicImage, is_always_copied, is_tiered};
-use klamm_tier::backup::BackupName;
+use klamm_metadata::{
+    ConfigResource, MetadataDelta, MetadataImage, MetadataRecord, ReplayError, TopicImage, is_always_copied,
+    is_tiered,
+};
 use klamm_tier::segment::{PartitionKey, Selection};
-use klamm_tier::{Remote, RemoteError, with_retries};
+use klamm_tier::{Remote, RemoteError, Store, with_retries};
 use klamm_types::{BrokerId, PartitionId, TierPointer, Timestamp, TopicName};
 
+use super::choice::Choice;
+use super::erased;
+use super::retention::LiftedLimit;
+
 const PARTITIONS_AT_ONCE: usize = 32;
+
+/// What a plan is made from.
+pub(super) struct Backups {
+    pub(super) choice: Choice,
+    /// The time and the content of the chosen backup.
+    pub(super) made_at: Timestamp,
+    pub(super) file: ImageFile,
+    /// The metadata in the newest backup, if that is another one and can be read.
+    pub(super) newest: Option<MetadataImage>,
+}
 
 /// The content of a restored cluster.
 #[derive(Clone, Debug)]
 pub struct RestorePlan {
-    pub backup: BackupName,
+    pub choice: Choice,
     pub made_at: Timestamp,
     /// The id of the lost cluster.
     pub cluster_id: String,
@@ -30,28 +46,45 @@ pub struct RestorePlan {
     pub narrowed_topics: Vec<TopicName>,
     pub users: usize,
     pub acls: usize,
+    pub lifted_limits: Vec<LiftedLimit>,
     pub(super) image: MetadataImage,
+    /// See [`Backups::newest`].
+    pub(super) newest: Option<MetadataImage>,
 }
 
-#[derive(Clone, Debug)]
+/// What has happened to a topic between an older backup and the newest. The numbers count offsets.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct TopicChange {
+    /// The records that were deleted since, and come back.
+    pub regained: u64,
+    /// The records that were deleted since, and whose objects are gone.
+    pub erased: u64,
+    /// The records that were uploaded since, which the restored cluster lacks.
+    pub lost: u64,
+    /// Whether a topic of this name was created since, which the restored cluster lacks.
+    pub is_created: bool,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RestoredPartition {
     pub topic: TopicName,
     pub key: PartitionKey,
     /// The partition's tier pointer. The records from its `start` to its `end` come back.
     pub pointer: TierPointer,
+    /// How many offsets before that start the backup has, whose objects the cluster has deleted since.
+    pub erased: u64,
     /// Why the records cannot be read, if they cannot.
     pub damage: Option<String>,
 }
 
 impl RestorePlan {
     pub(super) async fn new(
-        backup: BackupName,
-        made_at: Timestamp,
-        file: ImageFile,
+        backups: Backups,
         new_brokers: &BTreeSet<BrokerId>,
+        store: &Store,
         remote: &Remote,
     ) -> Result<Self, RemoteError> {
-        let ImageFile { cluster_id, image } = file;
+        let Backups { choice, made_at, file: ImageFile { cluster_id, image }, newest } = backups;
         // A topic keeps its pointers when tiering is turned off.
         let is_stored = |topic: &TopicImage| {
             let is_on = is_tiered(&image, &topic.name) || is_always_copied(&image, &topic.name);
@@ -61,7 +94,8 @@ impl RestorePlan {
             image.topics.topics_by_name().partition(|topic| is_stored(topic));
         let all =
             tiered.iter().flat_map(|topic| topic.partitions().map(move |(partition, _)| (topic, partition)));
-        let checks = stream::iter(all).map(|(topic, partition)| check(&image, topic, partition, remote));
+        let checks = stream::iter(all)
+            .map(|(topic, partition)| check((&image, newest.as_ref()), topic, partition, (store, remote)));
         let partitions = checks.buffered(PARTITIONS_AT_ONCE).try_collect().await?;
         let mut brokers = new_brokers.clone();
         if brokers.is_empty() {
@@ -72,7 +106,7 @@ impl RestorePlan {
         };
         let narrowed = image.topics.topics_by_name().filter(|topic| is_narrowed(topic));
         Ok(Self {
-            backup,
+            choice,
             made_at,
             cluster_id,
             partitions,
@@ -85,29 +119,81 @@ impl RestorePlan {
                 .filter(|(resource, _)| matches!(resource, ConfigResource::User(_)))
                 .count(),
             acls: image.configs.acls_from("").count(),
+            lifted_limits: Vec::new(),
             image,
+            newest,
         })
     }
 
     pub fn has_damage(&self) -> bool {
         self.partitions.iter().any(|partition| partition.damage.is_some())
     }
+
+    /// Records damage that was found after the plan was made.
+    pub(super) fn note_damage(&mut self, damage: Vec<(PartitionKey, String)>) {
+        let mut damage: BTreeMap<_, _> = damage.into_iter().collect();
+        for partition in &mut self.partitions {
+            partition.damage = partition.damage.take().or(damage.remove(&partition.key));
+        }
+    }
+
+    /// How the topics of the newest backup differ, if the plan is for an older one.
+    pub fn changes(&self) -> Option<BTreeMap<TopicName, TopicChange>> {
+        let newest = self.newest.as_ref()?;
+        let mut changes: BTreeMap<_, TopicChange> = BTreeMap::new();
+        for RestoredPartition { topic, key, pointer, erased, damage } in &self.partitions {
+            let later = newest.tiers.pointer(key.topic, key.partition);
+            let is_kept =
+                |later: &&TierPointer| !later.is_empty() && newest.topics.topic(key.topic).is_some();
+            let later_start = later.filter(is_kept).map_or(pointer.end, |later| later.start);
+            let change = changes.entry(topic.clone()).or_default();
+            if damage.is_none() {
+                change.regained += pointer.start.distance_to(later_start.clamp(pointer.start, pointer.end));
+            }
+            change.erased += erased;
+            change.lost += later.map_or(0, |later| pointer.end.distance_to(later.end.max(pointer.end)));
+        }
+        for topic in newest.topics.topics().filter(|topic| self.image.topics.topic(topic.id).is_none()) {
+            changes.entry(topic.name.clone()).or_default().is_created = true;
+        }
+        Some(changes)
+    }
+
+    /// The backup without the records that cannot be restored, and without the lifted limits.
+    pub(super) fn changed_image(&self) -> Result<MetadataImage, ReplayError> {
+        let changed = |partition: &RestoredPartition| match partition.damage {
+            Some(_) => Some((partition.key, partition.pointer.emptied_at(partition.pointer.end))),
+            None => (partition.erased > 0).then_some((partition.key, partition.pointer)),
+        };
+        let image = with_pointers(self.image.clone(), self.partitions.iter().filter_map(changed))?;
+        with_records(image, self.lifted_limits.iter().flat_map(LiftedLimit::records).collect())
+    }
 }
 
+/// Finds out what the store has of one partition of the backup `image`.
 async fn check(
-    image: &MetadataImage,
+    (image, newest): (&MetadataImage, Option<&MetadataImage>),
     topic: &TopicImage,
     partition: PartitionId,
-    remote: &Remote,
+    (store, remote): (&Store, &Remote),
 ) -> Result<RestoredPartition, RemoteError> {
     let key = PartitionKey { topic: topic.id, partition };
-    let pointer = image.tiers.pointer(topic.id, partition).copied().unwrap_or(TierPointer::EMPTY);
-    let damage = match read_needed(key, &pointer, remote).await {
+    let backed_up = image.tiers.pointer(topic.id, partition).copied().unwrap_or(TierPointer::EMPTY);
+    let mut pointer = backed_up;
+    let read = async {
+        if let Some(newest) = newest {
+            let later = newest.tiers.pointer(topic.id, partition).copied();
+            pointer = erased::remaining(key, backed_up, later, (store, remote)).await?;
+        }
+        read_needed(key, &pointer, remote).await
+    };
+    let damage = match read.await {
         Ok(()) => None,
         Err(error) if error.is_damage() => Some(error.to_string()),
         Err(error) => return Err(error),
     };
-    Ok(RestoredPartition { topic: topic.name.clone(), key, pointer, damage })
+    let erased = backed_up.start.distance_to(pointer.start);
+    Ok(RestoredPartition { topic: topic.name.clone(), key, pointer, erased, damage })
 }
 
 /// Reads what the partition's first leader will need, to find damage now: the trailer of the newest segment,
@@ -123,36 +209,45 @@ async fn read_needed(key: PartitionKey, pointer: &TierPointer, remote: &Remote) 
     Ok(())
 }
 
+pub(super) fn with_pointers(
+    image: MetadataImage,
+    pointers: impl IntoIterator<Item = (PartitionKey, TierPointer)>,
+) -> Result<MetadataImage, ReplayError> {
+    let record = |(PartitionKey { topic, partition }, pointer)| MetadataRecord::PartitionTiered {
+        topic,
+        partition,
+        pointer,
+    };
+    with_records(image, pointers.into_iter().map(record).collect())
+}
+
+pub(super) fn with_records(
+    image: MetadataImage,
+    records: Vec<MetadataRecord>,
+) -> Result<MetadataImage, ReplayError> {
+    let provenance = image.provenance;
+    let mut delta = MetadataDelta::new(image);
+    for record in &records {
+        delta.replay(record)?;
+    }
+    Ok(delta.apply(provenance))
+}
+
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
-    use klamm_record::{BatchBuilder, Compression, NewRecord};
-    use klamm_tier::segment::{SegmentEnd, SegmentWriter};
     use klamm_tier::{Call, Fault, MemoryStore, TierLimits};
-    use klamm_types::{LeaderEpoch, Offset, SegmentName, TopicId};
 
+    use super::erased::tests::{KEY, upload};
     use super::*;
 
     #[tokio::test]
     async fn a_failed_call_does_not_end_the_plan_and_a_missing_object_is_damage() {
-        let key = PartitionKey::new(TopicId([1; 16]), PartitionId(0));
-        let last_epoch = LeaderEpoch(0);
-        let now = Timestamp(1);
-        let name = SegmentName { sequence: 1, leader_epoch: last_epoch, nonce: 1 };
-        let mut writer = SegmentWriter::new(key, name, Offset::ZERO);
-        let mut batch = BatchBuilder::new(Compression::NONE).leader_epoch(last_epoch);
-        batch.append(&NewRecord::new(now, None, None)).unwrap();
-        writer.push(&batch.build().unwrap()).unwrap();
-        let end = SegmentEnd { end: Offset(1), last_epoch, aborted: Vec::new(), state: Bytes::new(), now };
-        let written = writer.finish(end, None).unwrap();
-        let pointer = TierPointer { is_copy: true, ..written.pointer };
+        let pointer = TierPointer { is_copy: true, ..upload(&MemoryStore::new(), 1).0 };
         let memory = MemoryStore::new();
         let remote = Remote::new(memory.store(), &TierLimits::default());
-        assert!(read_needed(key, &pointer, &remote).await.unwrap_err().is_damage());
-        for piece in written.pieces {
-            memory.insert(&piece.key, piece.bytes);
-        }
+        assert!(read_needed(KEY, &pointer, &remote).await.unwrap_err().is_damage());
+        upload(&memory, 1);
         memory.fail_next(Call::Get, Fault::Refused);
-        assert_eq!(read_needed(key, &pointer, &remote).await, Ok(()));
+        assert_eq!(read_needed(KEY, &pointer, &remote).await, Ok(()));
     }
 }

@@ -12,7 +12,8 @@ use klamm_record::Batches;
 use klamm_tier::segment::{PartitionKey, Selection};
 use klamm_tier::{Remote, with_retries};
 
-use super::{DECOMPRESSED_BYTES_MAX, READ_BYTES, RestoreError};
+use super::error::RestoreError;
+use super::{DECOMPRESSED_BYTES_MAX, READ_BYTES};
 
 /// How many ids one lost cluster may have given in a context after its last backup.
 const IDS_SKIPPED: u32 = 1_000_000;
@@ -65,20 +66,22 @@ fn note(highest: &mut HighestIds, topic: &str, context: String, id: u32) {
 }
 
 /// Returns the marks of the restored cluster. `lost_clusters` counts the one that made `backup`, and those
-/// that were restored since and may have given ids too.
+/// that were restored since and may have given ids too. `newest` is the newest backup, which knows the ids
+/// that were given after an older one.
 pub(super) fn marks(
     backup: &MetadataImage,
+    newest: &MetadataImage,
     mut highest: HighestIds,
     lost_clusters: u32,
 ) -> Vec<MetadataRecord> {
-    let floor = backup.schema_id_floor();
+    let floor = backup.schema_id_floor().max(newest.schema_id_floor());
     let skip = |id: u32| id.max(floor).saturating_add(IDS_SKIPPED.saturating_mul(lost_clusters));
     let mut records = vec![SchemaMark::Floor(skip(floor)).into()];
-    for mark in backup.schema_marks() {
-        match mark {
-            SchemaMark::Topic { .. } => records.push(mark.into()),
-            SchemaMark::HighestId { topic, context, id } => note(&mut highest, topic, context.to_owned(), id),
-            SchemaMark::Floor(_) => {}
+    let topics = backup.schema_marks().filter(|mark| matches!(mark, SchemaMark::Topic { .. }));
+    records.extend(topics.map(MetadataRecord::from));
+    for mark in backup.schema_marks().chain(newest.schema_marks()) {
+        if let SchemaMark::HighestId { topic, context, id } = mark {
+            note(&mut highest, topic, context.to_owned(), id);
         }
     }
     for ((topic, context), id) in &highest {
@@ -111,6 +114,7 @@ mod tests {
             SchemaMark::Floor(2_000_000),
             SchemaMark::HighestId { topic: "t", context: ".c", id: 7_000_000 },
         ];
-        assert_eq!(marks(&MetadataImage::empty(), highest, 2), expected.map(MetadataRecord::from));
+        let backup = MetadataImage::empty();
+        assert_eq!(marks(&backup, &backup, highest, 2), expected.map(MetadataRecord::from));
     }
 }

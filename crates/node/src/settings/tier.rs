@@ -50,14 +50,18 @@ pub(crate) fn check(loaded: &LoadedSettings, roles: Roles) -> Result<(), ConfigE
 
 /// Opens the store and reads the files that its settings name. Makes no call.
 pub(crate) fn open(settings: &ServerSettings) -> Result<Option<TierConfig>, SettingProblem> {
-    let properties = properties(settings);
-    let Some(location) = Location::from_properties(&properties)? else { return Ok(None) };
+    let location = Location::from_properties(&properties(settings))?;
+    location.map(|location| open_at(&location, settings)).transpose()
+}
+
+/// Like [`open`], for the store at `location`.
+pub(crate) fn open_at(location: &Location, settings: &ServerSettings) -> Result<TierConfig, SettingProblem> {
     let tls = location.needs_tls().then(|| tls(settings)).transpose()?;
-    Ok(Some(TierConfig {
-        store: Store::open(&location, tls)?,
-        limits: TierLimits::default().with_properties(&properties),
+    Ok(TierConfig {
+        store: Store::open(location, tls)?,
+        limits: TierLimits::default().with_properties(&properties(settings)),
         backup_key: backup_key(settings)?,
-    }))
+    })
 }
 
 /// Runs beside the start, which does not wait for the store.
@@ -74,7 +78,7 @@ fn url(settings: &ServerSettings) -> Option<String> {
     settings.get(keys::KLAMM_REMOTE_URL).filter(|url| !url.is_empty())
 }
 
-fn properties(settings: &ServerSettings) -> BTreeMap<String, String> {
+pub(crate) fn properties(settings: &ServerSettings) -> BTreeMap<String, String> {
     settings.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
 }
 

@@ -198,17 +198,19 @@ impl Found {
 
 /// Fails if a majority of `voters` runs: there would be two quorums.
 pub(crate) fn check_lost(voters: &[Voter]) -> Result<(), MetadataToolError> {
-    let accepts = |voter: &&Voter| {
-        let mut addresses =
-            (voter.address.host.as_str(), voter.address.port).to_socket_addrs().into_iter().flatten();
-        addresses.any(|address| TcpStream::connect_timeout(&address, PROBE_TIMEOUT).is_ok())
-    };
+    let runs = |voter: &&Voter| accepts(&voter.address.host, voter.address.port);
     let running: Vec<_> =
-        voters.iter().filter(accepts).map(|voter| format!("{}@{}", voter.id, voter.address)).collect();
+        voters.iter().filter(runs).map(|voter| format!("{}@{}", voter.id, voter.address)).collect();
     if running.len() * 2 > voters.len() {
         return Err(MetadataToolError::NotLost { voters: running.join(",") });
     }
     Ok(())
+}
+
+/// Whether a program accepts connections at this address.
+pub(crate) fn accepts(host: &str, port: u16) -> bool {
+    let mut addresses = (host, port).to_socket_addrs().into_iter().flatten();
+    addresses.any(|address| TcpStream::connect_timeout(&address, PROBE_TIMEOUT).is_ok())
 }
 
 /// Builds the new log aside, so that a failure leaves the former one in place.

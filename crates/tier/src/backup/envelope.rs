@@ -16,6 +16,7 @@ use ring::hmac;
 use ring::rand::{SecureRandom, SystemRandom};
 
 use super::name::BackupName;
+use crate::store::{Store, StoreError};
 
 const FORMAT: &[u8] = b"klamm backup 1\n";
 const PLAIN: u8 = 0;
@@ -73,6 +74,26 @@ pub struct Backup {
     /// The time on the broker that made the backup. It is only shown to operators, and decides nothing.
     pub made_at: Timestamp,
     pub image: Bytes,
+}
+
+/// What the first bytes of a backup show without a key. No checksum has been compared.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Header {
+    pub made_at: Timestamp,
+    pub is_plain: bool,
+}
+
+/// Fetches the header of a backup. Returns `None` if the object is gone or is not a backup.
+pub async fn header(store: &Store, name: BackupName) -> Result<Option<Header>, StoreError> {
+    let len = FORMAT.len() + size_of::<i64>() + size_of_val(&PLAIN);
+    let parse = |mut rest: &[u8]| {
+        Some(Header { made_at: Timestamp(rest.try_get_i64().ok()?), is_plain: rest == [PLAIN] })
+    };
+    match store.get(&name.key(), 0..len as u64).await {
+        Ok(bytes) => Ok(bytes.strip_prefix(FORMAT).and_then(parse)),
+        Err(StoreError::Missing { .. } | StoreError::TooShort { .. }) => Ok(None),
+        Err(error) => Err(error),
+    }
 }
 
 impl Backup {

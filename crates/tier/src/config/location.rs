@@ -123,6 +123,41 @@ impl Location {
         Err(SettingProblem::new(unused, problem))
     }
 
+    /// The store at `url`, for a node whose `properties` may name another. If both are of one kind, the node's
+    /// credentials, endpoint and region apply where the query of `url` has none.
+    pub fn beside(url: &str, properties: &BTreeMap<String, String>) -> Result<Self, SettingProblem> {
+        let value =
+            |name: &str| properties.get(name).map(|value| value.trim()).filter(|value| !value.is_empty());
+        let own = value(URL).unwrap_or_default();
+        let mut given = Given(BTreeMap::new());
+        if own.is_empty() || own.split(':').next() == url.split(':').next() {
+            given.0.extend(ALL.into_iter().filter_map(|name| Some((name, value(name)?))));
+            given.add_query(query_of(own))?;
+        }
+        let mut replacing = Given(BTreeMap::new());
+        replacing.add_query(query_of(url))?;
+        given.0.retain(|name, _| !replacing.0.contains_key(name));
+        Self::parse(url, &mut given)
+    }
+
+    /// Whether the names show that one store is the other or lies within it. Endpoints count only between equal
+    /// prefixes, because one server may have several.
+    pub fn overlaps(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Directory(one), Self::Directory(other)) => {
+                one.starts_with(other) || other.starts_with(one)
+            }
+            (Self::Bucket(one), Self::Bucket(other)) => {
+                let [first, second] = [one, other].map(|bucket| format!("{bucket}/"));
+                match first == second {
+                    true => one.endpoint == other.endpoint,
+                    false => first.starts_with(&second) || second.starts_with(&first),
+                }
+            }
+            _ => false,
+        }
+    }
+
     fn parse<'a>(url: &'a str, given: &mut Given<'a>) -> Result<Self, SettingProblem> {
         let malformed = || SettingProblem::new(URL, format!("must be {URL_FORMS}"));
         let (scheme, rest) = url.split_once("://").ok_or_else(malformed)?;
@@ -172,6 +207,11 @@ impl fmt::Display for Bucket {
         }
         self.prefix.strip_suffix('/').map_or(Ok(()), |prefix| write!(f, "/{prefix}"))
     }
+}
+
+/// The query of a bucket's URL. A question mark in the URL of a directory is part of its path.
+fn query_of(url: &str) -> &str {
+    url.split_once('?').filter(|_| !url.starts_with("file:")).map_or("", |(_, query)| query)
 }
 
 /// The settings that have not been used yet.
@@ -334,6 +374,31 @@ mod tests {
         let azure = bucket("url=az://acme/logs credentials=keys secret.access.key=hunter2");
         assert_eq!((azure.to_string().as_str(), azure.name.as_str()), ("az://acme/logs", "logs"));
         assert!(!format!("{azure:?}").contains("hunter2"));
+    }
+
+    #[test]
+    fn a_second_store_takes_the_settings_that_its_url_lacks() {
+        let own = [
+            (URL, "s3://logs/a?region=r&endpoint=http://own"),
+            (SOURCE, "keys"),
+            (KEY_ID, "i"),
+            (SECRET_KEY, "s"),
+        ];
+        let own = own.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+        let target = Location::from_properties(&own).unwrap().unwrap();
+        let keys = "credentials=keys access.key.id=i secret.access.key=s region=r";
+        for (url, settings, overlaps) in [
+            ("s3://logs/ab", format!("{keys} endpoint=http://own"), false),
+            ("s3://logs/a/", format!("{keys} endpoint=http://own"), true),
+            ("s3://logs/a?endpoint=http://other", keys.to_owned(), false),
+            ("s3://logs?endpoint=http://other&credentials=instance", "region=r".to_owned(), true),
+            ("gs://logs/a?credentials=instance", String::new(), false),
+            ("file:///logs/a", String::new(), false),
+        ] {
+            let source = Location::beside(url, &own).unwrap();
+            assert_eq!(source.overlaps(&target), overlaps, "{url}");
+            assert_eq!(Ok(Some(source)), Location::from_text(&format!("url={url} {settings}")));
+        }
     }
 
     #[test]

@@ -1,0 +1,136 @@
+//! What `docs/operate/erasing.md` promises: erased bytes end up in no file of a node and in no object.
+
+use std::fs;
+use std::path::PathBuf;
+use std::process::Command;
+
+use bytes::Bytes;
+use klamm_client::{OwnedRecord, Producer, ProducerOptions};
+use klamm_tests::cluster::{Cluster, wait_for};
+use klamm_tests::node_process::binary;
+use klamm_tests::setup;
+use klamm_tests::stores::{BUCKET, TestStore};
+use klamm_types::TopicPartition;
+
+use crate::PATIENCE;
+use crate::backups::SECRET;
+use crate::replicas::{self, reassign, spec};
+use crate::restore::{create, produce, restore, until_uploaded};
+use crate::topic::until;
+
+/// Runs a command against the cluster, which must succeed.
+pub(crate) fn klamm(cluster: &Cluster, arguments: &[&str]) {
+    let mut command = Command::new(binary().unwrap());
+    command.env_clear().args(arguments).arg("--bootstrap-server").arg(cluster.endpoint(1).to_string());
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
+}
+
+/// The files below `dirs` that contain `text`, or `None` if one has vanished during the search.
+fn search(dirs: &[PathBuf], text: &str) -> Option<String> {
+    let output = Command::new("grep").args(["-rlF", text]).args(dirs).output().unwrap();
+    output.stderr.is_empty().then(|| String::from_utf8(output.stdout).unwrap())
+}
+
+async fn until_nowhere(dirs: &[PathBuf], text: &str) {
+    let is_gone = async || {
+        // Each attempt starts a process.
+        tokio::time::sleep(std::time::Duration::from_millis(200)).await;
+        let found = search(dirs, text).ok_or("the files have changed")?;
+        if found.is_empty() { Ok(()) } else { Err(found) }
+    };
+    wait_for(&format!("the erasure of {text}"), PATIENCE, is_gone).await.unwrap();
+}
+
+async fn send(cluster: &Cluster, at: &TopicPartition, key: &'static str, value: Option<&'static str>) {
+    let record = OwnedRecord {
+        timestamp: setup::now(),
+        key: Some(key.into()),
+        value: value.map(Bytes::from),
+        headers: Vec::new(),
+    };
+    let producer = Producer::new(cluster.client(), ProducerOptions::default());
+    producer.send(at, record).await.unwrap().wait().await.unwrap();
+}
+
+#[tokio::test]
+async fn erased_records_leave_every_file_and_object() {
+    let store = TestStore::directory().unwrap();
+    let settings = [
+        ("klamm.trash.retention.ms", "0"),
+        ("log.cleaner.backoff.ms", "100"),
+        ("log.cleaner.delete.retention.ms", "1"),
+        // The tombstone is uploaded before the cleaner applies it.
+        ("log.cleaner.max.compaction.lag.ms", "2500"),
+        ("auto.leader.rebalance.enable", "false"),
+    ];
+    let cluster = Cluster::start(&spec(2, &store, &settings)).await.unwrap();
+    let places = [store.file(BUCKET), cluster.home(1), cluster.home(2)].map(PathBuf::from);
+    let people =
+        replicas::create(&cluster, &store, "people", &[1, 2], &[("cleanup.policy", "compact")]).await;
+    let trimmed = create(&cluster, "trimmed", "remote.storage.enable=true").await;
+    let deleted = create(&cluster, "deleted", "remote.storage.enable=true").await;
+    // These stay, so the log never shrinks to half of its copy.
+    produce(&cluster, people.at(), 0..200).await;
+    let secrets = [
+        (people.at(), "first-key", "first-value"),
+        (people.at(), "second-key", "second-value"),
+        (&trimmed, "key", "trimmed-value"),
+        (&deleted, "key", "deleted-value"),
+    ];
+    for (at, key, value) in secrets {
+        send(&cluster, at, key, Some(value)).await;
+    }
+    for (.., value) in secrets {
+        let is_in = |place: &[PathBuf]| search(place, value).is_some_and(|found| !found.is_empty());
+        until(value, async || places.chunks(1).all(is_in)).await;
+    }
+
+    send(&cluster, people.at(), "first-key", None).await;
+    cluster.admin().delete_records(&trimmed, None).await.unwrap();
+    klamm(&cluster, &["topic", "delete", "deleted", "--permanently", "--yes"]);
+    for value in ["first-value", "trimmed-value", "deleted-value"] {
+        until_nowhere(&places, value).await;
+    }
+
+    klamm(&cluster, &["config", "set", "brokers", "klamm.trash.retention.ms=2000"]);
+    reassign(&cluster, &people, &[2, 1]).await;
+    send(&cluster, people.at(), "second-key", None).await;
+    until("the election", async || {
+        drop(cluster.admin().elect_leaders(false, Some(std::slice::from_ref(people.at()))).await);
+        people.leader().await == 2
+    })
+    .await;
+    // The first tombstone is not the last record any more, so it goes too.
+    for text in ["second-value", "first-key"] {
+        until_nowhere(&places, text).await;
+    }
+    until_uploaded(&cluster, people.at(), 204).await;
+}
+
+#[tokio::test]
+async fn plain_backups_go_once_two_brokers_have_the_same_key() {
+    let store = TestStore::directory().unwrap();
+    let mut cluster =
+        Cluster::start(&spec(2, &store, &[("klamm.remote.backup.interval.ms", "200")])).await.unwrap();
+    let backups = [store.file(BUCKET).join("cluster")];
+    let has_plain = || search(&backups, "confidential").is_some_and(|found| !found.is_empty());
+    let at = create(&cluster, "confidential", "remote.storage.enable=true").await;
+    until("a plain backup", async || has_plain()).await;
+    fs::write(store.file("key"), SECRET).unwrap();
+    for node in [1, 2] {
+        let file = cluster.home(node).join("server.properties");
+        let setting = format!("\nklamm.remote.backup.key.file={}\n", store.file("key").display());
+        fs::write(&file, fs::read_to_string(&file).unwrap() + &setting).unwrap();
+        assert!(has_plain());
+        cluster.node(node).kill().unwrap();
+        cluster.node(node).restart().unwrap();
+        cluster.wait_ready().await.unwrap();
+        // Only an encrypted backup can be read with the settings of node 1.
+        produce(&cluster, &at, 0..1).await;
+        until_uploaded(&cluster, &at, node.into()).await;
+    }
+    until_nowhere(&backups, "confidential").await;
+    let (code, text) = restore(&cluster, &["--dry-run"]);
+    assert!(code == Some(0) && text.contains("confidential"), "{text}");
+}
