@@ -120,6 +120,10 @@ fn warn_of_old_cluster(plan: &RestorePlan) {
     complain("the way back after this restore is `klamm tier claim` on the old cluster");
 }
 
-fn show_progress(CopyProgress { bytes, total_bytes }: CopyProgress) {
-    let _ = writeln!(io::stderr().lock(), "copied {} of {}", shown_size(bytes), shown_size(total_bytes));
+fn show_progress(CopyProgress { bytes, total_bytes, deleted_objects }: CopyProgress) {
+    let mut out = io::stderr().lock();
+    if deleted_objects > 0 {
+        let _ = writeln!(out, "deleted {deleted_objects} objects that an interrupted copy has left");
+    }
+    let _ = writeln!(out, "copied {} of {}", shown_size(bytes), shown_size(total_bytes));
 }

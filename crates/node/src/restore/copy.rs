@@ -32,6 +32,8 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 pub struct CopyProgress {
     pub bytes: u64,
     pub total_bytes: u64,
+    /// How many objects of an earlier attempt were deleted from the target since the last report.
+    pub deleted_objects: u64,
 }
 
 /// The partitions that cannot be copied, each with the first reason.
@@ -44,11 +46,19 @@ pub(super) struct Copier<'a> {
     target: &'a Store,
     objects: Semaphore,
     bytes: AtomicU64,
+    deleted_objects: AtomicU64,
 }
 
 impl<'a> Copier<'a> {
     pub(super) fn new(source: &'a Store, remote: &'a Remote, target: &'a Store) -> Self {
-        Self { source, remote, target, objects: Semaphore::new(OBJECTS_AT_ONCE), bytes: AtomicU64::new(0) }
+        Self {
+            source,
+            remote,
+            target,
+            objects: Semaphore::new(OBJECTS_AT_ONCE),
+            bytes: AtomicU64::new(0),
+            deleted_objects: AtomicU64::new(0),
+        }
     }
 
     /// Fails unless the target is unused, or has only what an interrupted copy has left. The source has
@@ -85,7 +95,13 @@ impl<'a> Copier<'a> {
             total_bytes += pointer.bytes;
         }
         self.bytes.store(0, Ordering::Relaxed);
-        let report = || on_progress(CopyProgress { bytes: self.bytes.load(Ordering::Relaxed), total_bytes });
+        let report = || {
+            on_progress(CopyProgress {
+                bytes: self.bytes.load(Ordering::Relaxed),
+                total_bytes,
+                deleted_objects: self.deleted_objects.swap(0, Ordering::Relaxed),
+            })
+        };
         let mut copying = pin!(self.copy_topics(topics));
         loop {
             let ended = tokio::time::timeout(REPORT_INTERVAL, &mut copying).await;
@@ -146,6 +162,7 @@ impl<'a> Copier<'a> {
         };
         let unneeded: Vec<_> = unneeded.into_iter().filter(|key| !is_incomplete(key)).cloned().collect();
         retried(|| self.target.delete(&unneeded)).await?;
+        self.deleted_objects.fetch_add(unneeded.len() as u64, Ordering::Relaxed);
         Ok(missing)
     }
 
@@ -207,7 +224,7 @@ mod tests {
         let missing = Copier::new(source, &remote, target)
             .copy(pointers.into_iter(), &|now| last.set(Some(now)))
             .await?;
-        let CopyProgress { bytes, total_bytes } = last.get().unwrap();
+        let CopyProgress { bytes, total_bytes, .. } = last.get().unwrap();
         assert_eq!(bytes == total_bytes, missing.is_empty());
         Ok(missing)
     }

@@ -11,7 +11,7 @@ use klamm_metadata::{
 };
 use klamm_tier::segment::{PartitionKey, Selection};
 use klamm_tier::{Remote, RemoteError, Store, with_retries};
-use klamm_types::{BrokerId, PartitionId, TierPointer, Timestamp, TopicName};
+use klamm_types::{BrokerId, PartitionId, TierPointer, Timestamp, TopicId, TopicName};
 
 use super::choice::Choice;
 use super::erased;
@@ -166,7 +166,13 @@ impl RestorePlan {
             None => (partition.erased > 0).then_some((partition.key, partition.pointer)),
         };
         let image = with_pointers(self.image.clone(), self.partitions.iter().filter_map(changed))?;
-        with_records(image, self.lifted_limits.iter().flat_map(LiftedLimit::records).collect())
+        // The objects of a topic go as soon as it has left the trash.
+        let trashed = self.image.trash.topics().map(|trashed| trashed.topic.id);
+        let is_erased = |id: &TopicId| {
+            self.newest.as_ref().is_some_and(|newest| newest.live_or_trashed_topic(*id).is_none())
+        };
+        let purges = trashed.filter(is_erased).map(|id| MetadataRecord::TopicPurged { id });
+        with_records(image, self.lifted_limits.iter().flat_map(LiftedLimit::records).chain(purges).collect())
     }
 }
 
