@@ -12,6 +12,7 @@ use klamm_tests::stores::TestStore;
 use klamm_types::TopicPartition;
 
 use crate::restore::{create, restore, start_all, until_uploaded, wipe};
+use crate::topic::Topic;
 use crate::uploads::until_alarm;
 use crate::{PATIENCE, nodes};
 
@@ -93,4 +94,18 @@ async fn a_restore_and_a_new_broker_without_the_setting_keep_the_old_retention()
             .ok_or(log)
     };
     wait_for("a line about the deletion", PATIENCE, logged).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_broker_with_another_cleanup_policy_leaves_a_compacted_topic_a_copy() {
+    let store = TestStore::directory().unwrap();
+    let mut cluster = Cluster::start(&nodes(1, &store).with("log.cleanup.policy", "compact")).await.unwrap();
+    let topic = Topic::create(&cluster, &store, "table", &[("remote.storage.enable", "true")]).await;
+    topic.produce(0..2).await;
+    until_uploaded(&cluster, topic.at(), 2).await;
+    cluster.add_node(&nodes(1, &store), 2, NodeRoles::Broker).unwrap();
+    until_alarm(&cluster, "defaults-differ", Some("broker 2 has log.cleanup.policy=delete")).await;
+    topic.produce(2..4).await;
+    until_uploaded(&cluster, topic.at(), 4).await;
+    assert!(topic.pointer(&cluster).unwrap().is_copy);
 }

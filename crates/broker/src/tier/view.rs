@@ -4,7 +4,7 @@
 use std::ops::Range;
 
 use klamm_log::{Log, LogError};
-use klamm_metadata::{METADATA_VERSION, MetadataImage, TIER_LEVEL, is_always_copied};
+use klamm_metadata::{ConfigResource, METADATA_VERSION, MetadataImage, TIER_LEVEL, is_always_copied};
 use klamm_replica::tier::{
     Evidence, TierEffect, TierLog, TierMode, TierSegment, TierSettings, TierTask, TierView, Tiering,
 };
@@ -31,7 +31,15 @@ pub(super) fn mode(image: &MetadataImage, partition: &PartitionHandle) -> TierMo
     if is_always_copied(image, &partition.partition().topic) {
         return TierMode::Copy;
     }
-    match (config.remote.storage_enable, config.cleanup_policy.compact) {
+    // The default policy is empty while the brokers' files contradict each other. A copy must outlast that,
+    // because tiered records can never be compacted again.
+    let stays_copy = || {
+        let topic = ConfigResource::Topic(partition.partition().topic.clone());
+        !config.cleanup_policy.delete
+            && partition.tier_pointer().is_some_and(|pointer| pointer.is_copy)
+            && image.configs.value(&topic, "cleanup.policy").is_none()
+    };
+    match (config.remote.storage_enable, config.cleanup_policy.compact || stays_copy()) {
         (false, _) => TierMode::Off,
         (true, false) => TierMode::Tiered,
         (true, true) => TierMode::Copy,
