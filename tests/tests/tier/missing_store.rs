@@ -8,24 +8,20 @@ use klamm_tests::stores::TestStore;
 use klamm_types::BrokerId;
 
 use crate::PATIENCE;
-use crate::replicas::{KEPT, TRIMMED, create, directory, segments, spec, until_in_sync};
+use crate::replicas::{KEPT, TRIMMED, create, directory, reassign, segments, spec, until_in_sync};
 use crate::topic::{Topic, until};
 
 const OFF: [(&str, &str); 2] = [("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")];
 
-/// Waits until the broker has an alarm with `code` whose message contains `text`; for `None`, until it has none.
-async fn until_alarm(cluster: &Cluster, broker: i32, code: &str, text: Option<&str>) {
+/// Waits until the broker has an alarm with `code` whose message contains `text`.
+async fn until_alarm(cluster: &Cluster, broker: i32, code: &str, text: &str) {
     let admin = cluster.admin();
     until(code, async || {
         drop(admin.list_topics().await);
         let Ok(alarms) = BrokerAlarm::of_brokers(&admin, &[BrokerId(broker)]).await.remove(0).1 else {
             return false;
         };
-        let mut found = alarms.iter().filter(|alarm| alarm.code == code);
-        match text {
-            Some(text) => found.any(|alarm| alarm.message.contains(text)),
-            None => found.next().is_none(),
-        }
+        alarms.iter().any(|alarm| alarm.code == code && alarm.message.contains(text))
     })
     .await;
 }
@@ -55,7 +51,8 @@ async fn a_broker_with_another_store_neither_leads_nor_trims(cluster: &mut Clust
     let other = TestStore::directory().unwrap();
     let whole = create(cluster, store, "whole", &[2, 1], &[KEPT]).await;
     let trimmed = create(cluster, store, "trimmed", &[1, 2], &[TRIMMED]).await;
-    for topic in [&whole, &trimmed] {
+    let moved = create(cluster, store, "moved", &[1, 2], &[KEPT]).await;
+    for topic in [&whole, &trimmed, &moved] {
         topic.produce(0..2).await;
         until_uploaded(topic, 2).await;
     }
@@ -64,15 +61,17 @@ async fn a_broker_with_another_store_neither_leads_nor_trims(cluster: &mut Clust
     let right = fs::read_to_string(&file).unwrap();
     let wrong = right.replace(store.settings()[0].1, other.settings()[0].1);
     restart(cluster, 2, |_| fs::write(&file, wrong).unwrap()).await;
-    until_alarm(cluster, 2, "broker-lacks-store", Some("does not exist")).await;
+    until_alarm(cluster, 2, "broker-lacks-store", "does not exist").await;
     until_in_sync(cluster, &trimmed, &[1]).await;
     until_in_sync(cluster, &whole, &[1, 2]).await;
     drop(cluster.admin().elect_leaders(false, Some(std::slice::from_ref(whole.at()))).await);
     assert_eq!(whole.leader().await, 1);
 
     whole.set(&[TRIMMED]).await;
-    until_alarm(cluster, 2, "tiering-fails", Some("find the uploaded records of whole-0")).await;
+    until_alarm(cluster, 2, "tiering-fails", "find the uploaded records of whole-0").await;
     assert_eq!(segments(cluster, 2, &whole)[0].0, 0);
+    reassign(cluster, &moved, &[1]).await;
+    until_alarm(cluster, 2, "stray-logs", "moved-0").await;
 
     restart(cluster, 2, |_| fs::write(&file, right).unwrap()).await;
     until_in_sync(cluster, &trimmed, &[1, 2]).await;

@@ -49,6 +49,20 @@ impl ReplicaManager {
         in_background(delete).await;
     }
 
+    /// Like [`delete_removed_log`](Self::delete_removed_log), for a log that may be the only copy of some records.
+    pub(crate) async fn set_removed_log_aside(self: &Arc<Self>, log: Arc<Log>) {
+        let manager = Arc::clone(self);
+        let set_aside = move || {
+            let _applying = manager.applying.lock();
+            if manager.removed.remove(&log) {
+                let reason =
+                    "the replica was moved, and this broker has not found its records in the object store";
+                manager.set_aside(log.partition(), reason);
+            }
+        };
+        in_background(set_aside).await;
+    }
+
     fn begin_incarnation_blocking(&self, epoch: BrokerEpoch) {
         let _applying = self.applying.lock();
         self.broker_epoch.store(epoch.0, Ordering::Release);

@@ -104,7 +104,8 @@ impl DirMoves {
         match host.hosts(&moving.partition).then(|| self.advance(moving, files, bytes_max)) {
             Some(Ok((last_bytes, Next::Ended))) => {
                 bytes = last_bytes;
-                tracing::info!(%partition, %to, "replica moved to another log directory");
+                let deleted_bytes = moving.partition.log().size_bytes();
+                tracing::info!(%partition, %to, deleted_bytes, "replica moved to another log directory; its old copy is deleted");
             }
             Some(Ok(stepped)) => return stepped,
             None | Some(Err(LogError::Deleted(_))) => {
