@@ -97,7 +97,7 @@ impl TierService {
                 self.damage.run()
             )
         };
-        self.stopping.run_until_cancelled(work).await;
+        self.stopping.run_until_cancelled(Box::pin(work)).await;
     }
 
     /// Ends all tasks. An unfinished upload leaves objects that the next leader deletes.
