@@ -29,6 +29,9 @@ use crate::tier::TierService;
 pub use crate::tier::bucket::reading::{histories, read};
 pub use crate::tier::error::BucketError;
 
+/// How often a broker that is not active checks whether it has become active, if its metadata does not change.
+const INACTIVE_PAUSE: Duration = Duration::from_millis(500);
+
 /// What a broker knows of its cluster's backups. The status is updated once per
 /// `klamm.remote.backup.interval.ms`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -95,16 +98,19 @@ impl BackupTask {
         let interval = Duration::from_millis(limits.backup_interval_ms.unsigned_abs());
         let mut backoff = limits.backoff();
         let node = self.node;
-        let is_ready = move |image: &MetadataImage| {
+        let replicas = Arc::clone(&self.backups.schemas.replicas);
+        let is_ready = |image: &MetadataImage| {
+            // After a start, the image may still have the registration of the last run.
+            let own = image.cluster.broker(node).filter(|own| own.epoch == replicas.broker_epoch());
             let has_level = image.features.level(METADATA_VERSION) >= TIER_LEVEL;
-            image.cluster.is_active(node) && has_level && image.quorum_id.is_some()
+            own.is_some_and(|own| own.is_active()) && has_level && image.quorum_id.is_some()
         };
         loop {
             let image = self.backups.metadata.image();
             if !is_ready(&image) {
                 drop(image);
                 // The next pass looks at the result.
-                let _ = self.backups.metadata.wait_until(is_ready, Deadline::after(interval)).await;
+                let _ = self.backups.metadata.wait_until(is_ready, Deadline::after(INACTIVE_PAUSE)).await;
                 continue;
             }
             self.schedule.on_round(self.backups.clock.wall(), image.provenance.last_offset);

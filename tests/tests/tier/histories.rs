@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use klamm_broker::metadata::ImageFile;
 use klamm_client::OffsetSpec;
@@ -11,6 +11,7 @@ use klamm_tests::node_process::binary;
 use klamm_tests::stores::TestStore;
 use klamm_tier::backup::{self, BackupName, Mark};
 use klamm_types::Offset;
+use tokio::time::Instant;
 
 use crate::nodes;
 use crate::restore::{create, restore, start_all, stated_end, until_uploaded};
@@ -43,13 +44,19 @@ async fn outlast_the_notice(cluster: &Cluster, store: &TestStore) {
     }
 }
 
-/// Starts a cluster on the same store from the metadata of `original`, which goes on running.
-async fn start_copy(original: &Cluster, spec: &ClusterSpec) -> Cluster {
+/// Starts a cluster on the same store from the newest metadata of `original`, which goes on running.
+async fn start_copy(original: &Cluster, store: &TestStore, spec: &ClusterSpec) -> Cluster {
     let mut copy = Cluster::start(spec).await.unwrap();
     copy.node(1).kill().unwrap();
     fs::remove_dir_all(copy.home(1).join("data")).unwrap();
     let config = copy.home(1).join("server.properties").display().to_string();
-    let image = original.home(1).join("data").join(ImageFile::NAME).display().to_string();
+    let image = original.home(1).join("data").join(ImageFile::NAME);
+    let is_newest = async || {
+        let stored = ImageFile::from_bytes(&fs::read(&image).unwrap().into()).unwrap().image;
+        stored.history.position() == backups(store).await.pop().unwrap().position
+    };
+    until("the newest metadata on the disk", is_newest).await;
+    let image = image.display().to_string();
     let (code, text) = klamm(&["quorum", "recover", "--config", &config, "--from", &image]);
     assert_eq!(code, Some(0), "{text}");
     start_all(&mut copy).await;
@@ -69,7 +76,7 @@ async fn a_copy_of_the_newest_state_deletes_nothing_and_a_claim_ends_the_contest
     assert!(code == Some(0) && text.contains("nothing to claim"), "{text}");
     let objects = topic.keys().await;
 
-    let copy = start_copy(&original, &spec).await;
+    let copy = start_copy(&original, &store, &spec).await;
     copy.admin().delete_topics(&["events".to_owned()]).await.unwrap().remove(0).1.unwrap();
     for cluster in [&original, &copy] {
         until_alarm(cluster, CONTESTED, Some("another history")).await;

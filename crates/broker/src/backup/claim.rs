@@ -31,7 +31,7 @@ pub struct ClaimPreview {
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct TopicPreview {
-    /// The name of the topic, or its id if it is deleted.
+    /// The name of the topic, or its id if it is erased.
     pub name: String,
     pub unneeded_objects: u64,
     pub unneeded_bytes: u64,
@@ -110,7 +110,8 @@ async fn count_topic(
     let pointer = |key: PartitionKey| image.tiers.pointer(topic, key.partition).copied();
     let counts = objects.into_iter().map(|(key, objects)| unneeded(tier, key, pointer(key), objects));
     let mut counts = stream::iter(counts.collect::<Vec<_>>()).buffer_unordered(COUNTS_MAX);
-    let name = image.topics.topic(topic).map_or_else(|| topic.to_string(), |known| known.name.to_string());
+    let name =
+        image.live_or_trashed_topic(topic).map_or_else(|| topic.to_string(), |known| known.name.to_string());
     let mut preview = TopicPreview { name, ..TopicPreview::default() };
     while let Some(count) = counts.next().await {
         match count {

@@ -6,6 +6,7 @@
 //! such a position does not know which objects are needed, and deletes nothing (TIER-8). That also keeps the
 //! evidence in the bucket, until an operator's claim begins the next generation.
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use klamm_metadata::{HistoryImage, HistoryPosition, MetadataImage};
@@ -222,11 +223,23 @@ impl Notice {
     }
 }
 
-/// Whether `one` is the history from which `other` was copied: it went on in their last common timeline,
-/// where the copy began a new one.
-pub fn is_original(one: &HistoryImage, other: &HistoryImage) -> bool {
-    let mut common = one.timelines().rev().filter_map(|ours| Some((ours, other.timeline(ours.id)?)));
-    common.next().is_some_and(|(ours, theirs)| ours.records > theirs.records)
+/// A history, with the sorted backups that it includes.
+type Branch<'a> = (&'a HistoryImage, &'a [BackupName]);
+
+/// Whether `one` is the history from which `other` was copied. The original went on in their last common
+/// timeline, where the copy began a new one. If the copy was made of a stopped cluster, both began a new one,
+/// and the original is the first that has made a backup of its own.
+pub fn is_original(one: Branch<'_>, other: Branch<'_>) -> bool {
+    let mut common = one.0.timelines().rev().filter_map(|ours| Some((ours, other.0.timeline(ours.id)?)));
+    let records = common.next().map_or(Ordering::Equal, |(ours, theirs)| ours.records.cmp(&theirs.records));
+    let began_at = |ours: &[BackupName], theirs: &[BackupName]| {
+        let own = ours.iter().filter(|name| theirs.binary_search(name).is_err());
+        // A backup of release 0.3.0 has no time in its name, and is older than those that have one.
+        own.filter_map(|name| name.position.map_or(Some(Timestamp::NONE), |_| name.made_at)).min()
+    };
+    let never = Timestamp(i64::MAX);
+    let times = || began_at(other.1, one.1).unwrap_or(never).cmp(&began_at(one.1, other.1).unwrap_or(never));
+    records.then_with(times).is_gt()
 }
 
 #[cfg(test)]

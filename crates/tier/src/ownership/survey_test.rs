@@ -73,12 +73,21 @@ fn a_copy_may_not_delete_however_much_it_writes() {
         assert_eq!(both.own_backups(OWNER, &copy), [backup(&copy, 2)]);
         assert_eq!(read.judge(&copy), contested(legacy.key()));
         assert_eq!(survey(&[backup(&old, 0)], &[mark]).judge(&copy), contested(mark.key()));
-        assert!(
-            is_original(&original.history, &copy.history) && !is_original(&copy.history, &original.history)
-        );
     }
     for successor in [cluster(&[(1, 20), (2, 1)]), recovered(&original)] {
         assert_eq!(survey(&[legacy, theirs], &[mark]).judge(&successor), Verdict::Owned(OWNER));
+    }
+}
+
+#[test]
+fn a_restore_prefers_the_original_to_a_copy_that_has_written_more() {
+    let shared = backup(&cluster(&[(1, 10)]), 1);
+    let copy = cluster(&[(1, 10), (2, 1_000)]);
+    // The first original ran while it was copied, and the second was stopped.
+    for (original, made_at) in [(cluster(&[(1, 11)]), 9), (cluster(&[(1, 10), (3, 5)]), 4)] {
+        let original = (&original.history, &[shared, backup(&original, made_at)][..]);
+        let copy = (&copy.history, &[shared, backup(&copy, 5)][..]);
+        assert!(is_original(original, copy) && !is_original(copy, original));
     }
 }
 

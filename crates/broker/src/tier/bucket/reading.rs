@@ -68,9 +68,10 @@ pub async fn histories(tier: &TierConfig, listed: &[BackupName]) -> Result<Vec<V
                 || **name == last
                 || (quorums.contains(&name.owner.quorum) && is_included)
         });
-        let backups = included.map(|(name, _)| *name).collect();
-        let is_copy = |(other, _): &(Option<HistoryImage>, _)| {
-            history.as_ref().zip(other.as_ref()).is_some_and(|(this, other)| is_original(this, other))
+        let backups: Vec<_> = included.map(|(name, _)| *name).collect();
+        let is_copy = |(other, others): &(Option<HistoryImage>, Vec<BackupName>)| {
+            let both = history.as_ref().zip(other.as_ref());
+            both.is_some_and(|(this, other)| is_original((this, &backups), (other, others)))
         };
         let place = found.iter().position(is_copy).unwrap_or(found.len());
         found.insert(place, (history, backups));

@@ -59,7 +59,7 @@ fn show(preview: &ClaimPreview, out: &mut impl Write) -> std::io::Result<()> {
     let when = match preview.grace_ms {
         ..=0 => "without a grace".to_owned(),
         ms => format!(
-            "after a grace of {} min, those of deleted topics at once",
+            "after a grace of {} min, those of erased topics at once",
             ms.unsigned_abs().div_ceil(60_000)
         ),
     };
