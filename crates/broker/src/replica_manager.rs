@@ -61,6 +61,8 @@ pub struct ReplicaManager {
     pub(crate) requested_scrubs: RequestedScrubs,
     pub(crate) store_watch: StoreWatch,
     image: ArcSwap<MetadataImage>,
+    /// The last image that the logs have followed; at first, the one on this broker's disk.
+    pub(crate) followed_image: ArcSwap<MetadataImage>,
     /// The current broker epoch, which new replicas get.
     broker_epoch: AtomicI64,
     /// Held while an image is applied.
@@ -111,6 +113,7 @@ impl ReplicaManager {
             requested_scrubs: RequestedScrubs::default(),
             store_watch: StoreWatch::default(),
             image: ArcSwap::default(),
+            followed_image: ArcSwap::default(),
             broker_epoch: AtomicI64::new(BrokerEpoch::NONE.0),
             applying: Mutex::new(()),
             has_settings: AtomicBool::new(false),

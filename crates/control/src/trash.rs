@@ -2,7 +2,7 @@
 //! `klamm.trash.retention.ms`. `undelete` brings them back.
 //!
 //! `trash-keeps-its-grace`: a topic leaves before that time only on request, for newer deletions beyond the
-//! limits, or when none of its logs and objects is left.
+//! limits, or when it has no objects and all its brokers have given up their logs.
 
 mod undelete;
 
@@ -32,7 +32,7 @@ pub enum TrashError {
     #[error("the name {name} is reserved for the cluster's own topics")]
     NameReserved { name: TopicName },
     #[error(
-        "no replica with all acknowledged records is left of partition {first}{}",
+        "no replica is known to have all acknowledged records of partition {first}{}",
         more_partitions(*.count)
     )]
     Incomplete { first: PartitionId, count: usize },
@@ -99,24 +99,33 @@ impl<'a> ReplicationControl<'a> {
         Ok(ControlResult::atomic(records, ()))
     }
 
-    /// Notes that `broker` has lost its logs of a topic in the trash, or is about to delete them. The topic
-    /// leaves the trash if that leaves no log and no object.
+    /// Notes that `broker` does not find its logs of a topic in the trash. The topic stays, since they may
+    /// return.
     pub fn trashed_logs_lost(
         &self,
         id: TopicId,
         name: &TopicName,
         broker: BrokerId,
     ) -> Result<ControlResult<()>, TrashError> {
-        let trashed = self.find_trashed(id, name)?;
-        let has_logs = trashed.holders().iter().any(|holder| *holder != broker);
-        let records = if !has_logs && !has_objects(self.image, id) {
-            vec![MetadataRecord::TopicPurged { id }]
-        } else if trashed.lost.contains(&broker) {
-            Vec::new()
-        } else {
-            vec![MetadataRecord::TrashedLogsLost { id, broker }]
+        let is_news = !self.find_trashed(id, name)?.lost.contains(&broker);
+        let record = is_news.then_some(MetadataRecord::TrashedLogsLost { id, broker, is_given_up: false });
+        Ok(ControlResult::atomic(record.into_iter().collect(), ()))
+    }
+
+    /// Notes that `broker` is about to delete its logs of a topic in the trash. The topic leaves the trash if
+    /// all its other brokers have done so, and it has no objects.
+    pub fn trashed_logs_given_up(
+        &self,
+        id: TopicId,
+        name: &TopicName,
+        broker: BrokerId,
+    ) -> Result<ControlResult<()>, TrashError> {
+        let has_logs = self.find_trashed(id, name)?.holders().iter().any(|holder| *holder != broker);
+        let record = match has_logs || has_objects(self.image, id) {
+            true => MetadataRecord::TrashedLogsLost { id, broker, is_given_up: true },
+            false => MetadataRecord::TopicPurged { id },
         };
-        Ok(ControlResult::atomic(records, ()))
+        Ok(ControlResult::atomic(vec![record], ()))
     }
 
     fn find_trashed(&self, id: TopicId, name: &TopicName) -> Result<&'a TrashedTopic, TrashError> {
@@ -162,7 +171,10 @@ pub(crate) fn distrust(draft: &mut Draft, broker: BrokerId) {
         return;
     }
     let trash = draft.image().trash.clone();
-    for trashed in trash.topics().filter(|trashed| trashed.holders().contains(&broker)) {
-        draft.push(MetadataRecord::TrashedLogsLost { id: trashed.topic.id, broker });
+    for trashed in trash
+        .topics()
+        .filter(|trashed| !trashed.lost.contains(&broker) && trashed.holders().contains(&broker))
+    {
+        draft.push(MetadataRecord::TrashedLogsLost { id: trashed.topic.id, broker, is_given_up: false });
     }
 }

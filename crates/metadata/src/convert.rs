@@ -131,7 +131,9 @@ fn to_envelope(record: &MetadataRecord) -> pb::RecordEnvelope {
         }
         MetadataRecord::TopicPurged { id } => trash::purged(*id),
         MetadataRecord::TopicUndeleted { id, name } => trash::undeleted(*id, name),
-        MetadataRecord::TrashedLogsLost { id, broker } => trash::logs_lost(*id, *broker),
+        MetadataRecord::TrashedLogsLost { id, broker, is_given_up } => {
+            trash::logs_lost(*id, *broker, *is_given_up)
+        }
         MetadataRecord::PartitionCreated { topic, partition, registration } => {
             (T::PartitionCreated, to_partition(*topic, *partition, registration).encode_to_vec())
         }

@@ -177,7 +177,11 @@ fn record() -> impl Strategy<Value = MetadataRecord> {
                 }
                 2 => MetadataRecord::TopicPurged { id },
                 3 => MetadataRecord::TopicUndeleted { id, name },
-                _ => MetadataRecord::TrashedLogsLost { id, broker: BrokerId(i32::from(kind)) },
+                _ => MetadataRecord::TrashedLogsLost {
+                    id,
+                    broker: BrokerId(i32::from(kind)),
+                    is_given_up: at.is_some(),
+                },
             }
         }),
         (topic(), 0..i32::MAX, partition()).prop_map(|(topic, partition, registration)| {

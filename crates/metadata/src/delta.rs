@@ -129,7 +129,9 @@ impl MetadataDelta {
             }
             MetadataRecord::TopicPurged { id } => self.replay_topic_purged(*id)?,
             MetadataRecord::TopicUndeleted { id, name } => self.replay_topic_undeleted(*id, name)?,
-            MetadataRecord::TrashedLogsLost { id, broker } => self.replay_trashed_logs_lost(*id, *broker)?,
+            MetadataRecord::TrashedLogsLost { id, broker, is_given_up } => {
+                self.replay_trashed_logs_lost(*id, *broker, *is_given_up)?;
+            }
             MetadataRecord::PartitionCreated { topic, partition, registration } => {
                 self.image.topics.create_partition(*topic, *partition, registration)?;
                 self.partitions.insert((*topic, *partition));

@@ -53,6 +53,8 @@ pub enum MetadataRecord {
     TrashedLogsLost {
         id: TopicId,
         broker: BrokerId,
+        /// Whether the broker deletes them to make room. Otherwise they may only be out of reach.
+        is_given_up: bool,
     },
     /// A partition exists.
     PartitionCreated {

@@ -68,8 +68,11 @@ impl TrashedTopic {
         });
         let trashed =
             MetadataRecord::TopicTrashed { id, sequence: self.sequence, deleted_at: self.deleted_at };
-        let losses =
-            self.lost.iter().map(move |broker| MetadataRecord::TrashedLogsLost { id, broker: *broker });
+        let losses = self.lost.iter().map(move |broker| MetadataRecord::TrashedLogsLost {
+            id,
+            broker: *broker,
+            is_given_up: self.given_up.contains(broker),
+        });
         topic_records(&self.topic).chain(settings).chain([trashed]).chain(losses)
     }
 }

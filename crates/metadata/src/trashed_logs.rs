@@ -3,7 +3,7 @@
 
 use klamm_types::{TopicId, mutant};
 
-use crate::{HistoryImage, HistoryPosition, MetadataDelta};
+use crate::{HistoryImage, HistoryPosition, MetadataDelta, MetadataImage};
 
 /// The logs in the trash give way while less than this many thousandths of their disk are free. The alert
 /// about a filling disk begins at 100.
@@ -42,6 +42,16 @@ impl MetadataDelta {
             return TrashedLogFate::Erase;
         }
         TrashedLogFate::SetAside
+    }
+}
+
+impl MetadataImage {
+    /// Whether a record since the image `earlier` has erased `topic`: that image has it, this one has not, and
+    /// only records lie between them. A broker that has missed those records may then delete its logs.
+    pub fn has_erased(&self, topic: TopicId, earlier: &Self) -> bool {
+        self.live_or_trashed_topic(topic).is_none()
+            && earlier.live_or_trashed_topic(topic).is_some()
+            && earlier.history.position().is_some_and(|at| descends_from(&self.history, at))
     }
 }
 

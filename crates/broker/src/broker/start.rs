@@ -88,6 +88,7 @@ impl StartingBroker {
             metrics: Arc::new(BrokerMetrics::default()),
         };
         let replicas = ReplicaManager::new(options.config.clone(), dirs, context);
+        replicas.followed_image.store(store.newest());
         let shutdown = CancellationToken::new();
         let mut tasks = JoinSet::new();
         tasks.spawn(essential("the maintenance of replicas", Arc::clone(&replicas).run()));

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use klamm_log::LogDir;
 use klamm_metadata::{MetadataImage, trash_bytes_to_free};
 use klamm_pb::controller::v1 as pb;
+use klamm_pb::controller::v1::change_trash::Action;
 use klamm_types::TopicId;
 
 use super::client::{ControllerApi as _, ControllerClient, ControllerError};
@@ -63,10 +64,14 @@ impl TrashWatch {
 
     /// Returns whether the controller knows of all missing logs.
     async fn report_missing(&self) -> bool {
+        // The logs may be in a directory that is out of service, and the registration has said so.
+        if !self.replicas.log_dirs().is_complete() {
+            return true;
+        }
         let replicas = Arc::clone(&self.replicas);
         let Ok(missing) = run_blocking(move || replicas.missing_from_trash()).await else { return false };
         for topic in missing {
-            match self.report(&self.replicas.image(), topic).await {
+            match self.report(&self.replicas.image(), topic, Action::LogsLostOn).await {
                 Ok(()) => tracing::warn!(id = %topic, "logs of a deleted topic are missing from the trash"),
                 Err(ControllerError::Rejected { .. }) => {}
                 Err(_) => return false,
@@ -92,7 +97,7 @@ impl TrashWatch {
             }
             let Some(&bytes) = sizes.get(&topic).filter(|bytes| **bytes > 0) else { continue };
             if has_controller {
-                match self.report(&image, topic).await {
+                match self.report(&image, topic, Action::LogsGivenUpOn).await {
                     Ok(()) => {}
                     // The topic has come back, or was erased.
                     Err(ControllerError::Rejected { .. }) => continue,
@@ -122,13 +127,18 @@ impl TrashWatch {
         _ = run_blocking(remove).await;
     }
 
-    async fn report(&self, image: &MetadataImage, topic: TopicId) -> Result<(), ControllerError> {
+    async fn report(
+        &self,
+        image: &MetadataImage,
+        topic: TopicId,
+        action: fn(i32) -> Action,
+    ) -> Result<(), ControllerError> {
         let Some(trashed) = image.trash.topic(topic) else { return Ok(()) };
         let change = pb::ChangeTrash {
             topic_id: Bytes::copy_from_slice(&topic.0),
             name: trashed.topic.name.to_string(),
             validate_only: false,
-            action: Some(pb::change_trash::Action::LogsLostOn(self.replicas.node_id().0)),
+            action: Some(action(self.replicas.node_id().0)),
         };
         self.client.submit(pb::submit_request::Change::ChangeTrash(change), REQUEST_TIMEOUT).await.map(drop)
     }

@@ -135,6 +135,7 @@ impl ReplicaManager {
         if is_first || delta.changes_trash() {
             self.tidy_trash(delta);
         }
+        self.followed_image.store(self.image());
     }
 
     /// Closes the replicas that the image does not assign to this broker; their logs are set aside as strays.

@@ -47,10 +47,16 @@ impl ReplicaManager {
     }
 
     /// Moves the logs of topics to the trash that were deleted while this broker was away. Those of a topic
-    /// that has come back under another name get that name from there.
+    /// that has come back under another name get that name from there, and those of one that has been
+    /// erased are deleted.
     pub(super) fn trash_missed_deletions(&self, image: &MetadataImage) {
         for log in self.logs().logs() {
             let name = log.partition();
+            if log.topic_id().is_some_and(|id| image.has_erased(id, &self.followed_image.load())) {
+                self.removed.remove(&log);
+                self.erase_log(&log);
+                continue;
+            }
             let Some(topic) = log.topic_id().and_then(|id| image.live_or_trashed_topic(id)) else { continue };
             let was_deleted = topic.name != name.topic || image.trash.topic(topic.id).is_some();
             let registration = topic.partition(name.partition);

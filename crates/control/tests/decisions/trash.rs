@@ -193,16 +193,20 @@ fn without_a_grace_or_the_feature_a_deletion_is_final() {
 }
 
 #[test]
-fn a_topic_leaves_with_its_last_log_unless_it_has_objects() {
+fn a_topic_leaves_when_its_last_log_gives_way_unless_it_has_objects() {
     for has_objects in [false, true] {
         let (mut cluster, id) = cluster();
         if has_objects {
             give_objects(&mut cluster, id);
         }
         delete(&mut cluster, &[id], Some(NOON));
+        for broker in 1..=3 {
+            let result = cluster.replication().trashed_logs_lost(id, &name("t"), b(broker));
+            cluster.commit(result.expect("logs that are missing may return"));
+        }
         for broker in [1, 2, 2, 3] {
             assert_eq!(cluster.image.trash.topic_count(), 1);
-            let result = cluster.replication().trashed_logs_lost(id, &name("t"), b(broker));
+            let result = cluster.replication().trashed_logs_given_up(id, &name("t"), b(broker));
             cluster.commit(result.expect("it is in the trash"));
         }
         assert_eq!(cluster.image.trash.topic_count(), usize::from(has_objects));
@@ -275,6 +279,8 @@ fn trashed_logs_go_only_on_evidence() {
     expire(&mut cluster, Some(NOON.plus_millis(DAY_MS)));
     assert_eq!(fate(&cluster.image, seen_at), TrashedLogFate::Erase);
     assert_eq!(fate(&cluster.image, None), TrashedLogFate::SetAside);
+    assert!(cluster.image.has_erased(id, &deleted) && !cluster.image.has_erased(id, &older));
+    assert!(!older.has_erased(id, &deleted) && !recovered.has_erased(id, &deleted));
     let mut step = MetadataDelta::new(deleted);
     step.replay(&MetadataRecord::TopicPurged { id }).expect("it is in the trash");
     assert_eq!(step.fate_of_trashed_logs(id, None), TrashedLogFate::Erase);

@@ -32,9 +32,13 @@ fn decide(
         }
         Some(Action::Erase(_)) => (control.erase_topic(id, &name), "an administrator has asked for it"),
         Some(Action::LogsLostOn(broker @ 0..)) => {
-            (control.trashed_logs_lost(id, &name, BrokerId(*broker)), "none of its logs is left")
+            (control.trashed_logs_lost(id, &name, BrokerId(*broker)), "")
         }
-        Some(Action::LogsLostOn(_)) | None => {
+        Some(Action::LogsGivenUpOn(broker @ 0..)) => (
+            control.trashed_logs_given_up(id, &name, BrokerId(*broker)),
+            "all its logs have given way for room",
+        ),
+        Some(Action::LogsLostOn(_) | Action::LogsGivenUpOn(_)) | None => {
             return Err(malformed(&"a change of the trash without a valid action"));
         }
     };

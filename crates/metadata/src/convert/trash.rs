@@ -42,12 +42,16 @@ pub(super) fn from_undeleted(message: &pb::TopicUndeleted) -> Result<MetadataRec
     Ok(MetadataRecord::TopicUndeleted { id: topic_id(&message.topic_id)?, name })
 }
 
-pub(super) fn logs_lost(id: TopicId, broker: BrokerId) -> Encoded {
-    let message = pb::TrashedLogsLost { topic_id: to_bytes(id.0), broker_id: broker.0 };
+pub(super) fn logs_lost(id: TopicId, broker: BrokerId, is_given_up: bool) -> Encoded {
+    let message = pb::TrashedLogsLost { topic_id: to_bytes(id.0), broker_id: broker.0, is_given_up };
     (pb::RecordType::TrashedLogsLost, message.encode_to_vec())
 }
 
 pub(super) fn from_logs_lost(message: &pb::TrashedLogsLost) -> Result<MetadataRecord, RecordError> {
     let broker = broker_id("broker_id", message.broker_id)?;
-    Ok(MetadataRecord::TrashedLogsLost { id: topic_id(&message.topic_id)?, broker })
+    Ok(MetadataRecord::TrashedLogsLost {
+        id: topic_id(&message.topic_id)?,
+        broker,
+        is_given_up: message.is_given_up,
+    })
 }

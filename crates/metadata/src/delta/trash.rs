@@ -19,7 +19,14 @@ impl MetadataDelta {
                 let settings = self.image.configs.resource(&ConfigResource::Topic(live.name.clone()));
                 let settings = settings.cloned().unwrap_or_default();
                 let topic = self.remove_topic(id)?;
-                TrashedTopic { topic, settings, sequence, deleted_at, lost: BTreeSet::new() }
+                TrashedTopic {
+                    topic,
+                    settings,
+                    sequence,
+                    deleted_at,
+                    lost: BTreeSet::new(),
+                    given_up: BTreeSet::new(),
+                }
             }
             None => TrashedTopic { sequence, deleted_at, ..self.image.trash.remove(id)? },
         };
@@ -51,16 +58,20 @@ impl MetadataDelta {
         &mut self,
         id: TopicId,
         broker: BrokerId,
+        is_given_up: bool,
     ) -> Result<(), ReplayError> {
         let mut trashed = self.image.trash.remove(id)?;
         trashed.lost.insert(broker);
+        trashed.given_up.extend(is_given_up.then_some(broker));
         self.image.trash.insert(trashed);
         Ok(())
     }
 
-    /// Whether a record of this step says that the topic has left the trash and is to be erased.
+    /// Whether a record of this step says that the topic has left the trash and is to be erased, also if a
+    /// snapshot stands for that record.
     pub fn has_purged(&self, topic: TopicId) -> bool {
         self.purged_topics.contains(&topic)
+            || (self.skips_records && self.image.has_erased(topic, &self.base))
     }
 
     /// Whether the topic has come back from the trash in this step. Its partitions are new in the image, but

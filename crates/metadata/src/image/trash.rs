@@ -23,6 +23,8 @@ pub struct TrashedTopic {
     pub deleted_at: Option<Timestamp>,
     /// The brokers whose logs of the topic are gone or may lack records.
     pub lost: BTreeSet<BrokerId>,
+    /// Those of them that have deleted their logs to make room.
+    pub given_up: BTreeSet<BrokerId>,
 }
 
 impl TrashedTopic {
@@ -43,10 +45,10 @@ impl TrashedTopic {
         partitions.filter(|(_, partition)| self.complete_replicas(partition).is_empty()).map(|(id, _)| id)
     }
 
-    /// The brokers that had a replica and are not known to have lost their logs.
+    /// The brokers that had a replica and have not given up their logs.
     pub fn holders(&self) -> BTreeSet<BrokerId> {
         let replicas = self.topic.partitions().flat_map(|(_, partition)| &partition.replicas);
-        replicas.copied().filter(|broker| !self.lost.contains(broker)).collect()
+        replicas.copied().filter(|broker| !self.given_up.contains(broker)).collect()
     }
 }
 

@@ -729,7 +729,7 @@ pub struct ChangeTrash {
     pub name: ::prost::alloc::string::String,
     #[prost(bool, tag = "3")]
     pub validate_only: bool,
-    #[prost(oneof = "change_trash::Action", tags = "4, 5, 6")]
+    #[prost(oneof = "change_trash::Action", tags = "4, 5, 6, 7")]
     pub action: ::core::option::Option<change_trash::Action>,
 }
 /// Nested message and enum types in `ChangeTrash`.
@@ -751,9 +751,12 @@ pub mod change_trash {
         Undelete(Undelete),
         #[prost(message, tag = "5")]
         Erase(Erase),
-        /// The broker with this id has lost its logs of the topic, or is about to delete them.
+        /// The broker with this id does not find its logs of the topic.
         #[prost(int32, tag = "6")]
         LogsLostOn(i32),
+        /// The broker with this id is about to delete its logs of the topic, to make room.
+        #[prost(int32, tag = "7")]
+        LogsGivenUpOn(i32),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -146,6 +146,9 @@ pub struct TrashedLogsLost {
     pub topic_id: ::prost::bytes::Bytes,
     #[prost(int32, tag = "2")]
     pub broker_id: i32,
+    /// The broker deletes them to make room. Otherwise they may only be out of reach.
+    #[prost(bool, tag = "3")]
+    pub is_given_up: bool,
 }
 /// A partition as a whole: when it is created, and in a snapshot.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -6,7 +6,7 @@ use std::io::{ErrorKind, Write as _};
 use std::path::Path;
 use std::time::Duration;
 
-use klamm_client::ProducerOptions;
+use klamm_client::{OwnedRecord, Producer, ProducerOptions};
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::OffsetCommitRequest;
 use klamm_protocol::messages::offset_commit_request::{
@@ -133,6 +133,36 @@ async fn is_reported(cluster: &mut Cluster, id: u16) {
     reported.await.unwrap();
     let verbs = Verbs::at(cluster, id);
     why::obey(&verbs, &why::expect(&verbs, "", "disk-full").await).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_oldest_deleted_topic_gives_way_before_the_disk_is_nearly_full() {
+    let test = "the_oldest_deleted_topic_gives_way_before_the_disk_is_nearly_full";
+    let Some(()) = skip::unless(test, disk::available()) else { return };
+    let cluster =
+        Cluster::start(&ClusterSpec { nodes: 1, ..ClusterSpec::default() }.on_disks()).await.unwrap();
+    let verbs = Verbs::at(&cluster, 1);
+    let producer = Producer::new(cluster.client(), ProducerOptions::default());
+    for name in ["older", "newer"] {
+        let at = create_with(&cluster.admin(), name, 1, 1).await.remove(0);
+        for _ in 0..8 {
+            let record = OwnedRecord::of_value(setup::now(), vec![7; 900_000].into());
+            producer.send(&at, record).await.unwrap().wait().await.unwrap();
+        }
+        verbs.rows(&format!("topic delete {name} --yes")).await;
+    }
+    assert_eq!(verbs.rows("topic list --deleted").await.len(), 2);
+    let data = cluster.home(1).join("data");
+    let space = rustix::fs::statvfs(&data).unwrap();
+    fill_but(&data.join("filler"), space.f_blocks * space.f_frsize / 100 * 15 - (2 << 20));
+    let has_given_way = async || {
+        let bytes = metric(&cluster.admin_endpoint(1), "klamm_broker_trash_bytes").await.unwrap();
+        if bytes < 8_000_000 { Ok(()) } else { Err(format!("{bytes} bytes in the trash")) }
+    };
+    wait_for("room", 60 * SECOND, has_given_way).await.unwrap();
+    let left = verbs.rows("topic list --deleted").await;
+    assert!(matches!(&left[..], [only] if only["topic"] == "newer"), "{left:?}");
+    assert_eq!(verbs.rows("topic undelete newer").await[0]["incomplete_partitions"], 0);
 }
 
 /// New groups are refused with an error that clients retry. What was acknowledged stays, and the rest follows once there is

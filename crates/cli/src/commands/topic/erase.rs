@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use klamm_client::{Admin, ClientError, Trash, TrashAdmin};
+use klamm_client::{Admin, ClientError, Trash, TrashAdmin, loss};
 use klamm_protocol::ErrorCode;
 use klamm_types::TopicId;
 
@@ -64,7 +64,11 @@ async fn find_targets(args: &DeleteArgs) -> Result<Option<Vec<Target>>, Failure>
         targets.push(choose(name, existing, args.id, &listed));
     }
     let existing = targets.iter().filter(|target| target.exists).map(|target| target.name.clone());
-    schema_topic::warn(admin.cluster(), &existing.collect::<Vec<_>>()).await?;
+    let existing: Vec<_> = existing.collect();
+    for warning in loss::before_deletion(&admin, &existing).await {
+        say(&warning);
+    }
+    schema_topic::warn(admin.cluster(), &existing).await?;
     Ok(Some(targets))
 }
 
