@@ -10,9 +10,8 @@ use tokio::process::Command;
 
 use crate::restore::{restore, start_all, until_uploaded, wipe};
 use crate::topic::{Topic, until};
+use crate::uploads::TRIMMED;
 use crate::{PATIENCE, nodes};
-
-const TRIMMED: [(&str, &str); 2] = [("remote.storage.enable", "true"), ("local.retention.bytes", "1")];
 
 fn with_grace(count: u16, store: &TestStore) -> ClusterSpec {
     nodes(count, store).with("klamm.trash.retention.ms", "86400000")
