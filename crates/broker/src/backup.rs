@@ -14,7 +14,7 @@ use std::time::Duration;
 use klamm_metadata::{METADATA_VERSION, MetadataImage, TIER_LEVEL};
 use klamm_rpc::Deadline;
 use klamm_tier::OwnershipError;
-use klamm_tier::backup::{BackupName, BackupSchedule, PlainBackups};
+use klamm_tier::backup::{BackupName, BackupSchedule, KeyChange};
 use klamm_types::{BrokerId, Offset, Timestamp};
 use tokio::sync::watch;
 
@@ -52,7 +52,9 @@ pub(crate) struct BackupTask {
     schedule: BackupSchedule,
     /// The last backup that this task has made.
     written: Option<BackupName>,
-    plain: PlainBackups,
+    key_change: KeyChange,
+    /// Whether the last pruning has found a backup that this broker cannot open.
+    doubts_key: bool,
     status: watch::Sender<BackupStatus>,
 }
 
@@ -74,12 +76,14 @@ impl BackupTask {
             clock,
         });
         let schedule = BackupSchedule::default();
+        let key_change = KeyChange::new(backups.tier.config().backup_key.clone());
         Some(Self {
             backups,
             node: config.node_id,
             schedule,
             written: None,
-            plain: PlainBackups::default(),
+            key_change,
+            doubts_key: false,
             status: watch::Sender::default(),
         })
     }
@@ -144,20 +148,16 @@ impl BackupTask {
         }
         // The new backup does not count yet, since a restore may have claimed the bucket during its write.
         if surveyed.may_delete {
-            self.backups.prune(&surveyed).await?;
-            if is_of_another || image.cluster.broker_count() == 1 {
-                self.delete_plain(&surveyed.survey.backups).await?;
+            let is_witness = is_of_another || image.cluster.broker_count() == 1;
+            let doubt = self.backups.prune(&surveyed, &mut self.key_change, is_witness).await?;
+            if let Some(error) = doubt.as_ref().filter(|_| !self.doubts_key) {
+                tracing::warn!(
+                    %error,
+                    "cannot open the newest backup, so the older ones stay; all brokers need the same \
+                     klamm.remote.backup.key.file"
+                );
             }
-        }
-        Ok(())
-    }
-
-    async fn delete_plain(&mut self, listed: &[BackupName]) -> Result<(), BackupFailure> {
-        let tier = self.backups.tier.config();
-        let Some(key) = &tier.backup_key else { return Ok(()) };
-        let backups = self.plain.delete(&tier.store, key, listed).await?;
-        if backups > 0 {
-            tracing::info!(backups, "deleted backups that are not encrypted, since the newest one is");
+            self.doubts_key = doubt.is_some();
         }
         Ok(())
     }

@@ -1,17 +1,18 @@
 //! Names and lists the backups of the metadata, from which `klamm restore` rebuilds a cluster.
 //!
 //! `name.rs` has the keys of backups, and of the marks that lie beside them. `envelope.rs` has the format of
-//! a backup, and `schedule.rs` decides which broker makes one. `plain.rs` deletes those from before a key.
+//! a backup, and `schedule.rs` decides which broker makes one. `key_change.rs` decides when those with
+//! another key go.
 
 mod envelope;
+mod key_change;
 mod name;
-mod plain;
 mod schedule;
 
 pub use self::envelope::{Backup, BackupError, BackupKey, Header, header};
+pub use self::key_change::{KeyChange, Pruning};
 pub(crate) use self::name::PREFIX;
 pub use self::name::{BackupName, Mark, Owner};
-pub use self::plain::PlainBackups;
 pub use self::schedule::BackupSchedule;
 use crate::store::{Store, StoreError};
 

@@ -111,8 +111,8 @@ async fn erased_records_leave_every_file_and_object() {
 #[tokio::test]
 async fn plain_backups_go_once_two_brokers_have_the_same_key() {
     let store = TestStore::directory().unwrap();
-    let mut cluster =
-        Cluster::start(&spec(2, &store, &[("klamm.remote.backup.interval.ms", "200")])).await.unwrap();
+    let settings = [("klamm.remote.backup.interval.ms", "200"), ("klamm.trash.retention.ms", "0")];
+    let mut cluster = Cluster::start(&spec(2, &store, &settings)).await.unwrap();
     let backups = [store.file(BUCKET).join("cluster")];
     let has_plain = || search(&backups, "confidential").is_some_and(|found| !found.is_empty());
     let at = create(&cluster, "confidential", "remote.storage.enable=true").await;
@@ -122,14 +122,26 @@ async fn plain_backups_go_once_two_brokers_have_the_same_key() {
         let file = cluster.home(node).join("server.properties");
         let setting = format!("\nklamm.remote.backup.key.file={}\n", store.file("key").display());
         fs::write(&file, fs::read_to_string(&file).unwrap() + &setting).unwrap();
-        assert!(has_plain());
+        until("the plain backups that stay", async || has_plain()).await;
         cluster.node(node).kill().unwrap();
         cluster.node(node).restart().unwrap();
         cluster.wait_ready().await.unwrap();
         // Only an encrypted backup can be read with the settings of node 1.
         produce(&cluster, &at, 0..1).await;
         until_uploaded(&cluster, &at, node.into()).await;
+        if node == 1 {
+            let second = &*cluster.node(2);
+            until("a warning", async || second.log_end(usize::MAX).contains("cannot open the newest backup"))
+                .await;
+            // Without a grace, the plain backups are outdated after three more.
+            for number in 0..4 {
+                let later = create(&cluster, &format!("later-{number}"), "remote.storage.enable=true").await;
+                until_uploaded(&cluster, &later, 0).await;
+            }
+            klamm(&cluster, &["config", "set", "brokers", "klamm.trash.retention.ms=3600000"]);
+        }
     }
+    // A key does not wait for the grace.
     until_nowhere(&backups, "confidential").await;
     let (code, text) = restore(&cluster, &["--dry-run"]);
     assert!(code == Some(0) && text.contains("confidential"), "{text}");

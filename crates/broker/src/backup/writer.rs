@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_metadata::MetadataImage;
-use klamm_tier::backup::{Backup, BackupError, BackupName};
+use klamm_tier::backup::{Backup, BackupError, BackupName, KeyChange, Pruning};
 use klamm_tier::ownership::Owner;
 use klamm_tier::{OwnershipError, RemoteError, StoreError, Tier};
 
@@ -85,16 +85,31 @@ impl Backups {
         Ok(name)
     }
 
-    /// Deletes the backups from before the grace, and the marks that a backup has replaced.
-    pub(super) async fn prune(&self, surveyed: &Surveyed) -> Result<(), StoreError> {
+    /// Deletes the backups from before the grace, and the marks that a backup has replaced. Returns
+    /// [`Pruning::doubt`].
+    pub(super) async fn prune(
+        &self,
+        surveyed: &Surveyed,
+        key_change: &mut KeyChange,
+        is_witness: bool,
+    ) -> Result<Option<BackupError>, StoreError> {
         let grace = self.bucket.grace(&surveyed.image);
-        let keys = surveyed.survey.outdated(&surveyed.own, grace);
+        let outdated = surveyed.survey.outdated(&surveyed.own, grace);
+        let Pruning { keys, plain, doubt } =
+            key_change.review(self.tier.store(), &surveyed.survey.backups, outdated, is_witness).await?;
+        let keys = Vec::from_iter(keys);
         self.tier.store().delete(&keys).await?;
-        let backups = keys.iter().filter(|key| BackupName::parse(key).is_some()).count();
+        let backups = keys.iter().filter(|key| BackupName::parse(key).is_some()).count() - plain;
         if backups > 0 {
             tracing::info!(backups, grace_ms = grace.retention_ms, "deleted backups that newer ones replace");
         }
-        Ok(())
+        if plain > 0 {
+            tracing::info!(
+                backups = plain,
+                "deleted backups that are not encrypted, since the newest one is"
+            );
+        }
+        Ok(doubt)
     }
 
     /// How long a backup waits for the copy of the schemas. A leader of 0.3.0 copies them only once in a

@@ -80,14 +80,17 @@ pub struct Backup {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Header {
     pub made_at: Timestamp,
-    pub is_plain: bool,
+    /// Identifies the key; `None` if the backup is not encrypted.
+    pub key_id: Option<[u8; KEY_ID_LEN]>,
 }
 
 /// Fetches the header of a backup. Returns `None` if the object is gone or is not a backup.
 pub async fn header(store: &Store, name: BackupName) -> Result<Option<Header>, StoreError> {
-    let len = FORMAT.len() + size_of::<i64>() + size_of_val(&PLAIN);
+    let len = FORMAT.len() + size_of::<i64>() + size_of_val(&PLAIN) + KEY_ID_LEN;
     let parse = |mut rest: &[u8]| {
-        Some(Header { made_at: Timestamp(rest.try_get_i64().ok()?), is_plain: rest == [PLAIN] })
+        let made_at = Timestamp(rest.try_get_i64().ok()?);
+        let key_id = if rest.try_get_u8().ok()? == PLAIN { None } else { Some(*rest.first_chunk()?) };
+        Some(Header { made_at, key_id })
     };
     match store.get(&name.key(), 0..len as u64).await {
         Ok(bytes) => Ok(bytes.strip_prefix(FORMAT).and_then(parse)),

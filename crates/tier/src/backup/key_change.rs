@@ -1,0 +1,128 @@
+//! Decides which backups go when the newest one has another key than they have, or they have none.
+//!
+//! A key that only one broker has may be a mistake, and its backups may be of no use to the operator. So the
+//! backups from before a change of the key stay until a second broker can open the newest one. Then the plain
+//! ones go at once, since they show credentials, and the others when they are outdated.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::envelope::{Backup, BackupError, BackupKey, Header, header};
+use super::name::BackupName;
+use crate::store::{Store, StoreError};
+
+/// What one broker knows about the keys of the backups.
+#[derive(Debug)]
+pub struct KeyChange {
+    key: Option<BackupKey>,
+    /// Each header is read only once. A backup without a valid one has `None`.
+    headers: BTreeMap<BackupName, Option<Header>>,
+}
+
+/// The objects that a broker deletes.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Pruning {
+    pub keys: BTreeSet<String>,
+    /// How many of them are backups that go because they are not encrypted.
+    pub plain: usize,
+    /// Why this broker cannot open the newest backup, if that keeps others from being deleted.
+    pub doubt: Option<BackupError>,
+}
+
+impl KeyChange {
+    pub fn new(key: Option<BackupKey>) -> Self {
+        Self { key, headers: BTreeMap::new() }
+    }
+
+    /// Corrects the keys of the `outdated` objects, given the sorted `listed` backups. A *witness* is a broker
+    /// that has not made the last of them, or the only broker of its cluster.
+    pub async fn review(
+        &mut self,
+        store: &Store,
+        listed: &[BackupName],
+        outdated: Vec<String>,
+        is_witness: bool,
+    ) -> Result<Pruning, StoreError> {
+        let mut pruning = Pruning { keys: outdated.into_iter().collect(), ..Pruning::default() };
+        let Some(newest) = listed.last() else { return Ok(pruning) };
+        self.headers.retain(|name, _| listed.binary_search(name).is_ok());
+        for name in listed {
+            if !self.headers.contains_key(name) {
+                self.headers.insert(*name, header(store, *name).await?);
+            }
+        }
+        let current = self.headers[newest].map(|header| header.key_id);
+        let with_key = self.headers.iter().filter_map(|(name, header)| Some((name.key(), (*header)?.key_id)));
+        let waiting: Vec<_> = with_key
+            .filter(|(key, id)| Some(*id) != current && (id.is_none() || pruning.keys.contains(key)))
+            .collect();
+        if waiting.is_empty() {
+            return Ok(pruning);
+        }
+        if is_witness {
+            let bytes = store.get_all(&newest.key()).await?;
+            pruning.doubt = Backup::open(&bytes, *newest, self.key.as_ref()).err();
+        }
+        for (key, id) in waiting {
+            if is_witness && pruning.doubt.is_none() {
+                pruning.plain += usize::from(id.is_none());
+                pruning.keys.insert(key);
+            } else {
+                pruning.keys.remove(&key);
+            }
+        }
+        Ok(pruning)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use klamm_types::{QuorumId, Timestamp};
+
+    use super::super::name::Owner;
+    use super::*;
+    use crate::store::MemoryStore;
+
+    /// A hyphen stands for no key.
+    fn key(letter: char) -> Option<BackupKey> {
+        (letter != '-').then(|| BackupKey::parse(&letter.to_string().repeat(32)).unwrap())
+    }
+
+    /// Stores a backup for each letter of `keys`, of which the first two are outdated, and returns those that a
+    /// broker with the key `own` leaves. A `!` stands for a backup with the key `a` that is cut off.
+    async fn left_of(keys: &str, own: char, is_witness: bool) -> String {
+        let memory = MemoryStore::new();
+        let owner = Owner::after(None, QuorumId([1; 16]));
+        let mut names = Vec::new();
+        for (offset, letter) in keys.chars().enumerate() {
+            let name = BackupName::parse(&format!("cluster/{owner}/{offset:020}")).unwrap();
+            let key = key(if letter == '!' { 'a' } else { letter });
+            let backup = Backup { made_at: Timestamp(1), image: Bytes::from_static(b"metadata") };
+            let bytes = backup.seal(name, key.as_ref()).unwrap();
+            memory.insert(&name.key(), bytes.slice(..bytes.len() - usize::from(letter == '!')));
+            names.push(name);
+        }
+        let outdated = names[..2].iter().map(|name| name.key()).collect();
+        let pruning = KeyChange::new(key(own)).review(&memory.store(), &names, outdated, is_witness).await;
+        let deleted = pruning.unwrap().keys;
+        let left = keys.chars().zip(names).filter(|(_, name)| !deleted.contains(&name.key()));
+        left.map(|(letter, _)| letter).collect()
+    }
+
+    #[tokio::test]
+    async fn backups_from_before_a_key_go_only_if_a_second_broker_opens_the_newest() {
+        for (keys, own, is_witness, left) in [
+            ("----", '-', false, "--"),
+            ("aaaa", 'a', false, "aa"),
+            ("-b-ba", 'a', true, "ba"),
+            ("aaa-", '-', true, "a-"),
+            ("-b-ba", 'a', false, "-b-ba"),
+            ("---a", '-', true, "---a"),
+            ("abab", 'a', true, "aab"),
+            ("aaa-", 'a', true, "aaa-"),
+            ("---!", 'a', true, "---!"),
+        ] {
+            assert_eq!(left_of(keys, own, is_witness).await, left, "{keys} {own} {is_witness}");
+        }
+    }
+}
