@@ -213,6 +213,12 @@ impl Notice {
         self.given = self.given.filter(|(start, _)| *start == run_start).or(Some((run_start, now)));
     }
 
+    /// Begins the notice anew after a listing has failed. The store may have been away for the original too,
+    /// which then has not seen the backup.
+    pub const fn interrupt(&mut self) {
+        self.given = None;
+    }
+
     /// Whether a listing that began at `listed_at` would have shown an objection.
     pub fn has_passed(&self, run_start: Offset, listed_at: Timestamp, backup_interval_ms: i64) -> bool {
         let wait_ms = backup_interval_ms.saturating_mul(NOTICE_INTERVALS);

@@ -100,6 +100,9 @@ fn a_copy_of_the_newest_state_waits_for_the_objection_of_the_original() {
     notice.give(run, Timestamp(1_200));
     assert_eq!([1_299, 1_300].map(|at| notice.has_passed(run, Timestamp(at), 100)), [false, true]);
     assert!(!notice.has_passed(Offset(30), Timestamp(HOUR), 100));
+    notice.interrupt();
+    notice.give(run, Timestamp(2_000));
+    assert_eq!([2_299, 2_300].map(|at| notice.has_passed(run, Timestamp(at), 100)), [false, true]);
 
     let copy = cluster(&[(1, 20), (2, 5)]);
     let objection = cluster(&[(1, 21)]).mark(OWNER).unwrap();

@@ -83,7 +83,7 @@ impl Surveyor {
     /// alone, since finding that out may take long.
     pub(super) async fn survey(&mut self, on_doubt: impl FnOnce() + Send) -> Result<Surveyed, BucketError> {
         let listed_at = self.clock.now();
-        let survey = self.list().await?;
+        let survey = self.list().await.inspect_err(|_| self.notice.interrupt())?;
         let (mut image, mut claimant) = self.current()?;
         let mut verdict = survey.judge(&claimant);
         if !matches!(verdict, Verdict::Owned(_)) {
