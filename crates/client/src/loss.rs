@@ -12,8 +12,8 @@ use std::fmt;
 use futures_util::future::{BoxFuture, join_all};
 use klamm_types::{BrokerId, Timestamp};
 
-use self::policy::{Cause, Change, Policy, SETTINGS};
-use crate::admin::{Admin, ConfigEntry, ConfigOperation, ConfigResource};
+use self::policy::{Cause, Change, Policy, SETTINGS, expired_before};
+use crate::admin::{Admin, ConfigEntry, ConfigOperation, ConfigResource, TrashAdmin};
 use crate::error::ClientError;
 
 /// The number of topics whose settings are requested together.
@@ -50,10 +50,11 @@ pub fn before_change<'a>(
     now: Timestamp,
 ) -> BoxFuture<'a, Result<Vec<String>, ClientError>> {
     Box::pin(async move {
-        let warnings = match Loss::of_change(admin, Change { resource, operations: changes }, now).await {
-            Ok(loss) => loss.lines(),
-            Err(error) => vec![format!("this may delete records, which cannot be counted: {error}")],
-        };
+        let change = Change { resource, operations: changes };
+        let uncounted = |error| vec![format!("this may delete records, which cannot be counted: {error}")];
+        let mut warnings =
+            Loss::of_change(admin, change, now).await.map_or_else(uncounted, |loss| loss.lines());
+        warnings.extend(of_shorter_grace(admin, change, now).await.unwrap_or_else(uncounted));
         if !warnings.is_empty() {
             admin.check_configs(resource, changes).await?;
         }
@@ -101,6 +102,34 @@ impl Loss {
         }
         lines
     }
+}
+
+/// Warns if a change of `klamm.trash.retention.ms` ends the grace of deleted topics.
+async fn of_shorter_grace(
+    admin: &Admin,
+    change: Change<'_>,
+    now: Timestamp,
+) -> Result<Vec<String>, ClientError> {
+    if !change.has_grace() {
+        return Ok(Vec::new());
+    }
+    let Ok(trash) = TrashAdmin::new(admin.clone()).list().await? else { return Ok(Vec::new()) };
+    let grace_ms = change.grace_ms(&settings_of_brokers(admin).await?);
+    let Some(grace_ms) = grace_ms.filter(|grace_ms| *grace_ms < trash.retention_ms) else {
+        return Ok(Vec::new());
+    };
+    let erased =
+        trash.topics.iter().filter(|topic| topic.deleted_at.unwrap_or(now) <= expired_before(now, grace_ms));
+    let names: Vec<_> = erased.map(|topic| topic.name.as_str()).collect();
+    let more = if names.len() > LINES_MAX {
+        format!(" and {} more", names.len() - LINES_MAX)
+    } else {
+        String::new()
+    };
+    let named = names[..names.len().min(LINES_MAX)].join(", ");
+    let warning =
+        format!("this deletes all records of deleted topics that could still come back: {named}{more}");
+    Ok(Vec::from_iter((!names.is_empty()).then_some(warning)))
 }
 
 /// Returns the settings of the brokers that respond. The longest retention among the brokers holds, so a

@@ -41,7 +41,9 @@ async fn a_change_that_deletes_records_is_counted_and_needs_a_yes_on_a_terminal(
         return;
     };
     let store = TestStore::directory().unwrap();
-    let cluster = Cluster::start(&nodes(1, &store).with("log.retention.minutes", "4")).await.unwrap();
+    let spec =
+        nodes(1, &store).with("log.retention.minutes", "4").with("klamm.trash.retention.ms", "86400000");
+    let cluster = Cluster::start(&spec).await.unwrap();
     let settings =
         [("remote.storage.enable", "true"), ("retention.ms", "-1"), ("local.retention.bytes", "1")];
     let tiered = Topic::create(&cluster, &store, "tiered", &settings).await;
@@ -49,6 +51,8 @@ async fn a_change_that_deletes_records_is_counted_and_needs_a_yes_on_a_terminal(
     tiered.until_offset(OffsetSpec::EarliestLocal, 10).await;
     tiered.set(&[("remote.log.delete.on.disable", "true")]).await;
     Topic::create(&cluster, &store, "plain", &[]).await.produce(0..4).await;
+    Topic::create(&cluster, &store, "gone", &[]).await.produce(0..1).await;
+    assert!(in_a_script(&cluster, "topic delete gone --yes").contains("this deletes 1 record of gone"));
 
     for (line, warning) in [
         (
@@ -64,6 +68,11 @@ async fn a_change_that_deletes_records_is_counted_and_needs_a_yes_on_a_terminal(
         ("config set brokers log.retention.ms=1000", "up to 4 records of plain"),
         ("config set broker/1 log.retention.bytes=0", "about 4 records of plain"),
         ("topic delete tiered", "12 records of tiered: all that it has"),
+        ("topic delete plain --permanently", "4 records of plain"),
+        (
+            "config set brokers klamm.trash.retention.ms=0",
+            "all records of deleted topics that could still come back: gone",
+        ),
     ] {
         let (code, shown) = on_a_terminal(&script, &cluster, line, "n\n");
         assert!(

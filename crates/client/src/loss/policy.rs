@@ -12,6 +12,7 @@ const CLEANUP_POLICY: &str = "cleanup.policy";
 const RETENTION_MS: &str = "retention.ms";
 const RETENTION_BYTES: &str = "retention.bytes";
 const REMOTE_STORAGE: &str = "remote.storage.enable";
+const GRACE: &str = "klamm.trash.retention.ms";
 
 /// The settings of a topic whose change can delete records.
 pub(super) const SETTINGS: [&str; 4] = [CLEANUP_POLICY, RETENTION_MS, RETENTION_BYTES, REMOTE_STORAGE];
@@ -19,6 +20,12 @@ pub(super) const SETTINGS: [&str; 4] = [CLEANUP_POLICY, RETENTION_MS, RETENTION_
 /// Brokers apply retention every five minutes by default, so the first pass may also delete the records that
 /// expire until then.
 const FIRST_PASS_MS: i64 = 300_000;
+
+/// The time before which the first pass finds everything expired. It is not negative, since such times have
+/// other meanings in ListOffsets.
+pub(super) fn expired_before(now: Timestamp, retention_ms: u64) -> Timestamp {
+    Timestamp(now.plus_millis(FIRST_PASS_MS).0.saturating_sub_unsigned(retention_ms).max(0))
+}
 
 /// Why a topic loses records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -83,11 +90,8 @@ impl Policy {
 
     /// The ways in which `after` keeps less than this policy.
     pub(super) fn causes(self, after: Self, now: Timestamp) -> Vec<Cause> {
-        // In ListOffsets, negative times have other meanings.
-        let expired_before =
-            now.plus_millis(FIRST_PASS_MS).0.saturating_sub_unsigned(after.retention_ms).max(0);
         let causes = [
-            (after.retention_ms < self.retention_ms, Cause::TooOld(Timestamp(expired_before))),
+            (after.retention_ms < self.retention_ms, Cause::TooOld(expired_before(now, after.retention_ms))),
             (after.retention_bytes < self.retention_bytes, Cause::TooLarge(after.retention_bytes)),
             (after.compacts && !self.compacts, Cause::Compacted),
             (self.is_tiered && !after.is_tiered, Cause::TieringOff),
@@ -148,6 +152,16 @@ impl<'a> Change<'a> {
             Some((name, value?))
         };
         SETTINGS.into_iter().filter_map(default_of).collect()
+    }
+
+    pub(super) fn has_grace(self) -> bool {
+        !self.is_of_topic() && self.operation(GRACE).is_some()
+    }
+
+    /// The longest `klamm.trash.retention.ms` of the brokers after the change.
+    pub(super) fn grace_ms(self, brokers: &[(BrokerId, Vec<ConfigEntry>)]) -> Option<u64> {
+        let values = brokers.iter().filter_map(|(id, broker)| self.broker_value(*id, find(broker, GRACE)?));
+        values.filter_map(|text| text.trim().parse().ok()).max()
     }
 
     fn broker_value(self, id: BrokerId, entry: &ConfigEntry) -> Option<String> {
