@@ -84,8 +84,9 @@ pub async fn run<F: Copy + Debug>(faults: &[F], mut round: impl AsyncFnMut(usize
     }
 }
 
+/// Returns the number in an environment variable, if it is set.
 #[expect(clippy::disallowed_methods, reason = "a campaign that is started by hand has parameters")]
-fn number_in(variable: &str) -> Option<u64> {
+pub fn number_in(variable: &str) -> Option<u64> {
     let text = std::env::var(variable).ok().filter(|text| !text.is_empty())?;
     Some(text.parse().unwrap_or_else(|_| panic!("{variable} is not a number")))
 }

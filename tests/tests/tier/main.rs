@@ -10,6 +10,7 @@ mod faults;
 mod histories;
 mod kafka;
 mod missing_store;
+mod mistakes;
 mod questions;
 mod reads;
 mod replicas;

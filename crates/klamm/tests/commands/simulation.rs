@@ -6,4 +6,5 @@ fn simulated_clusters_keep_their_promises() {
     assert_eq!(totals.violations, []);
     assert_eq!(totals.runs, 40);
     assert!(totals.acknowledged > 1_000, "the runs get somewhere: {totals:?}");
+    assert_eq!(klamm_sim::run_mistakes(0..30, 1, 1).violations, []);
 }

@@ -12,6 +12,8 @@
 //! A run depends only on its seed: the same seed gives the same trace, byte for byte. In the first phase
 //! faults happen (safety). In the second there are none, and within two minutes of virtual time all replicas
 //! must be in sync and equal (liveness).
+//!
+//! [`run_mistakes`] runs a second, smaller world, in which an operator makes mistakes.
 
 mod broker;
 mod bucket;
@@ -19,6 +21,7 @@ mod chance;
 mod disk;
 mod hosted;
 mod message;
+mod mistakes;
 mod network;
 mod oracle;
 mod outcome;
@@ -31,4 +34,4 @@ mod transactions;
 mod world;
 
 pub use outcome::Outcome;
-pub use runner::{Totals, Violation, run_seed, run_seeds, trace_of};
+pub use runner::{Totals, Violation, run_mistakes, run_seed, run_seeds, trace_of};

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::Parser;
-use klamm_sim::{run_seed, run_seeds, trace_of};
+use klamm_sim::{run_mistakes, run_seed, run_seeds, trace_of};
 
 // Deep scenarios allocate many small things.
 #[global_allocator]
@@ -12,6 +12,9 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 /// Runs simulated clusters under seeds, and reports violated guarantees
 #[derive(Parser)]
 struct Arguments {
+    /// Runs the campaign of operators' mistakes in place of that of faults
+    #[arg(long, conflicts_with = "seed")]
+    mistakes: bool,
     /// How many seeds to run
     #[arg(long, value_name = "N", default_value_t = 1_000)]
     seeds: u64,
@@ -44,8 +47,11 @@ fn main() -> ExitCode {
             eprintln!("{done} seeds");
         }
     };
-    let totals =
-        run_seeds(arguments.first, arguments.seeds, arguments.threads, arguments.violations, &progress);
+    let Arguments { mistakes, first, seeds, threads, violations, .. } = arguments;
+    let totals = match mistakes {
+        true => run_mistakes(first..first + seeds, threads, violations),
+        false => run_seeds(first, seeds, threads, violations, &progress),
+    };
     println!(
         "{} seeds: {} steps, {} records acknowledged, {} resumptions, {} s of virtual time, {} violations",
         totals.runs,
@@ -57,7 +63,8 @@ fn main() -> ExitCode {
     );
     for violation in &totals.violations {
         println!("seed {}: {}", violation.seed, violation.what);
-        println!("  replay: cargo run --release -p klamm-sim -- --seed {} --trace", violation.seed);
+        let options = if mistakes { "--mistakes --seeds 1 --first" } else { "--trace --seed" };
+        println!("  replay: cargo run --release -p klamm-sim -- {options} {}", violation.seed);
     }
     if totals.violations.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

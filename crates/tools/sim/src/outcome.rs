@@ -1,7 +1,7 @@
 //! The counters of a run, from which tests see that the seeds reach the cases that matter.
 
 /// The result of a run without violations.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Outcome {
     /// How many things happened.
     pub steps: u64,

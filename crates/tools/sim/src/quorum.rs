@@ -54,7 +54,7 @@ pub(crate) struct Quorum {
 }
 
 /// A schema that accepts every setting.
-struct AnySetting;
+pub(crate) struct AnySetting;
 
 impl ConfigSchema for AnySetting {
     fn validate(&self, _: &ConfigResource, _: &str, _: &str) -> Result<(), ConfigValueError> {

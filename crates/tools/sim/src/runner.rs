@@ -1,10 +1,12 @@
 //! Runs one seed or many, and turns the panics of failed checks into violations.
 
+use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
+use crate::mistakes::Run;
 use crate::outcome::Outcome;
 use crate::world::World;
 
@@ -63,17 +65,39 @@ pub fn run_seeds(
     violations_max: usize,
     progress: &(dyn Fn(u64) + Sync),
 ) -> Totals {
-    let next = AtomicU64::new(0);
+    run_all(run_seed, first..first + count, threads, violations_max, progress)
+}
+
+/// Runs seeds of the campaign of operators' mistakes. A violation lists the steps that have led to it.
+pub fn run_mistakes(seeds: Range<u64>, threads: usize, violations_max: usize) -> Totals {
+    let run_one = |seed| {
+        let mut run = Run::new(seed);
+        catch_unwind(AssertUnwindSafe(|| run.run())).map_err(|panic| {
+            let Violation { what, .. } = violation(seed, &*panic);
+            Violation { seed, what: format!("{what}\n  {}", run.steps().join("\n  ")) }
+        })
+    };
+    run_all(run_one, seeds, threads, violations_max, &|_| {})
+}
+
+fn run_all(
+    run_one: fn(u64) -> Result<Outcome, Violation>,
+    seeds: Range<u64>,
+    threads: usize,
+    violations_max: usize,
+    progress: &(dyn Fn(u64) + Sync),
+) -> Totals {
+    let next = AtomicU64::new(seeds.start);
     let totals = Mutex::new(Totals::default());
     std::thread::scope(|scope| {
         for _ in 0..threads.max(1) {
             scope.spawn(|| {
                 loop {
-                    let offset = next.fetch_add(1, Ordering::Relaxed);
-                    if offset >= count {
+                    let seed = next.fetch_add(1, Ordering::Relaxed);
+                    if seed >= seeds.end {
                         return;
                     }
-                    let outcome = run_seed(first + offset);
+                    let outcome = run_one(seed);
                     let mut totals = totals.lock();
                     if totals.violations.len() >= violations_max {
                         return;

@@ -1,6 +1,6 @@
 //! Runs a few seeds, and checks that a run depends only on its seed.
 
-use klamm_sim::{run_seed, run_seeds, trace_of};
+use klamm_sim::{run_mistakes, run_seed, run_seeds, trace_of};
 
 #[test]
 fn the_same_seed_gives_the_same_trace() {
@@ -28,4 +28,35 @@ fn a_run_returns_its_results() {
     let outcome = run_seed(1).expect("seed 1 keeps its promises");
     assert!(outcome.steps > 1_000 && outcome.acknowledged > 10, "{outcome:?}");
     assert!(outcome.virtual_us > 1_000_000, "{outcome:?}");
+}
+
+#[test]
+fn mistakes_lose_no_record() {
+    let totals = run_mistakes(100..200, 2, 1);
+    assert_eq!(totals.violations, []);
+    assert!(totals.acknowledged > 1_000, "the runs get somewhere: {totals:?}");
+    assert_eq!(run_mistakes(0..3, 1, 1), run_mistakes(0..3, 1, 1));
+}
+
+/// The campaign stops at its first violation, so this takes few seeds.
+#[cfg(debug_assertions)]
+#[test]
+fn the_campaign_of_mistakes_catches_the_mutants_of_deletion() {
+    for mutant in [
+        "own-retention-deletes",
+        "own-clock-deletes",
+        "trimmed-without-looking",
+        "later-leader-skips-gap",
+        "silent-replica-has-nothing",
+        "empty-log-stands-in",
+        "other-history-ignored",
+        "copy-deletes-without-notice",
+        "objects-deleted-within-grace",
+    ] {
+        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_klamm-sim"));
+        command.args(["--mistakes", "--seeds", "10000", "--violations", "1"]).env("KLAMM_MUTANT", mutant);
+        let report = String::from_utf8(command.output().expect("the simulation runs").stdout).expect("text");
+        let is_caught = ["is lost", "is deleted", "cannot be read"].iter().any(|what| report.contains(what));
+        assert!(is_caught, "{mutant}: {report}");
+    }
 }

@@ -58,6 +58,12 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         work: with_nodes(&["tier"], &["deleting_and_creating_10_000_topics"]),
     },
     Campaign {
+        name: "mistake-seeds",
+        what: "10,000 simulated sequences of operators' mistakes",
+        minutes: 2,
+        work: Work::Simulation(&["--mistakes", "--seeds", "10000"]),
+    },
+    Campaign {
         name: "crashes",
         what: "every state that a power cut can leave of a log",
         minutes: 20,
@@ -263,6 +269,12 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         what: "200 faults of nodes and of the object store under load",
         minutes: 15,
         work: with_nodes(&["tier"], &["two_hundred_faults"]),
+    },
+    Campaign {
+        name: "mistakes",
+        what: "200 sequences of operators' mistakes on real nodes",
+        minutes: 30,
+        work: with_nodes(&["tier"], &["two_hundred_sequences_of_mistakes"]),
     },
     Campaign {
         name: "schema-restores",

@@ -1,0 +1,175 @@
+//! Three nodes and their store, with the means that an operator has: commands, files and disks.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
+use klamm_tests::node_process::{CLUSTER_ID, binary};
+use klamm_tests::setup;
+use klamm_tests::stores::{BUCKET, TestStore};
+
+use crate::{PATIENCE, nodes};
+
+/// The default that keeps the old records of the campaign.
+pub(super) const KEEP_ALL: &str = "log.retention.hours=-1\n";
+
+/// While the working directory of a process has this file, its wall clock is 30 days ahead.
+pub(super) const AHEAD: &str = "clock-ahead";
+
+const MOVABLE_CLOCK: &str = r#"
+#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <errno.h>
+#include <time.h>
+#include <unistd.h>
+int clock_gettime(clockid_t id, struct timespec *time) {
+    static int (*real)(clockid_t, struct timespec *);
+    if (!real) real = dlsym(RTLD_NEXT, "clock_gettime");
+    int result = real(id, time);
+    int error = errno;
+    if (id == CLOCK_REALTIME && !access(AHEAD, F_OK)) time->tv_sec += 30 * 86400;
+    errno = error;
+    return result;
+}
+"#;
+
+/// Returns a script in `home` that runs the program under test with a clock that obeys [`AHEAD`].
+pub(super) fn program_with_movable_clock(compiler: &Path, home: &Path) -> PathBuf {
+    fs::write(home.join("clock.c"), MOVABLE_CLOCK).unwrap();
+    let mut compile = Command::new(compiler);
+    compile.args(["-shared", "-fPIC", "-o", "clock.so", &format!("-DAHEAD=\"{AHEAD}\""), "clock.c", "-ldl"]);
+    assert!(compile.current_dir(home).status().unwrap().success());
+    let library = home.join("clock.so");
+    let program = binary().unwrap();
+    let script = home.join("klamm");
+    let text = format!("#!/bin/sh\nLD_PRELOAD='{}' exec '{}' \"$@\"\n", library.display(), program.display());
+    fs::write(&script, text).unwrap();
+    fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).unwrap();
+    script
+}
+
+pub(super) struct Site {
+    pub(super) cluster: Cluster,
+    /// Other machines, on which a clone can run. They are started when the first one is needed.
+    staging: Option<Cluster>,
+    store: TestStore,
+}
+
+fn spec(store: &TestStore) -> ClusterSpec {
+    nodes(3, store)
+        .without_pings()
+        .with("min.insync.replicas", "2")
+        .with("auto.create.topics.enable", "false")
+        .with("follower.fetch.last.tiered.offset.enable", "true")
+        .with("remote.log.manager.task.interval.ms", "300")
+        .with("log.cleaner.backoff.ms", "1000")
+        .with("log.retention.hours", "-1")
+}
+
+impl Site {
+    pub(super) async fn start(program: &Path) -> Self {
+        let store = TestStore::directory().unwrap();
+        let cluster = Cluster::start_program(&spec(&store), program.to_owned()).await.unwrap();
+        Self { cluster, staging: None, store }
+    }
+
+    /// The directory of the store, or another one beside it.
+    pub(super) fn directory(&self, suffix: &str) -> PathBuf {
+        self.store.file(&format!("{BUCKET}{suffix}"))
+    }
+
+    /// Returns stopped nodes with other ports and the same store. [`Self::return_staging`] takes them back.
+    pub(super) async fn take_staging(&mut self) -> Cluster {
+        if let Some(staging) = self.staging.take() {
+            return staging;
+        }
+        let other = TestStore::directory().unwrap();
+        let mut staging = Cluster::start(&spec(&other)).await.unwrap();
+        kill_all(&mut staging);
+        for id in staging.ids() {
+            edit_settings(&staging, id, other.settings()[0].1, self.store.settings()[0].1);
+        }
+        staging
+    }
+
+    pub(super) fn return_staging(&mut self, mut staging: Cluster) {
+        kill_all(&mut staging);
+        self.staging = Some(staging);
+    }
+}
+
+/// Runs a command without a terminal, in the directory of node 1. Returns all that it has printed.
+pub(super) fn klamm(cluster: &Cluster, line: &str) -> Result<String, String> {
+    let mut command = Command::new(binary().unwrap());
+    command.args(line.split(' ')).current_dir(cluster.home(1)).env_clear();
+    command.env("KLAMM_BOOTSTRAP_SERVER", setup::bootstrap(cluster)).env("CLUSTER_ID", CLUSTER_ID);
+    let output = command.output().unwrap();
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    if output.status.success() { Ok(text) } else { Err(format!("klamm {line}: {text}")) }
+}
+
+/// Repeats `attempt` until it succeeds. Each attempt starts a process, so they are far apart.
+pub(super) async fn until<T>(what: &str, mut attempt: impl AsyncFnMut() -> Result<T, String>) -> T {
+    let paced = async || {
+        let result = attempt().await;
+        if result.is_err() {
+            tokio::time::sleep(Duration::from_millis(500)).await;
+        }
+        result
+    };
+    wait_for(what, PATIENCE, paced).await.unwrap_or_else(|error| panic!("{error}"))
+}
+
+/// Repeats a command until it succeeds.
+pub(super) async fn must(cluster: &Cluster, line: &str) -> String {
+    until(line, async || klamm(cluster, line)).await
+}
+
+/// Replaces a text in the file of a node's settings.
+pub(super) fn edit_settings(cluster: &Cluster, id: u16, old: &str, new: &str) {
+    let path = cluster.home(id).join("server.properties");
+    let text = fs::read_to_string(&path).unwrap();
+    assert!(text.contains(old), "{text} lacks {old}");
+    fs::write(path, text.replace(old, new)).unwrap();
+}
+
+pub(super) fn restart(cluster: &mut Cluster, id: u16) {
+    cluster.node(id).kill().unwrap();
+    cluster.node(id).restart().unwrap();
+}
+
+pub(super) fn kill_all(cluster: &mut Cluster) {
+    for id in cluster.ids() {
+        cluster.node(id).kill().unwrap();
+    }
+}
+
+/// Copies the disks of all nodes at one instant, to the directory `snapshot` beside each.
+pub(super) fn take_snapshots(cluster: &mut Cluster) {
+    for id in cluster.ids() {
+        cluster.node(id).pause().unwrap();
+    }
+    for id in cluster.ids() {
+        let mut copy = Command::new("cp");
+        assert!(
+            copy.args(["-R", "data", "snapshot"]).current_dir(cluster.home(id)).status().unwrap().success()
+        );
+    }
+    for id in cluster.ids() {
+        cluster.node(id).resume().unwrap();
+    }
+}
+
+/// Renames a directory of each node of `from` to one of the same node of `to`, in place of what is there.
+pub(super) fn move_disks((from, old): (&Cluster, &str), (to, new): (&Cluster, &str)) {
+    for id in from.ids() {
+        let target = to.home(id).join(new);
+        if target.exists() {
+            fs::remove_dir_all(&target).unwrap();
+        }
+        fs::rename(from.home(id).join(old), target).unwrap();
+    }
+}
