@@ -273,6 +273,14 @@ fn log_report(report: &StartReport) {
                     if let Err(error) = &log.result {
                         tracing::error!(partition = %log.partition, %error, "cannot open log");
                     }
+                    if let Some(report) = log.result.as_ref().ok().filter(|report| report.truncated_bytes > 0)
+                    {
+                        tracing::info!(
+                            partition = %log.partition, bytes = report.truncated_bytes,
+                            may_have_been_flushed = report.cut_may_have_been_flushed,
+                            "cut a torn end off the log"
+                        );
+                    }
                     if log.result.as_ref().is_ok_and(|report| report.lacks_committed) {
                         tracing::warn!(
                             partition = %log.partition,
