@@ -10,11 +10,11 @@ use klamm_tests::cluster::{Cluster, wait_for};
 use klamm_tests::node_process::binary;
 use klamm_tests::setup;
 use klamm_tests::stores::{BUCKET, TestStore};
-use klamm_types::TopicPartition;
+use klamm_types::{BrokerId, TopicPartition};
 
 use crate::PATIENCE;
 use crate::backups::SECRET;
-use crate::replicas::{self, reassign, spec};
+use crate::replicas::{self, spec};
 use crate::restore::{create, produce, restore, until_uploaded};
 use crate::topic::until;
 
@@ -94,7 +94,8 @@ async fn erased_records_leave_every_file_and_object() {
     }
 
     klamm(&cluster, &["config", "set", "brokers", "klamm.trash.retention.ms=2000"]);
-    reassign(&cluster, &people, &[2, 1]).await;
+    let reversed = [(people.at().clone(), Some(vec![BrokerId(2), BrokerId(1)]))];
+    cluster.admin().reassign(&reversed).await.unwrap();
     send(&cluster, people.at(), "second-key", None).await;
     until("the election", async || {
         drop(cluster.admin().elect_leaders(false, Some(std::slice::from_ref(people.at()))).await);
