@@ -4,7 +4,8 @@
 use crate::BrokerAlarm;
 
 /// The alarms that mean that records cannot move from the disks to the object store.
-const STORE_ALARMS: [&str; 4] = ["tiering-fails", "uploads-late", "tiered-gap", "store-unreadable"];
+const STORE_ALARMS: [&str; 5] =
+    ["broker-lacks-store", "store-unreadable", "tiered-gap", "tiering-fails", "uploads-late"];
 /// The commands that only read, or only add something.
 const HARMLESS: [&str; 10] = [
     "cluster health",

@@ -166,8 +166,8 @@ fn of_dir(id: BrokerId, dir: &LogDirDescription, store_fault: Option<&BrokerAlar
             format!("directory {path} of broker {id} is out of service"),
             format!("klamm partition dirs --broker {id}"),
         );
-        let advice = "replace the disk and restart the node, which fills it again; keep the old disk until the cluster is \
-                      healthy, since it may have the only copy of some records";
+        let advice = "repair or mount the disk, and restart the node; an empty disk is filled from other replicas, but \
+                      loses the partitions that `klamm topic describe --unavailable` lists";
         return Some(Finding { evidence: vec![error.to_string()], ..finding.advising(advice).on(id) });
     }
     let total = dir.total_bytes?;

@@ -463,6 +463,20 @@ fn a_wrong_base_offset_next_to_other_damage_is_repaired_too() {
 }
 
 #[test]
+fn a_segment_that_cannot_be_examined_stays_suspect() {
+    let replica = three(&mut SplitMix64::new(6), false)[0].restarted(|_| ());
+    replica.fs.add_fault(
+        FaultRule::always(Operation::Len, FaultKind::Io).on_paths_with("00000000000000000000.log"),
+    );
+    replica.log.scrub(Offset::ZERO, Timestamp(i64::MAX), &mut ()).unwrap_err();
+    replica.log.examine_suspects().unwrap_err();
+    assert!(replica.log.has_suspects());
+    replica.fs.clear_faults();
+    replica.log.examine_suspects().unwrap();
+    assert!(!replica.log.has_suspects());
+}
+
+#[test]
 fn a_bad_sector_is_damage_and_not_the_end_of_the_directory() {
     let sound = three(&mut SplitMix64::new(6), false);
     let replica = sound[0].restarted(|_| ());
