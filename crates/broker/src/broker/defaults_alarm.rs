@@ -24,8 +24,10 @@ pub(super) fn differing_defaults(
             DefaultsOwner::Broker(id) => format!("the removed broker {id} had"),
             DefaultsOwner::Restored => "the restored backup has".to_owned(),
         };
+        // A cleanup policy is empty if the brokers have none in common.
+        let applied = if applied.is_empty() { "neither".to_owned() } else { format!("'{applied}'") };
         let message = format!(
-            "has {name}={}, but {other} {name}={value}, so '{applied}' holds, which keeps more; give all brokers \
+            "has {name}={}, but {other} {name}={value}, so {applied} holds, which keeps more; give all brokers \
              the same value",
             own.get(name)?
         );

@@ -114,7 +114,7 @@ pub(super) fn for_code(code: ErrorCode) -> &'static str {
         ErrorCode::InvalidPartitions => {
             "a topic has one partition or more, and can only grow; `klamm topic list` shows how many it has"
         }
-        ErrorCode::InvalidConfig => "`klamm config get RESOURCE --all` shows the settings that exist",
+        ErrorCode::InvalidConfig => "`klamm config get RESOURCE --all` shows all settings and their values",
         ErrorCode::NotEnoughReplicas | ErrorCode::NotEnoughReplicasAfterAppend => {
             "`klamm topic describe` shows which replicas are in sync; min.insync.replicas is the required number"
         }

@@ -64,7 +64,10 @@ pub(super) fn for_alarm(code: &str) -> &'static str {
         "store-undeletable" => {
             "give the broker the right to delete objects, and look for a lock or a retention rule of the bucket"
         }
-        "object-damaged" => "put the object back from the bucket's versions or from a copy",
+        "object-damaged" => {
+            "put the object back from the bucket's versions or from a copy; without one, `klamm tier status` shows \
+             whether the disks still have these offsets, which a trim would lose"
+        }
         "no-sound-copy" => {
             "put the segment back from a backup; the command in the message loses these records"
         }
