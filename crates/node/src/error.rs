@@ -68,6 +68,13 @@ pub enum NodeError {
         /// How long it was tried.
         millis: u128,
     },
+    /// The broker was not registered in time, and a controller has refused it.
+    #[error(
+        "the broker could not register, because the controller {controller} belongs to another quorum than the \
+         broker's directories, as after `klamm restore` or a start on an empty disk; keep these directories: \
+         `klamm quorum recover --from` with their metadata-image brings their quorum back"
+    )]
+    ForeignQuorum { controller: String },
     /// The table of handlers is invalid, which is a bug.
     #[error(transparent)]
     Table(#[from] TableError),

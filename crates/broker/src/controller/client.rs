@@ -96,13 +96,15 @@ pub struct ControllerClient {
     quorum: Arc<Mutex<Quorum>>,
     /// The address of the last known active controller.
     active: Arc<watch::Sender<Option<NodeAddress>>>,
+    /// The last controller that has refused this node as one of another quorum.
+    foreign: Arc<Mutex<Option<NodeAddress>>>,
 }
 
 impl ControllerClient {
     /// A client that looks for the active controller at the addresses of `config`.
     pub fn new(config: ControllerClientConfig, pool: ChannelPool) -> Self {
         let quorum = Arc::new(Mutex::new(Quorum::new(config.quorum.clone())));
-        Self { config: Arc::new(config), pool, quorum, active: Arc::default() }
+        Self { config: Arc::new(config), pool, quorum, active: Arc::default(), foreign: Arc::default() }
     }
 
     /// The identity that this node sends with its calls.
@@ -134,11 +136,19 @@ impl ControllerClient {
         if matches!(error, RpcError::TimedOut) {
             self.pool.forget(address, TrafficClass::Control);
         }
+        if matches!(error, RpcError::ForeignQuorum { .. }) {
+            *self.foreign.lock() = Some(address.clone());
+        }
         let hint = match error {
             RpcError::NotActiveController { hint } => hint.as_ref(),
             _ => None,
         };
         self.lock().on_failure(address, hint)
+    }
+
+    /// The last controller that has refused this node as one of another quorum, if any has.
+    pub fn foreign_controller(&self) -> Option<NodeAddress> {
+        self.foreign.lock().clone()
     }
 
     /// Records that `address` has responded as the active controller. Streams are notified even if that was

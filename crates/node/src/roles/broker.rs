@@ -182,7 +182,10 @@ impl BrokerRole {
             let is_registered = |phase: BrokerPhase| phase != BrokerPhase::Starting;
             let deadline = Deadline::after(timeout);
             if lifecycle.wait_until(|state| is_registered(state.phase), deadline).await.is_none() {
-                return Err(NodeError::NotRegistered { millis: timeout.as_millis() });
+                return Err(match self.broker.controller().foreign_controller() {
+                    Some(controller) => NodeError::ForeignQuorum { controller: controller.to_string() },
+                    None => NodeError::NotRegistered { millis: timeout.as_millis() },
+                });
             }
         }
         let is_active = |phase: BrokerPhase| phase == BrokerPhase::Active;
