@@ -27,6 +27,7 @@ mod log_move;
 mod missing_logs;
 mod move_recovery;
 mod move_switch;
+mod saved_tail;
 mod startup;
 mod strays;
 mod trash;

@@ -33,7 +33,7 @@ impl Broker {
         alarms.extend(self.replicas().offline_alarms());
         alarms.extend(self.replicas().log_dirs().disk_alarms());
         alarms.extend(self.replicas().partitions().iter().filter_map(halted_follower));
-        alarms.extend(self.replicas().missing_copy_alarms());
+        alarms.extend(self.replicas().missing_copy_alarm());
         alarms.extend(self.replicas().stray_alarm());
         alarms.extend(self.replicas().store_watch.alarm());
         alarms.extend(self.repairs.alarms());

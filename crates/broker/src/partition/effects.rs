@@ -71,8 +71,12 @@ impl PartitionHandle {
                 return Some(self.append_as_leader(id, leader_epoch, io));
             }
             Effect::AppendAsFollower { .. } => return Some(self.append_as_follower(io)),
-            Effect::TruncateTo { offset } => return Some(self.truncate_to(offset)),
-            Effect::TruncateFullyAndStartAt { offset } => return Some(self.restart_at(offset)),
+            Effect::TruncateTo { offset } => {
+                return self.save_committed(state, offset).or_else(|| Some(self.truncate_to(offset)));
+            }
+            Effect::TruncateFullyAndStartAt { offset } => {
+                return self.save_committed(state, offset).or_else(|| Some(self.restart_at(offset)));
+            }
             Effect::RestartWithState { log_start_offset, .. } => {
                 return Some(self.restart_with_state(log_start_offset, io));
             }
@@ -194,6 +198,26 @@ impl PartitionHandle {
 
     pub(super) fn wall(&self) -> Timestamp {
         self.context.clock.wall()
+    }
+
+    /// Keeps the records from `offset` on as a stray, if an unclean election takes them although they may have
+    /// been acknowledged. Returns the failure if that is not possible; the log must then stay as it is.
+    fn save_committed(&self, state: &State, offset: Offset) -> Option<Event> {
+        let log = &self.shared.log;
+        if log.size_bytes() == 0 || !state.replica.loses_committed_from(offset) {
+            return None;
+        }
+        match log.save_tail(offset) {
+            Ok(place) => {
+                tracing::warn!(
+                    partition = %self.partition, offsets = ?(offset.max(log.local_start_offset())..log.log_end_offset()),
+                    kept = %place.display(),
+                    "an unclean election has replaced committed records; they are kept as -stray"
+                );
+                None
+            }
+            Err(error) => Some(self.fail("keep the records that an unclean election has replaced", &error)),
+        }
     }
 
     fn truncate_to(&self, offset: Offset) -> Event {

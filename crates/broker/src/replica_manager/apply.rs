@@ -101,6 +101,7 @@ impl ReplicaManager {
         }
         self.give_up_unassigned(image);
         self.trash_missed_deletions(image);
+        self.note_missing_logs(image);
         self.step(&MetadataDelta::between(MetadataImage::empty(), image.clone()), image, true);
         self.set_strays_aside(image);
         self.moves.resume(self);

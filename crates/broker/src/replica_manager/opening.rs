@@ -113,6 +113,18 @@ impl ReplicaManager {
         }
     }
 
+    /// Notes the replicas without a log that the controller remembers as complete, before they get empty ones.
+    /// An empty disk has no checkpoint that would show them.
+    pub(super) fn note_missing_logs(&self, image: &MetadataImage) {
+        let me = self.config.node_id;
+        let remembered = image.topics.partitions().filter(|(.., known)| known.last_known_elr.contains(&me));
+        let names = remembered.map(|(topic, number, _)| TopicPartition::new(topic.name.clone(), number));
+        let missing = names.filter(|partition| self.logs().get(partition).is_none()).collect();
+        if let Err(error) = self.logs().note_missing(missing) {
+            tracing::warn!(%error, "cannot write the list of missing partitions");
+        }
+    }
+
     /// Forgets the missing directories of replicas that are in sync again, or are not this broker's.
     pub(super) fn forget_missing_logs(&self, image: &MetadataImage) {
         let me = self.config.node_id;
@@ -126,23 +138,24 @@ impl ReplicaManager {
         }
     }
 
-    /// One alarm for each replica whose directory went missing, and that has no leader to copy from.
-    pub(crate) fn missing_copy_alarms(&self) -> Vec<Alarm> {
+    /// One alarm for all replicas whose directory went missing, and that have no leader to copy from.
+    pub(crate) fn missing_copy_alarm(&self) -> Option<Alarm> {
         let mut replicas = self.partitions();
         replicas.retain(|replica| {
             replica.role().leader.is_none()
                 && replica.log().log_end_offset() == Offset::ZERO
                 && self.logs().is_missing(replica.partition())
         });
-        let alarm = |replica: PartitionHandle| Alarm {
-            code: AlarmCode::OnlyCopyMissing,
-            message: format!(
-                "the directory of {} was gone at a start, and no other replica has shown its records; start the other \
-                 replicas, or stop the node and put the directory back in place of the empty one",
-                replica.partition()
-            ),
+        let first = replicas.iter().map(|replica| replica.partition()).min()?;
+        let others = match replicas.len() - 1 {
+            0 => String::new(),
+            count => format!(", like those of {count} more partitions"),
         };
-        replicas.into_iter().map(alarm).collect()
+        let message = format!(
+            "the directory of {first} was gone at a start{others}, and no other replica has shown its records; start \
+             the other replicas, or stop the node, and mount its disk or put the directory back in place of the empty one"
+        );
+        Some(Alarm { code: AlarmCode::OnlyCopyMissing, message })
     }
 
     /// One alarm for all logs that are set aside. It names the largest.

@@ -43,7 +43,7 @@ struct PartitionLogReports {
     since: Timestamp,
     by_broker: BTreeMap<BrokerId, LogReport>,
     compared: ComparedLogs,
-    /// Whether a replica has reported that it had records before its directory went missing.
+    /// Whether a replica has reported that its log went missing, and so may have had records.
     had_records: bool,
 }
 
@@ -70,7 +70,7 @@ pub struct LostLog {
     pub log_end_offset: Offset,
     /// The end of the log's history of leader epochs. Empty if the broker is too old to report it.
     pub recent_epochs: LeaderEpochCache,
-    /// The replica had records, and has not been in sync since its directory went missing.
+    /// The replica has not been in sync since its directory or its whole disk went missing.
     pub was_missing: bool,
 }
 
@@ -155,9 +155,14 @@ impl ReplicationControl<'_> {
             true => (RecoveryKind::Restored, MEMBERS_WAIT_MS),
             false => (RecoveryKind::Lost, OTHER_REPLICAS_WAIT_MS),
         };
-        // An empty log must not stand in for one that had records (`missing-log-not-recreated`).
+        // An empty log must not stand in for one that had records (`missing-log-not-recreated`). A restore
+        // begins with empty disks on purpose.
         let are_all_empty = received.by_broker.values().all(|report| report.log_end_offset == Offset::ZERO);
-        if received.had_records && are_all_empty && !mutant!("empty-log-elected") {
+        if kind == RecoveryKind::Lost
+            && received.had_records
+            && are_all_empty
+            && !mutant!("empty-log-elected")
+        {
             return None;
         }
         let wait_for_all = now.millis_since(received.since) < wait_ms;

@@ -113,6 +113,14 @@ pub trait LogFs: Send + Sync + Debug {
     /// Final; see the module's promises.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
 
+    /// Gives the file `from` the second name `to`.
+    ///
+    /// # Errors
+    /// `Unsupported` or another error if the file system has no hard links; errors of the disk.
+    fn link(&self, _from: &Path, _to: &Path) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
     /// When the content of a file last changed; `None` if unknown.
     fn modified(&self, _path: &Path) -> io::Result<Option<Timestamp>> {
         Ok(None)

@@ -49,6 +49,8 @@ pub struct LogDir {
     log_starts: Mutex<Stored>,
     cleaned: Mutex<Stored>,
     fingerprints: Mutex<Stored>,
+    /// The stray directories that logs have made, until the manager has noted them.
+    pub(crate) new_strays: Mutex<Vec<PathBuf>>,
     /// Keeps some space free of records, if set.
     room: Option<Room>,
 }
@@ -94,6 +96,7 @@ impl LogDir {
             log_starts: Mutex::default(),
             cleaned: Mutex::default(),
             fingerprints: Mutex::default(),
+            new_strays: Mutex::default(),
             room,
         }
     }

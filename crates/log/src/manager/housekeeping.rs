@@ -97,7 +97,7 @@ impl LogManager {
                 result = result.and(managed.journal.erase_old_frames().map_err(LogError::from));
             }
             if high_watermarks {
-                self.forget_gone_strays(dir);
+                self.update_strays(dir);
                 // This also writes the recovery points that have moved since the last time.
                 result = result.and(self.write_checkpoints(managed));
             }

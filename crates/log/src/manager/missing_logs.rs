@@ -28,6 +28,22 @@ impl LogManager {
         self.dirs.iter().any(|managed| managed.missing.lock().contains(partition))
     }
 
+    /// Durably adds partitions that should have a log here, although no checkpoint names them: their disk may
+    /// have been replaced, or not be mounted.
+    pub fn note_missing(&self, partitions: Vec<TopicPartition>) -> Result<(), LogError> {
+        let Some(managed) = self.dirs.iter().find(|managed| managed.dir.check().is_ok()) else {
+            return Ok(());
+        };
+        if partitions.is_empty() {
+            return Ok(());
+        }
+        let mut missing = managed.missing.lock();
+        missing.extend(partitions);
+        let all = missing.clone();
+        drop(missing);
+        write(&managed.dir, &all)
+    }
+
     /// Durably forgets the missing partitions that are not `needed`.
     pub fn forget_missing(&self, needed: impl Fn(&TopicPartition) -> bool) -> Result<(), LogError> {
         for managed in &self.dirs {

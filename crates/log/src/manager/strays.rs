@@ -166,8 +166,10 @@ impl LogManager {
         self.strays.lock().entry((topic, name.map(|name| name.partition))).or_default().push(stray);
     }
 
-    /// Forgets the strays of `dir` that are gone.
-    pub(super) fn forget_gone_strays(&self, dir: &LogDir) {
+    /// Notes the new strays of `dir`, and forgets those that are gone.
+    pub(super) fn update_strays(&self, dir: &LogDir) {
+        let new = std::mem::take(&mut *dir.new_strays.lock());
+        new.into_iter().for_each(|path| self.note_stray(path));
         // The lock is not held during the calls, since the disk may hang.
         let mut gone: Vec<_> = self.strays().into_iter().map(|stray| stray.path).collect();
         gone.retain(|path| path.parent() == Some(dir.path()) && matches!(self.fs.stat(path), Ok(None)));

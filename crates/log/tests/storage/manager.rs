@@ -898,3 +898,19 @@ fn a_stray_is_listed_until_it_is_brought_back_or_moved_away() {
     manager.tick(NOW.plus_millis(10_000)).unwrap();
     assert_eq!(manager.strays(), []);
 }
+
+#[test]
+fn a_saved_tail_outlasts_its_truncation() {
+    let dir = tempfile::tempdir().unwrap();
+    let (manager, _) = open_with(Arc::new(RealFs), options(&[dir.path().to_str().unwrap()])).unwrap();
+    let config = Arc::new(LogConfig { segment_bytes: 4096, ..LogConfig::default() });
+    let log = manager.create(&partition(0), TopicId([1; 16]), config, NOW).unwrap();
+    (0..10).for_each(|_| _ = append_bytes(&log, 1_000).unwrap());
+    let batch_bytes = log.size_bytes() / 10;
+    let place = log.save_tail(Offset(3)).unwrap();
+    log.truncate_to(Offset(3), NOW).unwrap();
+    (0..10).for_each(|_| _ = append(&log).unwrap());
+    manager.tick(NOW.plus_millis(1_000_000)).unwrap();
+    let strays: Vec<_> = manager.strays().into_iter().map(|stray| (stray.path, stray.bytes)).collect();
+    assert_eq!(strays, [(place, 7 * batch_bytes)]);
+}

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use klamm_types::{BrokerEpoch, BrokerId, LeaderEpoch, Timestamp};
+use klamm_types::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, Timestamp};
 
 use crate::effect::ReadBounds;
 use crate::errors::ReadDenied;
@@ -49,6 +49,14 @@ impl Replica {
     /// (`write.caching=true`).
     pub fn flush_token(&self) -> FlushToken {
         self.partition.flush_token()
+    }
+
+    /// Whether a truncation at `offset` drops records that were committed before an unclean election. The high
+    /// watermark may be too low after a crash, so the loss of a whole log always counts.
+    pub fn loses_committed_from(&self, offset: Offset) -> bool {
+        let log = &self.partition.log;
+        let is_committed = offset < log.high_watermark || offset <= log.log_start_offset;
+        offset < log.log_end_offset && is_committed && self.partition.may_lose_committed()
     }
 
     pub fn log(&self) -> &LogPosition {

@@ -26,6 +26,7 @@ impl Remote {
     ) -> Result<(), RemoteError> {
         let lacks = |offset| RemoteError::OutOfRange { offset, start: pointer.start, end: pointer.end };
         let newest = pointer.newest.ok_or_else(|| lacks(offsets.start))?;
+        self.check_suspects(partition, pointer, &offsets).await?;
         let manifest = self.stored_manifest(partition, newest).await?;
         let mut next = offsets.start.max(pointer.start);
         while next < offsets.end {
@@ -46,6 +47,29 @@ impl Remote {
             }
             let reads = stream::iter(pieces).map(|piece| self.read_last_byte(piece));
             reads.buffer_unordered(CONCURRENT_OBJECTS).try_collect::<()>().await?;
+        }
+        Ok(())
+    }
+
+    /// Reads the suspected chunks that may have records in `offsets`. An object that is known to be altered is
+    /// as bad as a missing one.
+    async fn check_suspects(
+        &self,
+        partition: PartitionKey,
+        pointer: &TierPointer,
+        offsets: &Range<Offset>,
+    ) -> Result<(), RemoteError> {
+        for suspect in self.0.suspects.of(partition) {
+            let mut next = suspect.start;
+            while next < suspect.end.min(offsets.end).min(pointer.end) {
+                let verified = self.verify_chunks(partition, pointer, next, 1).await?;
+                let overlaps =
+                    |damaged: &Range<Offset>| damaged.start < offsets.end && offsets.start < damaged.end;
+                if let Some((_, error)) = verified.damage.into_iter().find(|(damaged, _)| overlaps(damaged)) {
+                    return Err(error);
+                }
+                next = verified.end.max(next.next());
+            }
         }
         Ok(())
     }

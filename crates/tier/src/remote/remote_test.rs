@@ -384,6 +384,11 @@ async fn a_confirmation_reads_each_object_of_its_offsets_once_and_never_the_cach
     confirm(0..50).await.unwrap();
     assert!(matches!(confirm(0..51).await, Err(RemoteError::OutOfRange { .. })));
     let keys: Vec<_> = bed.memory.objects().into_keys().collect();
+    let mut altered = bed.memory.objects()[&keys[2]].to_vec();
+    altered[70] ^= 1;
+    bed.memory.insert(&keys[2], altered.into());
+    assert_eq!(bed.verify().await.unwrap().len(), 1);
+    assert!(confirm(25..50).await.unwrap_err().is_damage(), "the damage is known");
     bed.memory.remove(&keys[2]);
     confirm(0..20).await.unwrap();
     confirm(30..50).await.unwrap();

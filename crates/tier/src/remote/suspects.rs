@@ -23,6 +23,10 @@ pub(super) struct Suspects {
 }
 
 impl Suspects {
+    pub(super) fn of(&self, partition: PartitionKey) -> Vec<Range<Offset>> {
+        self.ranges.lock().get(&partition).cloned().unwrap_or_default()
+    }
+
     fn first_of(&self, partition: PartitionKey) -> Option<Offset> {
         Some(self.ranges.lock().get(&partition)?.first()?.start)
     }

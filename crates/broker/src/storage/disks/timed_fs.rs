@@ -61,6 +61,10 @@ impl LogFs for TimedFs {
         self.calls(dir).write(|| self.inner.create_dir_all(dir))
     }
 
+    fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.calls(from).write(|| self.inner.link(from, to))
+    }
+
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         self.calls(from).write(|| self.inner.rename(from, to))
     }

@@ -72,6 +72,10 @@ impl LogFs for RealFs {
         fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)
     }
 
+    fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
+        fs::hard_link(from, to)
+    }
+
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         match fs::rename(from, to) {
             // overlayfs cannot rename a directory of a lower layer, but its files can be moved.
