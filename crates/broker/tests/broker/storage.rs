@@ -325,6 +325,8 @@ async fn a_log_that_no_record_has_deleted_is_set_aside() {
     assert_eq!(strays(&cluster), 1, "the metadata merely lacks it");
 
     cluster.create_topic(&[1], &[]).await;
+    assert_eq!(strays(&cluster), 0, "the metadata has it again");
+    cluster.elect(1, &[1]).await;
     cluster.append(1, Acks::All, &["b"]).await.unwrap();
     cluster.crash(1).await;
     let other = TopicId([9; 16]);
@@ -333,10 +335,10 @@ async fn a_log_that_no_record_has_deleted_is_set_aside() {
     cluster.publish(vec![MetadataRecord::TopicDeleted { id: TOPIC }]).await;
     cluster.publish(vec![MetadataRecord::TopicCreated { id: other, name: topic() }, created]).await;
     cluster.start(1).await;
-    assert_eq!(strays(&cluster), 2, "another topic has its name");
+    assert_eq!(strays(&cluster), 1, "another topic has its name");
 
     cluster.publish(vec![MetadataRecord::TopicDeleted { id: other }]).await;
-    assert_eq!(strays(&cluster), 2, "a record deletes");
+    assert_eq!(strays(&cluster), 1, "a record deletes");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -354,9 +356,8 @@ async fn no_empty_log_stands_in_for_the_only_copy() {
     cluster.create_topic(&[1], &[]).await;
     assert_eq!(log_end(&cluster), Ok(1), "the stray log is back");
 
-    let dir = cluster::path("/data", &format!("{}-0", topic()));
     cluster.shut_down(1).await;
-    cluster.disks[&1].remove_file(&dir.join("partition.metadata")).unwrap();
+    cluster.disks[&1].remove_file(&cluster::path("/data", "partition.metadata")).unwrap();
     cluster.start(1).await;
     assert_eq!(log_end(&cluster), Ok(1), "the log has its id back");
 }
