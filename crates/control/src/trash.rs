@@ -27,7 +27,7 @@ pub enum TrashError {
     Unknown { name: TopicName, id: TopicId },
     #[error("delete.topic.enable is false")]
     DeletionDisabled,
-    #[error("topic {other} exists; bring the deleted one back under another name")]
+    #[error("another topic named {other} exists")]
     NameTaken { other: TopicName },
     #[error("the name {name} is reserved for the cluster's own topics")]
     NameReserved { name: TopicName },
@@ -36,7 +36,7 @@ pub enum TrashError {
         more_partitions(*.count)
     )]
     Incomplete { first: PartitionId, count: usize },
-    #[error("partition {partition} needs broker {broker}, which is down; start it and try again")]
+    #[error("partition {partition} needs broker {broker}, which is down")]
     BrokerDown { partition: PartitionId, broker: BrokerId },
 }
 

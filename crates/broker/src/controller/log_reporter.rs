@@ -55,7 +55,7 @@ impl LogReporter {
             if now.1.len() != said.1.len() && !now.1.is_empty() {
                 info!(
                     partitions = now.1.len(),
-                    "partitions lost all in-sync replicas; reporting the ends of their logs"
+                    "partitions have no in-sync replica; reporting the ends of their logs"
                 );
             }
             (said, said_at) = (now, Instant::now());

@@ -187,7 +187,7 @@ fn log_recovered(Recovered { partition, leader, log_end_offset, kind }: &Recover
         ),
         RecoveryKind::Compared => tracing::info!(
             %partition, %leader, %log_end_offset,
-            "elected the replica with the longest log after a crash"
+            "elected the replica with the longest log after a crash or an undelete"
         ),
         RecoveryKind::TimedOut => tracing::warn!(
             %partition, %leader, %log_end_offset,

@@ -90,12 +90,12 @@ pub(super) async fn run(args: &UndeleteArgs, stdout: &mut impl Write) -> Result<
 fn refusal(name: &TopicName, error: ClientError) -> Failure {
     let ClientError::Api(refused) = &error else { return error.into() };
     let hint = match refused.code {
-        ErrorCode::TopicAlreadyExists => "--as NEW chooses that name",
+        ErrorCode::TopicAlreadyExists | ErrorCode::InvalidTopicException => "--as NEW chooses another name",
         ErrorCode::EligibleLeadersNotAvailable => {
             "--accept-loss brings back what is left, and loses the rest"
         }
         ErrorCode::BrokerNotAvailable => {
-            "if it is gone, --accept-loss brings back what is left, and loses the rest"
+            "start it; if it is gone, --accept-loss brings back what is left, and loses the rest"
         }
         ErrorCode::UnknownTopicId => trash::LIST_HINT,
         _ => return Failure::of_topic(name, error),
