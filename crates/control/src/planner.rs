@@ -208,6 +208,7 @@ fn unregister_if_stopped(draft: &mut Draft, situation: &Situation<'_>, broker: B
     let Some(registration) = situation.control.image.cluster.broker(broker) else { return true };
     let has_stopped = registration.fenced && (registration.shutting_down || situation.is_long_down(broker));
     if has_stopped {
+        crate::trash::distrust(draft, broker);
         draft.push(MetadataRecord::BrokerUnregistered { broker, epoch: registration.epoch });
     }
     has_stopped

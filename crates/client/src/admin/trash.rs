@@ -9,7 +9,7 @@ use klamm_protocol::messages::incremental_alter_configs_request::{AlterConfigsRe
 use klamm_protocol::messages::{
     DescribeConfigsRequest, DescribeConfigsResponse, IncrementalAlterConfigsRequest,
 };
-use klamm_types::{Timestamp, TopicId};
+use klamm_types::{BrokerId, Timestamp, TopicId};
 
 use super::Admin;
 use crate::error::{ApiError, ClientError};
@@ -39,6 +39,17 @@ pub struct DeletedTopic {
     pub incomplete_partitions: usize,
     /// The size of its records in the object store.
     pub remote_bytes: u64,
+    /// The brokers with complete replicas. For each, the fewest complete replicas of any of its partitions.
+    pub fewest_copies: Vec<(BrokerId, usize)>,
+}
+
+impl DeletedTopic {
+    /// Whether all complete replicas of some partition may be on `brokers`. For one broker, this is exact.
+    pub fn may_depend_on(&self, brokers: &[BrokerId]) -> bool {
+        let among = || self.fewest_copies.iter().filter(|(broker, _)| brokers.contains(broker));
+        let count = among().count();
+        among().any(|(_, copies)| *copies <= count)
+    }
 }
 
 impl Trash {
@@ -128,9 +139,15 @@ fn decode(response: &DescribeConfigsResponse) -> Result<Result<Trash, String>, A
             replication_factor: field(entry, "replicas")?,
             incomplete_partitions: field(entry, "incomplete")?,
             remote_bytes: field(entry, "remote_bytes")?,
+            fewest_copies: field::<String>(entry, "copies")?.split(',').filter_map(parse_copies).collect(),
         })
     });
     Ok(Ok(Trash { retention_ms, topics: topics.collect::<Result<_, ApiError>>()? }))
+}
+
+fn parse_copies(text: &str) -> Option<(BrokerId, usize)> {
+    let (broker, copies) = text.split_once(':')?;
+    Some((BrokerId(broker.parse().ok()?), copies.parse().ok()?))
 }
 
 fn field<T: FromStr>(entry: &Entry, name: &str) -> Result<T, ApiError> {

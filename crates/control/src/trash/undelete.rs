@@ -139,4 +139,6 @@ fn make_lost(image: &MetadataImage, partition: &mut PartitionRegistration) {
     ];
     partition.last_known_elr = choices.into_iter().find(|choice| !choice.is_empty()).unwrap_or_default();
     partition.recovery = LeaderRecovery::Recovered;
+    // The loss is accepted, so even an empty log may lead, as after a restore.
+    partition.last_unclean_epoch = Some(partition.leader_epoch);
 }

@@ -71,6 +71,7 @@ fn leader_after(cluster: &mut Cluster, ends: &[(i32, i64)]) -> Option<i32> {
             last_epoch: if end == 0 { LeaderEpoch::NONE } else { LeaderEpoch(0) },
             log_end_offset: Offset(end),
             recent_epochs: LeaderEpochCache::default(),
+            was_missing: false,
         };
         let logs = LostLogs { broker: b(id), epoch: cluster.epoch(id), logs: vec![log] };
         let result = cluster.replication().logs_reported(&mut reports, &logs, cluster.now);
@@ -151,6 +152,27 @@ fn without_a_complete_replica_a_topic_comes_back_only_on_request() {
     assert_eq!(undelete(&mut cluster, id, "t", false), Err(incomplete));
     assert_eq!(undelete(&mut cluster, id, "t", true), Ok(()));
     assert_eq!(leader_after(&mut cluster, &[(1, 0), (3, 4)]), Some(3));
+}
+
+#[test]
+fn a_partition_whose_broker_was_removed_comes_back_on_another() {
+    let (mut cluster, first) = cluster();
+    delete(&mut cluster, &[first], Some(NOON));
+    let id = cluster.topic("t", 1, &[&[3]]);
+    delete(&mut cluster, &[id], Some(NOON));
+    assert_eq!(cluster.image.trash.topic(id).expect("it is deleted").fewest_copies(), [(b(3), 1)].into());
+    let goal = Goal::Node(b(3), NodeGoal::Remove);
+    cluster.set_config(ConfigResource::Planner, &goal.key(), &goal.value()).expect("it is a goal");
+    for _ in 0..3 {
+        cluster.heartbeat_as(3, cluster.epoch(3), false, true).expect("it is registered");
+        (1..=2).for_each(|broker| _ = cluster.heartbeat(broker));
+    }
+    let step = planner::Planner::default().step(cluster.replication(), &Voters::default(), cluster.now);
+    cluster.commit(step);
+    assert!(cluster.image.cluster.broker(b(3)).is_none());
+    assert!(matches!(undelete(&mut cluster, id, "t", false), Err(TrashError::Incomplete { .. })));
+    assert_eq!(undelete(&mut cluster, id, "t", true), Ok(()));
+    assert_eq!(leader_after(&mut cluster, &[(1, 0)]), Some(1));
 }
 
 #[test]

@@ -45,6 +45,18 @@ impl TrashedTopic {
         partitions.filter(|(_, partition)| self.complete_replicas(partition).is_empty()).map(|(id, _)| id)
     }
 
+    /// The brokers with complete replicas. For each, the fewest complete replicas of any of its partitions.
+    pub fn fewest_copies(&self) -> BTreeMap<BrokerId, usize> {
+        let mut fewest = BTreeMap::new();
+        for complete in self.topic.partitions().map(|(_, partition)| self.complete_replicas(partition)) {
+            for broker in &complete {
+                let copies = fewest.entry(*broker).or_insert(usize::MAX);
+                *copies = complete.len().min(*copies);
+            }
+        }
+        fewest
+    }
+
     /// The brokers that had a replica and have not given up their logs.
     pub fn holders(&self) -> BTreeSet<BrokerId> {
         let replicas = self.topic.partitions().flat_map(|(_, partition)| &partition.replicas);

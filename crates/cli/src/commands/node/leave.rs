@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use klamm_client::{GoalChange, NodeAddress, Plan, PlannedMove, PlannerAdmin};
+use klamm_client::{GoalChange, NodeAddress, Plan, PlannedMove, PlannerAdmin, TrashAdmin};
 use klamm_types::BrokerId;
 
 use super::add::{add_voter, until_active};
@@ -121,6 +121,9 @@ pub(in crate::commands) fn carry_out(
     let goals: Vec<_> = nodes.iter().map(|id| leave.goal(*id)).collect();
     let plan = block_on(async { preview(&PlannerAdmin::new(args.connect.admin().await?), &goals).await })?;
     check(&plan, nodes, leave != Leave::Drain && voter.is_none())?;
+    if leave != Leave::Drain {
+        block_on(warn_of_trash(&args.connect, nodes))?;
+    }
     let moves = || {
         plan.moves.iter().filter(|one: &&PlannedMove| {
             nodes.iter().any(|id| one.from.contains(&id.0) && !one.to.contains(&id.0))
@@ -146,6 +149,24 @@ pub(in crate::commands) fn carry_out(
     })?;
     print_moves(stdout, args.format.format(), moves(), !args.goal.dry_run)?;
     Ok(Exit::Done)
+}
+
+/// Names the deleted topics that need these nodes to come back whole. Their logs do not move.
+async fn warn_of_trash(connect: &ConnectArgs, nodes: &[BrokerId]) -> Result<(), Failure> {
+    let Ok(trash) = TrashAdmin::new(connect.admin().await?).list().await? else { return Ok(()) };
+    let mut needed = trash.topics.iter().rev().filter(|topic| topic.may_depend_on(nodes));
+    if let Some(newest) = needed.next() {
+        let more = match needed.count() {
+            0 => String::new(),
+            count => format!(" and {count} more"),
+        };
+        say(&format!(
+            "this loses the last local copy of records of the deleted topic {}{more}; to keep them, run \
+             `klamm topic undelete` first",
+            newest.name
+        ));
+    }
+    Ok(())
 }
 
 /// Fails if the nodes cannot leave in `plan`, which assumes that they do.

@@ -52,8 +52,10 @@ fn describe(image: &MetadataImage, trashed: &TrashedTopic) -> String {
     let topic = &trashed.topic;
     let replicas = topic.partitions().next().map_or(0, |(_, first)| first.target_replicas().len());
     let remote_bytes: u64 = image.tiers.of_topic(topic.id).map(|(_, pointer)| pointer.bytes).sum();
+    let copies = trashed.fewest_copies().into_iter().map(|(broker, copies)| format!("{broker}:{copies}"));
+    let copies = copies.collect::<Vec<_>>().join(",");
     format!(
-        "id={} deleted_at={} partitions={} replicas={replicas} incomplete={} remote_bytes={remote_bytes}",
+        "id={} deleted_at={} partitions={} replicas={replicas} incomplete={} remote_bytes={remote_bytes} copies={copies}",
         topic.id,
         trashed.deleted_at.map_or(-1, |at| at.0),
         topic.partition_count(),

@@ -54,7 +54,7 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
     Campaign {
         name: "trash",
         what: "10,000 topics are created and deleted",
-        minutes: 2,
+        minutes: 3,
         work: with_nodes(&["tier"], &["deleting_and_creating_10_000_topics"]),
     },
     Campaign {
