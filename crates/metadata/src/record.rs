@@ -6,8 +6,8 @@ use klamm_types::{
 };
 
 use crate::{
-    BrokerChanged, BrokerRegistration, ConfigResource, MetadataImage, PartitionChanged,
-    PartitionRegistration, SchemaMark, Timeline,
+    BrokerChanged, BrokerRegistration, ConfigResource, DefaultsOwner, DeletionDefaults, MetadataImage,
+    PartitionChanged, PartitionRegistration, SchemaMark, Timeline,
 };
 
 /// A record of the metadata log. An image changes only by replaying records in the order of the log.
@@ -132,6 +132,14 @@ impl MetadataRecord {
 impl From<SchemaMark<'_>> for MetadataRecord {
     fn from(mark: SchemaMark<'_>) -> Self {
         Self::ConfigChanged { resource: ConfigResource::Planner, key: mark.key(), value: Some(mark.value()) }
+    }
+}
+
+impl DeletionDefaults {
+    /// Returns the record that stores these values for `owner`, or that removes its entry if there are none.
+    pub fn record(&self, owner: DefaultsOwner) -> MetadataRecord {
+        let value = (!self.is_empty()).then(|| self.to_string());
+        MetadataRecord::ConfigChanged { resource: ConfigResource::Planner, key: owner.key(), value }
     }
 }
 

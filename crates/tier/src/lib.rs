@@ -12,6 +12,7 @@
 pub mod backup;
 mod cache;
 mod config;
+mod key;
 pub mod ownership;
 mod remote;
 mod retry;

@@ -110,6 +110,10 @@ impl Remote {
         }))
     }
 
+    pub fn store(&self) -> &Store {
+        &self.0.parts.store
+    }
+
     /// Limits how fast chunks are fetched from the store. Cached chunks are served without a limit.
     pub fn set_quota(&self, bytes_per_second: Option<u64>) {
         self.0.parts.set_quota(bytes_per_second);

@@ -34,6 +34,7 @@ use self::stats::Counters;
 pub use self::stats::{Call, CallStats};
 pub use self::threads::THREAD_NAME;
 use self::threads::Threads;
+use crate::key::is_valid_key;
 
 const PUTS_MAX: usize = 4;
 const GETS_MAX: usize = 32;
@@ -220,13 +221,6 @@ impl fmt::Debug for Store {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Store({self})")
     }
-}
-
-/// A part cannot start with a dot, so no key leaves a directory store or names its temporary files.
-pub(crate) fn is_valid_key(key: &str) -> bool {
-    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
-    let is_part = |part: &str| !part.is_empty() && !part.starts_with('.') && part.bytes().all(is_allowed);
-    key.split('/').all(is_part)
 }
 
 fn valid_key(key: &str) -> Result<&str, StoreError> {

@@ -294,9 +294,7 @@ async fn the_command_line_shows_both_tiers_and_finds_a_damaged_object() {
     until_alarm(&cluster, "object-damaged", Some("orders-0 from offset 5 to 9")).await;
     let known = cluster.home(1).join("data").join(REMOTE_DAMAGE_FILE);
     until("the damage is stored", async || known.exists()).await;
-    cluster.node(1).kill().unwrap();
-    cluster.node(1).restart().unwrap();
-    cluster.wait_ready().await.unwrap();
+    kill_and_restart(&mut cluster).await;
     until_alarm(&cluster, "object-damaged", Some("orders-0 from offset 5 to 9")).await;
     store.objects().put(&key, intact.clone()).await.unwrap();
     until_alarm(&cluster, "object-damaged", None).await;
@@ -316,6 +314,12 @@ async fn the_command_line_shows_both_tiers_and_finds_a_damaged_object() {
     let offsets: Vec<_> =
         read(&cluster, &at, Isolation::ReadUncommitted).await.iter().map(|r| r.offset.0).collect();
     assert_eq!(offsets, (1..12).collect::<Vec<_>>());
+}
+
+async fn kill_and_restart(cluster: &mut Cluster) {
+    cluster.node(1).kill().unwrap();
+    cluster.node(1).restart().unwrap();
+    cluster.wait_ready().await.unwrap();
 }
 
 /// Leaves this client, which has not logged in, with one operation on a resource.

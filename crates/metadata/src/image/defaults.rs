@@ -15,7 +15,7 @@ use std::ops::Bound;
 
 use klamm_types::{BrokerId, mutant};
 
-use crate::{ConfigResource, MetadataImage, MetadataRecord};
+use crate::{ConfigResource, MetadataImage};
 
 const PREFIX: &str = "defaults/";
 const RESTORED: &str = "restored";
@@ -179,12 +179,6 @@ impl DeletionDefaults {
     pub fn producer_id_expiration_ms(&self) -> Option<i64> {
         self.number(PRODUCER_EXPIRATION_MS)
     }
-
-    /// Returns the record that stores these values for `owner`, or that removes its entry if there are none.
-    pub fn record(&self, owner: DefaultsOwner) -> MetadataRecord {
-        let value = (!self.is_empty()).then(|| self.to_string());
-        MetadataRecord::ConfigChanged { resource: ConfigResource::Planner, key: owner.key(), value }
-    }
 }
 
 impl fmt::Display for DeletionDefaults {
@@ -211,7 +205,7 @@ impl DefaultsOwner {
         }
     }
 
-    fn key(self) -> String {
+    pub(crate) fn key(self) -> String {
         match self {
             Self::Broker(id) => format!("{PREFIX}{id}"),
             Self::Restored => format!("{PREFIX}{RESTORED}"),

@@ -100,7 +100,7 @@ impl<'a> Copier<'a> {
                 bytes: self.bytes.load(Ordering::Relaxed),
                 total_bytes,
                 deleted_objects: self.deleted_objects.swap(0, Ordering::Relaxed),
-            })
+            });
         };
         let mut copying = pin!(self.copy_topics(topics));
         loop {

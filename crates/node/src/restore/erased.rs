@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use klamm_tier::segment::{PartitionKey, PieceRange, SegmentEntry, Trailer};
-use klamm_tier::{Remote, RemoteError, Store, with_retries};
+use klamm_tier::{Remote, RemoteError, with_retries};
 use klamm_types::{Offset, SegmentRef, TierPointer, Timestamp};
 
 /// The objects of a segment, each with all its bytes.
@@ -19,10 +19,10 @@ pub(super) async fn remaining(
     key: PartitionKey,
     pointer: TierPointer,
     newest: Option<TierPointer>,
-    (store, remote): (&Store, &Remote),
+    remote: &Remote,
 ) -> Result<TierPointer, RemoteError> {
     let Some(last) = pointer.newest.filter(|_| newest != Some(pointer)) else { return Ok(pointer) };
-    let listed = with_retries(|| async { Ok(store.list(&key.prefix()).await?) }).await?;
+    let listed = with_retries(|| async { Ok(remote.store().list(&key.prefix()).await?) }).await?;
     let stored = Stored { key, newest, remote, keys: listed.into_iter().map(|object| object.key).collect() };
     let emptied = pointer.emptied_at(pointer.end);
     if stored.erased_end([(last, pointer.end)]).await?.is_some() {
@@ -144,7 +144,7 @@ pub(super) mod tests {
         store.delete(&deleted.iter().map(|index| keys[*index].clone()).collect::<Vec<_>>()).await.unwrap();
         let remote = Remote::new(store.clone(), &TierLimits::default());
         let newest = start.map(|start| retained[start as usize]);
-        let found = remaining(KEY, pointer, newest, (&store, &remote)).await.unwrap();
+        let found = remaining(KEY, pointer, newest, &remote).await.unwrap();
         [found, retained[found.start.0 as usize]]
     }
 

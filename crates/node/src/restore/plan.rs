@@ -10,7 +10,7 @@ use klamm_metadata::{
     is_tiered,
 };
 use klamm_tier::segment::{PartitionKey, Selection};
-use klamm_tier::{Remote, RemoteError, Store, with_retries};
+use klamm_tier::{Remote, RemoteError, with_retries};
 use klamm_types::{BrokerId, PartitionId, TierPointer, Timestamp, TopicId, TopicName};
 
 use super::choice::Choice;
@@ -81,7 +81,6 @@ impl RestorePlan {
     pub(super) async fn new(
         backups: Backups,
         new_brokers: &BTreeSet<BrokerId>,
-        store: &Store,
         remote: &Remote,
     ) -> Result<Self, RemoteError> {
         let Backups { choice, made_at, file: ImageFile { cluster_id, image }, newest } = backups;
@@ -95,7 +94,7 @@ impl RestorePlan {
         let all =
             tiered.iter().flat_map(|topic| topic.partitions().map(move |(partition, _)| (topic, partition)));
         let checks = stream::iter(all)
-            .map(|(topic, partition)| check((&image, newest.as_ref()), topic, partition, (store, remote)));
+            .map(|(topic, partition)| check((&image, newest.as_ref()), topic, partition, remote));
         let partitions = checks.buffered(PARTITIONS_AT_ONCE).try_collect().await?;
         let mut brokers = new_brokers.clone();
         if brokers.is_empty() {
@@ -181,7 +180,7 @@ async fn check(
     (image, newest): (&MetadataImage, Option<&MetadataImage>),
     topic: &TopicImage,
     partition: PartitionId,
-    (store, remote): (&Store, &Remote),
+    remote: &Remote,
 ) -> Result<RestoredPartition, RemoteError> {
     let key = PartitionKey { topic: topic.id, partition };
     let backed_up = image.tiers.pointer(topic.id, partition).copied().unwrap_or(TierPointer::EMPTY);
@@ -189,7 +188,7 @@ async fn check(
     let read = async {
         if let Some(newest) = newest {
             let later = newest.tiers.pointer(topic.id, partition).copied();
-            pointer = erased::remaining(key, backed_up, later, (store, remote)).await?;
+            pointer = erased::remaining(key, backed_up, later, remote).await?;
         }
         read_needed(key, &pointer, remote).await
     };

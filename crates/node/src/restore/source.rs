@@ -121,7 +121,7 @@ impl Source {
             };
         }
         let backups = Backups { choice, made_at, file, newest };
-        let mut plan = RestorePlan::new(backups, &self.brokers(), self.store(), &self.remote).await?;
+        let mut plan = RestorePlan::new(backups, &self.brokers(), &self.remote).await?;
         if self.options.at.is_some() {
             let due = plan.partitions.iter().map(|partition| (&partition.topic, &partition.pointer));
             plan.lifted_limits = retention::lift(&plan.image, due, &self.properties, self.now);

@@ -148,7 +148,7 @@ fn split(key: &str) -> Option<(Owner, Offset, Rest<'_>)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::is_valid_key;
+    use crate::key::is_valid_key;
 
     #[test]
     fn each_key_is_read_as_what_it_was_written_for_and_as_nothing_else() {

@@ -167,7 +167,7 @@ impl Location {
         let (path, query) = rest.split_once('?').unwrap_or((rest, ""));
         given.add_query(query)?;
         let path = path.trim_end_matches('/');
-        if !crate::store::is_valid_key(path) {
+        if !crate::key::is_valid_key(path) {
             let problem = format!("must be {URL_FORMS}, with only letters, digits, -, _ and . in the names");
             return Err(SettingProblem::new(URL, problem));
         }

@@ -71,10 +71,10 @@ const TABLE: [Row; 34] = [
     row(SECURITY, 3, &[TYPES, CONFIG, METADATA]),
     row(TIER, 4, &[TYPES, RECORD, PB, METADATA, LOG]),
     row(RPC, 4, &[OS, TYPES, PB]),
-    row(CLIENT, 4, &[SECURITY, TYPES, RECORD, PB, PROTOCOL]),
+    row(CLIENT, 4, &[SECURITY, TYPES, RECORD, PB, CONFIG, PROTOCOL]),
     // A tool that drives the layers below it; nothing but tests may use it.
     row(SIM, 5, &[TYPES, RECORD, PB, METADATA, PROTOCOL, REPLICA, CONTROL, COORDINATOR, LOG, TIER]),
-    row(CONTROLLER, 5, &[TYPES, RECORD, METADATA, CONTROL, LOG, RPC, PB]),
+    row(CONTROLLER, 5, &[OS, TYPES, RECORD, METADATA, CONTROL, LOG, RPC, PB]),
     row(BROKER, 5, &[OS, TYPES, RECORD, CONFIG, METADATA, REPLICA, LOG, SECURITY, TIER, RPC, PB]),
     row(REGISTRY, 5, &[TYPES, RECORD, SCHEMA, PROTOCOL, CLIENT]),
     row(PERF, 5, &[TYPES, RECORD, SCHEMA, PROTOCOL, CLIENT]),
@@ -141,7 +141,7 @@ const TABLE: [Row; 34] = [
     row(TESTS, 8, &[TYPES, RECORD, PROTOCOL, CLIENT, TIER]),
     // A tool that measures the program from outside; nothing uses it.
     row(BENCH, 9, &[TYPES, RECORD, PROTOCOL, CLIENT, TESTS]),
-    row(KLAMM, 9, &[OS, NODE, CLI, CONSOLE, REGISTRY]),
+    row(KLAMM, 9, &[OS, TYPES, NODE, CLI, CONSOLE, REGISTRY]),
     // A tool: it sees no product crate but the basic types, and of those only tests see it.
     row(CODEGEN, 0, &[TYPES]),
     row(PROTOGEN, 0, &[]),
