@@ -121,8 +121,8 @@ pub(crate) fn describe_fault(fault: ClockFault) -> String {
         ClockFault::Split => "most nodes' clocks differ by over a minute, so nothing is deleted by time or \
                               compacted; compare and correct the clocks"
             .to_owned(),
-        ClockFault::Unconfirmed => "no other node has confirmed the time, so nothing is deleted by time or \
-                                    compacted; start another broker, or remove those that are lost"
+        ClockFault::Unconfirmed => "too few brokers run to confirm the time, so nothing is deleted by time \
+                                    or compacted; start most brokers, or remove those that are lost"
             .to_owned(),
     }
 }

@@ -312,7 +312,7 @@ fn split(list: &str) -> impl Iterator<Item = &str> {
 
 /// Writes the changed settings. ELRs that were kept under another minimum are cleared first, so that no image
 /// has the new minimum with an old ELR.
-fn apply(draft: &mut Draft, resource: &ConfigResource, values: NewValues, config: &ControlConfig) {
+pub(crate) fn apply(draft: &mut Draft, resource: &ConfigResource, values: NewValues, config: &ControlConfig) {
     let before = draft.image().clone();
     let mut after = Draft::new(&before);
     for (key, value) in values {
@@ -325,7 +325,9 @@ fn apply(draft: &mut Draft, resource: &ConfigResource, values: NewValues, config
     let eligibility = LeaderEligibility { may_lead: &may_lead, may_stay: &may_stay };
     let control = ReplicationControl::new(&before, config);
     // Each new schema changes a setting of the planner, which must not cost a visit to every partition.
-    let partitions = (*resource != ConfigResource::Planner).then(|| control.partitions());
+    let may_change_minimum =
+        *resource != ConfigResource::Planner || before.lowest_min_isr() != after.image().lowest_min_isr();
+    let partitions = may_change_minimum.then(|| control.partitions());
     for located in partitions.into_iter().flatten() {
         let min_isr = min_insync_replicas(after.image(), config, &located.topic.name);
         if min_isr == located.min_isr {

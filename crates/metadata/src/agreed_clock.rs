@@ -27,11 +27,11 @@ const CURRENT_MS: i64 = 60_000;
 /// The result of comparing the clocks of a cluster's nodes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ClockVerdict {
-    /// Most clocks, and at least two, agree. This is the earliest of them.
+    /// Most clocks, at least two, and those of most registered brokers agree. This is the earliest of them.
     Agreed(Timestamp),
     /// The cluster has no other clock than this one.
     Alone(Timestamp),
-    /// The cluster has several nodes, and the clock of only one is known.
+    /// Too many nodes are down for an agreement.
     TooFew,
     /// No majority of the known clocks agrees.
     Split,
@@ -66,7 +66,7 @@ pub enum ClockFault {
     Off(i64),
     /// No majority of the clocks agrees.
     Split,
-    /// No second clock has confirmed the time since this node started.
+    /// Too few clocks have been known since this node started.
     Unconfirmed,
 }
 

@@ -1,9 +1,11 @@
 //! The alarm of a broker whose own defaults would delete more than the cluster's do.
 
-use klamm_metadata::{DefaultsOwner, DeletionDefaults, MetadataImage};
+use klamm_metadata::{ConfigResource, DefaultsOwner, DeletionDefaults, MetadataImage};
 use klamm_types::BrokerId;
 
 use crate::alarms::{Alarm, AlarmCode};
+
+const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
 /// Returns one alarm for each setting in which `broker` does not apply the value of its `file`.
 pub(super) fn differing_defaults(
@@ -33,5 +35,16 @@ pub(super) fn differing_defaults(
         );
         Some(Alarm { code: AlarmCode::DefaultsDiffer, message })
     };
-    image.defaults_for(broker, file).beyond(own).iter().filter_map(alarm).collect()
+    let longer = image.defaults_for(broker, file).beyond(own);
+    longer.iter().filter_map(alarm).chain(lower_min_isr(image, file)).collect()
+}
+
+fn lower_min_isr(image: &MetadataImage, file: DeletionDefaults) -> Option<Alarm> {
+    let is_overridden = image.configs.value(&ConfigResource::BrokerDefault, MIN_INSYNC_REPLICAS).is_some();
+    let lowest = image.lowest_min_isr().filter(|_| !is_overridden)?;
+    let message = format!(
+        "has {MIN_INSYNC_REPLICAS}={lowest}, which is lower than the controller's, so it acknowledges records with \
+         fewer copies; give all nodes the same value"
+    );
+    (file.min_insync_replicas() == Some(lowest)).then_some(Alarm { code: AlarmCode::DefaultsDiffer, message })
 }

@@ -22,13 +22,20 @@ struct Report {
     wall: Option<Timestamp>,
 }
 
+#[derive(Clone, Copy, Debug)]
+struct KnownClock {
+    wall: Timestamp,
+    is_broker: bool,
+}
+
 impl ClockPoll {
     pub fn on_heartbeat(&mut self, broker: BrokerId, uptime: Timestamp, wall: Option<Timestamp>) {
         self.reports.insert(broker, Report { uptime, wall });
     }
 
     /// Compares the clocks of the registered brokers, and the clock `wall` of the active `controller`. A node
-    /// with both roles counts once.
+    /// with both roles counts once. Most of the registered brokers must agree, counting those that are down:
+    /// the first nodes to start may be on one machine.
     pub fn verdict(
         &self,
         image: &MetadataImage,
@@ -36,22 +43,34 @@ impl ClockPoll {
         uptime: Timestamp,
         wall: Timestamp,
     ) -> ClockVerdict {
-        let mut clocks = vec![wall];
-        let mut is_any_missing = false;
+        let is_broker = image.cluster.broker(controller).is_some();
+        let mut clocks = vec![KnownClock { wall, is_broker }];
+        let mut missing = 0;
         for broker in image.cluster.brokers().filter(|broker| broker.id != controller) {
             match self.reports.get(&broker.id).map(|report| (uptime.millis_since(report.uptime), report.wall))
             {
                 Some((_, None)) => {}
-                Some((age_ms @ ..=REPORT_AGE_MAX_MS, Some(wall))) => clocks.push(wall.plus_millis(age_ms)),
-                _ => is_any_missing = true,
+                Some((age_ms @ ..=REPORT_AGE_MAX_MS, Some(wall))) => {
+                    clocks.push(KnownClock { wall: wall.plus_millis(age_ms), is_broker: true });
+                }
+                _ => missing += 1,
             }
         }
         if clocks.len() == 1 {
-            return if is_any_missing { ClockVerdict::TooFew } else { ClockVerdict::Alone(wall) };
+            return if missing > 0 { ClockVerdict::TooFew } else { ClockVerdict::Alone(wall) };
         }
-        clocks.sort_unstable();
-        let mut majorities = clocks.windows(clocks.len() / 2 + 1);
-        let agreeing = majorities.find(|clocks| clocks_agree(clocks[0], clocks[clocks.len() - 1]));
-        agreeing.map_or(ClockVerdict::Split, |clocks| ClockVerdict::Agreed(clocks[0]))
+        clocks.sort_unstable_by_key(|clock| clock.wall);
+        let brokers = |clocks: &[KnownClock]| clocks.iter().filter(|clock| clock.is_broker).count();
+        let agreeing = |from: usize| {
+            let count = clocks[from..].partition_point(|clock| clocks_agree(clocks[from].wall, clock.wall));
+            &clocks[from..from + count]
+        };
+        let groups = (0..clocks.len()).map(agreeing);
+        let majorities: Vec<_> = groups.filter(|group| group.len() * 2 > clocks.len()).collect();
+        match majorities.iter().find(|group| brokers(group) * 2 > brokers(&clocks) + missing) {
+            Some(group) => ClockVerdict::Agreed(group[0].wall),
+            None if missing > 0 && !majorities.is_empty() => ClockVerdict::TooFew,
+            None => ClockVerdict::Split,
+        }
     }
 }

@@ -1,10 +1,13 @@
 //! Stores the [defaults that delete](DeletionDefaults) of each broker, and ends those of removed brokers and of
 //! a restored cluster once they make no difference.
 
-use klamm_metadata::{DefaultsOwner, DeletionDefaults, MetadataImage, MetadataRecord};
+use klamm_metadata::{
+    ConfigResource, DefaultsOwner, DeletionDefaults, LOWEST_MIN_ISR, MetadataImage, MetadataRecord,
+};
 use klamm_types::{BrokerEpoch, BrokerId};
 
-use crate::{ControlResult, goals};
+use crate::decision::draft::Draft;
+use crate::{ControlConfig, ControlResult, configuration_control, goals};
 
 /// Decisions about the brokers' defaults, on one image.
 #[derive(Clone, Copy, Debug)]
@@ -43,6 +46,21 @@ impl<'a> DefaultsControl<'a> {
             (left != values).then(|| left.record(owner))
         };
         ControlResult::stepwise(gone.into_iter().filter_map(changed).collect(), ())
+    }
+
+    /// Makes elections follow the lowest `min.insync.replicas` in the files of the registered brokers.
+    pub fn follow_lowest_min_isr(&self, config: &ControlConfig) -> ControlResult<()> {
+        let image = self.image;
+        let of_brokers = image.cluster.brokers().filter_map(|broker| {
+            DeletionDefaults::parse(image.stored_defaults_of(broker.id)?).min_insync_replicas()
+        });
+        let lowest = of_brokers.min().filter(|lowest| *lowest < config.min_insync_replicas);
+        let mut draft = Draft::new(image);
+        if lowest != image.lowest_min_isr() {
+            let values = [(LOWEST_MIN_ISR.to_owned(), lowest.map(|lowest| lowest.to_string()))].into();
+            configuration_control::apply(&mut draft, &ConfigResource::Planner, values, config);
+        }
+        ControlResult::stepwise(draft.records, ())
     }
 
     /// Returns the record that carries the values of this image, a backup, into a restored cluster. The new

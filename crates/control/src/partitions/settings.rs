@@ -25,10 +25,11 @@ fn value<'a>(image: &'a MetadataImage, topic: &TopicName, key: &str) -> Option<&
 }
 
 /// `min.insync.replicas` of `topic`, at least 1, not limited to the number of replicas. Validation accepts
-/// only numbers; for anything else the static default applies.
+/// only numbers; for anything else the static default applies, or a broker's if that is lower.
 pub(crate) fn min_insync_replicas(image: &MetadataImage, config: &ControlConfig, topic: &TopicName) -> usize {
     let own = value(image, topic, MIN_INSYNC_REPLICAS).and_then(|text| text.trim().parse::<u16>().ok());
-    usize::from(own.unwrap_or(config.min_insync_replicas).max(1))
+    let default = || image.lowest_min_isr().unwrap_or(u16::MAX).min(config.min_insync_replicas);
+    usize::from(own.unwrap_or_else(default).max(1))
 }
 
 /// `unclean.leader.election.enable` of `topic`.

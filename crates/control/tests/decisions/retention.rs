@@ -121,3 +121,42 @@ fn the_earliest_clock_of_a_majority_is_the_clusters_time() {
     assert_eq!(verdict(1, &[Some(7)], 0), Alone(Timestamp(7)));
     assert_eq!(verdict(3, &[Some(7), None, None], 0), Alone(Timestamp(7)));
 }
+
+#[test]
+fn a_controller_and_a_broker_do_not_outvote_brokers_that_are_down() {
+    let image = Cluster::new(3).image;
+    let far = Timestamp(1_000_000);
+    let mut poll = ClockPoll::default();
+    let mut after = |id, wall| {
+        poll.on_heartbeat(b(id), Timestamp(0), Some(wall));
+        poll.verdict(&image, b(9), Timestamp(0), far)
+    };
+    assert_eq!(after(1, far), ClockVerdict::TooFew);
+    assert_eq!(after(2, Timestamp(0)), ClockVerdict::TooFew);
+    assert_eq!(after(3, Timestamp(0)), ClockVerdict::Split);
+    assert_eq!(after(1, Timestamp(0)), ClockVerdict::Agreed(Timestamp(0)));
+}
+
+#[test]
+fn no_replica_stays_eligible_behind_a_leader_with_a_lower_minimum() {
+    let mut cluster = cluster(&["9", "9"]);
+    cluster.config.min_insync_replicas = 2;
+    let restart = |cluster: &mut Cluster, id, minimum| {
+        let file = DeletionDefaults::of_file(|name| (name == MIN_INSYNC_REPLICAS).then_some(minimum));
+        cluster.commit(DefaultsControl::new(&cluster.image).report(b(id), cluster.epoch(id), file));
+        cluster.commit(DefaultsControl::new(&cluster.image).follow_lowest_min_isr(&cluster.config));
+    };
+    restart(&mut cluster, 1, "2");
+    restart(&mut cluster, 2, "2");
+    cluster.topic("t", 2, &[&[1, 2]]);
+    let resource = ConfigResource::Topic(name("t"));
+    cluster.alter_config(AlterResource { resource, operations: Vec::new(), replace_all: true }).unwrap();
+    cluster.fence(2);
+    assert_eq!(cluster.partition("t", 0).elr, ids(&[2]));
+    restart(&mut cluster, 1, "1");
+    assert_eq!(cluster.partition("t", 0).elr, []);
+    let of_second = DeletionDefaults::parse("min.insync.replicas=2");
+    assert_eq!(cluster.image.defaults_for(b(2), of_second).min_insync_replicas(), Some(2));
+    restart(&mut cluster, 1, "2");
+    assert_eq!(cluster.image.lowest_min_isr(), None);
+}

@@ -236,12 +236,15 @@ impl Leadership {
         ClusterControl::new(appender.latest(), control, appender.next_offset(), now)
     }
 
-    /// Removes the defaults of removed brokers and of a restored backup that make no difference.
-    async fn release_defaults(&mut self) -> Result<(), StaleImage> {
+    /// Removes the defaults of removed brokers and of a restored backup that make no difference, and follows
+    /// the lowest `min.insync.replicas` of the remaining brokers.
+    async fn release_defaults(&mut self, control: &ControlConfig) -> Result<(), StaleImage> {
         let offset = self.appender.last_offset();
         if self.defaults_offset.replace(offset) != Some(offset) {
             let released = DefaultsControl::new(self.appender.latest()).release_matched();
             self.carry_out(released).await?;
+            let followed = DefaultsControl::new(self.appender.latest()).follow_lowest_min_isr(control);
+            self.carry_out(followed).await?;
         }
         Ok(())
     }
@@ -250,7 +253,7 @@ impl Leadership {
     /// missing leaders.
     pub(crate) async fn tick(&mut self, settings: &ActiveSettings, now: Timestamp) -> Result<(), StaleImage> {
         self.maybe_start_timeline().await?;
-        self.release_defaults().await?;
+        self.release_defaults(&settings.control).await?;
         let control = &settings.control;
         let silent = Self::cluster(&self.appender, control, now).fence_silent(&mut self.liveness);
         for broker in self.carry_out(silent).await?.into_iter().flatten() {

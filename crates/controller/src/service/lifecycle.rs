@@ -305,6 +305,11 @@ impl Session {
             handle
                 .lifecycle(move |context| DefaultsControl::new(context.image).report(broker, epoch, file))
                 .await?;
+            handle
+                .lifecycle(|context| {
+                    DefaultsControl::new(context.image).follow_lowest_min_isr(context.config)
+                })
+                .await?;
         }
         let wall = message.wall_time_ms.map(Timestamp);
         let decided = self.dependencies.handle.lifecycle(move |context| {

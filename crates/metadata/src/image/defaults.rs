@@ -8,6 +8,7 @@
 //! | --- | --- |
 //! | `defaults/ID` | this broker; after its removal, those that no registered broker matches |
 //! | `defaults/restored` | the cluster from whose backup this one was restored, as far as no broker matches them |
+//! | `lowest-min-isr` | the lowest `min.insync.replicas` of a broker, if that is below the controller's |
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -19,9 +20,12 @@ use crate::{ConfigResource, MetadataImage};
 
 const PREFIX: &str = "defaults/";
 const RESTORED: &str = "restored";
+/// The key of [`MetadataImage::lowest_min_isr`].
+pub const LOWEST_MIN_ISR: &str = "lowest-min-isr";
 const DAY_MS: i64 = 86_400_000;
 
 const RETENTION_MS: &str = "log.retention.ms";
+const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 const OFFSETS_RETENTION_MINUTES: &str = "offsets.retention.minutes";
 const PRODUCER_EXPIRATION_MS: &str = "producer.id.expiration.ms";
 const TRANSACTIONAL_ID_EXPIRATION_MS: &str = "transactional.id.expiration.ms";
@@ -39,10 +43,12 @@ enum Kind {
     LocalLimit,
     /// A kind of cleanup happens only if both values name it.
     Policy,
+    /// Each broker applies its own value, and reports it only for the controller's elections.
+    Own,
 }
 
 /// The name, the kind and the built-in value of each setting.
-const SETTINGS: [(&str, Kind, i64); 12] = [
+const SETTINGS: [(&str, Kind, i64); 13] = [
     (RETENTION_MS, Kind::Limit, 7 * DAY_MS),
     ("log.retention.bytes", Kind::Limit, -1),
     ("log.cleanup.policy", Kind::Policy, 2),
@@ -55,12 +61,13 @@ const SETTINGS: [(&str, Kind, i64); 12] = [
     (TRANSACTIONAL_ID_EXPIRATION_MS, Kind::Limit, 7 * DAY_MS),
     (PRODUCER_EXPIRATION_MS, Kind::Limit, DAY_MS),
     (TRASH_RETENTION_MS, Kind::Limit, DAY_MS),
+    (MIN_INSYNC_REPLICAS, Kind::Own, 1),
 ];
 
 impl Kind {
     fn parse(self, text: &str) -> Option<i64> {
         match self {
-            Self::Limit => text.trim().parse().ok().map(|value: i64| value.max(-1)),
+            Self::Limit | Self::Own => text.trim().parse().ok().map(|value: i64| value.max(-1)),
             Self::LocalLimit => text.trim().parse().ok().filter(|value| *value >= -2),
             Self::Policy => {
                 let mut parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());
@@ -72,7 +79,7 @@ impl Kind {
 
     fn text(self, value: i64) -> String {
         match self {
-            Self::Limit | Self::LocalLimit => value.to_string(),
+            Self::Limit | Self::LocalLimit | Self::Own => value.to_string(),
             Self::Policy => {
                 let named = POLICIES.iter().filter(|(_, bit)| value & bit != 0);
                 named.map(|(name, _)| *name).collect::<Vec<_>>().join(",")
@@ -84,6 +91,7 @@ impl Kind {
     fn longest(self, one: i64, other: i64) -> i64 {
         match self {
             Self::Policy => one & other,
+            Self::Own => other,
             Self::Limit | Self::LocalLimit if one < 0 || other < 0 => one.min(other),
             Self::Limit | Self::LocalLimit => one.max(other),
         }
@@ -176,6 +184,10 @@ impl DeletionDefaults {
         self.number(TRANSACTIONAL_ID_EXPIRATION_MS)
     }
 
+    pub fn min_insync_replicas(&self) -> Option<u16> {
+        self.number(MIN_INSYNC_REPLICAS)?.try_into().ok()
+    }
+
     pub fn producer_id_expiration_ms(&self) -> Option<i64> {
         self.number(PRODUCER_EXPIRATION_MS)
     }
@@ -252,7 +264,13 @@ impl MetadataImage {
             return own;
         }
         let others = self.stored_defaults().filter(|(owner, _)| *owner != DefaultsOwner::Broker(broker));
-        others.map(|(owner, values)| self.with_dynamic(owner, values)).fold(own, DeletionDefaults::longest)
+        others.fold(own, |kept, (owner, values)| self.with_dynamic(owner, values).longest(kept))
+    }
+
+    /// The default `min.insync.replicas` with which some broker leads, if that is below the controller's. Such
+    /// a leader commits records without replicas that the controller would otherwise keep eligible.
+    pub fn lowest_min_isr(&self) -> Option<u16> {
+        self.configs.value(&ConfigResource::Planner, LOWEST_MIN_ISR)?.parse().ok()
     }
 
     /// The cluster's `klamm.trash.retention.ms`.
