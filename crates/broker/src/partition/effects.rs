@@ -113,7 +113,11 @@ impl PartitionHandle {
                 self.publish_role(state);
                 context.proposals.propose(self, proposal);
             }
-            Effect::RaiseAlarm(alarm) => self.raise(alarm),
+            Effect::RaiseAlarm(alarm) => {
+                // The role shows that a follower has halted.
+                self.publish_role(state);
+                self.raise(alarm);
+            }
         }
         None
     }
