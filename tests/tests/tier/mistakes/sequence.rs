@@ -10,7 +10,8 @@ use tokio::time::sleep;
 
 use super::ledger::Ledger;
 use super::site::{
-    AHEAD, KEEP_ALL, Site, edit_settings, kill_all, klamm, move_disks, must, restart, take_snapshots, until,
+    AHEAD, KEEP_ALL, Site, edit_settings, kill_all, klamm, move_disks, move_strays_away, must, restart,
+    take_snapshots, until,
 };
 use crate::restore::{start_all, stated_end, wipe};
 
@@ -174,7 +175,14 @@ impl<'a> Sequence<'a> {
     }
 
     async fn until_well(&self) {
-        must(self.cluster(), "cluster health --brokers 3 --wait 5").await;
+        until("a healthy cluster", async || {
+            let health = klamm(self.cluster(), "cluster health --brokers 3");
+            if health.as_ref().is_err_and(|problems| problems.contains("[stray-logs]")) {
+                move_strays_away(self.cluster());
+            }
+            health
+        })
+        .await;
         until("all records", async || self.read().await).await;
     }
 

@@ -173,3 +173,14 @@ pub(super) fn move_disks((from, old): (&Cluster, &str), (to, new): (&Cluster, &s
         fs::rename(from.home(id).join(old), target).unwrap();
     }
 }
+
+/// Follows the advice of the finding `stray-logs`. The records must be readable without these logs.
+pub(super) fn move_strays_away(cluster: &Cluster) {
+    for home in cluster.ids().map(|id| cluster.home(id)) {
+        for name in fs::read_dir(home.join("data")).unwrap().map(|entry| entry.unwrap().file_name()) {
+            if name.to_string_lossy().ends_with("-stray") {
+                fs::rename(home.join("data").join(&name), home.join(&name)).unwrap();
+            }
+        }
+    }
+}
