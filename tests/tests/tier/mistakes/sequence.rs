@@ -1,6 +1,7 @@
 //! One seed of the campaign: the mistakes, how an operator puts each right, and the checks in between.
 
 use std::fs;
+use std::path::Path;
 use std::time::Duration;
 
 use klamm_tests::cluster::Cluster;
@@ -15,6 +16,7 @@ use super::site::{
 };
 use crate::restore::{start_all, stated_end, wipe};
 
+const RECOVER: &str = "quorum recover --config server.properties --from old.backup";
 const MISTAKES_PER_SEQUENCE: usize = 2;
 /// How long a mistake lasts. Retention and trimming run several times meanwhile.
 const EXPOSURE: Duration = Duration::from_millis(2_500);
@@ -39,7 +41,8 @@ enum Mistake {
     ShorterRetention,
     /// The topics are deleted, and others get their names.
     Deletion,
-    /// Snapshots of all nodes run beside the cluster, on its store.
+    /// A copy from a backup of the metadata runs beside the cluster, on its store. Copies of the disks would
+    /// need a network of their own, since they know the addresses of the original's controllers.
     Clone,
     /// Snapshots of all nodes run in place of the cluster.
     Rollback,
@@ -335,11 +338,17 @@ impl<'a> Sequence<'a> {
         }
     }
 
+    /// Puts a backup for [`RECOVER`] into `home`, and lets the cluster go on without it.
+    async fn back_up_metadata(&mut self, home: &Path) {
+        must(self.cluster(), "metadata backup --config server.properties new.backup").await;
+        fs::rename(self.cluster().home(1).join("new.backup"), home.join("old.backup")).unwrap();
+        self.write_and_upload().await;
+    }
+
     async fn run_clone(&mut self) {
         let mut clone = self.site.take_staging().await;
-        take_snapshots(&mut self.site.cluster);
-        self.write_and_upload().await;
-        move_disks((self.cluster(), "snapshot"), (&clone, "data"));
+        self.back_up_metadata(&clone.home(1)).await;
+        must(&clone, RECOVER).await;
         start_all(&mut clone).await;
         let _ = klamm(&clone, &self.misuse());
         self.expose(EXPOSURE_OF_HISTORY).await;
@@ -351,28 +360,26 @@ impl<'a> Sequence<'a> {
         take_snapshots(&mut self.site.cluster);
         self.write_and_upload().await;
         kill_all(&mut self.site.cluster);
-        move_disks((self.cluster(), "data"), (self.cluster(), "original"));
-        move_disks((self.cluster(), "snapshot"), (self.cluster(), "data"));
+        move_disks(self.cluster(), "data", "original");
+        move_disks(self.cluster(), "snapshot", "data");
         start_all(&mut self.site.cluster).await;
         let line = self.misuse();
         let _ = klamm(self.cluster(), &line);
         self.expose(EXPOSURE_OF_HISTORY).await;
         kill_all(&mut self.site.cluster);
-        move_disks((self.cluster(), "original"), (self.cluster(), "data"));
+        move_disks(self.cluster(), "original", "data");
         start_all(&mut self.site.cluster).await;
         must(self.cluster(), "tier claim --yes").await;
     }
 
     async fn recover_from_old_backup(&mut self) {
-        must(self.cluster(), "metadata backup --config server.properties old.backup").await;
-        self.write_and_upload().await;
+        self.back_up_metadata(&self.cluster().home(1)).await;
         self.lose_all_disks();
-        if klamm(self.cluster(), "quorum recover --config server.properties --from old.backup").is_ok() {
+        if klamm(self.cluster(), RECOVER).is_ok() {
             start_all(&mut self.site.cluster).await;
             self.expose(EXPOSURE_OF_HISTORY).await;
             self.lose_all_disks();
         }
-        fs::remove_file(self.cluster().home(1).join("old.backup")).unwrap();
         self.restore().await;
     }
 

@@ -11,6 +11,7 @@ use klamm_tests::node_process::{CLUSTER_ID, binary};
 use klamm_tests::setup;
 use klamm_tests::stores::{BUCKET, TestStore};
 
+use crate::restore::wipe;
 use crate::{PATIENCE, nodes};
 
 /// The default that keeps the old records of the campaign.
@@ -81,14 +82,14 @@ impl Site {
         self.store.file(&format!("{BUCKET}{suffix}"))
     }
 
-    /// Returns stopped nodes with other ports and the same store. [`Self::return_staging`] takes them back.
+    /// Returns stopped, empty nodes with other ports and the same store. [`Self::return_staging`] takes them back.
     pub(super) async fn take_staging(&mut self) -> Cluster {
         if let Some(staging) = self.staging.take() {
             return staging;
         }
         let other = TestStore::directory().unwrap();
         let mut staging = Cluster::start(&spec(&other)).await.unwrap();
-        kill_all(&mut staging);
+        wipe(&mut staging);
         for id in staging.ids() {
             edit_settings(&staging, id, other.settings()[0].1, self.store.settings()[0].1);
         }
@@ -96,7 +97,7 @@ impl Site {
     }
 
     pub(super) fn return_staging(&mut self, mut staging: Cluster) {
-        kill_all(&mut staging);
+        wipe(&mut staging);
         self.staging = Some(staging);
     }
 }
@@ -163,14 +164,13 @@ pub(super) fn take_snapshots(cluster: &mut Cluster) {
     }
 }
 
-/// Renames a directory of each node of `from` to one of the same node of `to`, in place of what is there.
-pub(super) fn move_disks((from, old): (&Cluster, &str), (to, new): (&Cluster, &str)) {
-    for id in from.ids() {
-        let target = to.home(id).join(new);
-        if target.exists() {
-            fs::remove_dir_all(&target).unwrap();
+/// Renames a directory of each node, in place of what has the new name.
+pub(super) fn move_disks(cluster: &Cluster, old: &str, new: &str) {
+    for home in cluster.ids().map(|id| cluster.home(id)) {
+        if home.join(new).exists() {
+            fs::remove_dir_all(home.join(new)).unwrap();
         }
-        fs::rename(from.home(id).join(old), target).unwrap();
+        fs::rename(home.join(old), home.join(new)).unwrap();
     }
 }
 
