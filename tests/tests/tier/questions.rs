@@ -11,7 +11,7 @@ use klamm_tests::stores::TestStore;
 use klamm_tests::{setup, skip, tools};
 
 use crate::nodes;
-use crate::topic::Topic;
+use crate::topic::{Topic, until};
 
 /// Runs a command without a terminal, and returns its standard error. It must succeed.
 fn in_a_script(cluster: &Cluster, line: &str) -> String {
@@ -42,7 +42,7 @@ async fn a_change_that_deletes_records_is_counted_and_needs_a_yes_on_a_terminal(
     };
     let store = TestStore::directory().unwrap();
     let spec =
-        nodes(1, &store).with("log.retention.minutes", "4").with("klamm.trash.retention.ms", "86400000");
+        nodes(2, &store).with("log.retention.minutes", "4").with("klamm.trash.retention.ms", "86400000");
     let cluster = Cluster::start(&spec).await.unwrap();
     let settings =
         [("remote.storage.enable", "true"), ("retention.ms", "-1"), ("local.retention.bytes", "1")];
@@ -66,7 +66,7 @@ async fn a_change_that_deletes_records_is_counted_and_needs_a_yes_on_a_terminal(
         ),
         ("config set topic/plain cleanup.policy+=compact", "up to 4 records of plain: all but the newest"),
         ("config set brokers log.retention.ms=1000", "up to 4 records of plain"),
-        ("config set broker/1 log.retention.bytes=0", "about 4 records of plain"),
+        ("config set brokers log.retention.bytes=0", "about 4 records of plain"),
         ("topic delete tiered", "12 records of tiered: all that it has"),
         ("topic delete plain --permanently", "4 records of plain"),
         (
@@ -88,6 +88,12 @@ async fn a_change_that_deletes_records_is_counted_and_needs_a_yes_on_a_terminal(
         let (code, shown) = on_a_terminal(&script, &cluster, harmless, "");
         assert!(code == Some(0) && !shown.contains("[y/N]"), "{harmless}: {shown}");
     }
+    // One broker's value holds for both, so its removal shortens the retention of the cluster.
+    in_a_script(&cluster, "config set broker/1 log.retention.ms=-1");
+    let get = "config get broker/2 log.retention.ms";
+    until("the longest default", async || on_a_terminal(&script, &cluster, get, "").1.contains("-1")).await;
+    let warning = in_a_script(&cluster, "config unset broker/1 log.retention.ms --dry-run");
+    assert!(warning.contains("this deletes up to 4 records of plain"), "{warning}");
     let (code, shown) = on_a_terminal(&script, &cluster, "topic alter plain -c retention.ms=200000", "y\n");
     assert!(code == Some(0) && shown.contains("retention.ms set: 200000"), "{shown}");
     let warning = in_a_script(&cluster, "topic alter tiered -c remote.storage.enable=false");

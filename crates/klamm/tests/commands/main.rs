@@ -232,6 +232,8 @@ fn topics_grow_and_lose_their_oldest_records() {
     let rejected = cluster.rejected(&["topic", "trim", "orders", "--before", "2"], 2);
     assert!(rejected.contains("--yes"), "{rejected}");
     assert_eq!(cluster.rows(&["topic", "trim", "orders", "--before", "-1", "--dry-run"])[0]["records"], 2);
+    let rejected = cluster.rejected(&words("topic trim orders --before 4 --dry-run"), 1);
+    assert!(rejected.contains("beyond the end, which is 3"), "{rejected}");
     cluster.done(&["topic", "trim", "orders", "--before", "-1", "--yes"]);
     assert_eq!(cluster.done(&["topic", "consume", "orders"]), "c\n");
     cluster.done(&["topic", "add-partitions", "orders", "2"]);

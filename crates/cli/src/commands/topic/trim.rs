@@ -2,7 +2,8 @@
 
 use std::io::Write;
 
-use klamm_client::Isolation;
+use klamm_client::{ApiError, Isolation};
+use klamm_protocol::ErrorCode;
 use klamm_types::{Offset, TopicPartition};
 use serde::Serialize;
 
@@ -53,12 +54,15 @@ struct Cut {
     at: TopicPartition,
     start: Offset,
     before: Offset,
+    /// The end of the partition, if `before` lies beyond it. Such a cut is refused.
+    passed_end: Option<Offset>,
 }
 
 pub(super) fn run(args: &TrimArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
     let cuts = block_on(plan(args))?;
     if !args.dry_run && !cuts.is_empty() {
-        let records: i64 = cuts.iter().map(|cut| cut.before.0 - cut.start.0).sum();
+        let records: i64 =
+            cuts.iter().filter(|cut| cut.passed_end.is_none()).map(|cut| cut.before.0 - cut.start.0).sum();
         let question = format!("delete {records} records of {}?", args.topic.0);
         args.confirm.confirm(&question, "deleted records cannot be recovered; confirm with --yes")?;
     }
@@ -72,9 +76,11 @@ async fn plan(args: &TrimArgs) -> Result<Vec<Cut>, Failure> {
     let isolation = Isolation::ReadUncommitted;
     let starts = resolve(&cluster, &partitions, Place::Beginning, isolation).await?;
     let befores = resolve(&cluster, &partitions, args.before, isolation).await?;
+    let ends = resolve(&cluster, &partitions, Place::End, isolation).await?;
     let cuts = starts.into_iter().map(|(at, start)| {
         let before = befores.get(&at).copied().unwrap_or(start);
-        Cut { at, start, before }
+        let passed_end = ends.get(&at).copied().filter(|end| *end < before);
+        Cut { at, start, before, passed_end }
     });
     Ok(cuts.filter(|cut| cut.before > cut.start).collect())
 }
@@ -82,8 +88,15 @@ async fn plan(args: &TrimArgs) -> Result<Vec<Cut>, Failure> {
 async fn cut(args: &TrimArgs, cuts: Vec<Cut>, stdout: &mut impl Write) -> Result<Exit, Failure> {
     let admin = args.connect.admin().await?;
     let (mut exit, mut trimmed) = (Exit::Done, Vec::new());
-    for Cut { at, start, before } in cuts {
-        let after = if args.dry_run { Ok(before) } else { admin.delete_records(&at, Some(before)).await };
+    for Cut { at, start, before, passed_end } in cuts {
+        let after = match passed_end {
+            Some(end) => {
+                let message = Some(format!("offset {before} is beyond the end, which is {end}"));
+                Err(ApiError { code: ErrorCode::OffsetOutOfRange, message }.into())
+            }
+            None if args.dry_run => Ok(before),
+            None => admin.delete_records(&at, Some(before)).await,
+        };
         match after {
             Ok(after) => trimmed.push(TrimmedRow {
                 topic: at.topic.to_string(),

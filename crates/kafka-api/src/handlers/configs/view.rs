@@ -20,6 +20,10 @@ use crate::handlers::cluster::Cluster;
 /// The protocol's number for `DYNAMIC_BROKER_LOGGER_CONFIG`.
 const BROKER_LOGGER_SOURCE: i8 = 6;
 
+/// The name of the synonym that has another broker's value. Tools can thus tell it from this broker's own values,
+/// which hold again once it is gone.
+const LONGEST_DEFAULT: &str = "klamm.longest.default";
+
 /// The type of the resource whose settings are described.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Owner {
@@ -81,9 +85,9 @@ impl ConfigView {
     }
 
     /// Puts the cluster's value of the broker setting `name` in front of this broker's own values.
-    fn with_longer(&self, name: &'static str, mut resolved: Resolved) -> Resolved {
+    fn with_longer(&self, name: &str, mut resolved: Resolved) -> Resolved {
         let Some(value) = self.longer.get(name) else { return resolved };
-        let candidate = Candidate { name, value: Some(value), source: Source::StaticBroker };
+        let candidate = Candidate { name: LONGEST_DEFAULT, value: Some(value), source: Source::StaticBroker };
         if resolved.source == Source::Resource {
             resolved.candidates.insert(1, candidate);
         } else {
