@@ -61,7 +61,13 @@ pub(super) async fn run(args: &UndeleteArgs, stdout: &mut impl Write) -> Result<
             older.len()
         ));
     }
-    let view = admin.wait_for_leaders(new_name.as_str()).await.map_err(|error| Failure::Impossible {
+    let mut waited = admin.wait_for_leaders(new_name.as_str()).await;
+    // An election waits for a complete replica that is down about as long as one operation may take.
+    if waited.is_err() {
+        say("still waiting for the leaders of its partitions");
+        waited = admin.wait_for_leaders(new_name.as_str()).await;
+    }
+    let view = waited.map_err(|error| Failure::Impossible {
         message: format!("{new_name} is back, but not all its partitions have a leader yet: {error}"),
         hint: "`klamm why` says what they wait for",
     })?;
