@@ -11,7 +11,7 @@ const OFFERED_MAX: usize = 5;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DatedBackup {
     pub name: BackupName,
-    /// `None` if the backup is too damaged to show its time.
+    /// `None` if the backup is too damaged to show its time, or its time is wrong.
     pub made_at: Option<Timestamp>,
 }
 
@@ -33,7 +33,8 @@ impl Choice {
         key: Option<&str>,
         at: Option<Timestamp>,
     ) -> Result<Option<Self>, RestoreError> {
-        let lines: Vec<_> = histories.iter().flat_map(|history| lines(history)).collect();
+        let lines = histories.iter().flat_map(|history| lines(history));
+        let lines: Vec<_> = lines.map(without_wrong_times).collect();
         let Some(first) = lines.first() else { return Ok(None) };
         let (history, usable) = match key {
             None => (first, &first[..]),
@@ -81,6 +82,22 @@ fn lines(history: &[DatedBackup]) -> Vec<Vec<DatedBackup>> {
         main.push(*backup);
     }
     [main].into_iter().chain(detours).filter(|line| !line.is_empty()).collect()
+}
+
+/// A backup that was made without an agreed time has that of one broker's clock. This drops such a time
+/// unless it lies between those of the nearest backups that have an agreed one.
+fn without_wrong_times(mut line: Vec<DatedBackup>) -> Vec<DatedBackup> {
+    let mut previous = None;
+    for backup in &mut line {
+        previous = backup.name.made_at.or(previous);
+        backup.made_at.take_if(|time| previous.is_some_and(|previous| *time < previous));
+    }
+    let mut next = None;
+    for backup in line.iter_mut().rev() {
+        next = backup.name.made_at.or(next);
+        backup.made_at.take_if(|time| next.is_some_and(|next| *time > next));
+    }
+    line
 }
 
 fn last_at(backups: &[DatedBackup], at: Option<Timestamp>) -> Option<DatedBackup> {
@@ -135,6 +152,21 @@ mod tests {
         assert!(matches!(early, Err(RestoreError::TooEarly { times: Some((Timestamp(10), Timestamp(30))) })));
         assert!(matches!(Choice::new(&histories, Some("other"), None), Err(RestoreError::Backup { .. })));
         assert!(matches!(Choice::new(&[Vec::new()], None, None), Ok(None)));
+    }
+
+    #[test]
+    fn a_backup_that_a_wrong_clock_has_dated_is_chosen_for_no_time() {
+        let agreed = |time| {
+            let own = backup(1, 1, time);
+            DatedBackup { name: BackupName { made_at: own.made_at, ..own.name }, ..own }
+        };
+        let dated = |offset, time| DatedBackup { made_at: Some(Timestamp(time)), ..backup(1, 1, offset) };
+        let histories = [vec![agreed(10), dated(20, 1), dated(25, 99), agreed(30), dated(40, 2)]];
+        for (at, chosen) in [(Some(15), 10), (Some(100), 30), (None, 40)] {
+            assert_eq!(choose(&histories, None, at), [chosen]);
+        }
+        let choice = Choice::new(&histories, None, None).unwrap().unwrap();
+        assert_eq!(choice.times(), Some((Timestamp(10), Timestamp(30))));
     }
 
     #[test]

@@ -73,5 +73,9 @@ fn show(preview: &ClaimPreview, out: &mut impl Write) -> std::io::Result<()> {
         out,
         "- any other cluster on this store stops its uploads, and loses the records in deleted objects"
     )?;
-    writeln!(out, "- objects of partitions that this cluster has never tiered stay")
+    writeln!(
+        out,
+        "- topics that only another history has keep their objects, but lose their backups; copy them first \
+         with `klamm restore --from`"
+    )
 }
