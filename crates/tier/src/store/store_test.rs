@@ -14,9 +14,10 @@ async fn memory_and_a_directory_keep_the_contract() {
     for store in [MemoryStore::new().store(), Store::directory(dir.path()).unwrap()] {
         conformance::check(&store).await;
     }
-    let left: Vec<_> =
+    let mut left: Vec<_> =
         std::fs::read_dir(dir.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
-    assert_eq!(left, [".incoming"]);
+    left.sort();
+    assert_eq!(left, [".identity", ".incoming"]);
 }
 
 #[tokio::test]
