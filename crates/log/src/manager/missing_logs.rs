@@ -99,24 +99,29 @@ fn has_directory(dir: &LogDir, partition: &TopicPartition, all_dirs: &[PathBuf])
     all_dirs.iter().any(|other| dir.fs().stat(&other.join(&name)).is_ok_and(|found| found.is_some()))
 }
 
-/// The partitions that had flushed records in `dir`, and now have a directory in none of `all_dirs`. `names`
+/// The partitions that had flushed or committed records in `dir`, and now have a directory in none of `all_dirs`. `names`
 /// are the directories in `dir`; they show which partitions the broker itself has deleted or set aside.
 pub(super) fn find(
     dir: &LogDir,
     names: &BTreeSet<String>,
     all_dirs: &[PathBuf],
 ) -> Result<Vec<TopicPartition>, LogError> {
-    let points =
-        match OffsetCheckpoint::read(dir.fs().as_ref(), &dir.path().join(OffsetKind::RecoveryPoint.file())) {
-            Err(LogError::Damaged { .. }) => return Ok(Vec::new()),
+    // A young log has a high watermark long before it has a recovery point.
+    let mut with_records = BTreeSet::new();
+    for kind in [OffsetKind::RecoveryPoint, OffsetKind::HighWatermark] {
+        let offsets = match OffsetCheckpoint::read(dir.fs().as_ref(), &dir.path().join(kind.file())) {
+            Err(LogError::Damaged { .. }) => continue,
             read => read?,
         };
+        with_records.extend(
+            offsets.0.into_iter().filter(|(_, end)| *end > Offset::ZERO).map(|(partition, _)| partition),
+        );
+    }
     let is_missing = |partition: &TopicPartition| {
         !names.contains(&partition.to_string())
             && !was_taken_away(partition, names)
             && !was_trashed(partition, names)
             && !has_directory(dir, partition, all_dirs)
     };
-    let with_records = points.0.into_iter().filter(|(_, point)| *point > Offset::ZERO);
-    Ok(with_records.map(|(partition, _)| partition).filter(is_missing).collect())
+    Ok(with_records.into_iter().filter(is_missing).collect())
 }

@@ -914,3 +914,12 @@ fn a_saved_tail_outlasts_its_truncation() {
     let strays: Vec<_> = manager.strays().into_iter().map(|stray| (stray.path, stray.bytes)).collect();
     assert_eq!(strays, [(place, 7 * batch_bytes)]);
 }
+
+#[test]
+fn a_young_log_counts_as_missing_by_its_high_watermark() {
+    let fs = MemoryFs::new();
+    drop(open(&fs, &["/a"]));
+    write_file(&fs, Path::new("/a/replication-offset-checkpoint"), b"0\n1\norders 0 300\n").unwrap();
+    let (manager, report) = open(&fs, &["/a"]);
+    assert!(report.lacks_dir && manager.is_missing(&partition(0)));
+}
