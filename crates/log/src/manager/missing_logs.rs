@@ -99,8 +99,9 @@ fn has_directory(dir: &LogDir, partition: &TopicPartition, all_dirs: &[PathBuf])
     all_dirs.iter().any(|other| dir.fs().stat(&other.join(&name)).is_ok_and(|found| found.is_some()))
 }
 
-/// The partitions that had flushed or committed records in `dir`, and now have a directory in none of `all_dirs`. `names`
-/// are the directories in `dir`; they show which partitions the broker itself has deleted or set aside.
+/// The partitions that had flushed or committed records in `dir`, and now have a directory in none of
+/// `all_dirs`. `names` are the directories in `dir`; they show which partitions the broker itself has deleted
+/// or set aside.
 pub(super) fn find(
     dir: &LogDir,
     names: &BTreeSet<String>,
