@@ -107,8 +107,8 @@ impl<'a> ReplicationControl<'a> {
         name: &TopicName,
         broker: BrokerId,
     ) -> Result<ControlResult<()>, TrashError> {
-        let is_news = !self.find_trashed(id, name)?.lost.contains(&broker);
-        let record = is_news.then_some(MetadataRecord::TrashedLogsLost { id, broker, is_given_up: false });
+        let is_new = !self.find_trashed(id, name)?.lost.contains(&broker);
+        let record = is_new.then_some(MetadataRecord::TrashedLogsLost { id, broker, is_given_up: false });
         Ok(ControlResult::atomic(record.into_iter().collect(), ()))
     }
 
