@@ -16,7 +16,7 @@ fn file(retention_ms: &str) -> DeletionDefaults {
 
 /// A cluster whose brokers, from 1 on, have these retentions in their files.
 fn cluster(retentions: &[&str]) -> Cluster {
-    let mut cluster = Cluster::new(i32::try_from(retentions.len()).unwrap());
+    let mut cluster = Cluster::new(i32::try_from(retentions.len()).expect("there are few brokers"));
     cluster.set_level(PLANNER_LEVEL);
     (1..).zip(retentions).for_each(|(id, retention_ms)| report(&mut cluster, id, retention_ms));
     cluster
@@ -33,7 +33,7 @@ fn release(cluster: &mut Cluster) {
 
 /// The retention that broker 1 applies if its file has `retention_ms`.
 fn applied(cluster: &Cluster, retention_ms: &str) -> String {
-    cluster.image.defaults_for(b(1), file(retention_ms)).get(RETENTION).unwrap()
+    cluster.image.defaults_for(b(1), file(retention_ms)).get(RETENTION).expect("a file has every setting")
 }
 
 #[test]
@@ -103,7 +103,7 @@ fn verdict(brokers: i32, clocks: &[Option<i64>], age_ms: i64) -> ClockVerdict {
         &Cluster::new(brokers).image,
         b(1),
         Timestamp(age_ms),
-        Timestamp(clocks[0].unwrap() + age_ms),
+        Timestamp(clocks[0].expect("the controller has a clock") + age_ms),
     )
 }
 
