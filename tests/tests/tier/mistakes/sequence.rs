@@ -320,7 +320,9 @@ impl<'a> Sequence<'a> {
         }
         for ledger in [&mut self.plain, &mut self.tiered] {
             if self.has_grace {
-                must(&self.site.cluster, &format!("topic undelete {}", ledger.at.topic)).await;
+                // An attempt whose response was lost has brought the topic back, and the next one is refused.
+                let run = |verb| klamm(&self.site.cluster, &format!("topic {verb} {}", ledger.at.topic));
+                until("the undelete", async || run("undelete").or_else(|_| run("describe"))).await;
             } else {
                 ledger.give_up_below(ledger.end());
             }
