@@ -115,7 +115,7 @@ async fn a_deleted_topic_comes_back_and_is_erased(browser: &Browser, admin: &Adm
     let back = browser.post("/deleted-topic/undelete", &[("id", id.as_str()), ("name", "archive")]).await;
     assert_eq!(back.status, 303, "{}", back.body);
     assert_eq!(admin.wait_for_leaders("archive").await.unwrap().topic_id.to_string(), id);
-    browser.see("/topics/archive/delete", "come back</a> for up to 1 d").await;
+    browser.see("/topics/archive/delete", "come back for up to 1 d").await;
     assert_eq!(browser.post("/topics/archive/delete", &[("confirm", "archive")]).await.status, 303);
     assert_eq!(
         browser.post("/deleted-topic/erase", &[("id", id.as_str()), ("name", "orders")]).await.status,
