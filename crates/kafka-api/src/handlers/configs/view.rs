@@ -150,12 +150,11 @@ impl ConfigView {
         let given = |setting: &Setting| self.settings.given_by_name(setting.name).is_some();
         let shown = Table::Server.settings().iter().filter(|setting| !setting.internal || given(setting));
         let shown = shown.map(|setting| {
-            self.describe(
-                setting,
-                self.with_longer(setting.name, layers.resolve(setting)),
-                Owner::Broker,
-                detail,
-            )
+            let own = layers.resolve(setting);
+            // Tools find the settings that were given to one broker by their source.
+            let is_given = own.source == Source::DynamicBroker;
+            let resolved = if is_given { own } else { self.with_longer(setting.name, own) };
+            self.describe(setting, resolved, Owner::Broker, detail)
         });
         let dynamic = own.0.into_iter().flat_map(|own| own.iter());
         shown.chain(dynamic.filter_map(|(name, value)| self.store_of_listener(name, value, detail))).collect()
