@@ -17,7 +17,8 @@ const RUN_TIME_MAX: Duration = Duration::from_secs(300);
 /// A choice of tests of a package.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Tests {
-    /// The test programs by target name; all of the package if empty.
+    /// The test programs by target name; all of the package if empty. A name that the package lacks means the
+    /// program of another package.
     pub(crate) programs: &'static [&'static str],
     /// Selects tests whose name contains one of these; all if empty.
     pub(crate) names: &'static [&'static str],
@@ -83,9 +84,13 @@ pub(crate) fn run(
     tests: &Tests,
     mutant: Option<&str>,
 ) -> anyhow::Result<Vec<Ended>> {
-    let is_chosen = |program: &&TestProgram| {
-        program.package == package
-            && (tests.programs.is_empty() || tests.programs.contains(&program.name.as_str()))
+    let is_own =
+        |name: &str| programs.iter().any(|program| program.package == package && program.name == name);
+    let is_chosen = |program: &&TestProgram| match tests.programs {
+        [] => program.package == package,
+        named => {
+            named.contains(&program.name.as_str()) && (program.package == package || !is_own(&program.name))
+        }
     };
     let mut runs = Vec::new();
     for program in programs.iter().filter(is_chosen) {
