@@ -95,7 +95,20 @@ async fn an_undelete_after_kills_a_replaced_broker_and_a_new_topic_gives_the_sam
 
     // One topic is erased in the trash, and the other at its deletion.
     klamm(&cluster, "topic delete archive --yes").await.unwrap();
-    eventually(&cluster, "topic delete archive tiered --permanently --yes --if-exists").await;
+    let deleted_id = async || {
+        let listed = TrashAdmin::new(cluster.admin()).list().await.unwrap()?;
+        listed
+            .topics
+            .iter()
+            .find(|topic| topic.name == "archive")
+            .map(|topic| topic.id)
+            .ok_or_else(String::new)
+    };
+    let id = wait_for("the deleted topic", PATIENCE, deleted_id).await.unwrap();
+    eventually(&cluster, "topic delete tiered --permanently --yes --if-exists").await;
+    let refused = klamm(&cluster, "topic delete archive --permanently --yes").await.unwrap_err();
+    assert!(refused.contains("--id ID"), "{refused}");
+    eventually(&cluster, &format!("topic delete archive --permanently --yes --id={id}")).await;
     until("no objects", async || tiered.keys().await.is_empty()).await;
     let has_files = |node| {
         ["archive", "tiered", "-trash", "-stray"].iter().any(|part| !dirs(&cluster, node, part).is_empty())

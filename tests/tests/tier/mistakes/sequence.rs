@@ -100,7 +100,11 @@ impl<'a> Sequence<'a> {
             sequence.make(mistake).await;
             sequence.until_well().await;
         }
-        must(sequence.cluster(), &format!("topic delete {} --permanently --yes", sequence.names())).await;
+        must(
+            sequence.cluster(),
+            &format!("topic delete {} --permanently --yes --if-exists", sequence.names()),
+        )
+        .await;
     }
 
     async fn make(&mut self, mistake: Mistake) {
@@ -316,7 +320,8 @@ impl<'a> Sequence<'a> {
         self.create_topics().await;
         if self.has_grace {
             sleep(EXPOSURE).await;
-            must(self.cluster(), &format!("topic delete {} --permanently --yes", self.names())).await;
+            must(self.cluster(), &format!("topic delete {} --permanently --yes --if-exists", self.names()))
+                .await;
         }
         for ledger in [&mut self.plain, &mut self.tiered] {
             if self.has_grace {

@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use klamm_client::{Admin, ClientError, Trash, TrashAdmin, loss};
+use klamm_client::{ClientError, Trash, TrashAdmin, loss};
 use klamm_protocol::ErrorCode;
 use klamm_types::TopicId;
 
@@ -11,11 +11,12 @@ use super::{complain, say, schema_topic, trash};
 use crate::exit::{Exit, Failure};
 use crate::session::block_on;
 
-/// The topics that one name on the command line stands for.
+/// The topic that one name on the command line stands for.
 struct Target {
     name: String,
-    /// The topic that exists, or else the deleted ones. An existing topic is never erased together with them.
-    ids: Vec<TopicId>,
+    /// A deleted topic is erased only by its id. Otherwise a repeated command would erase the older topics
+    /// of the name too.
+    id: Option<TopicId>,
     exists: bool,
 }
 
@@ -25,7 +26,7 @@ pub(super) fn run(args: &DeleteArgs, stdout: &mut impl Write) -> Result<Exit, Fa
         delete::confirm(args)?;
         return block_on(delete::run(args, stdout));
     };
-    let found = targets.iter().filter(|target| !target.ids.is_empty());
+    let found = targets.iter().filter(|target| target.id.is_some());
     let described: Vec<_> = found.map(Target::describe).collect();
     if !args.dry_run && !described.is_empty() {
         let question = format!("erase {} with all records? This cannot be undone", described.join(", "));
@@ -36,11 +37,7 @@ pub(super) fn run(args: &DeleteArgs, stdout: &mut impl Write) -> Result<Exit, Fa
 
 impl Target {
     fn describe(&self) -> String {
-        match self.ids.len() {
-            _ if self.exists => self.name.clone(),
-            1 => format!("the deleted topic {}", self.name),
-            count => format!("the {count} deleted topics named {}", self.name),
-        }
+        if self.exists { self.name.clone() } else { format!("the deleted topic {}", self.name) }
     }
 }
 
@@ -73,46 +70,38 @@ async fn find_targets(args: &DeleteArgs) -> Result<Option<Vec<Target>>, Failure>
 }
 
 fn choose(name: String, existing: Option<TopicId>, wanted: Option<TopicId>, listed: &Trash) -> Target {
-    let deleted: Vec<_> = trash::named(listed, &name, wanted).iter().map(|topic| topic.id).collect();
-    match existing.filter(|id| wanted.is_none_or(|wanted| wanted == *id)) {
-        Some(id) => {
-            if !deleted.is_empty() {
-                say(&format!(
-                    "this erases the {name} that exists, and no deleted one; --id ID erases one of those"
-                ));
-            }
-            Target { name, ids: vec![id], exists: true }
-        }
-        None => Target { name, ids: deleted, exists: false },
+    let deleted = trash::named(listed, &name, wanted);
+    if wanted.is_none() && !deleted.is_empty() {
+        say(&format!("the deleted topics named {name} stay in the trash; --id ID erases one of them"));
     }
+    let existing = existing.filter(|id| wanted.is_none_or(|wanted| wanted == *id));
+    Target { name, id: existing.or(wanted.filter(|_| !deleted.is_empty())), exists: existing.is_some() }
 }
 
 async fn erase(args: &DeleteArgs, targets: &[Target], stdout: &mut impl Write) -> Result<Exit, Failure> {
-    let admin = args.connect.admin().await?;
+    let trash = TrashAdmin::new(args.connect.admin().await?);
     let mut exit = Exit::Done;
-    for target in targets {
-        let name = &target.name;
-        if target.ids.is_empty() && args.if_exists {
-            say(&format!("{name} does not exist"));
-        } else if target.ids.is_empty() {
-            let message = format!("topic {name}: no such topic exists or is in the trash");
-            exit = exit.max(complain(&Failure::Impossible { message, hint: trash::LIST_HINT }));
-        } else {
-            match erase_one(&admin, target, args.dry_run).await {
-                Ok(()) => delete::print(args, name, "erased", stdout)?,
-                Err(ClientError::Api(error)) => {
-                    exit = exit.max(complain(&Failure::Rejected { subject: format!("topic {name}"), error }));
-                }
-                Err(error) => return Err(error.into()),
+    for Target { name, id, .. } in targets {
+        let erased = match id {
+            Some(_) if args.dry_run => Ok(()),
+            Some(id) => trash.erase(name, *id).await,
+            None if args.if_exists => {
+                say(&format!("{name} does not exist"));
+                continue;
             }
+            None => {
+                let message = format!("topic {name}: no such topic exists");
+                exit = exit.max(complain(&Failure::Impossible { message, hint: trash::LIST_HINT }));
+                continue;
+            }
+        };
+        match erased {
+            Ok(()) => delete::print(args, name, "erased", stdout)?,
+            Err(ClientError::Api(error)) => {
+                exit = exit.max(complain(&Failure::Rejected { subject: format!("topic {name}"), error }));
+            }
+            Err(error) => return Err(error.into()),
         }
     }
     Ok(exit)
-}
-
-async fn erase_one(admin: &Admin, target: &Target, is_dry_run: bool) -> Result<(), ClientError> {
-    for id in target.ids.iter().filter(|_| !is_dry_run) {
-        TrashAdmin::new(admin.clone()).erase(&target.name, *id).await?;
-    }
-    Ok(())
 }
