@@ -32,6 +32,22 @@ async fn eventually(cluster: &Cluster, line: &str) -> String {
     wait_for(line, PATIENCE, async || klamm(cluster, line).await).await.unwrap()
 }
 
+/// Erases a topic in the trash, which its name alone does not.
+async fn erase_deleted(cluster: &Cluster, name: &str) {
+    let deleted_id = async || {
+        let listed = TrashAdmin::new(cluster.admin()).list().await.unwrap()?;
+        let topic = listed.topics.iter().find(|topic| topic.name == name);
+        topic.map(|topic| topic.id).ok_or_else(String::new)
+    };
+    let id = wait_for("the deleted topic", PATIENCE, deleted_id).await.unwrap();
+    let erase = format!("topic delete {name} --permanently --yes");
+    let is_refused = async || {
+        klamm(cluster, &format!("{erase} --dry-run")).await.is_err_and(|said| said.contains("--id ID"))
+    };
+    until("the name alone is refused", is_refused).await;
+    eventually(cluster, &format!("{erase} --id={id}")).await;
+}
+
 /// The directories of a node whose names contain `part`.
 fn dirs(cluster: &Cluster, node: u16, part: &str) -> Vec<String> {
     let entries = std::fs::read_dir(cluster.home(node).join("data")).unwrap();
@@ -95,20 +111,8 @@ async fn an_undelete_after_kills_a_replaced_broker_and_a_new_topic_gives_the_sam
 
     // One topic is erased in the trash, and the other at its deletion.
     klamm(&cluster, "topic delete archive --yes").await.unwrap();
-    let deleted_id = async || {
-        let listed = TrashAdmin::new(cluster.admin()).list().await.unwrap()?;
-        listed
-            .topics
-            .iter()
-            .find(|topic| topic.name == "archive")
-            .map(|topic| topic.id)
-            .ok_or_else(String::new)
-    };
-    let id = wait_for("the deleted topic", PATIENCE, deleted_id).await.unwrap();
+    erase_deleted(&cluster, "archive").await;
     eventually(&cluster, "topic delete tiered --permanently --yes --if-exists").await;
-    let refused = klamm(&cluster, "topic delete archive --permanently --yes").await.unwrap_err();
-    assert!(refused.contains("--id ID"), "{refused}");
-    eventually(&cluster, &format!("topic delete archive --permanently --yes --id={id}")).await;
     until("no objects", async || tiered.keys().await.is_empty()).await;
     let has_files = |node| {
         ["archive", "tiered", "-trash", "-stray"].iter().any(|part| !dirs(&cluster, node, part).is_empty())
