@@ -1,15 +1,17 @@
 //! The manual says what the program does: its commands are run as printed, and its list of metrics is that of a node.
 //!
-//! Every `console` or `sh` block on the pages for users and operators is run, unless [`plan`] says why not.
+//! Every `console` or `sh` block on the pages for users and operators is run, unless [`plan`] says why not. The
+//! pages for developers run in a reader's order on one cluster, and their output is compared: see [`reader`].
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 mod advice;
+mod languages;
 mod metrics;
 mod pages;
 mod parsing;
 mod plan;
-mod queues;
+mod reader;
 mod shell;
 
 use klamm_tests::cluster::{Cluster, ClusterSpec};
@@ -17,49 +19,73 @@ use klamm_tests::ports;
 use klamm_tests::stores::TestStore;
 
 use crate::pages::Page;
+use crate::reader::Reader;
 use crate::shell::Shell;
 
 #[tokio::test]
 async fn the_commands_of_each_page_succeed() {
-    // Like `klamm dev`, it has a directory as its object store.
+    // Like `klamm dev`, it has a registry, and a directory as its object store.
     let store = TestStore::directory().unwrap();
-    let spec = store
-        .settings()
-        .into_iter()
-        .fold(ClusterSpec::default().without_pings(), |spec, (name, value)| spec.with(name, value));
+    let spec = ClusterSpec::default().without_pings().with_registry();
+    let spec = store.settings().into_iter().fold(spec, |spec, (name, value)| spec.with(name, value));
     let cluster = Cluster::start(&spec).await.unwrap();
-    let one_node = ClusterSpec { nodes: 1, ..ClusterSpec::default() };
-    let old_cluster = Cluster::start(&one_node).await.unwrap();
+    let is_run_here = |page: &Page| {
+        !plan::WORKED_PATH.contains(&page.path.as_str()) && !plan::RUN_ELSEWHERE.contains(&page.path.as_str())
+    };
+    let for_developers: Vec<_> = Page::in_reading_order().into_iter().filter(is_run_here).collect();
+    let mut others: Vec<_> = Page::all().into_iter().filter(is_run_here).collect();
+    others.retain(|page| for_developers.iter().all(|other| other.path != page.path));
+
+    let reader = Reader::new(&cluster.endpoint(1).to_string(), addresses(&cluster));
+    let mut failures = Vec::new();
+    for page in &for_developers {
+        failures.extend(reader.follow(page).await.err());
+    }
+    failures.extend(run_each_without_topics(&cluster, &others).await);
+    assert!(failures.is_empty(), "{}", failures.join("\n\n"));
+}
+
+/// What the manual prints, and what stands for it in the test.
+fn addresses(cluster: &Cluster) -> Vec<(&'static str, String)> {
     let bootstrap = cluster.endpoint(1).to_string();
+    let registry = cluster.registry_endpoint(1).to_string();
     let admin = cluster.admin_endpoint(1);
-    let addresses = [
+    vec![
         ("127.0.0.1:9092", bootstrap.clone()),
         ("localhost:9092", bootstrap.clone()),
-        ("klamm-1:9092,klamm-2:9092", bootstrap.clone()),
-        ("kafka-1:9092,kafka-2:9092", old_cluster.endpoint(1).to_string()),
+        ("klamm-1:9092,klamm-2:9092", bootstrap),
+        ("127.0.0.1:8081", registry.clone()),
+        ("localhost:8081", registry),
         ("127.0.0.1:9190", admin.to_string()),
         ("klamm health", format!("klamm health --admin {admin}")),
-    ];
+    ]
+}
+
+/// Runs pages that a reader opens on their own, so each begins without topics. Returns the failures.
+async fn run_each_without_topics(cluster: &Cluster, pages: &[Page]) -> Vec<String> {
+    let old_cluster = Cluster::start(&ClusterSpec { nodes: 1, ..ClusterSpec::default() }).await.unwrap();
+    let mut addresses = addresses(cluster);
+    addresses.push(("kafka-1:9092,kafka-2:9092", old_cluster.endpoint(1).to_string()));
     let mut failures = Vec::new();
-    for page in Page::all().iter().filter(|page| !plan::WORKED_PATH.contains(&page.path.as_str())) {
+    for page in pages {
         let script = plan::script(page);
         if script.is_empty() {
             continue;
         }
-        let shell = Shell::new(&bootstrap);
+        let shell = Shell::new(&cluster.endpoint(1).to_string());
+        let topics = cluster.admin().list_topics().await.unwrap();
+        let mut names: Vec<_> = topics.iter().map(|topic| topic.view.name.to_string()).collect();
+        names.retain(|name| !name.starts_with('_'));
+        if !names.is_empty() {
+            shell.run(&format!("klamm topic delete {} --yes", names.join(" ")), &[]).await.unwrap();
+        }
         std::fs::copy(cluster.home(1).join("server.properties"), shell.path().join("server.properties"))
             .unwrap();
         if let Err(output) = shell.run(&script, &addresses).await {
             failures.push(format!("{}: {output}", page.path));
         }
-        let admin = cluster.admin();
-        for topic in
-            admin.list_topics().await.unwrap().iter().filter(|topic| !topic.view.name.starts_with("__"))
-        {
-            shell.run(&format!("klamm topic delete {} --yes", topic.view.name), &[]).await.unwrap();
-        }
     }
-    assert!(failures.is_empty(), "{}", failures.join("\n\n"));
+    failures
 }
 
 #[tokio::test]

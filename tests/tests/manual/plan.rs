@@ -12,17 +12,11 @@ pub(crate) const WORKED_PATH: [&str; 6] = [
     "docs/operate/upgrading.md",
 ];
 
-/// The test `recovery` of the crate `klamm` runs each block of this page on a cluster with the loss that it repairs.
-const RECOVERY: &str = "docs/operate/recovery.md";
-
-/// The test `registry` runs this page with Python, and compares the output with the printed one.
-const SCHEMAS: &str = "docs/develop/schemas.md";
-
-/// It runs this page too, since this cluster has no registry.
-const VALIDATION: &str = "docs/develop/schema-validation.md";
-
-/// The module `queues` runs this page with Python, and compares the output.
-pub(crate) const QUEUES: &str = "docs/develop/queues.md";
+/// These pages have tests of their own.
+pub(crate) const RUN_ELSEWHERE: &[&str] = &[
+    // The test `recovery` of the crate `klamm` runs each block on a cluster with the loss that it repairs.
+    "docs/operate/recovery.md",
+];
 
 /// A block with a line that starts like this is only parsed.
 const NOT_RUN: &[&str] = &[
@@ -44,6 +38,7 @@ const NOT_RUN: &[&str] = &[
     // They download a client. The tests `clients` and `groups` run such programs.
     "pip ",
     "mvn ",
+    "npm ",
     "go ",
     // They run until they are stopped, on fixed ports. The tests of the crate `klamm` start them.
     "klamm dev",
@@ -60,7 +55,21 @@ const NOT_RUN: &[&str] = &[
 
 /// The programs that may run outside the worked path. A block with another one fails the test until it is listed here
 /// or above, so that no new command runs on a developer's machine unseen.
-const PROGRAMS: [&str; 6] = ["klamm", "echo", "printf", "curl", "ln", "./kafka-topics.sh"];
+const PROGRAMS: &[&str] =
+    &["klamm", "echo", "printf", "curl", "ln", "./kafka-topics.sh", "python", "java", "node"];
+
+/// A command that starts like this gets Ctrl-C when it has printed as many lines as the page shows.
+pub(crate) const UNTIL_CTRL_C: &[&str] = &["python worker.py"];
+
+/// A command that starts like this must end with exit code 1.
+pub(crate) const REFUSED: &[&str] =
+    &["python producer.py order-3.avsc", "klamm schema check orders-value order-3.avsc"];
+
+/// A command that starts like this may print the shown lines in any order.
+pub(crate) const ANY_ORDER: &[&str] = &[];
+
+/// The page shows only an example of what a command that starts like this prints.
+pub(crate) const OUTPUT_VARIES: &[&str] = &["klamm tier status", "klamm tier verify"];
 
 /// What a page expects to exist.
 const GIVEN: &[(&str, &str)] = &[
@@ -82,21 +91,41 @@ const SHORTENED: &[(&str, &str)] = &[
     ("--producers 100 --rate 10000", "--producers 3 --rate 100 --duration 1"),
 ];
 
-/// The blocks of a page that are run, as one script.
+/// Whether `command` starts like an entry of `list`.
+pub(crate) fn is_in(list: &[&str], command: &str) -> bool {
+    list.iter().any(|start| command.starts_with(start))
+}
+
+pub(crate) fn is_run(block: &str) -> bool {
+    !block.lines().any(|line| is_in(NOT_RUN, line))
+}
+
+/// The programs that the lines of `commands` start. Each must be in [`PROGRAMS`].
+pub(crate) fn programs(page: &Page, commands: &str) -> Vec<&'static str> {
+    let known =
+        |line: &str| {
+            let program = line.split_whitespace().next()?;
+            let known = PROGRAMS.iter().find(|known| **known == program);
+            Some(*known.unwrap_or_else(|| {
+                panic!("{}: `{line}` is neither in `PROGRAMS` nor in `NOT_RUN`", page.path)
+            }))
+        };
+    commands.replace("\\\n", " ").lines().filter_map(known).collect()
+}
+
+pub(crate) fn shortened(commands: &str) -> String {
+    SHORTENED.iter().fold(commands.to_owned(), |commands, (printed, short)| commands.replace(printed, short))
+}
+
+/// The blocks of a page for operators that are run, as one script.
 pub(crate) fn script(page: &Page) -> String {
-    let is_run =
-        |block: &String| !block.lines().any(|line| NOT_RUN.iter().any(|start| line.starts_with(start)));
-    let blocks: String = page.blocks().into_iter().filter(is_run).collect();
-    if blocks.is_empty() || [RECOVERY, SCHEMAS, VALIDATION, QUEUES].contains(&page.path.as_str()) {
+    let blocks: String = page.blocks().into_iter().filter(|block| is_run(block)).collect();
+    if blocks.is_empty() {
         return String::new();
     }
     if !WORKED_PATH.contains(&page.path.as_str()) {
-        for line in blocks.replace("\\\n", " ").lines() {
-            let is_known = line.split_whitespace().next().is_none_or(|program| PROGRAMS.contains(&program));
-            assert!(is_known, "{}: `{line}` is neither in `PROGRAMS` nor in `NOT_RUN`", page.path);
-        }
+        programs(page, &blocks);
     }
     let given = GIVEN.iter().find(|(path, _)| *path == page.path).map_or("", |(_, script)| script);
-    let blocks = SHORTENED.iter().fold(blocks, |blocks, (printed, short)| blocks.replace(printed, short));
-    format!("{given}\n{blocks}")
+    format!("{given}\n{}", shortened(&blocks))
 }

@@ -13,7 +13,8 @@ use tokio::process::Command;
 
 const NAMES: [&str; 3] = ["klamm", "kafka-topics.sh", "kafka-configs.sh"];
 /// Stops at the first failure, prints each command, and leaves no process behind.
-const PRELUDE: &str = "trap 'kill -KILL $(jobs -p) 2>/dev/null || true' EXIT; set -eux -o pipefail\n";
+const PRELUDE: &str = "trap 'kill -KILL $(jobs -p) 2>/dev/null || true' EXIT
+    exec 9>&2; BASH_XTRACEFD=9; set -eux -o pipefail\n";
 const TIME_LIMIT: Duration = Duration::from_secs(300);
 
 pub(crate) struct Shell {
@@ -39,8 +40,7 @@ impl Shell {
     /// Runs `script` with the test's addresses in place of the printed ones. Returns its output, as an error if it
     /// fails.
     pub(crate) async fn run(&self, script: &str, addresses: &[(&str, String)]) -> Result<String, String> {
-        let script =
-            addresses.iter().fold(script.to_owned(), |script, (printed, real)| script.replace(printed, real));
+        let script = with_addresses(script, addresses);
         if script.contains(":9092") {
             return Err(format!("a command names a cluster that is not the test's:\n{script}"));
         }
@@ -62,6 +62,11 @@ impl Shell {
             return Ok(output);
         }
         let lines: Vec<_> = output.lines().collect();
-        Err(format!("{status:?} after\n{}", lines[lines.len().saturating_sub(25)..].join("\n")))
+        Err(format!("{status:?} after\n{}", lines[lines.len().saturating_sub(40)..].join("\n")))
     }
+}
+
+/// Replaces the printed addresses in `text` by those of the test.
+pub(crate) fn with_addresses(text: &str, addresses: &[(&str, String)]) -> String {
+    addresses.iter().fold(text.to_owned(), |text, (printed, real)| text.replace(printed, real))
 }

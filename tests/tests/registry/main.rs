@@ -7,7 +7,6 @@ mod avro_pairs;
 mod avro_verdicts;
 mod clients;
 mod commands;
-mod exercise;
 mod faults;
 mod harness;
 mod logins;

@@ -6,13 +6,10 @@ mod sender;
 mod serializers;
 mod upgrade;
 
-use std::process::Command;
-
 use klamm_client::{BrokerAlarm, ConfigOperation, ConfigResource, Isolation, NewTopic};
 use klamm_protocol::ErrorCode;
 use klamm_record::{BatchBuilder, Compression};
 use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
-use klamm_tests::node_process::binary;
 use klamm_tests::transactional::{Generation, TransactionalProducer};
 use klamm_tests::workload::read_logs;
 use klamm_tests::{requests, setup, steps};
@@ -21,7 +18,6 @@ use serde_json::json;
 
 use self::sender::{Record, Sender, batch, code};
 use crate::harness::{Api, PATIENCE, Standalone, TOPIC, numbered_schema, one_node, start};
-use crate::terminal::Terminal;
 
 const KEYS: (&str, &str) = ("confluent.key.schema.validation", "true");
 const VALUES: (&str, &str) = ("confluent.value.schema.validation", "true");
@@ -80,7 +76,6 @@ async fn brokers_refuse_records_without_a_schema_of_their_subject() {
         a_bad_batch_among_five_leaves_the_others_in_order,
         a_bad_record_does_not_enter_its_transaction,
         internal_topics_refuse_the_settings,
-        the_commands_of_the_manual_print_what_it_shows,
     );
     nothing_unchecked_is_appended_without_a_leader_of_the_schemas(&mut cluster).await;
 }
@@ -188,18 +183,6 @@ async fn internal_topics_refuse_the_settings(cluster: &Cluster) {
     }
     let error = set(cluster, "orders", (VALUE_STRATEGY, "com.example.Strategy")).await.unwrap_err();
     assert!(error.contains("TopicRecordNameStrategy"), "{error}");
-}
-
-async fn the_commands_of_the_manual_print_what_it_shows(cluster: &Cluster) {
-    let page = include_str!("../../../docs/develop/schema-validation.md");
-    let commands: Vec<_> = page.lines().filter_map(|line| line.strip_prefix("$ ")).collect();
-    let mut shell = Command::new("sh");
-    shell
-        .args(["-ec", &format!("klamm() {{ \"$0\" \"$@\"; }}\n{}", commands.join("\n"))])
-        .arg(binary().unwrap());
-    let outcome = Terminal::new(&cluster.endpoint(1)).run(shell, b"").await;
-    outcome.assert(0, &["the value has no schema id"]);
-    assert!(outcome.text().ends_with("refused\n"), "{outcome:?}");
 }
 
 async fn nothing_unchecked_is_appended_without_a_leader_of_the_schemas(cluster: &mut Cluster) {

@@ -1,0 +1,58 @@
+//! Gives a reader's shell the languages of a page, with the packages that the page asks to install.
+
+use std::ffi::OsStr;
+use std::fs;
+use std::os::unix::fs::{PermissionsExt, symlink};
+use std::path::Path;
+use std::process::Command;
+
+use klamm_tests::tools::{self, Jars, NodePackages, PythonEnvironment, ToolError, workspace};
+
+use crate::pages::Page;
+
+/// The tests of the registry install the same packages under the same name.
+const PYTHON_PACKAGES: [&str; 4] = [
+    "confluent-kafka[avro,json,protobuf]==2.16.1",
+    "fastavro==1.14.0",
+    "jsonschema==4.26.0",
+    "protobuf==7.37.1",
+];
+
+/// Makes `program` work for `page` in the directory `home`. The programs of the system need nothing.
+pub(crate) fn install(program: &str, page: &Page, home: &Path) -> Result<(), ToolError> {
+    let command = match (program, page.path.as_str()) {
+        ("python", _) => PythonEnvironment::with("schema-registry", &PYTHON_PACKAGES)?.command(),
+        ("java", _) => java("interop", "tests/interop/java/pom.xml", home)?,
+        ("node", _) => node("kafkajs", home)?,
+        _ => return Ok(()),
+    };
+    write_launcher(&command, &home.join("bin").join(program));
+    Ok(())
+}
+
+/// The jars are in `lib`, where the manual's Maven command puts them.
+fn java(name: &str, pom: &str, home: &Path) -> Result<Command, ToolError> {
+    symlink(Jars::of_pom(name, &workspace().join(pom))?.directory(), home.join("lib")).unwrap();
+    let mut command = Command::new(tools::java(17)?);
+    command.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]);
+    Ok(command)
+}
+
+/// The packages of `tests/clients/NAME` are in `node_modules`, since `import` ignores `NODE_PATH`.
+fn node(name: &str, home: &Path) -> Result<Command, ToolError> {
+    let command = NodePackages::of_lock(name, &workspace().join("tests/clients").join(name))?.command();
+    let modules = command.get_envs().find(|(name, _)| *name == "NODE_PATH").and_then(|(_, path)| path);
+    symlink(modules.unwrap(), home.join("node_modules")).unwrap();
+    Ok(command)
+}
+
+/// Writes a script that becomes `command`, so that a signal reaches the program itself.
+fn write_launcher(command: &Command, path: &Path) {
+    let quoted = |word: &OsStr| format!("'{}'", word.display());
+    let variables =
+        command.get_envs().filter_map(|(name, value)| Some(format!("{}={}", name.display(), quoted(value?))));
+    let words: Vec<_> =
+        variables.chain([quoted(command.get_program())]).chain(command.get_args().map(quoted)).collect();
+    fs::write(path, format!("#!/bin/sh\nexec env {} \"$@\"\n", words.join(" "))).unwrap();
+    fs::set_permissions(path, fs::Permissions::from_mode(0o755)).unwrap();
+}
