@@ -11,7 +11,7 @@ use apache_avro::schema::{
 use apache_avro::types::Value;
 use num_bigint::BigInt;
 
-use super::logical::{Decimal, Logical};
+use super::logical::{Decimal, Logical, is_plain_bytes};
 use super::model::{Body, Model, Primitive, Type};
 use super::parser::{self, Checks};
 use super::time;
@@ -47,13 +47,7 @@ impl AvroDecoder {
 
     pub(crate) fn decode(&self, data: &[u8]) -> Result<String, DecodeError> {
         let root = &self.model.root;
-        let is_plain_bytes =
-            matches!(root, Type::Primitive(Primitive::Bytes, _)) && Logical::of(&self.model, root).is_none();
-        let value = match self.read(data) {
-            // For the schema `"bytes"`, Confluent's serializers leave out the length.
-            Err(_) if is_plain_bytes => Value::Bytes(data.to_vec()),
-            value => value?,
-        };
+        let value = if is_plain_bytes(&self.model) { Value::Bytes(data.to_vec()) } else { self.read(data)? };
         let mut text = JsonText { model: &self.model, dates: self.dates, text: String::new() };
         text.value(&value, root);
         Ok(text.text)

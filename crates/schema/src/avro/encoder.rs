@@ -5,7 +5,7 @@
 
 use num_bigint::Sign;
 
-use super::logical::{Decimal, Logical};
+use super::logical::{Decimal, Logical, is_plain_bytes};
 use super::model::{Body, DEPTH_MAX, Model, Primitive, Record, Type};
 use super::time;
 use crate::error::EncodeError;
@@ -194,6 +194,7 @@ impl Encoder<'_> {
             _ => return Err(self.mismatch(of, json)),
         };
         match size {
+            None if is_plain_bytes(self.model) => self.bytes.extend(bytes),
             None => write_bytes(&mut self.bytes, &bytes),
             Some(size) if size == bytes.len() => self.bytes.extend(bytes),
             Some(size) => {

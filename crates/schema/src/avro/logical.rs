@@ -23,6 +23,12 @@ pub(super) enum Logical {
     Time(Time),
 }
 
+/// Whether the whole schema is `"bytes"`, without a logical type. Confluent's serializers write such a value
+/// without the length that Avro puts before it.
+pub(super) fn is_plain_bytes(model: &Model) -> bool {
+    matches!(model.root, Type::Primitive(Primitive::Bytes, _)) && Logical::of(model, &model.root).is_none()
+}
+
 impl Logical {
     /// Returns the logical type of `of`. As the specification says, one that is unknown or does not fit its
     /// type is ignored.
