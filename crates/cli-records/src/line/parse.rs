@@ -116,10 +116,26 @@ impl LineArgs {
         if self.null.as_ref().is_some_and(|null| null.as_bytes() == text) {
             return Ok(None);
         }
-        match encoding {
-            Encoding::Text => Ok(Some(Bytes::copy_from_slice(text))),
-            Encoding::Hex => hex(text).map(Some),
-            Encoding::Base64 => base64(text).map(Some),
+        encoding.decode(text).map(Some)
+    }
+
+    /// The bytes of a key that is given as an argument.
+    pub fn decode_key(&self, text: &str) -> Result<Bytes, LineError> {
+        self.key_encoding.decode(text.as_bytes())
+    }
+
+    /// The bytes of a value that is given as an argument.
+    pub fn decode_value(&self, text: &str) -> Result<Bytes, LineError> {
+        self.value_encoding.decode(text.as_bytes())
+    }
+}
+
+impl Encoding {
+    fn decode(self, text: &[u8]) -> Result<Bytes, LineError> {
+        match self {
+            Self::Text => Ok(Bytes::copy_from_slice(text)),
+            Self::Hex => hex(text),
+            Self::Base64 => base64(text),
         }
     }
 }

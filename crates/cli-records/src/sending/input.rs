@@ -30,11 +30,11 @@ impl Input {
     }
 
     /// Takes each of the values for a line.
-    pub fn values(values: &[String]) -> Self {
+    pub fn values(values: Vec<Vec<u8>>) -> Self {
         let (sender, lines) = mpsc::channel(values.len().max(1));
         for value in values {
             // The channel has room for all values.
-            let _ = sender.try_send(Ok(value.clone().into_bytes()));
+            let _ = sender.try_send(Ok(value));
         }
         Self { lines }
     }

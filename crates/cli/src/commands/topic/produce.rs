@@ -3,7 +3,8 @@
 use std::io::{self, IsTerminal as _, Write};
 
 use klamm_cli_records::{
-    Input, LineArgs, LineParser, RecordParser, RecordReader, SendEvent, SendOptions, Sending, print_delivery,
+    Input, LineArgs, LineError, LineParser, RecordParser, RecordReader, SendEvent, SendOptions, Sending,
+    print_delivery,
 };
 use klamm_client::{Acks, ProducerOptions};
 use klamm_record::{Codec, CompressionError};
@@ -17,6 +18,10 @@ use crate::session::{ConnectArgs, FormatArgs};
 
 /// The records to send, and their topic.
 #[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  klamm topic produce orders --key anna --value tea
+  echo anna:tea | klamm topic produce orders --fields key,value --separator :
+  klamm topic produce orders --schema < orders.json")]
 pub struct ProduceArgs {
     /// The topic.
     #[arg(value_name = "TOPIC")]
@@ -62,10 +67,14 @@ pub(crate) fn acks(text: &str) -> Result<Acks, &'static str> {
     }
 }
 
-/// The values of the arguments, or else the lines of standard input.
-fn input(args: &ProduceArgs) -> Input {
-    if !args.value.is_empty() {
-        return Input::values(&args.value);
+fn undecodable(option: &str, error: &LineError) -> Failure {
+    Failure::Usage { message: format!("--{option} {error}"), hint: "correct it, or choose another encoding" }
+}
+
+/// The `values` of the arguments, or else the lines of standard input.
+fn input(args: &ProduceArgs, values: Vec<Vec<u8>>) -> Input {
+    if !values.is_empty() {
+        return Input::values(values);
     }
     if io::stdin().is_terminal() {
         let unit = if args.encoding.encodes_values() { "JSON value" } else { "line" };
@@ -75,13 +84,17 @@ fn input(args: &ProduceArgs) -> Input {
 }
 
 async fn start(args: &ProduceArgs) -> Result<Sending, Failure> {
+    let values = args.value.iter().map(|text| args.line.decode_value(text).map(Vec::from));
+    let values = values.collect::<Result<_, _>>().map_err(|error| undecodable("value", &error))?;
+    let key = args.key.as_deref().map(|text| args.line.decode_key(text));
+    let key = key.transpose().map_err(|error| undecodable("key", &error))?;
     let cluster = args.connect.cluster(|_| {}).await?;
     let topic = &args.topic.0;
     let partitions = known_topic(&cluster, topic).await?.partitions.len();
     let header = |(name, value): &(String, String)| (name.clone().into(), Some(value.clone().into()));
     let parser = RecordParser {
         format: args.value.is_empty().then(|| args.line.clone()),
-        key: args.key.clone().map(Into::into),
+        key,
         headers: args.header.iter().map(header).collect(),
         partition: args.partition,
         encoder: args.encoding.encoder(&cluster, topic).await?,
@@ -101,7 +114,7 @@ async fn start(args: &ProduceArgs) -> Result<Sending, Failure> {
         reports_deliveries: args.format.format() == Format::Json,
     };
     let parser = LineParser::Klamm(Box::new(RecordReader::new(parser)));
-    Ok(Sending::new(cluster, options, input(args), parser))
+    Ok(Sending::new(cluster, options, input(args, values), parser))
 }
 
 pub(super) async fn run(args: &ProduceArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
