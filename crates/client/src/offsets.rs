@@ -1,6 +1,7 @@
 //! Requests offsets by position or timestamp (ListOffsets).
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
 use klamm_protocol::messages::ListOffsetsRequest;
@@ -8,10 +9,14 @@ use klamm_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListO
 use klamm_protocol::messages::list_offsets_response::ListOffsetsPartitionResponse;
 use klamm_protocol::{ApiKey, ErrorCode};
 use klamm_types::{BrokerId, LeaderEpoch, Offset, Timestamp, TopicPartition};
+use tokio::time::Instant;
 
 use crate::cluster::Cluster;
 use crate::error::{ApiError, ClientError};
 use crate::retries::Retries;
+
+/// A partition that has an in-sync replica gets a new leader in less time.
+const ELECTION_PATIENCE: Duration = Duration::from_millis(500);
 
 /// The isolation level, which determines the visible records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -98,12 +103,28 @@ impl Cluster {
         queries: &[(TopicPartition, OffsetSpec)],
         isolation: Isolation,
     ) -> BTreeMap<TopicPartition, Result<PartitionOffset, ClientError>> {
+        self.retry_offsets(queries, isolation, Duration::MAX).await
+    }
+
+    /// Like [`offsets`](Self::offsets), but waits only for a moment for a partition that has no leader or does not exist.
+    pub async fn offsets_of_available(&self, queries: &[Query], isolation: Isolation) -> Found {
+        self.retry_offsets(queries, isolation, ELECTION_PATIENCE).await
+    }
+
+    async fn retry_offsets(
+        &self,
+        queries: &[Query],
+        isolation: Isolation,
+        leaderless_max: Duration,
+    ) -> Found {
+        let started = Instant::now();
         let mut retries = Retries::for_operation(self.options());
         let mut found = Found::new();
         let mut open = queries.to_vec();
         loop {
             found.extend(self.offsets_once(open, isolation).await);
             let passing = |at: &TopicPartition| match found.get(at) {
+                Some(Err(error)) if is_leaderless(error) => started.elapsed() < leaderless_max,
                 Some(Err(error)) => error.is_retryable(),
                 Some(Ok(_)) | None => false,
             };
@@ -192,6 +213,15 @@ impl Cluster {
             });
         Ok(results.collect())
     }
+}
+
+fn is_leaderless(error: &ClientError) -> bool {
+    use ErrorCode::{LeaderNotAvailable, UnknownTopicOrPartition};
+    matches!(
+        error,
+        ClientError::Api(ApiError { code: LeaderNotAvailable | UnknownTopicOrPartition, .. })
+            | ClientError::UnknownPartition { .. }
+    )
 }
 
 fn request(queries: &[(TopicPartition, OffsetSpec)], isolation: Isolation) -> ListOffsetsRequest {

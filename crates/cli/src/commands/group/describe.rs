@@ -11,7 +11,7 @@ use super::{complain, share, streams};
 use crate::clock::{duration, now};
 use crate::exit::{Exit, Failure};
 use crate::output::columns::{Columns, or_hyphen, printable};
-use crate::output::{Format, json};
+use crate::output::{Format, json, say};
 use crate::session::{ConnectArgs, FormatArgs};
 
 /// The groups to describe.
@@ -154,6 +154,7 @@ fn print_partitions(
     format: Format,
     stdout: &mut impl Write,
 ) -> Result<(), Failure> {
+    warn_of_unknown_ends(lags);
     let now = now();
     let owners: BTreeMap<&TopicPartition, &GroupMember> = group
         .members
@@ -182,6 +183,16 @@ fn print_partitions(
         ]);
     }
     Ok(columns.print(stdout)?)
+}
+
+fn warn_of_unknown_ends(lags: &[PartitionLag]) {
+    let mut unknown = lags.iter().filter(|lag| lag.log_end.is_none()).map(|lag| &lag.partition);
+    let Some(first) = unknown.next() else { return };
+    let others = match unknown.count() {
+        0 => String::new(),
+        count => format!(" and {count} more"),
+    };
+    say(&format!("the lag of {first}{others} is unknown, since no leader responds; try `klamm why {first}`"));
 }
 
 fn row<'a>(

@@ -54,7 +54,7 @@ impl Admin {
     ///
     /// # Errors
     /// [`ClientError`] if the coordinator does not respond. If a leader does not respond, its partitions have no
-    /// offsets.
+    /// offsets. Like Kafka's tool, this does not wait for a partition without a leader.
     pub async fn group_lag(&self, group: &GroupDescription) -> Result<Vec<PartitionLag>, ClientError> {
         let mut committed = CommittedOffset::of_group(self, &group.group, group.kind).await?;
         let owned = group.members.iter().flat_map(|member| &member.partitions);
@@ -62,8 +62,8 @@ impl Admin {
         let of = |spec| partitions.iter().map(move |at| (at.clone(), spec)).collect::<Vec<_>>();
         let (earliest, latest) = (of(OffsetSpec::Earliest), of(OffsetSpec::Latest));
         let (starts, ends) = tokio::join!(
-            self.cluster.offsets(&earliest, Isolation::ReadUncommitted),
-            self.cluster.offsets(&latest, Isolation::ReadUncommitted),
+            self.cluster.offsets_of_available(&earliest, Isolation::ReadUncommitted),
+            self.cluster.offsets_of_available(&latest, Isolation::ReadUncommitted),
         );
         let mut lags: Vec<_> = partitions
             .into_iter()
