@@ -27,11 +27,11 @@ impl<'a> LinePrinter<'a> {
     }
 
     /// Prints the records, and flushes the output.
-    pub fn print(&mut self, records: Vec<ConsumedRecord>) -> LocalBoxFuture<'_, io::Result<()>> {
+    pub fn print<'b>(&'b mut self, records: &'b [ConsumedRecord]) -> LocalBoxFuture<'b, io::Result<()>> {
         Box::pin(async move {
             let decodes_keys = self.format.shows_decoded(RecordPart::Key);
             let decodes_values = self.format.shows_decoded(RecordPart::Value);
-            for record in &records {
+            for record in records {
                 let key = if decodes_keys { self.decode(record, RecordPart::Key).await } else { None };
                 let value = if decodes_values { self.decode(record, RecordPart::Value).await } else { None };
                 self.format.write(&mut self.out, record, &DecodedRecord { key, value })?;

@@ -79,6 +79,8 @@ pub struct GroupConsumer {
     next_heartbeat: Instant,
     /// The first and last offset of the records that were returned and are not processed yet.
     unprocessed: BTreeMap<TopicPartition, (Offset, Offset)>,
+    /// The owned partitions that are not fetched any more, and the offsets at which their reading has stopped.
+    paused: BTreeMap<TopicPartition, Offset>,
     /// The group's offsets of owned partitions.
     committed: BTreeMap<TopicPartition, Offset>,
     next_commit: Instant,
@@ -112,6 +114,7 @@ impl GroupConsumer {
             target: None,
             next_heartbeat: now,
             unprocessed: BTreeMap::new(),
+            paused: BTreeMap::new(),
             committed: BTreeMap::new(),
             next_commit: now,
             stall: None,
@@ -182,6 +185,35 @@ impl GroupConsumer {
         }
     }
 
+    /// Stops fetching the partitions that have been read up to their offset in `ends`. They stay assigned to this
+    /// member. Returns how many partitions are still being read.
+    pub fn pause_at(&mut self, ends: &BTreeMap<TopicPartition, Offset>) -> usize {
+        for at in &self.owned {
+            if let Some(position) = self.consumer.position(at)
+                && ends.get(at).is_some_and(|end| position >= *end)
+            {
+                self.consumer.unassign(at);
+                self.paused.insert(at.clone(), position);
+            }
+        }
+        self.owned.len() - self.paused.len()
+    }
+
+    /// Whether this member has all the partitions that the coordinator means it to have. A heartbeat does not say so,
+    /// since it leaves out those that another member has not given up yet.
+    ///
+    /// # Errors
+    /// The group could not be described within the operation timeout.
+    pub async fn has_whole_share(&self) -> Result<bool, ClientError> {
+        if self.epoch == JOIN_EPOCH {
+            return Ok(false);
+        }
+        let group = Admin::new(self.cluster.clone()).describe_group(&self.subscription.group).await?;
+        let own = group.members.iter().find(|member| member.member == self.member);
+        let target = own.and_then(|member| member.target_partitions.as_ref());
+        Ok(group.epoch == group.target_epoch && target.is_some_and(|target| target.is_subset(&self.owned)))
+    }
+
     /// Commits offsets and leaves the group, so that its partitions are reassigned at once.
     ///
     /// # Errors
@@ -210,8 +242,7 @@ impl GroupConsumer {
             self.stall = None;
         }
         // Commit a start position at once. Otherwise the next member would start at a later end, and skip records.
-        let is_start =
-            |at: &TopicPartition| !self.committed.contains_key(at) && self.consumer.position(at).is_some();
+        let is_start = |at: &TopicPartition| !self.committed.contains_key(at) && self.position(at).is_some();
         if self.stall.is_none() && (Instant::now() >= self.next_commit || self.owned.iter().any(is_start)) {
             self.refresh_and_commit().await?;
         }
@@ -231,7 +262,7 @@ impl GroupConsumer {
     async fn commit(&mut self) -> Result<(), ClientError> {
         let Some(interval) = self.subscription.member.commit_interval else { return Ok(()) };
         let changed = |at: &TopicPartition| {
-            let next = self.unprocessed.get(at).map(|(first, _)| *first).or(self.consumer.position(at))?;
+            let next = self.unprocessed.get(at).map(|(first, _)| *first).or(self.position(at))?;
             (self.committed.get(at) != Some(&next)).then(|| (at.clone(), next))
         };
         let offsets: BTreeMap<_, _> = self.owned.iter().filter_map(changed).collect();
@@ -242,6 +273,11 @@ impl GroupConsumer {
         }
         self.next_commit = Instant::now() + interval;
         Ok(())
+    }
+
+    /// The offset after the records that were returned.
+    fn position(&self, at: &TopicPartition) -> Option<Offset> {
+        self.consumer.position(at).or_else(|| self.paused.get(at).copied())
     }
 
     fn request(&self) -> ConsumerGroupHeartbeatRequest {
@@ -327,6 +363,7 @@ impl GroupConsumer {
         for at in self.owned.difference(kept) {
             self.consumer.unassign(at);
             self.unprocessed.remove(at);
+            self.paused.remove(at);
             self.committed.remove(at);
         }
         self.owned.retain(|at| kept.contains(at));

@@ -1,5 +1,6 @@
 //! The signals that stop a consumer.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -20,6 +21,23 @@ impl StopSignals {
         tokio::select! {
             _ = interrupt.recv() => {}
             _ = terminate.recv() => {}
+        }
+    }
+
+    /// Runs `work`, and sets `is_stopping` at the first signal. Returns `None` if the user insists before it has ended.
+    pub(crate) async fn let_finish<T>(
+        mut self,
+        is_stopping: &Cell<bool>,
+        work: impl Future<Output = T>,
+    ) -> Option<T> {
+        let stop = async {
+            self.next().await;
+            is_stopping.set(true);
+            self.insisted().await;
+        };
+        tokio::select! {
+            ended = work => Some(ended),
+            () = stop => None,
         }
     }
 

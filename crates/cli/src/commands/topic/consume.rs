@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io::Write;
 use std::time::Duration;
 
+use clap::builder::NonEmptyStringValueParser;
 use klamm_cli_records::{LineArgs, LinePrinter, RecordDecoder, retain_before};
 use klamm_client::{Cluster, Consumer, ConsumerOptions, Isolation, OffsetSpec, Position, Reset, Stall};
 use klamm_schema::Dates;
@@ -19,6 +20,7 @@ use crate::records::stalls::StallWarnings;
 use crate::session::registry::RegistryArgs;
 use crate::session::{ConnectArgs, FormatArgs};
 
+mod group;
 mod share;
 
 /// How long one poll waits for records.
@@ -28,6 +30,10 @@ const PATIENCE: Duration = Duration::from_millis(500);
 ///
 /// Reads the existing records and ends; --follow waits for new ones.
 #[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  klamm topic consume orders --from -10 --follow
+  klamm topic consume orders --from 2h --until 1h --fields timestamp,key,value
+  klamm topic consume orders --group billing --count 100")]
 pub struct ConsumeArgs {
     /// The topics.
     #[arg(required = true, value_name = "TOPIC")]
@@ -39,6 +45,14 @@ pub struct ConsumeArgs {
     /// 2026-01-31T12:00:00Z or 15m (ago). Default: the beginning, or the end with --follow.
     #[arg(long, value_name = "PLACE", allow_hyphen_values = true, value_parser = place)]
     from: Option<Place>,
+    /// Stop before this place in each partition: an offset, -N to leave out the last N records, or a time. A place
+    /// after the end counts as the end.
+    #[arg(long, value_name = "PLACE", allow_hyphen_values = true, value_parser = place, conflicts_with = "follow")]
+    until: Option<Place>,
+    /// Read as a member of this consumer group, which shares the partitions with its other members, and commit what
+    /// was printed. --from applies only to partitions for which the group has no offset.
+    #[arg(long, short, value_name = "GROUP", conflicts_with = "partition", value_parser = NonEmptyStringValueParser::new())]
+    group: Option<String>,
     /// Wait for new records, also in partitions that are added.
     #[arg(long, short)]
     follow: bool,
@@ -51,7 +65,7 @@ pub struct ConsumeArgs {
     /// Take the records as a member of this share group, and accept each after printing it. A new group starts where
     /// its setting share.auto.offset.reset says, by default at the end. Without --follow, ends when the group has no lag,
     /// or has delivered nothing for 3 seconds.
-    #[arg(long, value_name = "GROUP", conflicts_with_all = ["partition", "from", "committed"])]
+    #[arg(long, value_name = "GROUP", conflicts_with_all = ["partition", "from", "until", "group", "committed"])]
     share: Option<String>,
     /// Print keys and values unchanged. By default those with a schema of the registry are printed as JSON.
     #[arg(long, conflicts_with = "schema_registry")]
@@ -69,6 +83,31 @@ pub struct ConsumeArgs {
     format: FormatArgs,
 }
 
+impl ConsumeArgs {
+    fn start(&self) -> Place {
+        self.from.unwrap_or(if self.follow { Place::End } else { Place::Beginning })
+    }
+
+    fn isolation(&self) -> Isolation {
+        if self.committed { Isolation::ReadCommitted } else { Isolation::ReadUncommitted }
+    }
+
+    /// The offset before which a read without `--follow` stops in each partition.
+    async fn ends(
+        &self,
+        cluster: &Cluster,
+        partitions: &[TopicPartition],
+    ) -> Result<BTreeMap<TopicPartition, Offset>, Failure> {
+        let mut ends = resolve(cluster, partitions, Place::End, self.isolation()).await?;
+        if let Some(until) = self.until {
+            for (at, wanted) in resolve(cluster, partitions, until, self.isolation()).await? {
+                ends.entry(at).and_modify(|end| *end = wanted.min(*end));
+            }
+        }
+        Ok(ends)
+    }
+}
+
 pub(super) async fn run(args: &ConsumeArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
     let line = args.line.clone().or_json(args.format.format() == Format::Json);
     let registry = args.registry.checked_address()?;
@@ -83,11 +122,11 @@ pub(super) async fn run(args: &ConsumeArgs, stdout: &mut impl Write) -> Result<E
     if let Some(group) = &args.share {
         return share::run(args, group, &cluster, &partitions, &mut printer).await;
     }
+    if let Some(group) = &args.group {
+        return Box::pin(group::run(args, group, &cluster, &mut printer)).await;
+    }
     let reading = Reading {
-        from: args.from.unwrap_or(if args.follow { Place::End } else { Place::Beginning }),
-        isolation: if args.committed { Isolation::ReadCommitted } else { Isolation::ReadUncommitted },
-        follow: args.follow,
-        count: args.count,
+        args,
         unstarted: partitions.iter().map(|at| (at.clone(), None)).collect(),
         next_start: Instant::now(),
         ends: BTreeMap::new(),
@@ -102,11 +141,8 @@ pub(super) async fn run(args: &ConsumeArgs, stdout: &mut impl Write) -> Result<E
 
 /// A running read of several partitions.
 #[derive(Debug)]
-struct Reading {
-    from: Place,
-    isolation: Isolation,
-    follow: bool,
-    count: Option<u64>,
+struct Reading<'a> {
+    args: &'a ConsumeArgs,
     added: Option<NewPartitions>,
     /// The partitions whose leader has not responded yet.
     unstarted: BTreeMap<TopicPartition, Option<Stall>>,
@@ -115,18 +151,19 @@ struct Reading {
     ends: BTreeMap<TopicPartition, Offset>,
 }
 
-impl Reading {
+impl Reading<'_> {
     /// Prints records until all existing ones were read, or the requested number.
     async fn run(mut self, cluster: &Cluster, printer: &mut LinePrinter<'_>) -> Result<(), Failure> {
         // Continue if retention deletes the records before they are read.
-        let reset = if self.follow { Reset::Earliest } else { Reset::Error };
-        let options = ConsumerOptions { isolation: self.isolation, reset, ..ConsumerOptions::default() };
+        let reset = if self.args.follow { Reset::Earliest } else { Reset::Error };
+        let options =
+            ConsumerOptions { isolation: self.args.isolation(), reset, ..ConsumerOptions::default() };
         let mut consumer = Consumer::new(cluster, options);
         let mut warnings = StallWarnings::default();
-        let mut left = self.count.unwrap_or(u64::MAX);
+        let mut left = self.args.count.unwrap_or(u64::MAX);
         while left > 0 {
             self.start_partitions(cluster, &mut consumer).await?;
-            if !self.follow && self.is_finished(&consumer, cluster.options().operation_timeout)? {
+            if !self.args.follow && self.is_finished(&consumer, cluster.options().operation_timeout)? {
                 break;
             }
             warnings.of_partitions(self.stalls(&consumer)).inspect(|warning| say(warning));
@@ -134,12 +171,12 @@ impl Reading {
                 added.assign(&mut consumer, |_| true).await;
             }
             let mut records = consumer.poll(PATIENCE).await?;
-            if !self.follow {
+            if !self.args.follow {
                 retain_before(&mut records, &self.ends);
             }
             records.truncate(usize::try_from(left).unwrap_or(usize::MAX));
             left -= records.len() as u64;
-            printer.print(records).await?;
+            printer.print(&records).await?;
             self.ends.retain(|at, end| {
                 let is_open = consumer.position(at).is_none_or(|next| next < *end);
                 if !is_open {
@@ -158,7 +195,7 @@ impl Reading {
         }
         let queries = self.unstarted.keys().map(|at| (at.clone(), OffsetSpec::Latest)).collect();
         let mut ready = Vec::new();
-        for (at, end) in cluster.offsets_once(queries, self.isolation).await {
+        for (at, end) in cluster.offsets_once(queries, self.args.isolation()).await {
             match end {
                 Ok(_) => ready.push(at),
                 Err(error) if error.is_retryable() => {
@@ -167,14 +204,14 @@ impl Reading {
                 Err(error) => return Err(Failure::Partition { partition: at, error }),
             }
         }
-        let starts = resolve(cluster, &ready, self.from, self.isolation).await?;
-        let ends = resolve(cluster, &ready, Place::End, self.isolation).await?;
+        let starts = resolve(cluster, &ready, self.args.start(), self.args.isolation()).await?;
+        let ends = self.args.ends(cluster, &ready).await?;
         for ((at, start), end) in starts.into_iter().zip(ends.into_values()) {
             self.unstarted.remove(&at);
-            if self.follow || start < end {
+            if self.args.follow || start < end {
                 consumer.assign(at.clone(), Position::Offset(start));
             }
-            if !self.follow && start < end {
+            if !self.args.follow && start < end {
                 self.ends.insert(at, end);
             }
         }
@@ -190,13 +227,22 @@ impl Reading {
     /// Whether all partitions are read. Fails if only those are left that have been unavailable for `timeout`.
     fn is_finished(&self, consumer: &Consumer, timeout: Duration) -> Result<bool, Failure> {
         let open = self.unstarted.len() + self.ends.len();
-        let late: Vec<_> =
-            self.stalls(consumer).filter(|(_, stall)| stall.since.elapsed() >= timeout).collect();
-        match late.first() {
-            Some((at, stall)) if late.len() == open => {
-                Err(Failure::Partition { partition: (*at).clone(), error: stall.last.clone() })
-            }
-            _ => Ok(open == 0),
+        check_stalls(self.stalls(consumer), open, timeout)?;
+        Ok(open == 0)
+    }
+}
+
+/// Fails if all of the `open` partitions have been unavailable for `timeout`.
+fn check_stalls<'a>(
+    stalls: impl Iterator<Item = (&'a TopicPartition, &'a Stall)>,
+    open: usize,
+    timeout: Duration,
+) -> Result<(), Failure> {
+    let late: Vec<_> = stalls.filter(|(_, stall)| stall.since.elapsed() >= timeout).collect();
+    match late.first() {
+        Some((at, stall)) if late.len() == open => {
+            Err(Failure::Partition { partition: (*at).clone(), error: stall.last.clone() })
         }
+        _ => Ok(()),
     }
 }

@@ -49,14 +49,7 @@ pub(super) async fn run(
         started: Instant::now(),
         idle_since: Instant::now(),
     };
-    let mut signals = StopSignals::new()?;
     let is_stopping = Cell::new(false);
-    // A signal cancels no fetch: its records would count as delivered, without being printed.
-    let stop = async {
-        signals.next().await;
-        is_stopping.set(true);
-        signals.insisted().await;
-    };
     let work = async {
         let ended = reading.run(&is_stopping, printer).await;
         if let Err(error) = reading.consumer.close().await {
@@ -64,13 +57,11 @@ pub(super) async fn run(
         }
         ended
     };
-    tokio::select! {
-        ended = Box::pin(work) => ended,
-        () = stop => {
-            say("stopped before leaving the group; the last records may be delivered again");
-            Ok(Exit::Failed)
-        }
-    }
+    // A signal cancels no fetch: its records would count as delivered, without being printed.
+    StopSignals::new()?.let_finish(&is_stopping, Box::pin(work)).await.unwrap_or_else(|| {
+        say("stopped before leaving the group; the last records may be delivered again");
+        Ok(Exit::Failed)
+    })
 }
 
 impl Reading<'_> {
@@ -99,7 +90,7 @@ impl Reading<'_> {
             records.truncate(usize::try_from(left).unwrap_or(usize::MAX));
             let count = records.len();
             left -= count as u64;
-            printer.print(records).await?;
+            printer.print(&records).await?;
             if let Err(error) = self.consumer.accept(count).await {
                 say(&format!("the last records were printed, but may be delivered again: {error}"));
                 exit = Exit::Failed;
