@@ -67,7 +67,7 @@ pub enum AdminCommand {
     /// Add, drain, remove and replace nodes; check whether one can stop.
     #[command(subcommand)]
     Node(node::NodeCommand),
-    /// Find out what is wrong with the cluster, a partition, a group or a node, and what helps.
+    /// Find out what is wrong with the cluster, a topic, a group or a node, and what helps.
     Why(why::WhyArgs),
     /// Save clusters under names, so that commands do not need --bootstrap-server.
     #[command(subcommand)]

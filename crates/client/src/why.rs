@@ -7,6 +7,7 @@ mod advice;
 mod causes;
 mod effects;
 mod facts;
+mod subject;
 
 use std::collections::BTreeSet;
 

@@ -99,6 +99,7 @@ impl DeadLetterError {
 
 /// A write that has failed and is being repeated.
 struct Failure {
+    key: ShareKey,
     since: Instant,
     /// The text of the alarm. It is empty until the failure has lasted for [`ALARM_AFTER`], or needs an
     /// operator.
@@ -131,6 +132,7 @@ impl fmt::Debug for DeadLetters {
 struct FailureSlot<'a> {
     failures: &'a Mutex<BTreeMap<u64, Failure>>,
     write: u64,
+    key: &'a ShareKey,
 }
 
 impl FailureSlot<'_> {
@@ -138,7 +140,7 @@ impl FailureSlot<'_> {
     /// logged.
     fn set(&self, message: &str, needs_operator: bool) -> bool {
         let mut failures = self.failures.lock();
-        let new = || Failure { since: Instant::now(), message: String::new() };
+        let new = || Failure { key: self.key.clone(), since: Instant::now(), message: String::new() };
         let failure = failures.entry(self.write).or_insert_with(new);
         let is_lasting = needs_operator || failure.since.elapsed() >= ALARM_AFTER;
         let has_new_cause = is_lasting && failure.message != message;
@@ -177,8 +179,8 @@ impl DeadLetters {
     /// group has no dead-letter topic or the partition is deleted. Until then it retries, each time with the
     /// current settings. The caller drops the future when it stops leading the partition.
     pub async fn write(&self, key: &ShareKey, ranges: &[DeadLetterRange]) {
-        let slot =
-            FailureSlot { failures: &self.0.failures, write: self.0.writes.fetch_add(1, Ordering::Relaxed) };
+        let write = self.0.writes.fetch_add(1, Ordering::Relaxed);
+        let slot = FailureSlot { failures: &self.0.failures, write, key };
         let mut pending = PendingLetters::new(ranges);
         let mut pauses = Backoff::new(PAUSES.0, PAUSES.1);
         let mut bytes_max = BATCH_BYTES_MAX;
@@ -231,16 +233,23 @@ impl DeadLetters {
         self.0.written.get()
     }
 
-    /// The alarm for the oldest write that keeps failing.
-    pub fn alarm(&self) -> Option<Alarm> {
+    /// An alarm for each group and topic, about its oldest write that keeps failing. `klamm why` finds the
+    /// group and the topic in the text.
+    pub fn alarms(&self) -> Vec<Alarm> {
         let failures = self.0.failures.lock();
-        let mut lasting = failures.values().filter(|failure| !failure.message.is_empty());
-        let oldest = &lasting.next()?.message;
-        let message = match lasting.count() {
-            0 => oldest.clone(),
-            others => format!("{oldest} ({others} more writes of dead letters are failing)"),
+        let mut oldest = BTreeMap::new();
+        for Failure { key, message, .. } in failures.values().filter(|failure| !failure.message.is_empty()) {
+            oldest.entry((&key.group, key.topic_id)).or_insert((message, 0)).1 += 1;
+        }
+        let message = |(message, count): (&String, usize)| match count {
+            1 => message.clone(),
+            _ => format!("{message} ({count} writes for this topic are failing)"),
         };
-        Some(Alarm { code: AlarmCode::DeadLettersFailing, message })
+        oldest
+            .into_values()
+            .map(message)
+            .map(|message| Alarm { code: AlarmCode::DeadLettersFailing, message })
+            .collect()
     }
 
     /// Writes the first pending letters, and returns their number. If the topic's leader names a lower limit

@@ -12,17 +12,20 @@ use crate::replica_manager::ReplicaManager;
 use crate::tier::TierService;
 
 /// A part of the node outside of the broker, such as a listener.
-pub(super) type AlarmSource = Box<dyn Fn() -> Option<Alarm> + Send + Sync>;
+pub(super) type AlarmSource = Box<dyn Fn() -> Vec<Alarm> + Send + Sync>;
 
 impl Broker {
-    /// Adds the alarm of a part that the broker does not know. `source` must not block.
-    pub fn add_alarm_source(&self, source: impl Fn() -> Option<Alarm> + Send + Sync + 'static) {
-        self.alarm_sources.lock().push(Box::new(source));
+    /// Adds the alarms of a part that the broker does not know. `source` must not block.
+    pub fn add_alarm_source<A: IntoIterator<Item = Alarm>>(
+        &self,
+        source: impl Fn() -> A + Send + Sync + 'static,
+    ) {
+        self.alarm_sources.lock().push(Box::new(move || source().into_iter().collect()));
     }
 
     /// The alarms that are active now. This reads memory only and takes no lock that a hung disk may hold.
     pub fn alarms(&self) -> Vec<Alarm> {
-        let mut alarms: Vec<_> = self.alarm_sources.lock().iter().filter_map(|source| source()).collect();
+        let mut alarms: Vec<_> = self.alarm_sources.lock().iter().flat_map(|source| source()).collect();
         alarms.extend(self.clock().alarm());
         let config = &self.replicas().config;
         alarms.extend(differing_defaults(

@@ -1,14 +1,14 @@
 //! `klamm why`.
 
 mod group;
-mod partition;
+mod topic;
 
 use std::io::{self, Write};
 use std::sync::Arc;
 
 use klamm_client::why::{Facts, Finding, MANUAL_PAGE, Severity};
 use klamm_client::{Admin, TopicView};
-use klamm_types::{BrokerId, TopicPartition};
+use klamm_types::{BrokerId, TopicName, TopicPartition};
 use serde::Serialize;
 
 use crate::clock::{duration, now, shown};
@@ -23,7 +23,8 @@ use crate::session::{ConnectArgs, FormatArgs};
 /// It only reads, and needs no quorum. Exit codes: 0 nothing is wrong; 1 there are findings; 3 no broker responds.
 #[derive(Debug, clap::Args)]
 pub struct WhyArgs {
-    /// TOPIC-N, group/NAME or node/ID; without it, the whole cluster.
+    /// TOPIC, the partition TOPIC-N, group/NAME or node/ID; without it, the whole cluster. topic/NAME is never taken
+    /// for a partition.
     #[arg(value_name = "SUBJECT", value_parser = subject)]
     subject: Option<Subject>,
     #[command(flatten)]
@@ -34,7 +35,9 @@ pub struct WhyArgs {
 
 #[derive(Clone, Debug)]
 enum Subject {
-    Partition(TopicPartition),
+    /// Only the cluster knows whether `orders-0` is a partition or a topic.
+    PartitionOrTopic(TopicPartition, Option<TopicName>),
+    Topic(TopicName),
     Group(String),
     Node(BrokerId),
 }
@@ -45,10 +48,12 @@ fn subject(text: &str) -> Result<Subject, String> {
         Some(("node", id)) => {
             id.parse().map(|id| Subject::Node(BrokerId(id))).map_err(|_| "a node's id is a number".to_owned())
         }
-        _ => text
-            .parse()
-            .map(|PartitionArg(at)| Subject::Partition(at))
-            .map_err(|_| "write TOPIC-N, group/NAME or node/ID".to_owned()),
+        Some(("topic", name)) => TopicName::new(name).map(Subject::Topic).map_err(|error| error.to_string()),
+        _ => match (text.parse(), TopicName::new(text).ok()) {
+            (Ok(PartitionArg(at)), name) => Ok(Subject::PartitionOrTopic(at, name)),
+            (Err(_), Some(name)) => Ok(Subject::Topic(name)),
+            (Err(_), None) => Err("write TOPIC, TOPIC-N, group/NAME or node/ID".to_owned()),
+        },
     }
 }
 
@@ -68,11 +73,25 @@ struct FindingRow<'a> {
 pub(super) async fn run(args: &WhyArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
     let admin = args.connect.admin().await?;
     let topics: Vec<_> = admin.list_topics().await?.into_iter().map(|topic| Arc::new(topic.view)).collect();
+    let find = |name: &TopicName| topics.iter().find(|topic| topic.name == name.as_str());
     let (name, findings) = match &args.subject {
         None => ("the cluster".to_owned(), Facts::collect(&admin, topics, 0, now()).await?.findings()),
         Some(Subject::Node(id)) => (format!("node {id}"), of_node(&admin, topics, *id).await?),
-        Some(Subject::Partition(at)) => {
-            (at.to_string(), Box::pin(partition::findings(&admin, &topics, at)).await?)
+        Some(Subject::PartitionOrTopic(at, _))
+            if find(&at.topic).is_some_and(|topic| topic.partition(at.partition).is_some()) =>
+        {
+            (at.to_string(), Box::pin(topic::of_partition(&admin, &topics, at)).await?)
+        }
+        Some(Subject::Topic(name) | Subject::PartitionOrTopic(_, Some(name))) if find(name).is_some() => {
+            (format!("topic {name}"), Box::pin(topic::of_topic(&admin, &topics, name)).await?)
+        }
+        Some(Subject::PartitionOrTopic(at, _)) => {
+            let hint = "`klamm topic describe` shows the partitions that exist and that you may see";
+            return Err(Failure::Usage { message: format!("there is no partition {at}"), hint });
+        }
+        Some(Subject::Topic(name)) => {
+            let hint = "choose one of `klamm topic list`, or write group/NAME or node/ID";
+            return Err(Failure::Usage { message: format!("topic {name} does not exist"), hint });
         }
         Some(Subject::Group(name)) => {
             (format!("group {}", printable(name)), Box::pin(group::findings(&admin, &topics, name)).await?)
@@ -97,10 +116,11 @@ async fn of_node(admin: &Admin, topics: Vec<Arc<TopicView>>, id: BrokerId) -> Re
     Ok(findings)
 }
 
-/// The findings that concern the partitions that are `wanted`: those about their brokers, and those about the whole cluster.
+/// The findings about `group`, about the partitions that are `wanted`, about their brokers, and about the whole cluster.
 async fn concerning(
     admin: &Admin,
     topics: &[Arc<TopicView>],
+    group: Option<&str>,
     wanted: impl Fn(&str, i32) -> bool,
 ) -> Result<Vec<Finding>, Failure> {
     let narrow = |topic: &Arc<TopicView>| {
@@ -109,7 +129,8 @@ async fn concerning(
         Arc::new(TopicView { name: topic.name.clone(), partitions, ..**topic })
     };
     let topics = topics.iter().map(narrow).filter(|topic| !topic.partitions.is_empty()).collect();
-    let facts = Facts::collect(admin, topics, 0, now()).await?;
+    let mut facts = Facts::collect(admin, topics, 0, now()).await?;
+    facts.drop_unrelated_alarms(group);
     let replicas = || facts.topics.iter().flat_map(|topic| &topic.partitions).flat_map(|view| &view.replicas);
     let mut findings = facts.findings();
     findings.retain(|finding| {

@@ -226,3 +226,27 @@ fn what_was_not_seen_is_never_healthy() {
         assert_eq!(codes(&facts), [code]);
     }
 }
+
+#[test]
+fn alarms_about_other_groups_and_partitions_are_dropped() {
+    let letters =
+        |group: &str, at: &str| format!("dead letters of share group {group:?} for {at} are waiting: x");
+    let for_several = letters("other", "u-0") + " (2 more writes of dead letters are failing)";
+    for (code, message, group, is_kept) in [
+        ("dead-letters-failing", letters("mine", "t-0"), Some("mine"), true),
+        ("dead-letters-failing", letters("mine too", "t-0"), Some("mine"), false),
+        ("dead-letters-failing", letters("other", "t-1"), None, true),
+        ("dead-letters-failing", letters("other", "u-0"), None, false),
+        ("dead-letters-failing", for_several, Some("mine"), true),
+        ("dead-letters-failing", "3 more alarms of this kind".to_owned(), Some("mine"), true),
+        ("log-damaged", "the log of t-0 is damaged".to_owned(), Some("mine"), true),
+        ("log-damaged", "the log of t-1 is damaged".to_owned(), Some("mine"), false),
+        ("compaction-fails", "compacts neither u-0 nor any other replica".to_owned(), None, true),
+        ("tiering-fails", "has failed to upload a segment of u-0".to_owned(), None, true),
+    ] {
+        let mut facts = facts(&[1, 2, 3]);
+        alarm(&mut facts, 1, code, &message);
+        facts.drop_unrelated_alarms(group);
+        assert_eq!(codes(&facts), Vec::from_iter(is_kept.then_some(code)), "{message}");
+    }
+}

@@ -98,6 +98,9 @@ async fn records_in_flight_and_dead_letters_are_shown() {
     wait_for("the alarm", || problems().contains("[dead-letters-failing]"));
     cluster.rejected(&words("cluster health"), 1);
 
+    cluster.done(&words("group reset-offsets other --topic jobs --to-latest --execute"));
+    cluster.done(&words("why group/other"));
+    cluster.rejected(&words("why jobs"), 1);
     let why = cluster.with_input(&words("why group/workers --json"), "").stdout;
     let finding: serde_json::Value =
         serde_json::from_slice(why.split(|byte| *byte == b'\n').next().unwrap()).unwrap();

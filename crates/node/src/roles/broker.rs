@@ -304,7 +304,7 @@ fn add_alarm_sources(
     schemas: Arc<BrokerSchemas>,
 ) {
     let dead_letters = coordinators.dead_letters.clone();
-    broker.add_alarm_source(move || dead_letters.alarm());
+    broker.add_alarm_source(move || dead_letters.alarms());
     broker.add_alarm_source(move || renewal.expiry_alarm());
     broker.add_alarm_source(move || schemas.alarm());
 }

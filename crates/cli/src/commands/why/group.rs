@@ -11,7 +11,7 @@ use klamm_protocol::ErrorCode;
 use klamm_types::Timestamp;
 use tokio::time::{sleep, timeout};
 
-use super::{concerning, partition};
+use super::{concerning, topic};
 use crate::clock::{duration, now};
 use crate::commands::config::resource::rejected;
 use crate::exit::Failure;
@@ -43,7 +43,7 @@ pub(super) async fn findings(
                 .ok()
                 .and_then(Result::err)
                 .map_or_else(|| format!("no response within {PATIENCE:?}"), |error| error.to_string());
-            let mut findings = concerning(admin, topics, |_, _| true).await?;
+            let mut findings = concerning(admin, topics, Some(name), |_, _| true).await?;
             findings.push(Finding::unseen("the group", reason));
             return Ok(findings);
         }
@@ -55,13 +55,17 @@ pub(super) async fn findings(
         lags.iter().filter(|lag| lag.records().is_some_and(|records| records > 0)).collect();
     unread.sort_by_key(|lag| (lag.next_unread.is_none(), lag.next_unread));
     let transactions =
-        join_all(unread.iter().take(LOOKED_AT_MAX).map(|lag| partition::transaction(admin, &lag.partition)));
-    let (findings, transactions, rebalance) =
-        tokio::join!(concerning(admin, topics, is_used), transactions, lasting_rebalance(&apart, &group));
+        join_all(unread.iter().take(LOOKED_AT_MAX).map(|lag| topic::transaction(admin, &lag.partition)));
+    let (findings, transactions, rebalance) = tokio::join!(
+        concerning(admin, topics, Some(name), is_used),
+        transactions,
+        lasting_rebalance(&apart, &group)
+    );
     let mut findings = findings?;
     findings.extend(rebalance.or_else(|| not_ready(&group)));
     findings.extend(transactions.into_iter().flatten().next());
     if findings.is_empty() {
+        findings.extend(unknown_lag(&lags));
         findings.extend(behind(&group, &unread, now()).or_else(|| without_commits(&group, &lags)));
     }
     Ok(findings)
@@ -159,6 +163,11 @@ fn behind(group: &GroupDescription, unread: &[&PartitionLag], now: Timestamp) ->
     };
     let evidence = unread.iter().filter(is_late).take(LOOKED_AT_MAX).map(line).collect();
     Some(Finding { since, evidence, advice: advice.to_owned(), ..about(group, code, what.to_owned()) })
+}
+
+fn unknown_lag(lags: &[PartitionLag]) -> Option<Finding> {
+    let lag = lags.iter().find(|lag| lag.log_end.is_none())?;
+    Some(Finding::unseen("the lag of the group", format!("no leader of {} has responded", lag.partition)))
 }
 
 /// A consumer that hangs on its first record looks like one that keeps its offsets elsewhere.
