@@ -22,8 +22,8 @@ CONSOLE = ["/cluster", "/topics", "/topics/seen", "/groups", "/access"]
 def commands(klamm, path=()):
     text = subprocess.run([klamm, *path, "--help"], capture_output=True, text=True, check=False).stdout
     found = {" ".join(path): sorted(set(re.findall(r"(?<![\w-])--[a-z][a-z0-9-]*", text)))}
-    block = re.search(r"^Commands:\n((?:  .*\n|\n(?=  ))+)", text, re.MULTILINE)
-    for name in re.findall(r"^  ([a-z][a-z0-9-]*) ", block.group(1) if block else "", re.MULTILINE):
+    blocks = re.findall(r"^Commands[a-z ]*:\n((?:  .*\n|\n(?=  ))+)", text, re.MULTILINE)
+    for name in re.findall(r"^  ([a-z][a-z0-9-]*) ", "".join(blocks), re.MULTILINE):
         if name != "help":
             found.update(commands(klamm, (*path, name)))
     return found

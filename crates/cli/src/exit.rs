@@ -1,6 +1,7 @@
 //! Exit codes and error messages of commands.
 
-use std::io;
+use std::cell::RefCell;
+use std::io::{self, Write as _};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -9,6 +10,7 @@ use klamm_cli_records::{EncodeError, LineError, ReadError, SendError};
 use klamm_client::{ApiError, ClientError, ProduceError};
 use klamm_log::inspect::InspectError;
 use klamm_perf::PerfError;
+use klamm_protocol::ErrorCode;
 use klamm_record::BuildError;
 use klamm_registry::client::{DiscoveryError, ImportError, LISTENER_SETTING, RequestError};
 use klamm_schema::RecordPlace;
@@ -17,7 +19,12 @@ use klamm_types::{TopicName, TopicPartition};
 
 use crate::output::say;
 
+mod explanation;
 mod hints;
+
+pub(crate) use explanation::Explanation;
+use explanation::meant_setting;
+pub use explanation::without_error_numbers;
 
 /// The exit codes of all commands.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -109,6 +116,8 @@ pub(crate) enum Failure {
         /// What to do instead.
         hint: &'static str,
     },
+    #[error("{resource} has no setting {name}")]
+    UnknownSetting { resource: String, name: String },
     /// The cluster cannot do what was asked.
     #[error("{message}")]
     Impossible { message: String, hint: &'static str },
@@ -161,10 +170,20 @@ impl From<SendError> for Failure {
     }
 }
 
-/// Prints an error in one line, and returns its exit code.
+thread_local! {
+    /// A command that fails for a thousand records gives their hint once.
+    static LAST_HINT: RefCell<String> = const { RefCell::new(String::new()) };
+}
+
+/// Prints a line with the cause of an error and a line with its fix, and returns its exit code.
 pub(crate) fn complain(failure: &Failure) -> Exit {
     if !failure.is_broken_pipe() {
-        say(&format!("{}: {}", failure.message().trim_end_matches('.'), failure.hint()));
+        let Explanation { cause, fix } = failure.explanation();
+        say(&cause);
+        if LAST_HINT.replace(fix.clone()) != fix && !fix.is_empty() {
+            // If stderr is closed, the exit code still shows the result.
+            let _ = writeln!(io::stderr(), "  hint: {fix}");
+        }
     }
     failure.exit()
 }
@@ -203,7 +222,9 @@ impl Failure {
             | Self::Import(
                 ImportError::Source(error) | ImportError::Target(error) | ImportError::Version { error, .. },
             ) if matches!(error, RequestError::Unreachable { .. }) => Exit::Unreachable,
-            Self::Usage { .. } | Self::Client(ClientError::NoBootstrap) => Exit::Usage,
+            Self::Usage { .. } | Self::UnknownSetting { .. } | Self::Client(ClientError::NoBootstrap) => {
+                Exit::Usage
+            }
             Self::Output(_)
             | Self::Client(_)
             | Self::Rejected { .. }
@@ -234,7 +255,31 @@ impl Failure {
         }
     }
 
-    /// The error in one line.
+    pub(crate) fn explanation(&self) -> Explanation {
+        match self {
+            Self::Client(error) | Self::Discovery(DiscoveryError::Settings(error)) => {
+                Explanation::for_client(error)
+            }
+            Self::Rejected { subject, error } => Explanation::for_api(subject, error),
+            Self::Partition { partition, error } => {
+                Explanation::for_client(error).about(&format!("partition {partition}"))
+            }
+            Self::Produce { place, error } => Explanation::for_produce(&place.to_string(), error),
+            Self::Registry(error) => Explanation::for_registry(error),
+            Self::File { path, source } | Self::Properties(FileError::Read { path, source })
+                if source.kind() == io::ErrorKind::NotFound =>
+            {
+                Explanation::new(format!("{} does not exist", path.display()), "check the path")
+            }
+            Self::UnknownSetting { resource, name } => {
+                let meant = meant_setting(resource, name);
+                Explanation::new(self.message(), meant.unwrap_or_else(|| self.hint().to_owned()))
+            }
+            _ => Explanation::new(self.message(), self.hint()),
+        }
+    }
+
+    /// The error with all its layers, as the commands with Kafka's names print it.
     pub(crate) fn message(&self) -> String {
         match self {
             Self::Inspect(InspectError::Storage(error)) => {
@@ -250,7 +295,7 @@ impl Failure {
     }
 
     /// What to try next.
-    pub(crate) fn hint(&self) -> &'static str {
+    fn hint(&self) -> &'static str {
         match self {
             Self::Output(_) => "check that the output can be written, and that its disk is not full",
             Self::Runtime(_) => "check the limits of this user's processes and files",
@@ -259,17 +304,18 @@ impl Failure {
             Self::Partition { error, .. } => hints::for_client(error),
             Self::Impossible { hint, .. } => hint,
             Self::NoPlace { .. } => "add a broker, or keep fewer replicas (`klamm partition move`)",
-            Self::Line { .. } => "--format, --fields and --separator say what a line is",
+            Self::Line { .. } => "correct the line, or describe it with --format, --fields and --separator",
             Self::Produce { error, .. } => hints::for_produce(error),
             Self::Encode(error) => hints::for_encode(error),
             Self::Registry(error) => hints::for_registry(error),
-            Self::Discovery(_) | Self::NoRegistry => "--schema-registry names a registry",
+            Self::Discovery(_) | Self::NoRegistry => "name a registry with --schema-registry",
             Self::Import(error) => hints::for_import(error),
-            Self::Input(_) => "where does it come from?",
+            Self::Input(_) => "check the file or the command that it comes from",
             Self::File { .. } | Self::Properties(_) => "check the path and what is in the file",
             Self::Contexts { .. } => "correct or remove the file, or name brokers with --bootstrap-server",
             Self::Batch(_) => "choose smaller records or batches",
             Self::Usage { hint, .. } => hint,
+            Self::UnknownSetting { .. } => hints::for_code(ErrorCode::InvalidConfig),
             Self::Inspect(InspectError::Storage(error)) => match error.source.kind() {
                 io::ErrorKind::NotFound => "check the path",
                 io::ErrorKind::PermissionDenied => "run as the user that the broker runs as",

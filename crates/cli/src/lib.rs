@@ -10,8 +10,8 @@
 //! This crate is never optimised, so that it compiles quickly. Work that is done for every record therefore belongs in
 //! `cli-records`, and the loads of `klamm perf` are in `perf`.
 //!
-//! Exit codes: 0 done, 1 rejected or damaged, 2 wrong usage, 3 no broker or registry responds. An error is one line
-//! that ends with what to try next.
+//! Exit codes: 0 done, 1 rejected or damaged, 2 wrong usage, 3 no broker or registry responds. An error is a line
+//! with its cause and a line with its fix.
 //!
 //! If the reader of stdout closes it, as `head` does, that is not an error.
 
@@ -27,7 +27,7 @@ mod session;
 
 pub use clock::{now, shown as shown_time, time as parse_time};
 pub use commands::{AdminCommand, run};
-pub use exit::Exit;
+pub use exit::{Exit, without_error_numbers};
 pub use input::ask::ConfirmArgs;
 pub use kafka::KafkaTool;
 pub use output::columns::{Columns, size as shown_size};

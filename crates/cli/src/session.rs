@@ -19,7 +19,7 @@ use klamm_client::{
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::{Instant, sleep};
 
-use crate::exit::Failure;
+use crate::exit::{Explanation, Failure};
 use crate::output::Format;
 use crate::output::say;
 use crate::session::contexts::Contexts;
@@ -172,7 +172,14 @@ impl ConnectArgs {
         let patience = if is_first { self.timeout() } else { Duration::ZERO };
         adjust(&mut options);
         let cluster = Cluster::new(self.cluster.servers()?, options);
-        wait_for_broker(&cluster, patience, say).await?;
+        let warn = |error: &ClientError| {
+            say(&format!(
+                "{}; still trying for up to {} s",
+                Explanation::for_client(error).cause,
+                self.timeout
+            ));
+        };
+        wait_for_broker(&cluster, patience, warn).await?;
         Ok(cluster)
     }
 
@@ -186,7 +193,7 @@ impl ConnectArgs {
 pub(crate) async fn wait_for_broker(
     cluster: &Cluster,
     patience: Duration,
-    warn: impl FnOnce(&str),
+    warn: impl FnOnce(&ClientError),
 ) -> Result<(), ClientError> {
     let started = Instant::now();
     let mut warn = Some(warn);
@@ -204,9 +211,7 @@ pub(crate) async fn wait_for_broker(
             return Err(error);
         }
         if let Some(warn) = warn.take_if(|_| waited >= QUIET_WAIT) {
-            let is_closed = matches!(&error, ClientError::NoBroker { last } if matches!(**last, ClientError::Disconnected { .. }));
-            let hint = if is_closed { " (a listener with TLS or SASL needs security.protocol)" } else { "" };
-            warn(&format!("{error}; still trying{hint}"));
+            warn(&error);
         }
         sleep(CONNECT_INTERVAL).await;
     }

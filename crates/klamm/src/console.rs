@@ -98,8 +98,10 @@ pub(crate) fn start_on_free_port(bootstrap: &str) -> Result<SocketAddr, ConsoleE
 pub(crate) fn start_of_node(sources: &Sources, check: bool) -> Result<(), String> {
     let Ok(checked) = CheckedSettings::read(sources) else { return Ok(()) };
     let Some(options) = options_of_node(&checked.config)? else { return Ok(()) };
-    let served = if check { options.check() } else { start(options).map(|_| ()) };
-    served.map_err(|error| format!("klamm.console.listener: {error}"))
+    if check {
+        return options.check().map_err(|error| format!("klamm.console.listener: {error}"));
+    }
+    start(options).map(drop).map_err(|error| format!("{error}; change klamm.console.listener"))
 }
 
 /// The console as a node's settings have it; `None` if they want none.

@@ -6,6 +6,7 @@
 mod args;
 mod console;
 mod dev;
+mod help;
 mod kafka_names;
 mod manual;
 mod memory;
@@ -20,11 +21,10 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use clap::Parser as _;
 use klamm_cli::KafkaTool;
 use klamm_node::{CheckedSettings, NodeError, ServerOptions, Sources};
 
-use crate::args::{Args, Command, HealthArgs, ServerArgs};
+use crate::args::{Command, HealthArgs, ServerArgs};
 
 /// The exit code of a node that failed although its settings are right.
 const EXIT_FAILED: u8 = 1;
@@ -40,8 +40,7 @@ fn main() -> ExitCode {
     if let Some(exit) = by_name() {
         return exit;
     }
-    // A wrong command line ends here, with exit code 2.
-    match Args::parse().command {
+    match help::parse().command {
         Command::Server(args) => server(args),
         Command::Dev(args) => match dev::run(&args) {
             Ok(()) => ExitCode::SUCCESS,
@@ -140,5 +139,5 @@ fn health(args: &HealthArgs) -> ExitCode {
 
 /// Prints one line to standard error. Nothing can be done if that is closed.
 fn complain(line: &str) {
-    let _ = writeln!(io::stderr().lock(), "klamm: {line}");
+    let _ = writeln!(io::stderr().lock(), "klamm: {}", klamm_cli::without_error_numbers(line));
 }

@@ -1,7 +1,9 @@
 //! The commands and metrics of operators.
 
+mod consuming;
 pub(crate) mod features;
 pub(crate) mod lag;
+mod mistakes;
 pub(crate) mod quotas;
 pub(crate) mod verbs;
 
@@ -10,8 +12,17 @@ use klamm_tests::steps;
 
 #[tokio::test]
 async fn a_single_node_is_administered() {
-    let cluster = Cluster::start(&ClusterSpec { nodes: 1, ..ClusterSpec::default() }).await.unwrap();
+    let spec = ClusterSpec { nodes: 1, ..ClusterSpec::default() }
+        .with("offsets.topic.num.partitions", "1")
+        .with("group.consumer.min.heartbeat.interval.ms", "200")
+        .with("group.consumer.heartbeat.interval.ms", "200");
+    let cluster = Cluster::start(&spec).await.unwrap();
     steps!(&cluster;
+        mistakes::each_mistake_has_a_cause_and_a_fix,
+        consuming::a_read_stops_before_an_offset_or_a_time,
+        consuming::a_group_commits_only_what_was_printed,
+        consuming::members_share_partitions_and_commit_at_ctrl_c,
+        consuming::arguments_are_decoded_like_lines,
         quotas::a_client_over_its_quota_is_not_read_for_the_throttle_time,
         features::a_feature_is_upgraded_only_when_that_is_confirmed,
         crate::planner::goals::the_last_voter_stays,

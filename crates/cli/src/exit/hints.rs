@@ -5,23 +5,19 @@ use klamm_client::{ClientError, ProduceError};
 use klamm_protocol::ErrorCode;
 use klamm_registry::client::{ImportError, RequestError};
 
+pub(super) const START_A_BROKER: &str = "start one with `klamm dev`, or name another with --bootstrap-server";
+
 pub(super) fn for_client(error: &ClientError) -> &'static str {
     match error {
         _ if error.is_tls_failure() => "check security.protocol and the ssl.* properties of --command-config",
         ClientError::Connect { .. } | ClientError::NoBroker { .. } | ClientError::NoBootstrap => {
-            "is a broker running there? `klamm dev` starts some; --bootstrap-server names others"
+            START_A_BROKER
         }
-        ClientError::Disconnected { .. } => {
-            "the request may have been carried out nevertheless: check before you retry; the broker's log may show the reason"
-        }
-        ClientError::Timeout { .. } => {
-            "is the broker overloaded or stopped? try again, or give more --timeout"
-        }
-        ClientError::Unsupported { .. } | ClientError::Encode { .. } => {
-            "this needs a newer broker; `klamm --version` shows the version of this program"
-        }
+        ClientError::Disconnected { .. } => "check whether the request was carried out before you try again",
+        ClientError::Timeout { .. } => "try again with a longer --timeout, or see what `klamm why` finds",
+        ClientError::Unsupported { .. } | ClientError::Encode { .. } => "upgrade the broker",
         ClientError::Frame { .. } | ClientError::Decode { .. } | ClientError::Mismatch { .. } => {
-            "does a Kafka broker listen there, without TLS or SASL?"
+            "check that a broker listens there, and its security.protocol in --command-config"
         }
         ClientError::Batch { .. } => "`klamm log verify` on the leader's log directory shows details",
         ClientError::UnknownPartition { .. } => "`klamm topic describe` shows the partitions that exist",
@@ -35,7 +31,7 @@ pub(super) fn for_produce(error: &ProduceError) -> &'static str {
         ProduceError::Build { .. } => "choose smaller records",
         ProduceError::Client { error, .. } => for_client(error),
         ProduceError::TimedOut { .. } | ProduceError::Behind { .. } | ProduceError::Closed => {
-            "the record may have been written nevertheless: check before you send it again; `klamm cluster health` shows problems of the cluster"
+            "the record may have been written, so check that before you send it again"
         }
     }
 }
@@ -48,7 +44,7 @@ pub(super) fn for_registry(error: &RequestError) -> &'static str {
         RequestError::Unreachable { .. }
         | RequestError::NotRegistry { .. }
         | RequestError::Rejected { status: 404, code: 0, .. } => {
-            "does a schema registry listen there? --schema-registry names another"
+            "check that a registry listens there, or name another with --schema-registry"
         }
         RequestError::Unusable { .. } => "`klamm schema get` shows it",
         RequestError::Rejected { status, code, .. } => match (status, code) {
@@ -56,16 +52,16 @@ pub(super) fn for_registry(error: &RequestError) -> &'static str {
             (403, _) => "ask an administrator for the permission",
             (_, 40402) => "`klamm schema list SUBJECT --deleted` shows the versions",
             (_, 40404 | 40406) => "--permanent does that",
-            (404, _) => "`klamm schema list` shows the subjects that exist; `klamm schema register` adds one",
+            (404, _) => "`klamm schema list` shows the subjects, and `klamm schema register` adds one",
             (409, _) => {
-                "`klamm schema diff` shows the change; `klamm schema config` shows the compatibility level"
+                "see the change with `klamm schema diff`, and the compatibility level with `klamm schema config`"
             }
             (_, 42201) => {
-                "correct the schema; --type names its language, and --reference the schemas that it uses"
+                "correct the schema, or name its format with --type and the schemas that it uses with --reference"
             }
             (_, 42205) => "`klamm schema config` shows and changes the mode",
             (_, 42206) => "first delete the versions that refer to it",
-            (500.., _) => "try again; `klamm cluster health` shows problems of the cluster",
+            (500.., _) => "try again, or see what `klamm why` finds",
             _ => "check the arguments",
         },
     }
@@ -99,37 +95,43 @@ pub(super) fn for_error_code(subject: &str, code: ErrorCode) -> &'static str {
 
 pub(super) fn for_code(code: ErrorCode) -> &'static str {
     match code {
-        ErrorCode::TopicAlreadyExists => {
-            "`klamm topic describe` shows it; --if-not-exists ignores this error"
-        }
+        ErrorCode::TopicAlreadyExists => "choose another name, or add --if-not-exists",
         ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId => {
             "`klamm topic list` shows the topics that exist"
         }
         ErrorCode::InvalidTopicException => {
             "a name has 1 to 249 letters, digits, dots, underscores and hyphens, and is not . or .."
         }
-        ErrorCode::InvalidReplicationFactor | ErrorCode::InvalidReplicaAssignment => {
-            "`klamm cluster brokers` shows the brokers that exist"
-        }
+        ErrorCode::InvalidReplicationFactor
+        | ErrorCode::InvalidReplicaAssignment
+        | ErrorCode::BrokerNotAvailable => "`klamm cluster brokers` shows the brokers that exist",
         ErrorCode::InvalidPartitions => {
-            "a topic has one partition or more, and can only grow; `klamm topic list` shows how many it has"
+            "ask for more partitions than the topic has, which `klamm topic list` shows"
         }
         ErrorCode::InvalidConfig => "`klamm config get RESOURCE --all` shows all settings and their values",
         ErrorCode::NotEnoughReplicas | ErrorCode::NotEnoughReplicasAfterAppend => {
-            "`klamm topic describe` shows which replicas are in sync; min.insync.replicas is the required number"
+            "`klamm why TOPIC` shows why fewer than min.insync.replicas are in sync"
         }
         ErrorCode::NotController | ErrorCode::LeaderNotAvailable | ErrorCode::NotLeaderOrFollower => {
-            "an election is under way, try again; `klamm cluster quorum` shows the controllers"
+            "try again after the election, or see what `klamm why` finds"
         }
         ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge => {
-            "the topic's max.message.bytes sets the limit"
+            "send smaller records, or raise the topic's max.message.bytes"
         }
         ErrorCode::InvalidRecord => {
-            "a topic with schema validation needs --schema, and a compacted one a key"
+            "add --key for a compacted topic, or --schema for one with schema validation"
         }
-        ErrorCode::GroupIdNotFound => "`klamm group list` shows the groups that exist",
+        ErrorCode::GroupIdNotFound => "`klamm group list` shows the groups that exist, and their types",
+        ErrorCode::SaslAuthenticationFailed => "check the user and the password in --command-config",
+        ErrorCode::UnsupportedSaslMechanism => {
+            "set sasl.mechanism in --command-config to one that the broker has"
+        }
+        ErrorCode::IllegalSaslState => {
+            "use a port with SASL, or correct security.protocol in --command-config"
+        }
+        ErrorCode::OffsetOutOfRange => "`klamm offset list` shows the offsets that exist",
         ErrorCode::NonEmptyGroup | ErrorCode::UnknownMemberId => {
-            "stop its members first; `klamm group describe --members` shows them"
+            "stop its members, which `klamm group describe --members` shows"
         }
         ErrorCode::GroupSubscribedToTopic => "stop the members that read this topic first",
         ErrorCode::TransactionalIdNotFound => "`klamm txn list` shows the transactional ids that exist",
@@ -139,12 +141,9 @@ pub(super) fn for_code(code: ErrorCode) -> &'static str {
         | ErrorCode::TransactionalIdAuthorizationFailed
         | ErrorCode::GroupAuthorizationFailed => "ask an administrator for the permission",
         ErrorCode::RequestTimedOut => {
-            "no answer came, or the connection to the controller was lost, and what was asked may have been done all the \
-             same: check before you retry; `klamm cluster quorum` shows the controllers"
+            "it may have been done before the connection to the controller was lost, so check that before you try again"
         }
-        ErrorCode::KafkaStorageError => {
-            "for a tiered topic it may also be the object store; `klamm why` shows the cause"
-        }
+        ErrorCode::KafkaStorageError => "`klamm why` shows whether a disk or the object store has failed",
         code if code.is_retriable() => "try again",
         _ => "the broker's log may show details",
     }

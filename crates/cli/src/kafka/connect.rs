@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use klamm_client::{Admin, ClientOptions, Cluster, NodeAddress};
+use klamm_client::{Admin, ClientError, ClientOptions, Cluster, NodeAddress};
 
 use super::{Ended, warn};
 use crate::session::properties::ClientProperties;
@@ -70,5 +70,10 @@ impl Connect {
 
 /// Waits until a broker responds.
 pub(super) async fn wait(cluster: &Cluster, patience: Duration) -> Result<(), Ended> {
-    Ok(wait_for_broker(cluster, patience, |line| warn(&format!("WARN {line}"))).await?)
+    let warn_of = |error: &ClientError| {
+        let is_closed = matches!(error, ClientError::NoBroker { last } if matches!(**last, ClientError::Disconnected { .. }));
+        let hint = if is_closed { " (a listener with TLS or SASL needs security.protocol)" } else { "" };
+        warn(&format!("WARN {error}; still trying{hint}"));
+    };
+    Ok(wait_for_broker(cluster, patience, warn_of).await?)
 }

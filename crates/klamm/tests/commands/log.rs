@@ -87,11 +87,11 @@ fn json_lines(output: &Output) -> Vec<Value> {
     stdout(output).lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
-/// Checks that the exit code is `code`, stdout is empty, and stderr is one line with all `words`.
+/// Checks that the exit code is `code`, stdout is empty, and stderr is a cause and a fix with all `words`.
 fn assert_rejected(output: &Output, code: i32, words: &[&str]) {
     let error = stderr(output);
     assert_eq!((output.status.code(), stdout(output).as_str()), (Some(code), ""), "{error}");
-    assert_eq!(error.lines().count(), 1, "{error}");
+    assert_eq!(error.lines().count(), 2, "{error}");
     for word in words {
         assert!(error.contains(word), "'{word}' is not in: {error}");
     }

@@ -93,6 +93,7 @@ fn a_partition_without_a_leader_does_not_hold_up_the_others() {
     done(&mut cluster.tool("kafka-topics.sh --create --topic orders --replica-assignment 2,1"));
     cluster.done(&words("topic produce orders --partition 0 --value away --timeout 60"));
     cluster.done(&words("topic produce orders --partition 1 --value here --timeout 60"));
+    cluster.done(&words("group reset-offsets audit --topic orders --to-earliest --execute"));
     drop(broker);
     wait_for("a partition without a leader", || {
         !cluster.rows(&words("partition list --unavailable")).is_empty()
@@ -108,7 +109,17 @@ fn a_partition_without_a_leader_does_not_hold_up_the_others() {
     let all_show = |text| wait_for(text, || consumers.iter().all(|(_, output)| output().contains(text)));
     let (code, records, error) = printed(&mut cluster.command("topic consume orders --timeout 3"));
     assert_eq!((code, records.as_str()), (1, "here\n"), "{error}");
-    assert!(error.contains("partition orders-0: LEADER_NOT_AVAILABLE"), "{error}");
+    assert!(error.contains("partition orders-0: ") && error.contains("(LEADER_NOT_AVAILABLE)"), "{error}");
+    // If these commands waited for the leader, they would hang.
+    let own = cluster.command("group describe audit --timeout 3600");
+    let kafkas = cluster.tool("kafka-consumer-groups.sh --describe --group audit --timeout 3600000");
+    for (command, name) in [(own, "described"), (kafkas, "described-as-kafka")] {
+        let (mut child, output) = watched(command, &cluster.home.path().join(name));
+        wait_for(name, || child.try_wait().unwrap().is_some());
+        let rows = output().split_whitespace().collect::<Vec<_>>().join(" ");
+        assert!(child.wait().unwrap().success(), "{rows}");
+        assert!(rows.contains("orders 0 0 - -") && rows.contains("orders 1 0 1 1"), "{rows}");
+    }
     all_show("here\n");
     all_show("waiting for partition orders-0");
     let _broker = start_second();

@@ -14,19 +14,19 @@ fn unused_address() -> String {
     TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
 }
 
-/// Checks that the only output is one line with all `parts`.
-fn assert_one_line(output: &Output, code: i32, parts: &[&str]) {
+/// Checks that the only output is a cause and a fix, which have all `parts`.
+fn assert_explained(output: &Output, code: i32, parts: &[&str]) {
     let stderr = String::from_utf8(output.stderr.clone()).unwrap();
     assert_eq!(output.status.code(), Some(code), "{stderr}");
     assert!(output.stdout.is_empty(), "{output:?}");
-    assert_eq!(stderr.lines().count(), 1, "{stderr}");
+    assert_eq!(stderr.lines().count(), 2, "{stderr}");
     for part in parts {
         assert!(stderr.contains(part), "{part} is not in: {stderr}");
     }
 }
 
 #[test]
-fn that_no_broker_answers_is_said_in_one_line_with_exit_code_three() {
+fn that_no_broker_answers_is_explained_with_exit_code_three() {
     let address = unused_address();
     let verbs = [
         &["topic", "list"][..],
@@ -85,7 +85,7 @@ fn that_no_broker_answers_is_said_in_one_line_with_exit_code_three() {
         command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
     });
     for command in commands {
-        assert_one_line(
+        assert_explained(
             &command.wait_with_output().unwrap(),
             3,
             &[&address, "klamm dev", "--bootstrap-server"],
@@ -96,14 +96,14 @@ fn that_no_broker_answers_is_said_in_one_line_with_exit_code_three() {
 #[test]
 fn nothing_is_deleted_without_a_terminal_to_confirm() {
     let output = klamm(&["topic", "delete", "orders", "--bootstrap-server", &unused_address()]);
-    assert_one_line(&output, 2, &["--yes"]);
+    assert_explained(&output, 2, &["--yes"]);
 }
 
 #[test]
 fn a_latency_without_acknowledgements_is_refused() {
     let server = unused_address();
     let args = ["perf", "latency", "--topic", "orders", "--acks", "0", "--bootstrap-server", &server];
-    assert_one_line(&klamm(&args), 2, &["--acks"]);
+    assert_explained(&klamm(&args), 2, &["--acks"]);
 }
 
 #[test]

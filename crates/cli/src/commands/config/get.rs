@@ -61,10 +61,7 @@ pub(super) async fn run(args: &GetArgs, stdout: &mut impl Write) -> Result<Exit,
     let admin = args.connect.admin().await?;
     let entries = args.resource.describe(&admin).await?;
     if let Some(unknown) = args.names.iter().find(|name| entries.iter().all(|entry| entry.name != **name)) {
-        return Err(Failure::Usage {
-            message: format!("{} has no setting {unknown}", args.resource),
-            hint: "`klamm config get RESOURCE --all` shows all",
-        });
+        return Err(Failure::UnknownSetting { resource: args.resource.to_string(), name: unknown.clone() });
     }
     let is_wanted = |entry: &ConfigEntry| match args.names.as_slice() {
         [] => args.all || entry.source != ConfigSource::Default,

@@ -4,6 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use klamm_client::{Admin, ClientError, ConfigEntry, ConfigResource, ConfigSource};
+use klamm_protocol::ErrorCode;
 use klamm_types::BrokerId;
 
 use crate::exit::Failure;
@@ -50,6 +51,14 @@ impl fmt::Display for ResourceArg {
 impl ResourceArg {
     /// All of its settings, by name.
     pub(crate) async fn describe(&self, admin: &Admin) -> Result<Vec<ConfigEntry>, Failure> {
+        // The request for settings is repeated until its topic appears. Other errors are left to it, since a user may
+        // see the settings of a topic without the right to describe it.
+        if let ConfigResource::Topic(name) = &self.resource
+            && let Err(ClientError::Api(error)) = admin.cluster().topic(name).await
+            && error.code == ErrorCode::UnknownTopicOrPartition
+        {
+            return Err(Failure::Rejected { subject: self.text.clone(), error });
+        }
         admin.describe_configs(&self.resource).await.map_err(|error| rejected(&self.text, error))
     }
 }
