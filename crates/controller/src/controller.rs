@@ -1,5 +1,6 @@
 //! A controller: starts and stops its tasks and services.
 
+mod last_brokers;
 mod tasks;
 
 use std::collections::BTreeMap;
@@ -7,7 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_metadata::MetadataImage;
-use klamm_rpc::{Deadline, LogLimiter, NodeIdentity};
+use klamm_rpc::{Deadline, LogLimiter, NodeAddress, NodeIdentity};
+use klamm_types::BrokerEpoch;
 use openraft::{Config, Instant as _, SnapshotPolicy};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -16,8 +18,9 @@ use tonic::service::Routes;
 
 use crate::active::{ActiveController, ActiveSettings, ControllerHandle};
 use crate::clock::Clock;
+use crate::controller::last_brokers::{LastBrokers, have_all_stopped};
 use crate::controller::tasks::ControllerTasks;
-use crate::detection::LeaderWatch;
+use crate::detection::{LeaderWatch, is_refused_twice};
 use crate::discovery::discover_voters;
 use crate::error::StartError;
 use crate::last_contact::LastContact;
@@ -39,6 +42,8 @@ const FOUNDING_STAGGER: Duration = Duration::from_millis(200);
 const FOREIGN_INTERVAL: Duration = Duration::from_secs(30);
 /// How long a leader that shuts down waits for a successor.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
+/// How often it checks meanwhile that the successor still runs.
+const SUCCESSOR_INTERVAL: Duration = Duration::from_millis(50);
 /// How long Raft may take to say why it has stopped.
 const REASON_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -47,6 +52,7 @@ const REASON_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub struct Controller {
     raft: Raft,
+    handle: ControllerHandle,
     routes: Routes,
     status: watch::Receiver<ControllerStatus>,
     metrics: ControllerMetrics,
@@ -115,7 +121,7 @@ impl Controller {
             identity,
             transport,
             bootstrap_servers: options.bootstrap_servers.clone(),
-            handle,
+            handle: handle.clone(),
             control: options.control.clone(),
             committed,
             reader,
@@ -130,7 +136,7 @@ impl Controller {
             leader_silence: options.leader_silence(),
         });
         let lease = options.timing.election_timeout_max();
-        Ok(Self { raft, routes, status, metrics, shutdown, tasks, lease })
+        Ok(Self { raft, handle, routes, status, metrics, shutdown, tasks, lease })
     }
 
     /// The gRPC services of this controller, for the controller listener.
@@ -148,6 +154,19 @@ impl Controller {
         self.metrics.clone()
     }
 
+    /// Stays in the quorum while brokers shut down, so that a whole cluster can stop at once. To be called before
+    /// [`shutdown`](Self::shutdown); `released` is the epoch of this node's broker, which has ended.
+    pub async fn outlast_stopping_brokers(&self, released: Option<BrokerEpoch>, deadline: Deadline) {
+        let voters =
+            self.raft.server_metrics().borrow_watched().membership_config.membership().voter_ids().count();
+        let may_be_early = released.is_none() || voters < 3;
+        let committed = self.metrics.committed.clone();
+        LastBrokers { committed, status: self.status(), released, may_be_early }.wait(deadline).await;
+        // The active controller sends the responses for what is committed before it takes this request. So the
+        // last broker gets its release.
+        let _ = tokio::time::timeout_at(deadline.instant(), self.handle.describe()).await;
+    }
+
     /// Transfers the leadership to another voter if this node leads, then stops. On return, everything
     /// committed here is on disk. After `deadline` it no longer waits for others.
     pub async fn shutdown(mut self, deadline: Deadline) {
@@ -160,6 +179,9 @@ impl Controller {
     }
 
     async fn hand_over(&self, deadline: Deadline) {
+        if have_all_stopped(&self.metrics.committed.borrow()) {
+            return;
+        }
         let target = {
             let metrics = self.raft.metrics();
             let metrics = metrics.borrow_watched();
@@ -172,16 +194,28 @@ impl Controller {
                 let heard = metrics.heartbeat.as_ref().and_then(|h| h.get(voter).copied().flatten());
                 (heard.is_some_and(|heard| heard.elapsed() <= self.lease), matched)
             };
-            metrics.state.is_leader().then(|| others.max_by_key(fitness)).flatten()
+            let target = metrics.state.is_leader().then(|| others.max_by_key(fitness)).flatten();
+            target.and_then(|target| Some((target, membership.get_node(&target)?.clone())))
         };
-        let Some(target) = target else { return };
+        let Some((target, node)) = target else { return };
+        let address = NodeAddress::new(node.host, node.port);
         if self.raft.trigger().transfer_leader(target).await.is_err() {
             return;
         }
         let mut metrics = self.raft.server_metrics();
         let handed_over = wait_until(&mut metrics, |metrics| !metrics.state.is_leader());
         let patience = Deadline::after(TRANSFER_TIMEOUT).min(deadline);
-        let _ = tokio::time::timeout_at(patience.instant(), handed_over).await;
+        // The successor may be stopping as well.
+        let exited = async {
+            tokio::time::sleep(SUCCESSOR_INTERVAL).await;
+            while !is_refused_twice(&address).await {
+                tokio::time::sleep(SUCCESSOR_INTERVAL).await;
+            }
+        };
+        tokio::select! {
+            _ = tokio::time::timeout_at(patience.instant(), handed_over) => {}
+            () = exited => {}
+        }
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_metadata::{BrokerChanged, MetadataRecord};
-use klamm_types::{BrokerId, Timestamp};
+use klamm_types::{BrokerEpoch, BrokerId, Timestamp};
 
 use crate::{ControlResult, ReplicationControl};
 
@@ -68,7 +68,8 @@ impl Harmed {
 /// The nodes that have asked to stop. In memory only: a broker that may stop is also marked in the metadata.
 #[derive(Clone, Debug, Default)]
 pub struct StopRequests {
-    waiting: BTreeMap<BrokerId, Timestamp>,
+    /// When each node asked, and the epoch of its broker: a node that has started again does not wait.
+    waiting: BTreeMap<BrokerId, (Timestamp, Option<BrokerEpoch>)>,
     allowed: BTreeMap<BrokerId, Timestamp>,
 }
 
@@ -134,7 +135,8 @@ impl StopRequests {
     }
 
     /// Returns why `node` should wait. If nothing, it counts as gone from now on, so that two stops cannot
-    /// race.
+    /// race. If all nodes wait, they all count as gone: each controller then sees in the metadata that the
+    /// other brokers still need its vote.
     pub fn request(
         &mut self,
         control: ReplicationControl<'_>,
@@ -142,16 +144,18 @@ impl StopRequests {
         node: BrokerId,
         now: Timestamp,
     ) -> ControlResult<Vec<String>> {
-        self.waiting.retain(|_, at| now.millis_since(*at) < WAITING_MS);
-        self.allowed.retain(|_, at| now.millis_since(*at) < LEAVING_MS);
-        self.waiting.insert(node, now);
         let cluster = &control.image.cluster;
+        let epoch = |id: BrokerId| cluster.broker(id).map(|broker| broker.epoch);
+        self.waiting
+            .retain(|id, (at, asked_in)| now.millis_since(*at) < WAITING_MS && *asked_in == epoch(*id));
+        self.allowed.retain(|_, at| now.millis_since(*at) < LEAVING_MS);
+        self.waiting.insert(node, (now, epoch(node)));
         let brokers = cluster.brokers().filter(|broker| broker.is_active() && cluster.broker(node).is_some());
         let peers =
             self.staying(control, voters, now).up_to_date.into_iter().filter(|_| voters.all.contains(&node));
         // All brokers, or all controllers, are being stopped: none would come back for the others.
-        let all_wait =
-            brokers.map(|broker| broker.id).chain(peers).all(|other| self.waiting.contains_key(&other));
+        let all: BTreeSet<_> = brokers.map(|broker| broker.id).chain(peers).chain([node]).collect();
+        let all_wait = all.iter().all(|other| self.waiting.contains_key(other));
         let obstacles = self
             .check(control, voters, now)
             .remove(&node)
@@ -161,10 +165,11 @@ impl StopRequests {
         if !obstacles.is_empty() {
             return ControlResult::atomic(Vec::new(), obstacles);
         }
-        self.allowed.insert(node, now);
-        let running = cluster.broker(node).filter(|broker| broker.is_active());
-        let change =
+        let leaving = if all_wait { all } else { BTreeSet::from([node]) };
+        self.allowed.extend(leaving.iter().map(|id| (*id, now)));
+        let running = leaving.iter().filter_map(|id| cluster.broker(*id)).filter(|broker| broker.is_active());
+        let changes =
             running.map(|broker| BrokerChanged { shutting_down: Some(true), ..BrokerChanged::of(broker) });
-        ControlResult::atomic(change.map(MetadataRecord::BrokerChanged).into_iter().collect(), obstacles)
+        ControlResult::atomic(changes.map(MetadataRecord::BrokerChanged).collect(), obstacles)
     }
 }

@@ -6,9 +6,14 @@ use klamm_broker::controller::client::ControllerClient;
 use klamm_pb::controller::v1::StopRequest;
 use klamm_rpc::Deadline;
 use klamm_types::BrokerEpoch;
+use tokio::time::Instant;
 
 /// The time between two requests.
 const INTERVAL: Duration = Duration::from_millis(100);
+/// If all nodes are stopped at once, the others ask within this time. So the first requests follow each other
+/// sooner, and their obstacles are not worth a warning.
+const AT_ONCE: Duration = Duration::from_millis(500);
+const FIRST_INTERVAL: Duration = Duration::from_millis(20);
 /// How long to look for an active controller. An election takes less time. Without a quorum, the node stops
 /// after this.
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -17,6 +22,7 @@ const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(2);
 /// node's broker.
 pub(crate) async fn until_allowed(controller: &ControllerClient, epoch: BrokerEpoch, deadline: Deadline) {
     let mut logged = Vec::new();
+    let started = Instant::now();
     loop {
         let request = StopRequest { caller: None, broker_epoch: epoch.0 };
         let obstacles =
@@ -26,6 +32,10 @@ pub(crate) async fn until_allowed(controller: &ControllerClient, epoch: BrokerEp
         }
         if deadline.remaining() < 2 * INTERVAL {
             return tracing::warn!(reason = obstacles.join("; "), "stopping although it is not safe");
+        }
+        if started.elapsed() < AT_ONCE {
+            tokio::time::sleep(FIRST_INTERVAL).await;
+            continue;
         }
         if obstacles != logged {
             tracing::warn!(

@@ -66,7 +66,20 @@ fn two_stops_do_not_race_but_all_nodes_may_stop_together() {
     assert!(may_stop(&mut world, &mut requests, 1) && may_stop(&mut world, &mut requests, 1));
     assert!(!may_stop(&mut world, &mut requests, 2));
     assert!(!may_stop(&mut world, &mut StopRequests::default(), 2), "also after a change of the controller");
-    assert!(may_stop(&mut world, &mut requests, 3) && may_stop(&mut world, &mut requests, 2));
+    assert!(may_stop(&mut world, &mut requests, 3));
+    assert!(world.image.cluster.brokers().all(|broker| broker.shutting_down), "also 2, before it asks again");
+    assert!(may_stop(&mut world, &mut requests, 2));
+}
+
+#[test]
+fn a_node_that_has_started_again_does_not_stop_with_the_others() {
+    let mut world = world(&[&[1, 2, 3]]);
+    let mut requests = StopRequests::default();
+    assert!(may_stop(&mut world, &mut requests, 1));
+    world.kill(1);
+    world.add_broker(1, "");
+    assert!(!may_stop(&mut world, &mut requests, 2) && !may_stop(&mut world, &mut requests, 3));
+    assert!(world.image.cluster.brokers().all(|broker| broker.is_active()));
 }
 
 #[test]

@@ -1,0 +1,72 @@
+//! Keeps a stopping controller in the quorum while brokers stop as well.
+//!
+//! A broker needs the quorum for its controlled shutdown. If all nodes are stopped at once, the first
+//! controllers to exit would take the majority away from the last brokers, which would then wait in vain.
+
+use std::time::Duration;
+
+use klamm_metadata::MetadataImage;
+use klamm_rpc::Deadline;
+use klamm_types::BrokerEpoch;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use crate::detection::{Probe, probe};
+use crate::status::ControllerStatus;
+
+/// How often the wait looks at the clock and at the leader.
+const TICK: Duration = Duration::from_millis(50);
+/// How much later than this node a broker may get its signal.
+const GRACE: Duration = Duration::from_millis(500);
+/// If the metadata does not change for this long, the quorum is gone or a broker hangs.
+const STANDSTILL: Duration = Duration::from_secs(3);
+
+/// The wait of one controller.
+pub(super) struct LastBrokers {
+    pub(super) committed: watch::Receiver<MetadataImage>,
+    pub(super) status: watch::Receiver<ControllerStatus>,
+    /// The epoch in which this node's broker was released, if the node has one.
+    pub(super) released: Option<BrokerEpoch>,
+    /// Whether the stop can end the quorum before the brokers have asked to stop. Otherwise the active
+    /// controller lets the last voters of a majority go only together with all brokers.
+    pub(super) may_be_early: bool,
+}
+
+impl LastBrokers {
+    /// Returns when no broker needs this controller's vote for its shutdown, or at `deadline`.
+    pub(super) async fn wait(mut self, deadline: Deadline) {
+        let Some(mut leader) = self.status.borrow().leader.clone() else { return };
+        let mut needed_at = Instant::now();
+        let mut changed_at = needed_at;
+        while !deadline.remaining().is_zero() && changed_at.elapsed() < STANDSTILL {
+            let image = self.committed.borrow_and_update().clone();
+            let mut running = image.cluster.brokers().filter(|broker| !broker.fenced).peekable();
+            if running.peek().is_none() {
+                return;
+            }
+            // While its own broker is not fenced, this controller's metadata is behind.
+            if running.any(|broker| broker.shutting_down || Some(broker.epoch) == self.released) {
+                needed_at = Instant::now();
+            } else if !self.may_be_early || needed_at.elapsed() >= GRACE {
+                return;
+            }
+            match tokio::time::timeout(TICK, self.committed.changed()).await {
+                Ok(Ok(())) => changed_at = Instant::now(),
+                Ok(Err(_)) => return,
+                Err(_) => {
+                    leader = self.status.borrow().leader.clone().unwrap_or(leader);
+                    // The leader may have exited before it reported its last commit.
+                    if probe(&leader.address).await == Probe::Refused {
+                        return;
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// Whether the brokers were stopped, and none is left. Then no successor has anything to do.
+pub(super) fn have_all_stopped(image: &MetadataImage) -> bool {
+    image.cluster.brokers().all(|broker| broker.fenced)
+        && image.cluster.brokers().any(|broker| broker.shutting_down)
+}
