@@ -14,6 +14,7 @@ use crate::exit::{Exit, Failure};
 
 mod api_versions;
 mod auto_create;
+mod cluster;
 mod configs;
 mod connect;
 mod console_consumer;
@@ -43,6 +44,8 @@ pub enum KafkaTool {
     GetOffsets,
     /// `kafka-broker-api-versions.sh`.
     BrokerApiVersions,
+    /// `kafka-cluster.sh`.
+    Cluster,
 }
 
 impl KafkaTool {
@@ -56,6 +59,7 @@ impl KafkaTool {
             "kafka-consumer-groups" => Self::ConsumerGroups,
             "kafka-get-offsets" => Self::GetOffsets,
             "kafka-broker-api-versions" => Self::BrokerApiVersions,
+            "kafka-cluster" => Self::Cluster,
             _ => return None,
         })
     }
@@ -73,6 +77,7 @@ impl KafkaTool {
             Self::ConsoleConsumer => console_consumer::run(arguments, &mut stdout),
             Self::ConsumerGroups => consumer_groups::run(arguments, &mut stdout),
             Self::GetOffsets => get_offsets::run(arguments, &mut stdout),
+            Self::Cluster => cluster::run(arguments, &mut stdout),
             Self::BrokerApiVersions => api_versions::run(arguments, &mut stdout),
         };
         let flushed = stdout.flush();

@@ -1,6 +1,6 @@
 //! The command line.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 use clap::{Parser, Subcommand};
@@ -104,7 +104,8 @@ impl ServerArgs {
 /// For health checks of containers and services.
 #[derive(Debug, clap::Args)]
 pub(crate) struct HealthArgs {
-    /// The address of the node's admin listener (klamm.admin.listener). Default 127.0.0.1:9190, or [::1]:9190.
+    /// The address of the node's admin listener (klamm.admin.listener). Default 127.0.0.1:9190, or [::1]:9190, or else
+    /// all nodes of a running `klamm dev`.
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) admin: Option<String>,
 }
@@ -143,4 +144,13 @@ pub(crate) struct DevArgs {
     /// A setting for all nodes, as in --set num.partitions=3; may be given more than once.
     #[arg(long, value_name = "NAME=VALUE")]
     pub(crate) set: Vec<String>,
+    /// Serve clients in containers too, at host.docker.internal:19092. On Linux, give the address of Docker's bridge:
+    /// usually 172.17.0.1.
+    #[arg(long, value_name = "ADDRESS", num_args = 0..=1, default_missing_value = "127.0.0.1")]
+    #[arg(value_parser = crate::dev::containers::address)]
+    pub(crate) containers: Option<IpAddr>,
+    /// For tests: run one node with free ports and a temporary directory, print its addresses as a line of JSON, and
+    /// remove everything when standard input ends.
+    #[arg(long, conflicts_with_all = ["brokers", "data", "port", "containers"])]
+    pub(crate) ephemeral: bool,
 }

@@ -2,12 +2,17 @@
 //!
 //! Each node runs `klamm server` in its own process group, so that Ctrl-C reaches only this process. This process
 //! holds the other end of the nodes' standard input. A node stops in order when that is closed, so the nodes always
-//! end with this process, even if it crashes.
+//! end with this process, even if it crashes. With `--ephemeral`, one node runs in this process instead.
 
+mod claim;
+pub(crate) mod containers;
+mod ephemeral;
 mod error;
 mod layout;
 mod node;
+mod output;
 mod ports;
+pub(crate) mod running;
 mod saved;
 mod suggestions;
 
@@ -23,9 +28,11 @@ use crate::{console, probe};
 pub(crate) use error::DevError;
 use layout::Layout;
 use node::{Ended, RunningNode};
+use output::print_text;
 
-/// How often the nodes are polled while they start or stop, and in between.
+/// How often the nodes are polled while they start, while they stop, and in between.
 const TICK: Duration = Duration::from_millis(50);
+const STOPPING_TICK: Duration = Duration::from_millis(10);
 const RUNNING_TICK: Duration = Duration::from_millis(500);
 /// A killed node is restarted after this time, which is long enough to watch the others take over.
 const REVIVE_AFTER: Duration = Duration::from_secs(5);
@@ -39,14 +46,25 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(40);
 /// # Errors
 /// If the cluster cannot run.
 pub(crate) fn run(args: &DevArgs) -> Result<(), DevError> {
+    if args.ephemeral {
+        return ephemeral::run(&args.set);
+    }
     let stop = klamm_node::stop_requests()?;
     let layout = Layout::plan(args)?;
+    if let Some(address) = args.containers {
+        let ports = layout.nodes().iter().flat_map(|node| [node.container_port, node.registry_port]);
+        containers::relay(address, ports.flatten())?;
+    }
     if cfg!(debug_assertions) {
         // A closed stderr is no reason to stop the cluster.
         let _ =
             writeln!(io::stderr(), "this build is for trying; build with --release to serve or to measure");
     }
     print_text(&layout.head())?;
+    let announced = running::announce(&layout);
+    if let Err(error) = &announced {
+        print_text(&format!("`klamm health` finds this cluster only with --admin: {error}\n"))?;
+    }
     let mut cluster = DevCluster { nodes: Vec::new(), stop };
     for plan in layout.nodes() {
         let node = RunningNode::start(plan).map_err(|source| DevError::Start { node: plan.id, source })?;
@@ -55,15 +73,6 @@ pub(crate) fn run(args: &DevArgs) -> Result<(), DevError> {
     let outcome = cluster.live(&layout);
     let stopped = cluster.stop_all();
     outcome.and(stopped)
-}
-
-/// Prints lines for the user. A closed stdout is no reason to stop the cluster.
-fn print_text(text: &str) -> io::Result<()> {
-    let mut stdout = io::stdout().lock();
-    match stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush()) {
-        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
-        outcome => outcome,
-    }
 }
 
 #[expect(clippy::disallowed_methods, reason = "the one place that reads the clock for the cluster")]
@@ -176,7 +185,7 @@ impl DevCluster {
                 self.nodes.iter_mut().for_each(RunningNode::kill);
                 break;
             }
-            thread::sleep(TICK);
+            thread::sleep(STOPPING_TICK);
         }
         let millis = now().duration_since(started).as_millis();
         Ok(print_text(&format!("stopped after {millis} ms; the data stays\n"))?)

@@ -6,6 +6,7 @@
 mod args;
 mod console;
 mod dev;
+mod health;
 mod help;
 mod kafka_names;
 mod manual;
@@ -24,7 +25,7 @@ use std::process::ExitCode;
 use klamm_cli::KafkaTool;
 use klamm_node::{CheckedSettings, NodeError, ServerOptions, Sources};
 
-use crate::args::{Command, HealthArgs, ServerArgs};
+use crate::args::{Command, ServerArgs};
 
 /// The exit code of a node that failed although its settings are right.
 const EXIT_FAILED: u8 = 1;
@@ -49,7 +50,7 @@ fn main() -> ExitCode {
                 ExitCode::from(if error.is_configuration() { EXIT_CONFIGURATION } else { EXIT_FAILED })
             }
         },
-        Command::Health(args) => health(&args),
+        Command::Health(args) => health::run(&args),
         Command::Console(args) => console::run(&args),
         Command::Registry(args) => registry::run(args),
         Command::Admin(command) => klamm_cli::run(command).into(),
@@ -91,7 +92,10 @@ fn server(args: ServerArgs) -> ExitCode {
     let outcome = if args.check {
         check(&sources)
     } else {
-        klamm_node::run(&sources, ServerOptions { follow_stdin: args.stop_with_stdin })
+        klamm_node::run(
+            &sources,
+            ServerOptions { follow_stdin: args.stop_with_stdin, ..ServerOptions::default() },
+        )
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
@@ -115,26 +119,6 @@ fn check(sources: &Sources) -> Result<(), NodeError> {
     // If stdout is closed, the exit code still shows the result.
     let _ = writeln!(io::stdout().lock(), "node {node} can start; its records go to {}", dirs.join(", "));
     Ok(())
-}
-
-fn health(args: &HealthArgs) -> ExitCode {
-    const USUAL: [&str; 2] = ["127.0.0.1:9190", "[::1]:9190"];
-    let addresses = args.admin.as_deref().map_or(USUAL.to_vec(), |address| vec![address]);
-    let mut rejected = None;
-    for address in addresses {
-        match probe::readiness(address) {
-            Ok(readiness) => {
-                // If stdout is closed, the exit code still shows the result.
-                let _ = writeln!(io::stdout().lock(), "{}", readiness.text);
-                return ExitCode::from(if readiness.is_ready { 0 } else { EXIT_FAILED });
-            }
-            Err(error) => rejected = rejected.or(Some((address, error))),
-        }
-    }
-    if let Some((address, error)) = rejected {
-        complain(&format!("{address} does not answer: {error}; is the node running?"));
-    }
-    ExitCode::from(EXIT_UNREACHABLE)
 }
 
 /// Prints one line to standard error. Nothing can be done if that is closed.

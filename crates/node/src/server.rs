@@ -1,5 +1,8 @@
 //! Starts, runs and stops a node.
 
+mod start_log;
+
+use std::fmt;
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -7,6 +10,7 @@ use std::time::Duration;
 
 use klamm_broker::broker::{Broker, BrokerFailure};
 use klamm_broker::controller::client::ControllerError;
+use klamm_broker::controller::lifecycle::BrokerPhase;
 use klamm_broker::supervision::panicked_part;
 use klamm_config::keys;
 use klamm_log::fs::{LogFs, RealFs};
@@ -30,18 +34,19 @@ use crate::roles::broker::{BrokerRole, BrokerStart, Runtimes};
 use crate::roles::controller::{ControllerRole, ControllerStart};
 use crate::roles::sockets::{BACKLOG, ListenAt, is_missing};
 use crate::roles::stop_gate;
+use crate::security::audit;
 use crate::security::node_links::NodeLinks;
-use crate::security::{audit, open_listeners};
 use crate::settings::checked::CheckedSettings;
 use crate::settings::derived::DerivedSettings;
 use crate::settings::node_config::{AdminAddress, NodeConfig};
-use crate::settings::sources::{LoadedSettings, Sources};
+use crate::settings::sources::Sources;
 use crate::settings::tier::log_probe;
 use crate::signals::stop_reason;
 use crate::storage::{StoredIdentity, format_directories, keep_quorum, keep_to_owner, take_back};
 use crate::tasks;
 use klamm_broker::controller::client::{ControllerClient, ControllerClientConfig};
 use klamm_rpc::NodeIdentity;
+use start_log::{log_settings, warn_of_open_listeners, warn_of_temporary_dirs};
 
 /// Threads for the quorum, the broker's session and the admin listener. They have little to do, and must
 /// never wait for those that serve clients.
@@ -58,12 +63,24 @@ const FAILED_STOP: Duration = Duration::from_secs(1);
 const AFTER_HANDOVER: Duration = Duration::from_secs(5);
 /// Open files that logs may have at most; more gain nothing.
 const OPEN_FILES_MAX: usize = 8_192;
+/// What Kafka logs when it is ready. Testcontainers and many scripts wait for one of these texts.
+const READY_IN_KAFKA: &str = "Transitioning from RECOVERY to RUNNING; Kafka Server started";
 
 /// How a node is run, besides its settings.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[derive(Default)]
 pub struct ServerOptions {
     /// The node stops in order when its standard input ends.
     pub follow_stdin: bool,
+    /// Its data is meant to be lost, so a temporary directory is no reason for a warning.
+    pub is_ephemeral: bool,
+    /// Called once, when all listeners serve. It must not block.
+    pub on_ready: Option<Box<dyn Fn() + Send + Sync>>,
+}
+
+impl fmt::Debug for ServerOptions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ServerOptions").field("follow_stdin", &self.follow_stdin).finish_non_exhaustive()
+    }
 }
 
 /// Runs a node until it is asked to stop and has stopped in order.
@@ -78,6 +95,9 @@ pub fn run(sources: &Sources, options: ServerOptions) -> Result<(), NodeError> {
     let telemetry = Arc::new(Telemetry::start(config.log_format, levels));
     panics::install_hook();
     warn_of_open_listeners(&config, &links);
+    if !options.is_ephemeral {
+        warn_of_temporary_dirs(&config, &loaded);
+    }
     log_settings(&config, &loaded, &derived);
     let fs: Arc<dyn LogFs> = Arc::new(RealFs);
     let identity = format_directories(&*fs, &config)?;
@@ -102,8 +122,9 @@ pub fn run(sources: &Sources, options: ServerOptions) -> Result<(), NodeError> {
         links,
         tier,
         observed: Observed::new(),
+        options,
     };
-    let outcome = control.block_on(node.live(options, shutdown_timeout));
+    let outcome = control.block_on(node.live(shutdown_timeout));
     data.shutdown_timeout(RUNTIME_TIMEOUT);
     control.shutdown_timeout(RUNTIME_TIMEOUT);
     if let Err(NodeError::ForeignCluster { directories: ForeignDirectories::TakenBack, .. }) = &outcome {
@@ -114,73 +135,6 @@ pub fn run(sources: &Sources, options: ServerOptions) -> Result<(), NodeError> {
         Err(error) => tracing::error!(%error, "stopped"),
     }
     outcome
-}
-
-fn log_settings(config: &NodeConfig, loaded: &LoadedSettings, derived: &DerivedSettings) {
-    for (origin, notice) in &loaded.notices {
-        tracing::info!(setting = notice.name, %origin, reason = %notice.reason, "setting has no effect");
-    }
-    for (origin, notice) in &loaded.unknown {
-        tracing::warn!(setting = notice.name, %origin, reason = %notice.reason, "setting has no effect");
-    }
-    warn_of_temporary_dirs(config, loaded);
-    for (origin, notice) in &derived.notices {
-        tracing::warn!(
-            setting = notice.name, %origin, reason = %notice.reason,
-            "setting adjusted to a supported value"
-        );
-    }
-    let own_voter = config.quorum.voters.iter().find(|voter| voter.id == config.node_id.0);
-    let listens_at = |port: u16| config.listeners.controller.iter().any(|endpoint| endpoint.port == port);
-    if let Some(voter) = own_voter.filter(|voter| !listens_at(voter.port)) {
-        tracing::warn!(
-            port = voter.port,
-            "controller.quorum.voters names a port of this node that its controller does not listen on"
-        );
-    }
-    let (node_id, roles) = (config.node_id, config.roles);
-    let version = env!("CARGO_PKG_VERSION");
-    tracing::info!(%node_id, broker = roles.broker, controller = roles.controller, version, "starting");
-}
-
-fn warn_of_open_listeners(config: &NodeConfig, links: &NodeLinks) {
-    let open = open_listeners::find(config, links);
-    if !open.is_empty() {
-        let listeners: Vec<_> = open.iter().map(|(listener, lack)| format!("{listener} {lack}")).collect();
-        tracing::warn!(
-            listeners = listeners.join("; "),
-            "open listeners: anyone who can connect may be able to read and change all data"
-        );
-    }
-    // Securing the clients' listeners is of little use while the controller accepts changes from anyone.
-    let listeners = &config.listeners;
-    let has_secured_clients = listeners.clients.iter().any(|endpoint| !listeners.is_plain(endpoint));
-    if has_secured_clients && links.accepts_plain_text(&listeners.to_controllers) {
-        tracing::warn!(
-            "links between nodes are not authenticated: anyone who can connect to a controller can change users and \
-             ACLs; set klamm.node.secret.file and klamm.node.tls=enforced"
-        );
-    }
-}
-
-/// Warns about log directories under the directory for temporary files, which the system may empty.
-fn warn_of_temporary_dirs(config: &NodeConfig, loaded: &LoadedSettings) {
-    let temporary = [std::env::temp_dir(), "/tmp".into(), "/var/tmp".into()];
-    let is_given = loaded.settings.given(keys::LOG_DIRS).or(loaded.settings.given(keys::LOG_DIR)).is_some();
-    for dir in config.log_dirs.iter().filter(|dir| temporary.iter().any(|tmp| dir.starts_with(tmp))) {
-        let dir = dir.display();
-        if is_given {
-            tracing::warn!(
-                %dir,
-                "log.dirs is below a directory for temporary files, which the system may empty"
-            );
-        } else {
-            tracing::warn!(
-                %dir,
-                "log.dirs is not set: records go to a directory for temporary files, which the system may empty"
-            );
-        }
-    }
 }
 
 fn cores() -> usize {
@@ -240,6 +194,7 @@ struct Node {
     links: Arc<NodeLinks>,
     tier: Option<TierConfig>,
     observed: Observed,
+    options: ServerOptions,
 }
 
 /// The running admin listener.
@@ -258,13 +213,13 @@ struct Started {
 
 impl Node {
     /// Starts the roles, waits for a reason to stop, and shuts them down. Runs on the control runtime.
-    async fn live(self, options: ServerOptions, shutdown_timeout: Duration) -> Result<(), NodeError> {
+    async fn live(self, shutdown_timeout: Duration) -> Result<(), NodeError> {
         self.links.keep_fresh();
         let admin = self.start_admin().await?;
         let mut started = Started::default();
         let outcome = tokio::select! {
             biased;
-            reason = stop_reason(options.follow_stdin) => match reason {
+            reason = stop_reason(self.options.follow_stdin) => match reason {
                 Ok(reason) => {
                     tracing::info!(reason = reason.name(), "stopping");
                     Ok(())
@@ -493,7 +448,10 @@ impl Node {
             tracing::info!(listener, %address, "accepting client connections");
         }
         let (node_id, cluster_id) = (self.config.node_id, &self.identity.cluster_id);
-        tracing::info!(%node_id, cluster_id, "ready");
+        tracing::info!(%node_id, cluster_id, as_in_kafka = READY_IN_KAFKA, "ready");
+        if let Some(on_ready) = &self.options.on_ready {
+            on_ready();
+        }
     }
 
     /// A node that does not serve has nothing to wait for.
@@ -542,6 +500,7 @@ impl Node {
             .await;
         }
         drop(registry);
+        let lifecycle = broker.as_ref().map(|broker| broker.broker().lifecycle().clone());
         if let Some(broker) = broker {
             let time =
                 if controlled { deadline.remaining().saturating_sub(AFTER_HANDOVER) } else { Duration::ZERO };
@@ -556,6 +515,12 @@ impl Node {
             }
         }
         if let Some(controller) = controller {
+            let broker = lifecycle.map(|lifecycle| lifecycle.state());
+            // If this node's broker was not released, there is no quorum to stay in.
+            if controlled && broker.is_none_or(|broker| broker.phase == BrokerPhase::Released) {
+                let patience = Deadline::after(deadline.remaining() / 2);
+                controller.outlast_stopping_brokers(broker.map(|broker| broker.epoch), patience).await;
+            }
             controller.shut_down(deadline).await;
         }
         self.observed.forget_parts();

@@ -4,6 +4,7 @@ pub(crate) mod checked;
 pub(crate) mod derived;
 pub(crate) mod endpoint;
 pub(crate) mod error;
+mod images;
 pub(crate) mod listener_settings;
 pub(crate) mod node_config;
 pub(crate) mod origin;

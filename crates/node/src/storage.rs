@@ -213,7 +213,10 @@ fn cluster_id(
     match cluster_id {
         Some(id) => Ok(id),
         None if is_alone => Ok(random_cluster_id()),
-        None => Err(StorageError::NoClusterId { example: random_cluster_id() }),
+        None => config
+            .default_cluster_id
+            .clone()
+            .ok_or_else(|| StorageError::NoClusterId { example: random_cluster_id() }),
     }
 }
 

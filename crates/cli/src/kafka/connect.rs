@@ -41,9 +41,11 @@ impl Connect {
         mut properties: ClientProperties,
         client_id: &str,
     ) -> Result<Cluster, Ended> {
-        let servers =
-            NodeAddress::parse_list(&self.bootstrap_server).map_err(|error| Ended::err(error.to_string()))?;
-        properties.accept("bootstrap.servers", |text| NodeAddress::parse_list(text).as_ref() == Ok(&servers));
+        let servers = NodeAddress::parse_list(&with_hosts(&self.bootstrap_server))
+            .map_err(|error| Ended::err(error.to_string()))?;
+        properties.accept("bootstrap.servers", |text| {
+            NodeAddress::parse_list(&with_hosts(text)).as_ref() == Ok(&servers)
+        });
         let operation_timeout = properties.millis("default.api.timeout.ms")?;
         let mut options = properties.connection(ClientOptions {
             client_id: client_id.to_owned(),
@@ -66,6 +68,15 @@ impl Connect {
         wait(&cluster, cluster.options().operation_timeout).await?;
         Ok(Admin::new(cluster))
     }
+}
+
+/// Java takes an address without a host, such as `:9092`, for this machine.
+fn with_hosts(servers: &str) -> String {
+    let with_host = |server: &str| match server.trim().strip_prefix(':').filter(|port| !port.contains(':')) {
+        Some(port) => format!("localhost:{port}"),
+        None => server.to_owned(),
+    };
+    servers.split(',').map(with_host).collect::<Vec<_>>().join(",")
 }
 
 /// Waits until a broker responds.

@@ -1,6 +1,4 @@
-//! Environment variables as the Apache image maps them to properties.
-
-use crate::Table;
+//! Environment variables as the images of Apache and Bitnami map them to properties.
 
 /// The meaning of an environment variable for a node.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -15,22 +13,18 @@ pub enum Variable {
     JaasFile(String),
     /// Kafka's image uses it, but it has no effect here. The text has the reason.
     Idle(&'static str),
-    /// Another image uses it for a setting. This is the variable for the same setting here.
-    OfAnotherImage {
-        /// The variable to set instead.
-        write: String,
-    },
     /// It is not for a node.
     Foreign,
 }
 
-/// Determines the meaning of a variable. In names, the prefix `KAFKA_` is removed, letters become lower case, `_`
-/// becomes `.`, `__` becomes `_` and `___` becomes `-`; longer sequences, and those at an end, stay.
+/// Determines the meaning of a variable. In names, the prefix `KAFKA_` or `KAFKA_CFG_` is removed, letters
+/// become lower case, `_` becomes `.`, `__` becomes `_` and `___` becomes `-`; longer sequences,
+/// and those at an end, stay.
 pub fn read_variable(variable: &str, value: &str) -> Variable {
     const BITNAMI: &str = "KAFKA_CFG_";
     match variable {
-        "CLUSTER_ID" => return Variable::Property("klamm.cluster.id".to_owned()),
-        "KAFKA_KRAFT_CLUSTER_ID" => return Variable::OfAnotherImage { write: "CLUSTER_ID".to_owned() },
+        "CLUSTER_ID" | "KAFKA_KRAFT_CLUSTER_ID" => return Variable::Property("klamm.cluster.id".to_owned()),
+        "KAFKA_TLS_CLIENT_AUTH" => return Variable::Property("ssl.client.auth".to_owned()),
         "KAFKA_SSL_KEYSTORE_FILENAME" => return Variable::SecretPath("ssl.keystore.location"),
         "KAFKA_SSL_TRUSTSTORE_FILENAME" => return Variable::SecretPath("ssl.truststore.location"),
         "KAFKA_SSL_KEYSTORE_CREDENTIALS" => return Variable::SecretContent("ssl.keystore.password"),
@@ -49,13 +43,15 @@ pub fn read_variable(variable: &str, value: &str) -> Variable {
     if let Some(reason) = reason_of_idle_variable(variable) {
         return Variable::Idle(reason);
     }
-    if is_of_the_apache_image(variable) || is_of_kubernetes(name, value) {
+    if is_of_the_apache_image(variable) || is_login_of_bitnami(name) || is_of_kubernetes(name, value) {
         return Variable::Foreign;
     }
-    if let Some(rest) = variable.strip_prefix(BITNAMI)
-        && Table::Server.find(&property(rest)).is_some()
-    {
-        return Variable::OfAnotherImage { write: format!("KAFKA_{rest}") };
+    if let Some(name) = variable.strip_prefix(BITNAMI) {
+        // Bitnami's image has no way to write an underscore, except in the names of these listeners.
+        let name = property(name)
+            .replace(".sasl.ssl.", ".sasl_ssl.")
+            .replace(".sasl.plaintext.", ".sasl_plaintext.");
+        return Variable::Property(name);
     }
     Variable::Property(property(name))
 }
@@ -101,8 +97,14 @@ fn reason_of_idle_variable(variable: &str) -> Option<&'static str> {
         "KAFKA_HEAP_OPTS" | "KAFKA_OPTS" | "KAFKA_JVM_PERFORMANCE_OPTS" | "KAFKA_GC_LOG_OPTS" => {
             Some(NO_JAVA)
         }
-        "KAFKA_CLIENT_USERS" | "KAFKA_CLIENT_PASSWORDS" => Some(
-            "only Bitnami's image reads it; users are in listener.name.NAME.plain.sasl.jaas.config, or created by klamm user",
+        "KAFKA_ENABLE_KRAFT" | "KAFKA_KRAFT_MODE" => Some("controllers always store the metadata"),
+        "KAFKA_CLIENT_LISTENER_NAME"
+        | "KAFKA_CFG_MAX_REQUEST_SIZE"
+        | "KAFKA_CFG_MAX_PARTITION_FETCH_BYTES" => {
+            Some("Bitnami's image writes it into files for clients, which this image does not have")
+        }
+        "KAFKA_CERTIFICATE_PASSWORD" | "KAFKA_TLS_TYPE" | "KAFKA_TLS_TRUSTSTORE_FILE" => Some(
+            "only Bitnami's image reads it; set KAFKA_CFG_SSL_KEYSTORE_LOCATION and the other ssl.* settings",
         ),
         "KAFKA_DEBUG" | "KAFKA_HOME" => Some(NO_SCRIPTS),
         "KAFKA_TOOLS_LOG4J_LOGLEVEL" => Some(NO_LOG4J),
@@ -115,6 +117,13 @@ fn reason_of_idle_variable(variable: &str) -> Option<&'static str> {
 /// Variables that the image sets itself.
 fn is_of_the_apache_image(variable: &str) -> bool {
     variable == "KAFKA_VERSION"
+}
+
+/// The users and passwords of Bitnami's image. No single one is a property; the node derives its login modules
+/// from them.
+fn is_login_of_bitnami(name: &str) -> bool {
+    let owner = ["_USER", "_USERS", "_PASSWORD", "_PASSWORDS"].iter().find_map(|end| name.strip_suffix(end));
+    matches!(owner, Some("CLIENT" | "INTER_BROKER" | "CONTROLLER"))
 }
 
 /// Variables that Kubernetes sets for every service of the namespace, here for a service called `kafka` or
@@ -200,15 +209,15 @@ mod tests {
     }
 
     #[test]
-    fn variables_of_other_images_are_reported_with_our_equivalent() {
-        for (variable, ours) in [
-            ("KAFKA_CFG_NODE_ID", "KAFKA_NODE_ID"),
-            ("KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP", "KAFKA_LISTENER_SECURITY_PROTOCOL_MAP"),
-            ("KAFKA_KRAFT_CLUSTER_ID", "CLUSTER_ID"),
+    fn bitnamis_variables_are_properties_too() {
+        for (variable, property) in [
+            ("KAFKA_CFG_NODE_ID", "node.id"),
+            ("KAFKA_CFG_LISTENER_NAME_SASL_SSL_SSL_CLIENT_AUTH", "listener.name.sasl_ssl.ssl.client.auth"),
+            ("KAFKA_KRAFT_CLUSTER_ID", "klamm.cluster.id"),
         ] {
-            let write = ours.to_owned();
-            assert_eq!(read_variable(variable, "1"), Variable::OfAnotherImage { write }, "{variable}");
+            assert_eq!(property_of(variable).as_deref(), Some(property));
         }
+        assert_eq!(property_of("KAFKA_CLIENT_PASSWORDS"), None);
     }
 
     #[test]

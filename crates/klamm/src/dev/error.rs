@@ -1,6 +1,7 @@
 //! Errors of `klamm dev`.
 
 use std::io;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 /// Why the cluster cannot run.
@@ -20,6 +21,17 @@ pub(crate) enum DevError {
         /// The last lines of the log.
         end: String,
     },
+    /// The node of `--ephemeral` did not start, or failed.
+    #[error(transparent)]
+    Node(Box<klamm_node::NodeError>),
+    #[error(
+        "an ephemeral node ends with its standard input, and it has none; give it a pipe that stays open"
+    )]
+    NoInput,
+    #[error(
+        "cannot listen on {address} for containers: {source}; give --containers an address of this machine"
+    )]
+    Containers { address: SocketAddr, source: io::Error },
     /// Signals cannot be caught, or standard output cannot be written.
     #[error("{0}")]
     System(#[from] io::Error),
@@ -28,7 +40,19 @@ pub(crate) enum DevError {
 impl DevError {
     /// Whether the cause is an invalid option or setting.
     pub(crate) fn is_configuration(&self) -> bool {
-        matches!(self, Self::Layout(LayoutError::Settings { .. } | LayoutError::OwnSetting { .. }))
+        match self {
+            Self::Node(error) => error.is_configuration(),
+            Self::Layout(LayoutError::Settings { .. } | LayoutError::OwnSetting { .. })
+            | Self::NoInput
+            | Self::Containers { .. } => true,
+            _ => false,
+        }
+    }
+}
+
+impl From<klamm_node::NodeError> for DevError {
+    fn from(error: klamm_node::NodeError) -> Self {
+        Self::Node(Box::new(error))
     }
 }
 

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use klamm_node::{CheckedSettings, Sources};
 
+use super::containers;
 use super::error::{LayoutError, failed};
 use super::ports::Ports;
 use super::saved::Saved;
@@ -28,6 +29,8 @@ const OWN_SETTINGS: [&str; 11] = [
     "klamm.console.listener",
     "klamm.registry.listener",
 ];
+/// The settings that the listener for containers needs.
+const LISTENER_SETTINGS: [&str; 2] = ["listener.security.protocol.map", "advertised.listeners"];
 const STORE_SETTINGS: [&str; 2] = ["klamm.remote.url", "remote.log.storage.system.enable"];
 /// These settings save most of the CPU time of a cluster without clients: brokers do not ping one another
 /// ten times a second, and Raft's heartbeats and ticks are three times as far apart. A node that hangs is
@@ -38,6 +41,8 @@ const SLOW_TIMERS: [(&str, &str); 2] =
 const TIMER_SETTINGS: [&str; 3] = [SLOW_TIMERS[0].0, SLOW_TIMERS[1].0, "broker.session.timeout.ms"];
 /// How far the ports of the schema registry lie below those for clients: 8081 goes with 9092.
 const REGISTRY_PORTS_BELOW: u16 = 1_011;
+/// How far the ports for containers lie above those for clients: 19092 goes with 9092.
+const CONTAINER_PORTS_ABOVE: u16 = 10_000;
 /// The first port that needs no privileges.
 const PORT_MIN: u16 = 1_024;
 
@@ -49,6 +54,8 @@ pub(super) struct NodePlan {
     pub(super) admin_port: u16,
     /// `None` if the cluster has no schema registry.
     pub(super) registry_port: Option<u16>,
+    /// `None` without `--containers`.
+    pub(super) container_port: Option<u16>,
     pub(super) properties: PathBuf,
     pub(super) log: PathBuf,
 }
@@ -82,10 +89,7 @@ impl Layout {
         {
             return Err(LayoutError::OtherSize { dir, has: saved.size() });
         }
-        let own = |text: &&String| OWN_SETTINGS.contains(&name_of(text));
-        if let Some(text) = args.set.iter().find(own) {
-            return Err(LayoutError::OwnSetting { name: text.clone() });
-        }
+        refuse_own_settings(&args.set)?;
         let mut ports = Ports::default();
         let saved = match saved {
             Some(saved) => saved.claim(args.port, &mut ports)?,
@@ -111,12 +115,16 @@ impl Layout {
                 controller_port,
                 admin_port,
                 registry_port: None,
+                container_port: None,
                 properties: node_dir.join("server.properties"),
                 log: node_dir.join("server.log"),
             });
             client_port = client_port.saturating_add(1);
         }
         layout.choose_registry_ports(&mut ports)?;
+        if args.containers.is_some() {
+            layout.choose_container_ports(&mut ports)?;
+        }
         if let Some(store) = layout.store() {
             make_private(&store)?;
         }
@@ -128,16 +136,28 @@ impl Layout {
         Ok(layout)
     }
 
-    /// With other protocols than the default, the registry would need a login of its own, so there is none.
-    fn choose_registry_ports(&mut self, ports: &mut Ports) -> Result<(), LayoutError> {
-        if self
-            .more_settings
-            .iter()
-            .any(|text| text.trim_start().starts_with("listener.security.protocol.map"))
+    fn choose_container_ports(&mut self, ports: &mut Ports) -> Result<(), LayoutError> {
+        if let Some(text) = self.more_settings.iter().find(|text| LISTENER_SETTINGS.contains(&name_of(text)))
         {
+            let problem = format!("--containers sets {} itself; leave out one of the two", name_of(text));
+            return Err(LayoutError::Settings { problem });
+        }
+        let first = self.first_port.checked_add(CONTAINER_PORTS_ABOVE).unwrap_or(self.first_port);
+        for node in &mut self.nodes {
+            node.container_port = Some(ports.free_from(first)?);
+        }
+        Ok(())
+    }
+
+    fn first_registry_port(&self) -> u16 {
+        self.first_port.saturating_sub(REGISTRY_PORTS_BELOW).max(PORT_MIN)
+    }
+
+    fn choose_registry_ports(&mut self, ports: &mut Ports) -> Result<(), LayoutError> {
+        if !wants_registry(&self.more_settings) {
             return Ok(());
         }
-        let first = self.first_port.saturating_sub(REGISTRY_PORTS_BELOW).max(PORT_MIN);
+        let first = self.first_registry_port();
         for node in &mut self.nodes {
             node.registry_port = Some(ports.free_from(first)?);
         }
@@ -158,10 +178,9 @@ impl Layout {
         Err(LayoutError::Settings { problem })
     }
 
-    /// The directory that serves as object store, unless the user's settings decide on tiered storage.
+    /// The directory that serves as object store.
     fn store(&self) -> Option<PathBuf> {
-        let is_about_store = |text: &String| STORE_SETTINGS.contains(&name_of(text));
-        (!self.more_settings.iter().any(is_about_store)).then(|| self.dir.join("store"))
+        wants_store(&self.more_settings).then(|| self.dir.join("store"))
     }
 
     fn data_dir(&self, node: &NodePlan) -> PathBuf {
@@ -181,13 +200,6 @@ impl Layout {
             ("process.roles", "broker,controller".to_owned()),
             ("node.id", node.id.to_string()),
             ("klamm.cluster.id", self.cluster_id.clone()),
-            (
-                "listeners",
-                format!(
-                    "PLAINTEXT://127.0.0.1:{},CONTROLLER://127.0.0.1:{}",
-                    node.client_port, node.controller_port
-                ),
-            ),
             ("controller.listener.names", "CONTROLLER".to_owned()),
             ("controller.quorum.voters", voters.join(",")),
             ("log.dirs", escaped(&dir.to_string_lossy())),
@@ -203,7 +215,9 @@ impl Layout {
         let sets_timers = self.more_settings.iter().any(|text| TIMER_SETTINGS.contains(&name_of(text)));
         let timers =
             SLOW_TIMERS.iter().filter(|_| !sets_timers).map(|&(name, value)| (name, value.to_owned()));
-        for (name, value) in settings.into_iter().chain(timers).chain(registry).chain(store) {
+        for (name, value) in
+            settings.into_iter().chain(listeners(node)).chain(timers).chain(registry).chain(store)
+        {
             // Writing to a string does not fail.
             let _ = writeln!(text, "{name}={value}");
         }
@@ -239,8 +253,44 @@ impl Layout {
                     writeln!(text, "node {} takes port {}: {wanted} is in use", node.id, node.client_port);
             }
         }
+        for (node, wanted) in self.nodes.iter().zip(self.first_registry_port()..) {
+            if let Some(port) = node.registry_port.filter(|port| *port != wanted) {
+                let _ = writeln!(
+                    text,
+                    "the schema registry of node {} takes port {port}: {wanted} is in use",
+                    node.id
+                );
+            }
+        }
         text
     }
+}
+
+fn listeners(node: &NodePlan) -> Vec<(&'static str, String)> {
+    let clients = format!("PLAINTEXT://127.0.0.1:{}", node.client_port);
+    let listeners = format!("{clients},CONTROLLER://127.0.0.1:{}", node.controller_port);
+    let Some(port) = node.container_port else { return vec![("listeners", listeners)] };
+    let [protocols, advertised] = LISTENER_SETTINGS;
+    vec![
+        ("listeners", format!("{listeners},CONTAINERS://127.0.0.1:{port}")),
+        (protocols, "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,CONTAINERS:PLAINTEXT".to_owned()),
+        (advertised, format!("{clients},CONTAINERS://{}:{port}", containers::HOST)),
+    ]
+}
+
+pub(super) fn refuse_own_settings(more_settings: &[String]) -> Result<(), LayoutError> {
+    let own = more_settings.iter().find(|text| OWN_SETTINGS.contains(&name_of(text)));
+    own.map_or(Ok(()), |text| Err(LayoutError::OwnSetting { name: text.clone() }))
+}
+
+/// With other protocols than the default, the registry would need a login of its own, so there is none.
+pub(super) fn wants_registry(more_settings: &[String]) -> bool {
+    !more_settings.iter().any(|text| name_of(text) == "listener.security.protocol.map")
+}
+
+/// There is an object store, unless the user's settings decide on tiered storage.
+pub(super) fn wants_store(more_settings: &[String]) -> bool {
+    !more_settings.iter().any(|text| STORE_SETTINGS.contains(&name_of(text)))
 }
 
 /// Settings may contain passwords, and backups have the credentials of users.
@@ -265,7 +315,7 @@ mod tests {
     use crate::dev::saved::CLUSTER_FILE;
 
     fn args(data: &Path, brokers: Option<u16>, port: u16) -> DevArgs {
-        DevArgs { brokers, data: data.to_owned(), port, set: Vec::new() }
+        DevArgs { brokers, data: data.to_owned(), port, set: Vec::new(), containers: None, ephemeral: false }
     }
 
     #[test]
@@ -328,6 +378,8 @@ mod tests {
         let layout = Layout::plan(&args(dir.path(), Some(2), 19_092)).unwrap();
         let ports: Vec<u16> = layout.nodes.iter().filter_map(|node| node.registry_port).collect();
         assert!(ports.len() == 2 && ports[0] > 18_081 && ports[1] > ports[0], "{ports:?}");
+        let notice = format!("the schema registry of node 1 takes port {}: 18081 is in use", ports[0]);
+        assert!(layout.head().contains(&notice), "{}", layout.head());
     }
 
     #[test]

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use super::containers::HOST;
 use super::layout::{Layout, NodePlan};
 
 /// The nodes with their process ids, the console if it could start, and what to try.
@@ -32,6 +33,9 @@ pub(super) fn ready(
     if !registry.is_empty() {
         let _ = writeln!(text, "  schema.registry.url={registry}");
     }
+    if let Some(line) = for_containers(layout.nodes()) {
+        let _ = writeln!(text, "  in containers: {line}");
+    }
     if let Some(address) = console {
         let _ = writeln!(text, "  console in the browser: http://{address}");
     }
@@ -56,6 +60,15 @@ pub(super) fn ready(
     }
     let _ = writeln!(text, "Ctrl-C stops all nodes; the data stays.");
     text
+}
+
+/// The addresses for clients in containers, if the nodes serve them.
+fn for_containers(nodes: &[NodePlan]) -> Option<String> {
+    let brokers = nodes.iter().map(|node| Some(format!("{HOST}:{}", node.container_port?)));
+    let registries = nodes.iter().map(|node| Some(format!("http://{HOST}:{}", node.registry_port?)));
+    let brokers = brokers.collect::<Option<Vec<_>>>()?.join(",");
+    let registries = registries.collect::<Option<Vec<_>>>()?.join(",");
+    Some(format!("bootstrap.servers={brokers} schema.registry.url={registries}"))
 }
 
 /// Quotes a text for a shell.

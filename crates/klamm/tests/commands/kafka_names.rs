@@ -12,13 +12,14 @@ use crate::fixture::{klamm, ports, topic, wait_for};
 use crate::{Cluster, succeeds_with_a_closed_pipe, words};
 
 /// A call of each tool that prints what a cluster has.
-const READERS: [&str; 6] = [
+const READERS: [&str; 7] = [
     "kafka-topics.sh --list",
     "kafka-configs.sh --describe --topic orders",
     "kafka-console-consumer.sh --topic orders --from-beginning",
     "kafka-consumer-groups.sh --list",
     "kafka-get-offsets.sh --topic orders",
     "kafka-broker-api-versions.sh",
+    "kafka-cluster.sh cluster-id",
 ];
 
 /// A command line that begins with the name of a tool, to be run in `dir`.

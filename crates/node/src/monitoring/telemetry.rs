@@ -172,9 +172,11 @@ impl Telemetry {
     /// tests, that one stays.
     pub fn start(format: LogFormat, levels: Levels) -> Self {
         let (filter, handle) = reload::Layer::new(levels.filter());
+        // The library would report a closed standard error on standard error, which panics.
+        let lines = fmt::layer().with_writer(std::io::stderr).log_internal_errors(false);
         let lines = match format {
-            LogFormat::Text => fmt::layer().with_writer(std::io::stderr).with_ansi(false).boxed(),
-            LogFormat::Json => fmt::layer().with_writer(std::io::stderr).json().flatten_event(true).boxed(),
+            LogFormat::Text => lines.with_ansi(false).boxed(),
+            LogFormat::Json => lines.json().flatten_event(true).boxed(),
         };
         if tracing_subscriber::registry().with(filter).with(lines).try_init().is_err() {
             tracing::debug!("another logger is already installed in this process");

@@ -76,7 +76,7 @@ pub(crate) struct BrokerRole {
     served: Option<ServedListeners>,
     security: BTreeMap<String, ListenerSecurity>,
     renewal: Arc<Renewal>,
-    first_user: Option<FirstUser>,
+    first_users: Vec<FirstUser>,
     registration_timeout: Option<Duration>,
     known_controllers: KnownControllers,
 }
@@ -131,7 +131,7 @@ impl BrokerRole {
             client_metrics: client_metrics.clone(),
             validation: validation.clone(),
         })?;
-        let first_user =
+        let first_users =
             FirstUser::read(config).map_err(|problem| NodeError::unfit("klamm.bootstrap.scram", problem))?;
         let registration_timeout =
             (!config.roles.controller).then(|| derived::registration_timeout(&config.settings));
@@ -147,7 +147,7 @@ impl BrokerRole {
             served: None,
             security,
             renewal,
-            first_user,
+            first_users,
             registration_timeout,
             known_controllers,
         })
@@ -194,8 +194,8 @@ impl BrokerRole {
             let phase = lifecycle.state().phase;
             tracing::info!(?phase, "waiting for the controller to unfence this broker");
         }
-        if let Some(first_user) = self.first_user.take() {
-            first_user.create(&self.broker).await;
+        if !self.first_users.is_empty() {
+            FirstUser::create(&std::mem::take(&mut self.first_users), &self.broker).await;
         } else if self.security.values().any(offers_scram) && !has_user(&self.broker.metadata().image()) {
             tracing::warn!("there is no SCRAM user yet; set klamm.bootstrap.scram to create the first");
         }

@@ -18,7 +18,7 @@ use klamm_rpc::{
     likely_protocol, serve,
 };
 use klamm_security::audit::AuditLog;
-use klamm_types::BrokerId;
+use klamm_types::{BrokerEpoch, BrokerId};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
@@ -137,6 +137,11 @@ impl ControllerRole {
     /// The metrics of the controller and of the cluster.
     pub(crate) fn metrics(&self) -> ControllerMetrics {
         self.controller.metrics()
+    }
+
+    /// Stays in the quorum while brokers shut down. `released` is the epoch of this node's broker.
+    pub(crate) async fn outlast_stopping_brokers(&self, released: Option<BrokerEpoch>, deadline: Deadline) {
+        self.controller.outlast_stopping_brokers(released, deadline).await;
     }
 
     /// Transfers the leadership, stops the controller, then closes its listener.

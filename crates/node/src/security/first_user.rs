@@ -14,6 +14,7 @@ use klamm_pb::controller::v1::config_operation::Kind;
 use klamm_pb::controller::v1::submit_request::Change;
 use klamm_pb::controller::v1::{AlterConfigs, AlterResource, ConfigOperation};
 use klamm_pb::metadata::v1::ResourceType;
+use klamm_security::Secret;
 use klamm_security::sasl::SaslMechanism;
 use klamm_security::scram::{self, ScramCredential, ScramMechanism};
 
@@ -33,22 +34,39 @@ pub(crate) struct FirstUser {
 
 impl FirstUser {
     /// From `klamm.bootstrap.scram`, in the form of `kafka-storage --add-scram`, or else the user with which
-    /// brokers log in to each other in Apache Kafka.
+    /// brokers log in to each other in Apache Kafka. The users of `KAFKA_CLIENT_USERS` follow.
     ///
     /// # Errors
     /// What is wrong with the setting.
-    pub(crate) fn read(config: &NodeConfig) -> Result<Option<Self>, String> {
-        let Some(text) = config.settings.get(SETTING).filter(|text| !text.is_empty()) else {
-            return Ok(config
-                .listeners
-                .clients
-                .iter()
-                .find_map(|listener| Self::of_listener(config, &listener.name)));
-        };
+    pub(crate) fn read(config: &NodeConfig) -> Result<Vec<Self>, String> {
         let (least, most) = scram::ITERATIONS.into_inner();
-        Self::of_storage_tool(&text).map(Some).ok_or_else(|| {
-            format!("must have the form SCRAM-SHA-256=[name=admin,password=secret], with {least} to {most} iterations")
-        })
+        let first = match config.settings.get(SETTING).filter(|text| !text.is_empty()) {
+            Some(text) => Some(Self::of_storage_tool(&text).ok_or_else(|| {
+                format!("must have the form SCRAM-SHA-256=[name=admin,password=secret], with {least} to {most} iterations")
+            })?),
+            None => config.listeners.clients.iter().find_map(|listener| Self::of_listener(config, &listener.name)),
+        };
+        let listed = config
+            .first_users
+            .iter()
+            .filter_map(|(name, password)| Self::of_password(config, name, password));
+        let is_other = |user: &Self| first.as_ref().is_none_or(|first| first.name != user.name);
+        let listed: Vec<Self> = listed.filter(is_other).collect();
+        Ok(first.into_iter().chain(listed).collect())
+    }
+
+    /// A user for the enabled SCRAM mechanisms; `None` if there are none.
+    fn of_password(config: &NodeConfig, name: &str, password: &Secret) -> Option<Self> {
+        let enabled = config.settings.get(keys::SASL_ENABLED_MECHANISMS);
+        let credential = |mechanism: &String| {
+            let mechanism = ScramMechanism::from_name(mechanism)?;
+            Some((
+                mechanism,
+                ScramCredential::new(mechanism, str::from_utf8(password.expose()).ok()?, ITERATIONS).ok()?,
+            ))
+        };
+        let credentials: Vec<_> = enabled.iter().filter_map(credential).collect();
+        (!credentials.is_empty()).then(|| Self { name: name.to_owned(), credentials })
     }
 
     fn of_storage_tool(text: &str) -> Option<Self> {
@@ -93,28 +111,33 @@ impl FirstUser {
         Some(Self { credentials: credentials.collect(), name })
     }
 
-    /// Creates the user if the cluster has none. Brokers that start together may all do it: they set the same
-    /// password.
-    pub(crate) async fn create(self, broker: &Broker) {
+    /// Creates the users if the cluster has none. Brokers that start together may all do it: they set the same
+    /// passwords.
+    pub(crate) async fn create(users: &[Self], broker: &Broker) {
         let image = broker.metadata().image();
         if has_user(&image) || image.features.level(METADATA_VERSION) < SECURITY_LEVEL {
             return;
         }
+        let resources = users.iter().map(Self::resource).collect();
+        let change = Change::AlterConfigs(AlterConfigs { resources, validate_only: false });
+        let user = users.iter().map(|user| user.name.as_str()).collect::<Vec<_>>().join(",");
+        match broker.controller().submit(change, TIMEOUT).await {
+            Ok(_) => tracing::info!(user, "created the first SCRAM user"),
+            Err(error) => tracing::error!(%error, user, "cannot create the first SCRAM user"),
+        }
+    }
+
+    fn resource(&self) -> AlterResource {
         let operations = self.credentials.iter().map(|(mechanism, credential)| ConfigOperation {
             kind: Kind::Set.into(),
             key: mechanism.name().to_owned(),
             value: Some(credential.to_stored()),
         });
-        let resource = AlterResource {
+        AlterResource {
             resource_type: ResourceType::User.into(),
             resource_name: self.name.clone(),
             operations: operations.collect(),
             replace_all: false,
-        };
-        let change = Change::AlterConfigs(AlterConfigs { resources: vec![resource], validate_only: false });
-        match broker.controller().submit(change, TIMEOUT).await {
-            Ok(_) => tracing::info!(user = self.name, "created the first SCRAM user"),
-            Err(error) => tracing::error!(%error, user = self.name, "cannot create the first SCRAM user"),
         }
     }
 }

@@ -11,13 +11,9 @@ pub enum ConfigError {
     /// A file with settings cannot be used.
     #[error(transparent)]
     File(#[from] FileError),
-    /// A variable that another image of Kafka reads for a setting.
-    #[error("variable {variable}: another image reads it; here {write} sets the same")]
-    OtherImage {
-        variable: String,
-        /// The value to use instead.
-        write: String,
-    },
+    /// The lists of users and passwords for Bitnami's image differ in length.
+    #[error("variable {variable}: it must have one password for each name in KAFKA_CLIENT_USERS")]
+    Passwords { variable: &'static str },
     /// The variable of a setting has a value that is not UTF-8.
     #[error("variable {variable}: its value is not UTF-8 text; set it again")]
     VariableNoText { variable: String },

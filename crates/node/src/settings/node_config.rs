@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_config::{Key, ServerSettings, keys};
+use klamm_security::Secret;
 use klamm_security::jaas::JaasModule;
 use klamm_security::sasl::SaslMechanism;
 use klamm_types::{BrokerId, NodeAddress};
@@ -65,6 +66,11 @@ pub struct NodeConfig {
     pub roles: Roles,
     /// The id of the cluster, if it was given.
     pub cluster_id: Option<String>,
+    /// The id for a new cluster of several nodes, if none was given. A cluster with an object store has none: its
+    /// backups must not look like those of another cluster.
+    pub(crate) default_cluster_id: Option<String>,
+    /// The names and passwords of the SCRAM users with which a new cluster begins.
+    pub(crate) first_users: Vec<(String, Secret)>,
     /// `listeners`, `advertised.listeners` and what belongs to them.
     pub listeners: ListenerPlan,
     /// `controller.quorum.voters` or `controller.quorum.bootstrap.servers`.
@@ -126,11 +132,14 @@ impl NodeConfig {
         let metadata_dir = dirs::metadata_dir(loaded)?;
         let metadata_dir = metadata_dir.or_else(|| log_dirs.first().cloned()).unwrap_or_default();
         let json = settings.get(keys::KLAMM_LOG_FORMAT) == "json";
+        let has_store = settings.given(keys::KLAMM_REMOTE_URL).is_some();
         let threads = usize::try_from(settings.get(keys::KLAMM_WORKER_THREADS)).unwrap_or(0);
         Ok(Self {
             node_id,
             roles,
             cluster_id: cluster_id(loaded)?,
+            default_cluster_id: loaded.default_cluster_id.clone().filter(|_| !has_store),
+            first_users: loaded.first_users.clone(),
             jaas_sections: logins::read_jaas_file(loaded, &listeners)?,
             listeners,
             quorum,

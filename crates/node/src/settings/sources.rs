@@ -6,14 +6,19 @@ use std::path::{Path, PathBuf};
 use klamm_config::{
     Notice, ServerSettings, Setting, SettingError, Table, ValueError, Variable, read_variable, unescape_value,
 };
+use klamm_security::Secret;
 use klamm_security::settings::{ConfigProviders, ProviderError, Writers, read_property_file, read_text};
 
 use crate::settings::error::ConfigError;
+use crate::settings::images::Container;
 use crate::settings::origin::Origin;
 
 /// Variables of the image: each gives the first of its settings a value, if no other source gives any of them one.
 const DEFAULTS: [(&str, &[&str]); 2] =
     [("KLAMM_DATA_DIR", &["log.dirs", "log.dir"]), ("KLAMM_OPEN_LISTENERS", &["klamm.open.listeners"])];
+
+/// The image's variable with the id for new clusters of several nodes that are given none.
+const DEFAULT_CLUSTER_ID: &str = "KLAMM_DEFAULT_CLUSTER_ID";
 
 /// Where the Apache image has key stores and the files with their passwords.
 const SECRETS_DIR: &str = "/etc/kafka/secrets";
@@ -25,7 +30,8 @@ const HOST_VERIFICATION: &str = "KAFKA_SSL_ENDPOINT_IDENTIFICATION_ALGORITHM";
 pub struct Sources {
     /// A file in the format of `server.properties`.
     pub file: Option<PathBuf>,
-    /// The file to read if neither `file` nor a variable has any setting, for container images.
+    /// The file to read if neither `file` nor a variable has any setting. Only container images give it, so it
+    /// also turns on the defaults of other images.
     pub fallback: Option<PathBuf>,
     /// Environment variables. Only `CLUSTER_ID`, `KLAMM_DATA_DIR`, `KLAMM_OPEN_LISTENERS` and those that start with
     /// `KAFKA_` give settings, unless they are empty. A provider in `config.providers` may read any of them.
@@ -44,6 +50,12 @@ pub struct LoadedSettings {
     pub unknown: Vec<(Origin, Notice)>,
     /// The JAAS file that `KAFKA_OPTS` names.
     pub(crate) jaas_file: Option<PathBuf>,
+    /// The value of `KLAMM_DEFAULT_CLUSTER_ID`.
+    pub(crate) default_cluster_id: Option<String>,
+    /// The users of `KAFKA_CLIENT_USERS`, with their passwords.
+    pub(crate) first_users: Vec<(String, Secret)>,
+    /// Whether the node was made a cluster of its own, because its settings name no quorum.
+    pub(crate) is_alone: bool,
     origins: BTreeMap<String, Origin>,
 }
 
@@ -73,7 +85,9 @@ impl Sources {
         let variables = self.variables.iter();
         let mut variables: Vec<_> =
             variables.filter(|(name, value)| !value.is_empty() || name == HOST_VERIFICATION).collect();
-        variables.sort_unstable();
+        // As in Bitnami's image, KAFKA_X takes precedence over KAFKA_CFG_X. CLUSTER_ID does over its other name.
+        let is_of_bitnami = |name: &str| name.starts_with("KAFKA_CFG_") || name == "KAFKA_KRAFT_CLUSTER_ID";
+        variables.sort_unstable_by_key(|(name, _)| (!is_of_bitnami(name), name));
         let file =
             self.file.as_ref().or(self.fallback.as_ref().filter(|_| !self.has_settings_in_variables()));
         if let Some(path) = file {
@@ -101,9 +115,6 @@ impl Sources {
                 Variable::Idle(reason) => {
                     loaded.notices.push((Origin::Variable(variable.clone()), Notice::new(variable, reason)));
                 }
-                Variable::OfAnotherImage { write } => {
-                    errors.push(ConfigError::OtherImage { variable: variable.clone(), write });
-                }
                 Variable::Foreign => {}
             }
         }
@@ -117,16 +128,40 @@ impl Sources {
                 written.push(Written::in_variable(variable, name, value));
             }
         }
+        errors.extend(self.add_implied(&mut written, &mut loaded).err());
         errors.extend(loaded.check(written, &self.variables));
         if errors.is_empty() { Ok(loaded) } else { Err(errors) }
+    }
+
+    /// Adds what the start scripts of other images would derive.
+    fn add_implied(
+        &self,
+        written: &mut Vec<Written>,
+        loaded: &mut LoadedSettings,
+    ) -> Result<(), ConfigError> {
+        let default_id =
+            self.variables.iter().find(|(name, value)| name == DEFAULT_CLUSTER_ID && !value.is_empty());
+        loaded.default_cluster_id = default_id.map(|(_, id)| id.clone());
+        if self.fallback.is_none() {
+            return Ok(());
+        }
+        let given = written.iter().map(|one| (one.name.as_str(), one.value.as_str())).collect();
+        let implied = Container { given, variables: &self.variables }.implied();
+        let implied = implied.map_err(|variable| ConfigError::Passwords { variable })?;
+        for (name, value) in implied.settings {
+            let origin = written.iter().rfind(|one| one.name == name).map(|one| one.origin.clone());
+            written.push(Written { origin: origin.unwrap_or(Origin::Default), name, value });
+        }
+        loaded.first_users = implied.users;
+        loaded.is_alone = implied.is_alone;
+        Ok(())
     }
 
     /// Whether variables configure the node. The cluster id alone does not.
     fn has_settings_in_variables(&self) -> bool {
         let gives = |(variable, value): &(String, String)| match read_variable(variable, value) {
-            Variable::Property(name) => variable != "CLUSTER_ID" && !value.is_empty() && is_setting(&name),
+            Variable::Property(name) => name != "klamm.cluster.id" && !value.is_empty() && is_setting(&name),
             Variable::SecretPath(_) | Variable::SecretContent(_) => !value.is_empty(),
-            Variable::OfAnotherImage { .. } => true,
             Variable::JaasFile(_) | Variable::Idle(_) | Variable::Foreign => false,
         };
         self.variables.iter().any(gives)
@@ -317,6 +352,8 @@ mod tests {
             variables: pairs([
                 ("KAFKA_NUM_PARTITIONS", "3"),
                 ("KAFKA_NODE_ID", "2"),
+                ("KAFKA_CFG_NODE_ID", "5"),
+                ("KAFKA_KRAFT_CLUSTER_ID", "y"),
                 ("CLUSTER_ID", "x"),
                 ("HOME", "/"),
             ]),
@@ -406,7 +443,7 @@ mod tests {
     fn a_variable_that_was_meant_for_a_node_stops_it_with_the_right_name() {
         for (variable, part) in [
             ("KAFKA_NUM_PARTITION", "did you mean num.partitions?; klamm.unknown.settings=warn"),
-            ("KAFKA_CFG_NODE_ID", "here KAFKA_NODE_ID sets the same"),
+            ("KAFKA_CFG_NODE_IDD", "did you mean node.id?"),
         ] {
             let sources = Sources { variables: pairs([(variable, "1")]), ..Sources::default() };
             let error = sources.load().unwrap_err()[0].to_string();

@@ -52,6 +52,19 @@ fn nodes_that_must_agree_get_an_explanation() {
 }
 
 #[test]
+fn the_default_id_of_an_image_is_only_for_new_directories_of_several_nodes() {
+    let id = |fs: &MemoryFs, voters, more: &[&str]| {
+        let mut config = config(voters, more);
+        config.default_cluster_id = Some("default".to_owned());
+        format_directories(fs, &config).unwrap().cluster_id
+    };
+    assert_eq!(id(&MemoryFs::new(), TWO, &[]), "default");
+    assert_ne!(id(&MemoryFs::new(), ALONE, &[]), "default");
+    let fs = MemoryFs::new();
+    assert_eq!([id(&fs, TWO, &["klamm.cluster.id=given"]), id(&fs, TWO, &[])], ["given"; 2]);
+}
+
+#[test]
 fn kafkas_metadata_is_not_taken_for_ours() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::create_dir(dir.path().join(KAFKA_METADATA_DIR)).unwrap();
