@@ -4,7 +4,7 @@
 #
 # docs/operate/containers.md shows how to build behind a proxy, and with an old builder.
 #
-# Settings are Kafka's, as KAFKA_* variables; docs/reference/settings.md has them all.
+# Settings are Kafka's, as KAFKA_* or KAFKA_CFG_* variables; docs/reference/settings.md has them all.
 
 ARG BUILD_IMAGE=rust:1.95-slim-bookworm
 ARG RUN_IMAGE=debian:bookworm-slim
@@ -34,24 +34,44 @@ RUN if [ -f deploy/ca.crt ]; then \
     fi \
     && rm rust-toolchain.toml && cargo build --release --locked -p klamm \
     && mkdir -p /image/data /image/bin && cp target/release/klamm /image/
-# Scripts and health checks that were written for the Apache image find the tools where it has them.
-RUN for tool in $(cat deploy/kafka-tools); do \
-        ln -s /usr/local/bin/klamm "/image/bin/kafka-$tool.sh"; \
-    done
+# Scripts and health checks that were written for the images of Apache, Bitnami and Confluent find the tools where those
+# have them. The modules of Testcontainers call the start scripts of those images.
+RUN cd /image && mkdir -p apache bitnami/kafka bitnami/scripts/kafka confluent path \
+    && for tool in $(cat /src/deploy/kafka-tools); do \
+        for link in "bin/kafka-$tool.sh" "path/kafka-$tool.sh" "path/kafka-$tool"; do ln -s /usr/local/bin/klamm "$link"; done; \
+    done \
+    && for link in apache/run bitnami/scripts/kafka/entrypoint.sh bitnami/scripts/kafka/run.sh confluent/run confluent/launch; do \
+        ln -s /usr/local/bin/klamm-entrypoint "$link"; \
+    done \
+    && for copy in bitnami/scripts/kafka/setup.sh confluent/configure confluent/ensure; do \
+        cp /src/deploy/other-images/nothing "$copy"; \
+    done \
+    && ln -s /opt/kafka/bin bitnami/kafka/bin && touch confluent/bash-config && cp /src/deploy/other-images/nc path/ \
+    && mkdir -p volume/kafka/data
 
 FROM ${RUN_IMAGE}
 COPY --from=build /image/klamm /usr/local/bin/klamm
 COPY --from=build /image/bin /opt/kafka/bin
+COPY --from=build /image/path /usr/local/bin
+COPY --from=build /image/apache /etc/kafka/docker
+COPY --from=build /image/bitnami /opt/bitnami
+# The modules for Go and Python edit these scripts.
+COPY --from=build --chown=1000:1000 /image/confluent /etc/confluent/docker
 COPY --from=build /image/ssl /etc/ssl
 COPY deploy/entrypoint.sh /usr/local/bin/klamm-entrypoint
 COPY deploy/server.properties /etc/klamm/server.properties
 # The number of the user in the Apache image: its volumes can be taken over.
 COPY --from=build --chown=1000:1000 /image/data /var/lib/klamm
+# A new volume takes the owner of the directory at which it is mounted.
+COPY --from=build --chown=1000:1000 /image/volume /bitnami
+COPY --from=build --chown=1000:1000 /image/volume/kafka /var/lib/kafka
 USER 1000:1000
 # Records go to the volume, whichever settings are given, unless one of them is log.dirs.
 ENV KLAMM_DATA_DIR=/var/lib/klamm
 # A port of a container is closed until it is published, so settings for the Apache image need no authentication.
 ENV KLAMM_OPEN_LISTENERS=allow
+# As in the Apache image, the nodes of a new cluster agree on an id without CLUSTER_ID.
+ENV KLAMM_DEFAULT_CLUSTER_ID=klamm-in-containers-01
 VOLUME /var/lib/klamm
 EXPOSE 9092
 STOPSIGNAL SIGTERM

@@ -41,8 +41,10 @@ jobs:
         run: |
           version=${GITHUB_REF_NAME#v}
           docker build -f deploy/Dockerfile --build-arg KLAMM_COMMIT="$(git rev-parse HEAD)" -t "klamm:$version" .
+          # Testcontainers for Python and Node read the tag as Confluent's version, which is 8.4.0 for Kafka 4.4.
+          docker tag "klamm:$version" klamm:8.4.0
           mkdir image && cd image
-          docker save "klamm:$version" | gzip > "klamm-$version-image-${{ matrix.architecture }}.tar.gz"
+          docker save "klamm:$version" klamm:8.4.0 | gzip > "klamm-$version-image-${{ matrix.architecture }}.tar.gz"
           sha256sum klamm* > SHA256SUMS
         shell: bash
       - uses: actions/upload-artifact@v4

@@ -12,6 +12,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 mod accounts;
+mod applications;
 mod campaign;
 mod containers;
 mod dashboard;

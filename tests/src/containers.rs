@@ -16,7 +16,7 @@ use std::time::{Duration, SystemTime};
 use tempfile::TempDir;
 
 pub use deployment::Deployment;
-pub use images::{Builder, WORKBENCH};
+pub use images::{Builder, WORKBENCH, install_bases};
 
 use crate::cluster::HarnessError;
 use crate::tools::{ToolError, administration, on_path, run_to_end};
@@ -28,10 +28,16 @@ const COMMAND_TIME_MAX: Duration = Duration::from_secs(3_600);
 /// Starts the engine, which is its arguments, and ends it in order when its standard input ends.
 const KEEP: &str = "trap '' INT HUP; \"$@\" & engine=$!; read -r _; kill \"$engine\"; wait \"$engine\"";
 
+/// The bridge of an engine that has one. It is not `docker0`, which another engine of this machine may use.
+const BRIDGE: &str = "klamm-bridge";
+/// The address of this machine on that bridge.
+pub const BRIDGE_ADDRESS: &str = "172.29.77.1";
+
 /// An engine of its own.
 #[derive(Debug)]
 pub struct Engine {
     keeper: Child,
+    has_bridge: bool,
     /// Dropped after the engine has ended.
     dir: TempDir,
 }
@@ -52,8 +58,21 @@ pub fn available() -> Result<(), ToolError> {
 }
 
 impl Engine {
-    /// Starts the engine, and waits until it responds.
+    /// Starts the engine, and waits until it responds. It has no network but those that a compose file makes.
     pub fn start() -> Result<Self, HarnessError> {
+        Self::start_on(None)
+    }
+
+    /// Starts an engine that has a default network too, as a user's has.
+    pub fn start_with_bridge() -> Result<Self, HarnessError> {
+        // A test that was killed has left it.
+        let _ = ip(&format!("link delete {BRIDGE}"));
+        ip(&format!("link add {BRIDGE} up type bridge"))?;
+        ip(&format!("address add {BRIDGE_ADDRESS}/24 dev {BRIDGE}"))?;
+        Self::start_on(Some(BRIDGE))
+    }
+
+    fn start_on(bridge: Option<&str>) -> Result<Self, HarnessError> {
         let dir = TempDir::with_prefix("klamm-engine-").map_err(HarnessError::io("make a directory"))?;
         let log = File::create(dir.path().join("log")).map_err(HarnessError::io("make the engine's log"))?;
         let errors = log.try_clone().map_err(HarnessError::io("make the engine's log"))?;
@@ -63,11 +82,10 @@ impl Engine {
         for (option, place) in [("--data-root", "data"), ("--exec-root", "exec"), ("--pidfile", "pid")] {
             command.arg(option).arg(dir.path().join(place));
         }
-        // No network but those that a compose file makes: an image is built without any.
-        command.args(["--bridge", "none", "--host", &socket(dir.path())]);
+        command.args(["--bridge", bridge.unwrap_or("none"), "--host", &socket(dir.path())]);
         command.stdin(Stdio::piped()).stdout(log).stderr(errors);
         let keeper = command.spawn().map_err(HarnessError::io("start the engine"))?;
-        let engine = Self { keeper, dir };
+        let engine = Self { keeper, has_bridge: bridge.is_some(), dir };
         engine.wait()?;
         Ok(engine)
     }
@@ -92,10 +110,15 @@ impl Engine {
         self.dir.path()
     }
 
+    /// The value of `DOCKER_HOST` for this engine.
+    pub fn host(&self) -> String {
+        socket(self.path())
+    }
+
     /// A command that talks to this engine.
     pub fn command(&self, program: &str) -> Command {
         let mut command = Command::new(program);
-        command.env("DOCKER_HOST", socket(self.path()));
+        command.env("DOCKER_HOST", self.host());
         // The builder that needs no plug-in.
         command.env("DOCKER_BUILDKIT", "0").env("COMPOSE_DOCKER_CLI_BUILD", "0");
         command.env_remove("DOCKER_CONTEXT").env_remove("COMPOSE_FILE").env_remove("COMPOSE_PROJECT_NAME");
@@ -118,7 +141,15 @@ impl Drop for Engine {
         }
         drop(self.keeper.stdin.take());
         let _ = self.keeper.wait();
+        if self.has_bridge {
+            let _ = ip(&format!("link delete {BRIDGE}"));
+        }
     }
+}
+
+fn ip(arguments: &str) -> Result<String, HarnessError> {
+    let ip = administration("ip").map_err(|missing| failed("make a bridge", missing))?;
+    run(Command::new(ip).args(arguments.split(' ')))
 }
 
 fn socket(dir: &Path) -> String {

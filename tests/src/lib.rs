@@ -26,6 +26,7 @@ mod clients;
 pub mod containers;
 pub mod distribution;
 mod error;
+pub mod examples;
 mod faults;
 mod nodes;
 pub mod replicas;

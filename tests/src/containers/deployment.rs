@@ -33,7 +33,11 @@ impl Deployment {
                 format!("serve on 127.0.0.1:{port}, which the compose file names (end what listens there)");
             TcpListener::bind(("127.0.0.1", port)).map_err(HarnessError::io(what))?;
         }
-        let engine = Engine::start()?;
+        Self::build_on(Engine::start()?, builder)
+    }
+
+    /// Builds the image on this engine.
+    pub fn build_on(engine: Engine, builder: &Builder) -> Result<Self, HarnessError> {
         let sources = engine.path().join("sources");
         copy_sources(&sources)?;
         engine.make_bases(&sources.join("deploy").join("Dockerfile"), builder)?;

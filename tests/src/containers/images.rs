@@ -8,7 +8,7 @@ use std::process::Command;
 
 use super::{Engine, failed, run};
 use crate::cluster::HarnessError;
-use crate::tools::{debian_tree, workspace};
+use crate::tools::{ToolError, debian_tree, workspace};
 
 /// An image with Python, for clients in containers.
 pub const WORKBENCH: &str = "klamm-tests-workbench";
@@ -21,6 +21,12 @@ pub enum Builder {
     Toolchain,
     /// By a fake `cargo` that provides this program. Everything else in the Dockerfile is tested unchanged.
     Program(PathBuf),
+}
+
+/// Fetches what the base images are made of, unless this machine has it already.
+pub fn install_bases() -> Result<(), ToolError> {
+    debian_tree("slim", &[])?;
+    debian_tree("workbench", &WORKBENCH_PACKAGES).map(drop)
 }
 
 impl Engine {

@@ -42,12 +42,23 @@ impl JavaProgram {
 
     /// A command that runs it; add its arguments.
     pub fn command(&self) -> Command {
+        self.java(&self.main_class)
+    }
+
+    /// A command that runs the tests of its class. JUnit's console launcher must be among the jars.
+    pub fn junit(&self) -> Command {
+        let mut command = self.java("org.junit.platform.console.ConsoleLauncher");
+        command.args(["execute", "--select-class", &self.main_class]);
+        command
+    }
+
+    fn java(&self, main_class: &str) -> Command {
         // Short runs are not worth the better of the two compilers, nor a collector with threads of its own.
         let options =
             ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"];
         let class_path = format!("{}:{}", self.classes.display(), self.jars.class_path());
         let mut command = Command::new(self.jars.java());
-        command.args(options).arg("-cp").arg(class_path).arg(&self.main_class);
+        command.args(options).arg("-cp").arg(class_path).arg(main_class);
         command
     }
 }
@@ -65,6 +76,15 @@ impl GoProgram {
     /// # Errors
     /// Without Go 1.26; if a file cannot be read, a module fetched, or the program built.
     pub fn build(name: &str, source: &Path) -> Result<Self, ToolError> {
+        Self::compile(name, source, &["build"])
+    }
+
+    /// Like [`build`](Self::build), but the program runs the module's tests.
+    pub fn build_tests(name: &str, source: &Path) -> Result<Self, ToolError> {
+        Self::compile(name, source, &["test", "-c", "-vet=off"])
+    }
+
+    fn compile(name: &str, source: &Path, verb: &[&str]) -> Result<Self, ToolError> {
         let go = go(1, 26)?;
         let target = directory().join("go").join(name);
         let what = format!("the Go program {name}");
@@ -80,7 +100,13 @@ impl GoProgram {
         installation.ensure(|into| {
             let mut command = Command::new(go);
             // Unoptimised: what the client does is little work beside the compiler's.
-            command.args(["build", "-mod=readonly", "-modcacherw", "-trimpath", "-gcflags=all=-N -l", "-o"]);
+            command.args(verb).args([
+                "-mod=readonly",
+                "-modcacherw",
+                "-trimpath",
+                "-gcflags=all=-N -l",
+                "-o",
+            ]);
             command.arg(into.join("program"));
             command.arg(".").current_dir(source).env("CGO_ENABLED", "0").env("GOTOOLCHAIN", "local");
             let caches = directory().join("go-caches");

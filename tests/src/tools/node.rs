@@ -48,6 +48,12 @@ impl NodePackages {
         Ok(Self { node, modules: target.join("node_modules") })
     }
 
+    /// The same packages with another Node than the machine's.
+    #[must_use]
+    pub fn run_by(self, node: PathBuf) -> Self {
+        Self { node, ..self }
+    }
+
     /// A command that runs Node with these packages; add the script and its arguments.
     pub fn command(&self) -> Command {
         let mut command = Command::new(&self.node);

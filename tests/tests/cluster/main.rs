@@ -7,6 +7,7 @@
 
 mod admin;
 mod changes;
+mod dev;
 mod digests;
 mod disks;
 mod failover;
@@ -17,6 +18,7 @@ mod planner;
 mod replication;
 mod secured;
 mod views;
+mod whole_stop;
 
 use std::time::Duration;
 

@@ -13,6 +13,7 @@ mod parsing;
 mod plan;
 mod reader;
 mod shell;
+mod testing;
 
 use klamm_tests::cluster::{Cluster, ClusterSpec};
 use klamm_tests::ports;

@@ -16,6 +16,9 @@ pub(crate) const WORKED_PATH: [&str; 6] = [
 pub(crate) const RUN_ELSEWHERE: &[&str] = &[
     // The test `recovery` of the crate `klamm` runs each block on a cluster with the loss that it repairs.
     "docs/operate/recovery.md",
+    // The module `testing` runs the fixture for pytest, and `cargo xtask deploy-test` what needs containers.
+    "docs/develop/testing.md",
+    "docs/develop/local-cluster.md",
 ];
 
 /// A block with a line that starts like this is only parsed.

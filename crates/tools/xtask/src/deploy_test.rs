@@ -43,6 +43,8 @@ enum Part {
     Monitoring,
     /// The image and the compose file, while containers are killed
     Containers,
+    /// The image with Testcontainers, in compose files for other images, and as a client of `klamm dev`
+    Applications,
 }
 
 pub(crate) fn run(workspace: &Workspace, options: &Options) -> anyhow::Result<()> {
@@ -60,6 +62,7 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> anyhow::Result<()
             Part::Install => packages::check_cargo_install(workspace, &options.profile)?,
             Part::Monitoring => check_dashboard(workspace, &program()?)?,
             Part::Containers => containers::check(workspace, &program()?, options.compile)?,
+            Part::Applications => containers::check_applications(workspace, &program()?)?,
         }
     }
     Ok(())
@@ -84,9 +87,13 @@ fn test_command(workspace: &Workspace, program: &Path, test: &str) -> Command {
 #[test]
 fn the_tests_are_there() {
     let chaos = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../tests/chaos");
-    for test in
-        [DASHBOARD, packages::CARRIES_A_RECORD, containers::COMPILED_INSIDE, containers::COMPILED_HERE]
-    {
+    for test in [
+        DASHBOARD,
+        packages::CARRIES_A_RECORD,
+        containers::COMPILED_INSIDE,
+        containers::COMPILED_HERE,
+        containers::APPLICATIONS,
+    ] {
         let (module, name) = test.split_once("::").unwrap();
         let source = std::fs::read_to_string(chaos.join(module).with_extension("rs")).unwrap();
         assert!(source.contains(&format!("fn {name}()")), "{test}");

@@ -19,8 +19,23 @@ pub(super) const COMPILED_INSIDE: &str =
 pub(super) const COMPILED_HERE: &str =
     "containers::containers_with_the_program_of_this_build_keep_what_they_acknowledged";
 
+pub(super) const APPLICATIONS: &str =
+    "applications::the_image_serves_testcontainers_and_the_compose_files_of_other_images";
+
 /// Installs what is missing, and runs it.
 pub(super) fn check(workspace: &Workspace, program: &Path, compile: bool) -> anyhow::Result<()> {
+    install()?;
+    let test = if compile { COMPILED_INSIDE } else { COMPILED_HERE };
+    // The profile has the service `ready`, which the test waits for.
+    command::run(super::test_command(workspace, program, test).env("COMPOSE_PROFILES", "ready"))
+}
+
+pub(super) fn check_applications(workspace: &Workspace, program: &Path) -> anyhow::Result<()> {
+    install()?;
+    command::run(&mut super::test_command(workspace, program, APPLICATIONS))
+}
+
+fn install() -> anyhow::Result<()> {
     let packages = missing(|tool| on_path(tool).is_some() || Path::new("/usr/sbin").join(tool).is_file());
     if !packages.is_empty() {
         println!("this machine lacks {}", packages.join(", "));
@@ -29,9 +44,7 @@ pub(super) fn check(workspace: &Workspace, program: &Path, compile: bool) -> any
         install.args(["install", "--quiet", "--yes", "--no-install-recommends"]).args(packages);
         command::run(install.env("DEBIAN_FRONTEND", "noninteractive"))?;
     }
-    let test = if compile { COMPILED_INSIDE } else { COMPILED_HERE };
-    // The profile has the service `ready`, which the test waits for.
-    command::run(super::test_command(workspace, program, test).env("COMPOSE_PROFILES", "ready"))
+    Ok(())
 }
 
 /// The packages of those programs that are not there.

@@ -371,8 +371,8 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
     },
     Campaign {
         name: "containers",
-        what: "the files of deploy/, the packages, the dashboard and the image",
-        minutes: 20,
+        what: "the files of deploy/, the packages, the dashboard, the image and Testcontainers",
+        minutes: 30,
         work: Work::Xtask(&["deploy-test"]),
     },
     Campaign {
