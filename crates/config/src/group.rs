@@ -6,12 +6,14 @@
 
 use std::collections::BTreeMap;
 
+use crate::dead_letters::GROUP_TOPIC;
 use crate::resolve::resolve_own;
 use crate::{BrokerLayers, DynamicValues, Resolved, Setting, Source, Table, Value, ValueError};
 
 /// The kinds of groups with sessions, as the names of their settings begin.
 const KINDS: [&str; 3] = ["consumer", "share", "streams"];
-const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+/// The setting that limits the locks of one member of a share group.
+pub const MEMBER_LOCKS_SETTING: &str = "klamm.share.member.max.record.locks";
 
 /// The smallest and the greatest value of a group's setting, where brokers set one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -101,7 +103,7 @@ pub fn check_group_settings(
             Value::List(items) if has_duplicates(&items) => {
                 return reject("a list without duplicates".to_owned());
             }
-            _ if name == DEAD_LETTER_TOPIC && text.trim().starts_with("__") => {
+            _ if name == GROUP_TOPIC && text.trim().starts_with("__") => {
                 return reject(
                     "a name that does not begin with __, as those of internal topics do".to_owned(),
                 );
@@ -191,8 +193,8 @@ mod tests {
         assert_eq!(check("streams.initial.rebalance.delay.ms", "100000000"), Ok(()));
         assert!(check("streams.rack.aware.assignment.tags", "a,b").is_ok());
         assert!(check("streams.rack.aware.assignment.tags", "a,a").is_err());
-        assert!(check(DEAD_LETTER_TOPIC, "__consumer_offsets").is_err());
-        assert_eq!(check(DEAD_LETTER_TOPIC, "without-the-prefix"), Ok(()));
+        assert!(check(GROUP_TOPIC, "__consumer_offsets").is_err());
+        assert_eq!(check(GROUP_TOPIC, "without-the-prefix"), Ok(()));
         assert_eq!(check("share.auto.offset.reset", "by_duration:PT1H"), Ok(()));
     }
 

@@ -8,11 +8,13 @@
 //! - [`ServerSettings`] has the settings with which a node was started; they are read by the typed [`keys`].
 //! - [`BrokerLayers::resolve`], [`resolve_topic`], [`resolve_own`] determine the effective value and its source;
 //!   [`TopicConfig`] has all settings of a topic; [`effective_group_value`] is the value for a group's coordinator.
+//! - [`dead_letters`] says which topics can take the dead letters of a share group.
 //! - [`decode_text`], [`read_properties`] and [`read_variable`] parse user input, given as bytes or text.
 //!
-//! **Called by:** `node`, `kafka-api`, `broker`. **Calls:** nothing.
+//! **Called by:** `node`, `kafka-api`, `broker`. **Calls:** `types`.
 #![forbid(unsafe_code)]
 
+pub mod dead_letters;
 mod dynamic;
 mod group;
 mod key;
@@ -26,7 +28,7 @@ mod text;
 mod value;
 
 pub use dynamic::{DynamicError, check_dynamic_server, check_group, check_topic, store_setting};
-pub use group::{check_group_settings, effective_group_value, resolve_group};
+pub use group::{MEMBER_LOCKS_SETTING, check_group_settings, effective_group_value, resolve_group};
 pub use key::{FromValue, Key};
 pub use offset_reset::OffsetReset;
 pub use resolve::{

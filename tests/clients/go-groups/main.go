@@ -133,7 +133,7 @@ func main() {
 		return
 	}
 	if os.Args[1] == "share" {
-		share(strings.Split(os.Args[2], ","), os.Args[3])
+		share(strings.Split(os.Args[2], ","), os.Args[3], len(os.Args) > 4)
 		return
 	}
 	if os.Args[1] == "read" {

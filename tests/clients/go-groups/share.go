@@ -18,7 +18,7 @@ var ackTypes = map[string]kgo.AckStatus{
 }
 
 // share is a member of the share group `name` on the topic of that name.
-func share(bootstrap []string, name string) {
+func share(bootstrap []string, name string, hasDefaults bool) {
 	var failure atomic.Pointer[error]
 	noteFailure := func(_ *kgo.Client, results kgo.ShareAckResults) {
 		for _, result := range results {
@@ -27,9 +27,14 @@ func share(bootstrap []string, name string) {
 			}
 		}
 	}
-	// Without the strict limit it fetches ahead, and so takes records that a scenario means for another member.
-	client := must(kgo.NewClient(kgo.SeedBrokers(bootstrap...), kgo.ShareGroup(name), kgo.ConsumeTopics(name),
-		kgo.ShareMaxRecordsStrict(), kgo.FetchMaxWait(500*time.Millisecond), kgo.ShareAckCallback(noteFailure)))
+	options := []kgo.Opt{
+		kgo.SeedBrokers(bootstrap...), kgo.ShareGroup(name), kgo.ConsumeTopics(name), kgo.ShareAckCallback(noteFailure),
+	}
+	if !hasDefaults {
+		// Without the strict limit it fetches ahead, and so takes records that a scenario means for another member.
+		options = append(options, kgo.ShareMaxRecordsStrict(), kgo.FetchMaxWait(500*time.Millisecond))
+	}
+	client := must(kgo.NewClient(options...))
 	defer client.Close()
 	var records []*kgo.Record
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {

@@ -100,6 +100,7 @@ public final class ShareScenarios {
                 case "crash" -> crash();
                 case "poison" -> poison();
                 case "crowd" -> crowd();
+                case "slow" -> slow();
                 case "transactions" -> transactions();
                 case "delay" -> delay();
                 case "postponed" -> postponed();
@@ -257,6 +258,43 @@ public final class ShareScenarios {
         }
         members.forEach(ShareScenarios::result);
         check(4, served.size());
+        awaitNoLag();
+    }
+
+    /** Three workers with the default settings share the jobs of one batch. One alone would need longer than its locks last. */
+    private void slow() throws Exception {
+        create(1, Map.of("klamm.share.member.max.record.locks", "2", "share.record.lock.duration.ms", "15000"));
+        Set<Long> done = ConcurrentHashMap.newKeySet();
+        List<Future<Integer>> workers = new ArrayList<>();
+        for (int number = 0; number < 3; number++) {
+            workers.add(THREADS.submit(() -> {
+                int jobs = 0;
+                try (var consumer = consumer(Map.of())) {
+                    for (long end = System.nanoTime() + PATIENCE.toNanos(); done.size() < 100 && System.nanoTime() < end; ) {
+                        for (var record : consumer.poll(POLL)) {
+                            Thread.sleep(200);
+                            check(true, done.add(record.offset()));
+                            jobs++;
+                        }
+                    }
+                    commit(consumer);
+                }
+                return jobs;
+            }));
+        }
+        until(this::hasMembers);
+        until(() -> {
+            var members = result(admin.describeShareGroups(List.of(name)).all()).get(name).members().stream();
+            return members.filter(member -> !member.assignment().topicPartitions().isEmpty()).count() == 3;
+        });
+        try (var lingering = producer(Map.of("linger.ms", "60000"))) {
+            for (int number = 0; number < 100; number++) {
+                lingering.send(new ProducerRecord<>(name, "job"));
+            }
+        }
+        List<Integer> shares = workers.stream().map(ShareScenarios::result).toList();
+        check(List.of(), shares.stream().filter(jobs -> jobs < 20).toList());
+        check(100, done.size());
         awaitNoLag();
     }
 

@@ -1,11 +1,14 @@
 //! The share consumers of librdkafka and franz-go against three nodes. The scenarios run side by side, each with a topic
 //! and a group of its own, and each member is a process.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::process::Stdio;
 use std::time::Duration;
 
-use klamm_client::{ConfigOperation, ConfigResource, OwnedRecord, Producer, ProducerOptions};
+use klamm_client::{
+    ConfigOperation, ConfigResource, GroupDescription, OwnedRecord, Producer, ProducerOptions,
+};
 use klamm_protocol::messages::DescribeShareGroupOffsetsRequest;
 use klamm_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use klamm_tests::cluster::{Cluster, wait_for};
@@ -55,6 +58,7 @@ async fn run_scenarios(cluster: &Cluster, client: Option<Client>) {
         Box::pin(poison(queue("poison"))),
         Box::pin(crowd(queue("crowd"))),
         Box::pin(scattered(queue("scattered"))),
+        Box::pin(slow_jobs(queue("slow"))),
     );
 }
 
@@ -192,6 +196,45 @@ async fn scattered(queue: Queue<'_>) {
     assert_eq!(seen, expected, "{}", queue.name);
 }
 
+/// Three workers with their client's default limits share the jobs of one batch. One alone would need longer
+/// than its locks last.
+async fn slow_jobs(queue: Queue<'_>) {
+    const JOBS: i32 = 100;
+    const JOB_TIME: Duration = Duration::from_millis(200);
+    queue.create(1, &[("klamm.share.member.max.record.locks", "2"), (LOCK, "15000")]).await;
+    let mut members = [(); 3].map(|()| queue.member_with(&["defaults"]));
+    for member in &mut members {
+        assert_eq!(member.poll().await, []);
+    }
+    queue.until_assigned(members.len()).await;
+    queue.produce(0, 0..JOBS).await;
+    let done = Cell::new(0);
+    let deadline = Instant::now() + 2 * PATIENCE;
+    let work = async |mut member: Member| {
+        let mut jobs = Vec::new();
+        while done.get() < JOBS {
+            assert!(Instant::now() < deadline, "{}: only {} jobs are done", queue.name, done.get());
+            let records = member.poll().await;
+            for _ in &records {
+                tokio::time::sleep(JOB_TIME).await;
+                done.set(done.get() + 1);
+            }
+            if !records.is_empty() {
+                member.confirm(&vec!["accept"; records.len()]).await;
+            }
+            jobs.extend(records);
+        }
+        jobs
+    };
+    let [first, second, third] = members.map(work);
+    let shares: [_; 3] = tokio::join!(first, second, third).into();
+    assert!(shares.iter().all(|jobs| jobs.len() >= 20), "{}: {shares:?}", queue.name);
+    let mut all = shares.concat();
+    all.sort_unstable();
+    assert_eq!(all, Vec::from_iter((0..JOBS).map(|value| (value, 1))), "{}", queue.name);
+    queue.until_finished(&[]).await;
+}
+
 fn job(value: i32) -> OwnedRecord {
     OwnedRecord::of_value(setup::now(), value.to_string().into())
 }
@@ -263,9 +306,25 @@ impl Queue<'_> {
         }
     }
 
+    /// Waits until so many members have a partition.
+    async fn until_assigned(&self, members: usize) {
+        let admin = self.cluster.admin();
+        let assigned = wait_for(&self.name, PATIENCE, async || {
+            let group =
+                GroupDescription::of_any_kind(&admin, &self.name).await.map_err(|error| error.to_string())?;
+            let count = group.members.iter().filter(|member| !member.partitions.is_empty()).count();
+            if count == members { Ok(()) } else { Err(format!("{group:?}")) }
+        });
+        assigned.await.unwrap();
+    }
+
     fn member(&self) -> Member {
+        self.member_with(&[])
+    }
+
+    fn member_with(&self, options: &[&str]) -> Member {
         let mut command = self.client.driver();
-        command.arg(bootstrap(self.cluster)).arg(&self.name).kill_on_drop(true);
+        command.arg(bootstrap(self.cluster)).arg(&self.name).args(options).kill_on_drop(true);
         let mut process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         let commands = process.stdin.take().unwrap();
         let answers = BufReader::new(process.stdout.take().unwrap()).lines();
@@ -308,15 +367,20 @@ impl Member {
         answer.unwrap().unwrap_or_else(|| panic!("{}: the driver has ended", self.group))
     }
 
-    /// The value and the delivery count of each record of the next poll that has any.
+    /// The value and the delivery count of each record of one poll.
+    async fn poll(&mut self) -> Vec<(i32, i16)> {
+        let line = self.ask("poll").await;
+        let records = line.split_whitespace().map(|record| record.split_once('#').unwrap());
+        records.map(|(value, count)| (value.parse().unwrap(), count.parse().unwrap())).collect()
+    }
+
+    /// The records of the next poll that has any.
     async fn next(&mut self) -> Vec<(i32, i16)> {
         let what = format!("records for {}", self.group);
         let polled = wait_for(&what, PATIENCE, async || {
-            Some(self.ask("poll").await).filter(|line| !line.is_empty()).ok_or_else(|| "none".to_owned())
+            Some(self.poll().await).filter(|records| !records.is_empty()).ok_or_else(|| "none".to_owned())
         });
-        let line = polled.await.unwrap();
-        let records = line.split_whitespace().map(|record| record.split_once('#').unwrap());
-        records.map(|(value, count)| (value.parse().unwrap(), count.parse().unwrap())).collect()
+        polled.await.unwrap()
     }
 
     async fn expect(&mut self, records: &[(i32, i16)]) {

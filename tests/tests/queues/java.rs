@@ -46,7 +46,7 @@ async fn run_scenarios(test: &str, scenarios: &[&str]) {
 async fn java_accepts_releases_and_rejects() {
     run_scenarios(
         "java_accepts_releases_and_rejects",
-        &["accept", "release", "reject", "latest", "deleted", "forbidden", "scattered"],
+        &["accept", "release", "reject", "latest", "deleted", "forbidden", "scattered", "slow"],
     )
     .await;
 }

@@ -22,6 +22,7 @@ use klamm_broker::metrics::Counter;
 use klamm_broker::partition::{Acks, AppendFailure, AppendOptions, AppendOrigin};
 use klamm_broker::peers::BrokerPeers;
 use klamm_broker::replica_manager::ReplicaManager;
+use klamm_config::dead_letters::{TOPIC_ENABLE, TopicProblem};
 use klamm_coordinator::share::{DeadLetterRange, ShareKey};
 use klamm_log::{AppendError, ReadError};
 use klamm_pb::controller::v1::submit_request::Change;
@@ -33,7 +34,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use self::letters::{LetterBatch, Originals, PendingLetters};
-use self::target::{TOPIC_ENABLE, Target};
+use self::target::Target;
 use crate::forwarding::call_broker;
 use crate::internal_topic::error_of;
 
@@ -52,22 +53,10 @@ const BATCH_BYTES_MAX: usize = 32 << 20;
 /// Why dead letters were not written.
 #[derive(Debug, thiserror::Error)]
 enum DeadLetterError {
-    #[error("{name:?} is not a legal name of a dead-letter topic; change errors.deadletterqueue.topic.name")]
-    IllegalName { name: String },
-    #[error(
-        "the name of the topic {topic} does not begin with {prefix:?} (errors.deadletterqueue.topic.name.prefix)"
-    )]
-    WrongPrefix { topic: TopicName, prefix: String },
-    #[error(
-        "the topic {topic} does not exist; `klamm topic create {topic} --config {TOPIC_ENABLE}=true` creates it"
-    )]
-    Missing { topic: TopicName },
+    #[error(transparent)]
+    Topic(#[from] TopicProblem),
     #[error("the topic {topic} cannot be created: {error}")]
     NotCreated { topic: TopicName, error: ControllerError },
-    #[error(
-        "the topic {topic} does not accept dead letters; `klamm topic alter {topic} --config {TOPIC_ENABLE}=true` allows them"
-    )]
-    NotEnabled { topic: TopicName },
     #[error("{topic}-{partition} has no leader")]
     NoLeader { topic: TopicName, partition: PartitionId },
     #[error("the append to {topic}-{partition} has failed: {reason}")]
@@ -87,13 +76,7 @@ enum DeadLetterError {
 impl DeadLetterError {
     /// Whether the error lasts until an operator changes a setting or creates the topic.
     fn needs_operator(&self) -> bool {
-        matches!(
-            self,
-            Self::IllegalName { .. }
-                | Self::WrongPrefix { .. }
-                | Self::Missing { .. }
-                | Self::NotEnabled { .. }
-        )
+        matches!(self, Self::Topic(_))
     }
 }
 
@@ -195,7 +178,7 @@ impl DeadLetters {
                 Ok(Some(target)) => {
                     Box::pin(self.write_batch(key, &source, &target, &pending, &mut bytes_max)).await
                 }
-                Err(DeadLetterError::Missing { topic })
+                Err(DeadLetterError::Topic(TopicProblem::Missing { topic }))
                     if self.0.config.creates_topics(&image, self.0.replicas.node_id()) =>
                 {
                     Box::pin(self.create_topic(topic)).await.map(|()| 0)
@@ -348,7 +331,7 @@ impl DeadLetters {
         let deadline = Deadline::after(ATTEMPT_TIMEOUT);
         let known =
             self.0.peers.metadata.wait_until(|image| image.topics.topic_by_name(&topic).is_some(), deadline);
-        known.await.map(drop).map_err(|_| DeadLetterError::Missing { topic })
+        known.await.map(drop).map_err(|_| TopicProblem::Missing { topic }.into())
     }
 }
 

@@ -7,7 +7,7 @@
 //! are the simulation's, so a seed repeats its run.
 //!
 //! `model` predicts what one leader does, with one entry for each offset. `history` checks what must hold
-//! across leaders. Their assertions name the invariants of `docs/internals/invariants.md`.
+//! across leaders. Their assertions name the invariants of `docs/internals/invariants.md`.
 
 mod changes;
 mod history;
@@ -50,6 +50,7 @@ fn a_share_group_keeps_its_invariants_under_faults() {
         "fenced write",
         "last delivery",
         "lock expired",
+        "member at its limit",
         "refused acknowledgement",
         "state replaced",
         "throttled delivery",

@@ -75,10 +75,7 @@ impl DerivedSettings {
                 groups: groups(settings),
                 transactions: transactions(settings),
                 share_state: share_state(settings),
-                dead_letters: DeadLetterConfig {
-                    topic_prefix: settings.get(keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME_PREFIX),
-                    auto_create_topics: settings.get(keys::ERRORS_DEADLETTERQUEUE_AUTO_CREATE_TOPICS_ENABLE),
-                },
+                dead_letters: DeadLetterConfig::new(settings),
             },
             notices: bounded(loaded),
         })

@@ -4,14 +4,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use klamm_config::{
-    BrokerLayers, DynamicError, Kind, ServerSettings, Table, ValueError, check_dynamic_server, check_group,
-    check_group_settings, check_topic, keys,
+    BrokerLayers, DynamicError, Kind, MEMBER_LOCKS_SETTING, ServerSettings, Table, ValueError,
+    check_dynamic_server, check_group, check_group_settings, check_topic, keys,
 };
 use klamm_control::{ConfigSchema, ConfigValueError};
 use klamm_kafka_api::is_internal;
 use klamm_log::{ConfigError, LogConfig, RemoteConflict};
 use klamm_metadata::{
-    ConfigResource, MetadataImage, REMOTE_STORAGE_ENABLE, TopicImage, VALIDATION_VERSION, validation_switch,
+    ConfigResource, DELETION_VERSION, MetadataImage, REMOTE_STORAGE_ENABLE, TopicImage, VALIDATION_VERSION,
+    validation_switch,
 };
 use klamm_registry::RegistryOptions;
 
@@ -79,6 +80,24 @@ fn check_defaults(image: &MetadataImage, defaults: &LogConfig) -> Result<(), Rem
     let rule =
         format!("the topic {} has remote records; set its own cleanup.policy=delete first", topic.name);
     Err(RemoteConflict { name: "log.cleanup.policy", value: defaults.cleanup_policy.to_string(), rule })
+}
+
+/// A broker of 0.3.0 would ignore the limit on a member's locks. No such broker is in a cluster that has
+/// [`DELETION_VERSION`], and that feature cannot be lowered.
+fn check_member_locks(
+    image: &MetadataImage,
+    settings: &BTreeMap<String, String>,
+) -> Result<(), ConfigValueError> {
+    match settings.get(MEMBER_LOCKS_SETTING) {
+        Some(value) if image.features.level(DELETION_VERSION) == 0 => Err(ConfigValueError::BadValue {
+            key: MEMBER_LOCKS_SETTING.to_owned(),
+            value: value.clone(),
+            allowed: format!(
+                "it needs the feature {DELETION_VERSION}; raise it with `klamm cluster upgrade`"
+            ),
+        }),
+        _ => Ok(()),
+    }
 }
 
 fn table_of(resource: &ConfigResource) -> Table {
@@ -155,16 +174,18 @@ impl ConfigSchema for TableSchema {
         }
     }
 
-    /// The rules of schema validation, and those of tiered storage with the defaults that all brokers have
-    /// now.
+    /// The settings that need a feature, the rules of schema validation, and those of tiered storage with the
+    /// defaults that all brokers have now.
     fn validate_change(
         &self,
         image: &MetadataImage,
         resource: &ConfigResource,
         settings: &BTreeMap<String, String>,
     ) -> Result<(), ConfigValueError> {
-        if let ConfigResource::Topic(topic) = resource {
-            self.check_validation(image, topic.as_str(), settings)?;
+        match resource {
+            ConfigResource::Topic(topic) => self.check_validation(image, topic.as_str(), settings)?,
+            ConfigResource::Group(_) => check_member_locks(image, settings)?,
+            _ => {}
         }
         let has_store = self.started_with.get(keys::REMOTE_LOG_STORAGE_SYSTEM_ENABLE);
         let of_all = image.configs.resource(&ConfigResource::BrokerDefault).map(AsRef::as_ref);
@@ -303,6 +324,21 @@ mod tests {
         let allowed = "it must be from 45000 to 60000".to_owned();
         let bad = ConfigValueError::BadValue { key: name.to_owned(), value: "44999".to_owned(), allowed };
         assert_eq!(check("44999"), Err(bad));
+    }
+
+    #[test]
+    fn the_limit_on_a_members_locks_is_refused_while_older_nodes_may_run() {
+        let schema = TableSchema::new(Arc::default());
+        let check = |name: &str| {
+            let settings = BTreeMap::from([(name.to_owned(), "2".to_owned())]);
+            schema.validate_change(
+                &MetadataImage::default(),
+                &ConfigResource::Group("g".to_owned()),
+                &settings,
+            )
+        };
+        assert!(check(MEMBER_LOCKS_SETTING).unwrap_err().to_string().contains("klamm cluster upgrade"));
+        assert_eq!(check("share.delivery.count.limit"), Ok(()));
     }
 
     #[test]

@@ -1,17 +1,15 @@
 //! Determines which partition takes the dead letters of a share partition, from the settings of the group,
 //! the topic and the broker.
 
+use klamm_config::dead_letters::{
+    BROKER_CREATES, BROKER_PREFIX, GROUP_COPIES, GROUP_TOPIC, TOPIC_ENABLE, TopicProblem, check_topic,
+};
+use klamm_config::{ServerSettings, keys};
 use klamm_coordinator::share::ShareKey;
 use klamm_metadata::{ConfigResource, DEAD_LETTERS_LEVEL, MetadataImage, SHARE_VERSION};
 use klamm_types::{BrokerId, PartitionId, TopicId, TopicName};
 
 use super::DeadLetterError;
-
-const GROUP_TOPIC: &str = "errors.deadletterqueue.topic.name";
-const GROUP_COPIES: &str = "errors.deadletterqueue.copy.record.enable";
-pub(super) const TOPIC_ENABLE: &str = "errors.deadletterqueue.group.enable";
-const BROKER_PREFIX: &str = "errors.deadletterqueue.topic.name.prefix";
-const BROKER_CREATES: &str = "errors.deadletterqueue.auto.create.topics.enable";
 
 /// The settings with which the broker was started. Dynamic settings take precedence.
 #[derive(Clone, Debug)]
@@ -23,6 +21,35 @@ pub struct DeadLetterConfig {
 }
 
 impl DeadLetterConfig {
+    pub fn new(settings: &ServerSettings) -> Self {
+        Self {
+            topic_prefix: settings.get(keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME_PREFIX),
+            auto_create_topics: settings.get(keys::ERRORS_DEADLETTERQUEUE_AUTO_CREATE_TOPICS_ENABLE),
+        }
+    }
+
+    /// Why `broker` could not write dead letters to the topic `name`.
+    pub fn problem(&self, image: &MetadataImage, broker: BrokerId, name: &str) -> Option<TopicProblem> {
+        let problem = self.check_topic(image, broker, name).err()?;
+        let is_created =
+            matches!(problem, TopicProblem::Missing { .. }) && self.creates_topics(image, broker);
+        (!is_created).then_some(problem)
+    }
+
+    fn check_topic(
+        &self,
+        image: &MetadataImage,
+        broker: BrokerId,
+        name: &str,
+    ) -> Result<TopicName, TopicProblem> {
+        let prefix = broker_value(image, broker, BROKER_PREFIX).unwrap_or(&self.topic_prefix);
+        let existing = TopicName::new(name).ok().filter(|topic| image.topics.topic_by_name(topic).is_some());
+        let is_enabled = existing.map(|topic| {
+            image.configs.value(&ConfigResource::Topic(topic), TOPIC_ENABLE).is_some_and(is_true)
+        });
+        check_topic(name, prefix, is_enabled)
+    }
+
     pub(super) fn creates_topics(&self, image: &MetadataImage, broker: BrokerId) -> bool {
         broker_value(image, broker, BROKER_CREATES).map_or(self.auto_create_topics, is_true)
     }
@@ -55,8 +82,7 @@ pub(super) struct Target {
 }
 
 impl Target {
-    /// Returns `None` if the group has no dead-letter topic. No ACL applies to the broker's own writes, so
-    /// the prefix and the topic's setting are all that keeps a group from writing to any other topic.
+    /// Returns `None` if the group has no dead-letter topic.
     pub(super) fn resolve(
         image: &MetadataImage,
         config: &DeadLetterConfig,
@@ -64,19 +90,10 @@ impl Target {
         key: &ShareKey,
     ) -> Result<Option<Self>, DeadLetterError> {
         let Some(name) = dead_letter_topic(image, &key.group) else { return Ok(None) };
-        let topic = TopicName::new(name).ok().filter(|_| !name.starts_with("__"));
-        let topic =
-            topic.ok_or_else(|| DeadLetterError::IllegalName { name: name.chars().take(300).collect() })?;
-        let prefix = broker_value(image, broker, BROKER_PREFIX).unwrap_or(&config.topic_prefix);
-        if !name.starts_with(prefix) {
-            return Err(DeadLetterError::WrongPrefix { topic, prefix: prefix.to_owned() });
-        }
+        let topic = config.check_topic(image, broker, name)?;
         let Some(known) = image.topics.topic_by_name(&topic) else {
-            return Err(DeadLetterError::Missing { topic });
+            return Err(TopicProblem::Missing { topic }.into());
         };
-        if !image.configs.value(&ConfigResource::Topic(topic.clone()), TOPIC_ENABLE).is_some_and(is_true) {
-            return Err(DeadLetterError::NotEnabled { topic });
-        }
         let count = i32::try_from(known.partition_count()).unwrap_or(i32::MAX);
         let partition = PartitionId(key.partition.0 % count.max(1));
         let Some(leader) = known.partition(partition).and_then(|registration| registration.leader) else {

@@ -4,6 +4,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use klamm_broker::partition::{ReadFailure, ReadIsolation};
 use klamm_coordinator::share::partition::{AcquireMode, Delays, Fetch, LogBatch, Now};
@@ -123,6 +124,7 @@ pub(super) fn acquire(
     if parts.is_empty() {
         return outcome.map(|()| None);
     }
+    member.acquired_at.store(served.service.clock.now().0, Ordering::Relaxed);
     budget.records = budget.records.saturating_sub(fetch.records());
     let batches = batches_of(parts, Trimmer::new(fetch.acquired(), &mut budget.copied_bytes));
     served.replica.count_bytes_out(batches.iter().map(FetchedBatches::size).sum());
@@ -231,6 +233,11 @@ impl Pass<'_> {
         let isolation = state.settings.isolation;
         let is_confirmed = self.lease.ticket <= state.confirmed_ticket;
         let Some(active) = state.active()?.filter(|_| is_confirmed) else { return Ok(None) };
+        // Such a member does not wait for a turn, so it has none to pass on. Waking the other fetches would
+        // make those at their limit wake each other without end.
+        if !self.has_begun && active.machine.is_at_limit(&self.member.id) {
+            return Ok(None);
+        }
         match loaded.filter(|_| self.generation == active.cache.generation) {
             Some(Loaded::Batches(run)) => active.cache.add_run(run, now.monotonic),
             Some(Loaded::DueTimes(due_times)) => active.cache.add_due_times(due_times, now.monotonic),
@@ -262,6 +269,7 @@ impl Pass<'_> {
     fn acquire_cached(&mut self, active: &mut Active, now: Now, isolation: ReadIsolation) -> Option<Missing> {
         let Active { machine, cache, waiting, .. } = active;
         let has_delay = machine.config().delays.is_any_set();
+        let splits_batches = has_delay || machine.config().member_locks_max.is_some();
         let end_offset = self.lease.served.end_offset(isolation);
         loop {
             let offset = machine.next_offset(now, &mut self.fetch, end_offset)?;
@@ -302,10 +310,10 @@ impl Pass<'_> {
             };
             let before = self.fetch.records();
             if machine.acquire(now, &mut self.fetch, &described) {
-                let is_sparse = has_delay && is_sparse(batch, self.fetch.records() - before);
+                let is_sparse = splits_batches && is_sparse(batch, self.fetch.records() - before);
                 self.add(run, batch.bytes.clone(), is_sparse);
             }
-            if has_delay {
+            if splits_batches {
                 waiting.update(batch, machine.has_pending(batch.first..batch.last.next()));
             }
         }

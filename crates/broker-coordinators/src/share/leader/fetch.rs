@@ -1,11 +1,15 @@
 //! A fetch of one member from several share partitions, and its wait for records.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::select_all;
 use klamm_broker::partition::RecordSlice;
 use klamm_coordinator::share::partition::{AcquireMode, AcquiredRange};
+use klamm_types::Timestamp;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::acquire::{Budget, acquire, available_bytes};
@@ -14,6 +18,8 @@ use super::{ShareError, ShareMember, TopicIdPartition};
 
 /// The longest wait of a fetch while this broker is taking over a partition.
 const TAKEOVER_WAIT: Duration = Duration::from_millis(50);
+/// The shortest and the longest wait of a member at its limit, in milliseconds.
+const AT_LIMIT_WAIT_MS: RangeInclusive<i64> = 5..=500;
 
 /// The limits of one response.
 #[derive(Clone, Copy, Debug)]
@@ -97,10 +103,16 @@ impl ShareFetch {
             if self.member.service.is_taking_over() {
                 deadline = deadline.min(started + TAKEOVER_WAIT);
             }
-            let is_last = Instant::now() >= deadline;
             // Register before the attempt, or a wake-up may be missed.
-            let wake_ups: Vec<_> =
-                self.leases().map(|lease| Box::pin(self.wake_up_of(lease).notified())).collect();
+            let mut wake_ups = Vec::new();
+            for lease in self.leases() {
+                let (wake_up, is_at_limit) = self.wake_up_of(lease);
+                wake_ups.push(Box::pin(wake_up.notified()));
+                if is_at_limit {
+                    deadline = deadline.min(started + self.wait_at_limit());
+                }
+            }
+            let is_last = Instant::now() >= deadline;
             match self.attempt(first, is_last) {
                 Attempt::Found(found) => return found,
                 Attempt::Nothing | Attempt::Unfinished if is_last || wake_ups.is_empty() => {
@@ -131,10 +143,24 @@ impl ShareFetch {
         self.sources.iter().filter_map(|(_, lease)| lease.as_ref().ok())
     }
 
-    fn wake_up_of<'a>(&self, lease: &'a Lease) -> &'a tokio::sync::Notify {
+    /// Returns what wakes the fetch for this partition, and whether the member is at its limit there.
+    fn wake_up_of<'a>(&self, lease: &'a Lease) -> (&'a Notify, bool) {
         let served = &lease.served;
-        let takes_any = self.limits.bytes_min <= 1 && lease.ticket <= served.lock().confirmed_ticket;
-        if takes_any { &served.readiness.turn } else { &served.readiness.change }
+        let mut state = served.lock();
+        let is_at_limit =
+            matches!(state.active(), Ok(Some(active)) if active.machine.is_at_limit(&self.member.id));
+        let takes_any = self.limits.bytes_min <= 1 && lease.ticket <= state.confirmed_ticket && !is_at_limit;
+        (if takes_any { &served.readiness.turn } else { &served.readiness.change }, is_at_limit)
+    }
+
+    /// How long the fetch of a member at its limit may wait. A client that fetches ahead sends its
+    /// acknowledgements only after the response, and gets no record before them. The wait grows with the age
+    /// of the member's records, so that it delays a short job little, and a long job causes few requests.
+    fn wait_at_limit(&self) -> Duration {
+        let acquired_at = Timestamp(self.member.acquired_at.load(Ordering::Relaxed));
+        let age_ms = self.member.service.clock.now().millis_since(acquired_at);
+        let wait_ms = (age_ms / 4).clamp(*AT_LIMIT_WAIT_MS.start(), *AT_LIMIT_WAIT_MS.end());
+        Duration::from_millis(wait_ms.unsigned_abs())
     }
 
     /// Makes one attempt to acquire records, beginning with the source at the index `first`. Only the last

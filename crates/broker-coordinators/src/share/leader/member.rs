@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::task::{Context, Poll};
 
 use klamm_coordinator::share::ShareKey;
-use klamm_coordinator::share::partition::Acknowledgement;
+use klamm_coordinator::share::partition::{Acknowledgement, AcquireMode, PartitionConfig};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
@@ -23,8 +23,10 @@ pub struct ShareMember {
     pub(super) id: Arc<str>,
     is_closed: AtomicBool,
     uses: Mutex<BTreeMap<TopicIdPartition, Use>>,
-    /// The version of the settings, and the group's lock duration in it.
-    lock_duration_ms: Mutex<Option<(u64, i64)>>,
+    /// The version of the settings, and the group's values in it.
+    config: Mutex<Option<(u64, PartitionConfig)>>,
+    /// When the member has last acquired a record, on the monotonic clock.
+    pub(super) acquired_at: AtomicI64,
 }
 
 struct Use {
@@ -49,12 +51,18 @@ impl ShareMember {
             id,
             is_closed: AtomicBool::new(false),
             uses: Mutex::default(),
-            lock_duration_ms: Mutex::default(),
+            config: Mutex::default(),
+            acquired_at: AtomicI64::new(0),
         })
     }
 
     /// Prepares a fetch from these partitions, and begins to load those that are not loaded.
-    pub fn fetch(self: &Arc<Self>, partitions: &[TopicIdPartition], limits: FetchLimits) -> ShareFetch {
+    pub fn fetch(self: &Arc<Self>, partitions: &[TopicIdPartition], mut limits: FetchLimits) -> ShareFetch {
+        // Each partition keeps the limit by itself. Without this, a response could have it many times over.
+        if let Some(max) = self.config().member_locks_max {
+            limits.mode = AcquireMode::RecordLimit;
+            limits.records_max = limits.records_max.min(max);
+        }
         let mut uses = self.uses.lock();
         uses.retain(|_, used| !used.lease.served.is_unloaded());
         let partitions = if self.is_closed() { &[] } else { partitions };
@@ -105,14 +113,14 @@ impl ShareMember {
 
     /// The group's `share.record.lock.duration.ms`.
     pub fn lock_duration_ms(&self) -> i64 {
+        self.config().lock_duration_ms
+    }
+
+    fn config(&self) -> PartitionConfig {
         let version = self.service.settings_version.load(Ordering::Acquire);
-        let mut known = self.lock_duration_ms.lock();
+        let mut known = self.config.lock();
         known.take_if(|(known, _)| *known != version);
-        known
-            .get_or_insert_with(|| {
-                (version, self.service.settings_of(&self.group).partition.lock_duration_ms)
-            })
-            .1
+        known.get_or_insert_with(|| (version, self.service.settings_of(&self.group).partition)).1
     }
 
     /// Releases the member's records. The member acquires no records afterwards.

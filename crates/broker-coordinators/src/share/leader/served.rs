@@ -84,7 +84,8 @@ pub(super) struct Readiness {
     /// Wakes fetches that take any record. They are woken one at a time, and each wakes the next if it leaves
     /// records available.
     pub(super) turn: Notify,
-    /// Wakes all fetches that might not take a record, because they wait for `MinBytes`, or for their ticket.
+    /// Wakes all fetches that might not take a record, because they wait for `MinBytes` or for their ticket,
+    /// or because their member is at its limit.
     pub(super) change: Notify,
     /// Whether a task will wake all fetches after a load from the object store.
     pub(super) awaits_store: AtomicBool,
@@ -239,6 +240,8 @@ impl ServedPartition {
             active.cache.invalidate();
         }
         self.unlock(state, self.service.now());
+        // A fetch that waits for its turn may be at a new limit, and would not pass the turn on.
+        self.readiness.wake_all();
         // The dead letters in flight may not be needed any more.
         self.work.notify_one();
     }

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use klamm_broker::partition::ReadIsolation;
-use klamm_config::{BrokerLayers, OffsetReset, ServerSettings, Value, effective_group_value};
+use klamm_config::{
+    BrokerLayers, MEMBER_LOCKS_SETTING, OffsetReset, ServerSettings, Value, effective_group_value,
+};
 use klamm_coordinator::share::partition::{Delays, PartitionConfig};
 use klamm_metadata::{ConfigResource, MetadataImage};
 use klamm_types::BrokerId;
@@ -47,6 +49,7 @@ impl GroupSettings {
                 .unwrap_or(default.delivery_count_limit),
             record_locks_max: number("share.partition.max.record.locks")
                 .map_or(default.record_locks_max, i64::unsigned_abs),
+            member_locks_max: number(MEMBER_LOCKS_SETTING).map(i64::unsigned_abs).filter(|max| *max > 0),
             has_dead_letter_topic: dead_letter_topic(image, group).is_some(),
             delays: Delays {
                 retry_backoff_ms: millis("klamm.share.retry.backoff.ms"),

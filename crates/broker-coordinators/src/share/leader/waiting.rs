@@ -1,6 +1,6 @@
-//! Keeps fetches cheap when delayed records become due in random order, so that a fetch needs one record from
-//! each of many batches. [`WaitingBatches`] finds such batches quickly, and [`Trimmer`] removes the other
-//! records from them.
+//! Keeps fetches cheap that need only a few records of a batch, because delayed records become due in random
+//! order, or because a member may hold only a few. [`WaitingBatches`] finds such batches quickly, and
+//! [`Trimmer`] removes the other records from them.
 
 use std::collections::BTreeMap;
 

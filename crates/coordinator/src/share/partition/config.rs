@@ -15,6 +15,9 @@ pub struct PartitionConfig {
     /// `share.partition.max.record.locks`. It limits the length of the window. If a delay is set, it limits
     /// the number of held records instead.
     pub record_locks_max: u64,
+    /// `klamm.share.member.max.record.locks`: the most records that one member may hold. The limit is exact,
+    /// so it splits batches.
+    pub member_locks_max: Option<u64>,
     /// Whether given-up records need dead letters.
     pub has_dead_letter_topic: bool,
     pub delays: Delays,
@@ -29,6 +32,7 @@ impl Default for PartitionConfig {
             lock_duration_ms: 30_000,
             delivery_count_limit: 5,
             record_locks_max: 2000,
+            member_locks_max: None,
             has_dead_letter_topic: false,
             delays: Delays::default(),
             waiting_records_max: 2_000_000,
@@ -55,7 +59,7 @@ impl PartitionConfig {
     }
 }
 
-/// The settings `klamm.share.*`. Zero turns a delay off.
+/// The settings that hold records back. Zero turns a delay off.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Delays {
     /// The wait after the first failed delivery of a record. It doubles with each further failure.

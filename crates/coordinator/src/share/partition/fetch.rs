@@ -14,8 +14,8 @@ use crate::share::DeadLetterCause;
 /// How strictly a fetch keeps its limit on records (`ShareAcquireMode` in the request).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AcquireMode {
-    /// Mode 0: the last batch is acquired to its end, even beyond the limit. Once an acquired range has
-    /// `batch_size` records, the next batch begins a new range.
+    /// Mode 0: the last batch is acquired to its end, even beyond the limit, unless the group limits the
+    /// locks of a member. Once an acquired range has `batch_size` records, the next batch begins a new range.
     BatchOptimized { batch_size: u64 },
     /// Mode 1: the limit is exact, so several members may get records of the same batch.
     RecordLimit,
@@ -134,10 +134,20 @@ impl Fetch {
 }
 
 impl SharePartition {
-    /// Whether a new fetch would have a batch to read. See [`next_offset`](Self::next_offset) for
-    /// `log_end_offset`.
+    /// Whether a new fetch would have a batch to read, unless its member is [at its limit](Self::is_at_limit).
+    /// See [`next_offset`](Self::next_offset) for `log_end_offset`.
     pub fn is_fetchable(&self, now: Now, log_end_offset: Offset) -> bool {
         self.find_offset(now, Offset::ZERO..log_end_offset).is_some()
+    }
+
+    /// Whether the member must give up a lock before it gets another record.
+    pub fn is_at_limit(&self, member: &str) -> bool {
+        self.member_room(member) == 0
+    }
+
+    /// The number of records that `klamm.share.member.max.record.locks` allows the member to acquire.
+    fn member_room(&self, member: &str) -> u64 {
+        self.config.member_locks_max.map_or(u64::MAX, |max| max.saturating_sub(self.held.locks_of(member)))
     }
 
     /// The offset whose batch `fetch` needs next, or `None` if the pass is over.
@@ -145,7 +155,7 @@ impl SharePartition {
     /// `log_end_offset` is the high watermark, or under `read_committed` the last stable offset.
     pub fn next_offset(&mut self, now: Now, fetch: &mut Fetch, log_end_offset: Offset) -> Option<Offset> {
         self.expire_locks(now);
-        if fetch.records >= fetch.records_max {
+        if fetch.records >= fetch.records_max || self.is_at_limit(&fetch.member) {
             return None;
         }
         let end = fetch.ahead.end.min(log_end_offset).min(fetch.resumed_end.unwrap_or(log_end_offset));
@@ -287,6 +297,7 @@ impl SharePartition {
                 AcquireMode::BatchOptimized { .. } if completes_batch || room > 0 => u64::MAX,
                 AcquireMode::BatchOptimized { .. } | AcquireMode::RecordLimit => room,
             };
+            let room = room.min(self.member_room(&fetch.member));
             self.throttle(fetch, &range);
             let end = range.offsets.end.min(offset_after(first, room)).min(fetch.ahead.end);
             if end <= first {

@@ -47,6 +47,8 @@ pub(super) struct Held {
     /// The key is the first offset of the range.
     ranges: BTreeMap<Offset, HeldRange>,
     records: u64,
+    /// The number of locks of each member that has any.
+    locks: BTreeMap<Arc<str>, u64>,
     /// No lock expires before this time. The lock with this deadline may have ended already.
     next_expiry: Option<Timestamp>,
     /// False if the service has taken all dead letters. This saves a search after each event.
@@ -56,6 +58,10 @@ pub(super) struct Held {
 impl Held {
     pub(super) fn records(&self) -> u64 {
         self.records
+    }
+
+    pub(super) fn locks_of(&self, member: &str) -> u64 {
+        self.locks.get(member).copied().unwrap_or(0)
     }
 
     pub(super) fn first_offset(&self) -> Option<Offset> {
@@ -93,6 +99,9 @@ impl Held {
     /// Adds a range, none of whose offsets may be held already.
     pub(super) fn insert(&mut self, range: HeldRange) {
         self.records += length(&range.offsets);
+        if let Hold::Acquired { member, .. } = &range.hold {
+            *self.locks.entry(Arc::clone(member)).or_default() += length(&range.offsets);
+        }
         self.next_expiry = [self.next_expiry, range.hold.expiry()].into_iter().flatten().min();
         self.may_have_dead_letters |= matches!(range.hold, Hold::Archiving { .. });
         if let Some((_, before)) = self.ranges.range_mut(..range.offsets.end).next_back() {
@@ -123,6 +132,14 @@ impl Held {
             }
             range.offsets = range.offsets.start.max(offsets.start)..range.offsets.end.min(offsets.end);
             self.records -= length(&range.offsets);
+            if let Hold::Acquired { member, .. } = &range.hold
+                && let Some(locks) = self.locks.get_mut(member)
+            {
+                *locks -= length(&range.offsets);
+                if *locks == 0 {
+                    self.locks.remove(member);
+                }
+            }
         }
         if self.ranges.is_empty() {
             self.next_expiry = None;

@@ -74,7 +74,7 @@ impl Leader {
             if loaded.wakeup.is_some_and(|wakeup| wakeup <= now.monotonic) {
                 loaded.partition.on_tick(now);
                 self.run_effects(env);
-            } else if !self.fetches.is_empty() {
+            } else if self.fetches.iter().any(|fetch| !loaded.model.is_at_limit(env, fetch.member)) {
                 loaded.model.check_waiting(env, &loaded.partition);
             }
         }
@@ -253,6 +253,8 @@ impl Loaded {
     fn try_fetch(&mut self, env: &mut Environment, waiting: &WaitingFetch) -> bool {
         let now = env.network.now();
         let end = Offset(env.log.readable_end());
+        let is_at_limit = self.partition.is_at_limit(&waiting.member.to_string());
+        assert_eq!(is_at_limit, self.model.is_at_limit(env, waiting.member), "Q-12: {}", waiting.member);
         if !self.partition.is_fetchable(now, end) {
             return false;
         }
@@ -266,6 +268,8 @@ impl Loaded {
         self.model.deliver(env, waiting, &fetch, &self.partition);
         if fetch.records() > 0 {
             env.network.send(Message::Fetched(waiting.member, fetch.acquired().to_vec()));
+        } else if is_at_limit {
+            env.network.count("member at its limit");
         } else {
             assert!(!self.partition.is_fetchable(now, end), "Q-8: an empty pass would be repeated for ever");
         }

@@ -191,6 +191,18 @@ impl Model {
                 );
             }
         }
+        if let Some(max) = env.config.member_locks_max.filter(|_| fetch.records() > 0) {
+            assert!(self.locks_of(member) <= max, "Q-12: member {member} holds too much after {fetch:?}");
+        }
+    }
+
+    fn locks_of(&self, holder: MemberId) -> u64 {
+        let is_held = |state| matches!(state, State::Acquired { member, .. } if member == holder);
+        self.count(is_held).cast_unsigned()
+    }
+
+    pub(crate) fn is_at_limit(&self, env: &Environment, member: MemberId) -> bool {
+        env.config.member_locks_max.is_some_and(|max| self.locks_of(member) >= max)
     }
 
     fn deliver_one(&mut self, env: &mut Environment, member: MemberId, offset: i64, count: i16) {
@@ -221,7 +233,7 @@ impl Model {
         Some(if entry.count == 0 { env.log.first_due(offset, &env.config.delays) } else { due })
     }
 
-    fn count(&self, is_counted: fn(State) -> bool) -> i64 {
+    fn count(&self, is_counted: impl Fn(State) -> bool) -> i64 {
         let entries = &self.entries[usize::try_from(self.start).unwrap()..];
         entries.iter().filter(|entry| is_counted(entry.state)).count().try_into().unwrap()
     }

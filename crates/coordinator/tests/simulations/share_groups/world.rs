@@ -343,6 +343,7 @@ fn random_config(network: &mut Network, has_dead_letter_topic: bool) -> Partitio
         lock_duration_ms: 300 + network.below(700),
         delivery_count_limit: (2 + network.below(6)).try_into().unwrap(),
         record_locks_max: 5 + network.random.below(40),
+        member_locks_max: network.random.one_in(3).then(|| 1 + network.random.below(6)),
         has_dead_letter_topic,
         delays,
         waiting_records_max: if network.random.one_in(4) { 20 } else { 1000 },

@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use klamm_broker::backup::Backups;
 use klamm_broker::storage::cordon;
-use klamm_config::keys;
+use klamm_broker_coordinators::DeadLetterConfig;
+use klamm_config::{dead_letters, keys};
 use klamm_pb::controller::v1::config_operation::Kind;
 use klamm_pb::controller::v1::submit_request::Change;
 use klamm_pb::controller::v1::submit_response::Outcome;
@@ -177,6 +178,7 @@ impl ConfigChanges {
                 return invalid("Default topic resources are not allowed.".to_owned());
             }
             ResourceKind::Broker if !change.name.is_empty() => self.check_cordon(&change)?,
+            ResourceKind::Group if !validate_only => self.warn_of_dead_letter_topic(&change),
             ResourceKind::ClientMetrics => {
                 for added in
                     change.operations.iter().filter(|operation| matches!(operation.kind, SET | APPEND))
@@ -201,6 +203,18 @@ impl ConfigChanges {
         let entries = entries.map(|one| (one.key.as_str(), one.value.as_deref().filter(|_| one.kind == SET)));
         let decoded = trash::decode(&change.name, entries, validate_only)?;
         trash::apply(&self.cluster, decoded, TIMEOUT).await
+    }
+
+    /// Kafka accepts a dead-letter topic that cannot work yet, and its response has no room for a warning.
+    fn warn_of_dead_letter_topic(&self, change: &ResourceChange) {
+        let set =
+            change.operations.iter().find(|one| one.kind == SET && one.key == dead_letters::GROUP_TOPIC);
+        let name = set.and_then(|one| one.value.as_deref()).map(str::trim);
+        let Some(name) = name.filter(|name| !name.is_empty()) else { return };
+        let config = DeadLetterConfig::new(&self.cluster.settings);
+        if let Some(problem) = config.problem(&self.cluster.metadata.image(), self.cluster.broker, name) {
+            tracing::warn!(group = change.name, %problem, "this dead-letter topic cannot take dead letters");
+        }
     }
 
     /// Only a broker knows its own directories, so a change for another one passes.

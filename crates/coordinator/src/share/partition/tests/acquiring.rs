@@ -22,6 +22,39 @@ fn members_share_a_batch_under_a_record_limit() {
     assert_eq!(queue.fetch_exactly("c", 3), [(1, 2, 2), (12, 12, 1)]);
 }
 
+fn with_member_locks(max: u64) -> PartitionConfig {
+    PartitionConfig { member_locks_max: Some(max), ..PartitionConfig::default() }
+}
+
+#[test]
+fn the_limit_of_a_member_splits_batches_in_both_modes_and_counts_what_it_holds() {
+    let mut queue = Queue::new(with_member_locks(3), &[8, 100]);
+    assert_eq!(queue.fetch("a"), [(0, 2, 1)]);
+    assert_eq!(queue.fetch("a"), []);
+    assert!(queue.partition.is_at_limit("a") && queue.is_fetchable());
+    assert_eq!(queue.fetch_exactly("b", 2), [(3, 4, 1)]);
+    assert_eq!(queue.fetch_exactly("b", 2), [(5, 5, 1)]);
+    assert_eq!(queue.fetch("c"), [(6, 8, 1)]);
+    queue.acknowledge("a", 0, 2, RENEW);
+    assert_eq!(queue.fetch("a"), []);
+    queue.acknowledge("a", 0, 0, ACCEPT);
+    queue.acknowledge("a", 2, 2, RELEASE);
+    assert_eq!(queue.fetch("a"), [(2, 2, 2), (9, 9, 1)]);
+    queue.advance_to(LOCK_MS);
+    assert_eq!(queue.fetch("b"), [(1, 1, 2), (2, 2, 3), (3, 3, 2)], "expired locks do not count");
+}
+
+#[test]
+fn a_lowered_limit_of_a_member_takes_no_lock_away() {
+    let mut queue = Queue::with_defaults(&[5, 5]);
+    assert_eq!(queue.fetch_exactly("a", 5), [(0, 4, 1)]);
+    queue.partition.set_config(with_member_locks(2));
+    queue.acknowledge("a", 0, 2, ACCEPT);
+    assert_eq!(queue.fetch("a"), []);
+    queue.acknowledge("a", 3, 3, ACCEPT);
+    assert_eq!(queue.fetch("a"), [(5, 5, 1)]);
+}
+
 #[test]
 fn one_held_record_stops_the_partition_but_a_full_window_redelivers() {
     let mut queue = Queue::new(with_locks(10), &[4, 4, 4, 4]);

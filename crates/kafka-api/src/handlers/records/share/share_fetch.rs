@@ -5,7 +5,8 @@
 //! next request.
 //!
 //! A response has the partitions that its request names, and those of the session that have records or an error. Its
-//! records are not copied: they are slices of the log files. Only with a delay, the few due records of a batch are.
+//! records are not copied: they are slices of the log files. Only with a delay or a limit on a member's locks,
+//! the few acquired records of a batch are.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
