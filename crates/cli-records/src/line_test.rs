@@ -20,6 +20,7 @@ fn record(key: Option<&[u8]>, value: Option<&[u8]>) -> ConsumedRecord {
         partition: TopicPartition::new(TopicName::new("orders").unwrap(), PartitionId(3)),
         offset: Offset(7),
         leader_epoch: LeaderEpoch(1),
+        producer_id: klamm_types::ProducerId(-1),
         timestamp: Timestamp(1_700_000_000_000),
         timestamp_type: klamm_record::TimestampType::CreateTime,
         key: copy(key),

@@ -37,8 +37,8 @@ pub use alarms::{BrokerAlarm, BrokerAlarms};
 pub use cluster_info::{BrokerDescription, ClusterDescription};
 pub use configs::{ConfigEntry, ConfigOperation, ConfigResource, ConfigSource, ConfigSynonym};
 pub use groups::{
-    CommittedOffset, DeadLetterTopic, GroupDescription, GroupMember, GroupSummary, PartitionLag, ShareGroup,
-    ShareRecords, StreamsMember, StreamsStatus,
+    CommittedOffset, DeadLetterProblem, DeadLetterTopic, GroupDescription, GroupMember, GroupSummary,
+    PartitionLag, ShareGroup, ShareRecords, StreamsMember, StreamsStatus,
 };
 pub use lifecycle::{FeatureDescription, LifecycleAdmin};
 pub use log_dirs::{LogDirDescription, LogDirReplica, LogDirs};

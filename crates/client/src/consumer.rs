@@ -14,7 +14,7 @@ use klamm_protocol::messages::FetchResponse;
 use klamm_protocol::messages::fetch_response::PartitionData;
 use klamm_protocol::{ErrorCode, Uuid};
 use klamm_record::TimestampType;
-use klamm_types::{BrokerId, LeaderEpoch, Offset, Timestamp, TopicPartition};
+use klamm_types::{BrokerId, LeaderEpoch, Offset, ProducerId, Timestamp, TopicPartition};
 use tokio::time::{Instant, sleep_until};
 
 use crate::cluster::Cluster;
@@ -92,6 +92,8 @@ pub struct ConsumedRecord {
     pub offset: Offset,
     /// The epoch of the leader that wrote the record.
     pub leader_epoch: LeaderEpoch,
+    /// The id of the producer, or -1 if it was not idempotent.
+    pub producer_id: ProducerId,
     pub timestamp: Timestamp,
     /// Whether the producer or the broker set the timestamp.
     pub timestamp_type: TimestampType,

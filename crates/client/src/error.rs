@@ -153,6 +153,10 @@ impl ClientError {
         )
     }
 
+    pub(crate) fn is_unknown_topic(&self) -> bool {
+        matches!(self, Self::Api(ApiError { code: ErrorCode::UnknownTopicOrPartition, .. }))
+    }
+
     /// Whether the user lacks the permission for a request, or the broker does not serve it. A command can then
     /// continue without details that are optional.
     pub fn is_denied(&self) -> bool {

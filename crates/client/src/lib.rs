@@ -11,6 +11,7 @@
 //! - [`Admin`], [`Producer`], [`Consumer`], [`GroupConsumer`], [`ShareConsumer`]: the operations on a cluster.
 //! - [`status`]: the state of partitions and disks, the lag of a commit, and the offsets of a reset.
 //! - [`loss`]: how many records a change would delete.
+//! - [`replay`]: sends the dead letters of a share group back to their topic.
 //! - [`why`]: what is wrong with a cluster, by its causes.
 //!
 //! Every queue is bounded. [`ClientError::is_retryable`] returns whether a retry makes sense. If the connection was
@@ -30,6 +31,7 @@ mod offsets;
 mod options;
 mod partitioner;
 mod producer;
+pub mod replay;
 mod retries;
 mod share_consumer;
 pub mod status;
@@ -45,7 +47,7 @@ pub use admin::{
     UserDescription,
 };
 pub use admin::{ClaimPreview, ClaimedTopic, PartitionTiers, TierAdmin, TierStatus, VerifiedPart};
-pub use admin::{DeadLetterTopic, ShareGroup, ShareRecords, StreamsMember, StreamsStatus};
+pub use admin::{DeadLetterProblem, DeadLetterTopic, ShareGroup, ShareRecords, StreamsMember, StreamsStatus};
 pub use admin::{DeletedTopic, Trash, TrashAdmin};
 pub use admin::{FeatureDescription, GoalChange, LifecycleAdmin, PlannerAdmin};
 pub use cluster::Cluster;

@@ -2,6 +2,7 @@
 
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use klamm_client::replay::ReplayError;
 use klamm_client::{ApiError, ClientError, ProduceError};
 use klamm_protocol::ErrorCode;
 use klamm_registry::client::{DiscoveryError, RequestError};
@@ -32,6 +33,9 @@ pub(crate) enum Failure {
     /// A record did not arrive, or may not have.
     #[error(transparent)]
     Produce(#[from] ProduceError),
+    /// A replay of dead letters has stopped, perhaps after some records.
+    #[error(transparent)]
+    Replay(#[from] ReplayError),
     /// A background task ended without a result.
     #[error("the console could not finish loading this page")]
     Interrupted,
@@ -68,10 +72,15 @@ impl Failure {
                 StatusCode::NOT_FOUND
             }
             Self::Form(_)
+            | Self::Replay(
+                ReplayError::NoTopic { .. }
+                | ReplayError::NoLetter(_)
+                | ReplayError::Client(ClientError::Api(_)),
+            )
             | Self::Client(ClientError::Api(_))
             | Self::Produce(ProduceError::Rejected { .. }) => StatusCode::BAD_REQUEST,
             Self::Registry(RequestError::Rejected { status: 403, .. }) => StatusCode::FORBIDDEN,
-            Self::Client(_) | Self::Registry(_) | Self::Discovery(_) | Self::Produce(_) => {
+            Self::Replay(_) | Self::Client(_) | Self::Registry(_) | Self::Discovery(_) | Self::Produce(_) => {
                 StatusCode::BAD_GATEWAY
             }
             Self::Interrupted => StatusCode::INTERNAL_SERVER_ERROR,
@@ -90,6 +99,7 @@ impl Failure {
                 "Your user has no right to do this. An administrator can grant it with klamm acl."
             }
             Self::Client(_) => "Nothing was changed.",
+            Self::Replay(_) => "Remove the cause and try again. No record is sent twice.",
             Self::Registry(RequestError::Rejected { status: 403, .. }) => {
                 "Your user has no right to do this. An administrator can grant it with klamm acl."
             }

@@ -20,7 +20,7 @@ use crate::auth::{guard, login};
 use crate::html::page::Problem;
 use crate::html::picture::SAMPLE_INTERVAL;
 use crate::pages::cluster::{access, broker, overview, partitions};
-use crate::pages::groups::{self, group, reset};
+use crate::pages::groups::{self, group, replay, reset};
 use crate::pages::topics::{self, deleted, live, messages, produce, record, settings, topic};
 use crate::pages::{search, subjects};
 use crate::state::loader::{Loader, LoaderThread};
@@ -181,6 +181,7 @@ fn router(site: Site) -> Router {
         .route("/deleted-topic/erase", post(deleted::erase))
         .route("/groups", get(groups::list::show))
         .route("/group", get(group::show))
+        .route("/group/replay", get(replay::list).post(replay::send))
         .route("/group/reset", get(reset::preview).post(reset::apply))
         .route("/cluster", get(overview::show))
         .route("/partitions", get(partitions::list))

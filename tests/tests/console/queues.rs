@@ -31,11 +31,17 @@ pub(crate) async fn share_groups_and_streams_groups_are_seen_and_reset(cluster: 
     // Reject the first job, and accept the second.
     member.send(&member.request(0, &[(0, 1, &[3, 1])])).await.unwrap();
     let page = browser.see("/group?id=workers", "In flight</span><strong>2<").await;
-    for part in ["<strong>3 records<", "dlq.jobs</bdi> does not exist", "waiting for a dead letter: 1 record"]
-    {
+    for part in [
+        "<strong>3 records<",
+        "dlq.jobs</bdi> does not exist",
+        "waiting for a dead letter: 1 record",
+        "Dead letters cannot be written: <bdi>the topic dlq.jobs",
+    ] {
         assert!(page.contains(part), "{part}: {page}");
     }
     browser.see("/groups", "<td class=\"number\">3</td>").await;
+
+    send_dead_letters_back(&browser, &mut member).await;
 
     let preview = browser.get("/group/reset?id=idle&topic=jobs&to=shift&at=3").await.body;
     assert!(preview.contains("3 skipped") && preview.contains("value=\"jobs-0:3\""), "{preview}");
@@ -50,4 +56,29 @@ pub(crate) async fn share_groups_and_streams_groups_are_seen_and_reset(cluster: 
     }
     browser.see("/group?id=ready", &format!("{DRAWN}_0")).await;
     browser.see("/group?id=waiting", "Source topics absent are missing").await;
+}
+
+/// The member has rejected the first job, and holds the last two.
+async fn send_dead_letters_back(browser: &Browser, member: &mut ShareMember) {
+    assert_eq!(browser.get("/group/replay?id=workers").await.status, 400);
+    let topic =
+        [("name", "dlq.jobs"), ("partitions", "1"), ("settings", "errors.deadletterqueue.group.enable=true")];
+    assert_eq!(browser.post("/new-topic", &topic).await.status, 303);
+    member.send(&member.request(0, &[(2, 3, &[3])])).await.unwrap();
+    browser.see("/group?id=workers", "href=\"/group/replay?id=workers\"").await;
+    browser.see("/group/replay?id=workers", "1–3 of 3").await;
+    let post = async |fields: &[(&str, &str)]| {
+        browser.post("/group/replay", &[&[("id", "workers")], fields].concat()).await
+    };
+    for wrong in [&[][..], &[("record", HOSTILE)], &[("record", "jobs-0:1")]] {
+        assert_eq!(post(wrong).await.status, 400, "{wrong:?}");
+    }
+    let page = post(&[("record", "jobs-0:0"), ("record", "jobs-0:3")]).await.body;
+    assert!(page.contains("2 records sent back") && page.contains("value=\"jobs-0:2\""), "{page}");
+    assert!(!page.contains("value=\"jobs-0:3\""), "{page}");
+    for report in ["1 record sent back", "0 records sent back"] {
+        let page = post(&[("all", "on")]).await.body;
+        assert!(page.contains(report) && page.contains("No dead letter waits"), "{page}");
+    }
+    assert_eq!(member.acquire().await.unwrap(), [(4, 6, 1)]);
 }

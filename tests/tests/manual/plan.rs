@@ -62,7 +62,7 @@ const PROGRAMS: &[&str] =
     &["klamm", "echo", "printf", "curl", "ln", "./kafka-topics.sh", "python", "java", "node"];
 
 /// A command that starts like this gets Ctrl-C when it has printed as many lines as the page shows.
-pub(crate) const UNTIL_CTRL_C: &[&str] = &["python worker.py"];
+pub(crate) const UNTIL_CTRL_C: &[&str] = &["python worker.py", "java -cp 'lib/*' Worker.java"];
 
 /// A command that starts like this must end with exit code 1.
 pub(crate) const REFUSED: &[&str] =

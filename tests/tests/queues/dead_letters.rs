@@ -18,7 +18,7 @@ use crate::{PATIENCE, nodes};
 
 pub(crate) const REJECTED_MESSAGE: &str = "Offset rejected by client.";
 pub(crate) const LIMIT_MESSAGE: &str = "Offset delivery count exceeded the threshold.";
-const ACCEPTS_LETTERS: &str = "errors.deadletterqueue.group.enable";
+pub(crate) const ACCEPTS_LETTERS: &str = "errors.deadletterqueue.group.enable";
 const TOPIC: &str = "jobs";
 
 /// A record of a dead-letter topic.
@@ -112,7 +112,7 @@ fn source() -> TopicPartition {
     TopicPartition::new(TopicName::new(TOPIC).unwrap(), PartitionId(0))
 }
 
-async fn set(cluster: &Cluster, resource: ConfigResource, settings: &[(&str, &str)]) {
+pub(crate) async fn set(cluster: &Cluster, resource: ConfigResource, settings: &[(&str, &str)]) {
     let change =
         |(name, value): &(&str, &str)| ((*name).to_owned(), ConfigOperation::Set((*value).to_owned()));
     cluster.admin().alter_configs(&resource, &settings.iter().map(change).collect::<Vec<_>>()).await.unwrap();
@@ -145,7 +145,7 @@ async fn reject(cluster: &Cluster, group: &str, letters: &str, copies: bool, cou
     session.close().await.unwrap();
 }
 
-async fn until_letters(cluster: &Cluster, topic: &str, count: usize) -> Vec<Letter> {
+pub(crate) async fn until_letters(cluster: &Cluster, topic: &str, count: usize) -> Vec<Letter> {
     let client = cluster.client();
     let letters = wait_for("the letters", PATIENCE, async || {
         let topics = cluster.admin().list_topics().await.map_err(|error| error.to_string())?;

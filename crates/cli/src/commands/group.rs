@@ -14,6 +14,7 @@ mod delete;
 mod delete_offsets;
 mod describe;
 mod list;
+mod replay;
 mod reset_offsets;
 mod share;
 mod streams;
@@ -34,6 +35,10 @@ pub enum GroupCommand {
     Delete(delete::DeleteArgs),
     /// Delete the offsets of topics that a group no longer reads.
     DeleteOffsets(delete_offsets::DeleteOffsetsArgs),
+    /// Send the dead letters of a share group back to their topic, where all its groups read them again.
+    ///
+    /// No record is sent twice, also if the command is killed, repeated or run twice at once.
+    Replay(replay::ReplayArgs),
 }
 
 impl GroupCommand {
@@ -44,6 +49,7 @@ impl GroupCommand {
             Self::ResetOffsets(args) => block_on(reset_offsets::run(&args, stdout)),
             Self::Delete(args) => block_on(delete::run(&args, stdout)),
             Self::DeleteOffsets(args) => block_on(delete_offsets::run(&args, stdout)),
+            Self::Replay(args) => block_on(replay::run(&args, stdout)),
         }
     }
 }

@@ -22,15 +22,17 @@ use super::Admin;
 use crate::error::{ApiError, ClientError};
 use crate::retries::Retries;
 
+mod dead_letters;
 mod description;
 mod lag;
 mod membership;
 mod share;
 mod streams;
 
+pub use dead_letters::{DeadLetterProblem, DeadLetterTopic};
 pub use description::{GroupDescription, GroupMember};
 pub use lag::PartitionLag;
-pub use share::{DeadLetterTopic, ShareGroup, ShareRecords};
+pub use share::{ShareGroup, ShareRecords};
 pub use streams::{StreamsMember, StreamsStatus};
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

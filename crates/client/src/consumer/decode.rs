@@ -88,6 +88,7 @@ fn owned(at: &TopicPartition, batch: &RecordBatch<'_>, record: &Record<'_>) -> C
         partition: at.clone(),
         offset: record.offset,
         leader_epoch: batch.leader_epoch(),
+        producer_id: batch.producer_id(),
         timestamp: record.timestamp,
         timestamp_type: batch.attributes().timestamp_type(),
         key: copy(record.key),

@@ -2,4 +2,5 @@
 
 pub(crate) mod group;
 pub(crate) mod list;
+pub(crate) mod replay;
 pub(crate) mod reset;

@@ -49,7 +49,8 @@ pub(super) fn dead_letter_line(topic: &DeadLetterTopic) -> String {
         Some(records) => format!(", which has {records} records"),
         None => String::new(),
     };
-    format!("dead letters go to {}{detail}", topic.name)
+    let problem = topic.problem.as_ref().map(|problem| format!(", but cannot be written: {problem}"));
+    format!("dead letters go to {}{detail}{}", topic.name, problem.unwrap_or_default())
 }
 
 pub(super) async fn print_partitions(

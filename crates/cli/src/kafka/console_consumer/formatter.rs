@@ -110,6 +110,7 @@ mod tests {
             partition: TopicPartition::new(TopicName::new("t").unwrap(), PartitionId(1)),
             offset: Offset(2),
             leader_epoch: LeaderEpoch(0),
+            producer_id: klamm_types::ProducerId(-1),
             timestamp: Timestamp(3),
             timestamp_type: TimestampType::CreateTime,
             key: None,

@@ -17,23 +17,20 @@ use klamm_protocol::messages::{
     DescribeShareGroupOffsetsResponse, ShareGroupDescribeRequest, ShareGroupDescribeResponse,
     ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
 };
-use klamm_types::{BrokerId, Offset, TopicName, TopicPartition};
+use klamm_types::{BrokerId, Offset, TopicPartition};
 
 use super::description::not_found;
 use super::{Admin, CommittedOffset, GroupDescription, GroupMember, PerPartition, outcomes, partition};
-use crate::admin::ConfigResource;
 use crate::admin::partitions::by_topic;
 use crate::error::{ApiError, ClientError};
-use crate::offsets::{Isolation, OffsetSpec};
 
 /// The resource type of DescribeConfigs under which Klamm's brokers count the records of share partitions.
 const SHARE_RECORDS_RESOURCE: i8 = 108;
-const DEAD_LETTER_TOPIC_SETTING: &str = "errors.deadletterqueue.topic.name";
 
 #[derive(Clone, Copy, Debug)]
 pub struct ShareGroup<'a> {
-    admin: &'a Admin,
-    id: &'a str,
+    pub(super) admin: &'a Admin,
+    pub(super) id: &'a str,
 }
 
 /// The unfinished records of a partition by their state. A number is `None` if it is unknown; a leader counts the last
@@ -46,15 +43,6 @@ pub struct ShareRecords {
     pub delayed: Option<u64>,
     /// Given up, and their dead letters are not written yet.
     pub pending_dead_letters: Option<u64>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DeadLetterTopic {
-    /// The value of the group's setting, which may be no legal name.
-    pub name: String,
-    pub is_missing: bool,
-    /// How many records it keeps, also those of other groups. `None` if a leader did not tell.
-    pub records: Option<u64>,
 }
 
 impl<'a> ShareGroup<'a> {
@@ -189,39 +177,6 @@ impl<'a> ShareGroup<'a> {
         let result = response.results.pop().ok_or_else(not_found)?;
         ApiError::check(result.error_code, result.error_message.as_deref())?;
         Ok(result.configs.iter().filter_map(|entry| parse_records(entry.value.as_deref()?)).collect())
-    }
-
-    /// The topic that gets the records which the group gives up, or `None` if it has none.
-    pub async fn dead_letter_topic(self) -> Result<Option<DeadLetterTopic>, ClientError> {
-        let settings = self.admin.describe_configs(&ConfigResource::Group(self.id.to_owned())).await?;
-        let setting = settings.into_iter().find(|entry| entry.name == DEAD_LETTER_TOPIC_SETTING);
-        let Some(name) = setting.and_then(|entry| entry.value).filter(|name| !name.is_empty()) else {
-            return Ok(None);
-        };
-        let counted = self.count_records(&name).await;
-        let is_missing = matches!(
-            counted,
-            Err(ClientError::Api(ApiError { code: ErrorCode::UnknownTopicOrPartition, .. }))
-        );
-        Ok(Some(DeadLetterTopic { name, is_missing, records: counted.ok() }))
-    }
-
-    async fn count_records(self, topic: &str) -> Result<u64, ClientError> {
-        let cluster = &self.admin.cluster;
-        let missing = |_| ApiError { code: ErrorCode::UnknownTopicOrPartition, message: None };
-        let name = TopicName::new(topic).map_err(missing)?;
-        let view = cluster.topic(topic).await?;
-        let mut sums = [0_i64; 2];
-        for (sum, spec) in sums.iter_mut().zip([OffsetSpec::Earliest, OffsetSpec::Latest]) {
-            let partitions =
-                view.partitions.iter().map(|one| TopicPartition::new(name.clone(), one.partition));
-            let queries = partitions.map(|at| (at, spec)).collect();
-            for (_, found) in cluster.offsets_once(queries, Isolation::ReadUncommitted).await {
-                *sum = sum.saturating_add(found?.offset.map_or(0, |offset| offset.0));
-            }
-        }
-        let [starts, ends] = sums.map(Offset);
-        Ok(starts.distance_to(ends))
     }
 }
 

@@ -1,0 +1,232 @@
+//! Sends the records that a share group has given up back to their partitions, each at most once.
+//!
+//! A transaction would not do, because a share group also gets aborted records by default. So a run first
+//! *claims* a batch of records in the [journal], with a new producer id. The first claim of a record wins.
+//! Then the run sends the batch as the first and only one of that producer, and closes the claim.
+//!
+//! Any run may finish an open claim, whether its owner was killed or is still at work. It sends the batch with
+//! the same producer id, so the leader drops a second copy. A leader forgets a producer after a while, so
+//! the run first looks for the batch in the partition.
+
+mod address;
+mod batch;
+mod error;
+mod journal;
+mod letters;
+mod reader;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::future::BoxFuture;
+use klamm_types::{Timestamp, TopicId, TopicName, TopicPartition};
+
+pub use self::address::{ParseRecordAddressError, RecordAddress};
+use self::batch::{Batch, RECORDS_MAX};
+pub use self::error::ReplayError;
+use self::journal::{Claim, Entry, Journal, Progress};
+use self::letters::Contents;
+pub use self::letters::DeadLetter;
+use crate::admin::{Admin, ShareGroup};
+use crate::error::{ApiError, ClientError};
+
+/// What a replay has done with one record.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// The record is back in its partition. Two runs at once may both report this for its only copy.
+    Sent,
+    SentBefore,
+    /// The record is deleted, and its letter has no copy of it.
+    Gone,
+    /// The group does not read the partition that the letter names. Every producer of the dead-letter topic
+    /// can write such a letter, and must not reach other topics with the permissions of this user.
+    NotRead,
+    /// The topic has refused the record. A later replay tries again.
+    Refused(ApiError),
+}
+
+impl Outcome {
+    /// Why the record is not back in its partition, or `None` if it is.
+    pub fn problem(&self) -> Option<String> {
+        match self {
+            Self::Sent | Self::SentBefore => None,
+            Self::Gone => Some("the record is deleted, and its dead letter has no copy".to_owned()),
+            Self::NotRead => Some("the group does not read this partition".to_owned()),
+            Self::Refused(error) => Some(format!("the topic refuses it with {error}")),
+        }
+    }
+}
+
+type Outcomes = Vec<(RecordAddress, Outcome)>;
+
+/// One run of a replay. It may be dropped at any time.
+pub struct Replay {
+    admin: Admin,
+    /// The newest letter of each record.
+    letters: BTreeMap<RecordAddress, DeadLetter>,
+    /// The chosen records that have no outcome yet.
+    remaining: BTreeSet<RecordAddress>,
+    /// The partitions that the group reads, with the ids of their topics.
+    read: BTreeMap<TopicPartition, TopicId>,
+    journal: Journal,
+    contents: Contents,
+    /// The size of the next batch. It shrinks after a refusal, until only the records at fault fail.
+    records_max: usize,
+}
+
+impl Replay {
+    /// Reads the dead letters of `group` and the journal, and chooses all letters. This changes nothing.
+    pub fn open<'a>(admin: &'a Admin, group: &'a str) -> BoxFuture<'a, Result<Self, ReplayError>> {
+        Box::pin(async move {
+            let cluster = admin.cluster();
+            let no_topic = || ReplayError::NoTopic { group: group.to_owned() };
+            let share = ShareGroup::new(admin, group);
+            let name = share.dead_letter_topic_name().await?.and_then(|name| TopicName::new(&name).ok());
+            let name = name.ok_or_else(no_topic)?;
+            let topic = match cluster.topic_with_retries(name.as_str()).await {
+                Err(error) if error.is_unknown_topic() => return Err(no_topic()),
+                topic => topic?,
+            };
+            let letters = letters::read_all(cluster, &name, &topic, group).await?;
+            let mut read = BTreeMap::new();
+            for at in share.start_offsets().await?.into_keys() {
+                match cluster.topic_with_retries(at.topic.as_str()).await {
+                    Err(error) if error.is_unknown_topic() => {}
+                    source => _ = read.insert(at, source?.topic_id.into()),
+                }
+            }
+            Ok(Self {
+                admin: admin.clone(),
+                remaining: letters.keys().cloned().collect(),
+                letters,
+                read,
+                journal: Journal::open(admin, &name, &topic, group).await?,
+                contents: Contents::new(cluster),
+                records_max: RECORDS_MAX,
+            })
+        })
+    }
+
+    /// Limits the replay to these records, each of which must have a letter.
+    pub fn choose(&mut self, records: &[RecordAddress]) -> Result<(), ReplayError> {
+        if let Some(unknown) = records.iter().find(|record| !self.letters.contains_key(record)) {
+            return Err(ReplayError::NoLetter(unknown.clone()));
+        }
+        self.remaining = records.iter().cloned().collect();
+        Ok(())
+    }
+
+    /// The chosen records that have no outcome yet, each with its letter and with whether it was sent before.
+    pub fn remaining(&self) -> impl Iterator<Item = (&RecordAddress, &DeadLetter, bool)> {
+        self.remaining.iter().filter_map(|record| {
+            Some((record, self.letters.get(record)?, matches!(self.progress(record), Progress::Sent)))
+        })
+    }
+
+    /// Sends at most one batch, whose records get the timestamp `now`. Returns `None` once all chosen records
+    /// have an outcome. A batch that another run has begun is sent whole, also with records that are not chosen.
+    pub fn step(&mut self, now: Timestamp) -> BoxFuture<'_, Result<Option<Outcomes>, ReplayError>> {
+        Box::pin(async move {
+            let Some(first) = self.remaining.first().cloned() else { return Ok(None) };
+            let outcomes = match (self.progress(&first), self.read.get(&first.partition).copied()) {
+                (Progress::Sent, _) => vec![(first, Outcome::SentBefore)],
+                (_, None) => vec![(first, Outcome::NotRead)],
+                (Progress::Claimed(claim), Some(_)) => self.finish(&claim.clone(), now).await?,
+                (Progress::Free, Some(topic_id)) => self.begin(first.partition, topic_id, now).await?,
+            };
+            for (record, _) in &outcomes {
+                self.remaining.remove(record);
+            }
+            Ok(Some(outcomes))
+        })
+    }
+
+    fn progress(&self, record: &RecordAddress) -> Progress<'_> {
+        let topic_id = self.read.get(&record.partition).copied().unwrap_or(TopicId::ZERO);
+        self.journal.ledger().progress(record, topic_id, self.written_at(record))
+    }
+
+    fn written_at(&self, record: &RecordAddress) -> Timestamp {
+        self.letters.get(record).map_or(Timestamp::NONE, |letter| letter.written_at)
+    }
+
+    /// Claims and sends the next free records of a partition.
+    async fn begin(
+        &mut self,
+        partition: TopicPartition,
+        topic_id: TopicId,
+        now: Timestamp,
+    ) -> Result<Outcomes, ReplayError> {
+        let next =
+            self.remaining.iter().take_while(|record| record.partition == partition).take(self.records_max);
+        let free: Vec<_> =
+            next.filter(|record| matches!(self.progress(record), Progress::Free)).cloned().collect();
+        let mut batch = Batch::default();
+        let mut outcomes = Outcomes::new();
+        for record in free {
+            match self.contents.load(&record, self.letters.get(&record)).await? {
+                Some(content) if !batch.has_room_for(&content) => break,
+                Some(content) => batch.push(record, content),
+                None => outcomes.push((record, Outcome::Gone)),
+            }
+        }
+        if batch.is_empty() {
+            return Ok(outcomes);
+        }
+        let claim = Claim {
+            producer_id: batch::new_producer_id(self.admin.cluster()).await?,
+            end_offset: reader::end_offset(self.admin.cluster(), &partition).await?,
+            records: batch.addresses().map(|record| (record.offset, self.written_at(record))).collect(),
+            partition,
+            topic_id,
+        };
+        self.journal.append(&Entry::Claim(claim.clone()), now).await?;
+        if self.journal.ledger().is_open(&claim) {
+            outcomes.extend(self.send(&claim, &batch, now).await?);
+        }
+        Ok(outcomes)
+    }
+
+    /// Finishes the claim of another run.
+    async fn finish(&mut self, claim: &Claim, now: Timestamp) -> Result<Outcomes, ReplayError> {
+        if batch::is_written(self.admin.cluster(), claim).await? {
+            self.journal.append(&Entry::Sent(claim.producer_id), now).await?;
+            return Ok(claim.addresses().map(|record| (record, Outcome::SentBefore)).collect());
+        }
+        let mut batch = Batch::default();
+        let mut outcomes = Outcomes::new();
+        for record in claim.addresses() {
+            match self.contents.load(&record, self.letters.get(&record)).await? {
+                Some(content) => batch.push(record, content),
+                None => outcomes.push((record, Outcome::Gone)),
+            }
+        }
+        if batch.is_empty() {
+            self.journal.append(&Entry::Released(claim.producer_id), now).await?;
+        } else {
+            outcomes.extend(self.send(claim, &batch, now).await?);
+        }
+        Ok(outcomes)
+    }
+
+    /// Sends the batch of an open claim. The claim stays open after an error, since the batch may be written.
+    async fn send(&mut self, claim: &Claim, batch: &Batch, now: Timestamp) -> Result<Outcomes, ReplayError> {
+        let bytes = batch.encode(claim.producer_id, now)?;
+        let outcome = match batch::produce(self.admin.cluster(), &claim.partition, bytes).await {
+            Ok(()) => {
+                self.journal.append(&Entry::Sent(claim.producer_id), now).await?;
+                self.records_max = (self.records_max * 2).min(RECORDS_MAX);
+                Outcome::Sent
+            }
+            Err(ClientError::Api(error)) if error.is_about_records() => {
+                self.journal.append(&Entry::Released(claim.producer_id), now).await?;
+                if batch.len() > 1 {
+                    self.records_max = batch.len() / 2;
+                    return Ok(Outcomes::new());
+                }
+                Outcome::Refused(error)
+            }
+            Err(error) => return Err(error.into()),
+        };
+        Ok(batch.addresses().map(|record| (record.clone(), outcome.clone())).collect())
+    }
+}

@@ -1,0 +1,145 @@
+//! The batch of one claim. It is the first and only batch of its producer id, whichever run sends it.
+
+use bytes::Bytes;
+use klamm_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use klamm_protocol::messages::{InitProducerIdRequest, ProduceRequest};
+use klamm_protocol::{ApiKey, ErrorCode, Records};
+use klamm_record::{BatchBuilder, BuildError, Codec, Compression, NewRecord};
+use klamm_types::{ProducerEpoch, ProducerId, Timestamp, TopicPartition};
+
+use super::address::RecordAddress;
+use super::journal::Claim;
+use super::reader::Reader;
+use crate::cluster::Cluster;
+use crate::consumer::ConsumedRecord;
+use crate::error::{ApiError, ClientError};
+use crate::retries::Retries;
+
+pub(super) const RECORDS_MAX: usize = 500;
+/// Only a single record makes a batch larger than this.
+const BYTES_MAX: usize = 256 << 10;
+
+#[derive(Default)]
+pub(super) struct Batch {
+    records: Vec<(RecordAddress, ConsumedRecord)>,
+    bytes: usize,
+}
+
+impl Batch {
+    pub(super) fn len(&self) -> usize {
+        self.records.len()
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.records.is_empty()
+    }
+
+    pub(super) fn addresses(&self) -> impl Iterator<Item = &RecordAddress> {
+        self.records.iter().map(|(address, _)| address)
+    }
+
+    pub(super) fn has_room_for(&self, content: &ConsumedRecord) -> bool {
+        self.is_empty() || self.bytes + size_of_content(content) <= BYTES_MAX
+    }
+
+    pub(super) fn push(&mut self, address: RecordAddress, content: ConsumedRecord) {
+        self.bytes += size_of_content(&content);
+        self.records.push((address, content));
+    }
+
+    /// The records get a new timestamp. With their old one, retention could delete them at once.
+    pub(super) fn encode(&self, producer_id: ProducerId, now: Timestamp) -> Result<Bytes, BuildError> {
+        // A large record may have fitted its topic only because its producer compressed it.
+        let compression = Compression::new(Codec::Gzip, -1).ok().filter(|_| self.bytes > BYTES_MAX);
+        let mut builder = BatchBuilder::new(compression.unwrap_or(Compression::NONE)).producer(
+            producer_id,
+            ProducerEpoch(0),
+            0,
+        );
+        for (_, record) in &self.records {
+            let headers: Vec<_> =
+                record.headers.iter().map(|(key, value)| (key.as_ref(), value.as_deref())).collect();
+            let bare = NewRecord::new(now, record.key.as_deref(), record.value.as_deref());
+            builder.append(&NewRecord { headers: &headers, ..bare })?;
+        }
+        builder.build().map(Bytes::from)
+    }
+}
+
+fn size_of_content(record: &ConsumedRecord) -> usize {
+    let optional = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
+    let headers: usize = record.headers.iter().map(|(key, value)| key.len() + optional(value)).sum();
+    optional(&record.key) + optional(&record.value) + headers
+}
+
+/// Requests a producer id that has never been used. Its epoch is 0.
+pub(super) async fn new_producer_id(cluster: &Cluster) -> Result<ProducerId, ClientError> {
+    let request = InitProducerIdRequest {
+        transactional_id: None,
+        transaction_timeout_ms: i32::MAX,
+        ..Default::default()
+    };
+    let mut retries = Retries::for_operation(cluster.options());
+    loop {
+        let asked = cluster.ask_any(&request, cluster.options().request_timeout).await.and_then(|response| {
+            ApiError::check(response.error_code, None)?;
+            Ok(ProducerId(response.producer_id))
+        });
+        match asked {
+            Err(error) if error.is_retryable() => retries.pause(error).await?,
+            outcome => return outcome,
+        }
+    }
+}
+
+/// Whether the partition has the batch of this claim.
+pub(super) async fn is_written(cluster: &Cluster, claim: &Claim) -> Result<bool, ClientError> {
+    let mut reader = Reader::open(cluster, &claim.partition, claim.end_offset).await?;
+    while let Some(record) = reader.next().await? {
+        if record.producer_id == claim.producer_id {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Sends an encoded batch until all in-sync replicas have it, or the operation times out.
+pub(super) async fn produce(
+    cluster: &Cluster,
+    partition: &TopicPartition,
+    batch: Bytes,
+) -> Result<(), ClientError> {
+    let mut retries = Retries::for_operation(cluster.options());
+    loop {
+        match produce_once(cluster, partition, batch.clone()).await {
+            Err(ClientError::Api(error)) if error.code == ErrorCode::DuplicateSequenceNumber => return Ok(()),
+            Err(error) if error.is_retryable() => {
+                cluster.mark_stale(partition);
+                retries.pause(error).await?;
+            }
+            outcome => return outcome,
+        }
+    }
+}
+
+async fn produce_once(
+    cluster: &Cluster,
+    partition: &TopicPartition,
+    batch: Bytes,
+) -> Result<(), ClientError> {
+    let leader = cluster.leader(partition).await?;
+    let data = PartitionProduceData { index: partition.partition.0, records: Some(Records::from(batch)) };
+    let topic = TopicProduceData {
+        name: partition.topic.to_string(),
+        topic_id: leader.topic_id,
+        partition_data: vec![data],
+    };
+    let timeout_ms = i32::try_from(cluster.options().request_timeout.as_millis()).unwrap_or(i32::MAX);
+    let request = ProduceRequest { transactional_id: None, acks: -1, timeout_ms, topic_data: vec![topic] };
+    let response = leader.connection.call(&request).await?;
+    let result = response.responses.first().and_then(|topic| topic.partition_responses.first());
+    let mismatch =
+        || ClientError::Mismatch { endpoint: leader.connection.endpoint().clone(), api: ApiKey::Produce };
+    let result = result.ok_or_else(mismatch)?;
+    Ok(ApiError::check(result.error_code, result.error_message.as_deref())?)
+}
