@@ -10,6 +10,7 @@
 //! | `ending` | EndTxn, transaction timeouts, and completion once all markers are written |
 //! | `late` | recognises an EndTxn of an older client that arrives during its next transaction |
 //! | `deferred` | adds that arrive before the previous transaction is complete |
+//! | `trash` | postpones the markers for deleted topics until these come back |
 //! | `marker_fence` | lets a partition leader recognise a late copy of a marker of an older client |
 //! | `value`, `codec` | the stored values and their encoding |
 //!
@@ -39,6 +40,7 @@ mod request;
 mod shard;
 #[cfg(test)]
 mod tests;
+mod trash;
 mod value;
 
 pub use config::TransactionConfig;
@@ -49,5 +51,6 @@ pub use request::{
 };
 pub use shard::{PendingMarkers, TransactionShard};
 pub use value::{
-    Producer, ProducerClient, TransactionRecord, TransactionState, TransactionValue, TransactionalId,
+    PostponedMarkers, Producer, ProducerClient, TransactionRecord, TransactionState, TransactionValue,
+    TransactionalId,
 };

@@ -13,6 +13,7 @@ use klamm_coordinator::transaction::{
     PendingMarkers, TransactionConfig, TransactionQuery, TransactionRequest, TransactionResponse,
     TransactionShard,
 };
+use klamm_metadata::MetadataImage;
 use klamm_rpc::Deadline;
 use klamm_types::{BrokerId, CoordinatorEpoch, TopicName};
 
@@ -159,10 +160,13 @@ impl TransactionCoordinator {
     }
 
     /// The markers that must still be written, with the epoch of the coordinator that writes them.
-    pub(crate) async fn pending_markers(&self) -> Vec<(CoordinatorEpoch, PendingMarkers)> {
+    pub(crate) async fn pending_markers(
+        &self,
+        image: &MetadataImage,
+    ) -> Vec<(CoordinatorEpoch, PendingMarkers)> {
         let shards = self.runtime.shards_with_pending_work().await;
         let pending = shards.iter().flat_map(|(epoch, shard)| {
-            shard.pending_markers().map(|pending| (CoordinatorEpoch(epoch.0), pending))
+            shard.pending_markers(image).into_iter().map(|pending| (CoordinatorEpoch(epoch.0), pending))
         });
         pending.collect()
     }

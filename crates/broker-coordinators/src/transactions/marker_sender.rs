@@ -3,6 +3,7 @@
 //! a sender.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
@@ -15,7 +16,7 @@ use klamm_coordinator::transaction::{
 use klamm_metadata::{MetadataImage, PartitionRegistration};
 use klamm_pb::transaction::v1 as pb;
 use klamm_rpc::{Deadline, TrafficClass};
-use klamm_types::{BrokerId, CoordinatorEpoch, LeaderEpoch, TopicPartition};
+use klamm_types::{BrokerId, CoordinatorEpoch, LeaderEpoch, TopicId, TopicPartition};
 
 use super::{Marker, MarkerOutcome, Transactions};
 use crate::forwarding::call_broker;
@@ -42,6 +43,7 @@ struct Decision {
     producer: Producer,
     started: i64,
     load_id: u128,
+    postponed_for: Option<TopicId>,
 }
 
 impl Decision {
@@ -51,6 +53,7 @@ impl Decision {
             producer: pending.producer,
             started: pending.started,
             load_id: pending.load_id,
+            postponed_for: pending.postponed_for,
         }
     }
 
@@ -239,7 +242,9 @@ impl MarkerSender {
 
     /// Finds the missing markers and sends those that need not wait.
     async fn send_missing(&mut self) {
-        let pending = self.transactions.coordinator.pending_markers().await;
+        // One image decides which markers are due, and where they go.
+        let image = self.transactions.peers.metadata.image();
+        let pending = self.transactions.coordinator.pending_markers(&image).await;
         let open: BTreeSet<Decision> = pending.iter().map(|(_, one)| Decision::of(one)).collect();
         self.interval = if pending.is_empty() { IDLE_INTERVAL } else { CHECK_INTERVAL };
         self.written.retain(&open);
@@ -247,7 +252,7 @@ impl MarkerSender {
         self.has_waiting_markers = false;
         let mut batches: BTreeMap<MarkerQueue, Vec<MarkerBatch>> = BTreeMap::new();
         for (epoch, pending) in pending {
-            self.add_to_batches(epoch, &pending, &mut batches);
+            self.add_to_batches(&image, epoch, &pending, &mut batches);
         }
         for (queue, batches) in batches {
             self.attempts.on_sent(queue, &batches);
@@ -255,25 +260,26 @@ impl MarkerSender {
                 broker_epoch: self.transactions.markers.replicas.broker_epoch(),
                 lost_requests: self.attempts.lost_requests.get(&queue.leader).copied().unwrap_or(0),
             };
-            self.sending.push(Box::pin(deliver(self.transactions.clone(), queue, generation, batches)));
+            let delivery = deliver(self.transactions.clone(), Arc::clone(&image), queue, generation, batches);
+            self.sending.push(Box::pin(delivery));
         }
     }
 
     /// Puts the markers of one transaction into the batches of their leaders.
     fn add_to_batches(
         &mut self,
+        image: &MetadataImage,
         coordinator_epoch: CoordinatorEpoch,
         pending: &PendingMarkers,
         batches: &mut BTreeMap<MarkerQueue, Vec<MarkerBatch>>,
     ) {
         let decision = Decision::of(pending);
-        let image = self.transactions.peers.metadata.image();
         let mut by_queue: BTreeMap<MarkerQueue, Vec<_>> = BTreeMap::new();
         let mut done = BTreeSet::new();
         for at in &pending.partitions {
-            match (self.written.next_step(&decision, at), registration(&image, at)) {
+            match (self.written.next_step(&decision, at), registration(image, at)) {
                 (MarkerStep::Wait, _) => {}
-                // A deleted partition needs no marker.
+                // The marker of a deleted partition is postponed, or is not needed.
                 (MarkerStep::Report, _) | (MarkerStep::Send, None) => _ = done.insert(at.clone()),
                 // The marker of a partition without a leader waits for the election.
                 (MarkerStep::Send, Some(partition)) => {
@@ -311,8 +317,15 @@ impl MarkerSender {
     fn report(&mut self, done: Marked) {
         for (decision, partitions) in done {
             self.written.on_reported(&decision, &partitions);
-            let Decision { id, producer, started, load_id } = decision.clone();
-            let request = TransactionRequest::MarkersWritten { id, producer, started, load_id, partitions };
+            let Decision { id, producer, started, load_id, postponed_for } = decision.clone();
+            let request = TransactionRequest::MarkersWritten {
+                id,
+                producer,
+                started,
+                load_id,
+                postponed_for,
+                partitions,
+            };
             let reply = self.transactions.coordinator.request(&decision.id, request);
             self.reports.push(Box::pin(async move {
                 if let Err(error) = reply.done().await {
@@ -331,6 +344,7 @@ fn registration<'a>(image: &'a MetadataImage, at: &TopicPartition) -> Option<&'a
 
 async fn deliver(
     transactions: Transactions,
+    sent_with: Arc<MetadataImage>,
     queue: MarkerQueue,
     generation: MarkerGeneration,
     batches: Vec<MarkerBatch>,
@@ -358,7 +372,11 @@ async fn deliver(
         // The marker may be on its way to the next leader too, and must not arrive there after the
         // completion.
         let is_replaced = registration(&image, at).is_some_and(|now| now.leader_epoch != *leader_epoch);
-        let outcome = if is_replaced && !batch.marker.bumps_epoch { MarkerOutcome::Retry } else { outcome };
+        // The marker may have reached a new topic of this name.
+        let topic_id = |image: &MetadataImage| image.topics.topic_by_name(&at.topic).map(|topic| topic.id);
+        let is_in_doubt =
+            (is_replaced && !batch.marker.bumps_epoch) || topic_id(&image) != topic_id(&sent_with);
+        let outcome = if is_in_doubt { MarkerOutcome::Retry } else { outcome };
         (batch.decision.clone(), at.clone(), outcome)
     });
     Delivery { queue, outcomes: outcomes.collect(), is_lost }
@@ -414,7 +432,8 @@ mod tests {
     #[test]
     fn a_marker_waits_neither_for_a_failing_partition_nor_for_a_former_leader() {
         let producer = Producer { id: ProducerId(7), epoch: 0 };
-        let decision = Decision { id: "copier".into(), producer, started: 1, load_id: 0 };
+        let decision =
+            Decision { id: "copier".into(), producer, started: 1, load_id: 0, postponed_for: None };
         let marker =
             Marker { producer, coordinator_epoch: CoordinatorEpoch(0), committed: true, bumps_epoch: true };
         let [failing, healthy] =
@@ -445,7 +464,8 @@ mod tests {
     #[test]
     fn a_marker_that_the_coordinator_has_forgotten_is_reported_again() {
         let producer = Producer { id: ProducerId(7), epoch: 0 };
-        let decision = Decision { id: "copier".into(), producer, started: 1, load_id: 0 };
+        let decision =
+            Decision { id: "copier".into(), producer, started: 1, load_id: 0, postponed_for: None };
         let at = TopicPartition::parse_dir_name("orders-0").unwrap();
         let mut written = WrittenMarkers::default();
         assert_eq!(written.next_step(&decision, &at), MarkerStep::Send);

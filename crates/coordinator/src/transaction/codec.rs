@@ -7,10 +7,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use klamm_protocol::records::transaction_log_value::PartitionsSchema;
 use klamm_protocol::records::{TransactionLogKey, TransactionLogValue};
-use klamm_protocol::{Budget, DecodeError, EncodeError, Reader, Tags, Writer};
-use klamm_types::{PartitionId, ProducerId, TopicName, TopicPartition};
+use klamm_protocol::{Budget, DecodeError, EncodeError, Reader, Tags, Uuid, Writer};
+use klamm_types::{PartitionId, ProducerId, TopicId, TopicName, TopicPartition};
 
-use super::{Producer, ProducerClient, TransactionRecord, TransactionState, TransactionValue};
+use super::{
+    PostponedMarkers, Producer, ProducerClient, TransactionRecord, TransactionState, TransactionValue,
+};
 use crate::MalformedRecord;
 
 const KEY_TYPE: i16 = 0;
@@ -22,6 +24,10 @@ const VALUE_VERSION: i16 = 1;
 const TAG_LAST_EPOCH: u32 = 10_000;
 /// Klamm's own tag: the id and the address of the client.
 const TAG_CLIENT: u32 = 10_001;
+/// Klamm's own tag: the names and ids of the transaction's topics.
+const TAG_TOPICS: u32 = 10_002;
+/// Klamm's own tag: the postponed markers.
+const TAG_POSTPONED: u32 = 10_003;
 
 /// The `ClientTransactionVersion` of clients that get a new epoch for each transaction.
 const BUMPS_EPOCH: i16 = 2;
@@ -72,7 +78,40 @@ fn write_own_tags(writer: &mut Writer, tags: Tags, value: &TransactionValue) -> 
             writer.string(true, &client.address)
         })?;
     }
+    if !value.topics.is_empty() {
+        writer.tag(tags, TAG_TOPICS, |writer| {
+            writer.array(true, &Vec::from_iter(&value.topics), |writer, (name, id)| {
+                writer.uuid(Uuid(id.0));
+                writer.string(true, name.as_str())
+            })
+        })?;
+    }
+    if !value.postponed.is_empty() {
+        writer.tag(tags, TAG_POSTPONED, |writer| writer.array(true, &value.postponed, write_postponed))?;
+    }
     Ok(())
+}
+
+fn write_postponed(writer: &mut Writer, markers: &PostponedMarkers) -> Result<(), EncodeError> {
+    writer.uuid(Uuid(markers.topic.0));
+    writer.int64(markers.producer.id.0);
+    writer.int16(markers.producer.epoch);
+    writer.int64(markers.started);
+    writer.bool(markers.committed);
+    writer.bool(markers.bumps_epoch);
+    let numbers: Vec<_> = markers.partitions.iter().map(|number| number.0).collect();
+    writer.scalars(true, &numbers, Writer::int32)
+}
+
+fn read_postponed(reader: &mut Reader<'_>) -> Result<PostponedMarkers, DecodeError> {
+    Ok(PostponedMarkers {
+        topic: TopicId(reader.uuid()?.0),
+        producer: Producer { id: ProducerId(reader.int64()?), epoch: reader.int16()? },
+        started: reader.int64()?,
+        committed: reader.bool()?,
+        bumps_epoch: reader.bool()?,
+        partitions: reader.array(true, 4, Reader::int32)?.into_iter().map(PartitionId).collect(),
+    })
 }
 
 /// The epoch before the last bump, for a record without that tag. Ending a transaction bumps the epoch by
@@ -127,12 +166,18 @@ fn budget(bytes: &[u8]) -> Budget {
 fn read_value(reader: &mut Reader<'_>, version: i16) -> Result<Option<TransactionValue>, DecodeError> {
     let mut last_epoch = None;
     let mut client = None;
+    let mut topics = Vec::new();
+    let mut postponed = Vec::new();
     let stored = TransactionLogValue::decode_with_tags(version, reader, |tag, reader| {
         match tag {
             TAG_LAST_EPOCH => last_epoch = Some(reader.int16()?),
             TAG_CLIENT => {
                 client = Some(ProducerClient { id: reader.string(true)?, address: reader.string(true)? });
             }
+            TAG_TOPICS => {
+                topics = reader.array(true, 17, |reader| Ok((reader.uuid()?, reader.string(true)?)))?;
+            }
+            TAG_POSTPONED => postponed = reader.array(true, 37, read_postponed)?,
             _ => return Ok(false),
         }
         Ok(true)
@@ -144,6 +189,8 @@ fn read_value(reader: &mut Reader<'_>, version: i16) -> Result<Option<Transactio
         partitions
             .extend(partition_ids.into_iter().map(|id| TopicPartition::new(topic.clone(), PartitionId(id))));
     }
+    let topics = topics.iter().map(|(id, name)| Some((TopicName::new(name).ok()?, TopicId(id.0))));
+    let Some(topics) = topics.collect() else { return Ok(None) };
     let mut value = TransactionValue {
         producer: Producer { id: ProducerId(stored.producer_id), epoch: stored.producer_epoch },
         last_epoch: -1,
@@ -156,6 +203,8 @@ fn read_value(reader: &mut Reader<'_>, version: i16) -> Result<Option<Transactio
         start_time: stored.transaction_start_timestamp_ms,
         bumps_epoch: stored.client_transaction_version >= BUMPS_EPOCH,
         client: client.map(Arc::new),
+        topics,
+        postponed,
     };
     value.last_epoch = last_epoch.unwrap_or_else(|| implied_last_epoch(&value));
     Ok(Some(value))
@@ -196,6 +245,8 @@ mod tests {
             start_time: 8,
             bumps_epoch: true,
             client: Some(Arc::new(ProducerClient { id: "c".to_owned(), address: "h1".to_owned() })),
+            topics: BTreeSet::new(),
+            postponed: Vec::new(),
         };
         let record = TransactionRecord { id: "x".into(), value: Some(value) };
         let key = [0, 0, 0, 1, b'x'];

@@ -52,16 +52,27 @@ impl Shard for TransactionShard {
                 TransactionResponse::Done(self.add_partitions(context, effects, &id, addition))
             }
             TransactionRequest::VerifyPartitions { id, producer, partitions } => {
-                TransactionResponse::Verified(self.verify_partitions(&id, producer, partitions))
+                TransactionResponse::Verified(self.verify_partitions(context, &id, producer, partitions))
             }
             TransactionRequest::End { id, producer, committed, bumps_epoch, fresh, connection } => {
                 let end = ending::End { id, producer, committed, bumps_epoch, fresh, connection };
                 self.end(context, effects, &end)
             }
-            TransactionRequest::MarkersWritten { id, producer, started, load_id, partitions } => {
-                if load_id == self.load_id {
-                    let decided = ending::Decided { producer, started };
-                    self.markers_written(context, effects, &id, decided, &partitions);
+            TransactionRequest::MarkersWritten {
+                id,
+                producer,
+                started,
+                load_id,
+                postponed_for,
+                partitions,
+            } => {
+                let decided = ending::Decided { producer, started };
+                match postponed_for {
+                    _ if load_id != self.load_id => {}
+                    Some(topic) => {
+                        self.postponed_markers_written(context, effects, &id, (topic, decided), &partitions);
+                    }
+                    None => self.markers_written(context, effects, &id, decided, &partitions),
                 }
                 TransactionResponse::Done(ErrorCode::None)
             }
@@ -71,7 +82,9 @@ impl Shard for TransactionShard {
 
     fn query(&self, context: &Context, query: TransactionQuery) -> TransactionResponse {
         match query {
-            TransactionQuery::Describe(id) => TransactionResponse::Described(self.description(&id)),
+            TransactionQuery::Describe(id) => {
+                TransactionResponse::Described(self.description(&context.image, &id))
+            }
             TransactionQuery::List { states, producers, open_longer_than_ms } => {
                 let passes = |value: &TransactionValue| {
                     let is_open = value.state == TransactionState::Ongoing || value.state.is_prepared();
@@ -99,7 +112,12 @@ impl Shard for TransactionShard {
                 Some(TimerKey::Timeout(id)) => self.abort_overdue(context, effects, &id),
                 Some(TimerKey::Deferred(id)) => self.reject_deferred(effects, &id),
                 Some(TimerKey::Completion(id)) => self.complete_if_marked(context, effects, &id),
-                Some(TimerKey::Expiration) => return self.expire_ids(context, effects),
+                Some(TimerKey::Topics(id)) => self.follow_topics(context, effects, &id),
+                Some(TimerKey::Expiration) => {
+                    // The erasure of a topic in the trash is no change of the topics.
+                    self.check_topics(context);
+                    return self.expire_ids(context, effects);
+                }
                 None => return,
             }
         }
@@ -110,11 +128,11 @@ impl Shard for TransactionShard {
     }
 
     fn has_pending_work(&self) -> bool {
-        !self.unmarked.is_empty()
+        !self.unmarked.is_empty() || !self.postponing.is_empty()
     }
 
-    fn on_topics_changed(&mut self, _: &Context, _: &TopicChanges, _: &mut TransactionEffects) {
-        // Nothing to do: the marker sender reports partitions that no longer exist as marked.
+    fn on_topics_changed(&mut self, context: &Context, _: &TopicChanges, _: &mut TransactionEffects) {
+        self.check_topics(context);
     }
 
     fn on_loaded(&mut self, context: &Context, effects: &mut TransactionEffects) {
@@ -123,6 +141,7 @@ impl Shard for TransactionShard {
             self.set_timeout(context, &id);
             self.complete_if_marked(context, effects, &id);
         }
+        self.check_topics(context);
         self.timers.set(TimerKey::Expiration, context.now.plus_millis(self.config.expiration_interval_ms));
     }
 

@@ -165,7 +165,7 @@ impl TransactionShard {
             (true, false) => -1,
             (false, _) => value.last_epoch,
         };
-        let value = TransactionValue {
+        let mut value = TransactionValue {
             producer: Producer { id: value.producer.id, epoch },
             last_epoch,
             previous_producer: value.producer.id,
@@ -178,6 +178,8 @@ impl TransactionShard {
             bumps_epoch: epoch > value.producer.epoch,
             ..TransactionValue::clone(&value)
         };
+        value.note_topics(&context.image);
+        value.postpone_markers(&context.image);
         self.write(context, effects, TransactionRecord { id: id.clone(), value: Some(value) });
         self.complete_if_marked(context, effects, id);
     }
@@ -236,6 +238,7 @@ impl TransactionShard {
             next_producer: ProducerId::NONE,
             state,
             partitions: BTreeSet::new(),
+            topics: BTreeSet::new(),
             update_time: context.wall.0,
             ..TransactionValue::clone(&value)
         };

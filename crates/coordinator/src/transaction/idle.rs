@@ -42,7 +42,10 @@ impl IdleIds {
     /// Whether [`insert`](Self::insert) keeps everything of this value.
     pub(super) fn takes(value: &TransactionValue) -> bool {
         let is_open = value.state == TransactionState::Ongoing || value.state.is_prepared();
-        !is_open && value.partitions.is_empty() && value.next_producer == ProducerId::NONE
+        !is_open
+            && value.partitions.is_empty()
+            && value.postponed.is_empty()
+            && value.next_producer == ProducerId::NONE
     }
 
     pub(super) fn get(&self, id: &str) -> Option<IdleId<'_>> {
@@ -127,6 +130,8 @@ impl IdleId<'_> {
             bumps_epoch: flags & BUMPS_EPOCH != 0,
             next_producer: ProducerId::NONE,
             partitions: BTreeSet::new(),
+            topics: BTreeSet::new(),
+            postponed: Vec::new(),
         }
     }
 }
@@ -202,6 +207,8 @@ mod tests {
             timeout_ms: 900_000,
             state: [TransactionState::Empty, TransactionState::CompleteAbort][number as usize % 2],
             partitions: BTreeSet::new(),
+            topics: BTreeSet::new(),
+            postponed: Vec::new(),
             update_time: 1_766_000_000_000 + number,
             start_time: number - 1,
             bumps_epoch: number % 5 == 0,

@@ -24,6 +24,9 @@ impl TransactionShard {
             Ok(value) => Arc::unwrap_or_clone(value),
             Err(code) => return code,
         };
+        if partitions.iter().any(|at| value.holds_back_writes(&context.image, at)) {
+            return ErrorCode::ConcurrentTransactions;
+        }
         let is_open = value.state == TransactionState::Ongoing;
         if is_open && partitions.is_subset(&value.partitions) {
             // A leader's repeated request for a partition reveals nothing about the client's connections.
@@ -34,7 +37,7 @@ impl TransactionShard {
         }
         let mut all = if is_open { value.partitions.clone() } else { BTreeSet::new() };
         all.extend(partitions);
-        let value = TransactionValue {
+        let mut value = TransactionValue {
             state: TransactionState::Ongoing,
             partitions: all,
             previous_producer: value.producer.id,
@@ -46,6 +49,7 @@ impl TransactionShard {
             last_epoch: if is_open { value.last_epoch } else { -1 },
             ..value
         };
+        value.note_topics(&context.image);
         self.write(context, effects, TransactionRecord { id: id.clone(), value: Some(value) });
         self.note_add(id, connection, !is_open);
         ErrorCode::None
@@ -54,12 +58,16 @@ impl TransactionShard {
     /// Checks for each partition whether it is part of the producer's open transaction.
     pub(super) fn verify_partitions(
         &self,
+        context: &Context,
         id: &TransactionalId,
         producer: Producer,
         partitions: BTreeSet<TopicPartition>,
     ) -> Vec<(TopicPartition, ErrorCode)> {
         let value = self.value_for(id, producer);
         let code = |partition: &TopicPartition| match &value {
+            Ok(value) if value.holds_back_writes(&context.image, partition) => {
+                ErrorCode::ConcurrentTransactions
+            }
             Ok(value) if value.state == TransactionState::Ongoing && value.partitions.contains(partition) => {
                 ErrorCode::None
             }

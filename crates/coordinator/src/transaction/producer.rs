@@ -69,7 +69,7 @@ impl TransactionShard {
         };
         // The previous id lets its owner repeat a request. A replaced instance must not get the new id that
         // way.
-        let previous = stored.map(|value| value.producer.id);
+        let previous = stored.as_ref().map(|value| value.producer.id);
         let previous = previous.filter(|id| *id == producer.id || init.expected.is_some());
         let value = TransactionValue {
             producer,
@@ -83,6 +83,8 @@ impl TransactionShard {
             start_time: -1,
             bumps_epoch: false,
             client: init.client.clone(),
+            topics: BTreeSet::new(),
+            postponed: stored.map(|value| value.postponed.clone()).unwrap_or_default(),
         };
         self.write(context, effects, TransactionRecord { id: init.id.clone(), value: Some(value) });
         TransactionResponse::Producer(Ok(producer))

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use klamm_protocol::ErrorCode;
-use klamm_types::{ProducerId, TopicPartition};
+use klamm_types::{ProducerId, TopicId, TopicPartition};
 
 use super::{Producer, ProducerClient, TransactionState, TransactionalId};
 use crate::RequestId;
@@ -56,7 +56,7 @@ pub enum TransactionRequest {
         /// `CONCURRENT_TRANSACTIONS`.
         connection: Option<ClientConnection>,
     },
-    /// The markers of a prepared transaction are written and committed in these partitions.
+    /// The markers of a decided transaction are written and committed in these partitions.
     MarkersWritten {
         id: TransactionalId,
         /// The producer id and epoch in the markers.
@@ -65,6 +65,8 @@ pub enum TransactionRequest {
         started: i64,
         /// As in the [`PendingMarkers`](super::PendingMarkers) for which the markers were sent.
         load_id: u128,
+        /// As in these [`PendingMarkers`](super::PendingMarkers) too.
+        postponed_for: Option<TopicId>,
         partitions: BTreeSet<TopicPartition>,
     },
 }
@@ -121,7 +123,8 @@ pub struct TransactionDescription {
     pub timeout_ms: i32,
     /// When the open transaction started (since 1970); -1 if none is open.
     pub start_time: i64,
-    /// The transaction's partitions. Once it is prepared, only those that still need a marker.
+    /// The transaction's partitions. Once it is prepared, only those that still need a marker. It also has
+    /// those in which a postponed marker is due, so that no tool takes their transactions for hanging.
     pub partitions: BTreeSet<TopicPartition>,
     pub client: Option<Arc<ProducerClient>>,
 }

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use klamm_metadata::PersistentMap;
-use klamm_types::{Timestamp, TopicPartition};
+use klamm_metadata::{MetadataImage, PersistentMap};
+use klamm_types::{Timestamp, TopicId, TopicPartition};
 
 use super::idle::IdleIds;
 use super::request::{DeferredAdd, TransactionDescription};
@@ -24,11 +24,13 @@ pub(super) enum TimerKey {
     Deferred(TransactionalId),
     /// All markers are written, and no request has come whose append the completion could share.
     Completion(TransactionalId),
+    /// A topic of the id was created, deleted or erased, or has come back.
+    Topics(TransactionalId),
     /// The periodic search for expired transactional ids.
     Expiration,
 }
 
-/// A prepared transaction that still needs markers in some partitions.
+/// A decided transaction that still needs markers in some partitions.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PendingMarkers {
     pub id: TransactionalId,
@@ -44,6 +46,8 @@ pub struct PendingMarkers {
     /// The markers have a higher epoch than the transaction, so partitions apply the stricter epoch check to
     /// them.
     pub bumps_epoch: bool,
+    /// The topic for which the markers were postponed; `None` for those of a prepared transaction.
+    pub postponed_for: Option<TopicId>,
     /// The partitions that need a marker.
     pub partitions: BTreeSet<TopicPartition>,
 }
@@ -60,12 +64,15 @@ pub(super) struct Connections {
 #[derive(Clone, Debug)]
 pub struct TransactionShard {
     pub(super) config: TransactionConfig,
-    /// The values that `idle` does not take: those of open and prepared transactions.
+    /// The values that `idle` does not take: those of open and prepared transactions, and those with
+    /// postponed markers.
     pub(super) values: PersistentMap<TransactionalId, Arc<TransactionValue>>,
     pub(super) idle: IdleIds,
     /// The partitions without a marker, for prepared transactions. Not stored: after a load, all markers are
     /// sent again.
     pub(super) unmarked: PersistentMap<TransactionalId, Arc<BTreeSet<TopicPartition>>>,
+    /// The ids with postponed markers.
+    pub(super) postponing: PersistentMap<TransactionalId, ()>,
     /// The connections of open transactions of older clients. Not stored.
     connections: PersistentMap<TransactionalId, Connections>,
     /// Adds that wait until a prepared transaction is complete. Not stored.
@@ -82,6 +89,7 @@ impl TransactionShard {
             values: PersistentMap::new(),
             idle: IdleIds::default(),
             unmarked: PersistentMap::new(),
+            postponing: PersistentMap::new(),
             connections: PersistentMap::new(),
             deferred: PersistentMap::new(),
             timers: Timers::default(),
@@ -93,10 +101,10 @@ impl TransactionShard {
         self.values.get(id).cloned().or_else(|| self.idle.get(id).map(|idle| Arc::new(idle.value())))
     }
 
-    /// All prepared transactions that still need markers. Call this on a committed copy: a marker must not be
+    /// The markers to send to the leaders that `image` has. Call this on a committed copy: a marker must not be
     /// written before the decision is committed.
-    pub fn pending_markers(&self) -> impl Iterator<Item = PendingMarkers> + '_ {
-        self.unmarked.iter().filter_map(|(id, partitions)| {
+    pub fn pending_markers(&self, image: &MetadataImage) -> Vec<PendingMarkers> {
+        let prepared = self.unmarked.iter().filter_map(|(id, partitions)| {
             let value = self.values.get(&**id)?;
             Some(PendingMarkers {
                 id: id.clone(),
@@ -105,9 +113,28 @@ impl TransactionShard {
                 load_id: self.load_id,
                 committed: value.state == TransactionState::PrepareCommit,
                 bumps_epoch: value.bumps_epoch,
-                partitions: BTreeSet::clone(partitions),
+                postponed_for: None,
+                partitions: partitions
+                    .iter()
+                    .filter(|at| !value.holds_back_marker(image, at))
+                    .cloned()
+                    .collect(),
             })
-        })
+        });
+        let postponing = self.postponing.keys().filter_map(|id| Some((id, self.values.get(&**id)?)));
+        let postponed = postponing.flat_map(|(id, value)| {
+            value.postponed.iter().map(|markers| PendingMarkers {
+                id: id.clone(),
+                producer: markers.producer,
+                started: markers.started,
+                load_id: self.load_id,
+                committed: markers.committed,
+                bumps_epoch: markers.bumps_epoch,
+                postponed_for: Some(markers.topic),
+                partitions: markers.due(image),
+            })
+        });
+        prepared.chain(postponed.filter(|pending| !pending.partitions.is_empty())).collect()
     }
 
     /// Counts transactions that should have ended more than `grace_ms` ago: their timeout has passed, and
@@ -177,6 +204,11 @@ impl TransactionShard {
         if record.value.as_ref().is_none_or(|value| value.state != TransactionState::Ongoing) {
             self.connections.remove(&*record.id);
         }
+        if record.value.as_ref().is_none_or(|value| value.postponed.is_empty()) {
+            self.postponing.remove(&*record.id);
+        } else {
+            self.postponing.insert(record.id.clone(), ());
+        }
         let Some(value) = &record.value else {
             self.values.remove(&*record.id);
             self.idle.remove(&record.id);
@@ -217,6 +249,7 @@ impl TransactionShard {
         let is_idle = |value: &TransactionValue| {
             !value.state.is_prepared()
                 && value.state != TransactionState::Ongoing
+                && value.postponed.is_empty()
                 && value.update_time <= oldest
         };
         let idle = self.values.iter().filter(|(_, value)| is_idle(value)).map(|(id, _)| id.clone());
@@ -230,15 +263,17 @@ impl TransactionShard {
         self.timers.set(TimerKey::Expiration, context.now.plus_millis(pause));
     }
 
-    pub(super) fn description(&self, id: &str) -> Option<TransactionDescription> {
+    pub(super) fn description(&self, image: &MetadataImage, id: &str) -> Option<TransactionDescription> {
         let value = self.value(id)?;
         let unmarked = self.unmarked.get(id).map(|partitions| BTreeSet::clone(partitions));
+        let mut partitions = unmarked.unwrap_or_else(|| value.partitions.clone());
+        partitions.extend(value.postponed.iter().flat_map(|markers| markers.due(image)));
         Some(TransactionDescription {
             producer: value.producer,
             state: value.state,
             timeout_ms: value.timeout_ms,
             start_time: value.start_time,
-            partitions: unmarked.unwrap_or_else(|| value.partitions.clone()),
+            partitions,
             client: value.client.clone(),
         })
     }

@@ -18,6 +18,8 @@ use super::shard::TransactionEffects;
 use super::*;
 use crate::{Context, RecordPosition, RequestId, Shard};
 
+mod trash;
+
 const ID: &str = "copier";
 
 /// A shard with its log and a clock that the test controls.
@@ -28,6 +30,7 @@ struct Bed {
     next_producer: i64,
     /// The connection of the client that sends the next request.
     connection: u64,
+    image: Arc<MetadataImage>,
 }
 
 impl Bed {
@@ -38,6 +41,7 @@ impl Bed {
             now: 1_000,
             next_producer: 1,
             connection: 1,
+            image: Arc::new(MetadataImage::empty()),
         }
     }
 
@@ -59,7 +63,7 @@ impl Bed {
             agreed: Some(Timestamp(1_766_000_000_000 + self.now)),
             random: self.now.unsigned_abs().into(),
             next_offset: Offset(i64::try_from(self.log.len()).unwrap()),
-            image: Arc::new(MetadataImage::empty()),
+            image: Arc::clone(&self.image),
         }
     }
 
@@ -138,9 +142,13 @@ impl Bed {
         producer(response)
     }
 
+    fn pending(&self) -> Vec<PendingMarkers> {
+        self.shard.pending_markers(&self.image)
+    }
+
     /// Reports all missing markers as written, as the broker does, and waits for the completion.
     fn mark(&mut self) {
-        for pending in self.shard.pending_markers().collect::<Vec<_>>() {
+        for pending in self.pending() {
             self.ask(report(pending));
         }
         self.wait(COMPLETION_DELAY_MS);
@@ -189,8 +197,8 @@ fn producer(response: TransactionResponse) -> Result<Producer, ErrorCode> {
 }
 
 fn report(pending: PendingMarkers) -> TransactionRequest {
-    let PendingMarkers { id, producer, started, load_id, partitions, .. } = pending;
-    TransactionRequest::MarkersWritten { id, producer, started, load_id, partitions }
+    let PendingMarkers { id, producer, started, load_id, postponed_for, partitions, .. } = pending;
+    TransactionRequest::MarkersWritten { id, producer, started, load_id, postponed_for, partitions }
 }
 
 fn partition(number: i32) -> TopicPartition {
@@ -210,7 +218,7 @@ fn a_transaction_is_committed_when_all_markers_are_written() {
     let next = bed.end(first, true, true).unwrap();
     assert_eq!((next, bed.state()), (with_epoch(first, 1), PrepareCommit));
     assert_eq!(bed.add(next, true), ConcurrentTransactions);
-    let pending: Vec<_> = bed.shard.pending_markers().collect();
+    let pending: Vec<_> = bed.pending();
     assert_eq!((pending[0].producer, pending[0].committed, pending[0].partitions.len()), (next, true, 2));
     let one = BTreeSet::from([partition(0)]);
     bed.ask(report(PendingMarkers { partitions: one, ..pending[0].clone() }));
@@ -241,7 +249,7 @@ fn an_add_waits_until_the_previous_transaction_is_complete() {
         bed.shard.on_request(&bed.context(), RequestId(number), add(producer), &mut effects);
     }
     assert!(effects.responses.is_empty() && effects.records.is_empty());
-    let marked = report(bed.shard.pending_markers().next().unwrap());
+    let marked = report(bed.pending().remove(0));
     bed.shard.on_request(&bed.context(), RequestId(3), marked, &mut effects);
     let codes = [(1, ErrorCode::None), (2, ProducerFenced), (3, ErrorCode::None)];
     let expected = codes.map(|(number, code)| (RequestId(number), TransactionResponse::Done(code)));
@@ -257,7 +265,7 @@ fn the_completion_shares_the_append_of_the_next_add() {
     bed.add(first, true);
     let next = bed.end(first, true, true).unwrap();
     let records = bed.log.len();
-    let pending = bed.shard.pending_markers().next().unwrap();
+    let pending = bed.pending().remove(0);
     bed.ask(report(pending));
     bed.wait(COMPLETION_DELAY_MS - 1);
     assert_eq!(bed.log.len(), records);
@@ -273,7 +281,7 @@ fn a_new_coordinator_counts_only_its_own_markers() {
     let producer = bed.init(None).unwrap();
     bed.add(producer, false);
     bed.end(producer, true, false).unwrap();
-    let earlier = bed.shard.pending_markers().next().unwrap();
+    let earlier = bed.pending().remove(0);
     bed.fail_over();
     bed.ask(report(earlier));
     bed.wait(COMPLETION_DELAY_MS);
@@ -309,7 +317,7 @@ fn a_late_report_of_markers_says_nothing_about_the_next_transaction() {
     for _ in 0..2 {
         assert_eq!(bed.add(producer, false), ErrorCode::None);
         bed.end(producer, true, false).unwrap();
-        let pending = bed.shard.pending_markers().next().unwrap();
+        let pending = bed.pending().remove(0);
         assert_ne!(late.as_ref().map(|late: &PendingMarkers| late.started), Some(pending.started));
         if late.is_none() {
             late = Some(pending);
@@ -455,7 +463,7 @@ fn markers_say_whether_the_end_has_bumped_the_epoch() {
             None => _ = bed.wait(60_000),
         }
         bed.fail_over();
-        let pending = bed.shard.pending_markers().next().unwrap();
+        let pending = bed.pending().remove(0);
         assert_eq!(pending.bumps_epoch, pending.producer > producer, "{add_bumps}, {end_bumps:?}");
     }
 }
@@ -484,7 +492,7 @@ fn transactions_that_time_out_together_are_aborted_in_one_step() {
     }
     bed.now += 10;
     bed.shard.on_tick(&bed.context(), &mut TransactionEffects::default());
-    assert_eq!(bed.shard.pending_markers().count(), 50);
+    assert_eq!(bed.pending().len(), 50);
 }
 
 #[test]
@@ -536,7 +544,7 @@ fn a_producer_id_without_epochs_is_replaced() {
     bed.add(last, true);
     let next = bed.end(last, true, true).unwrap();
     assert_eq!((next.epoch, next.id == first.id), (0, false));
-    assert_eq!(bed.shard.pending_markers().next().unwrap().producer, with_epoch(first, 32_767));
+    assert_eq!(bed.pending().remove(0).producer, with_epoch(first, 32_767));
     assert_eq!(bed.add(next, true), ConcurrentTransactions);
     bed.fail_over();
     bed.mark();

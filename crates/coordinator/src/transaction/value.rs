@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use klamm_types::{ProducerId, Timestamp, TopicPartition};
+use klamm_types::{PartitionId, ProducerId, Timestamp, TopicId, TopicName, TopicPartition};
 
 /// A producer id with its epoch. It identifies one producer instance and, since Kafka 4.0, one transaction.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -77,6 +77,18 @@ pub struct ProducerClient {
     pub address: String,
 }
 
+/// The markers that a decided transaction still needs in a topic which was deleted, and may come back.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct PostponedMarkers {
+    pub topic: TopicId,
+    pub partitions: BTreeSet<PartitionId>,
+    /// This and the other fields are those of [`PendingMarkers`](super::PendingMarkers).
+    pub producer: Producer,
+    pub started: i64,
+    pub committed: bool,
+    pub bumps_epoch: bool,
+}
+
 /// The value of a transactional id, or `None` for a tombstone.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TransactionRecord {
@@ -106,6 +118,10 @@ pub struct TransactionValue {
     pub bumps_epoch: bool,
     /// `None` in records that Kafka wrote.
     pub client: Option<Arc<ProducerClient>>,
+    /// The topics that the names in `partitions` have stood for while the transaction was open.
+    pub topics: BTreeSet<(TopicName, TopicId)>,
+    /// These outlast their transactions, and keep the id from expiring.
+    pub postponed: Vec<PostponedMarkers>,
 }
 
 impl TransactionValue {

@@ -7,8 +7,8 @@ use klamm_coordinator::transaction::{
     PendingMarkers, Producer, TransactionConfig, TransactionRecord, TransactionRequest, TransactionResponse,
     TransactionShard, TransactionState, TransactionValue,
 };
-use klamm_coordinator::{Context, Effects, RecordPosition, RequestId, Shard};
-use klamm_metadata::MetadataImage;
+use klamm_coordinator::{Context, Effects, RecordPosition, RequestId, Shard, TopicChanges};
+use klamm_metadata::{MetadataDelta, MetadataImage, MetadataRecord};
 use klamm_types::{Offset, ProducerId, Timestamp};
 
 pub(crate) const ID: &str = "copier";
@@ -21,12 +21,23 @@ pub(crate) struct Coordinator {
     fresh: i64,
     /// Responses that were not sent yet.
     responses: Vec<(RequestId, TransactionResponse)>,
+    image: Arc<MetadataImage>,
+    /// Without the topic in its metadata, the coordinator postpones no marker.
+    pub(crate) sees_topic: bool,
 }
 
 impl Coordinator {
     pub(crate) fn new() -> Self {
         let shard = TransactionShard::new(TransactionConfig::default());
-        Self { shard, log: Vec::new(), epoch: 0, fresh: 1_000, responses: Vec::new() }
+        Self {
+            shard,
+            log: Vec::new(),
+            epoch: 0,
+            fresh: 1_000,
+            responses: Vec::new(),
+            image: Arc::new(MetadataImage::empty()),
+            sees_topic: true,
+        }
     }
 
     /// With a producer that has used this many epochs.
@@ -44,6 +55,8 @@ impl Coordinator {
             start_time: -1,
             bumps_epoch: false,
             client: None,
+            topics: BTreeSet::new(),
+            postponed: Vec::new(),
         };
         this.log.push(TransactionRecord { id: ID.into(), value: Some(value) });
         this.fail_over(0);
@@ -59,6 +72,21 @@ impl Coordinator {
         self.responses.iter().find(|(id, _)| *id == request_id).map(|(_, response)| response)
     }
 
+    fn image(&self) -> Arc<MetadataImage> {
+        if self.sees_topic { Arc::clone(&self.image) } else { Arc::new(MetadataImage::empty()) }
+    }
+
+    /// Changes the metadata. The shard learns of that only with [`notice_topics`](Self::notice_topics).
+    pub(crate) fn change_topic(&mut self, record: &MetadataRecord) {
+        let mut delta = MetadataDelta::new(MetadataImage::clone(&self.image));
+        delta.replay(record).unwrap();
+        self.image = Arc::new(delta.image().clone());
+    }
+
+    pub(crate) fn notice_topics(&mut self, now: i64) {
+        self.shard.on_topics_changed(&self.context(now), &TopicChanges::default(), &mut Effects::default());
+    }
+
     fn context(&self, now: i64) -> Context {
         Context {
             now: Timestamp(now),
@@ -66,7 +94,7 @@ impl Coordinator {
             agreed: Some(Timestamp(1_766_000_000_000 + now)),
             random: self.epoch.unsigned_abs().into(),
             next_offset: Offset(i64::try_from(self.log.len()).unwrap()),
-            image: Arc::new(MetadataImage::empty()),
+            image: self.image(),
         }
     }
 
@@ -120,7 +148,7 @@ impl Coordinator {
     }
 
     pub(crate) fn pending(&self) -> Vec<PendingMarkers> {
-        self.shard.pending_markers().collect()
+        self.shard.pending_markers(&self.image())
     }
 
     /// Another node takes over with what the log says.
@@ -144,7 +172,7 @@ impl Coordinator {
     /// Whether a transaction is open or waits for markers.
     pub(crate) fn is_busy(&self) -> bool {
         let state = self.shard.value(ID).map(|value| value.state);
-        state.is_some_and(|state| state == TransactionState::Ongoing || state.is_prepared())
+        state == Some(TransactionState::Ongoing) || self.shard.has_pending_work()
     }
 
     /// Checks that each transaction has one decision, and that epochs rise.
@@ -154,7 +182,10 @@ impl Coordinator {
             let (old, new) = (before.producer, after.producer);
             let epochs = if new.id == old.id { old.epoch..=old.epoch.saturating_add(1) } else { 0..=0 };
             assert!(new >= old && epochs.contains(&new.epoch), "producer-epochs-rise-by-one: {pair:?}");
+            let is_same = (old, before.state, before.start_time) == (new, after.state, after.start_time);
             let is_allowed = match before.state {
+                _ if is_same && before.postponed != after.postponed => true,
+                _ if is_same && before.topics != after.topics => true,
                 TransactionState::PrepareCommit => after.state == TransactionState::CompleteCommit,
                 TransactionState::PrepareAbort => after.state == TransactionState::CompleteAbort,
                 // A producer whose epochs are used up gets a new id in the same state.

@@ -78,11 +78,11 @@ impl Invariants {
         }
     }
 
-    /// A record was appended.
-    pub(crate) fn on_write(&mut self, write: &Write) {
+    /// A record was appended. Until a postponed marker arrives, its partition cannot know the next epoch.
+    pub(crate) fn on_write(&mut self, write: &Write, awaits_abort: bool) {
         let seed = self.seed;
         assert!(
-            Some(write.producer) >= self.initialised,
+            Some(write.producer) >= self.initialised || awaits_abort,
             "old-epochs-fenced, seed {seed}: {write:?} is fenced"
         );
         if self.level == Level::New {
@@ -116,7 +116,11 @@ impl Invariants {
     pub(crate) fn check_open(&self, leader: &Leader, value: Option<&TransactionValue>) {
         for producer in leader.open_producers() {
             let is_known = value.is_some_and(|value| {
-                is_open(value) && value.producer.id == producer && value.partitions.contains(&leader.at)
+                let number = leader.at.partition;
+                let is_added = value.partitions.iter().any(|at| at.partition == number);
+                let mut postponed = value.postponed.iter();
+                (is_open(value) && value.producer.id == producer && is_added)
+                    || postponed.any(|one| one.producer.id == producer && one.partitions.contains(&number))
             });
             assert!(
                 is_known,

@@ -20,6 +20,9 @@ use klamm_types::{
 
 use super::group::Group;
 
+pub(crate) const TOPIC: TopicId = TopicId([7; 16]);
+/// The name of the topic at the start, which its directories keep.
+const FIRST_NAME: &str = "orders";
 const EPOCH: LeaderEpoch = LeaderEpoch(1);
 const NOW: Timestamp = Timestamp(1_766_000_000_000);
 
@@ -55,7 +58,7 @@ impl Leader {
     pub(crate) fn new(number: i32) -> Self {
         let fs = MemoryFs::new();
         fs.create_dir_all(Path::new("/data")).unwrap();
-        let at = TopicPartition::new(TopicName::new("orders").unwrap(), PartitionId(number));
+        let at = TopicPartition::new(TopicName::new(FIRST_NAME).unwrap(), PartitionId(number));
         let fs = Arc::new(fs);
         let log = open(&fs, &at, Offset::ZERO);
         Self {
@@ -197,8 +200,8 @@ impl Leader {
 fn open(fs: &Arc<MemoryFs>, at: &TopicPartition, high_watermark: Offset) -> Arc<Log> {
     let options = OpenOptions {
         log_dir: LogDir::new(Arc::<MemoryFs>::clone(fs), Path::new("/data"), FileCache::new(100)),
-        partition: at.clone(),
-        topic_id: Some(TopicId([7; 16])),
+        partition: TopicPartition::new(TopicName::new(FIRST_NAME).unwrap(), at.partition),
+        topic_id: Some(TOPIC),
         config: Arc::new(LogConfig::default()),
         producers: ProducerLimits::default(),
         flush_point: FlushPoint::Known(Offset::ZERO),

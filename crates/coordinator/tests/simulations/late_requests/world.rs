@@ -5,14 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use klamm_coordinator::RequestId;
 use klamm_coordinator::transaction::{PendingMarkers, Producer, TransactionRequest, TransactionResponse};
 use klamm_log::TransactionGuard;
+use klamm_metadata::MetadataRecord;
 use klamm_protocol::ErrorCode;
-use klamm_types::BrokerId;
+use klamm_types::{BrokerId, TopicName};
 
 use super::Level;
 use super::chance::Chance;
 use super::coordinator::{Coordinator, ID};
 use super::invariants::{Invariants, Step};
-use super::leader::{Leader, Write};
+use super::leader::{Leader, TOPIC, Write};
 use super::marker_sender::{MarkerRequest, MarkerSenders};
 
 pub(crate) const PARTITIONS: usize = 2;
@@ -45,6 +46,7 @@ pub(crate) enum Message {
     Marked(usize, PendingMarkers, Option<MarkerRequest>),
     Response(Call, Reply),
     LookForMarkers,
+    TopicChanged,
 }
 
 /// Who waits for a response of the coordinator.
@@ -74,6 +76,7 @@ pub(crate) struct World {
     /// The connection over which the producer sends now.
     pub(crate) connection: u64,
     pub(crate) is_healed: bool,
+    is_deleted: bool,
     pub(crate) has_marker_fence: bool,
     pub(crate) seed: u64,
     pub(crate) level: Level,
@@ -99,12 +102,15 @@ impl World {
             asked: 0,
             connection: 0,
             is_healed: false,
+            is_deleted: false,
             has_marker_fence: true,
             seed,
             level,
             senders: MarkerSenders::default(),
             invariants: Invariants::new(seed, level),
         };
+        let name = world.leaders[0].at.topic.clone();
+        world.coordinator.change_topic(&MetadataRecord::TopicCreated { id: TOPIC, name });
         world.arrive_in(MARKER_INTERVAL, Message::LookForMarkers);
         world
     }
@@ -198,6 +204,9 @@ impl World {
     fn deliver(&mut self, message: Message) {
         match message {
             Message::ToCoordinator(call, request) => self.ask(Some(Origin::Producer(call)), request),
+            Message::Produce(call, ..) | Message::Enrol(call, ..) if self.is_deleted => {
+                self.send(Message::Response(call, Reply::Code(ErrorCode::UnknownTopicOrPartition)));
+            }
             Message::Produce(call, at, write) => match self.leaders[at].begin(&write) {
                 Ok(Some(guard)) => {
                     let life = self.leaders[at].life;
@@ -223,15 +232,23 @@ impl World {
                     self.deliver(Message::Marked(at, pending, None));
                 }
             }
-            Message::Marked(at, PendingMarkers { id, producer, started, load_id, .. }, None) => {
-                let partitions = BTreeSet::from([self.leaders[at].at.clone()]);
-                let report =
-                    TransactionRequest::MarkersWritten { id, producer, started, load_id, partitions };
+            Message::Marked(_, pending, None) => {
+                let PendingMarkers { id, producer, started, load_id, postponed_for, partitions, .. } =
+                    pending;
+                let report = TransactionRequest::MarkersWritten {
+                    id,
+                    producer,
+                    started,
+                    load_id,
+                    postponed_for,
+                    partitions,
+                };
                 self.ask(None, report);
             }
             // The producer waits for another response by now.
             Message::Response(..) => {}
             Message::LookForMarkers => self.look_for_markers(),
+            Message::TopicChanged => self.coordinator.notice_topics(self.now),
         }
     }
 
@@ -239,7 +256,13 @@ impl World {
         let end = self.leaders[at].end_offset();
         let code = self.leaders[at].append(&write, guard);
         if self.leaders[at].end_offset() > end {
-            self.invariants.on_write(&write);
+            let partition = &self.leaders[at].at;
+            let awaits_abort = self.coordinator.pending().iter().any(|pending| {
+                pending.postponed_for.is_some()
+                    && !pending.committed
+                    && pending.partitions.contains(partition)
+            });
+            self.invariants.on_write(&write, awaits_abort);
         }
         self.send(Message::Response(call, Reply::Code(code)));
     }
@@ -252,6 +275,9 @@ impl World {
         request: Option<MarkerRequest>,
     ) {
         let leader = &mut self.leaders[at];
+        if self.is_deleted || !pending.partitions.contains(&leader.at) {
+            return;
+        }
         if request.is_some_and(|request| self.has_marker_fence && !leader.admits(&request.attempt)) {
             return;
         }
@@ -322,17 +348,49 @@ impl World {
         }
         if self.chance.percent(1) && !self.is_healed {
             let at = usize::try_from(self.chance.below(i64::try_from(self.leaders.len()).unwrap())).unwrap();
-            let restarted = self.leaders.remove(at).restarted();
-            self.leaders.insert(at, restarted);
+            self.restart(at);
+        }
+        if self.is_deleted && self.chance.percent(15) {
+            self.undelete();
+        } else if self.seed.is_multiple_of(3) && !self.is_deleted && !self.is_healed && self.chance.percent(4)
+        {
+            self.change_topic(&MetadataRecord::TopicTrashed { id: TOPIC, sequence: 0, deleted_at: None });
         }
         for pending in self.coordinator.pending() {
-            for at in 0..self.leaders.len() {
-                if pending.partitions.contains(&self.leaders[at].at) {
-                    self.send_marker(at, pending.clone());
+            for partition in &pending.partitions {
+                let one =
+                    PendingMarkers { partitions: BTreeSet::from([partition.clone()]), ..pending.clone() };
+                match self.leaders.iter().position(|leader| leader.at == *partition && !self.is_deleted) {
+                    Some(at) => self.send_marker(at, one),
+                    // The sender reports a partition that does not exist as marked.
+                    None => self.send_copies(Message::Marked(0, one, None)),
                 }
             }
         }
         self.arrive_in(MARKER_INTERVAL, Message::LookForMarkers);
+    }
+
+    fn restart(&mut self, at: usize) {
+        let restarted = self.leaders.remove(at).restarted();
+        self.leaders.insert(at, restarted);
+    }
+
+    fn undelete(&mut self) {
+        let name = match self.chance.percent(50) {
+            true => self.leaders[0].at.topic.clone(),
+            false => TopicName::new(&format!("orders-{}", self.now)).unwrap(),
+        };
+        self.leaders.iter_mut().for_each(|leader| leader.at.topic = name.clone());
+        self.change_topic(&MetadataRecord::TopicUndeleted { id: TOPIC, name });
+    }
+
+    /// Deletes the topic or brings it back. Its leaders forget all that is not in their logs.
+    fn change_topic(&mut self, record: &MetadataRecord) {
+        self.is_deleted = !self.is_deleted;
+        (0..PARTITIONS).for_each(|at| self.restart(at));
+        self.coordinator.change_topic(record);
+        let delay = self.chance.below(100);
+        self.arrive_in(delay, Message::TopicChanged);
     }
 
     fn send_marker(&mut self, at: usize, pending: PendingMarkers) {
