@@ -12,7 +12,8 @@ pub struct ControlConfig {
     pub default_replication_factor: u16,
     /// `min.insync.replicas` where neither topic nor cluster has a value. Default 1, from 1.
     pub min_insync_replicas: u16,
-    /// `unclean.leader.election.enable` where neither topic nor cluster has a value. Default false.
+    /// `unclean.leader.election.enable` where neither topic nor cluster has a value, if the brokers agree.
+    /// Default false.
     pub unclean_leader_election_enable: bool,
     /// `klamm.write.caching`: the default of `write.caching` for topics. Default false.
     pub write_caching: bool,

@@ -130,16 +130,22 @@ impl ElectionCounter {
 
     fn count_election(&self, before: &MetadataImage, change: &PartitionChanged, leader: BrokerId) {
         self.all.fetch_add(1, Ordering::Relaxed);
+        let known = before.topics.partition(change.topic, change.partition);
         // Below `metadata.version` 2, an unclean election shows only in the recovery state.
         if change.last_unclean_epoch.is_some() || change.recovery == Some(LeaderRecovery::Recovering) {
             self.unclean.fetch_add(1, Ordering::Relaxed);
-            if let Some((observer, topic)) = self.observer.as_ref().zip(before.topics.topic(change.topic)) {
+            let Some(topic) = before.topics.topic(change.topic) else { return };
+            // A restore has a line of its own for each partition.
+            if known.is_none_or(|known| !known.is_restored_without_leader()) {
+                let partition = format_args!("{}-{}", topic.name, change.partition);
+                tracing::warn!(%partition, %leader, "unclean election: the leader may lack acknowledged records");
+            }
+            if let Some(observer) = &self.observer {
                 observer.on_unclean_election(&topic.name, change.partition, leader, wall_clock());
             }
             return;
         }
         // A partition created by the same change has no eligible replicas out of sync.
-        let known = before.topics.partition(change.topic, change.partition);
         if known.is_some_and(|known| known.elr.contains(&leader) && !known.isr.contains(&leader)) {
             self.from_eligible.fetch_add(1, Ordering::Relaxed);
         }

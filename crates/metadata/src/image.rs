@@ -18,7 +18,7 @@ mod trash;
 pub use acl_index::{AclIndex, IndexedPattern};
 pub use cluster::ClusterImage;
 pub use configs::ConfigurationsImage;
-pub use defaults::{DefaultsOwner, DeletionDefaults, LOWEST_MIN_ISR};
+pub use defaults::{DefaultsOwner, DeletionDefaults, LOWEST_MIN_ISR, UNCLEAN_DEFAULT, UncleanDefault};
 pub use features::{
     DEAD_LETTERS_LEVEL, DELETION_VERSION, FeaturesImage, GROUP_VERSION, HISTORY_LEVEL, METADATA_VERSION,
     METADATA_VERSION_LEVELS, OFFLINE_REPLICAS_LEVEL, PLANNER_LEVEL, QUORUM_ID_LEVEL, SECURITY_LEVEL,

@@ -4,12 +4,13 @@ use std::fs;
 
 use bytes::Bytes;
 use klamm_client::{
-    ConfigOperation, ConfigResource, Isolation, OffsetSpec, OwnedRecord, Producer, ProducerOptions,
+    BrokerAlarm, ConfigOperation, ConfigResource, Isolation, OffsetSpec, OwnedRecord, Producer,
+    ProducerOptions,
 };
 use klamm_tests::cluster::{Cluster, NodeRoles, wait_for};
 use klamm_tests::setup;
 use klamm_tests::stores::TestStore;
-use klamm_types::TopicPartition;
+use klamm_types::{BrokerId, TopicPartition};
 
 use crate::restore::{create, restore, start_all, until_uploaded, wipe};
 use crate::topic::Topic;
@@ -108,4 +109,27 @@ async fn a_broker_with_another_cleanup_policy_leaves_a_compacted_topic_a_copy() 
     topic.produce(2..4).await;
     until_uploaded(&cluster, topic.at(), 4).await;
     assert!(topic.pointer(&cluster).unwrap().is_copy);
+}
+
+#[tokio::test]
+async fn a_file_that_forbids_unclean_elections_holds_for_all_nodes() {
+    const NAME: &str = "unclean.leader.election.enable";
+    let store = TestStore::directory().unwrap();
+    let mut cluster = Cluster::start(&nodes(1, &store).with(NAME, "true")).await.unwrap();
+    create(&cluster, "orders", "").await;
+    let admin = cluster.admin();
+    let shown = async || {
+        let entries = admin.describe_configs(&ConfigResource::Topic("orders".to_owned())).await.unwrap();
+        entries.into_iter().find(|entry| entry.name == NAME).unwrap().value.unwrap()
+    };
+    assert_eq!(shown().await, "true");
+    cluster.add_node(&nodes(1, &store), 2, NodeRoles::Broker).unwrap();
+    until_alarm(&cluster, "defaults-differ", Some(&format!("broker 2 has {NAME}=false"))).await;
+    assert_eq!(shown().await, "false");
+    let of_second = async || {
+        admin.list_topics().await.map_err(|error| error.to_string())?;
+        let alarms = format!("{:?}", BrokerAlarm::of_brokers(&admin, &[BrokerId(2)]).await);
+        alarms.contains(&format!("the active controller has {NAME}=true")).then_some(()).ok_or(alarms)
+    };
+    wait_for("the alarm of the new broker", PATIENCE, of_second).await.unwrap();
 }

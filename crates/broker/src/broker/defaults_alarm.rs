@@ -1,11 +1,13 @@
-//! The alarm of a broker whose own defaults would delete more than the cluster's do.
+//! The alarm of a broker whose own defaults would delete more than the cluster's do, or differ from the
+//! controller's.
 
-use klamm_metadata::{ConfigResource, DefaultsOwner, DeletionDefaults, MetadataImage};
+use klamm_metadata::{ConfigResource, DefaultsOwner, DeletionDefaults, MetadataImage, UncleanDefault};
 use klamm_types::BrokerId;
 
 use crate::alarms::{Alarm, AlarmCode};
 
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
+const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
 
 /// Returns one alarm for each setting in which `broker` does not apply the value of its `file`.
 pub(super) fn differing_defaults(
@@ -36,7 +38,12 @@ pub(super) fn differing_defaults(
         Some(Alarm { code: AlarmCode::DefaultsDiffer, message })
     };
     let longer = image.defaults_for(broker, file).beyond(own);
-    longer.iter().filter_map(alarm).chain(lower_min_isr(image, file)).collect()
+    longer
+        .iter()
+        .filter_map(alarm)
+        .chain(lower_min_isr(image, file))
+        .chain(unclean_election(image, file))
+        .collect()
 }
 
 fn lower_min_isr(image: &MetadataImage, file: DeletionDefaults) -> Option<Alarm> {
@@ -47,4 +54,16 @@ fn lower_min_isr(image: &MetadataImage, file: DeletionDefaults) -> Option<Alarm>
          fewer copies; give all nodes the same value"
     );
     (file.min_insync_replicas() == Some(lowest)).then_some(Alarm { code: AlarmCode::DefaultsDiffer, message })
+}
+
+fn unclean_election(image: &MetadataImage, file: DeletionDefaults) -> Option<Alarm> {
+    let is_overridden = image.configs.value(&ConfigResource::BrokerDefault, UNCLEAN_ELECTION).is_some();
+    let of_controller =
+        image.unclean_default().filter(|_| !is_overridden)? != UncleanDefault::DeniedByController;
+    let own = file.unclean_leader_election().filter(|own| *own != of_controller)?;
+    let message = format!(
+        "has {UNCLEAN_ELECTION}={own}, but the active controller has {UNCLEAN_ELECTION}={of_controller}, so 'false' \
+         holds and no unclean election is automatic; give all nodes the same value, or set it for the whole cluster"
+    );
+    Some(Alarm { code: AlarmCode::DefaultsDiffer, message })
 }

@@ -3,6 +3,7 @@
 
 use klamm_metadata::{
     ConfigResource, DefaultsOwner, DeletionDefaults, LOWEST_MIN_ISR, MetadataImage, MetadataRecord,
+    UNCLEAN_DEFAULT, UncleanDefault,
 };
 use klamm_types::{BrokerEpoch, BrokerId};
 
@@ -48,19 +49,39 @@ impl<'a> DefaultsControl<'a> {
         ControlResult::stepwise(gone.into_iter().filter_map(changed).collect(), ())
     }
 
-    /// Makes elections follow the lowest `min.insync.replicas` in the files of the registered brokers.
-    pub fn follow_lowest_min_isr(&self, config: &ControlConfig) -> ControlResult<()> {
+    /// Makes elections follow the brokers' files, where these differ from the controller's `config`.
+    pub fn follow_files(&self, config: &ControlConfig) -> ControlResult<()> {
         let image = self.image;
-        let of_brokers = image.cluster.brokers().filter_map(|broker| {
-            DeletionDefaults::parse(image.stored_defaults_of(broker.id)?).min_insync_replicas()
-        });
-        let lowest = of_brokers.min().filter(|lowest| *lowest < config.min_insync_replicas);
+        let lowest = self.lowest_min_isr(config);
+        let unclean = self.unclean_default(config);
         let mut draft = Draft::new(image);
-        if lowest != image.lowest_min_isr() {
-            let values = [(LOWEST_MIN_ISR.to_owned(), lowest.map(|lowest| lowest.to_string()))].into();
-            configuration_control::apply(&mut draft, &ConfigResource::Planner, values, config);
+        if (lowest, unclean) != (image.lowest_min_isr(), image.unclean_default())
+            && goals::is_available(image)
+        {
+            let values = [
+                (LOWEST_MIN_ISR.to_owned(), lowest.map(|lowest| lowest.to_string())),
+                (UNCLEAN_DEFAULT.to_owned(), unclean.map(|unclean| unclean.text().to_owned())),
+            ];
+            configuration_control::apply(&mut draft, &ConfigResource::Planner, values.into(), config);
         }
         ControlResult::stepwise(draft.records, ())
+    }
+
+    fn lowest_min_isr(&self, config: &ControlConfig) -> Option<u16> {
+        let of_brokers = self.image.cluster.brokers().filter_map(|broker| {
+            DeletionDefaults::parse(self.image.stored_defaults_of(broker.id)?).min_insync_replicas()
+        });
+        of_brokers.min().filter(|lowest| *lowest < config.min_insync_replicas)
+    }
+
+    fn unclean_default(&self, config: &ControlConfig) -> Option<UncleanDefault> {
+        let mut stored =
+            self.image.stored_defaults().filter_map(|(_, values)| values.unclean_leader_election());
+        match config.unclean_leader_election_enable {
+            true if stored.all(|allows| allows) => Some(UncleanDefault::Allowed),
+            true => Some(UncleanDefault::DeniedByBrokers),
+            false => stored.any(|allows| allows).then_some(UncleanDefault::DeniedByController),
+        }
     }
 
     /// Returns the record that carries the values of this image, a backup, into a restored cluster. The new

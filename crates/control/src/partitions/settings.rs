@@ -1,9 +1,9 @@
 //! The topic settings that decisions depend on.
 
-use klamm_metadata::{ConfigResource, MetadataImage};
+use klamm_metadata::{ConfigResource, MetadataImage, UncleanDefault};
 use klamm_types::TopicName;
 
-use crate::ControlConfig;
+use crate::{ControlConfig, goals};
 
 /// The minimum ISR size for writes with `acks=all`.
 pub const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
@@ -32,7 +32,7 @@ pub(crate) fn min_insync_replicas(image: &MetadataImage, config: &ControlConfig,
     usize::from(own.unwrap_or_else(default).max(1))
 }
 
-/// `unclean.leader.election.enable` of `topic`.
+/// `unclean.leader.election.enable` of `topic`. The static default is true only if the brokers' files agree.
 pub(crate) fn unclean_election_enabled(
     image: &MetadataImage,
     config: &ControlConfig,
@@ -40,7 +40,10 @@ pub(crate) fn unclean_election_enabled(
 ) -> bool {
     match value(image, topic, UNCLEAN_LEADER_ELECTION_ENABLE) {
         Some(text) => text.trim().eq_ignore_ascii_case("true"),
-        None => config.unclean_leader_election_enable,
+        None => {
+            config.unclean_leader_election_enable
+                && (image.unclean_default() == Some(UncleanDefault::Allowed) || !goals::is_available(image))
+        }
     }
 }
 

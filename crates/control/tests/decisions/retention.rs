@@ -144,7 +144,7 @@ fn no_replica_stays_eligible_behind_a_leader_with_a_lower_minimum() {
     let restart = |cluster: &mut Cluster, id, minimum| {
         let file = DeletionDefaults::of_file(|name| (name == MIN_INSYNC_REPLICAS).then_some(minimum));
         cluster.commit(DefaultsControl::new(&cluster.image).report(b(id), cluster.epoch(id), file));
-        cluster.commit(DefaultsControl::new(&cluster.image).follow_lowest_min_isr(&cluster.config));
+        cluster.commit(DefaultsControl::new(&cluster.image).follow_files(&cluster.config));
     };
     restart(&mut cluster, 1, "2");
     restart(&mut cluster, 2, "2");
@@ -159,4 +159,30 @@ fn no_replica_stays_eligible_behind_a_leader_with_a_lower_minimum() {
     assert_eq!(cluster.image.defaults_for(b(2), of_second).min_insync_replicas(), Some(2));
     restart(&mut cluster, 1, "2");
     assert_eq!(cluster.image.lowest_min_isr(), None);
+}
+
+#[test]
+fn the_files_allow_unclean_elections_only_together_and_brokers_show_what_holds() {
+    let file = |allows: bool| DeletionDefaults::parse(&format!("{UNCLEAN_LEADER_ELECTION_ENABLE}={allows}"));
+    for bits in 0..8 {
+        let [controller, first, second] = [1, 2, 4].map(|bit| bits & bit != 0);
+        let mut cluster = cluster(&["9", "9"]);
+        cluster.config.unclean_leader_election_enable = controller;
+        cluster.topic("t", 1, &[&[1, 2]]);
+        let allows = |cluster: &Cluster| cluster.replication().allows_unclean_election(&name("t"));
+        assert!(!allows(&cluster), "a new controller has not compared the files yet");
+        for (id, allows) in [(1, first), (2, second)] {
+            cluster.commit(DefaultsControl::new(&cluster.image).report(
+                b(id),
+                cluster.epoch(id),
+                file(allows),
+            ));
+            cluster.commit(DefaultsControl::new(&cluster.image).follow_files(&cluster.config));
+        }
+        let shown =
+            |cluster: &Cluster| cluster.image.defaults_for(b(1), file(first)).unclean_leader_election();
+        assert_eq!((allows(&cluster), shown(&cluster)), (bits == 7, Some(bits == 7)), "{bits}");
+        cluster.set_config(ConfigResource::BrokerDefault, UNCLEAN_LEADER_ELECTION_ENABLE, "true").unwrap();
+        assert_eq!((allows(&cluster), shown(&cluster)), (true, Some(true)), "{bits}");
+    }
 }

@@ -237,13 +237,13 @@ impl Leadership {
     }
 
     /// Removes the defaults of removed brokers and of a restored backup that make no difference, and follows
-    /// the lowest `min.insync.replicas` of the remaining brokers.
+    /// the files of the remaining brokers in elections.
     async fn release_defaults(&mut self, control: &ControlConfig) -> Result<(), StaleImage> {
         let offset = self.appender.last_offset();
         if self.defaults_offset.replace(offset) != Some(offset) {
             let released = DefaultsControl::new(self.appender.latest()).release_matched();
             self.carry_out(released).await?;
-            let followed = DefaultsControl::new(self.appender.latest()).follow_lowest_min_isr(control);
+            let followed = DefaultsControl::new(self.appender.latest()).follow_files(control);
             self.carry_out(followed).await?;
         }
         Ok(())

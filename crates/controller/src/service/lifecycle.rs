@@ -306,9 +306,7 @@ impl Session {
                 .lifecycle(move |context| DefaultsControl::new(context.image).report(broker, epoch, file))
                 .await?;
             handle
-                .lifecycle(|context| {
-                    DefaultsControl::new(context.image).follow_lowest_min_isr(context.config)
-                })
+                .lifecycle(|context| DefaultsControl::new(context.image).follow_files(context.config))
                 .await?;
         }
         let wall = message.wall_time_ms.map(Timestamp);

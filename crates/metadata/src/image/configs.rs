@@ -2,6 +2,7 @@
 //! were started with.
 
 use std::collections::BTreeMap;
+use std::ops::Bound;
 use std::sync::Arc;
 
 use klamm_types::TopicName;
@@ -29,6 +30,14 @@ impl ConfigurationsImage {
     /// The settings of `resource`, ordered by name; `None` if it has none.
     pub fn resource(&self, resource: &ConfigResource) -> Option<&Arc<BTreeMap<String, String>>> {
         self.resources.get(resource)
+    }
+
+    /// The settings of [`ConfigResource::Planner`] whose keys begin with `prefix`, in order.
+    pub(super) fn of_planner(&self, prefix: impl AsRef<str>) -> impl Iterator<Item = (&str, &str)> {
+        let from = (Bound::Included(prefix.as_ref()), Bound::Unbounded);
+        let stored = self.resource(&ConfigResource::Planner).map(|all| all.range::<str, _>(from));
+        let pairs = stored.into_iter().flatten().map(|(key, value)| (key.as_str(), value.as_str()));
+        pairs.take_while(move |(key, _)| key.starts_with(prefix.as_ref()))
     }
 
     /// All resources that have settings, in order.

@@ -9,10 +9,10 @@
 //! | `defaults/ID` | this broker; after its removal, those that no registered broker matches |
 //! | `defaults/restored` | the cluster from whose backup this one was restored, as far as no broker matches them |
 //! | `lowest-min-isr` | the lowest `min.insync.replicas` of a broker, if that is below the controller's |
+//! | `unclean-default` | [what the files say](UncleanDefault) about unclean elections, if one allows them |
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::ops::Bound;
 
 use klamm_types::{BrokerId, mutant};
 
@@ -22,6 +22,8 @@ const PREFIX: &str = "defaults/";
 const RESTORED: &str = "restored";
 /// The key of [`MetadataImage::lowest_min_isr`].
 pub const LOWEST_MIN_ISR: &str = "lowest-min-isr";
+/// The key of [`MetadataImage::unclean_default`].
+pub const UNCLEAN_DEFAULT: &str = "unclean-default";
 const DAY_MS: i64 = 86_400_000;
 
 const RETENTION_MS: &str = "log.retention.ms";
@@ -30,6 +32,7 @@ const OFFSETS_RETENTION_MINUTES: &str = "offsets.retention.minutes";
 const PRODUCER_EXPIRATION_MS: &str = "producer.id.expiration.ms";
 const TRANSACTIONAL_ID_EXPIRATION_MS: &str = "transactional.id.expiration.ms";
 const TRASH_RETENTION_MS: &str = "klamm.trash.retention.ms";
+const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
 
 /// The bits of a cleanup policy.
 const POLICIES: [(&str, i64); 2] = [("compact", 1), ("delete", 2)];
@@ -43,12 +46,14 @@ enum Kind {
     LocalLimit,
     /// A kind of cleanup happens only if both values name it.
     Policy,
+    /// Something is allowed only if both values are true.
+    Permission,
     /// Each broker applies its own value, and reports it only for the controller's elections.
     Own,
 }
 
 /// The name, the kind and the built-in value of each setting.
-const SETTINGS: [(&str, Kind, i64); 13] = [
+const SETTINGS: [(&str, Kind, i64); 14] = [
     (RETENTION_MS, Kind::Limit, 7 * DAY_MS),
     ("log.retention.bytes", Kind::Limit, -1),
     ("log.cleanup.policy", Kind::Policy, 2),
@@ -62,6 +67,7 @@ const SETTINGS: [(&str, Kind, i64); 13] = [
     (PRODUCER_EXPIRATION_MS, Kind::Limit, DAY_MS),
     (TRASH_RETENTION_MS, Kind::Limit, DAY_MS),
     (MIN_INSYNC_REPLICAS, Kind::Own, 1),
+    (UNCLEAN_ELECTION, Kind::Permission, 0),
 ];
 
 impl Kind {
@@ -69,6 +75,7 @@ impl Kind {
         match self {
             Self::Limit | Self::Own => text.trim().parse().ok().map(|value: i64| value.max(-1)),
             Self::LocalLimit => text.trim().parse().ok().filter(|value| *value >= -2),
+            Self::Permission => Some(text.trim().eq_ignore_ascii_case("true").into()),
             Self::Policy => {
                 let mut parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());
                 parts
@@ -80,6 +87,7 @@ impl Kind {
     fn text(self, value: i64) -> String {
         match self {
             Self::Limit | Self::LocalLimit | Self::Own => value.to_string(),
+            Self::Permission => (value != 0).to_string(),
             Self::Policy => {
                 let named = POLICIES.iter().filter(|(_, bit)| value & bit != 0);
                 named.map(|(name, _)| *name).collect::<Vec<_>>().join(",")
@@ -90,7 +98,7 @@ impl Kind {
     /// The value that deletes only what both values delete.
     fn longest(self, one: i64, other: i64) -> i64 {
         match self {
-            Self::Policy => one & other,
+            Self::Policy | Self::Permission => one & other,
             Self::Own => other,
             Self::Limit | Self::LocalLimit if one < 0 || other < 0 => one.min(other),
             Self::Limit | Self::LocalLimit => one.max(other),
@@ -188,6 +196,10 @@ impl DeletionDefaults {
         self.number(MIN_INSYNC_REPLICAS)?.try_into().ok()
     }
 
+    pub fn unclean_leader_election(&self) -> Option<bool> {
+        self.number(UNCLEAN_ELECTION).map(|value| value != 0)
+    }
+
     pub fn producer_id_expiration_ms(&self) -> Option<i64> {
         self.number(PRODUCER_EXPIRATION_MS)
     }
@@ -225,12 +237,31 @@ impl DefaultsOwner {
     }
 }
 
+/// What the nodes' files say about `unclean.leader.election.enable`, if one of them has `true`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum UncleanDefault {
+    /// The active controller and all stored defaults have `true`.
+    Allowed,
+    DeniedByController,
+    /// The active controller has `true`, and some stored defaults do not.
+    DeniedByBrokers,
+}
+
+impl UncleanDefault {
+    /// The stored form.
+    pub fn text(self) -> &'static str {
+        match self {
+            Self::Allowed => "allowed",
+            Self::DeniedByController => "denied-by-controller",
+            Self::DeniedByBrokers => "denied-by-brokers",
+        }
+    }
+}
+
 impl MetadataImage {
     /// The stored values of each owner, without dynamic settings.
     pub fn stored_defaults(&self) -> impl Iterator<Item = (DefaultsOwner, DeletionDefaults)> {
-        let from = (Bound::Included(PREFIX), Bound::Unbounded);
-        let stored = self.configs.resource(&ConfigResource::Planner).map(|all| all.range::<str, _>(from));
-        let own = stored.into_iter().flatten().take_while(|(key, _)| key.starts_with(PREFIX));
+        let own = self.configs.of_planner(PREFIX);
         own.filter_map(|(key, value)| Some((DefaultsOwner::parse(key)?, DeletionDefaults::parse(value))))
     }
 
@@ -263,6 +294,13 @@ impl MetadataImage {
         if mutant!("own-retention-deletes") {
             return own;
         }
+        let own = match self.unclean_default() {
+            Some(UncleanDefault::DeniedByController) => {
+                let denied = file.overridden(|name| (name == UNCLEAN_ELECTION).then_some("false"));
+                self.with_dynamic(DefaultsOwner::Broker(broker), denied)
+            }
+            _ => own,
+        };
         let others = self.stored_defaults().filter(|(owner, _)| *owner != DefaultsOwner::Broker(broker));
         others.fold(own, |kept, (owner, values)| self.with_dynamic(owner, values).longest(kept))
     }
@@ -271,6 +309,14 @@ impl MetadataImage {
     /// a leader commits records without replicas that the controller would otherwise keep eligible.
     pub fn lowest_min_isr(&self) -> Option<u16> {
         self.configs.value(&ConfigResource::Planner, LOWEST_MIN_ISR)?.parse().ok()
+    }
+
+    /// The controller stores this, so that brokers can show it and an election need not compare all files.
+    pub fn unclean_default(&self) -> Option<UncleanDefault> {
+        let stored = self.configs.value(&ConfigResource::Planner, UNCLEAN_DEFAULT)?;
+        let all =
+            [UncleanDefault::Allowed, UncleanDefault::DeniedByController, UncleanDefault::DeniedByBrokers];
+        all.into_iter().find(|one| one.text() == stored)
     }
 
     /// The cluster's `klamm.trash.retention.ms`.
@@ -298,6 +344,8 @@ mod tests {
             ("log.cleanup.policy", "compact", "delete", ""),
             ("log.cleanup.policy", "delete, compact", "compact", "compact"),
             (TRASH_RETENTION_MS, "0", "1", "1"),
+            (UNCLEAN_ELECTION, "TRUE", "false", "false"),
+            (UNCLEAN_ELECTION, "TRUE", "true", "true"),
         ] {
             let [one, other] = [one, other].map(|value| file(&[(name, value)]));
             assert_eq!(one.longest(other), other.longest(one));

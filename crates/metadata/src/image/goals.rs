@@ -93,8 +93,7 @@ impl fmt::Display for NodeGoal {
 
 impl MetadataImage {
     pub fn goals(&self) -> impl Iterator<Item = Goal> {
-        let stored = self.configs.resource(&ConfigResource::Planner).into_iter().flat_map(|all| all.iter());
-        stored.filter_map(|(key, value)| Goal::parse(key, value))
+        self.configs.of_planner("").filter_map(|(key, value)| Goal::parse(key, value))
     }
 
     /// Whether `broker` may get new replicas: it is registered, not cordoned, and no goal drains it.

@@ -10,7 +10,6 @@
 //! | `schemas/id/TOPIC/CONTEXT` | the highest schema id that may have been given in the context |
 //! | `schemas/floor` | the same for all topics and contexts; only a restore sets it |
 
-use std::ops::Bound;
 use std::sync::Arc;
 
 use klamm_types::{TopicId, TopicName};
@@ -97,10 +96,7 @@ impl MetadataImage {
     }
 
     fn schema_marks_below(&self, prefix: String) -> impl Iterator<Item = SchemaMark<'_>> {
-        let from = (Bound::Included(prefix.as_str()), Bound::Unbounded);
-        let stored = self.configs.resource(&ConfigResource::Planner).map(|all| all.range::<str, _>(from));
-        let own = stored.into_iter().flatten().take_while(move |(key, _)| key.starts_with(&prefix));
-        own.filter_map(|(key, value)| SchemaMark::parse(key, value))
+        self.configs.of_planner(prefix).filter_map(|(key, value)| SchemaMark::parse(key, value))
     }
 }
 
