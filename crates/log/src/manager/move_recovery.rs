@@ -10,7 +10,11 @@ use klamm_types::{Timestamp, TopicPartition};
 use super::LogManager;
 use super::deletion::{DELETED, name_out_of_the_way};
 use super::log_move::LogMove;
+use super::strays::STRAY;
+use crate::disk::checkpoint::PARTITION_METADATA_FILE;
 use crate::disk::fs::LogFs;
+use crate::disk::log_dir::LogDir;
+use crate::disk::names::FileKind;
 use crate::error::{Describe as _, LogError};
 
 /// Ends the name of a copy's directory, as in Kafka.
@@ -66,7 +70,8 @@ pub(super) fn settle<T>(fs: &dyn LogFs, dirs: &mut [(PathBuf, Result<T, LogError
     remains
 }
 
-/// Keeps one copy of each open log as an interrupted move, and deletes the other copies.
+/// Keeps one copy of each open log as an interrupted move, and deletes its other copies. A copy without an
+/// open log is set aside.
 pub(super) fn resume(manager: &LogManager, remains: MoveRemains, now: Timestamp) {
     let mut moves = BTreeMap::new();
     for (partition, path) in &remains.futures {
@@ -76,10 +81,40 @@ pub(super) fn resume(manager: &LogManager, remains: MoveRemains, now: Timestamp)
                 moves.insert(partition, LogMove::new(&log, &target.dir, path.clone()));
             }
             // A failure of the disk has ended the directory's service, and the next start tries again.
+            None if has_records(manager.fs.as_ref(), path) => {
+                _ = set_aside(manager, &target.dir, partition, path);
+            }
             _ => _ = manager.delete_copy(&target.dir, partition, path, (now, 0)),
         }
     }
     *manager.interrupted.lock() = moves.into_values().collect();
+}
+
+/// Whether the copy at `path` may have records. One that cannot be listed may.
+fn has_records(fs: &dyn LogFs, path: &Path) -> bool {
+    let is_segment = |name: &str| matches!(FileKind::parse_name(name), Some((_, FileKind::Log)));
+    fs.list(path)
+        .map_or(true, |entries| entries.iter().any(|entry| is_segment(&entry.name) && entry.stat.len > 0))
+}
+
+/// Renames a copy to `-stray`, since it may be all that is left of its log. It first loses its
+/// `partition.metadata`, so that it is never taken for the whole log.
+fn set_aside(
+    manager: &LogManager,
+    dir: &LogDir,
+    partition: &TopicPartition,
+    path: &Path,
+) -> Result<(), LogError> {
+    let fs = manager.fs.as_ref();
+    let id_file = path.join(PARTITION_METADATA_FILE);
+    if fs.stat(&id_file).describe("examine", &id_file)?.is_some() {
+        fs.remove_file(&id_file).describe("remove", &id_file)?;
+    }
+    fs.sync_dir(path).describe("sync", path)?;
+    let to = dir.path().join(name_out_of_the_way(partition, STRAY));
+    dir.fail_on_disk_error(fs.rename(path, &to).describe("rename", path).map_err(LogError::from))?;
+    manager.note_stray(to);
+    Ok(dir.sync()?)
 }
 
 impl MoveRemains {

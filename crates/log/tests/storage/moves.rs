@@ -330,3 +330,19 @@ fn the_old_log_is_not_served_while_the_disk_that_may_have_replaced_it_is_offline
     manager.switch(&mut moving, NOW).unwrap().unwrap();
     assert_eq!(records(moving.log()), promised);
 }
+
+#[test]
+fn a_copy_whose_log_is_missing_is_kept_and_never_serves_as_the_log() {
+    let bed = Bed::new(0);
+    let mut moving = bed.manager.begin_move(&bed.log, Path::new("/two")).unwrap();
+    moving.copy(u64::MAX).unwrap();
+    let fs = bed.fs.crash_point().process_kill();
+    for _ in 0..2 {
+        let (manager, _) = open(&fs, &["/two"]);
+        manager.tick(LATER).unwrap();
+        let kept: Vec<_> = manager.strays().iter().map(|stray| stray.bytes).collect();
+        assert_eq!(kept, [bed.log.size_bytes()]);
+        assert!(manager.bring_back(&partition(), TopicId([7; 16]), config(), NOW).unwrap().is_none());
+        manager.shut_down(BrokerEpoch(1)).unwrap();
+    }
+}
