@@ -3,8 +3,10 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::path::Path;
 use std::time::Duration;
 
+use klamm_log::ForgottenProducers;
 use klamm_types::{Offset, TopicPartition};
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -58,6 +60,15 @@ pub(crate) fn note(
         tracing::info!(%partition, reason, %start, %end, bytes, "deleted records");
     } else {
         tracing::debug!(%partition, reason, %start, %end, bytes, "deleted records");
+    }
+}
+
+/// Logs the producers that the partitions in the log directory `dir` have forgotten. A producer counts once
+/// for each partition.
+pub(crate) fn note_producers(dir: &Path, ForgottenProducers { expired, evicted }: ForgottenProducers) {
+    let reasons = [(expired, "producer.id.expiration.ms"), (evicted, "the limit of their partition")];
+    for (count, limit) in reasons.into_iter().filter(|(count, _)| *count > 0) {
+        tracing::info!(dir = %dir.display(), count, "deleted unused producers beyond {limit}");
     }
 }
 

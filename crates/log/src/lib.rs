@@ -60,12 +60,12 @@ pub use flush::group_flush::{GroupFlush, LeftOver};
 pub use flush::journal::{JOURNAL_FILE, Journal, JournalLimits, JournalReplay};
 pub use flush::state::FlushListener;
 pub use log::{Log, ProducerLimits};
+pub use manager::{Deleted, Revival, TrashedLog};
 pub use manager::{
     DirContent, DirStart, HIGH_WATERMARK_FILE, LogManager, LogMove, LogStart, METADATA_DIR, ManagerError,
     ManagerOptions, MoveError, MoveProgress, MoveStep, StartReport, Stray, make_log_dir,
 };
-pub use manager::{Revival, TrashedLog};
-pub use producers::{BatchMetadata, ProducerEntry, TransactionGuard};
+pub use producers::{BatchMetadata, ForgottenProducers, ProducerEntry, TransactionGuard};
 pub use read::offsets::{DamagedRange, Offsets as LogOffsets};
 pub use read::reader::LogReader;
 pub use read::{FetchIsolation, LogSlice, ReadOutcome, TimestampedOffset};

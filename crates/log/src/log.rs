@@ -14,7 +14,7 @@ use crate::damage::KnownDamage;
 use crate::disk::partition_dir::PartitionDir;
 use crate::flush::queues::Queues;
 use crate::flush::state::{Creation, FlushState};
-use crate::producers::{ProducerEntry, Producers};
+use crate::producers::{ForgottenProducers, ProducerEntry, Producers};
 use crate::read::offsets::Offsets;
 use crate::read::reader::LogReader;
 use crate::segment::Segment;
@@ -204,11 +204,12 @@ impl Log {
 
     /// Removes producers that have been idle for longer than `limits` allow. A producer's idle time begins at
     /// the first call after its last write, so this must be called periodically.
-    pub fn expire_producers(&self, time: impl Into<DeletionTime>, limits: &ProducerLimits) {
-        let mut writer = self.writer();
-        if !writer.state.producers.is_empty() {
-            writer.state.producers.expire(time.into(), limits.expiration_ms);
-        }
+    pub fn expire_producers(
+        &self,
+        time: impl Into<DeletionTime>,
+        limits: &ProducerLimits,
+    ) -> ForgottenProducers {
+        self.writer().state.producers.expire(time.into(), limits.expiration_ms)
     }
 
     /// The read-only part of the log, which can be shared.

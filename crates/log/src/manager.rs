@@ -39,6 +39,7 @@ pub use strays::Stray;
 pub use trash::{Revival, TrashedLog};
 
 use deletion::DeletedDir;
+pub use housekeeping::Deleted;
 use housekeeping::Schedule;
 use strays::Strays;
 

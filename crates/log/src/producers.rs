@@ -61,6 +61,15 @@ pub(crate) enum SequenceCheck {
     Forgotten(Offset),
 }
 
+/// How many producers were forgotten, by the reason.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct ForgottenProducers {
+    /// They were idle for `producer.id.expiration.ms`.
+    pub expired: usize,
+    /// They were idle longest when their partition had too many.
+    pub evicted: usize,
+}
+
 /// The producers of one partition.
 #[derive(Debug)]
 pub(crate) struct Producers {
@@ -72,6 +81,8 @@ pub(crate) struct Producers {
     /// Transactions whose coordinators are being asked before the first write.
     verifications: verification::Verifications,
     entries_max: usize,
+    /// How many producers were evicted since the last search for expired ones.
+    evicted: usize,
 }
 
 impl Producers {
@@ -82,6 +93,7 @@ impl Producers {
             unreplicated: BTreeMap::new(),
             verifications: verification::Verifications::default(),
             entries_max: entries_max.max(1),
+            evicted: 0,
         }
     }
 
@@ -319,9 +331,12 @@ impl Producers {
     }
 
     /// Forgets producers that have written nothing for `expiration_ms`, unless they have a transaction open.
-    pub(crate) fn expire(&mut self, time: DeletionTime, expiration_ms: i64) {
+    /// Returns their number, and that of the evictions since the last call.
+    pub(crate) fn expire(&mut self, time: DeletionTime, expiration_ms: i64) -> ForgottenProducers {
+        let evicted = std::mem::take(&mut self.evicted);
+        let before = self.entries.len();
         // Without an agreed time, the wall time may be too early as well.
-        let Some(agreed) = time.agreed else { return };
+        let Some(agreed) = time.agreed else { return ForgottenProducers { expired: 0, evicted } };
         self.entries.retain(|_, entry| {
             let mut idle_since = *entry.idle_since.get_or_insert(time.wall.max(agreed));
             if mutant!("backfill-expires-producer") {
@@ -330,6 +345,7 @@ impl Producers {
             entry.txn_first_offset.is_some() || agreed.millis_since(idle_since) < expiration_ms
         });
         self.entries.shrink_to_fit();
+        ForgottenProducers { expired: before - self.entries.len(), evicted }
     }
 
     /// If there are too many producers, removes the tenth that has been idle longest.
@@ -351,6 +367,7 @@ impl Producers {
         for (_, id) in &oldest[..count] {
             self.entries.remove(id);
         }
+        self.evicted += count;
     }
 
     /// The batches below `end` without which the state could not be rebuilt.

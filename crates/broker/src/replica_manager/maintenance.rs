@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use klamm_log::{LogDir, LogError, Removal};
+use klamm_log::{Deleted, ForgottenProducers, LogDir, LogError, Removal};
 use klamm_types::TopicPartition;
 use tokio::task::coop::consume_budget;
 use tokio::time::{Interval, MissedTickBehavior};
@@ -128,10 +128,20 @@ impl ReplicaManager {
 
     fn maintain_dir(&self, dir: &Arc<LogDir>) -> Result<(), LogError> {
         let expiration_ms = self.deletion_defaults(&self.image()).producer_id_expiration_ms();
-        let mut log = |partition: &TopicPartition, Removal { reason, offsets, bytes, .. }| {
-            deletion_log::note(partition, reason.name(), offsets, Some(bytes));
+        let mut producers = ForgottenProducers::default();
+        let mut log = |partition: &TopicPartition, deleted| match deleted {
+            Deleted::Records(Removal { reason, offsets, bytes, .. }) => {
+                deletion_log::note(partition, reason.name(), offsets, Some(bytes));
+            }
+            Deleted::Producers(ForgottenProducers { expired, evicted }) => {
+                producers.expired += expired;
+                producers.evicted += evicted;
+            }
         };
-        self.logs().tick_dir(dir, self.context.clock.deletion_time(), expiration_ms.unwrap_or(0), &mut log)
+        let time = self.context.clock.deletion_time();
+        let result = self.logs().tick_dir(dir, time, expiration_ms.unwrap_or(0), &mut log);
+        deletion_log::note_producers(dir.path(), producers);
+        result
     }
 
     async fn repeat_blocking(

@@ -13,6 +13,14 @@ use crate::error::LogError;
 use crate::flush::flusher::FlushQueue;
 use crate::flush::queues::Task;
 use crate::log::{Log, ProducerLimits};
+use crate::producers::ForgottenProducers;
+
+/// What the periodic work has deleted from a log.
+#[derive(Clone, Debug)]
+pub enum Deleted {
+    Records(Removal),
+    Producers(ForgottenProducers),
+}
 
 /// When each kind of work was last done.
 #[derive(Clone, Copy, Debug)]
@@ -55,13 +63,13 @@ impl LogManager {
 
     /// Does the work of [`tick`](Self::tick) for one directory. If each directory has its own thread, a hung
     /// disk does not delay the others. Producers are kept for at least `producer_expiration_ms`, and
-    /// `on_removed` is called for what retention removes.
+    /// `on_deleted` is called for what expires.
     pub fn tick_dir(
         &self,
         dir: &Arc<LogDir>,
         time: DeletionTime,
         producer_expiration_ms: i64,
-        on_removed: &mut dyn FnMut(&TopicPartition, Removal),
+        on_deleted: &mut dyn FnMut(&TopicPartition, Deleted),
     ) -> Result<(), LogError> {
         let now = time.wall;
         let expiration_ms = self.options.producers.expiration_ms.max(producer_expiration_ms);
@@ -83,12 +91,12 @@ impl LogManager {
             for log in &logs {
                 self.schedule_disk_work(managed.flusher.queue(), log, checkpoints, now);
                 if retention {
-                    log.expire_producers(time, &producers);
+                    on_deleted(log.partition(), Deleted::Producers(log.expire_producers(time, &producers)));
                     let removals = log.remove_expired(time);
                     removals
                         .iter()
                         .flatten()
-                        .for_each(|removal| on_removed(log.partition(), removal.clone()));
+                        .for_each(|removal| on_deleted(log.partition(), Deleted::Records(removal.clone())));
                     result = result.and(removals.map(drop));
                 }
                 result = result.and(log.remove_deleted(now).map(drop));

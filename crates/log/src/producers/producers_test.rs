@@ -219,9 +219,9 @@ fn the_silent_expire_unless_their_transaction_is_open() {
     producers.on_batch(&header(1, 0, 0, 0, 1));
     producers.on_batch(&transactional(2, 0, 1));
     producers.expire(NOW.into(), 1000);
-    producers.expire(NOW.plus_millis(999).into(), 1000);
+    assert_eq!(producers.expire(NOW.plus_millis(999).into(), 1000), ForgottenProducers::default());
     assert_eq!(producers.entries().len(), 2);
-    producers.expire(NOW.plus_millis(1000).into(), 1000);
+    assert_eq!(producers.expire(NOW.plus_millis(1000).into(), 1000).expired, 1);
     let left: Vec<_> = producers.entries().into_iter().map(|(id, _)| id).collect();
     assert_eq!(left, [ProducerId(2)]);
 }
@@ -256,6 +256,8 @@ fn there_are_never_more_than_the_limit() {
     let left = producers.entries();
     assert_eq!(left[0].0, ProducerId(1), "an open transaction is kept");
     assert_eq!(left[left.len() - 1].0, ProducerId(999));
+    let evicted = [0; 2].map(|_| producers.expire(NOW.into(), 1000).evicted);
+    assert_eq!(evicted, [999 - left.len(), 0]);
 }
 
 #[test]
