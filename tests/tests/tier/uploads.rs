@@ -14,6 +14,7 @@ use klamm_types::{BrokerId, LeaderEpoch, Offset, SegmentName};
 use crate::histories::claim;
 use crate::restore::{start_all, until_uploaded};
 use crate::topic::{RECORD_BYTES, Topic, metric, until, until_metric};
+use crate::trash::klamm;
 use crate::{PATIENCE, nodes};
 
 /// Records leave the local disks as soon as they are uploaded.
@@ -254,6 +255,46 @@ async fn a_partition_whose_newest_object_is_lost_is_collected_again_once_its_rec
     topic.until_only_live_objects(&cluster, 2..3).await;
     until_alarm(&cluster, "tiering-fails", None).await;
     topic.assert_has(2..3).await;
+}
+
+#[tokio::test]
+async fn the_advice_for_lost_objects_keeps_all_records_and_uploads_them_again_if_it_can() {
+    let store = TestStore::directory().unwrap();
+    let (cluster, whole) = start(1, &store, &TRIMMED[..1]).await;
+    let partial = Topic::create(&cluster, &store, "partial", &TRIMMED).await;
+    partial.produce(0..1).await;
+    partial.until_offset(OffsetSpec::EarliestLocal, 1).await;
+    partial.set(&[("local.retention.ms", "86400000")]).await;
+    for end in [2, 3] {
+        partial.produce(end - 1..end).await;
+        until_uploaded(&cluster, partial.at(), end).await;
+    }
+    whole.produce(0..2).await;
+    until_uploaded(&cluster, whole.at(), 2).await;
+    store.objects().delete(&whole.keys().await).await.unwrap();
+    store.objects().delete(&partial.keys().await[1..2]).await.unwrap();
+    klamm(&cluster, "tier verify events partial").await.unwrap_err();
+    until_alarm(&cluster, "object-damaged", Some("does not exist")).await;
+
+    let said = klamm(&cluster, "why").await.unwrap_err();
+    let quoted = said.split('`').filter_map(|text| text.strip_prefix("klamm "));
+    let advised: Vec<_> = quoted.filter(|command| command.starts_with("topic alter TOPIC")).collect();
+    let [keep, count, upload] = advised[..] else { panic!("{said}") };
+    for (name, is_whole) in [("partial", false), ("events", true)] {
+        let run = async |command: &str| klamm(&cluster, &command.replace("TOPIC", name)).await.unwrap();
+        run(keep).await;
+        assert_eq!(!run(count).await.contains("this deletes"), is_whole, "{name}");
+        if is_whole {
+            run(&count.replace(" --dry-run", "")).await;
+            run(upload).await;
+        }
+    }
+    partial.assert_has(0..3).await;
+    whole.until_only_live_objects(&cluster, 0..2).await;
+    klamm(&cluster, "tier verify events").await.unwrap();
+    whole.set(&TRIMMED).await;
+    whole.until_offset(OffsetSpec::EarliestLocal, 2).await;
+    whole.assert_has(0..2).await;
 }
 
 #[tokio::test]

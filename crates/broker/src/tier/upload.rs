@@ -64,7 +64,15 @@ impl Uploader {
         self.bucket.confirm().await?;
         let key = partition.tier_key();
         let previous = match upload.previous.and_then(|pointer| Some((pointer, pointer.newest?))) {
-            Some((pointer, newest)) => Some((pointer, self.tier.remote().manifest(key, newest).await?)),
+            Some((pointer, newest)) => {
+                let remote = self.tier.remote();
+                let manifest = remote.manifest(key, newest).await;
+                // The finding about the damage has the advice, and a sample may take hours to come here.
+                Some((
+                    pointer,
+                    manifest.inspect_err(|error| remote.suspect_after(key, pointer.start, error))?,
+                ))
+            }
             None => None,
         };
         let name =

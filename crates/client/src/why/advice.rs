@@ -65,8 +65,12 @@ pub(super) fn for_alarm(code: &str) -> &'static str {
             "give the broker the right to delete objects, and look for a lock or a retention rule of the bucket"
         }
         "object-damaged" => {
-            "put the object back from the bucket's versions or from a copy; without one, `klamm tier status` shows \
-             whether the disks still have these offsets, which a trim would lose"
+            "put the object back from the bucket's versions or from a copy. Without one, keep the records that the \
+             disks have, by `klamm topic alter TOPIC -c local.retention.ms=-2 -c local.retention.bytes=-2`. Then \
+             `klamm topic alter TOPIC -c remote.storage.enable=false -c remote.log.delete.on.disable=true --dry-run` \
+             says whether turning tiering off would delete records. If it would, leave it on and enlarge the disks. \
+             If not, run that without --dry-run, and upload everything again by \
+             `klamm topic alter TOPIC -c remote.storage.enable=true --unset remote.log.delete.on.disable`"
         }
         "no-sound-copy" => {
             "put the segment back from a backup; the command in the message loses these records"

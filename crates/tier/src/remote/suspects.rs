@@ -74,7 +74,7 @@ impl Remote {
     }
 
     /// Notes `offset` if `error` shows damage.
-    pub(super) fn suspect_after(&self, partition: PartitionKey, offset: Offset, error: &RemoteError) {
+    pub fn suspect_after(&self, partition: PartitionKey, offset: Offset, error: &RemoteError) {
         if error.is_damage() {
             self.suspect(partition, offset);
         }
