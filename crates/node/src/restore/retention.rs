@@ -1,6 +1,7 @@
 //! Lifts the limits of retention that would delete the records which a restore to an earlier time brings
 //! back. A restore cannot tell a wrong limit from a right one, so it keeps the records and an operator sets
-//! the limit again. Nothing here does I/O.
+//! the limit again. The same holds for the defaults of the new nodes, if the backup does not have those of the
+//! lost ones. Nothing here does I/O.
 
 use std::collections::BTreeMap;
 
@@ -24,6 +25,12 @@ pub struct LiftedLimit {
 }
 
 impl LiftedLimit {
+    /// Whether the limit comes from the new node's file alone. A backup of 0.3.0 has no defaults of files.
+    pub(super) fn is_guessed(&self, backup: &MetadataImage) -> bool {
+        backup.configs.value(&ConfigResource::Topic(self.topic.clone()), self.name).is_none()
+            && backup.cluster_defaults().get(&format!("log.{}", self.name)).is_none()
+    }
+
     pub(super) fn records(&self) -> [MetadataRecord; 2] {
         let set = |key: String, value: i64| MetadataRecord::ConfigChanged {
             resource: ConfigResource::Topic(self.topic.clone()),
@@ -92,7 +99,34 @@ fn of_config(
 
 #[cfg(test)]
 mod tests {
+    use klamm_metadata::{DefaultsOwner, DeletionDefaults, MetadataDelta};
+    use klamm_types::TopicId;
+
     use super::*;
+
+    #[test]
+    fn a_limit_is_guessed_unless_the_backup_has_it() {
+        let topic = TopicName::new("t").unwrap();
+        let limit = LiftedLimit { topic: topic.clone(), name: "retention.ms", value: 9, local: 9 };
+        let set = |resource, key: &str| MetadataRecord::ConfigChanged {
+            resource,
+            key: key.to_owned(),
+            value: Some("9".to_owned()),
+        };
+        for (record, is_guessed) in [
+            (set(ConfigResource::Topic(topic.clone()), "retention.bytes"), true),
+            (set(ConfigResource::Topic(topic.clone()), "retention.ms"), false),
+            (set(ConfigResource::BrokerDefault, "log.retention.ms"), false),
+            (DeletionDefaults::of_file(|_| None).record(DefaultsOwner::Restored), false),
+        ] {
+            let mut backup = MetadataDelta::new(MetadataImage::empty());
+            backup
+                .replay(&MetadataRecord::TopicCreated { id: TopicId([1; 16]), name: topic.clone() })
+                .unwrap();
+            backup.replay(&record).unwrap();
+            assert_eq!(limit.is_guessed(backup.image()), is_guessed, "{record:?}");
+        }
+    }
 
     #[test]
     fn only_a_limit_that_would_delete_is_lifted_and_the_disks_keep_theirs() {

@@ -122,9 +122,10 @@ impl Source {
         }
         let backups = Backups { choice, made_at, file, newest };
         let mut plan = RestorePlan::new(backups, &self.brokers(), &self.remote).await?;
-        if self.options.at.is_some() {
-            let due = plan.partitions.iter().map(|partition| (&partition.topic, &partition.pointer));
-            plan.lifted_limits = retention::lift(&plan.image, due, &self.properties, self.now);
+        let due = plan.partitions.iter().map(|partition| (&partition.topic, &partition.pointer));
+        plan.lifted_limits = retention::lift(&plan.image, due, &self.properties, self.now);
+        if self.options.at.is_none() {
+            plan.lifted_limits.retain(|limit| limit.is_guessed(&plan.image));
         }
         Ok(plan)
     }
