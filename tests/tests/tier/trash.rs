@@ -2,13 +2,16 @@
 
 use std::process::Stdio;
 
-use klamm_client::{NewTopic, OffsetSpec, TrashAdmin};
+use klamm_client::{Isolation, NewTopic, OffsetSpec, TrashAdmin};
 use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
 use klamm_tests::node_process::binary;
 use klamm_tests::stores::TestStore;
+use klamm_tests::transactional::{Generation, TransactionalProducer};
+use klamm_tests::workload;
+use klamm_types::TopicPartition;
 use tokio::process::Command;
 
-use crate::restore::{restore, start_all, until_uploaded, wipe};
+use crate::restore::{create, restore, start_all, until_uploaded, wipe};
 use crate::topic::{Topic, until};
 use crate::uploads::TRIMMED;
 use crate::{PATIENCE, nodes};
@@ -18,7 +21,7 @@ fn with_grace(count: u16, store: &TestStore) -> ClusterSpec {
 }
 
 /// Runs a command line. Returns its output and its errors as one text, by whether it has succeeded.
-async fn klamm(cluster: &Cluster, line: &str) -> Result<String, String> {
+pub(crate) async fn klamm(cluster: &Cluster, line: &str) -> Result<String, String> {
     let servers: Vec<_> = cluster.bootstrap().iter().map(ToString::to_string).collect();
     let mut command = Command::new(binary().unwrap());
     command.args(line.split(' ')).args(["--timeout", "60", "--bootstrap-server", &servers.join(",")]);
@@ -144,12 +147,63 @@ async fn a_restore_carries_the_trash_and_its_grace_ends() {
     start_all(&mut cluster).await;
     eventually(&cluster, "topic undelete tiered").await;
     Topic::open(&cluster, &store, "tiered").await.assert_has(0..3).await;
+    let repeated = klamm(&cluster, "topic undelete tiered").await.unwrap_err();
+    assert!(repeated.contains("an earlier undelete may have brought it back"), "{repeated}");
+    let repeated = klamm(&cluster, &format!("topic undelete tiered --id={}", tiered.key().topic)).await;
+    assert_eq!(repeated.as_deref(), Ok("tiered is back\n"));
 
     klamm(&cluster, "config set brokers klamm.trash.retention.ms=1000").await.unwrap();
     klamm(&cluster, "topic delete tiered --yes").await.unwrap();
     until("no logs", async || dirs(&cluster, 1, "tiered").is_empty()).await;
     assert_eq!(TrashAdmin::new(cluster.admin()).list().await.unwrap().unwrap().topics, []);
     until("no objects", async || tiered.keys().await.is_empty()).await;
+}
+
+/// Waits until no transaction is open in `at`, and returns its committed values.
+async fn committed(cluster: &Cluster, at: &TopicPartition) -> Vec<bytes::Bytes> {
+    eventually(cluster, &format!("txn why {at}")).await;
+    let logs =
+        workload::read_logs(&cluster.client(), [at.clone()].into_iter(), Isolation::ReadCommitted).await;
+    logs.unwrap().into_values().flatten().filter_map(|record| record.value).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn transactions_that_end_while_their_topic_is_deleted_keep_their_outcomes() {
+    let store = TestStore::directory().unwrap();
+    let mut cluster = Cluster::start(&with_grace(1, &store)).await.unwrap();
+    let same = create(&cluster, "same", "").await;
+    let renamed = create(&cluster, "renamed", "").await;
+    let mut producers = Vec::new();
+    for generation in [Generation::Older, Generation::Newer] {
+        for commits in [true, false] {
+            let id = format!("{generation:?}-{commits}");
+            let mut producer = TransactionalProducer::start(cluster.client(), &id, generation).await.unwrap();
+            for at in [&same, &renamed] {
+                producer.send(at, "key", Some(&id)).await.unwrap();
+            }
+            producers.push((producer, commits));
+        }
+    }
+    klamm(&cluster, "topic delete same renamed --yes").await.unwrap();
+    create(&cluster, "renamed", "").await;
+    // Each producer goes on in the new topic, with the other outcome.
+    for (producer, commits) in &mut producers {
+        producer.end(*commits).await.unwrap();
+        producer.send(&renamed, "key", Some("new")).await.unwrap();
+        producer.end(!*commits).await.unwrap();
+    }
+    cluster.node(1).kill().unwrap();
+    start_all(&mut cluster).await;
+    eventually(&cluster, "topic undelete renamed --as archive").await;
+    eventually(&cluster, "topic undelete same").await;
+    for (producer, _) in &mut producers {
+        producer.send(&same, "key", Some("later")).await.unwrap();
+        producer.end(true).await.unwrap();
+    }
+    let first = ["Older-true", "Newer-true"];
+    assert_eq!(committed(&cluster, &TopicPartition::parse_dir_name("archive-0").unwrap()).await, first);
+    assert_eq!(committed(&cluster, &same).await, [&first[..], &["later"; 4]].concat());
+    assert_eq!(committed(&cluster, &renamed).await, ["new"; 2]);
 }
 
 /// The resident memory of node 1, in KiB.

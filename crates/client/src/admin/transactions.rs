@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use futures_util::StreamExt as _;
 use futures_util::future::join_all;
+use futures_util::stream::FuturesUnordered;
 use klamm_protocol::messages::describe_producers_request::TopicRequest;
 use klamm_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use klamm_protocol::messages::{
@@ -63,13 +65,34 @@ impl Admin {
     pub async fn list_transactions(&self) -> Result<Vec<TransactionSummary>, ClientError> {
         self.cluster.metadata(Some(&[])).await?;
         let brokers = self.cluster.brokers();
-        let lists = join_all(brokers.iter().map(|(id, _)| transactions_of(&self.cluster, *id))).await;
+        let lists = join_all(brokers.iter().map(|(id, _)| transactions_of(&self.cluster, *id, &[]))).await;
         let mut all = Vec::new();
         for list in lists {
             all.extend(list?);
         }
         all.sort();
         Ok(all)
+    }
+
+    /// Returns the transactional id that has this producer id, as soon as its coordinator responds.
+    ///
+    /// # Errors
+    /// The error of a broker that has not responded, if no other knows the producer.
+    pub async fn find_transaction(&self, producer: i64) -> Result<Option<TransactionSummary>, ClientError> {
+        self.cluster.metadata(Some(&[])).await?;
+        let wanted = [producer];
+        let brokers = self.cluster.brokers();
+        let mut lists: FuturesUnordered<_> =
+            brokers.iter().map(|(id, _)| transactions_of(&self.cluster, *id, &wanted)).collect();
+        let mut outcome = Ok(None);
+        while let Some(list) = lists.next().await {
+            match list.map(|list| list.into_iter().next()) {
+                Ok(None) => {}
+                Ok(found) => return Ok(found),
+                Err(error) => outcome = Err(error),
+            }
+        }
+        outcome
     }
 
     /// Describes one transactional id.
@@ -176,16 +199,23 @@ impl Admin {
     }
 }
 
+/// Lists the ids of these `producers`, or all without any.
+///
 /// Retries temporary errors: a broker rejects the whole request while it loads one of its partitions.
 async fn transactions_of(
     cluster: &Cluster,
     coordinator: BrokerId,
+    producers: &[i64],
 ) -> Result<Vec<TransactionSummary>, ClientError> {
+    let request = ListTransactionsRequest {
+        producer_id_filters: producers.to_vec(),
+        ..ListTransactionsRequest::default()
+    };
     let mut retries = Retries::for_operation(cluster.options());
     loop {
         let listed = async {
             let connection = cluster.broker(coordinator).await?;
-            let answer = connection.call(&ListTransactionsRequest::default()).await?;
+            let answer = connection.call(&request).await?;
             ApiError::check(answer.error_code, None)?;
             Ok::<_, ClientError>(answer.transaction_states)
         };

@@ -29,9 +29,13 @@ pub struct Undelete {
 
 impl ReplicationControl<'_> {
     /// Brings a topic back. A reassignment that was under way goes on, and the planner rebuilds the replicas
-    /// of brokers that were removed.
+    /// of brokers that were removed. A request for a topic that is back under this name changes nothing, so it
+    /// can be repeated.
     pub fn undelete_topic(&self, wanted: &Undelete) -> Result<ControlResult<()>, TrashError> {
         let Undelete { id, new_name, .. } = wanted;
+        if self.image.topics.topic(*id).is_some_and(|topic| topic.name == *new_name) {
+            return Ok(ControlResult::atomic(Vec::new(), ()));
+        }
         let trashed = self.find_trashed(*id, &wanted.name)?;
         if let Some(other) = self.image.topics.topic_like(new_name) {
             return Err(TrashError::NameTaken { other: other.name.clone() });

@@ -113,6 +113,8 @@ fn a_topic_comes_back_with_its_id_settings_pointers_and_later_epochs() {
     assert_eq!(settings(&cluster.image, "u"), settings(&before, "t"));
     assert_eq!(cluster.image.tiers, before.tiers);
     assert!(matches!(undelete(&mut cluster, id, "v", false), Err(TrashError::Unknown { .. })));
+    assert_eq!(undelete(&mut cluster, id, "u", false), Ok(()), "the request is repeated");
+    assert_eq!(cluster.partition("u", 0), new);
 }
 
 #[test]

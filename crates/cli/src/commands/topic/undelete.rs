@@ -39,7 +39,20 @@ struct UndeletedRow<'a> {
     topic_id: String,
     deleted_as: &'a str,
     partitions: usize,
-    incomplete_partitions: usize,
+    /// Unknown if an earlier request has brought the topic back.
+    incomplete_partitions: Option<usize>,
+}
+
+impl UndeletedRow<'_> {
+    fn print(&self, format: Format, stdout: &mut impl Write) -> Result<(), Failure> {
+        let Self { topic, deleted_as, .. } = self;
+        match format {
+            Format::Json => json::line(stdout, self)?,
+            Format::Table if topic == deleted_as => writeln!(stdout, "{topic} is back")?,
+            Format::Table => writeln!(stdout, "{deleted_as} is back as {topic}")?,
+        }
+        Ok(())
+    }
 }
 
 pub(super) async fn run(args: &UndeleteArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
@@ -49,9 +62,7 @@ pub(super) async fn run(args: &UndeleteArgs, stdout: &mut impl Write) -> Result<
     let listed = trash::load(&admin).await?;
     let candidates = trash::named(&listed, name.as_str(), args.id);
     let Some((topic, older)) = candidates.split_last() else {
-        let id = args.id.map(|id| format!(" with the id {id}")).unwrap_or_default();
-        let message = format!("the trash has no topic {name}{id}");
-        return Err(Failure::Impossible { message, hint: trash::LIST_HINT });
+        return not_in_trash(&admin, args, stdout).await;
     };
     let undeleted = TrashAdmin::new(admin.clone()).undelete(topic, new_name.as_str(), args.accept_loss).await;
     undeleted.map_err(|error| refusal(name, error))?;
@@ -71,26 +82,57 @@ pub(super) async fn run(args: &UndeleteArgs, stdout: &mut impl Write) -> Result<
         message: format!("{new_name} is back, but not all its partitions have a leader yet: {error}"),
         hint: "`klamm why` says what they wait for",
     })?;
-    note_open_transactions(&admin, new_name, &view).await;
     let row = UndeletedRow {
         topic: new_name.as_str(),
         topic_id: topic.id.to_string(),
         deleted_as: name.as_str(),
         partitions: topic.partitions,
-        incomplete_partitions: topic.incomplete_partitions,
+        incomplete_partitions: Some(topic.incomplete_partitions),
     };
-    match args.format.format() {
-        Format::Json => json::line(stdout, &row)?,
-        Format::Table if new_name == name => writeln!(stdout, "{name} is back")?,
-        Format::Table => writeln!(stdout, "{name} is back as {new_name}")?,
-    }
+    row.print(args.format.format(), stdout)?;
     if topic.incomplete_partitions > 0 {
         say(&format!(
             "{} of its {} partitions may lack records",
             topic.incomplete_partitions, topic.partitions
         ));
+        note_open_transactions(&admin, new_name, &view).await;
     }
     Ok(Exit::Done)
+}
+
+/// The command may be repeated because its response was lost. Only the id shows whether a topic that exists is
+/// the deleted one.
+async fn not_in_trash(admin: &Admin, args: &UndeleteArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
+    let name = &args.name;
+    let new_name = args.new_name.as_ref().unwrap_or(name).as_str();
+    let topics = admin.cluster().metadata(Some(&[new_name.to_owned()])).await?.topics;
+    let existing = topics.iter().find(|topic| topic.error_code == 0);
+    match (existing.map(|topic| (TopicId(topic.topic_id.0), topic.partitions.len())), args.id) {
+        (Some((id, partitions)), Some(wanted)) if id == wanted => {
+            let row = UndeletedRow {
+                topic: new_name,
+                topic_id: id.to_string(),
+                deleted_as: name.as_str(),
+                partitions,
+                incomplete_partitions: None,
+            };
+            row.print(args.format.format(), stdout)?;
+            Ok(Exit::Done)
+        }
+        (Some((id, _)), None) => Err(Failure::Impossible {
+            message: format!(
+                "{new_name} exists with the id {id}, and no deleted {name} is left in the trash"
+            ),
+            hint: "an earlier undelete may have brought it back; `klamm topic describe` shows its records",
+        }),
+        (_, wanted) => {
+            let id = wanted.map(|id| format!(" with the id {id}")).unwrap_or_default();
+            Err(Failure::Impossible {
+                message: format!("the trash has no topic {name}{id}"),
+                hint: trash::LIST_HINT,
+            })
+        }
+    }
 }
 
 fn refusal(name: &TopicName, error: ClientError) -> Failure {
@@ -112,8 +154,8 @@ fn refusal(name: &TopicName, error: ClientError) -> Failure {
     }
 }
 
-/// Names the partitions with an open transaction. If it has ended while the topic was deleted, it has no marker
-/// here and holds back consumers with `read_committed`.
+/// Names the partitions with an open transaction. Its marker may be among the lost records, and it then holds
+/// back consumers with `read_committed`.
 async fn note_open_transactions(admin: &Admin, name: &TopicName, view: &TopicView) {
     let latest = |one: &klamm_client::PartitionView| {
         (TopicPartition::new(name.clone(), one.partition), OffsetSpec::Latest)

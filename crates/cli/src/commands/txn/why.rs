@@ -51,7 +51,7 @@ enum Status {
     Completing,
     /// No coordinator will send a marker to this partition.
     Hanging,
-    /// Its coordinator may be one that is offline.
+    /// Its coordinator may be one that is offline, or does not respond.
     Unknown,
 }
 
@@ -95,7 +95,9 @@ impl OpenRow {
         let (status, started) = match same {
             Some(same) if same.state == "Ongoing" => (Status::Ongoing, same.started),
             Some(same) if same.state.starts_with("Prepare") => (Status::Completing, same.started),
-            _ => (Status::Hanging, None),
+            // The marker was postponed while the topic was deleted.
+            Some(_) => (Status::Completing, None),
+            None => (Status::Hanging, None),
         };
         let owner = same.filter(|_| status != Status::Hanging);
         Self {
@@ -207,13 +209,13 @@ async fn oldest_transaction(admin: &Admin, at: &TopicPartition) -> Result<Option
         if let Some(row) = suspect.filter(|row: &OpenRow| row.first_offset == first.0) {
             return Ok(Some(row));
         }
-        let ids = admin.list_transactions().await?;
-        let known = match ids.iter().find(|one| one.producer == oldest.producer.0) {
-            Some(one) => Some(admin.describe_transaction(&one.id).await?),
-            None => None,
+        let found = admin.find_transaction(oldest.producer.0).await;
+        let known = match &found {
+            Ok(Some(one)) => Some(admin.describe_transaction(&one.id).await?),
+            Ok(None) | Err(_) => None,
         };
         let mut row = OpenRow::new(at, first, oldest, known);
-        if row.transactional_id.is_none() && lacks_coordinator(admin).await? {
+        if found.is_err() || (row.transactional_id.is_none() && lacks_coordinator(admin).await?) {
             row.status = Status::Unknown;
         }
         if row.status != Status::Hanging {
@@ -300,7 +302,7 @@ mod tests {
             (Some(known("Ongoing", "orders-0")), Some(10), "klamm txn abort billing"),
             (Some(known("PrepareCommit", "orders-0")), Some(10), "marker is being written"),
             (Some(known("Ongoing", "orders-1")), None, hanging),
-            (Some(known("CompleteCommit", "orders-0")), None, hanging),
+            (Some(known("CompleteCommit", "orders-0")), None, "marker is being written"),
             (None, None, hanging),
         ] {
             let row = row(known);
