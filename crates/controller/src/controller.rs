@@ -44,6 +44,8 @@ const FOREIGN_INTERVAL: Duration = Duration::from_secs(30);
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often it checks meanwhile that the successor still runs.
 const SUCCESSOR_INTERVAL: Duration = Duration::from_millis(50);
+/// How long a leader that shuts down waits until the last broker has its release.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long Raft may take to say why it has stopped.
 const REASON_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -162,9 +164,11 @@ impl Controller {
         let may_be_early = released.is_none() || voters < 3;
         let committed = self.metrics.committed.clone();
         LastBrokers { committed, status: self.status(), released, may_be_early }.wait(deadline).await;
-        // The active controller sends the responses for what is committed before it takes this request. So the
-        // last broker gets its release.
-        let _ = tokio::time::timeout_at(deadline.instant(), self.handle.describe()).await;
+        // The last broker closes its session when it has received its release.
+        if have_all_stopped(&self.metrics.committed.borrow()) {
+            let patience = Deadline::after(RELEASE_TIMEOUT).min(deadline);
+            let _ = tokio::time::timeout_at(patience.instant(), self.handle.sessions_closed()).await;
+        }
     }
 
     /// Transfers the leadership to another voter if this node leads, then stops. On return, everything

@@ -6,7 +6,7 @@ use klamm_control::{
 };
 use klamm_metadata::{MetadataImage, MetadataRecord};
 use klamm_types::{BrokerEpoch, BrokerId, Offset, Timestamp};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 
 use super::cluster_clock::ClusterClock;
 use super::quorum::{QuorumView, VoterChange};
@@ -84,6 +84,8 @@ pub(crate) struct Mailboxes {
 pub(crate) struct ControllerHandle {
     lifecycle: mpsc::Sender<Command>,
     changes: mpsc::Sender<Command>,
+    /// Has a receiver for each open session stream.
+    open_sessions: watch::Sender<()>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -96,7 +98,11 @@ impl ControllerHandle {
     pub(crate) fn new() -> (Self, Mailboxes) {
         let (lifecycle, lifecycle_mails) = mpsc::channel(LIFECYCLE_LEN);
         let (changes, changes_mails) = mpsc::channel(CHANGES_LEN);
-        (Self { lifecycle, changes }, Mailboxes { lifecycle: lifecycle_mails, changes: changes_mails })
+        let open_sessions = watch::Sender::new(());
+        (
+            Self { lifecycle, changes, open_sessions },
+            Mailboxes { lifecycle: lifecycle_mails, changes: changes_mails },
+        )
     }
 
     fn send(&self, urgency: Urgency, command: Command) -> Result<(), ControllerError> {
@@ -152,6 +158,16 @@ impl ControllerHandle {
     /// Reports that a session stream has started or ended.
     pub(crate) fn session(&self, event: SessionEvent) -> Result<(), ControllerError> {
         self.send(Urgency::Lifecycle, Command::Session(event))
+    }
+
+    /// A session stream counts as open until it drops the result.
+    pub(crate) fn hold_session(&self) -> watch::Receiver<()> {
+        self.open_sessions.subscribe()
+    }
+
+    /// Waits until no session stream is open.
+    pub(crate) async fn sessions_closed(&self) {
+        self.open_sessions.closed().await;
     }
 
     /// Reports evidence that a broker is dead or alive.

@@ -241,6 +241,7 @@ impl Session {
         mut heartbeats: Streaming<pb::HeartbeatRequest>,
         responses: mpsc::Sender<Result<pb::HeartbeatResponse, Status>>,
     ) {
+        let _open = self.dependencies.handle.hold_session();
         let mut status = self.dependencies.status.clone();
         let failure = loop {
             let heartbeat = tokio::select! {

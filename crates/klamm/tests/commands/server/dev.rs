@@ -20,6 +20,7 @@ impl Dev {
         let output = dir.join("output");
         let mut command = klamm();
         command.args(["dev", "--port", &port.to_string(), "--data"]).arg(dir.join("Tom's data")).args(more);
+        command.env("XDG_STATE_HOME", dir);
         let process = Process::spawn(command.stdout(File::create(&output).unwrap())).unwrap();
         let mut dev = Self { process, output };
         wait_for("the last suggestion", || {
