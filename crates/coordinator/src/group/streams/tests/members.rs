@@ -156,6 +156,23 @@ fn a_shutdown_reaches_all_members_until_the_group_is_empty() {
 }
 
 #[test]
+fn a_shutdown_stops_a_static_member_again_until_its_session_has_ended() {
+    let mut test = Test::counting(2);
+    let as_static = |request: Request| Request { instance_id: Some("i".to_owned()), ..request };
+    test.send(as_static(join("a1")));
+    test.send(Request { shutdown_application: true, ..as_static(beat("a1", -2)) });
+    // Each restart begins a new session, so together they last longer than one.
+    for member in ["a2", "a3"] {
+        test.coordinator.pass(30_000);
+        assert_eq!(statuses(&test.send(as_static(join(member)))), [4]);
+        test.send(as_static(beat(member, -2)));
+    }
+    test.coordinator.pass(45_000);
+    assert!(test.group().is_empty());
+    assert_eq!(statuses(&test.send(as_static(join("a4")))), []);
+}
+
+#[test]
 fn only_new_clients_learn_of_missing_tags() {
     let mut test = Test::counting(2);
     test.coordinator.set_group_config("streams.rack.aware.assignment.tags", "zone");
