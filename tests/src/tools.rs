@@ -127,6 +127,11 @@ pub fn mvn() -> Result<PathBuf, ToolError> {
     on_path("mvn")
 }
 
+/// Installs Protobuf's compiler.
+pub fn protoc() -> Result<PathBuf, ToolError> {
+    conda_program("libprotobuf", "7.35.1").map(|path| path.with_file_name("protoc"))
+}
+
 /// Finds a C++ compiler.
 pub fn cxx() -> Result<PathBuf, ToolError> {
     on_path("g++").or_else(|missing| on_path("c++").or(Err(missing)))

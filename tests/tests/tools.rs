@@ -81,6 +81,11 @@ mod install {
     }
 
     #[test]
+    fn protoc() {
+        skip::unless("protoc", tools::protoc());
+    }
+
+    #[test]
     fn python_packages_kcat_and_minio() {
         let test = "python_packages_kcat_and_minio";
         let packages: Vec<_> = include_str!("../interop/requirements.txt").lines().collect();

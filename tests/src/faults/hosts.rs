@@ -66,6 +66,16 @@ impl Namespace {
         println!("{stdout}");
         None
     }
+
+    /// Makes 127.0.0.1 work, for a test whose programs all run on one host.
+    ///
+    /// # Panics
+    /// If `ip` fails.
+    pub fn enable_loopback(&self) {
+        let ip = tools::administration("ip").expect("`enter` has found ip");
+        let output = Command::new(ip).args(["link", "set", "dev", "lo", "up"]).output().expect("ip runs");
+        assert!(output.status.success(), "{output:?}");
+    }
 }
 
 fn prerequisites() -> Result<(), ToolError> {

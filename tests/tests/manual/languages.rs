@@ -21,13 +21,19 @@ const PYTHON_PACKAGES: [&str; 4] = [
 /// Makes `program` work for `page` in the directory `home`. The programs of the system need nothing.
 pub(crate) fn install(program: &str, page: &Page, home: &Path) -> Result<(), ToolError> {
     let command = match (program, page.path.as_str()) {
+        ("python", "docs/develop/iceberg.md") => pyiceberg()?.command(),
         ("python", _) => PythonEnvironment::with("schema-registry", &PYTHON_PACKAGES)?.command(),
         ("java", _) => java("interop", "tests/interop/java/pom.xml", home)?,
         ("node", _) => node("kafkajs", home)?,
+        ("protoc", _) => Command::new(tools::protoc()?),
         _ => return Ok(()),
     };
     write_launcher(&command, &home.join("bin").join(program));
     Ok(())
+}
+
+pub(crate) fn pyiceberg() -> Result<PythonEnvironment, ToolError> {
+    PythonEnvironment::with("pyiceberg", &["pyiceberg==0.12.0", "pyarrow==27.0.0"])
 }
 
 /// The jars are in `lib`, where the manual's Maven command puts them.

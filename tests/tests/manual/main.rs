@@ -6,14 +6,17 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 mod advice;
+mod iceberg;
 mod languages;
 mod metrics;
 mod pages;
 mod parsing;
+mod pinot;
 mod plan;
 mod reader;
 mod shell;
 mod testing;
+mod walkthrough;
 
 use klamm_tests::cluster::{Cluster, ClusterSpec};
 use klamm_tests::ports;

@@ -19,6 +19,11 @@ pub(crate) const RUN_ELSEWHERE: &[&str] = &[
     // The module `testing` runs the fixture for pytest, and `cargo xtask deploy-test` what needs containers.
     "docs/develop/testing.md",
     "docs/develop/local-cluster.md",
+    // The long tests of the modules `iceberg` and `pinot` follow these.
+    "docs/develop/iceberg.md",
+    "docs/develop/pinot.md",
+    // No test runs this one, since no package registry has the bridge.
+    "docs/develop/http.md",
 ];
 
 /// A block with a line that starts like this is only parsed.
@@ -59,14 +64,19 @@ const NOT_RUN: &[&str] = &[
 /// The programs that may run outside the worked path. A block with another one fails the test until it is listed here
 /// or above, so that no new command runs on a developer's machine unseen.
 const PROGRAMS: &[&str] =
-    &["klamm", "echo", "printf", "curl", "ln", "./kafka-topics.sh", "python", "java", "node"];
+    &["klamm", "echo", "printf", "curl", "ln", "./kafka-topics.sh", "python", "java", "node", "protoc"];
 
 /// A command that starts like this gets Ctrl-C when it has printed as many lines as the page shows.
-pub(crate) const UNTIL_CTRL_C: &[&str] = &["python worker.py", "java -cp 'lib/*' Worker.java"];
+pub(crate) const UNTIL_CTRL_C: &[&str] =
+    &["python worker.py", "java -cp 'lib/*' Worker.java", "node consumer.mjs"];
 
 /// A command that starts like this must end with exit code 1.
-pub(crate) const REFUSED: &[&str] =
-    &["python producer.py order-3.avsc", "klamm schema check orders-value order-3.avsc"];
+pub(crate) const REFUSED: &[&str] = &[
+    "python producer.py order-3.avsc",
+    "klamm schema check orders-value order-3.avsc",
+    "klamm schema check shipments-value",
+    r#"python measure.py reading-1.json '{"sensor": "a", "celsius": "warm"}'"#,
+];
 
 /// A command that starts like this may print the shown lines in any order.
 pub(crate) const ANY_ORDER: &[&str] = &[];

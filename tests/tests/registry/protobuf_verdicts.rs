@@ -12,7 +12,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use klamm_schema::{References, Schema, SchemaFormat};
 use klamm_tests::skip;
-use klamm_tests::tools::{conda_program, workspace};
+use klamm_tests::tools::{protoc, workspace};
 use tempfile::TempDir;
 
 use crate::protobuf_files::{Grammar, IMPORTS};
@@ -103,8 +103,7 @@ fn five_thousand_files_are_judged_as_by_protoc() {
 
 /// Returns how often each common verdict and each listed difference occurred.
 fn compare(test: &str, file_count: u64) -> Option<BTreeMap<&'static str, usize>> {
-    let program = conda_program("libprotobuf", "7.35.1").map(|path| path.with_file_name("protoc"));
-    let program = skip::unless(test, program)?;
+    let program = skip::unless(test, protoc())?;
     let grammar = Grammar::new();
     let thread_count = thread::available_parallelism().map_or(1, NonZero::get);
     let judge_share = |first: u64| {

@@ -162,6 +162,18 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         ),
     },
     Campaign {
+        name: "iceberg",
+        what: "the manual's Iceberg table has each record once, while the sink's worker and nodes are killed",
+        minutes: 5,
+        work: with_nodes(&["manual"], &["the_iceberg_table_has"]),
+    },
+    Campaign {
+        name: "pinot",
+        what: "the manual's table of Apache Pinot has each record once, while nodes are killed",
+        minutes: 3,
+        work: with_nodes(&["manual"], &["the_pinot_table_has"]),
+    },
+    Campaign {
         name: "data-set",
         what: "220 MB of real text from librdkafka to Java",
         minutes: 2,
