@@ -152,8 +152,8 @@ pub(crate) async fn records_come_back_as_they_were_or_as_their_copies(cluster: &
 
 /// Opens a replay of one record, and drops it after so many polls. Returns the outcome if it got that far.
 async fn replay_one(cluster: &Cluster, offset: i64, mut polls: i64) -> Option<Outcome> {
-    let mut replay = Replay::open(&cluster.admin(), "tasks").await.unwrap();
-    replay.choose(&[RecordAddress { partition: partition("tasks"), offset: Offset(offset) }]).unwrap();
+    let mut replay = Replay::open(&cluster.admin(), "chores").await.unwrap();
+    replay.choose(&[RecordAddress { partition: partition("chores"), offset: Offset(offset) }]).unwrap();
     let mut running = Box::pin(async {
         loop {
             if let Some((_, outcome)) = replay.step(setup::now()).await.unwrap().unwrap().pop() {
@@ -170,7 +170,7 @@ async fn replay_one(cluster: &Cluster, offset: i64, mut polls: i64) -> Option<Ou
 
 pub(crate) async fn no_record_is_sent_twice_by_runs_that_are_killed_or_race(cluster: &Cluster) {
     const JOBS: i64 = 400;
-    reject_all(cluster, "tasks", (0..JOBS).map(job).collect()).await;
+    reject_all(cluster, "chores", (0..JOBS).map(job).collect()).await;
     assert_eq!(replay_one(cluster, 0, i64::MAX).await, Some(Outcome::Sent));
     // Each run is killed one step later than the one before it, and the next run finishes its work.
     let mut offset = 1;
@@ -183,22 +183,22 @@ pub(crate) async fn no_record_is_sent_twice_by_runs_that_are_killed_or_race(clus
     // A killed run has left an open claim, and its batch is in the partition. A leader may have forgotten
     // that producer, so the batch must be found and not sent again.
     let last = JOBS - 1;
-    produce(cluster, "tasks", [job(last)]).await;
-    let written = read(cluster, "tasks", JOBS).await.pop().unwrap();
-    let topic_id = cluster.client().topic("tasks").await.unwrap().topic_id;
-    let claim = format!("claim {} tasks-0 {topic_id} {JOBS} {last}@0", written.producer_id.0);
+    produce(cluster, "chores", [job(last)]).await;
+    let written = read(cluster, "chores", JOBS).await.pop().unwrap();
+    let topic_id = cluster.client().topic("chores").await.unwrap().topic_id;
+    let claim = format!("claim {} chores-0 {topic_id} {JOBS} {last}@0", written.producer_id.0);
     let entry =
-        OwnedRecord { key: Some("tasks".into()), ..OwnedRecord::of_value(setup::now(), claim.into()) };
-    produce(cluster, "dlq.tasks.replays", [entry]).await;
+        OwnedRecord { key: Some("chores".into()), ..OwnedRecord::of_value(setup::now(), claim.into()) };
+    produce(cluster, "dlq.chores.replays", [entry]).await;
     assert_eq!(replay_one(cluster, last, i64::MAX).await, Some(Outcome::SentBefore));
 
     // Both runs have read the journal before either of them claims a record.
     let admin = cluster.admin();
-    let first = Replay::open(&admin, "tasks").await.unwrap();
-    let second = Replay::open(&admin, "tasks").await.unwrap();
+    let first = Replay::open(&admin, "chores").await.unwrap();
+    let second = Replay::open(&admin, "chores").await.unwrap();
     let finish = async |mut replay: Replay| while replay.step(setup::now()).await.unwrap().is_some() {};
     tokio::join!(finish(first), finish(second));
-    let mut sent: Vec<_> = read(cluster, "tasks", JOBS).await.iter().map(number_of).collect();
+    let mut sent: Vec<_> = read(cluster, "chores", JOBS).await.iter().map(number_of).collect();
     sent.sort_unstable();
     assert_eq!(sent, Vec::from_iter(0..JOBS));
 }
