@@ -104,18 +104,18 @@ impl<'a> RestoreControl<'a> {
         Some(ControlResult::atomic(records, ()))
     }
 
-    /// Merges `offered`, the newest image of a broker, into the quorum's image, unless the quorum's history
+    /// Merges `offered`, the newest image of `broker`, into the quorum's image, unless the quorum's history
     /// includes it.
     pub fn adopt(
         &self,
-        offered: &MetadataImage,
+        (broker, offered): (BrokerId, &MetadataImage),
         (liveness, config, now): (&mut Liveness, &ControlConfig, Timestamp),
         randomness: &mut dyn Randomness,
     ) -> Result<ControlResult<Adoption>, RestoreError> {
         let is_included = self.image.history.includes(offered.history.position());
-        let merge = Merge::new(self.image, offered);
+        let merge = Merge::new(self.image, offered).offered_by(broker, config);
         if !is_included && !merge.is_repeated() {
-            self.check_not_serving(offered, liveness, config)?;
+            self.check_not_serving((broker, offered), liveness, config)?;
         }
         let offered_end = offered.provenance.last_offset.0.saturating_add(1);
         let needed = Offset(offered_end.saturating_add(if is_included { 0 } else { OFFSET_GAP }));
@@ -138,7 +138,7 @@ impl<'a> RestoreControl<'a> {
     /// Refuses an adoption if brokers may have acknowledged records under the quorum's own history.
     fn check_not_serving(
         &self,
-        offered: &MetadataImage,
+        (offerer, offered): (BrokerId, &MetadataImage),
         liveness: &Liveness,
         config: &ControlConfig,
     ) -> Result<(), RestoreError> {
@@ -172,8 +172,11 @@ impl<'a> RestoreControl<'a> {
             let may_have_committed =
                 members.len() >= ours.effective_min_isr(located.min_isr) && members.iter().all(has_run);
             // A candidate that is no member here could be elected after the adoption, without the records
-            // that were committed here.
-            let mut candidates = theirs.isr.iter().chain(&theirs.elr).chain(&theirs.last_known_elr);
+            // that were committed here. The broker that offers the image is one wherever it has a replica,
+            // since it may have become in sync after it had stored that image.
+            let own = theirs.replicas.iter().filter(|replica| **replica == offerer);
+            let mut candidates =
+                theirs.isr.iter().chain(&theirs.elr).chain(&theirs.last_known_elr).chain(own);
             if may_have_committed && candidates.any(|candidate| !members.contains(candidate)) {
                 return Err(RestoreError::AnotherLeader { leader });
             }

@@ -1,10 +1,10 @@
 //! Chooses the first leader of a partition after its metadata was restored. `partitions/recovery.rs` calls
 //! this whenever a replica reports its log.
 //!
-//! The *members* are the replicas that had all committed records according to the restored image. That image
-//! may be a little old, so their logs are compared. Another replica leads only if all members have lost their
-//! logs: the restored quorum may have elected that replica before it learned of the loss, and then its newer
-//! epoch says nothing about its records.
+//! The *members* are the replicas that had all committed records according to the restored image, and the
+//! broker that has offered it. That image may be a little old, so their logs are compared. Another replica
+//! leads only if all members have lost their logs: the restored quorum may have elected that replica before it
+//! learned of the loss, and then its newer epoch says nothing about its records.
 
 use std::collections::BTreeMap;
 

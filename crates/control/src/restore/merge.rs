@@ -7,11 +7,12 @@ use klamm_metadata::{
     BrokerRegistration, ConfigResource, HISTORY_LEVEL, LeaderRecovery, METADATA_VERSION, MetadataDelta,
     MetadataImage, MetadataRecord, PartitionRegistration, Timeline, TopicImage, snapshot_records,
 };
-use klamm_types::{LeaderEpoch, PartitionEpoch, PartitionId, TopicId};
+use klamm_types::{BrokerId, LeaderEpoch, PartitionEpoch, PartitionId, TopicId};
 
 use super::skip_producer_ids;
-use crate::Randomness;
 use crate::decision::draft::Draft;
+use crate::partitions::settings::min_insync_replicas;
+use crate::{ControlConfig, Randomness};
 
 /// How far the epochs of a partition jump. The jump must exceed all changes that a broker may have acted on
 /// without storing them.
@@ -23,13 +24,19 @@ pub(super) struct Merge<'a> {
     /// The broker's image.
     theirs: &'a MetadataImage,
     is_repeated: bool,
+    /// The broker that has offered its image, and the defaults of the controller.
+    offerer: Option<(BrokerId, &'a ControlConfig)>,
 }
 
 impl<'a> Merge<'a> {
     pub(super) fn new(ours: &'a MetadataImage, theirs: &'a MetadataImage) -> Self {
         let mut restores = ours.history.timelines().filter(|timeline| timeline.restored_at.is_some());
         let is_repeated = restores.any(|timeline| theirs.history.timeline(timeline.id).is_none());
-        Self { ours, theirs, is_repeated }
+        Self { ours, theirs, is_repeated, offerer: None }
+    }
+
+    pub(super) fn offered_by(self, broker: BrokerId, config: &'a ControlConfig) -> Self {
+        Self { offerer: Some((broker, config)), ..self }
     }
 
     /// Whether the quorum has already recovered from this loss, with an image that was a little older.
@@ -178,7 +185,8 @@ impl<'a> Merge<'a> {
             return ours.as_ref().clone();
         }
         let newest = theirs.unwrap_or(&assignment);
-        let complete = [&newest.isr[..], &newest.elr[..]].concat();
+        let mut complete = [&newest.isr[..], &newest.elr[..]].concat();
+        complete.extend(self.further_member(topic, newest));
         let known = if complete.is_empty() { &newest.last_known_elr } else { &complete };
         let members: Vec<_> =
             assignment.replicas.iter().copied().filter(|replica| known.contains(replica)).collect();
@@ -197,6 +205,17 @@ impl<'a> Merge<'a> {
             last_unclean_epoch: Some(leader_epoch),
             ..assignment
         }
+    }
+
+    /// Returns the broker that has offered the image, since it may have become in sync after it had stored it.
+    /// If the other replicas were rolled back with the quorum, only its log has the newest records.
+    ///
+    /// With fewer complete replicas than the minimum, the election relies on every member being complete.
+    /// Otherwise it waits for enough logs to include a complete one, so a further member does no harm.
+    fn further_member(&self, topic: TopicId, partition: &PartitionRegistration) -> Option<BrokerId> {
+        let (broker, config) = self.offerer?;
+        let min_isr = min_insync_replicas(self.theirs, config, &self.theirs.topics.topic(topic)?.name);
+        (partition.isr.len() + partition.elr.len() >= partition.effective_min_isr(min_isr)).then_some(broker)
     }
 
     /// Returns the timelines of both images. Of a timeline that both have, it takes the longer version.

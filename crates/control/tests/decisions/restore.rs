@@ -29,11 +29,16 @@ fn restore(cluster: &mut Cluster, copy: &MetadataImage) -> MetadataImage {
     lost
 }
 
+/// The offer of a broker without replicas.
 fn offer(cluster: &mut Cluster, offered: &MetadataImage) -> Result<Adoption, RestoreError> {
+    offer_by(cluster, 9, offered)
+}
+
+fn offer_by(cluster: &mut Cluster, broker: i32, offered: &MetadataImage) -> Result<Adoption, RestoreError> {
     loop {
         let control = RestoreControl::new(&cluster.image, cluster.next_offset());
         let state = (&mut cluster.liveness, &cluster.config, cluster.now);
-        let result = control.adopt(offered, state, &mut cluster.chance)?;
+        let result = control.adopt((b(broker), offered), state, &mut cluster.chance)?;
         match cluster.commit(result) {
             Adoption::AfterPadding(end) => cluster.image.provenance.last_offset = Offset(end.0 - 1),
             done => return Ok(done),
@@ -197,6 +202,42 @@ fn a_history_stays_after_its_brokers_and_its_controller_have_restarted() {
         take_over(&mut cluster);
         assert_eq!(offer(&mut cluster, &lost), expected, "{started:?}");
     }
+}
+
+/// Broker 1 has become in sync after it had stored its image. All other nodes are rolled back.
+#[test]
+fn the_log_of_a_broker_whose_image_lags_is_neither_passed_over_nor_given_up() {
+    for have_others_run in [false, true] {
+        let mut cluster = cluster();
+        cluster.die(1);
+        let copy = cluster.image.clone();
+        cluster.start(1);
+        let lagging = restore(&mut cluster, &copy);
+        if have_others_run {
+            (2..=3).for_each(|id| cluster.start(id));
+            (2..=3).for_each(|id| cluster.fence(id));
+            let refused = Err(RestoreError::AnotherLeader { leader: b(2) });
+            assert_eq!(offer_by(&mut cluster, 1, &lagging), refused);
+            continue;
+        }
+        assert_eq!(offer_by(&mut cluster, 1, &lagging), Ok(Adoption::Adopted { leaderless: 1 }));
+        assert_eq!(leader(&mut cluster, &[(2, 1, 10), (3, 1, 10)], true), None);
+        assert_eq!(leader(&mut cluster, &[(1, 3, 20), (2, 1, 10), (3, 1, 10)], true), Some(1));
+        assert_eq!(leader(&mut cluster, &[(1, 0, 5), (2, 1, 10), (3, 1, 10)], true), Some(2));
+    }
+}
+
+#[test]
+fn a_broker_that_offers_its_image_does_not_stand_in_for_the_only_complete_replica() {
+    let mut cluster = cluster();
+    let copy = cluster.image.clone();
+    let topic = ConfigResource::Topic(name("t"));
+    cluster.set_config(topic.clone(), MIN_INSYNC_REPLICAS, "1").unwrap();
+    cluster.set_isr("t", &[1]);
+    cluster.set_config(topic, MIN_INSYNC_REPLICAS, "2").unwrap();
+    let lost = restore(&mut cluster, &copy);
+    offer_by(&mut cluster, 2, &lost).unwrap();
+    assert_eq!(leader(&mut cluster, &[(2, 0, 10), (3, 0, 10)], false), None);
 }
 
 #[test]

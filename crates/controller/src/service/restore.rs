@@ -44,7 +44,7 @@ impl ServiceDependencies {
             let decided = self.handle.change(move |context| {
                 let control = RestoreControl::new(context.image, context.next_offset);
                 outcome(control.adopt(
-                    &offered,
+                    (broker, &offered),
                     (context.liveness, context.config, context.now),
                     context.randomness,
                 ))

@@ -2,7 +2,7 @@
 
 use klamm_control::{Adoption, ControlResult, LostLogs, ReplicationControl, RestoreControl};
 use klamm_metadata::{MetadataImage, MetadataRecord};
-use klamm_types::{Offset, Timestamp};
+use klamm_types::{BrokerId, Offset, Timestamp};
 
 use super::Quorum;
 
@@ -38,12 +38,16 @@ impl Quorum {
     }
 
     /// Handles the newest image of a broker, which may be ahead of the restored metadata.
-    pub(crate) fn adopt(&mut self, offered: &MetadataImage, now: Timestamp) {
+    pub(crate) fn adopt(&mut self, broker: BrokerId, offered: &MetadataImage, now: Timestamp) {
         loop {
             let image = self.latest();
             let next_offset = self.next_offset();
             let state = (&mut self.liveness, &self.config, now);
-            let result = RestoreControl::new(&image, next_offset).adopt(offered, state, &mut self.randomness);
+            let result = RestoreControl::new(&image, next_offset).adopt(
+                (broker, offered),
+                state,
+                &mut self.randomness,
+            );
             let result = result.expect("every broker is ahead of the copy, so none serves from it");
             let Adoption::AfterPadding(end) = self.append(result) else { return };
             while self.next_offset() < end {

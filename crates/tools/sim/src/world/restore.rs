@@ -38,7 +38,7 @@ pub(super) fn admit(world: &mut World, id: BrokerId) -> bool {
     let now = world.scheduler.now();
     let is_admitted = world.quorum.includes(&stored);
     if !is_admitted && world.broker(id).process.is_some() {
-        world.decide(|quorum| quorum.adopt(&stored, now));
+        world.decide(|quorum| quorum.adopt(id, &stored, now));
     }
     is_admitted
 }
