@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_metadata::{
     ConfigResource, Goal, METADATA_VERSION, MetadataRecord, PLANNER_LEVEL, SECURITY_LEVEL, SchemaMark,
+    is_used_store_mark,
 };
 use klamm_types::{ErrorCode, mutant};
 
@@ -266,6 +267,9 @@ impl<'a> ConfigurationControl<'a> {
             return Err(ConfigValueError::NotDynamic { key: key() });
         }
         if *resource == ConfigResource::Planner {
+            if is_used_store_mark(&key(), value) {
+                return Ok(());
+            }
             let allowed = "that is no goal for the planner".to_owned();
             let goal = Goal::parse(&key(), value).map(drop);
             return goal.ok_or_else(|| ConfigValueError::BadValue {

@@ -31,7 +31,7 @@ use klamm_types::{Offset, QuorumId};
 pub use offline::OfflineReplicasImage;
 pub use producer_ids::ProducerIdsImage;
 pub use schema_marks::SchemaMark;
-pub use store_marks::store_mark_key;
+pub use store_marks::{is_used_store_mark, store_mark_key, used_store_mark};
 pub use tiers::{REMOTE_STORAGE_ENABLE, TiersImage, is_always_copied, is_tiered};
 pub use topics::{BrokerLoad, TopicImage, TopicsImage};
 pub use trash::{TrashImage, TrashedTopic};

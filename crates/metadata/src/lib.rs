@@ -43,7 +43,6 @@ pub use convert::{
     feature_from_pb, feature_to_pb, from_batch, recovery_from_pb, recovery_to_pb, to_batch,
 };
 pub use delta::{MetadataDelta, PartitionStep};
-pub use image::store_mark_key;
 pub use image::{
     AclIndex, BrokerLoad, ClusterImage, ConfigurationsImage, DEAD_LETTERS_LEVEL, DELETION_VERSION,
     FeaturesImage, GROUP_VERSION, IndexedPattern, METADATA_VERSION, METADATA_VERSION_LEVELS, MetadataImage,
@@ -56,6 +55,7 @@ pub use image::{Goal, NodeGoal, PLANNER_LEVEL, SchemaMark};
 pub use image::{HISTORY_LEVEL, HistoryImage, HistoryPosition, Timeline};
 pub use image::{REMOTE_STORAGE_ENABLE, TIER_LEVEL, TiersImage, is_always_copied, is_tiered};
 pub use image::{TrashImage, TrashedTopic};
+pub use image::{is_used_store_mark, store_mark_key, used_store_mark};
 pub use local_changes::{DeletedReplica, LocalReplicaChanges, ReplicaChange};
 pub use partition::{
     LeaderRecovery, MoveReason, PartitionChanged, PartitionError, PartitionRegistration, PlannerMarks,

@@ -42,7 +42,7 @@ use crate::settings::node_config::{AdminAddress, NodeConfig};
 use crate::settings::sources::Sources;
 use crate::settings::tier::log_probe;
 use crate::signals::stop_reason;
-use crate::storage::{StoredIdentity, format_directories, keep_quorum, keep_to_owner, take_back};
+use crate::storage::{StoredIdentity, birthmark, format_directories, keep_quorum, keep_to_owner, take_back};
 use crate::tasks;
 use klamm_broker::controller::client::{ControllerClient, ControllerClientConfig};
 use klamm_rpc::NodeIdentity;
@@ -105,6 +105,7 @@ pub fn run(sources: &Sources, options: ServerOptions) -> Result<(), NodeError> {
         tracing::info!(dir = %dir.display(), cluster_id = identity.cluster_id, "formatted new log directory");
         keep_to_owner(dir);
     }
+    let tier = tier.map(|tier| TierConfig { place: birthmark::place(&config), ..tier });
     let control = runtime(CONTROL_THREAD, CONTROL_THREADS)?;
     let threads = config.worker_threads.unwrap_or_else(cores);
     let data = runtime(DATA_THREAD, threads)?;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use klamm_types::Backoff;
 
 use crate::backup::BackupKey;
+use crate::ownership::Place;
 use crate::store::Store;
 
 /// The store and the settings of a broker with tiered storage.
@@ -18,12 +19,14 @@ pub struct TierConfig {
     pub limits: TierLimits,
     /// The key that encrypts the backups of the metadata.
     pub backup_key: Option<BackupKey>,
+    /// Where the broker runs. The default matches every place.
+    pub place: Place,
 }
 
 impl TierConfig {
     /// Returns a configuration with the default limits and no key.
     pub fn new(store: Store) -> Self {
-        Self { store, limits: TierLimits::default(), backup_key: None }
+        Self { store, limits: TierLimits::default(), backup_key: None, place: Place::default() }
     }
 }
 

@@ -5,13 +5,15 @@
 //! not need. So a replaced cluster that still runs deletes nothing that the new one needs.
 //!
 //! Copies of a cluster's disks share its claim. `survey.rs` tells them apart, and decides what may be
-//! deleted.
+//! deleted. `place.rs` notices a copy of the newest disks whose original is stopped.
 
+mod place;
 mod survey;
 
 use bytes::Bytes;
 use klamm_types::QuorumId;
 
+pub use self::place::{Place, PlaceMark, PlaceVerdict};
 pub use self::survey::{Claimant, Grace, Notice, Survey, Verdict, is_original};
 pub use crate::backup::Owner;
 use crate::backup::{self, BackupName, Mark};
@@ -70,8 +72,9 @@ impl Ownership {
         let keys = objects.iter().map(|object| object.key.as_str());
         let mut backups: Vec<_> = keys.clone().filter_map(BackupName::parse).collect();
         backups.sort_unstable();
-        let marks = keys.filter_map(Mark::parse).collect();
-        Ok(Survey { backups, marks, claims: self.claims().await?, ..Survey::default() })
+        let marks = keys.clone().filter_map(Mark::parse).collect();
+        let places = keys.filter_map(PlaceMark::parse).collect();
+        Ok(Survey { backups, marks, places, claims: self.claims().await?, ..Survey::default() })
     }
 
     /// Takes the bucket from its owner, for a restore.

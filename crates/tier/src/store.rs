@@ -20,7 +20,7 @@ use std::fmt;
 use std::future::Future;
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -66,6 +66,9 @@ trait Backend: Send + Sync + 'static {
     /// Lists the objects below `dir`, which is empty or ends with `/`, in any order.
     async fn list(&self, dir: &str) -> Result<Vec<Object>, StoreError>;
     async fn delete(&self, keys: &[String]) -> Result<(), StoreError>;
+    async fn created(&self) -> Result<Option<SystemTime>, StoreError> {
+        Ok(None)
+    }
 }
 
 /// A handle to an object store. Calls run on the store's own threads, and end when their future is dropped.
@@ -172,6 +175,13 @@ impl Store {
             result?;
         }
         Ok(())
+    }
+
+    /// When a directory was first written to as a store, if its file system says so. A copy of the directory
+    /// has another time.
+    pub async fn created(&self) -> Result<Option<SystemTime>, StoreError> {
+        let timed_out = StoreError::TimedOut { call: Call::List, after: SILENCE_MAX };
+        tokio::time::timeout(SILENCE_MAX, self.0.backend.created()).await.unwrap_or(Err(timed_out))
     }
 
     /// The counters of this kind of call since the store was opened.

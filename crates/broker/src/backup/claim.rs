@@ -11,6 +11,7 @@ use klamm_tier::{Object, Ownership, OwnershipError, RemoteError, Tier};
 use klamm_types::{TierPointer, TopicId};
 
 use super::writer::{BackupFailure, Backups};
+use crate::tier::bucket::Contest;
 use crate::tier::error::BucketError;
 
 /// How many topics are counted at once, and how many partitions of each.
@@ -76,10 +77,14 @@ impl Backups {
     /// What a claim would overrule, if anything.
     async fn obstacle(&self) -> Result<Option<String>, BucketError> {
         let reason = match self.bucket.survey().await {
-            Ok(surveyed) if surveyed.is_contested => {
-                "another history of this cluster has written to the store"
-            }
-            Ok(_) => return Ok(None),
+            Ok(surveyed) => match surveyed.contest {
+                Some(Contest::OtherHistory(_)) => "another history of this cluster has written to the store",
+                Some(Contest::OtherPlace) => {
+                    "all brokers have other disks or other controller addresses than the owner of the store had; \
+                     claim it only if this cluster replaces that one"
+                }
+                None => return Ok(None),
+            },
             Err(BucketError::Ownership(error)) => match error {
                 OwnershipError::Foreign { .. } => "the store belongs to another cluster",
                 OwnershipError::Unknown => "the store has no owner and no backups; check klamm.remote.url",

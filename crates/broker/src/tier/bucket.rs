@@ -2,11 +2,13 @@
 //!
 //! Uploads need the ownership, so that two clusters never write to one bucket. Deletions also need a
 //! *permit*: no other history uses the bucket, and a backup says what a restore needs.
-//! [`klamm_tier::ownership`] decides. `survey.rs` makes the calls for that, and `marks.rs` writes marks.
+//! [`klamm_tier::ownership`] decides. `survey.rs` makes the calls for that, `marks.rs` writes marks, and
+//! `traces.rs` records where the cluster and its bucket are.
 
 mod marks;
 pub(crate) mod reading;
 mod survey;
+mod traces;
 
 use std::sync::Arc;
 
@@ -19,8 +21,8 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use self::marks::Marks;
-pub(crate) use self::survey::Surveyed;
 use self::survey::Surveyor;
+pub(crate) use self::survey::{Contest, Surveyed};
 use super::error::BucketError;
 use super::host::TierHost;
 use super::{Tier, millis};
@@ -41,6 +43,7 @@ type Lineage = (Option<QuorumId>, Option<Offset>);
 pub(crate) struct Bucket {
     tier: Arc<Tier>,
     host: Arc<dyn TierHost>,
+    metadata: Arc<MetadataCache>,
     clock: Clock,
     /// This lock is held during a survey, so that concurrent uploads share one.
     surveyor: tokio::sync::Mutex<Surveyor>,
@@ -54,8 +57,8 @@ struct Known {
     checked: Option<Check>,
     permit: Option<Permit>,
     aged: Option<Aged>,
-    /// An object that another history has written. A failed survey leaves this as it is.
-    contested_by: Option<String>,
+    /// A failed survey leaves this as it is.
+    contest: Option<Contest>,
 }
 
 #[derive(Clone)]
@@ -95,10 +98,11 @@ impl Bucket {
         let surveyor =
             Surveyor::new(Arc::clone(&tier), Arc::clone(&host), Arc::clone(&metadata), controller, clock);
         Self {
-            marks: Marks::new(Arc::clone(&tier), metadata),
+            marks: Marks::new(Arc::clone(&tier), Arc::clone(&metadata)),
             surveyor: tokio::sync::Mutex::new(surveyor),
             tier,
             host,
+            metadata,
             clock,
             known: Mutex::default(),
             backup_wanted: Notify::new(),
@@ -166,8 +170,13 @@ impl Bucket {
         let mut known = self.known.lock();
         known.checked = Some(Check { lineage, valid_until: now.plus_millis(valid_ms), result: owner });
         known.permit = permit;
-        known.contested_by = surveyor.contested_by();
-        if known.contested_by.is_some() {
+        let contest = surveyor.contest();
+        if contest == Some(Contest::OtherPlace) && known.contest != contest {
+            let store = self.tier.store();
+            tracing::warn!(%store, "this cluster may be a copy of the store's owner; nothing is deleted there");
+        }
+        known.contest = contest;
+        if surveyor.is_in_doubt() {
             // The next survey follows soon, so that a claim on another broker ends the alarm here too.
             self.find_backup();
         }
@@ -237,11 +246,21 @@ impl Bucket {
     }
 
     pub(super) fn alarm(&self) -> Option<Alarm> {
-        let key = self.known.lock().contested_by.clone()?;
+        let contest = self.known.lock().contest.clone()?;
+        let cause = match contest {
+            Contest::OtherHistory(key) => format!(
+                "another history of this cluster has written {key}, as after a start from copies of disks, from old \
+                 metadata or from a restore"
+            ),
+            Contest::OtherPlace => {
+                "all brokers have other disks or other controller addresses than the owner of the \
+                                    store had, as after a start from copies"
+                    .to_owned()
+            }
+        };
         let message = format!(
-            "another history of this cluster has written {key}, as after a start from copies of disks, from old \
-             metadata or from a restore, so nothing is deleted from the object store; `klamm tier claim` shows what \
-             this cluster would delete, and asks before it lets that begin"
+            "{cause}, so nothing is deleted from the object store; `klamm tier claim` shows what this cluster would \
+             delete, and asks before it lets that begin"
         );
         Some(Alarm { code: AlarmCode::StoreContested, message })
     }
@@ -249,7 +268,21 @@ impl Bucket {
     /// Writes marks, and surveys the bucket after [`Self::find_backup`] and while it is contested. Never
     /// returns.
     pub(super) async fn run(&self) {
-        tokio::join!(self.mark_uploads(), self.find_backups());
+        tokio::join!(self.mark_uploads(), self.find_backups(), self.survey_new_timelines());
+    }
+
+    /// Records this broker's place as soon as a timeline begins, since a broker that has moved waits for that.
+    async fn survey_new_timelines(&self) {
+        let mut known = None;
+        loop {
+            let applied = self.metadata.applied_offset();
+            let timeline = self.metadata.image().history.position().map(|position| position.timeline);
+            // Before its first survey, the broker may still be replaying old timelines.
+            if std::mem::replace(&mut known, timeline) != timeline && self.known.lock().checked.is_some() {
+                self.find_backup();
+            }
+            self.metadata.applied_past(applied).await;
+        }
     }
 
     async fn mark_uploads(&self) {

@@ -1,20 +1,38 @@
-//! Says which brokers cannot read the object store, so that elections for tiered partitions take them last.
+//! Says which brokers cannot read the object store, so that elections for tiered partitions take them last,
+//! and which stores the cluster has used, so that it does not take an empty mount point for a new one.
 //!
-//! Each such broker has a *mark* among the settings of the [planner's resource](crate::ConfigResource::Planner).
-//! Nodes of earlier releases store it without reading it.
+//! Each such broker and each such store has a *mark* among the settings of [`ConfigResource::Planner`]. Nodes
+//! of earlier releases store it without reading it.
 
 use klamm_types::BrokerId;
 
-use crate::MetadataImage;
+use crate::{ConfigResource, MetadataImage};
 
 const PREFIX: &str = "without-store/";
+const USED_PREFIX: &str = "store/";
+const USED: &str = "used";
 
 /// The key of the mark of `broker`. Its value does not matter.
 pub fn store_mark_key(broker: BrokerId) -> String {
     format!("{PREFIX}{broker}")
 }
 
+/// The key and the value of the mark of the store at `location`.
+pub fn used_store_mark(location: &str) -> (String, &'static str) {
+    (format!("{USED_PREFIX}{location}"), USED)
+}
+
+/// Whether this setting is one that [`used_store_mark`] returns.
+pub fn is_used_store_mark(key: &str, value: &str) -> bool {
+    key.starts_with(USED_PREFIX) && value == USED
+}
+
 impl MetadataImage {
+    /// Whether a broker has found a claim of this cluster in the store at `location`.
+    pub fn has_used_store(&self, location: &str) -> bool {
+        self.configs.value(&ConfigResource::Planner, &used_store_mark(location).0).is_some()
+    }
+
     /// The brokers whose last report was that they cannot read the store.
     pub fn brokers_without_store(&self) -> impl Iterator<Item = BrokerId> {
         self.configs

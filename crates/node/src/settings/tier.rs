@@ -57,10 +57,11 @@ pub(crate) fn open(settings: &ServerSettings) -> Result<Option<TierConfig>, Sett
 /// Like [`open`], for the store at `location`.
 pub(crate) fn open_at(location: &Location, settings: &ServerSettings) -> Result<TierConfig, SettingProblem> {
     let tls = location.needs_tls().then(|| tls(settings)).transpose()?;
+    let store = Store::open(location, tls)?;
     Ok(TierConfig {
-        store: Store::open(location, tls)?,
         limits: TierLimits::default().with_properties(&properties(settings)),
         backup_key: backup_key(settings)?,
+        ..TierConfig::new(store)
     })
 }
 

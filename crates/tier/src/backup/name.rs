@@ -6,6 +6,7 @@
 //! | a backup | `cluster/<generation>-<quorum id>/<offset>-<position>-<time>` |
 //! | a backup of release 0.3.0 | `cluster/<generation>-<quorum id>/<offset>` |
 //! | a mark | `cluster/<generation>-<quorum id>/<offset>-<position>-mark`, or `-claim` |
+//! | a broker's place | that of a mark, and [more](crate::ownership::PlaceMark) |
 //!
 //! The position is that of the [history](klamm_metadata::HistoryImage) of the metadata. So two histories
 //! never write the same key, and a listing shows whose each object is.

@@ -6,12 +6,12 @@
 //! such a position does not know which objects are needed, and deletes nothing (TIER-8). That also keeps the
 //! evidence in the bucket, until an operator's claim begins the next generation.
 
-use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use klamm_metadata::{HistoryImage, HistoryPosition, MetadataImage};
 use klamm_types::{Offset, QuorumId, Timestamp, mutant};
 
+use super::place::{self, PlaceMark};
 use crate::backup::{BackupName, Mark, Owner};
 
 /// How many backups are kept whatever their age, in case the newest is damaged.
@@ -31,6 +31,7 @@ pub struct Survey {
     /// The backups, sorted.
     pub backups: Vec<BackupName>,
     pub marks: Vec<Mark>,
+    pub places: Vec<PlaceMark>,
     /// The positions that were read from backups whose names have none.
     pub read_positions: BTreeMap<BackupName, HistoryPosition>,
 }
@@ -42,8 +43,8 @@ pub struct Claimant {
     pub history: HistoryImage,
     /// The offset of the last record in its metadata.
     pub offset: Offset,
-    /// Whether the cluster has committed an upload. Its bucket then has an owner, so a bucket without one
-    /// must be the wrong bucket.
+    /// Whether the cluster has committed an upload, or has used a bucket at this location. Its bucket then
+    /// has an owner, so a bucket without one must be the wrong bucket.
     pub has_objects: bool,
 }
 
@@ -163,7 +164,8 @@ impl Survey {
             false => mark.owner < newest.owner && horizon.is_some(),
         };
         let marks = self.marks.iter().filter(is_superseded).map(|mark| mark.key());
-        expired.chain(thinned).map(BackupName::key).chain(marks).collect()
+        let places = place::outdated(&self.places, newest.owner);
+        expired.chain(thinned).map(BackupName::key).chain(marks).chain(places).collect()
     }
 }
 
@@ -232,20 +234,23 @@ impl Notice {
 /// A history, with the sorted backups that it includes.
 type Branch<'a> = (&'a HistoryImage, &'a [BackupName]);
 
-/// Whether `one` is the history from which `other` was copied. The original went on in their last common
-/// timeline, where the copy began a new one. If the copy was made of a stopped cluster, both began a new one,
-/// and the original is the first that has made a backup of its own.
+/// Whether `one` is the history from which `other` was copied. A copy begins a new timeline, so the original is
+/// the one with a backup of its own in a common timeline. If neither has one, it is the first that has made a
+/// backup of its own.
+///
+/// The length of the last common timeline says nothing: after a crash, each start may keep other uncommitted
+/// entries of it.
 pub fn is_original(one: Branch<'_>, other: Branch<'_>) -> bool {
-    let mut common = one.0.timelines().rev().filter_map(|ours| Some((ours, other.0.timeline(ours.id)?)));
-    let records = common.next().map_or(Ordering::Equal, |(ours, theirs)| ours.records.cmp(&theirs.records));
-    let began_at = |ours: &[BackupName], theirs: &[BackupName]| {
+    let began = |(_, ours): Branch<'_>, (history, theirs): Branch<'_>| {
         let own = ours.iter().filter(|name| theirs.binary_search(name).is_err());
-        // A backup of release 0.3.0 has no time in its name, and is older than those that have one.
-        own.filter_map(|name| name.position.map_or(Some(Timestamp::NONE), |_| name.made_at)).min()
+        let time = |name: &BackupName| match name.position {
+            Some(position) if history.timeline(position.timeline).is_none() => name.made_at,
+            // A backup of release 0.3.0 has no position in its name, and is older than those that have one.
+            _ => Some(Timestamp::NONE),
+        };
+        own.filter_map(time).min().unwrap_or(Timestamp(i64::MAX))
     };
-    let never = Timestamp(i64::MAX);
-    let times = || began_at(other.1, one.1).unwrap_or(never).cmp(&began_at(one.1, other.1).unwrap_or(never));
-    records.then_with(times).is_gt()
+    began(one, other) < began(other, one)
 }
 
 #[cfg(test)]

@@ -81,10 +81,13 @@ fn a_copy_may_not_delete_however_much_it_writes() {
 
 #[test]
 fn a_restore_prefers_the_original_to_a_copy_that_has_written_more() {
-    let shared = backup(&cluster(&[(1, 10)]), 1);
+    let shared = backup(&cluster(&[(1, 8)]), 1);
     let copy = cluster(&[(1, 10), (2, 1_000)]);
-    // The first original ran while it was copied, and the second was stopped.
-    for (original, made_at) in [(cluster(&[(1, 11)]), 9), (cluster(&[(1, 10), (3, 5)]), 4)] {
+    // The first original ran while it was copied, and the second was stopped. The third had crashed, and its
+    // next leader lacked an uncommitted entry that the copy has kept.
+    let originals =
+        [(cluster(&[(1, 11)]), 9), (cluster(&[(1, 10), (3, 5)]), 4), (cluster(&[(1, 9), (3, 5)]), 4)];
+    for (original, made_at) in originals {
         let original = (&original.history, &[shared, backup(&original, made_at)][..]);
         let copy = (&copy.history, &[shared, backup(&copy, 5)][..]);
         assert!(is_original(original, copy) && !is_original(copy, original));

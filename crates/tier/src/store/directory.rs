@@ -8,6 +8,7 @@ use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
+use std::time::SystemTime;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -95,6 +96,11 @@ impl Backend for Directory {
             keys.iter().try_for_each(|key| files.delete(key).map_err(|error| files.failed(key, &error)))
         })
         .await
+    }
+
+    async fn created(&self) -> Result<Option<SystemTime>, StoreError> {
+        self.run(|files| Ok(files.root.join(IDENTITY).metadata().and_then(|found| found.created()).ok()))
+            .await
     }
 }
 

@@ -14,6 +14,7 @@ use klamm_tier::{Ownership, OwnershipError, Tier};
 use klamm_types::{BrokerEpoch, Offset, Timestamp};
 
 use super::reading::history_in;
+use super::traces;
 use crate::clock::Clock;
 use crate::controller::client::ControllerClient;
 use crate::metadata::MetadataCache;
@@ -21,6 +22,15 @@ use crate::tier::error::BucketError;
 use crate::tier::host::TierHost;
 
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Why a cluster that may write to its bucket must not delete there.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Contest {
+    /// Another history has written the object with this key.
+    OtherHistory(String),
+    /// No broker runs where one of the owner has run.
+    OtherPlace,
+}
 
 /// A bucket to which this cluster may write.
 pub(crate) struct Surveyed {
@@ -30,7 +40,7 @@ pub(crate) struct Surveyed {
     pub(crate) owner: Owner,
     /// This history's backups under `owner`, oldest first.
     pub(crate) own: Vec<BackupName>,
-    pub(crate) is_contested: bool,
+    pub(crate) contest: Option<Contest>,
     pub(crate) may_delete: bool,
 }
 
@@ -46,6 +56,8 @@ pub(super) struct Surveyor {
     /// The claim under which this broker has found another history, and has left a mark if one was due.
     disputed: Option<Owner>,
     notice: Notice,
+    /// Since when no broker has confirmed the place of the cluster.
+    unconfirmed_since: Option<Timestamp>,
     /// The positions in backups of release 0.3.0, so that each is read once.
     read_positions: BTreeMap<BackupName, Option<HistoryPosition>>,
 }
@@ -68,11 +80,24 @@ impl Surveyor {
             verdict: None,
             disputed: None,
             notice: Notice::default(),
+            unconfirmed_since: None,
             read_positions: BTreeMap::new(),
         }
     }
 
-    pub(super) fn contested_by(&self) -> Option<String> {
+    /// What the alarm says. A broker that has moved alone raises none, since the others confirm it in time.
+    pub(super) fn contest(&self) -> Option<Contest> {
+        let patience_ms = self.tier.limits().backup_interval_ms;
+        let has_waited = |since: &Timestamp| self.clock.now().millis_since(*since) >= patience_ms;
+        let of_place = self.unconfirmed_since.filter(has_waited).map(|_| Contest::OtherPlace);
+        self.contested_by().map(Contest::OtherHistory).or(of_place)
+    }
+
+    pub(super) fn is_in_doubt(&self) -> bool {
+        self.contested_by().is_some() || self.unconfirmed_since.is_some()
+    }
+
+    fn contested_by(&self) -> Option<String> {
         match &self.verdict {
             Some(Verdict::Contested { key, .. }) => Some(key.clone()),
             _ => None,
@@ -83,18 +108,19 @@ impl Surveyor {
     /// alone, since finding that out may take long.
     pub(super) async fn survey(&mut self, on_doubt: impl FnOnce() + Send) -> Result<Surveyed, BucketError> {
         let listed_at = self.clock.now();
+        // This is read before the listing, or another broker's first claim could come between the two.
+        let was_used = self.metadata.image().has_used_store(&self.tier.store().to_string());
         let survey = self.list().await.inspect_err(|_| self.notice.interrupt())?;
-        let (mut image, mut claimant) = self.current()?;
+        let (mut image, mut claimant) = self.current(was_used)?;
         let mut verdict = survey.judge(&claimant);
         if !matches!(verdict, Verdict::Owned(_)) {
             on_doubt();
             self.settle(&survey, &verdict, &claimant).await?;
-            (image, claimant) = self.current()?;
+            (image, claimant) = self.current(was_used)?;
             verdict = survey.judge(&claimant);
         }
         self.note(&verdict);
         let is_alone = matches!(verdict, Verdict::Owned(_));
-        let is_contested = matches!(verdict, Verdict::Contested { .. });
         let mut owner = match verdict {
             Verdict::Owned(owner) | Verdict::Contested { owner, .. } => owner,
             Verdict::Unowned => self.ownership.claim(Owner::after(None, claimant.quorum)).await?,
@@ -103,19 +129,46 @@ impl Surveyor {
             Verdict::ClaimLost(owner) => return Err(OwnershipError::ClaimLost { owner }.into()),
         };
         let mut own = survey.own_backups(owner, &claimant);
-        let may_delete = is_alone && self.has_given_notice(&image, &own, listed_at);
+        let is_confirmed = self.confirm_place(&image, claimant.mark(owner), &survey).await?;
+        let may_delete = is_alone && self.has_given_notice(&image, &own, listed_at) && is_confirmed;
         if may_delete && owner.quorum != claimant.quorum {
             // The metadata forgets a replaced quorum in the end, so its successor needs a claim of its own.
             owner = self.ownership.claim(survey.next_claim(claimant.quorum)).await?;
             own.clear();
+            self.confirm_place(&image, claimant.mark(owner), &survey).await?;
         }
-        Ok(Surveyed { survey, image, owner, own, is_contested, may_delete })
+        if is_confirmed && !was_used {
+            traces::note_used(self.tier.store(), &self.controller).await;
+        }
+        let of_place = self.unconfirmed_since.map(|_| Contest::OtherPlace);
+        let contest = self.contested_by().map(Contest::OtherHistory).or(of_place);
+        Ok(Surveyed { survey, image, owner, own, contest, may_delete })
+    }
+
+    /// Returns whether the cluster is known to run where the owner has run.
+    async fn confirm_place(
+        &mut self,
+        image: &MetadataImage,
+        mark: Option<Mark>,
+        survey: &Survey,
+    ) -> Result<bool, BucketError> {
+        let broker = self.host.node_id();
+        let is_registered =
+            image.cluster.broker(broker).is_some_and(|own| own.epoch == self.host.broker_epoch());
+        let Some(mark) = mark.filter(|_| is_registered) else { return Ok(false) };
+        let is_confirmed = traces::confirm_place(&self.tier, mark, broker, &survey.places).await?;
+        if is_confirmed {
+            self.unconfirmed_since = None;
+        } else {
+            self.unconfirmed_since.get_or_insert(self.clock.now());
+        }
+        Ok(is_confirmed)
     }
 
     /// Makes this history the owner. The claim's mark follows a commit, so every other history lacks it.
     pub(super) async fn claim(&mut self) -> Result<(), BucketError> {
         self.commit().await?;
-        let (_, claimant) = self.current()?;
+        let (_, claimant) = self.current(false)?;
         let owner = self.ownership.survey().await?.next_claim(claimant.quorum);
         let mark = claimant.mark(owner).ok_or(BucketError::NoQuorumId)?;
         self.tier.store().put(&Mark { is_claim: true, ..mark }.key(), Bytes::new()).await?;
@@ -124,9 +177,10 @@ impl Surveyor {
         Ok(())
     }
 
-    fn current(&self) -> Result<(Arc<MetadataImage>, Claimant), BucketError> {
+    fn current(&self, was_used: bool) -> Result<(Arc<MetadataImage>, Claimant), BucketError> {
         let image = self.metadata.image();
-        let claimant = Claimant::of(&image).ok_or(BucketError::NoQuorumId)?;
+        let mut claimant = Claimant::of(&image).ok_or(BucketError::NoQuorumId)?;
+        claimant.has_objects |= was_used;
         Ok((image, claimant))
     }
 
@@ -165,7 +219,7 @@ impl Surveyor {
             // A broker without a quorum is no running cluster, and has no objection.
             Err(_) => return Ok(()),
         }
-        let (_, claimant) = self.current()?;
+        let (_, claimant) = self.current(false)?;
         let objects = match survey.judge(&claimant) {
             Verdict::Contested { .. } => true,
             Verdict::Foreign(_) => survey.may_object(owner, &claimant),
@@ -201,8 +255,10 @@ impl Surveyor {
             }
             _ => {}
         }
-        if matches!(verdict, Verdict::Owned(_)) {
-            self.disputed = None;
+        match verdict {
+            Verdict::Owned(_) => self.disputed = None,
+            Verdict::Contested { .. } => {}
+            _ => self.unconfirmed_since = None,
         }
         self.verdict = Some(verdict.clone());
     }

@@ -46,6 +46,10 @@ pub(super) struct Broker {
     pub(super) file_retention_ms: i64,
     pub(super) has_own_directory: bool,
     pub(super) clock_error_ms: i64,
+    /// When the files on its disk were created, in an arbitrary unit.
+    disk: u64,
+    /// The port of the controller in its file.
+    controller_port: u16,
     logs: BTreeMap<TopicId, Log>,
     process: Option<Process>,
 }
@@ -68,8 +72,9 @@ impl Broker {
         self.process.is_some()
     }
 
-    pub(super) fn lose_disk(&mut self) {
+    pub(super) fn lose_disk(&mut self, site: &mut Site) {
         self.logs.clear();
+        self.disk = site.chance.bits();
     }
 
     pub(super) fn lose_ids(&mut self) {
@@ -123,11 +128,14 @@ impl Cluster {
     /// Stopped brokers with these defaults in their files. Their logs are empty, as an operator has decided.
     pub(super) fn on_empty_disks(metadata: Metadata, files: [i64; 3], site: &mut Site) -> Self {
         let logs: BTreeMap<_, _> = metadata.topic().map(|topic| (topic, Log::new())).into_iter().collect();
+        let disks = [(); 3].map(|()| site.chance.bits());
         let broker = |index: usize| Broker {
             id: BrokerId(index as i32 + 1),
             file_retention_ms: files[index],
             has_own_directory: false,
             clock_error_ms: 0,
+            disk: disks[index],
+            controller_port: 1,
             logs: logs.clone(),
             process: None,
         };
@@ -144,7 +152,7 @@ impl Cluster {
         }
     }
 
-    /// Copies of all disks, on other machines.
+    /// Snapshots of all disks, on other machines that have the same names.
     pub(super) fn disks(&self) -> Self {
         let mut copy = self.clone();
         copy.kill_all();
@@ -153,6 +161,17 @@ impl Cluster {
             broker.clock_error_ms = 0;
         }
         copy
+    }
+
+    /// Turns snapshots into copies of their files, or gives the cluster other addresses.
+    pub(super) fn move_elsewhere(&mut self, site: &mut Site) {
+        let has_new_files = site.chance.per_mille(500);
+        for broker in &mut self.brokers {
+            match has_new_files {
+                true => broker.disk = site.chance.bits(),
+                false => broker.controller_port += 1,
+            }
+        }
     }
 
     pub(super) fn files(&self) -> [i64; 3] {

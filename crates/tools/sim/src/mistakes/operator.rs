@@ -16,7 +16,7 @@ const RETENTIONS_MS: [i64; 4] = [FOREVER, 40 * MINUTE_MS, 10 * MINUTE_MS, 2 * MI
 type Mistake = fn(&mut Run, usize);
 
 /// Each mistake with its weight.
-const MISTAKES: [(u64, &str, Mistake); 19] = [
+const MISTAKES: [(u64, &str, Mistake); 20] = [
     (3, "another default in the file", Run::change_default),
     (3, "a clock jumps, or is set right", Run::move_clock),
     (1, "all clocks jump for some minutes", Run::move_all_clocks),
@@ -33,6 +33,7 @@ const MISTAKES: [(u64, &str, Mistake); 19] = [
     (1, "the topic is deleted", Run::delete_topic),
     (2, "a snapshot", |run, _| run.snapshot = run.cluster.disks()),
     (3, "a clone starts, or stops", Run::toggle_clone),
+    (1, "a copy of the newest disks runs while the cluster is stopped", Run::run_newest_copy),
     (1, "a rollback", Run::roll_back),
     (2, "all disks are lost", Run::lose_all_disks),
     (2, "all is put right", |run, _| run.put_all_right()),
@@ -93,7 +94,7 @@ impl Run {
     fn replace_disk(&mut self, index: usize) {
         self.tick();
         if self.cluster.is_healthy() {
-            self.cluster.brokers[index].lose_disk();
+            self.cluster.brokers[index].lose_disk(&mut self.site);
             self.restart(index);
         }
     }
@@ -225,8 +226,8 @@ impl Run {
         self.copy = Some(copy);
     }
 
-    /// Puts everything right, and waits for a backup that the snapshot lacks. Without one, a copy that runs
-    /// alone is the cluster, for all that can be known.
+    /// Puts everything right, and waits for a backup that the snapshot lacks. Without one, a snapshot that runs
+    /// alone under the same names is the cluster, for all that can be known.
     fn back_up(&mut self) {
         self.put_all_right();
         self.restart(0);
@@ -239,6 +240,14 @@ impl Run {
         self.start_copy(copy);
         self.pass(8 + (self.site.grace_ms / TICK_MS).unsigned_abs());
         self.copy = None;
+    }
+
+    fn run_newest_copy(&mut self, _: usize) {
+        self.put_all_right();
+        let mut copy = self.cluster.disks();
+        copy.move_elsewhere(&mut self.site);
+        self.run_alone(copy);
+        self.cluster.start_all(&mut self.site);
     }
 
     fn roll_back(&mut self, _: usize) {
@@ -279,7 +288,10 @@ impl Run {
                 self.restart(index);
             }
         }
+        // A broker with a new disk may survey the store before another one has confirmed the timeline.
         self.tick();
+        self.tick();
+        assert!(!self.cluster.takes_itself_for_a_copy(), "the original raises a false finding");
         if !self.cluster.owns_store_alone() {
             self.note("tier claim");
             self.cluster.claim(&mut self.site);

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use klamm_metadata::MetadataImage;
 use klamm_tier::backup::{BackupName, Mark};
-use klamm_tier::ownership::{Owner, Survey};
+use klamm_tier::ownership::{Owner, PlaceMark, Survey};
 use klamm_types::{Offset, SegmentName, TierPointer, Timestamp, TopicId};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -27,6 +27,7 @@ pub(super) struct Store {
     pub(super) claims: BTreeSet<Owner>,
     pub(super) backups: BTreeMap<BackupName, MetadataImage>,
     pub(super) marks: Vec<Mark>,
+    pub(super) places: Vec<PlaceMark>,
     pub(super) objects: BTreeMap<(TopicId, SegmentName), Vec<Entry>>,
 }
 
@@ -36,6 +37,7 @@ impl Store {
             claims: self.claims.iter().copied().collect(),
             backups: self.backups.keys().copied().collect(),
             marks: self.marks.clone(),
+            places: self.places.clone(),
             ..Survey::default()
         }
     }

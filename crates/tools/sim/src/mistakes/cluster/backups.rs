@@ -1,10 +1,14 @@
 //! A broker's survey of the store and its backups, once in each tick. The decisions are the real ones, and their
 //! order is that of `broker/tier/bucket/survey.rs`.
 
+use std::time::{Duration, UNIX_EPOCH};
+
 use klamm_metadata::{MetadataRecord, TiersImage};
 use klamm_tier::backup::{BackupName, Mark};
-use klamm_tier::ownership::{Claimant, Grace, Notice, Owner, Survey, Verdict};
-use klamm_types::{Offset, TierPointer};
+use klamm_tier::ownership::{
+    Claimant, Grace, Notice, Owner, Place, PlaceMark, PlaceVerdict, Survey, Verdict,
+};
+use klamm_types::{NodeAddress, Offset, TierPointer};
 
 use super::Cluster;
 use crate::mistakes::metadata::PARTITION;
@@ -17,6 +21,8 @@ pub(super) struct Surveyor {
     /// The claim under which it may write.
     pub(super) owner: Option<Owner>,
     is_alone: bool,
+    /// Whether it has found that the cluster may run elsewhere than the owner.
+    is_unconfirmed: bool,
     /// The claim under which it has found another history.
     disputed: Option<Owner>,
     notice: Notice,
@@ -38,6 +44,11 @@ impl Cluster {
             .iter()
             .filter_map(|broker| broker.process.as_ref())
             .all(|process| process.surveyor.is_alone)
+    }
+
+    pub(in crate::mistakes) fn takes_itself_for_a_copy(&self) -> bool {
+        let mut processes = self.brokers.iter().filter_map(|broker| broker.process.as_ref());
+        processes.any(|process| process.surveyor.is_unconfirmed)
     }
 
     /// Whether a backup has the newest metadata, and the store all records of a tiered topic.
@@ -100,18 +111,33 @@ impl Cluster {
             Verdict::Unowned => Owner::after(None, claimant.quorum),
             Verdict::Foreign(_) | Verdict::Unknown | Verdict::ClaimLost(_) => return None,
         };
-        let is_alone = matches!(verdict, Verdict::Owned(_));
+        self.confirm_place(index, &survey, owner, site)?;
+        let is_alone = matches!(verdict, Verdict::Owned(_)) && !self.surveyor(index).is_unconfirmed;
         let mut own = survey.own_backups(owner, &claimant);
         let may_delete = is_alone && self.has_given_notice(index, &own, site);
         if may_delete && owner.quorum != claimant.quorum {
             owner = survey.next_claim(claimant.quorum);
             own.clear();
+            self.confirm_place(index, &survey, owner, site)?;
         }
         self.brokers[index].store_mut(site)?.claims.insert(owner);
         self.surveyor(index).owner = Some(owner);
         self.surveyor(index).is_alone = is_alone;
         self.back_up(index, owner, &own, site)?;
         if may_delete { self.delete(index, &survey, &own, site) } else { Some(()) }
+    }
+
+    fn confirm_place(&mut self, index: usize, survey: &Survey, owner: Owner, site: &mut Site) -> Option<()> {
+        let broker = &self.brokers[index];
+        let controller = NodeAddress::new("controller", broker.controller_port);
+        let place = Place::new([UNIX_EPOCH + Duration::from_nanos(broker.disk)], &[controller]);
+        let own = PlaceMark { mark: self.claimant().mark(owner)?, broker: broker.id, place };
+        let verdict = own.judge(&survey.places);
+        if verdict == PlaceVerdict::Confirmed {
+            broker.store_mut(site)?.places.push(own);
+        }
+        self.surveyor(index).is_unconfirmed = verdict == PlaceVerdict::Unconfirmed;
+        Some(())
     }
 
     fn object(&mut self, index: usize, survey: &Survey, owner: Owner, site: &mut Site) {
@@ -167,6 +193,8 @@ impl Cluster {
                 store.backups.remove(&name);
             } else if let Some(outdated) = Mark::parse(&key) {
                 store.marks.retain(|mark| *mark != outdated);
+            } else if let Some(outdated) = PlaceMark::parse(&key) {
+                store.places.retain(|mark| *mark != outdated);
             }
         }
         for topic in erased {

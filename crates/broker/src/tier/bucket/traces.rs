@@ -1,0 +1,50 @@
+//! Leaves the traces by which a later start knows its store, and the store its cluster: this broker's
+//! [place](PlaceMark) in the store, and the store's location in the metadata.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use klamm_metadata::used_store_mark;
+use klamm_pb::controller::v1 as pb;
+use klamm_pb::metadata::v1::ResourceType;
+use klamm_tier::backup::Mark;
+use klamm_tier::ownership::{PlaceMark, PlaceVerdict};
+use klamm_tier::{Store, StoreError, Tier};
+use klamm_types::BrokerId;
+
+use crate::controller::client::{ControllerApi as _, ControllerClient};
+
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Returns whether the cluster runs where the owner has run, and records the broker's place if so.
+pub(super) async fn confirm_place(
+    tier: &Tier,
+    mark: Mark,
+    broker: BrokerId,
+    recorded: &[PlaceMark],
+) -> Result<bool, StoreError> {
+    let place = tier.config().place.clone().with_store(tier.store().created().await?);
+    let own = PlaceMark { mark, broker, place };
+    let verdict = own.judge(recorded);
+    if verdict == PlaceVerdict::Confirmed {
+        tier.store().put(&own.key(), Bytes::new()).await?;
+    }
+    Ok(verdict != PlaceVerdict::Unconfirmed)
+}
+
+/// Notes in the metadata that `store` has a claim of this cluster. The next survey repeats a change that has
+/// failed, or that a controller of release 0.3.0 has refused.
+pub(super) async fn note_used(store: &Store, controller: &ControllerClient) {
+    let (key, value) = used_store_mark(&store.to_string());
+    let kind = pb::config_operation::Kind::Set.into();
+    let resource = pb::AlterResource {
+        resource_type: ResourceType::Planner.into(),
+        operations: vec![pb::ConfigOperation { kind, key, value: Some(value.to_owned()) }],
+        ..pb::AlterResource::default()
+    };
+    let change = pb::AlterConfigs { resources: vec![resource], validate_only: false };
+    let change = pb::submit_request::Change::AlterConfigs(change);
+    if let Err(error) = controller.submit(change, CHANGE_TIMEOUT).await {
+        tracing::debug!(%error, "cannot note the object store in the metadata");
+    }
+}
