@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 
 use crate::active::{ActiveController, ActiveSettings, ControllerHandle};
+use crate::addresses;
 use crate::clock::Clock;
 use crate::controller::last_brokers::{LastBrokers, have_all_stopped};
 use crate::controller::tasks::ControllerTasks;
@@ -77,7 +78,8 @@ impl Controller {
         let dead_leader = Arc::new(DeadLeader::default());
         let responses = Arc::new(LastContact::default());
         let transport = transport(&options, &identity, &dead_leader);
-        let (store, snapshots) = open_or_set_aside(&mut options, &transport).await?;
+        let (mut store, snapshots) = open_or_set_aside(&mut options, &transport).await?;
+        addresses::check(&options, &mut store, &snapshots).await?;
         let reader = store.reader();
         let (recovery_sender, recovery_state) = voter_recovery::of(&store);
         let lost = store.lost_record()?;

@@ -24,6 +24,14 @@ pub enum StartError {
         /// The error of openraft.
         reason: String,
     },
+    /// The settings name no controller that this node has known.
+    #[error(
+        "its settings name the controllers {configured}, but its disk belongs to a quorum at {stored}, and may be \
+         a copy; if this node is part of that cluster, put one of those addresses into controller.quorum.voters or \
+         controller.quorum.bootstrap.servers. If all controllers have moved, run `klamm quorum recover` on one and \
+         `klamm quorum rejoin` on the others"
+    )]
+    OtherAddresses { configured: String, stored: String },
     /// It was not started within a tokio runtime that can run its tasks.
     #[error("a task of the controller ended: {reason}")]
     Task { reason: String },

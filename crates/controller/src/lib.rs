@@ -31,6 +31,7 @@
 //!   could not have given with that state (`voter_recovery`).
 
 mod active;
+mod addresses;
 mod clock;
 mod controller;
 mod detection;

@@ -3,6 +3,7 @@
 //! ```text
 //!   <log dir>/
 //!     .metadata-log.lock              held by the process that has the store open
+//!     configured-controllers          the addresses in the settings of the last start
 //!     recovery-point-offset-checkpoint
 //!     __cluster_metadata-0/           a log like any other: `klamm log dump` reads it
 //!       quorum-state                  vote, last purged entry, last committed entry, what was lost

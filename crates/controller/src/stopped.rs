@@ -17,8 +17,8 @@ use crate::clock::SystemRandomness;
 use crate::options::Voter;
 use crate::raft::wire::new_vote;
 use crate::raft::{
-    CommittedLeaderId, ControllerNode, EntryPayload, LogId, LogStoreOptions, Membership, TypeConfig,
-    provenance_of,
+    CommittedLeaderId, ControllerNode, EntryPayload, LogId, LogStore, LogStoreOptions, Membership,
+    SnapshotStore, TypeConfig, provenance_of,
 };
 use crate::store::open_store;
 
@@ -34,6 +34,15 @@ const TERM_JUMP: u64 = 1_000;
 pub async fn read(log_dir: Arc<LogDir>) -> io::Result<(MetadataImage, Vec<Voter>)> {
     let segment_bytes = LogStoreOptions::new(Arc::clone(&log_dir)).segment_bytes;
     let (store, snapshots) = open_store(log_dir, segment_bytes).map_err(io::Error::other)?;
+    let (image, membership) = replay(&store, &snapshots).await?;
+    Ok((image, membership.iter().flat_map(voters_of).collect()))
+}
+
+/// The image and the membership after all entries of an open log.
+pub(crate) async fn replay(
+    store: &LogStore,
+    snapshots: &SnapshotStore,
+) -> io::Result<(MetadataImage, Option<Membership>)> {
     let snapshot = snapshots.current();
     let mut membership = snapshot.as_ref().map(|snapshot| snapshot.meta.last_membership.membership().clone());
     let mut image = snapshot.map(|snapshot| snapshot.snapshot).unwrap_or_default();
@@ -42,7 +51,7 @@ pub async fn read(log_dir: Arc<LogDir>) -> io::Result<(MetadataImage, Vec<Voter>
     loop {
         let next = image.provenance.last_offset.next().0.cast_unsigned();
         if next >= end {
-            return Ok((image, membership.iter().flat_map(voters_of).collect()));
+            return Ok((image, membership));
         }
         for entry in reader.limited_get_log_entries(next, end).await? {
             let mut delta = MetadataDelta::new(image);

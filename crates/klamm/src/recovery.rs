@@ -1,4 +1,4 @@
-//! `klamm metadata backup` and `klamm quorum recover`, which work on the files of a node.
+//! `klamm metadata backup`, `klamm quorum recover` and `klamm quorum rejoin`, which work on the files of a node.
 
 use std::io::{self, Write as _};
 use std::path::PathBuf;
@@ -34,6 +34,11 @@ pub(crate) enum QuorumCommand {
         #[arg(long, value_name = "ID@HOST:PORT,...")]
         voters: Option<String>,
     },
+    /// Set the metadata log of this stopped controller aside, so that it joins the quorum recovered on another node.
+    Rejoin {
+        #[command(flatten)]
+        node: NodeArgs,
+    },
 }
 
 /// The settings of the node, which are read as by `klamm server`.
@@ -61,13 +66,26 @@ pub(crate) fn metadata(MetadataCommand::Backup { node, backup }: MetadataCommand
     })
 }
 
-pub(crate) fn quorum(QuorumCommand::Recover { mut node, from, voters }: QuorumCommand) -> ExitCode {
+pub(crate) fn quorum(command: QuorumCommand) -> ExitCode {
+    match command {
+        QuorumCommand::Recover { node, from, voters } => recover(node, &from, voters),
+        QuorumCommand::Rejoin { node } => run(node, |sources| {
+            let done = match klamm_node::rejoin_quorum(sources)? {
+                Some(kept) => format!("the former metadata log is kept as {}", kept.display()),
+                None => "this node has no metadata log".to_owned(),
+            };
+            Ok(format!("{done}\nStart all voters. This one gets the metadata from the others."))
+        }),
+    }
+}
+
+fn recover(mut node: NodeArgs, from: &[PathBuf], voters: Option<String>) -> ExitCode {
     node.overrides.extend(voters.map(|voters| format!("controller.quorum.voters={voters}")));
     run(node, |sources| {
-        let report = klamm_node::recover_quorum(sources, &from)?;
+        let report = klamm_node::recover_quorum(sources, from)?;
         Ok(format!(
             "created a new quorum: {}\n\
-             Start this node, and the other voters without a metadata log.\n\
+             Do not run this command on the other voters. Run `klamm quorum rejoin` there, and start all nodes.\n\
              Brokers return newer metadata when they connect. What none of them has is lost: check the ACLs, since \
              revoked ones may be back.\n\
              If the object store has newer backups, the cluster deletes nothing there and reports store-contested. \
@@ -86,7 +104,10 @@ fn run(node: NodeArgs, work: impl FnOnce(&Sources) -> Result<String, MetadataToo
         }
         Err(error) => {
             error.to_string().lines().for_each(complain);
-            let is_configuration = matches!(error, MetadataToolError::Node(_) | MetadataToolError::NotVoter);
+            let is_configuration = matches!(
+                error,
+                MetadataToolError::Node(_) | MetadataToolError::NotVoter | MetadataToolError::NotController
+            );
             ExitCode::from(if is_configuration { EXIT_CONFIGURATION } else { EXIT_FAILED })
         }
     }

@@ -52,6 +52,8 @@ pub use settings::schema::TableSchema;
 pub use settings::sources::{LoadedSettings, Sources, environment};
 pub use signals::{EXIT_FORCED, StopReason, stop_reason, stop_requests};
 pub use storage::error::StorageError;
-pub use storage::metadata_tool::{MetadataReport, MetadataToolError, back_up_metadata, recover_quorum};
+pub use storage::metadata_tool::{
+    MetadataReport, MetadataToolError, back_up_metadata, recover_quorum, rejoin_quorum,
+};
 pub use storage::storage_tool::{StorageReport, format_storage};
 pub use storage::{StoredIdentity, controller_dir, format_directories, random_cluster_id};

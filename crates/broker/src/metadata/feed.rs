@@ -62,7 +62,7 @@ pub enum FeedError {
     RestoreRefused { reason: String },
     /// The quorum of this node's controller is lost.
     #[error(
-        "quorum {} has replaced quorum {}, whose log this node's controller still has: move the directory that contains __cluster_metadata-0 away, and start the node again", .0.found, .0.known
+        "quorum {} has replaced quorum {}, whose log this node's controller still has: run `klamm quorum rejoin`, and start the node again", .0.found, .0.known
     )]
     QuorumReplaced(ForeignQuorum),
     /// The metadata is that of another quorum than this node belongs to.

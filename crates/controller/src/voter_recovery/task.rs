@@ -198,8 +198,8 @@ impl VoterRecovery {
         if let Some(held_back) = self.transport.foreign.take() {
             tracing::error!(
                 %one, quorum_of_one = %its, %other, quorum_of_other = %others, held_back,
-                "two controllers belong to different quorums: after `klamm quorum recover`, move away the metadata log \
-                 of one that stays in the former quorum; otherwise stop the one that was created later with empty disks, \
+                "two controllers belong to different quorums: after `klamm quorum recover`, run `klamm quorum rejoin` \
+                 on one that stays in the former quorum; otherwise stop the one that was created later with empty disks, \
                  and move its directories away; until then this controller, whose disk is empty, joins neither"
             );
         }
@@ -240,7 +240,7 @@ impl VoterRecovery {
             if let Some((quorum, lost)) = ids.filter(|(_, lost)| known.get() == Some(*lost))
                 && let Err(error) = known.follow(quorum, &[lost])
             {
-                tracing::error!(%error, "this controller's quorum was replaced; move its metadata log away");
+                tracing::error!(%error, "this controller's quorum was replaced; stop it and run `klamm quorum rejoin`");
             }
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! Backs up the metadata of a node, and replaces a lost quorum.
+//! Backs up the metadata of a node, replaces a lost quorum, and prepares the other voters for the new one.
 
 use std::fs;
 use std::io::{self, Write as _};
@@ -48,6 +48,8 @@ pub enum MetadataToolError {
         "this node must be one of the new voters: it needs the role controller, and its id in --voters or controller.quorum.voters"
     )]
     NotVoter,
+    #[error("this node is not a controller; a broker follows a new quorum by itself")]
+    NotController,
     #[error("most voters still accept connections ({voters}); stop them if the quorum is really lost")]
     NotLost { voters: String },
     #[error("{} belongs to another cluster or quorum than {}; leave out the wrong one, or move its files away", one.display(), other.display())]
@@ -118,6 +120,34 @@ pub fn recover_quorum(sources: &Sources, files: &[PathBuf]) -> Result<MetadataRe
     let dir = controller_dir(&config);
     replace_log(&config, &dir, image).map_err(failed("replace the metadata log in", &dir))?;
     Ok(found.report(source, &newest.image))
+}
+
+/// Makes a stopped controller start without a metadata log, so that it gets the metadata from the other
+/// voters. Returns where its former log is kept, if it had one.
+///
+/// The node then belongs to the quorum whose metadata its broker has last applied, which protects its
+/// partitions as before. It forgets a later quorum that never served it, such as one that was recovered here
+/// and on other nodes at once.
+pub fn rejoin_quorum(sources: &Sources) -> Result<Option<PathBuf>, MetadataToolError> {
+    let config = CheckedSettings::read(sources)?.config;
+    if !config.roles.controller {
+        return Err(MetadataToolError::NotController);
+    }
+    // Reading the log shows whether the node runs.
+    Found::default().add_log(&config)?;
+    let mut found = Found::default();
+    found.add_copies(&config);
+    let newest = found.newest(MetadataToolError::NothingToRecover).ok();
+    let quorum_id = newest.and_then(|(_, file)| file.image.quorum_id);
+    let dir = controller_dir(&config);
+    let kept = set_log_aside(&dir).map_err(failed("move the metadata log in", &dir))?;
+    for dir in directories(&config) {
+        if let Some(known) = properties(dir).filter(|known| known.quorum_id != quorum_id) {
+            let written = MetaProperties { quorum_id, ..known }.write(&RealFs, dir);
+            written.map_err(io::Error::other).map_err(failed("write meta.properties in", dir))?;
+        }
+    }
+    Ok(kept)
 }
 
 impl Found {
@@ -215,20 +245,32 @@ pub(crate) fn accepts(host: &str, port: u16) -> bool {
 
 /// Builds the new log aside, so that a failure leaves the former one in place.
 pub(crate) fn replace_log(config: &NodeConfig, dir: &Path, image: MetadataImage) -> io::Result<()> {
-    let unique = uuid::Uuid::new_v4().simple();
     let aside = dir.join(format!("{LOG}.next-new"));
-    let unless_missing =
-        |done: io::Result<()>| done.or_else(|e| (e.kind() == io::ErrorKind::NotFound).then_some(()).ok_or(e));
     // What an interrupted run has left.
     unless_missing(fs::remove_dir_all(&aside))?;
     fs::create_dir_all(&aside)?;
     block_on(stopped::write(log_dir(&aside), config.node_id, &voters(config), image))?;
-    unless_missing(fs::remove_file(dir.join(RECOVERY_POINT_FILE)))?;
-    unless_missing(fs::rename(dir.join(LOG), dir.join(format!("{LOG}.{unique}-stray"))))?;
+    set_log_aside(dir)?;
     fs::rename(aside.join(LOG), dir.join(LOG))?;
     RealFs.sync_dir(dir)?;
     RealFs.sync_dir(&config.metadata_dir)?;
     fs::remove_dir_all(aside)
+}
+
+/// Renames the log in `dir`, if there is one, and returns its new path.
+fn set_log_aside(dir: &Path) -> io::Result<Option<PathBuf>> {
+    unless_missing(fs::remove_file(dir.join(RECOVERY_POINT_FILE)))?;
+    if !dir.join(LOG).try_exists()? {
+        return Ok(None);
+    }
+    let kept = dir.join(format!("{LOG}.{}-stray", uuid::Uuid::new_v4().simple()));
+    fs::rename(dir.join(LOG), &kept)?;
+    RealFs.sync_dir(dir)?;
+    Ok(Some(kept))
+}
+
+fn unless_missing(done: io::Result<()>) -> io::Result<()> {
+    done.or_else(|error| (error.kind() == io::ErrorKind::NotFound).then_some(()).ok_or(error))
 }
 
 /// The metadata has password hashes and tokens, so others must not be able to read it at any time.

@@ -198,13 +198,22 @@ fn one_node_of_three_replaces_the_quorum_and_a_former_controller_changes_nothing
     let mut nodes = Nodes::start(&[1, 2, 3], &[1, 2, 3]);
     nodes.create("orders");
     nodes.write("orders");
-    let [recover, _, move_away, elect] = blocks(REPLACING)[..] else { panic!("the page has changed") };
+    let [recover, _, rejoin, elect] = blocks(REPLACING)[..] else { panic!("the page has changed") };
     // A controller knows its quorum at a start only if it has stored a committed index, as it does when it stops.
     nodes.stop(3);
     nodes.kill(&[1, 2]);
     fs::remove_dir_all(nodes.data(2)).unwrap();
     assert!(nodes.on(1, recover).contains("1 topics with 2 partitions"));
-    nodes.on(3, move_away);
+    // The command is also run on a second node, which starts and so belongs to a quorum of its own.
+    nodes.on(3, r#"cp -a "$METADATA" "$METADATA.former""#);
+    nodes.on(3, recover);
+    let identity = nodes.data(3).join("meta.properties");
+    let former = fs::read(&identity).unwrap();
+    nodes.up(&[3]);
+    wait_for("the id of its own quorum", || fs::read(&identity).is_ok_and(|now| now != former));
+    assert!(nodes.refusal(3, rejoin).contains("this node is running"));
+    nodes.kill(&[3]);
+    assert!(nodes.on(3, rejoin).contains("-stray"));
     nodes.up(&[1, 2, 3]);
     nodes.wait_until_healthy();
     nodes.verify();
