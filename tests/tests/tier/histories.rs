@@ -18,9 +18,9 @@ use crate::restore::{create, restore, start_all, stated_end, until_uploaded};
 use crate::topic::{Topic, until};
 use crate::uploads::{TRIMMED, copy_tree, until_alarm};
 
-const CONTESTED: &str = "store-contested";
+pub(crate) const CONTESTED: &str = "store-contested";
 
-fn klamm(arguments: &[&str]) -> (Option<i32>, String) {
+pub(crate) fn klamm(arguments: &[&str]) -> (Option<i32>, String) {
     let output = Command::new(binary().unwrap()).env_clear().args(arguments).output().unwrap();
     (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
 }
@@ -36,7 +36,7 @@ async fn backups(store: &TestStore) -> Vec<BackupName> {
 }
 
 /// Makes the cluster go through more rounds of backups than its first deletion waits for.
-async fn outlast_the_notice(cluster: &Cluster, store: &TestStore) {
+pub(crate) async fn outlast_the_notice(cluster: &Cluster, store: &TestStore) {
     for round in 0..6 {
         let before = backups(store).await.pop();
         create(cluster, &format!("round-{round}"), "").await;

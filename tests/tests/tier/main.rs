@@ -5,6 +5,7 @@
 mod access;
 mod backups;
 mod compaction;
+mod copies;
 mod erasing;
 mod faults;
 mod histories;

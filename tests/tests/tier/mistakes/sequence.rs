@@ -1,7 +1,6 @@
 //! One seed of the campaign: the mistakes, how an operator puts each right, and the checks in between.
 
 use std::fs;
-use std::path::Path;
 use std::time::Duration;
 
 use klamm_tests::cluster::Cluster;
@@ -14,6 +13,7 @@ use super::site::{
     AHEAD, KEEP_ALL, Site, edit_settings, kill_all, klamm, move_disks, move_strays_away, must, restart,
     take_snapshots, until,
 };
+use crate::copies::{assert_refuses_to_start, copy_disks};
 use crate::restore::{start_all, stated_end, wipe};
 
 const RECOVER: &str = "quorum recover --config server.properties --from old.backup";
@@ -41,8 +41,8 @@ enum Mistake {
     ShorterRetention,
     /// The topics are deleted, and others get their names.
     Deletion,
-    /// A copy from a backup of the metadata runs beside the cluster, on its store. Copies of the disks would
-    /// need a network of their own, since they know the addresses of the original's controllers.
+    /// Copies of the disks are started at other addresses, and get a quorum of their own when they refuse. They
+    /// run on the cluster's store, beside it or while it is stopped.
     Clone,
     /// Snapshots of all nodes run in place of the cluster.
     Rollback,
@@ -345,20 +345,28 @@ impl<'a> Sequence<'a> {
         }
     }
 
-    /// Puts a backup for [`RECOVER`] into `home`, and lets the cluster go on without it.
-    async fn back_up_metadata(&mut self, home: &Path) {
-        must(self.cluster(), "metadata backup --config server.properties new.backup").await;
-        fs::rename(self.cluster().home(1).join("new.backup"), home.join("old.backup")).unwrap();
-        self.write_and_upload().await;
-    }
-
     async fn run_clone(&mut self) {
         let mut clone = self.site.take_staging().await;
-        self.back_up_metadata(&clone.home(1)).await;
-        must(&clone, RECOVER).await;
+        copy_disks(&mut self.site.cluster, &clone);
+        assert_refuses_to_start(&mut clone).await;
+        for id in clone.ids() {
+            let config = clone.home(id).join("server.properties");
+            must(&clone, &format!("quorum rejoin --config {}", config.display())).await;
+        }
+        must(&clone, "quorum recover --config server.properties").await;
+        let runs_alone = self.random.one_in(2);
+        if runs_alone {
+            kill_all(&mut self.site.cluster);
+        } else if self.random.one_in(2) {
+            self.write_and_upload().await;
+        }
         start_all(&mut clone).await;
         let _ = klamm(&clone, &self.misuse());
-        self.expose(EXPOSURE_OF_HISTORY).await;
+        if runs_alone {
+            sleep(EXPOSURE_OF_HISTORY).await;
+            start_all(&mut self.site.cluster).await;
+        }
+        self.expose(if runs_alone { Duration::ZERO } else { EXPOSURE_OF_HISTORY }).await;
         self.site.return_staging(clone);
         must(self.cluster(), "tier claim --yes").await;
     }
@@ -380,7 +388,8 @@ impl<'a> Sequence<'a> {
     }
 
     async fn recover_from_old_backup(&mut self) {
-        self.back_up_metadata(&self.cluster().home(1)).await;
+        must(self.cluster(), "metadata backup --config server.properties old.backup").await;
+        self.write_and_upload().await;
         self.lose_all_disks();
         if klamm(self.cluster(), RECOVER).is_ok() {
             start_all(&mut self.site.cluster).await;
