@@ -3,6 +3,7 @@
 use std::process::Stdio;
 
 use klamm_client::{Isolation, NewTopic, OffsetSpec, TrashAdmin};
+use klamm_protocol::ErrorCode;
 use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
 use klamm_tests::node_process::binary;
 use klamm_tests::stores::TestStore;
@@ -189,7 +190,7 @@ async fn transactions_that_end_while_their_topic_is_deleted_keep_their_outcomes(
     // Each producer goes on in the new topic, with the other outcome.
     for (producer, commits) in &mut producers {
         producer.end(*commits).await.unwrap();
-        producer.send(&renamed, "key", Some("new")).await.unwrap();
+        assert_eq!(producer.send_at(&renamed, 0, "key", Some("new")).await.unwrap(), ErrorCode::None);
         producer.end(!*commits).await.unwrap();
     }
     cluster.node(1).kill().unwrap();
