@@ -200,7 +200,10 @@ impl Failure {
     /// There is no context of this name.
     pub(crate) fn unknown_context(name: &str) -> Self {
         let message = format!("there is no context {name}");
-        Self::Usage { message, hint: "`klamm context list` shows them; `klamm context set` makes one" }
+        Self::Usage {
+            message,
+            hint: "choose one of `klamm context list`, or make it with `klamm context set`",
+        }
     }
 
     /// Whether stdout was closed by its reader, which is not an error.
@@ -265,6 +268,7 @@ impl Failure {
                 Explanation::for_client(error).about(&format!("partition {partition}"))
             }
             Self::Produce { place, error } => Explanation::for_produce(&place.to_string(), error),
+            Self::Encode(error) => Explanation::for_encoding(error),
             Self::Registry(error) => Explanation::for_registry(error),
             Self::File { path, source } | Self::Properties(FileError::Read { path, source })
                 if source.kind() == io::ErrorKind::NotFound =>

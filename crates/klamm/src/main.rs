@@ -84,6 +84,13 @@ fn server(args: ServerArgs) -> ExitCode {
         }
     };
     let file = args.file.or(args.config);
+    if let Some(file) = file.as_ref().filter(|file| file.try_exists().is_ok_and(|exists| !exists)) {
+        complain(&format!(
+            "{} does not exist; check the path, or try `klamm dev`, which needs no file",
+            file.display()
+        ));
+        return ExitCode::from(EXIT_CONFIGURATION);
+    }
     let sources = Sources { file, fallback: args.fallback_config, variables, overrides: args.overrides };
     if let Err(problem) = console::start_of_node(&sources, args.check) {
         complain(&problem);

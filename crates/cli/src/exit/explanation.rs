@@ -5,6 +5,7 @@
 
 use std::io::{self, ErrorKind};
 
+use klamm_cli_records::EncodeError;
 use klamm_client::{ApiError, ClientError, NodeAddress, ProduceError};
 use klamm_config::Table;
 use klamm_protocol::{ErrorCode, FrameError};
@@ -14,6 +15,8 @@ use super::hints;
 
 /// What a broker puts before a message that already says it.
 const REDUNDANT_PREFIXES: [&str; 2] = ["invalid setting: ", "invalid topic name: "];
+/// What a registry puts before the reasons why a schema is incompatible.
+const DETAILS: &str = ", details: [";
 /// The first bytes of a TLS alert: its content type and the major version.
 const TLS_ALERT: [u8; 2] = [0x15, 0x03];
 
@@ -133,10 +136,24 @@ impl Explanation {
         explained.about(&format!("{place} for {partition}"))
     }
 
+    pub(super) fn for_encoding(error: &EncodeError) -> Self {
+        if let EncodeError::Mismatch { place, part, reason } = error
+            && let Some((_, flaw)) = reason.to_string().split_once("not JSON: ")
+        {
+            let fix = r#"write it as JSON, with double quotes, as in '{"item": "tea"}'"#;
+            return Self::new(format!("the {part} of {place} is not JSON: {flaw}"), fix);
+        }
+        Self::new(error.to_string(), hints::for_encode(error))
+    }
+
     pub(super) fn for_registry(error: &RequestError) -> Self {
         let cause = match error {
             RequestError::Rejected { status: 401, message, .. } if message.starts_with("Unauthorized") => {
                 "the schema registry needs a valid login (Unauthorized)".to_owned()
+            }
+            // The reasons get a line of their own, as in `klamm schema check`.
+            RequestError::Rejected { status: 409, message, .. } if message.contains(DETAILS) => {
+                with_small_initial(message.trim_end_matches(']')).replacen(DETAILS, ":\n  ", 1)
             }
             RequestError::Rejected { status: 404 | 409 | 422, code: 1.., message } => {
                 with_small_initial(message)

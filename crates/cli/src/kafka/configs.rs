@@ -16,6 +16,7 @@ use super::connect::Connect;
 use super::exceptions::exception;
 use super::properties::settings;
 use super::{Ended, parse};
+use crate::commands::config::resource::describe_at_once;
 use crate::exit::Exit;
 use crate::session::block_on;
 use crate::session::properties::read_file;
@@ -271,7 +272,7 @@ fn rejected(arguments: &[OsString], stopped: Stopped) -> Ended {
 }
 
 async fn describe(args: &Args, admin: &Admin, entity: &Entity, out: &mut impl Write) -> Result<(), Stopped> {
-    let entries = match admin.describe_configs(&entity.resource).await {
+    let entries = match describe_at_once(admin, &entity.resource).await {
         Ok(entries) => entries,
         Err(ClientError::Api(error)) if error.code == ErrorCode::UnknownTopicOrPartition => {
             let name = entity.name.trim_start_matches("topic ");

@@ -1,5 +1,8 @@
 //! A newcomer's mistake is answered at once, with one line for its cause and one for its fix.
 
+use std::fs;
+use std::os::unix::fs::symlink;
+
 use klamm_tests::cluster::Cluster;
 use klamm_tests::node_process::binary;
 use tokio::process::Command;
@@ -68,10 +71,28 @@ pub(super) async fn each_mistake_has_a_cause_and_a_fix(cluster: &Cluster) {
         assert_eq!((output.status.code(), first), (Some(code), format!("klamm: {cause}").as_str()), "{line}");
         assert!(second.starts_with("  hint: ") && second.contains(fix), "{line}: {error}");
     }
+    let dir = tempfile::tempdir().unwrap();
+    let tool = dir.path().join("kafka-configs.sh");
+    symlink(binary().unwrap(), &tool).unwrap();
+    let patient = dir.path().join("client.properties");
+    fs::write(&patient, "default.api.timeout.ms=3600000").unwrap();
+    let mut command = Command::new(tool);
+    command.args([
+        "--describe",
+        "--topic",
+        "nowhere",
+        "--bootstrap-server",
+        &cluster.endpoint(1).to_string(),
+    ]);
+    let output = command.arg("--command-config").arg(patient).kill_on_drop(true).output();
+    let output = tokio::time::timeout(120 * SECOND, output).await.unwrap().unwrap();
+    assert!(output.stdout.starts_with(b"The topic 'nowhere' doesn't exist"), "{output:?}");
+
     let web = cluster.admin_endpoint(1).to_string();
     for (arguments, expected) in [
         (&["topic", "list", "--bootstrap-server", &web][..], "is a web server, not a broker"),
         (&["consume", "day-1"], "'topic consume'"),
+        (&["server", "absent"], "absent does not exist; check the path"),
     ] {
         let output = Command::new(binary().unwrap()).args(arguments).output().await.unwrap();
         assert!(String::from_utf8_lossy(&output.stderr).contains(expected), "{output:?}");

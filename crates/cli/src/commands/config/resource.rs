@@ -51,16 +51,23 @@ impl fmt::Display for ResourceArg {
 impl ResourceArg {
     /// All of its settings, by name.
     pub(crate) async fn describe(&self, admin: &Admin) -> Result<Vec<ConfigEntry>, Failure> {
-        // The request for settings is repeated until its topic appears. Other errors are left to it, since a user may
-        // see the settings of a topic without the right to describe it.
-        if let ConfigResource::Topic(name) = &self.resource
-            && let Err(ClientError::Api(error)) = admin.cluster().topic(name).await
-            && error.code == ErrorCode::UnknownTopicOrPartition
-        {
-            return Err(Failure::Rejected { subject: self.text.clone(), error });
-        }
-        admin.describe_configs(&self.resource).await.map_err(|error| rejected(&self.text, error))
+        describe_at_once(admin, &self.resource).await.map_err(|error| rejected(&self.text, error))
     }
+}
+
+/// Like [`Admin::describe_configs`], which would wait for an unknown topic to appear.
+pub(crate) async fn describe_at_once(
+    admin: &Admin,
+    resource: &ConfigResource,
+) -> Result<Vec<ConfigEntry>, ClientError> {
+    // Other errors do not count, since a user may see the settings of a topic without the right to describe it.
+    if let ConfigResource::Topic(name) = resource
+        && let Err(ClientError::Api(error)) = admin.cluster().topic(name).await
+        && error.code == ErrorCode::UnknownTopicOrPartition
+    {
+        return Err(error.into());
+    }
+    admin.describe_configs(resource).await
 }
 
 /// An error of the cluster, with the resource.
