@@ -143,11 +143,16 @@ impl Run {
     }
 
     /// The command says that it deletes what the leader's disk lacks. Often a broker that was rebuilt has less,
-    /// and leads soon after.
+    /// and leads soon after. Sometimes two were rebuilt, and only the former leader has the older records.
     fn toggle_tiering(&mut self, index: usize) {
         if self.site.chance.per_mille(500) {
             self.replace_disk(index);
             self.pass(1);
+            if self.site.chance.per_mille(500) {
+                self.replace_disk((index + 1) % 3);
+                self.cluster.prefer((index + 2) % 3);
+                self.pass(1);
+            }
         }
         let Some(local_start) = self.cluster.local_start() else { return };
         let is_on = !self.cluster.is_tiered();
