@@ -104,8 +104,11 @@ impl LogManager {
             if retention {
                 result = result.and(managed.journal.erase_old_frames().map_err(LogError::from));
             }
-            if high_watermarks {
+            // A new stray is a finding, which must not wait for the next checkpoint.
+            if high_watermarks || !dir.new_strays.lock().is_empty() {
                 self.update_strays(dir);
+            }
+            if high_watermarks {
                 // This also writes the recovery points that have moved since the last time.
                 result = result.and(self.write_checkpoints(managed));
             }

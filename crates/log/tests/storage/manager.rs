@@ -910,6 +910,8 @@ fn a_saved_tail_outlasts_its_truncation() {
     let place = log.save_tail(Offset(3)).unwrap();
     log.truncate_to(Offset(3), NOW).unwrap();
     (0..10).for_each(|_| _ = append(&log).unwrap());
+    manager.tick(NOW).unwrap();
+    assert_eq!(manager.strays().len(), 1, "the first tick finds it");
     manager.tick(NOW.plus_millis(1_000_000)).unwrap();
     let strays: Vec<_> = manager.strays().into_iter().map(|stray| (stray.path, stray.bytes)).collect();
     assert_eq!(strays, [(place, 7 * batch_bytes)]);
