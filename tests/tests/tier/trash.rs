@@ -80,8 +80,15 @@ async fn an_undelete_after_kills_a_replaced_broker_and_a_new_topic_gives_the_sam
     tiered.produce(0..3).await;
     plain.produce(0..2).await;
     tiered.until_offset(OffsetSpec::EarliestLocal, 3).await;
+    let open = create(&cluster, "open", "").await;
+    let mut writer =
+        TransactionalProducer::start(cluster.client(), "writer", Generation::Newer).await.unwrap();
+    writer.send(&open, "key", None).await.unwrap();
     // Node 3 misses records and the deletion.
     cluster.node(3).kill().unwrap();
+    // The metadata still lists the dead broker, which must not keep the command from finding the producer.
+    let said = klamm(&cluster, "txn why open-0").await.unwrap_err();
+    assert!(said.contains("transactional.id=writer"), "{said}");
     plain.produce(2..4).await;
     tiered.produce(3..5).await;
     let bytes = segment(&cluster, plain.leader().await, "plain-0").unwrap();

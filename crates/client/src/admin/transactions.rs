@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use futures_util::StreamExt as _;
-use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use klamm_protocol::messages::describe_producers_request::TopicRequest;
 use klamm_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
@@ -63,15 +62,7 @@ pub struct PartitionProducer {
 impl Admin {
     /// Returns all transactional ids of the cluster, sorted.
     pub async fn list_transactions(&self) -> Result<Vec<TransactionSummary>, ClientError> {
-        self.cluster.metadata(Some(&[])).await?;
-        let brokers = self.cluster.brokers();
-        let lists = join_all(brokers.iter().map(|(id, _)| transactions_of(&self.cluster, *id, &[]))).await;
-        let mut all = Vec::new();
-        for list in lists {
-            all.extend(list?);
-        }
-        all.sort();
-        Ok(all)
+        self.transactions(None).await
     }
 
     /// Returns the transactional id that has this producer id, as soon as its coordinator responds.
@@ -79,20 +70,34 @@ impl Admin {
     /// # Errors
     /// The error of a broker that has not responded, if no other knows the producer.
     pub async fn find_transaction(&self, producer: i64) -> Result<Option<TransactionSummary>, ClientError> {
-        self.cluster.metadata(Some(&[])).await?;
-        let wanted = [producer];
-        let brokers = self.cluster.brokers();
-        let mut lists: FuturesUnordered<_> =
-            brokers.iter().map(|(id, _)| transactions_of(&self.cluster, *id, &wanted)).collect();
-        let mut outcome = Ok(None);
-        while let Some(list) = lists.next().await {
-            match list.map(|list| list.into_iter().next()) {
-                Ok(None) => {}
-                Ok(found) => return Ok(found),
-                Err(error) => outcome = Err(error),
+        Ok(self.transactions(Some(producer)).await?.pop())
+    }
+
+    /// Asks all brokers again after a temporary error. A broker rejects the request while it loads one of its
+    /// partitions, and the ids of a dead one pass to the others.
+    async fn transactions(&self, producer: Option<i64>) -> Result<Vec<TransactionSummary>, ClientError> {
+        let mut retries = Retries::for_operation(self.cluster.options());
+        loop {
+            self.cluster.metadata(Some(&[])).await?;
+            let brokers = self.cluster.brokers();
+            let mut lists: FuturesUnordered<_> =
+                brokers.iter().map(|(id, _)| transactions_of(&self.cluster, *id, producer)).collect();
+            let mut all = Vec::new();
+            let mut failure = None;
+            while let Some(list) = lists.next().await {
+                match list {
+                    Ok(list) if producer.is_some() && !list.is_empty() => return Ok(list),
+                    Ok(list) => all.extend(list),
+                    Err(error) => failure = Some(error),
+                }
+            }
+            all.sort();
+            match failure {
+                None => return Ok(all),
+                Some(error) if error.is_retryable() => retries.pause(error).await?,
+                Some(error) => return Err(error),
             }
         }
-        outcome
     }
 
     /// Describes one transactional id.
@@ -199,38 +204,21 @@ impl Admin {
     }
 }
 
-/// Lists the ids of these `producers`, or all without any.
-///
-/// Retries temporary errors: a broker rejects the whole request while it loads one of its partitions.
+/// Lists the ids that one broker coordinates; with `producer`, only the one that has it.
 async fn transactions_of(
     cluster: &Cluster,
     coordinator: BrokerId,
-    producers: &[i64],
+    producer: Option<i64>,
 ) -> Result<Vec<TransactionSummary>, ClientError> {
-    let request = ListTransactionsRequest {
-        producer_id_filters: producers.to_vec(),
-        ..ListTransactionsRequest::default()
-    };
-    let mut retries = Retries::for_operation(cluster.options());
-    loop {
-        let listed = async {
-            let connection = cluster.broker(coordinator).await?;
-            let answer = connection.call(&request).await?;
-            ApiError::check(answer.error_code, None)?;
-            Ok::<_, ClientError>(answer.transaction_states)
-        };
-        match listed.await {
-            Ok(rows) => {
-                let rows = rows.into_iter().map(|row| TransactionSummary {
-                    id: row.transactional_id,
-                    coordinator,
-                    producer: row.producer_id,
-                    state: row.transaction_state,
-                });
-                return Ok(rows.collect());
-            }
-            Err(error) if error.is_retryable() => retries.pause(error).await?,
-            Err(error) => return Err(error),
-        }
-    }
+    let producer_id_filters = Vec::from_iter(producer);
+    let request = ListTransactionsRequest { producer_id_filters, ..ListTransactionsRequest::default() };
+    let answer = cluster.broker(coordinator).await?.call(&request).await?;
+    ApiError::check(answer.error_code, None)?;
+    let rows = answer.transaction_states.into_iter().map(|row| TransactionSummary {
+        id: row.transactional_id,
+        coordinator,
+        producer: row.producer_id,
+        state: row.transaction_state,
+    });
+    Ok(rows.collect())
 }
