@@ -36,7 +36,8 @@ fn a_line_that_is_refused_costs_no_other_line() {
         cluster.done(&words(&format!("topic create {topic} -p 1 -c max.message.bytes={limit}")));
         let (status, _, errors) = printed(producer.stdin(cluster.input(&input)));
         assert_eq!((status, errors.matches("MESSAGE_TOO_LARGE").count()), (code, 1), "{topic}: {errors}");
-        assert!(errors.contains(" 101: "), "{topic}: {errors}");
+        let place = if topic == "own" { "record 101 for own-0: " } else { " 101: " };
+        assert!(errors.contains(place), "{topic}: {errors}");
         let is_complete = || cluster.done(&["topic", "consume", topic]) == good(0..2_000);
         if topic == "by-leader" {
             // With acks=1 a record is acknowledged before it is flushed, and consumers see it only afterwards.

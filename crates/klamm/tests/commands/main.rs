@@ -200,7 +200,7 @@ fn settings_are_set_shown_compared_and_taken_back() {
     let values: Vec<&str> = shown.iter().map(|row| row["value"].as_str().unwrap()).collect();
     assert_eq!(values, ["delete,compact", "7"]);
     let rejected = cluster.rejected(&["config", "set", "topic/orders", "retention.ms=soon"], 1);
-    assert!(rejected.contains("INVALID_CONFIG") && rejected.contains("klamm config get"), "{rejected}");
+    assert!(rejected.contains("INVALID_CONFIG") && rejected.contains("hint: it must be"), "{rejected}");
     cluster.done(&["config", "unset", "topic/orders", "retention.ms", "cleanup.policy"]);
     assert_eq!(own(), before);
     cluster.done(&["config", "set", "loggers/1", "klamm_log=DEBUG"]);
