@@ -192,7 +192,8 @@ fn quorum_id(known: &[(&Path, Option<MetaProperties>)]) -> Result<Option<QuorumI
     Ok(ours)
 }
 
-/// The id that was given, or that of the directories; a new one only for a cluster of one node.
+/// The id that was given, or that of the directories, or the image's default; a new one only for
+/// a cluster of one node.
 fn cluster_id(
     config: &NodeConfig,
     known: &[(&Path, Option<MetaProperties>)],
@@ -211,13 +212,10 @@ fn cluster_id(
         }
     }
     let is_alone = config.roles.controller && config.quorum.voters.len() == 1;
-    match cluster_id {
+    match cluster_id.or_else(|| config.default_cluster_id.clone()) {
         Some(id) => Ok(id),
         None if is_alone => Ok(random_cluster_id()),
-        None => config
-            .default_cluster_id
-            .clone()
-            .ok_or_else(|| StorageError::NoClusterId { example: random_cluster_id() }),
+        None => Err(StorageError::NoClusterId { example: random_cluster_id() }),
     }
 }
 

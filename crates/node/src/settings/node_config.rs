@@ -66,7 +66,7 @@ pub struct NodeConfig {
     pub roles: Roles,
     /// The id of the cluster, if it was given.
     pub cluster_id: Option<String>,
-    /// The id for a new cluster of several nodes, if none was given. A cluster with an object store has none: its
+    /// The id for a new cluster, if none was given. A cluster with an object store has none: its
     /// backups must not look like those of another cluster.
     pub(crate) default_cluster_id: Option<String>,
     /// The names and passwords of the SCRAM users with which a new cluster begins.

@@ -17,7 +17,7 @@ use crate::settings::origin::Origin;
 const DEFAULTS: [(&str, &[&str]); 2] =
     [("KLAMM_DATA_DIR", &["log.dirs", "log.dir"]), ("KLAMM_OPEN_LISTENERS", &["klamm.open.listeners"])];
 
-/// The image's variable with the id for new clusters of several nodes that are given none.
+/// The image's variable with the id for new clusters that are given none.
 const DEFAULT_CLUSTER_ID: &str = "KLAMM_DEFAULT_CLUSTER_ID";
 
 /// Where the Apache image has key stores and the files with their passwords.

@@ -52,14 +52,14 @@ fn nodes_that_must_agree_get_an_explanation() {
 }
 
 #[test]
-fn the_default_id_of_an_image_is_only_for_new_directories_of_several_nodes() {
+fn the_default_id_of_an_image_is_only_for_new_directories() {
     let id = |fs: &MemoryFs, voters, more: &[&str]| {
         let mut config = config(voters, more);
         config.default_cluster_id = Some("default".to_owned());
         format_directories(fs, &config).unwrap().cluster_id
     };
     assert_eq!(id(&MemoryFs::new(), TWO, &[]), "default");
-    assert_ne!(id(&MemoryFs::new(), ALONE, &[]), "default");
+    assert_eq!(id(&MemoryFs::new(), ALONE, &[]), "default", "brokers may join its quorum");
     let fs = MemoryFs::new();
     assert_eq!([id(&fs, TWO, &["klamm.cluster.id=given"]), id(&fs, TWO, &[])], ["given"; 2]);
 }
