@@ -4,8 +4,8 @@
 //! *claims* a batch of records in the [journal], with a new producer id. The first claim of a record wins.
 //! Then the run sends the batch as the first and only one of that producer, and closes the claim.
 //!
-//! Any run may finish an open claim, whether its owner was killed or is still at work. It sends the batch with
-//! the same producer id, so the leader drops a second copy. A leader forgets a producer after a while, so
+//! Any run may finish an open claim, whether its owner was killed or is still at work. It sends the batch
+//! with the same producer id, so the leader drops a second copy. A leader forgets idle producers, so
 //! the run first looks for the batch in the partition.
 
 mod address;
@@ -123,7 +123,7 @@ impl Replay {
     }
 
     /// Sends at most one batch, whose records get the timestamp `now`. Returns `None` once all chosen records
-    /// have an outcome. A batch that another run has begun is sent whole, also with records that are not chosen.
+    /// have an outcome. A batch that another run has begun is sent whole, even if not all of it is chosen.
     pub fn step(&mut self, now: Timestamp) -> BoxFuture<'_, Result<Option<Outcomes>, ReplayError>> {
         Box::pin(async move {
             let Some(first) = self.remaining.first().cloned() else { return Ok(None) };

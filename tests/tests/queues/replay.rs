@@ -109,7 +109,8 @@ pub(crate) async fn records_come_back_as_they_were_or_as_their_copies(cluster: &
     reject_all(cluster, "mail", jobs.clone()).await;
     create_topic(&cluster.admin(), "unread", 1, &[]).await;
     produce(cluster, "unread", [job(0)]).await;
-    // A second letter of one record, a letter of another group, and one about a topic that the group does not read.
+    // The topic also gets a second letter of one record, a letter of another group, one about a topic that the
+    // group does not read, and a record that is no letter.
     let strays =
         [letter("mail", "mail", 3), letter("other", "mail", 99), letter("mail", "unread", 0), job(0)];
     produce(cluster, "dlq.mail", strays).await;

@@ -134,7 +134,7 @@ impl Fetch {
 }
 
 impl SharePartition {
-    /// Whether a new fetch would have a batch to read, unless its member is [at its limit](Self::is_at_limit).
+    /// Whether a new fetch would have a batch to read, unless its member is at its limit.
     /// See [`next_offset`](Self::next_offset) for `log_end_offset`.
     pub fn is_fetchable(&self, now: Now, log_end_offset: Offset) -> bool {
         self.find_offset(now, Offset::ZERO..log_end_offset).is_some()
