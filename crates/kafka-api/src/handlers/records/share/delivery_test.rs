@@ -267,6 +267,8 @@ async fn a_released_record_comes_again_after_its_backoff() {
 async fn a_member_at_its_limit_gets_an_empty_response_early_and_holds_up_no_other() {
     let queue = Queue::new().await;
     queue.set("klamm.share.member.max.record.locks", "2").await;
+    let mut third = queue.member(3);
+    third.send(ShareFetchRequest { max_wait_ms: 20, ..fetch_from(&[0, 1]) }).await;
     queue.produce(40).await;
     let mut first = queue.member(1);
     let fetched = first.send(fetch()).await;
@@ -277,8 +279,6 @@ async fn a_member_at_its_limit_gets_an_empty_response_early_and_holds_up_no_othe
     assert_eq!(first.send(with_acks(fetch(), &[(0, 0, ACCEPT)])).await.acquired(), [(4, 4, 1)]);
 
     queue.append(1, batch(&["v"; 40])).await;
-    let mut third = queue.member(3);
-    third.send(ShareFetchRequest { max_records: 1, ..fetch_from(&[1]) }).await;
     let fetched = third.send(fetch_from(&[0, 1])).await;
     assert_eq!(fetched.copied.len(), 2, "the limit also holds for a response with several partitions");
 }
