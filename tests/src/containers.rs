@@ -141,6 +141,8 @@ impl Drop for Engine {
         }
         drop(self.keeper.stdin.take());
         let _ = self.keeper.wait();
+        // After a container on the host's network, the engine leaves a mount that would keep its directory.
+        let _ = run(Command::new("umount").arg(self.path().join("exec/netns/default")));
         if self.has_bridge {
             let _ = ip(&format!("link delete {BRIDGE}"));
         }
