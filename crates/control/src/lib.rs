@@ -67,7 +67,7 @@ pub use partitions::settings::{
 };
 pub use partitions::store_access::StoreReport;
 pub use producer_id_control::{PRODUCER_ID_BLOCK, ProducerIdBlock, ProducerIdControl, ProducerIdError};
-pub use restore::{Adoption, RestoreControl, RestoreError};
+pub use restore::{Adoption, Offer, RestoreControl, RestoreError};
 pub use tier_control::{CommitTiersRequest, TierControl, TierError, TierProposal};
 pub use topics::{
     CreatedTopic, DeletedTopic, GrowTopic, NewTopic, RECORDS_PER_REQUEST_MAX, TopicError, TopicReference,

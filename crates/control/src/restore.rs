@@ -29,6 +29,13 @@ const OFFSET_GAP: i64 = 100;
 /// A new timeline skips at least this many blocks of producer ids, and at most a thousand times as many.
 const SKIPPED_BLOCKS_MIN: usize = 1_000_000;
 
+/// The newest image of a broker, which may be ahead of the quorum's.
+#[derive(Clone, Copy, Debug)]
+pub struct Offer<'a> {
+    pub broker: BrokerId,
+    pub image: &'a MetadataImage,
+}
+
 /// The result of offering an image.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Adoption {
@@ -104,18 +111,18 @@ impl<'a> RestoreControl<'a> {
         Some(ControlResult::atomic(records, ()))
     }
 
-    /// Merges `offered`, the newest image of `broker`, into the quorum's image, unless the quorum's history
-    /// includes it.
+    /// Merges the offered image into the quorum's image, unless the quorum's history includes it.
     pub fn adopt(
         &self,
-        (broker, offered): (BrokerId, &MetadataImage),
+        offer: Offer<'_>,
         (liveness, config, now): (&mut Liveness, &ControlConfig, Timestamp),
         randomness: &mut dyn Randomness,
     ) -> Result<ControlResult<Adoption>, RestoreError> {
+        let Offer { broker, image: offered } = offer;
         let is_included = self.image.history.includes(offered.history.position());
         let merge = Merge::new(self.image, offered).offered_by(broker, config);
         if !is_included && !merge.is_repeated() {
-            self.check_not_serving((broker, offered), liveness, config)?;
+            self.check_not_serving(offer, liveness, config)?;
         }
         let offered_end = offered.provenance.last_offset.0.saturating_add(1);
         let needed = Offset(offered_end.saturating_add(if is_included { 0 } else { OFFSET_GAP }));
@@ -138,7 +145,7 @@ impl<'a> RestoreControl<'a> {
     /// Refuses an adoption if brokers may have acknowledged records under the quorum's own history.
     fn check_not_serving(
         &self,
-        (offerer, offered): (BrokerId, &MetadataImage),
+        Offer { broker: offerer, image: offered }: Offer<'_>,
         liveness: &Liveness,
         config: &ControlConfig,
     ) -> Result<(), RestoreError> {

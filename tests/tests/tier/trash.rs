@@ -70,13 +70,8 @@ async fn an_undelete_after_kills_a_replaced_broker_and_a_new_topic_gives_the_sam
     let mut cluster = Cluster::start(&with_grace(3, &store).with("min.insync.replicas", "2")).await.unwrap();
     cluster.wait_ready().await.unwrap();
     let tiered = Topic::create(&cluster, &store, "tiered", &TRIMMED).await;
-    let plain = Topic::create(
-        &cluster,
-        &store,
-        "plain",
-        &[("remote.storage.enable", "false"), ("retention.ms", "987654321")],
-    )
-    .await;
+    let settings = [("remote.storage.enable", "false"), ("retention.ms", "987654321")];
+    let plain = Topic::create(&cluster, &store, "plain", &settings).await;
     tiered.produce(0..3).await;
     plain.produce(0..2).await;
     tiered.until_offset(OffsetSpec::EarliestLocal, 3).await;

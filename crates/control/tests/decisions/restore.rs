@@ -38,7 +38,8 @@ fn offer_by(cluster: &mut Cluster, broker: i32, offered: &MetadataImage) -> Resu
     loop {
         let control = RestoreControl::new(&cluster.image, cluster.next_offset());
         let state = (&mut cluster.liveness, &cluster.config, cluster.now);
-        let result = control.adopt((b(broker), offered), state, &mut cluster.chance)?;
+        let result =
+            control.adopt(Offer { broker: b(broker), image: offered }, state, &mut cluster.chance)?;
         match cluster.commit(result) {
             Adoption::AfterPadding(end) => cluster.image.provenance.last_offset = Offset(end.0 - 1),
             done => return Ok(done),

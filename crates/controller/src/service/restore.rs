@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use klamm_control::{Adoption, RestoreControl};
+use klamm_control::{Adoption, Offer, RestoreControl};
 use klamm_metadata::{HistoryPosition, SnapshotReader, position_from_pb};
 use klamm_pb::controller::v1 as pb;
 use klamm_rpc::{LinkPeer, status};
@@ -44,7 +44,7 @@ impl ServiceDependencies {
             let decided = self.handle.change(move |context| {
                 let control = RestoreControl::new(context.image, context.next_offset);
                 outcome(control.adopt(
-                    (broker, &offered),
+                    Offer { broker, image: &offered },
                     (context.liveness, context.config, context.now),
                     context.randomness,
                 ))

@@ -8,6 +8,7 @@ use klamm_types::{Offset, ProducerId, Timestamp};
 
 use super::request::{Addition, DeferredAdd, ListedTransaction};
 use super::shard::{TimerKey, TransactionEffects, TransactionShard};
+use super::trash::WrittenMarkers;
 use super::{
     TransactionQuery, TransactionRecord, TransactionRequest, TransactionResponse, TransactionState,
     TransactionValue, ending,
@@ -70,7 +71,8 @@ impl Shard for TransactionShard {
                 match postponed_for {
                     _ if load_id != self.load_id => {}
                     Some(topic) => {
-                        self.postponed_markers_written(context, effects, &id, (topic, decided), &partitions);
+                        let written = WrittenMarkers { topic, decided, partitions };
+                        self.postponed_markers_written(context, effects, &id, written);
                     }
                     None => self.markers_written(context, effects, &id, decided, &partitions),
                 }

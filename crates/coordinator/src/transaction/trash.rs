@@ -17,6 +17,13 @@ use super::shard::{TimerKey, TransactionEffects, TransactionShard};
 use super::{PostponedMarkers, TransactionRecord, TransactionState, TransactionValue, TransactionalId};
 use crate::Context;
 
+/// A report that these partitions of `topic` have the postponed markers of a transaction.
+pub(super) struct WrittenMarkers {
+    pub(super) topic: TopicId,
+    pub(super) decided: Decided,
+    pub(super) partitions: BTreeSet<TopicPartition>,
+}
+
 /// Whether markers that are sent to `name` miss the topic `id`, although its logs exist.
 fn is_displaced(image: &MetadataImage, (name, id): &(TopicName, TopicId)) -> bool {
     image.trash.topic(*id).is_some() || image.topics.topic(*id).is_some_and(|topic| topic.name != *name)
@@ -127,14 +134,12 @@ impl TransactionShard {
         self.rewrite(context, effects, id, value);
     }
 
-    /// Handles a report that these partitions of `topic` have their postponed markers.
     pub(super) fn postponed_markers_written(
         &mut self,
         context: &Context,
         effects: &mut TransactionEffects,
         id: &TransactionalId,
-        (topic, decided): (TopicId, Decided),
-        partitions: &BTreeSet<TopicPartition>,
+        WrittenMarkers { topic, decided, partitions }: WrittenMarkers,
     ) {
         let Some(before) = self.values.get(&**id) else { return };
         let mut value = TransactionValue::clone(before);

@@ -1,6 +1,6 @@
 //! Takes the quorum back to an older copy, and lets it recover the lost metadata from the brokers.
 
-use klamm_control::{Adoption, ControlResult, LostLogs, ReplicationControl, RestoreControl};
+use klamm_control::{Adoption, ControlResult, LostLogs, Offer, ReplicationControl, RestoreControl};
 use klamm_metadata::{MetadataImage, MetadataRecord};
 use klamm_types::{BrokerId, Offset, Timestamp};
 
@@ -44,7 +44,7 @@ impl Quorum {
             let next_offset = self.next_offset();
             let state = (&mut self.liveness, &self.config, now);
             let result = RestoreControl::new(&image, next_offset).adopt(
-                (broker, offered),
+                Offer { broker, image: offered },
                 state,
                 &mut self.randomness,
             );
