@@ -28,7 +28,7 @@ pub enum AlarmCode {
     LogDamaged,
     /// No replica can read some offsets of a log.
     NoSoundCopy,
-    /// The directory of a partition was gone at a start, and no other replica has shown its records.
+    /// The directory of a partition was gone at a start, and no other replica is known to have all its records.
     OnlyCopyMissing,
     /// Logs that belong to no replica were set aside, and are still in the log directories.
     StrayLogs,

@@ -152,7 +152,7 @@ impl ReplicaManager {
             count => format!(", like those of {count} more partitions"),
         };
         let message = format!(
-            "the directory of {first} was gone at a start{others}, and no other replica has shown its records; start \
+            "the directory of {first} was gone at a start{others}, and no other replica is known to have all its records; start \
              the other replicas, or stop the node, and mount its disk or put the directory back in place of the empty one"
         );
         Some(Alarm { code: AlarmCode::OnlyCopyMissing, message })

@@ -8,7 +8,7 @@ use crate::decision::draft::Draft;
 use crate::partitions::partition_change::Election;
 use crate::partitions::replication_control::{LeaderEligibility, Located, is_unfenced};
 use crate::partitions::settings::{min_insync_replicas, unclean_election_enabled};
-use crate::{ControlResult, HasErrorCode, ReplicationControl};
+use crate::{ControlResult, HasErrorCode, LogReports, ReplicationControl};
 
 /// The kind of election that an administrator requests.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -55,26 +55,32 @@ impl HasErrorCode for ElectionError {
 pub type ElectionOutcomes = Vec<(TopicPartition, Result<(), ElectionError>)>;
 
 impl ReplicationControl<'_> {
-    /// Elects leaders on an administrator's request.
+    /// Elects leaders on an administrator's request. A lost partition gets the longest log in `reports`.
     pub fn elect_leaders(
         &self,
         kind: ElectionKind,
         wanted: &[TopicPartition],
+        reports: &LogReports,
     ) -> ControlResult<ElectionOutcomes> {
         let mut draft = Draft::new(self.image);
-        let outcomes = wanted.iter().map(|tp| (tp.clone(), self.elect_one(&mut draft, kind, tp))).collect();
+        let outcomes =
+            wanted.iter().map(|tp| (tp.clone(), self.elect_one(&mut draft, kind, tp, reports))).collect();
         ControlResult::stepwise(draft.records, outcomes)
     }
 
     /// The same for all partitions. The result leaves out those that need no election.
-    pub fn elect_all_leaders(&self, kind: ElectionKind) -> ControlResult<ElectionOutcomes> {
+    pub fn elect_all_leaders(
+        &self,
+        kind: ElectionKind,
+        reports: &LogReports,
+    ) -> ControlResult<ElectionOutcomes> {
         let all = self.image.topics.topics_by_name();
         let all = all
             .flat_map(|topic| topic.partitions().map(|(id, _)| TopicPartition::new(topic.name.clone(), id)));
         let all: Vec<_> = all.collect();
         let needed =
             |outcome: &(TopicPartition, _)| !matches!(outcome.1, Err(ElectionError::NotNeeded { .. }));
-        self.elect_leaders(kind, &all).map(|outcomes| outcomes.into_iter().filter(needed).collect())
+        self.elect_leaders(kind, &all, reports).map(|outcomes| outcomes.into_iter().filter(needed).collect())
     }
 
     fn elect_one(
@@ -82,6 +88,7 @@ impl ReplicationControl<'_> {
         draft: &mut Draft,
         kind: ElectionKind,
         wanted: &TopicPartition,
+        reports: &LogReports,
     ) -> Result<(), ElectionError> {
         let image = draft.image().clone();
         let control = ReplicationControl::new(&image, self.config);
@@ -101,7 +108,11 @@ impl ReplicationControl<'_> {
                 (Election::Unclean, ElectionError::EligibleNotAvailable)
             }
         };
-        let record = control.hold(located, election).ok_or(not_available)?;
+        let record = match reports.of_lost(located) {
+            Some(reports) if kind == ElectionKind::Unclean => control.elect_longest_active(located, reports),
+            _ => control.hold(located, election),
+        };
+        let record = record.ok_or(not_available)?;
         let MetadataRecord::PartitionChanged(change) = &record else { return Err(not_available) };
         let new_leader = change.merge_into(located.registration).leader;
         let elected = match kind {

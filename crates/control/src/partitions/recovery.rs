@@ -6,12 +6,13 @@
 //! replicas whose brokers may still be starting.
 //!
 //! Acknowledged records may be lost. Kafka elects the last known leader without checking its log, which may
-//! be empty while another replica still has nearly everything. If all logs are empty because their
-//! directories went missing, only an operator's unclean election gives the partition a leader.
+//! be empty while another replica still has nearly everything. If the logs of all last known replicas went
+//! missing, their disks may only be unmounted. Then only an operator's unclean election gives the partition
+//! a leader, and it too takes the longest log.
 //!
 //! The same reports decide which replica leads if the eligible ones have crashed (`comparison`).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_metadata::{MetadataRecord, PartitionRegistration};
 use klamm_types::{
@@ -35,6 +36,16 @@ const OTHER_REPLICAS_WAIT_MS: i64 = 30_000;
 #[derive(Clone, Default, Debug)]
 pub struct LogReports(BTreeMap<(TopicId, PartitionId), PartitionLogReports>);
 
+impl LogReports {
+    /// The reports about a partition, if it is lost and any have arrived in its leader epoch.
+    pub(super) fn of_lost(&self, located: Located<'_>) -> Option<&BTreeMap<BrokerId, LogReport>> {
+        let partition = located.registration;
+        let received = self.0.get(&(located.topic.id, located.partition))?;
+        (partition.is_lost() && received.leader_epoch == partition.leader_epoch)
+            .then_some(&received.by_broker)
+    }
+}
+
 /// The reports about one partition in one leader epoch.
 #[derive(Clone, Debug)]
 struct PartitionLogReports {
@@ -45,6 +56,18 @@ struct PartitionLogReports {
     compared: ComparedLogs,
     /// Whether a replica has reported that its log went missing, and so may have had records.
     had_records: bool,
+    /// The replicas whose log went missing, and which still have no record.
+    gone: BTreeSet<BrokerId>,
+}
+
+impl PartitionLogReports {
+    /// Whether the newest records may be in a directory that can come back (`missing-log-not-recreated`).
+    fn awaits_missing_logs(&self, partition: &PartitionRegistration) -> bool {
+        let last_known = &partition.last_known_elr;
+        let are_gone = !last_known.is_empty() && last_known.iter().all(|broker| self.gone.contains(broker));
+        let are_all_empty = self.by_broker.values().all(|report| report.log_end_offset == Offset::ZERO);
+        are_gone || (self.had_records && are_all_empty)
+    }
 }
 
 /// A broker's report about its logs of partitions that [need
@@ -123,8 +146,14 @@ impl ReplicationControl<'_> {
                 by_broker: BTreeMap::new(),
                 compared: ComparedLogs::default(),
                 had_records: false,
+                gone: BTreeSet::new(),
             });
             received.had_records |= log.was_missing;
+            if log.was_missing && log_end_offset == Offset::ZERO {
+                received.gone.insert(broker);
+            } else {
+                received.gone.remove(&broker);
+            }
             let report = LogReport { leader_epoch, broker_epoch, last_epoch, log_end_offset };
             received.by_broker.insert(broker, report);
             received.compared.insert(broker, report, log.recent_epochs.clone(), now);
@@ -155,12 +184,9 @@ impl ReplicationControl<'_> {
             true => (RecoveryKind::Restored, MEMBERS_WAIT_MS),
             false => (RecoveryKind::Lost, OTHER_REPLICAS_WAIT_MS),
         };
-        // An empty log must not stand in for one that had records (`missing-log-not-recreated`). A restore
-        // begins with empty disks on purpose.
-        let are_all_empty = received.by_broker.values().all(|report| report.log_end_offset == Offset::ZERO);
+        // A restore begins with empty disks on purpose.
         if kind == RecoveryKind::Lost
-            && received.had_records
-            && are_all_empty
+            && received.awaits_missing_logs(located.registration)
             && !mutant!("empty-log-elected")
         {
             return None;
@@ -189,16 +215,35 @@ impl ReplicationControl<'_> {
         }
         let leader = match partition.is_restored_without_leader() {
             true => self.leader_after_restore(located, reports, wait_for_all),
-            false => self.longest_log(located, reports, wait_for_all),
+            false => self.longest_log(located, reports, |broker| {
+                partition.last_known_elr.contains(&broker)
+                    || self.is_active_replica(broker, located)
+                    || (wait_for_all && self.is_registered_replica(broker, located))
+            }),
         };
         let leader = leader.ok_or(ElectionError::EligibleNotAvailable)?;
+        let record = self.hand_over_lost(located, leader).ok_or(ElectionError::EligibleNotAvailable)?;
+        Ok(ControlResult::atomic(vec![record], leader))
+    }
+
+    /// The unclean election of `leader` in a lost partition.
+    fn hand_over_lost(&self, located: Located<'_>, leader: BrokerId) -> Option<MetadataRecord> {
         let may_lead = |broker| broker == leader;
         let may_stay = |_| false;
         let mut builder =
             self.builder(located, &LeaderEligibility { may_lead: &may_lead, may_stay: &may_stay });
         builder.election = Election::Unclean;
-        let record: MetadataRecord = builder.build().ok_or(ElectionError::EligibleNotAvailable)?;
-        Ok(ControlResult::atomic(vec![record], leader))
+        builder.build()
+    }
+
+    /// An operator's election in a lost partition. It waits only for the reports of active replicas.
+    pub(super) fn elect_longest_active(
+        &self,
+        located: Located<'_>,
+        reports: &BTreeMap<BrokerId, LogReport>,
+    ) -> Option<MetadataRecord> {
+        let leader = self.longest_log(located, reports, |broker| self.is_active_replica(broker, located))?;
+        self.hand_over_lost(located, leader)
     }
 
     /// The replica with the longest log of the newest epoch; `None` while a needed report is missing.
@@ -206,17 +251,10 @@ impl ReplicationControl<'_> {
         &self,
         located: Located<'_>,
         reports: &BTreeMap<BrokerId, LogReport>,
-        wait_for_all: bool,
+        is_needed: impl Fn(BrokerId) -> bool,
     ) -> Option<BrokerId> {
-        let partition = located.registration;
         let mut best: Option<((LeaderEpoch, Offset), BrokerId)> = None;
-        for &broker in &partition.replicas {
-            let is_needed = partition.last_known_elr.contains(&broker)
-                || self.is_active_replica(broker, located)
-                || (wait_for_all && self.is_registered_replica(broker, located));
-            if !is_needed {
-                continue;
-            }
+        for broker in located.registration.replicas.iter().copied().filter(|broker| is_needed(*broker)) {
             let report = self.current_report(broker, located, reports)?;
             let length = (report.last_epoch, report.log_end_offset);
             if best.is_none_or(|(longest, _)| length > longest) {

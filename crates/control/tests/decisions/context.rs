@@ -400,7 +400,8 @@ impl Cluster {
     }
 
     pub fn elect(&mut self, kind: ElectionKind, topic: &str) -> Result<(), ElectionError> {
-        let result = self.replication().elect_leaders(kind, &[topic_partition(topic, 0)]);
+        let result =
+            self.replication().elect_leaders(kind, &[topic_partition(topic, 0)], &LogReports::default());
         self.commit(result).pop().expect("one answer").1
     }
 

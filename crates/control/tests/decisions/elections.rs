@@ -208,6 +208,31 @@ fn an_empty_log_is_not_elected_in_place_of_a_missing_one() {
 }
 
 #[test]
+fn an_empty_log_is_not_elected_nor_a_shorter_one_while_the_complete_one_may_return() {
+    for returns in [true, false] {
+        let mut cluster = Cluster::new(3);
+        cluster.topic("t", 1, &[&[3, 1, 2]]);
+        cluster.set_isr("t", &[3]);
+        cluster.restart(3, RecoveryVerdict::Lossy);
+        let mut reports = Reports(LogReports::default());
+        for (broker, end) in [(3, 0), (1, 5), (2, 7)] {
+            assert_eq!(reports.report(&mut cluster, broker, end), Ok(vec![]));
+        }
+        if returns {
+            cluster.restart(3, RecoveryVerdict::Lossy);
+            let ends = [(1, 5), (2, 7), (3, 9)];
+            let elected = ends.map(|(broker, end)| reports.report(&mut cluster, broker, end).unwrap());
+            assert_eq!(elected.concat(), recovered(3, 9));
+        } else {
+            let wanted = [topic_partition("t", 0)];
+            let result = cluster.replication().elect_leaders(ElectionKind::Unclean, &wanted, &reports.0);
+            cluster.commit(result);
+            assert_eq!(state(&cluster.partition("t", 0)), (Some(2), vec![2], vec![], vec![]));
+        }
+    }
+}
+
+#[test]
 fn a_lost_partition_is_recovered_once_all_replicas_have_reported_their_logs() {
     let (mut cluster, mut reports) = (lost(), Reports(LogReports::default()));
     assert_eq!(reports.report(&mut cluster, 1, 50), Ok(vec![]));

@@ -121,7 +121,7 @@ impl History {
             Step::Elect { topic, partition, unclean } => {
                 let kind = if unclean { ElectionKind::Unclean } else { ElectionKind::Preferred };
                 let wanted = [topic_partition(TOPICS[topic], partition)];
-                let result = self.cluster.replication().elect_leaders(kind, &wanted);
+                let result = self.cluster.replication().elect_leaders(kind, &wanted, &LogReports::default());
                 self.cluster.commit(result);
             }
             Step::Minimum { topic, min_isr } => {

@@ -165,9 +165,9 @@ pub(super) fn elect_leaders(message: pb::ElectLeaders) -> Decision {
     Box::new(move |context| {
         let control = ReplicationControl::new(context.image, context.config);
         if all {
-            return control.elect_all_leaders(kind).map(all_elections);
+            return control.elect_all_leaders(kind, context.log_reports).map(all_elections);
         }
-        control.elect_leaders(kind, items.decoded()).map(|outcomes| {
+        control.elect_leaders(kind, items.decoded(), context.log_reports).map(|outcomes| {
             let outcomes = outcomes.into_iter().map(|(_, outcome)| result_to_pb(outcome)).collect();
             let outcomes = partitions.into_iter().zip(items.merge_results(outcomes));
             let partitions = outcomes.map(|(partition, outcome)| partition_outcome(Some(partition), outcome));

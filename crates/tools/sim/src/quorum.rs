@@ -344,7 +344,8 @@ impl Quorum {
     pub(crate) fn elect_preferred(&mut self, partition: PartitionId) {
         let image = self.latest();
         let control = ReplicationControl::new(&image, &self.config);
-        let result = control.elect_leaders(ElectionKind::Preferred, &[partition_of(partition)]);
+        let result =
+            control.elect_leaders(ElectionKind::Preferred, &[partition_of(partition)], &self.log_reports);
         self.append(result);
     }
 

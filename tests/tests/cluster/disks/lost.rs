@@ -1,4 +1,5 @@
-//! All replicas with all records lose their disks: the longest remaining log is elected.
+//! All replicas with all records lose their disks: the partition waits for an operator, whose election takes the
+//! longest remaining log.
 
 use std::fs;
 
@@ -57,6 +58,16 @@ async fn what_a_follower_still_has_outlives_the_disks_of_those_in_sync() {
     .unwrap();
     cluster.node(3).restart().unwrap();
     cluster.wait_ready().await.unwrap();
+    // The election is refused until all three have reported their logs, and is not needed after an automatic one.
+    let elected = wait_for("the operator's election", 60 * SECOND, async || {
+        let outcomes = admin.elect_leaders(true, Some(std::slice::from_ref(&at))).await;
+        if matches!(outcomes.as_deref(), Ok([(_, _, Ok(()))])) {
+            Ok(())
+        } else {
+            Err(format!("{outcomes:?}"))
+        }
+    });
+    elected.await.unwrap();
     let led = wait_for("the replica with the longest log leads", 60 * SECOND, async || {
         let topic = admin.wait_for_leaders("orders").await.map_err(|error| error.to_string())?;
         let partition = &topic.partitions[0];
