@@ -1,10 +1,11 @@
 //! The broker's times: a monotonic one for deadlines, one for stamps, and the cluster's for deletions.
 
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use klamm_log::DeletionTime;
+use klamm_log::{DeletionTime, HIGH_WATERMARK_FILE};
 use klamm_metadata::{AgreedClock, ClockFault};
 use klamm_types::Timestamp;
 use tokio::time::Instant;
@@ -28,6 +29,13 @@ pub(crate) struct Agreement {
     pub(crate) controller_error_ms: Option<i64>,
 }
 
+/// When the high watermarks in `dir` were last stored, which happens within seconds of a write.
+fn last_write(dir: &Path) -> Option<Timestamp> {
+    let modified = dir.join(HIGH_WATERMARK_FILE).metadata().ok()?.modified().ok()?;
+    let millis = modified.duration_since(std::time::UNIX_EPOCH).ok()?.as_millis();
+    millis.try_into().ok().map(Timestamp)
+}
+
 impl Clock {
     /// A clock whose [`now`](Self::now) starts at zero, and which trusts the machine's time.
     pub fn start() -> Self {
@@ -35,9 +43,11 @@ impl Clock {
     }
 
     /// The clock of a broker, which follows the cluster's time. A process runs one broker, so the few shared
-    /// bytes are never freed, and copies need no count.
-    pub(crate) fn start_in_cluster() -> Self {
-        Self { agreement: Some(Box::leak(Box::default())), ..Self::start() }
+    /// bytes are never freed, and copies need no count. `dirs` are its log directories, which are not open yet.
+    pub(crate) fn start_in_cluster(dirs: &[PathBuf]) -> Self {
+        let clock = AgreedClock::after(dirs.iter().filter_map(|dir| last_write(dir)).max());
+        let agreement = ArcSwap::from_pointee(Agreement { clock, ..Agreement::default() });
+        Self { agreement: Some(Box::leak(Box::new(agreement))), ..Self::start() }
     }
 
     /// Milliseconds since the clock was started. Never jumps or goes back. Used for deadlines, lags and

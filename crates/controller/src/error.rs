@@ -51,7 +51,7 @@ pub(crate) enum VoterRecoveryError {
     },
     /// The node is not new, but no voter has any metadata.
     #[error(
-        "the metadata log is empty and no controller has another one, but this node holds partitions or belongs to a quorum (quorum.id in meta.properties): the metadata is lost, or its directory is not mounted; restore it, or move partitions and meta.properties away to start over"
+        "the metadata log is empty and no controller has another one, but this node holds partitions or belongs to a quorum (quorum.id in meta.properties): the metadata is lost, or its directory is not mounted; mount or restore it, or run `klamm quorum recover` on one node. To start over, move partitions and meta.properties away"
     )]
     NotNew,
     /// Raft knows a newer vote than all other voters do, which is a bug.

@@ -10,6 +10,8 @@
 //! | too few clocks are known | the last agreed time, if any | as before |
 //! | the clocks are split | nothing | the node's clock |
 //!
+//! Before it has a time, a node stamps nothing earlier than the last write of its previous run.
+//!
 //! If the agreed time itself jumps, all clocks may be wrong together. For [`JUMP_HOLD_MS`], deletions then use
 //! the earlier of the two times, and stamps the later one.
 
@@ -81,6 +83,8 @@ pub struct AgreedClock {
     first_verdict: Option<Timestamp>,
     /// The uptime at which the node's metadata was last known to be current.
     current_at: Option<Timestamp>,
+    /// When the node's previous run last wrote to its disks. This run has begun later.
+    last_write: Option<Timestamp>,
 }
 
 /// The wall times at an uptime of zero. They differ only while a jump is held.
@@ -98,6 +102,11 @@ pub fn clocks_agree(one: Timestamp, other: Timestamp) -> bool {
 }
 
 impl AgreedClock {
+    /// The clock of a node whose previous run wrote to its disks at this wall time.
+    pub fn after(last_write: Option<Timestamp>) -> Self {
+        Self { last_write, ..Self::default() }
+    }
+
     /// Takes a verdict that has arrived at `uptime`. Returns by how many milliseconds the agreed time has
     /// jumped, if it has.
     pub fn on_verdict(&mut self, uptime: Timestamp, verdict: ClockVerdict) -> Option<i64> {
@@ -146,7 +155,9 @@ impl AgreedClock {
     /// The time for stamps, given the node's `own` clock. A stamp that is too early would make a record expire
     /// too soon.
     pub fn stamp(&self, uptime: Timestamp, own: Timestamp) -> Timestamp {
-        let Some(origins) = self.origins else { return own };
+        let Some(origins) = self.origins else {
+            return self.last_write.map_or(own, |last| own.max(last.plus_millis(uptime.0)));
+        };
         let time = own.plus_millis(self.error_ms(uptime, own).unwrap_or(0).saturating_neg());
         let settled = origins.settled.plus_millis(uptime.0);
         if clocks_agree(time, settled) { time } else { time.max(settled) }
@@ -180,6 +191,16 @@ mod tests {
     /// The true time at this uptime, plus `error_ms`.
     fn time(uptime: i64, error_ms: i64) -> Timestamp {
         Timestamp(1_800_000_000_000 + uptime + error_ms)
+    }
+
+    #[test]
+    fn a_clock_that_starts_behind_stamps_from_the_last_write_on_until_there_is_a_time() {
+        let mut clock = AgreedClock::after(Some(time(0, -5_000)));
+        assert_eq!(clock.stamp(Timestamp(7), time(7, -MONTH_MS)), time(7, -5_000));
+        assert_eq!(clock.stamp(Timestamp(7), time(7, 0)), time(7, 0));
+        clock = AgreedClock::after(Some(time(0, MONTH_MS)));
+        hear(&mut clock, 7, ClockVerdict::Alone(time(7, 0)));
+        assert_eq!(clock.stamp(Timestamp(8), time(8, 0)), time(8, 0), "the previous run was ahead");
     }
 
     fn hear(clock: &mut AgreedClock, uptime: i64, verdict: ClockVerdict) -> Option<i64> {

@@ -68,7 +68,7 @@ impl StartingBroker {
     }
 
     async fn open_replicas(fs: Arc<dyn LogFs>, options: BrokerOptions) -> Result<Self, BrokerStartError> {
-        let clock = Clock::start_in_cluster();
+        let clock = Clock::start_in_cluster(&options.config.log_dirs);
         let dirs = open_dirs(Arc::clone(&fs), options.config.clone(), clock).await?;
         let directory = dirs.registration_id().ok_or(BrokerStartError::NoDirectoryId)?;
         let identity = NodeIdentity::new(&options.config.cluster_id, options.config.node_id)

@@ -216,7 +216,7 @@ impl PartitionHandle {
                 tracing::warn!(
                     partition = %self.partition, offsets = ?(offset.max(log.local_start_offset())..log.log_end_offset()),
                     kept = %place.display(),
-                    "an unclean election has replaced committed records; they are kept as -stray"
+                    "an unclean election has replaced records that may have been acknowledged; they are kept as -stray"
                 );
                 None
             }

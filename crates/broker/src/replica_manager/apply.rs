@@ -167,6 +167,7 @@ impl ReplicaManager {
     fn delete(&self, deleted: &DeletedReplica, delta: &MetadataDelta, image: &MetadataImage) {
         let key = (deleted.topic, deleted.partition);
         let hosted = self.hosted.write().remove(&key);
+        let is_halted = matches!(&hosted, Some(Hosted::Online(partition)) if partition.role().is_halted);
         if let Some(Hosted::Online(partition)) = hosted {
             partition.close(image.topics.partition(key.0, key.1).map(|new| registration(new)));
         }
@@ -181,6 +182,11 @@ impl ReplicaManager {
             self.erase_log(&log);
         } else if delta.skips_records() {
             self.set_aside(&partition, "the metadata lacks this replica, and no record says why");
+        } else if moved.is_some() && is_halted {
+            self.set_aside(
+                &partition,
+                "the replica was moved, and has committed records that its leader lacks",
+            );
         } else if let Some(new) = moved.filter(|_| log.size_bytes() > 0) {
             tracing::info!(%partition, "replica removed; its log stays until an in-sync replica reports no damage");
             let old = delta.base().topics.partition(key.0, key.1);

@@ -51,12 +51,10 @@ impl Replica {
         self.partition.flush_token()
     }
 
-    /// Whether a truncation at `offset` drops records that were committed before an unclean election. The high
-    /// watermark may be too low after a crash, so the loss of a whole log always counts.
+    /// Whether a truncation at `offset` may drop records that were committed before an unclean election. The
+    /// records above the high watermark count too, since a follower's lags and a stored one may be seconds old.
     pub fn loses_committed_from(&self, offset: Offset) -> bool {
-        let log = &self.partition.log;
-        let is_committed = offset < log.high_watermark || offset <= log.log_start_offset;
-        offset < log.log_end_offset && is_committed && self.partition.may_lose_committed()
+        offset < self.partition.log.log_end_offset && self.partition.may_lose_committed()
     }
 
     pub fn log(&self) -> &LogPosition {

@@ -92,7 +92,7 @@ fn a_follower_that_must_truncate_below_its_local_start_begins_again() {
     let unclean = Registration { last_unclean_epoch: Some(LeaderEpoch(5)), ..registration(2, &[2], 5, 5) };
     solo.step(image(unclean));
     let loses = [15, 50, 60].map(|offset| solo.replica.loses_committed_from(Offset(offset)));
-    assert_eq!(loses, [true, false, false]);
+    assert_eq!(loses, [true, true, false]);
     let diverging =
         FetchError::Diverging { epoch: LeaderEpoch(1), end_offset: Offset(15), high_watermark: Offset(0) };
     let answer = FetchResponse::Rejected(diverging);

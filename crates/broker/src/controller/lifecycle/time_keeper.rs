@@ -91,7 +91,7 @@ mod tests {
 
     #[test]
     fn a_broker_has_a_time_for_deletions_only_with_the_controllers_metadata() {
-        let clock = Clock::start_in_cluster();
+        let clock = Clock::start_in_cluster(&[]);
         let mut keeper = TimeKeeper::new(clock);
         let response = |offset| pb::HeartbeatAccepted {
             clock_agreement: pb::ClockAgreement::Agreed.into(),
