@@ -354,7 +354,7 @@ fn asked_for_elections_answer_each_partition() {
     assert_eq!(cluster.partition("t", 0).leader, Some(b(1)));
     (1..=3).for_each(|id| cluster.die(id));
     assert_eq!(cluster.elect(Unclean, "t"), Err(ElectionError::EligibleNotAvailable));
-    let all = cluster.replication().elect_all_leaders(Unclean);
+    let all = cluster.replication().elect_all_leaders(Unclean, &LogReports::default());
     assert_eq!(all.response, [(topic_partition("t", 0), Err(ElectionError::EligibleNotAvailable))]);
 }
 
