@@ -11,8 +11,9 @@ use crate::process::now;
 /// The format of the lines, and what the options add to each record.
 #[derive(Debug)]
 pub struct RecordParser {
-    /// `None` if each line is a value as it is.
-    pub format: Option<LineArgs>,
+    pub format: LineArgs,
+    /// Whether each line is one value, whatever fields the format has.
+    pub has_only_values: bool,
     /// The key for records that have none.
     pub key: Option<Bytes>,
     pub headers: Vec<(Bytes, Option<Bytes>)>,
@@ -24,11 +25,10 @@ pub struct RecordParser {
 impl RecordParser {
     /// Parses line `number`. Returns `None` for a blank line that is no record.
     pub(crate) fn parse(&self, number: u64, line: &[u8]) -> Result<Option<WrittenRecord>, LineError> {
-        let written = match &self.format {
-            Some(format) => format.read_input(number, line)?,
-            None => {
-                Some(WrittenRecord { value: Some(Bytes::copy_from_slice(line)), ..WrittenRecord::default() })
-            }
+        let written = if self.has_only_values {
+            Some(WrittenRecord { value: self.format.decode_value(line)?, ..WrittenRecord::default() })
+        } else {
+            self.format.read_input(number, line)?
         };
         let is_blank_json = |written: &WrittenRecord| {
             self.encoder.encodes_values() && written.value.is_some() && line.trim_ascii().is_empty()

@@ -119,14 +119,14 @@ impl LineArgs {
         encoding.decode(text).map(Some)
     }
 
-    /// The bytes of a key that is given as an argument.
-    pub fn decode_key(&self, text: &str) -> Result<Bytes, LineError> {
-        self.key_encoding.decode(text.as_bytes())
+    /// The bytes of a key that is given as an argument; `None` for the text of `--null`.
+    pub fn decode_key(&self, text: &[u8]) -> Result<Option<Bytes>, LineError> {
+        self.read_bytes(self.key_encoding, text)
     }
 
-    /// The bytes of a value that is given as an argument.
-    pub fn decode_value(&self, text: &str) -> Result<Bytes, LineError> {
-        self.value_encoding.decode(text.as_bytes())
+    /// The bytes of a value that is given as an argument; `None` for the text of `--null`.
+    pub fn decode_value(&self, text: &[u8]) -> Result<Option<Bytes>, LineError> {
+        self.read_bytes(self.value_encoding, text)
     }
 }
 

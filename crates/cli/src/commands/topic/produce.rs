@@ -71,10 +71,10 @@ fn undecodable(option: &str, error: &LineError) -> Failure {
     Failure::Usage { message: format!("--{option} {error}"), hint: "correct it, or choose another encoding" }
 }
 
-/// The `values` of the arguments, or else the lines of standard input.
-fn input(args: &ProduceArgs, values: Vec<Vec<u8>>) -> Input {
-    if !values.is_empty() {
-        return Input::values(values);
+/// The values of the arguments, or else the lines of standard input.
+fn input(args: &ProduceArgs) -> Input {
+    if !args.value.is_empty() {
+        return Input::values(args.value.iter().cloned().map(String::into_bytes).collect());
     }
     if io::stdin().is_terminal() {
         let unit = if args.encoding.encodes_values() { "JSON value" } else { "line" };
@@ -84,16 +84,19 @@ fn input(args: &ProduceArgs, values: Vec<Vec<u8>>) -> Input {
 }
 
 async fn start(args: &ProduceArgs) -> Result<Sending, Failure> {
-    let values = args.value.iter().map(|text| args.line.decode_value(text).map(Vec::from));
-    let values = values.collect::<Result<_, _>>().map_err(|error| undecodable("value", &error))?;
-    let key = args.key.as_deref().map(|text| args.line.decode_key(text));
-    let key = key.transpose().map_err(|error| undecodable("key", &error))?;
+    // No value is sent if one of them is wrong.
+    for text in &args.value {
+        args.line.decode_value(text.as_bytes()).map_err(|error| undecodable("value", &error))?;
+    }
+    let key = args.key.as_deref().map(|text| args.line.decode_key(text.as_bytes()));
+    let key = key.transpose().map_err(|error| undecodable("key", &error))?.flatten();
     let cluster = args.connect.cluster(|_| {}).await?;
     let topic = &args.topic.0;
     let partitions = known_topic(&cluster, topic).await?.partitions.len();
     let header = |(name, value): &(String, String)| (name.clone().into(), Some(value.clone().into()));
     let parser = RecordParser {
-        format: args.value.is_empty().then(|| args.line.clone()),
+        format: args.line.clone(),
+        has_only_values: !args.value.is_empty(),
         key,
         headers: args.header.iter().map(header).collect(),
         partition: args.partition,
@@ -114,7 +117,7 @@ async fn start(args: &ProduceArgs) -> Result<Sending, Failure> {
         reports_deliveries: args.format.format() == Format::Json,
     };
     let parser = LineParser::Klamm(Box::new(RecordReader::new(parser)));
-    Ok(Sending::new(cluster, options, input(args, values), parser))
+    Ok(Sending::new(cluster, options, input(args), parser))
 }
 
 pub(super) async fn run(args: &ProduceArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
