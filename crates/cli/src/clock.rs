@@ -4,8 +4,8 @@ use chrono::{DateTime, NaiveDate, NaiveDateTime, SecondsFormat};
 pub use klamm_cli_records::now;
 use klamm_types::Timestamp;
 
-/// Reads a point in time: `2026-01-31T12:00:00Z`, a prefix of that (in UTC), `@` and milliseconds since 1970, or
-/// how long ago, as `90s`, `15m`, `2h` and `7d`.
+/// Reads a point in time: `2026-01-31T12:00:00Z`, a prefix of that (in UTC), `@` and milliseconds since 1970,
+/// `now`, or how long ago, as `90s`, `15m`, `2h` and `7d`.
 pub fn time(text: &str) -> Result<Timestamp, String> {
     read(text.trim(), now()).ok_or_else(|| {
         "no point in time: write 2026-01-31T12:00:00Z, 2026-01-31, 15m (ago) or @MILLISECONDS".to_owned()
@@ -13,6 +13,9 @@ pub fn time(text: &str) -> Result<Timestamp, String> {
 }
 
 fn read(text: &str, now: Timestamp) -> Option<Timestamp> {
+    if text == "now" {
+        return Some(now);
+    }
     if let Some(millis) = text.strip_prefix('@') {
         return millis.parse().ok().filter(|millis| *millis >= 0).map(Timestamp);
     }
@@ -77,6 +80,7 @@ mod tests {
             ("2023-11-14 22:13:20", 1_700_000_000_000),
             ("2023-11-14T22:13", 1_699_999_980_000),
             ("2023-11-14", 1_699_920_000_000),
+            ("now", 1_700_000_000_000),
             ("15m", 1_699_999_100_000),
             ("7d", 1_699_395_200_000),
         ] {

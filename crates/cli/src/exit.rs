@@ -118,6 +118,8 @@ pub(crate) enum Failure {
     },
     #[error("{resource} has no setting {name}")]
     UnknownSetting { resource: String, name: String },
+    #[error("{name} is a group, not a topic")]
+    GroupForTopic { name: TopicName },
     /// The cluster cannot do what was asked.
     #[error("{message}")]
     Impossible { message: String, hint: &'static str },
@@ -225,9 +227,10 @@ impl Failure {
             | Self::Import(
                 ImportError::Source(error) | ImportError::Target(error) | ImportError::Version { error, .. },
             ) if matches!(error, RequestError::Unreachable { .. }) => Exit::Unreachable,
-            Self::Usage { .. } | Self::UnknownSetting { .. } | Self::Client(ClientError::NoBootstrap) => {
-                Exit::Usage
-            }
+            Self::Usage { .. }
+            | Self::UnknownSetting { .. }
+            | Self::GroupForTopic { .. }
+            | Self::Client(ClientError::NoBootstrap) => Exit::Usage,
             Self::Output(_)
             | Self::Client(_)
             | Self::Rejected { .. }
@@ -279,6 +282,7 @@ impl Failure {
                 let meant = meant_setting(resource, name);
                 Explanation::new(self.message(), meant.unwrap_or_else(|| self.hint().to_owned()))
             }
+            Self::GroupForTopic { name } => Explanation::new(self.message(), format!("write group/{name}")),
             _ => Explanation::new(self.message(), self.hint()),
         }
     }
@@ -319,6 +323,7 @@ impl Failure {
             Self::Contexts { .. } => "correct or remove the file, or name brokers with --bootstrap-server",
             Self::Batch(_) => "choose smaller records or batches",
             Self::Usage { hint, .. } => hint,
+            Self::GroupForTopic { .. } => "write group/NAME",
             Self::UnknownSetting { .. } => hints::for_code(ErrorCode::InvalidConfig),
             Self::Inspect(InspectError::Storage(error)) => match error.source.kind() {
                 io::ErrorKind::NotFound => "check the path",

@@ -85,6 +85,11 @@ pub(super) async fn run(args: &WhyArgs, stdout: &mut impl Write) -> Result<Exit,
         Some(Subject::Topic(name) | Subject::PartitionOrTopic(_, Some(name))) if find(name).is_some() => {
             (format!("topic {name}"), Box::pin(topic::of_topic(&admin, &topics, name)).await?)
         }
+        Some(Subject::Topic(name) | Subject::PartitionOrTopic(_, Some(name)))
+            if Box::pin(group::exists(&admin, name.as_str())).await =>
+        {
+            return Err(Failure::GroupForTopic { name: name.clone() });
+        }
         Some(Subject::PartitionOrTopic(at, _)) => {
             let hint = "`klamm topic describe` shows the partitions that exist and that you may see";
             return Err(Failure::Usage { message: format!("there is no partition {at}"), hint });

@@ -66,12 +66,12 @@ fn absent_broker(facts: &Facts, broker: &BrokerDescription) -> Option<Finding> {
     let address = broker.address();
     match facts.brokers.get(&id) {
         None => {
-            // The node is fenced, but it runs if it still fetches metadata from the active controller.
+            // A fenced node that has just fetched metadata from the active controller runs, or did until then.
             let heard = last_heard(facts, id);
-            let is_running = heard.is_some_and(|at| facts.now.millis_since(at) < 600);
-            let finding = if is_running {
-                let what = format!("broker {id} at {address} runs, but is fenced and serves no clients");
-                let advice = "it is starting or stopping, other brokers do not reach it, or its disk hangs; `klamm health` on its machine says which";
+            let was_just_heard = heard.is_some_and(|at| facts.now.millis_since(at) < 600);
+            let finding = if was_just_heard {
+                let what = format!("broker {id} at {address} is fenced and serves no clients");
+                let advice = "it has just ended, it is starting or stopping, other brokers do not reach it, or its disk hangs; `klamm health` on its machine says which";
                 Finding::new("broker-fenced", what, AWAIT_HEALTH).advising(advice)
             } else {
                 let advice = format!("start it again; if it will not return, `klamm node remove {id}`");

@@ -47,9 +47,20 @@ pub(super) async fn a_read_stops_before_an_offset_or_a_time(cluster: &Cluster) {
         ("--until @3000", "a b"),
         ("--until -1", "a b c"),
         ("--until 99", "a b c d"),
-        ("--from 2 --until 1", ""),
+        ("--until now", "a b c d"),
     ] {
         assert_eq!(printed(cluster, &format!("topic consume timed {options}")).await, expected, "{options}");
+    }
+    for (options, notice) in [
+        ("--from 2 --until 1", "--from is after --until"),
+        ("--from 1m --until 1h", "--from is after --until"),
+        ("--from -1 --until 1", "offset 3 is after --until in timed-0"),
+        ("--from 99", "beyond the end of timed-0, which is offset 4"),
+    ] {
+        let line = format!("topic consume timed --timeout 60 {options}");
+        let output = Verbs::at(cluster, 1).run(&line.split(' ').collect::<Vec<_>>()).await;
+        assert!(output.status.success() && output.stdout.is_empty(), "{output:?}");
+        assert!(String::from_utf8_lossy(&output.stderr).contains(notice), "{output:?}");
     }
 }
 
@@ -66,6 +77,8 @@ pub(super) async fn a_group_commits_only_what_was_printed(cluster: &Cluster) {
     until_success(&mut start(cluster, line, Stdio::null(), writer)).await;
     assert_eq!(printed(cluster, &format!("{line} --from beginning")).await, "c d");
     assert_eq!(printed(cluster, line).await, "");
+    let why = Verbs::at(cluster, 1).run(&["why", "readers"]).await;
+    assert!(String::from_utf8_lossy(&why.stderr).contains("hint: write group/readers"), "{why:?}");
 }
 
 pub(super) async fn members_share_partitions_and_commit_at_ctrl_c(cluster: &Cluster) {
@@ -104,4 +117,7 @@ pub(super) async fn arguments_are_decoded_like_lines(cluster: &Cluster) {
     printed(cluster, "topic produce encoded --key-encoding base64 -k YQ== --value-encoding hex -v 6869")
         .await;
     assert_eq!(printed(cluster, "topic consume encoded --fields key,value --separator :").await, "a:hi");
+    printed(cluster, "topic produce encoded --null NULL --value-encoding hex -k NULL -v NULL").await;
+    let line = "topic consume encoded --from 1 --fields key,value --separator : --null none";
+    assert_eq!(printed(cluster, line).await, "none:none");
 }

@@ -12,6 +12,7 @@ use klamm_types::{Offset, TopicPartition};
 use tokio::time::Instant;
 
 use super::say;
+use crate::clock::now;
 use crate::exit::{Exit, Failure};
 use crate::input::places::{Place, TopicArg, partitions_of, place, resolve};
 use crate::output::Format;
@@ -92,6 +93,20 @@ impl ConsumeArgs {
         if self.committed { Isolation::ReadCommitted } else { Isolation::ReadUncommitted }
     }
 
+    /// Why the read is empty, if the arguments alone show it. Two times often have the same offset.
+    fn empty_range(&self) -> Option<&'static str> {
+        const REVERSED: &str = "--from is after --until, so nothing is read; swap the two";
+        match (self.from?, self.until) {
+            (Place::Time(from), Some(Place::Time(until))) if from > until => Some(REVERSED),
+            (Place::Offset(from), Some(Place::Offset(until))) if from > until => Some(REVERSED),
+            (Place::Last(from), Some(Place::Last(until))) if from < until => Some(REVERSED),
+            (Place::Time(from), _) if from > now() && !self.follow => {
+                Some("--from is in the future; a time without a zone is in UTC")
+            }
+            _ => None,
+        }
+    }
+
     /// The offset before which a read without `--follow` stops in each partition.
     async fn ends(
         &self,
@@ -125,6 +140,7 @@ pub(super) async fn run(args: &ConsumeArgs, stdout: &mut impl Write) -> Result<E
     if let Some(group) = &args.group {
         return Box::pin(group::run(args, group, &cluster, &mut printer)).await;
     }
+    args.empty_range().inspect(|reason| say(reason));
     let reading = Reading {
         args,
         unstarted: partitions.iter().map(|at| (at.clone(), None)).collect(),
@@ -194,18 +210,24 @@ impl Reading<'_> {
             return Ok(());
         }
         let queries = self.unstarted.keys().map(|at| (at.clone(), OffsetSpec::Latest)).collect();
-        let mut ready = Vec::new();
+        let mut log_ends = BTreeMap::new();
         for (at, end) in cluster.offsets_once(queries, self.args.isolation()).await {
             match end {
-                Ok(_) => ready.push(at),
+                Ok(found) => {
+                    log_ends.insert(at, found.offset.unwrap_or(Offset::ZERO));
+                }
                 Err(error) if error.is_retryable() => {
                     Stall::extend(self.unstarted.entry(at).or_default(), error);
                 }
                 Err(error) => return Err(Failure::Partition { partition: at, error }),
             }
         }
+        let ready: Vec<_> = log_ends.keys().cloned().collect();
         let starts = resolve(cluster, &ready, self.args.start(), self.args.isolation()).await?;
         let ends = self.args.ends(cluster, &ready).await?;
+        if self.args.empty_range().is_none() {
+            late_start(&starts, &ends, &log_ends).inspect(|notice| say(notice));
+        }
         for ((at, start), end) in starts.into_iter().zip(ends.into_values()) {
             self.unstarted.remove(&at);
             if self.args.follow || start < end {
@@ -230,6 +252,26 @@ impl Reading<'_> {
         check_stalls(self.stalls(consumer), open, timeout)?;
         Ok(open == 0)
     }
+}
+
+/// One line about the partitions whose read would start after its end.
+fn late_start(
+    starts: &BTreeMap<TopicPartition, Offset>,
+    ends: &BTreeMap<TopicPartition, Offset>,
+    log_ends: &BTreeMap<TopicPartition, Offset>,
+) -> Option<String> {
+    let mut late = starts.iter().filter(|(at, start)| ends.get(*at).is_some_and(|end| *start > end));
+    let (at, start) = late.next()?;
+    let limit = match log_ends.get(at).filter(|end| start > *end) {
+        Some(end) => format!("beyond the end of {at}, which is offset {}", end.0),
+        None => format!("after --until in {at}, which is offset {}", ends.get(at)?.0),
+    };
+    let others = match late.count() {
+        0 => String::new(),
+        1 => "; one more partition ends before the start".to_owned(),
+        more => format!("; {more} more partitions end before the start"),
+    };
+    Some(format!("the start at offset {} is {limit}{others}", start.0))
 }
 
 /// Fails if all of the `open` partitions have been unavailable for `timeout`.

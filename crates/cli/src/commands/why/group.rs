@@ -27,6 +27,12 @@ const BEHIND_MS: u64 = 60_000;
 /// How many partitions are searched for a transaction, and how many members or partitions are named.
 const LOOKED_AT_MAX: usize = 5;
 
+/// `false` also if the brokers do not say it in time.
+pub(super) async fn exists(admin: &Admin, name: &str) -> bool {
+    let listed = timeout(PATIENCE, admin.list_groups()).await;
+    matches!(listed, Ok(Ok(groups)) if groups.iter().any(|summary| summary.group == name))
+}
+
 pub(super) async fn findings(
     admin: &Admin,
     topics: &[Arc<TopicView>],
