@@ -17,6 +17,7 @@
 
 mod clock;
 mod commands;
+mod dev_clusters;
 mod exit;
 mod input;
 mod kafka;
@@ -27,6 +28,7 @@ mod session;
 
 pub use clock::{now, shown as shown_time, time as parse_time};
 pub use commands::{AdminCommand, run};
+pub use dev_clusters::{DEFAULT_BROKER, find_dev_clusters_with};
 pub use exit::{Exit, without_error_numbers};
 pub use input::ask::ConfirmArgs;
 pub use kafka::KafkaTool;

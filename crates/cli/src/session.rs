@@ -6,6 +6,7 @@ pub(crate) mod registry;
 
 use std::env;
 use std::future::Future;
+use std::net::TcpStream;
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::str::FromStr;
@@ -19,6 +20,7 @@ use klamm_client::{
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::{Instant, sleep};
 
+use crate::dev_clusters;
 use crate::exit::{Explanation, Failure};
 use crate::output::Format;
 use crate::output::say;
@@ -103,7 +105,26 @@ impl ClusterArgs {
             properties.unused().inspect(|unused| say(unused));
             Ok((self.servers()?, security))
         };
-        connection().map_err(|failure: Failure| failure.message())
+        connection().map_err(|failure: Failure| {
+            let Explanation { cause, fix } = failure.explanation();
+            if cause.contains("; ") { cause } else { format!("{cause}; {fix}") }
+        })
+    }
+
+    /// For a program that serves although its cluster is down: says so if no brokers are named and none
+    /// listens at the default address.
+    pub fn warn_of_no_broker(&self) {
+        if !matches!(self.named_servers(), Ok(None)) {
+            return;
+        }
+        let brokers = dev_clusters::default_brokers();
+        let listens = |broker: &NodeAddress| TcpStream::connect((broker.host.as_str(), broker.port)).is_ok();
+        if let Some(first) = brokers.first()
+            && !brokers.iter().any(listens)
+        {
+            let Explanation { cause, fix } = Explanation::for_no_broker(first);
+            say(&format!("{cause} yet; {fix}"));
+        }
     }
 
     fn properties(&self) -> Result<ClientProperties, Failure> {
@@ -114,17 +135,22 @@ impl ClusterArgs {
         ClientProperties::read(path.as_deref(), &[])
     }
 
-    /// The brokers to begin with: the first place that names some counts.
+    /// The brokers to begin with.
     fn servers(&self) -> Result<Vec<NodeAddress>, Failure> {
+        Ok(self.named_servers()?.unwrap_or_else(dev_clusters::default_brokers))
+    }
+
+    /// The first place that names brokers counts.
+    fn named_servers(&self) -> Result<Option<Vec<NodeAddress>>, Failure> {
         const VARIABLE: &str = "KLAMM_BOOTSTRAP_SERVER";
         let read = |text: &str, place: &str| {
-            NodeAddress::parse_list(text).map_err(|error| Failure::Usage {
+            NodeAddress::parse_list(text).map(Some).map_err(|error| Failure::Usage {
                 message: format!("{place}: {error}"),
                 hint: "name brokers as HOST:PORT,...",
             })
         };
         if let Some(servers) = &self.bootstrap_server {
-            return Ok(servers.0.clone());
+            return Ok(Some(servers.0.clone()));
         }
         if let Some(name) = &self.context {
             let contexts = Contexts::load()?;
@@ -137,7 +163,7 @@ impl ClusterArgs {
         let Contexts { servers, current } = Contexts::load()?;
         match current.and_then(|name| Some((servers.get(&name)?.clone(), name))) {
             Some((servers, name)) => read(&servers, &format!("context {name}")),
-            None => Ok(vec![NodeAddress { host: "127.0.0.1".to_owned(), port: 9092 }]),
+            None => Ok(None),
         }
     }
 }
@@ -171,13 +197,16 @@ impl ConnectArgs {
         let is_first = !self.has_connected.swap(true, Ordering::Relaxed);
         let patience = if is_first { self.timeout() } else { Duration::ZERO };
         adjust(&mut options);
-        let cluster = Cluster::new(self.cluster.servers()?, options);
+        let servers = self.cluster.servers()?;
+        let first = servers.first().cloned();
+        let cluster = Cluster::new(servers, options);
         let warn = |error: &ClientError| {
             say(&format!(
                 "{}; still trying for up to {} s",
                 Explanation::for_client(error).cause,
                 self.timeout
             ));
+            first.as_ref().and_then(dev_clusters::hint).inspect(|hint| say(hint));
         };
         wait_for_broker(&cluster, patience, warn).await?;
         Ok(cluster)

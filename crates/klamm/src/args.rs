@@ -121,12 +121,16 @@ pub(crate) struct ConsoleArgs {
     #[command(flatten)]
     pub(crate) registry: klamm_cli::RegistryArgs,
     /// The address to listen on.
-    #[arg(long, value_name = "ADDRESS:PORT", default_value = "127.0.0.1:8080")]
+    #[arg(long, value_name = "ADDRESS:PORT", default_value = "127.0.0.1:8080", value_parser = socket_address)]
     pub(crate) listen: SocketAddr,
     /// Listen on an address that other machines can reach, without a login: for a container whose port is published on
     /// 127.0.0.1 only. Everyone who can connect to the port can do everything.
     #[arg(long)]
     pub(crate) allow_remote: bool,
+}
+
+fn socket_address(text: &str) -> Result<SocketAddr, &'static str> {
+    text.parse().map_err(|_| "write an IP address and a port, as in 127.0.0.1:8080")
 }
 
 /// A cluster of nodes that are broker and controller at once.

@@ -43,12 +43,17 @@ pub(crate) fn run(args: &ConsoleArgs) -> ExitCode {
     let (runtime, console) = match bind(options) {
         Ok(bound) => bound,
         Err(error) => {
-            complain(&format!("{error}; --listen chooses another address"));
+            let fix = match error {
+                ConsoleError::NotLoopback { .. } => "add --login, or choose such an address with --listen",
+                ConsoleError::Listen { .. } => "--listen chooses another address",
+            };
+            complain(&format!("{error}; {fix}"));
             return ExitCode::from(EXIT_CONFIGURATION);
         }
     };
     // A closed stdout does not stop the console.
     let _ = writeln!(io::stdout().lock(), "console: http://{}", console.address());
+    args.cluster.warn_of_no_broker();
     match runtime.block_on(console.run()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

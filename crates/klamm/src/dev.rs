@@ -49,6 +49,13 @@ pub(crate) fn run(args: &DevArgs) -> Result<(), DevError> {
     if args.ephemeral {
         return ephemeral::run(&args.set);
     }
+    if let Some(cluster) = running::in_dir(&args.data) {
+        return Err(DevError::Running {
+            dir: args.data.clone(),
+            bootstrap: cluster.bootstrap,
+            pid: cluster.pid,
+        });
+    }
     let stop = klamm_node::stop_requests()?;
     let layout = Layout::plan(args)?;
     if let Some(address) = args.containers {

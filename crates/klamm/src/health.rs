@@ -28,7 +28,12 @@ pub(crate) fn run(args: &HealthArgs) -> ExitCode {
         return exit_code(!ready.contains(&false));
     }
     if let Some((address, error)) = rejected {
-        complain(&format!("{address} does not answer: {error}; is the node running?"));
+        let fix = if args.admin.is_some() {
+            "check that the node runs, and that this is its klamm.admin.listener"
+        } else {
+            "start a cluster with `klamm dev`, or name a node's admin listener with --admin"
+        };
+        complain(&format!("{address} does not answer: {error}; {fix}"));
     }
     ExitCode::from(EXIT_UNREACHABLE)
 }

@@ -41,6 +41,7 @@ fn main() -> ExitCode {
     if let Some(exit) = by_name() {
         return exit;
     }
+    klamm_cli::find_dev_clusters_with(dev::running::bootstraps);
     match help::parse().command {
         Command::Server(args) => server(args),
         Command::Dev(args) => match dev::run(&args) {

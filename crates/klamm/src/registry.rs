@@ -49,6 +49,10 @@ pub(crate) fn run(args: RegistryArgs) -> ExitCode {
             return ExitCode::from(EXIT_CONFIGURATION);
         }
     };
+    if let Some(file) = args.keystore.as_ref().filter(|file| file.try_exists().is_ok_and(|exists| !exists)) {
+        complain(&format!("{} does not exist; check the path in --keystore", file.display()));
+        return ExitCode::from(EXIT_CONFIGURATION);
+    }
     let scheme = if args.keystore.is_some() { "https" } else { "http" };
     let options = StandaloneRegistry {
         bootstrap,
@@ -62,7 +66,10 @@ pub(crate) fn run(args: RegistryArgs) -> ExitCode {
         audit_log: args.audit_log,
     };
     // A closed stdout does not stop the registry.
-    let announce = |address| drop(writeln!(io::stdout().lock(), "schema registry: {scheme}://{address}"));
+    let announce = |address| {
+        let _ = writeln!(io::stdout().lock(), "schema registry: {scheme}://{address}");
+        args.cluster.warn_of_no_broker();
+    };
     match klamm_node::run_registry(options, announce) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

@@ -37,7 +37,7 @@ pub enum NodeError {
         directories: ForeignDirectories,
     },
     /// An address that is in use or not this machine's.
-    #[error("cannot listen on {address} ({name}): {source}; free it or change {setting}")]
+    #[error("cannot listen on {address} ({name}): {source}; {}", bind_fix(source, setting))]
     Bind {
         address: String,
         name: String,
@@ -175,6 +175,14 @@ impl From<Vec<ConfigError>> for NodeError {
 impl From<ConfigError> for NodeError {
     fn from(error: ConfigError) -> Self {
         vec![error].into()
+    }
+}
+
+fn bind_fix(error: &io::Error, setting: &str) -> String {
+    match error.kind() {
+        io::ErrorKind::AddrInUse => format!("free it or change {setting}"),
+        io::ErrorKind::PermissionDenied => format!("change {setting} to a port from 1024 on"),
+        _ => format!("change {setting} to an address of this machine"),
     }
 }
 

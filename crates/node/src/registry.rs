@@ -87,8 +87,9 @@ fn load_tls(
     names: NameRules,
     setting: &'static str,
 ) -> Result<RegistryTls, NodeError> {
-    let server = ServerTls::load(&settings)
-        .map_err(|error| NodeError::registry(setting, format!("has no TLS: {error}")))?;
+    let server = ServerTls::load(&settings).map_err(|error| {
+        NodeError::registry(setting, format!("has no TLS: {error}; check the key store and its password"))
+    })?;
     let server = Arc::new(server);
     keep_fresh(&server, move |server| match server.reload(&settings) {
         Ok(false) => {}

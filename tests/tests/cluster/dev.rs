@@ -96,12 +96,19 @@ fn health_finds_a_local_cluster_on_any_port_while_it_runs() {
     let mut dev = klamm(home.path(), &format!("dev --brokers 1 --port {port} --data data"));
     let mut dev = Process::spawn(dev.current_dir(&home)).unwrap();
     let mut lines = BufReader::new(dev.stdout.take().unwrap()).lines().map(Result::unwrap);
+    assert!(lines.any(|line| line.contains(&format!("export KLAMM_BOOTSTRAP_SERVER=127.0.0.1:{port} "))));
     assert!(lines.any(|line| line.starts_with("Ctrl-C")));
+    let second =
+        klamm(home.path(), &format!("dev --port {port} --data data")).current_dir(&home).output().unwrap();
+    let refusal = format!("already runs at 127.0.0.1:{port}, as process {}", dev.id());
+    assert!(String::from_utf8_lossy(&second.stderr).contains(&refusal), "{second:?}");
     let health = || klamm(home.path(), "health").output().unwrap();
     let ready = health();
     let expected = format!("klamm dev at 127.0.0.1:{port}:\n  node 1: ");
     assert!(ready.status.success() && ready.stdout.starts_with(expected.as_bytes()), "{ready:?}");
     dev.send_terminate().unwrap();
     assert!(dev.wait().unwrap().success());
-    assert_eq!(health().status.code(), Some(3));
+    let gone = health();
+    assert_eq!(gone.status.code(), Some(3));
+    assert!(String::from_utf8_lossy(&gone.stderr).contains("`klamm dev`"), "{gone:?}");
 }

@@ -12,6 +12,7 @@ use klamm_protocol::{ErrorCode, FrameError};
 use klamm_registry::client::RequestError;
 
 use super::hints;
+use crate::dev_clusters;
 
 /// What a broker puts before a message that already says it.
 const REDUNDANT_PREFIXES: [&str; 2] = ["invalid setting: ", "invalid topic name: "];
@@ -46,7 +47,7 @@ impl Explanation {
                 ClientError::Connect { endpoint, source }
                     if source.kind() == ErrorKind::ConnectionRefused =>
                 {
-                    Self::new(format!("no broker listens at {endpoint}"), hints::START_A_BROKER)
+                    Self::for_no_broker(endpoint)
                 }
                 ClientError::Disconnected { endpoint, .. } if !last.is_tls_failure() => Self::new(
                     format!("{endpoint} has closed the connection without a response"),
@@ -63,6 +64,11 @@ impl Explanation {
             ClientError::Api(error) => Self::for_api("", error),
             error => Self::new(error.to_string(), hints::for_client(error)),
         }
+    }
+
+    pub(crate) fn for_no_broker(endpoint: &NodeAddress) -> Self {
+        let fix = dev_clusters::hint(endpoint).unwrap_or_else(|| hints::START_A_BROKER.to_owned());
+        Self::new(format!("no broker listens at {endpoint}"), fix)
     }
 
     fn for_connection(endpoint: &NodeAddress, source: &io::Error) -> Self {

@@ -15,8 +15,8 @@ use klamm_node::{ServerOptions, Sources};
 use tokio::net::TcpSocket;
 
 use super::claim::{self, Claim};
-use super::error::{DevError, LayoutError, failed};
-use super::layout::{refuse_own_settings, wants_registry, wants_store};
+use super::error::{DevError, LayoutError, failed_in_tmpdir};
+use super::layout::{check_more_settings, wants_registry, wants_store};
 use super::output::print_text;
 
 const PREFIX: &str = "klamm-ephemeral-";
@@ -37,13 +37,13 @@ const SETTINGS: [&str; 11] = [
 
 /// Runs the node until its standard input ends or it gets a signal.
 pub(super) fn run(more_settings: &[String]) -> Result<(), DevError> {
-    refuse_own_settings(more_settings)?;
+    check_more_settings(more_settings)?;
     if has_no_input() {
         return Err(DevError::NoInput);
     }
     let temporary = env::temp_dir();
     let dir = Claim::new(&temporary, PREFIX, |path| fs::DirBuilder::new().mode(0o700).create(path));
-    let dir = dir.map_err(failed("make a directory in", &temporary))?;
+    let dir = dir.map_err(failed_in_tmpdir("make a directory in", &temporary))?;
     let ports = [ReservedPort::new()?, ReservedPort::new()?, ReservedPort::new()?];
     let [client, controller, registry] = ports.each_ref().map(|reserved| reserved.port);
     let mut overrides: Vec<String> = SETTINGS.map(str::to_owned).into();
@@ -75,7 +75,7 @@ fn has_no_input() -> bool {
 
 /// The settings for the records and for the object store.
 fn directories(dir: &Path, more_settings: &[String]) -> Result<Vec<String>, LayoutError> {
-    let dir = fs::canonicalize(dir).map_err(failed("find", dir))?;
+    let dir = fs::canonicalize(dir).map_err(failed_in_tmpdir("find", dir))?;
     if dir.to_string_lossy().contains(',') {
         let problem = format!(
             "{} has a comma, which separates directories in log.dirs; set another TMPDIR",
@@ -86,7 +86,7 @@ fn directories(dir: &Path, more_settings: &[String]) -> Result<Vec<String>, Layo
     let mut settings = vec![format!("log.dirs={}", dir.join("data").display())];
     if wants_store(more_settings) {
         let store = dir.join("store");
-        fs::create_dir(&store).map_err(failed("make", &store))?;
+        fs::create_dir(&store).map_err(failed_in_tmpdir("make", &store))?;
         settings.push(format!("klamm.remote.url=file://{}", store.display()));
     }
     Ok(settings)

@@ -4,12 +4,19 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use klamm_node::{ConfigError, ConfigErrors, NodeError, Origin};
+
 /// Why the cluster cannot run.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DevError {
     #[error(transparent)]
     Layout(#[from] LayoutError),
-    #[error("node {node} cannot be started: {source}")]
+    #[error(
+        "the cluster in {} already runs at {bootstrap}, as process {pid}; use it, or give another --data directory",
+        dir.display()
+    )]
+    Running { dir: PathBuf, bootstrap: String, pid: u32 },
+    #[error("node {node} cannot be started: {source}; check that you may write to its directory")]
     Start { node: u16, source: io::Error },
     /// A node ended before the cluster was ready.
     #[error("node {node} ended before it was ready ({status}); the end of {}:\n{end}", log.display())]
@@ -23,7 +30,7 @@ pub(crate) enum DevError {
     },
     /// The node of `--ephemeral` did not start, or failed.
     #[error(transparent)]
-    Node(Box<klamm_node::NodeError>),
+    Node(Box<NodeError>),
     #[error(
         "an ephemeral node ends with its standard input, and it has none; give it a pipe that stays open"
     )]
@@ -50,17 +57,26 @@ impl DevError {
     }
 }
 
-impl From<klamm_node::NodeError> for DevError {
-    fn from(error: klamm_node::NodeError) -> Self {
-        Self::Node(Box::new(error))
+impl From<NodeError> for DevError {
+    fn from(error: NodeError) -> Self {
+        match error {
+            NodeError::Config(_) => Self::Layout(wrong_settings(&error)),
+            error => Self::Node(Box::new(error)),
+        }
     }
 }
 
 /// Why the directory or the ports of the cluster cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LayoutError {
-    #[error("cannot {verb} {}: {source}", path.display())]
-    File { verb: &'static str, path: PathBuf, source: io::Error },
+    #[error("cannot {verb} {}: {source}; give {chosen_by} a directory that you may write to", path.display())]
+    File {
+        verb: &'static str,
+        path: PathBuf,
+        /// The option or variable that names the directory.
+        chosen_by: &'static str,
+        source: io::Error,
+    },
     /// The directory has a cluster of another size.
     #[error("{dir} has a cluster of {has} nodes; leave --brokers out, or give another --data directory", dir = dir.display())]
     OtherSize {
@@ -73,7 +89,7 @@ pub(crate) enum LayoutError {
     Damaged { path: PathBuf, what: String, dir: PathBuf },
     /// A saved port is in use. It cannot change, because the other nodes connect to it.
     #[error(
-        "port {port} of node {node} is in use, perhaps by another run of this cluster; stop that, or give another --data directory"
+        "port {port} of node {node} is in use, perhaps by another `klamm dev`; stop that, or give another --data directory"
     )]
     PortTaken { node: u16, port: u16 },
     /// A node could not start with its settings, or would put its records elsewhere.
@@ -92,5 +108,39 @@ pub(crate) enum LayoutError {
 }
 
 pub(super) fn failed(verb: &'static str, path: &Path) -> impl FnOnce(io::Error) -> LayoutError {
-    move |source| LayoutError::File { verb, path: path.to_owned(), source }
+    move |source| LayoutError::File { verb, path: path.to_owned(), chosen_by: "--data", source }
+}
+
+pub(super) fn failed_in_tmpdir(verb: &'static str, path: &Path) -> impl FnOnce(io::Error) -> LayoutError {
+    move |source| LayoutError::File { verb, path: path.to_owned(), chosen_by: "TMPDIR", source }
+}
+
+/// The settings that `klamm dev` adds are valid, so each error is one of `--set`, wherever the node has read it.
+pub(super) fn wrong_settings(error: &NodeError) -> LayoutError {
+    let problem = match error {
+        NodeError::Config(ConfigErrors(errors)) => {
+            errors.iter().map(wrong_setting).collect::<Vec<_>>().join("\n")
+        }
+        error => error.to_string(),
+    };
+    LayoutError::Settings { problem }
+}
+
+fn wrong_setting(error: &ConfigError) -> String {
+    let text = match error {
+        ConfigError::Setting { origin, .. }
+        | ConfigError::Provider { origin, .. }
+        | ConfigError::Unfit { origin, .. }
+            if *origin != Origin::Default =>
+        {
+            error.to_string().replacen(&origin.to_string(), "--set", 1)
+        }
+        _ => error.to_string(),
+    };
+    // To let unknown names pass helps with a file of Kafka, but not with a typing error.
+    match text.split_once("; klamm.unknown.settings=") {
+        Some((cause, _)) if cause.ends_with('?') => cause.to_owned(),
+        Some((cause, _)) => format!("{cause}; look up its name in docs/reference/settings.md"),
+        None => text,
+    }
 }

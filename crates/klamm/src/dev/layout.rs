@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use klamm_node::{CheckedSettings, Sources};
 
 use super::containers;
-use super::error::{LayoutError, failed};
+use super::error::{LayoutError, failed, wrong_settings};
 use super::ports::Ports;
 use super::saved::Saved;
 use crate::args::DevArgs;
@@ -89,7 +89,7 @@ impl Layout {
         {
             return Err(LayoutError::OtherSize { dir, has: saved.size() });
         }
-        refuse_own_settings(&args.set)?;
+        check_more_settings(&args.set)?;
         let mut ports = Ports::default();
         let saved = match saved {
             Some(saved) => saved.claim(args.port, &mut ports)?,
@@ -168,8 +168,7 @@ impl Layout {
     /// directory.
     fn check(&self, node: &NodePlan) -> Result<(), LayoutError> {
         let sources = Sources { file: Some(node.properties.clone()), ..Sources::default() };
-        let checked = CheckedSettings::read(&sources)
-            .map_err(|error| LayoutError::Settings { problem: error.to_string() })?;
+        let checked = CheckedSettings::read(&sources).map_err(|error| wrong_settings(&error))?;
         if checked.config.log_dirs == [self.data_dir(node)] {
             return Ok(());
         }
@@ -185,6 +184,10 @@ impl Layout {
 
     fn data_dir(&self, node: &NodePlan) -> PathBuf {
         node.properties.parent().unwrap_or(&self.dir).join("data")
+    }
+
+    pub(super) fn dir(&self) -> &Path {
+        &self.dir
     }
 
     pub(super) fn nodes(&self) -> &[NodePlan] {
@@ -278,7 +281,12 @@ fn listeners(node: &NodePlan) -> Vec<(&'static str, String)> {
     ]
 }
 
-pub(super) fn refuse_own_settings(more_settings: &[String]) -> Result<(), LayoutError> {
+/// Refuses a `--set` without a value, or for a setting that differs from node to node.
+pub(super) fn check_more_settings(more_settings: &[String]) -> Result<(), LayoutError> {
+    if let Some(text) = more_settings.iter().find(|text| !text.contains('=')) {
+        let problem = format!("--set {text} has no value; write NAME=VALUE, as in --set num.partitions=3");
+        return Err(LayoutError::Settings { problem });
+    }
     let own = more_settings.iter().find(|text| OWN_SETTINGS.contains(&name_of(text)));
     own.map_or(Ok(()), |text| Err(LayoutError::OwnSetting { name: text.clone() }))
 }
@@ -443,7 +451,15 @@ mod tests {
         let layout = plan("num.partitions=7").unwrap();
         let written = fs::read_to_string(&layout.nodes[0].properties).unwrap();
         assert!(written.ends_with("num.partitions=7\n"), "{written}");
-        assert!(plan("num.partitions=many").unwrap_err().to_string().contains("it must be from 1"));
+        for (set, begin, end) in [
+            ("num.partitions=many", "--set: num.partitions cannot be", "it must be from 1 to 2147483647"),
+            ("num.partition=3", "--set: there is no setting", "did you mean num.partitions?"),
+            ("zzz=3", "--set: there is no setting zzz", "settings.md"),
+            ("foo", "--set foo has no value", "num.partitions=3"),
+        ] {
+            let error = plan(set).unwrap_err().to_string();
+            assert!(error.starts_with(begin) && error.ends_with(end), "{error}");
+        }
         assert!(matches!(plan("node.id=4").unwrap_err(), LayoutError::OwnSetting { .. }));
     }
 }

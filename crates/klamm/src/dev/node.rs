@@ -52,7 +52,13 @@ impl RunningNode {
     /// How the process ended, if it has.
     pub(super) fn ended(&mut self) -> io::Result<Option<Ended>> {
         let Some(status) = self.child.try_wait()? else { return Ok(None) };
-        let end_of_log = end_of(&self.plan.log).unwrap_or_else(|error| error.to_string());
+        let mut end_of_log = end_of(&self.plan.log).unwrap_or_else(|error| error.to_string());
+        // A node that refuses to start gives the cause and the fix in its last line.
+        if status.code() == Some(crate::EXIT_CONFIGURATION.into())
+            && let Some(error) = end_of_log.lines().next_back().and_then(|line| line.strip_prefix("klamm: "))
+        {
+            end_of_log = error.to_owned();
+        }
         Ok(Some(Ended { status: status.to_string(), end_of_log }))
     }
 

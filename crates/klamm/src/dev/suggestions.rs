@@ -6,6 +6,8 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use klamm_cli::DEFAULT_BROKER;
+
 use super::containers::HOST;
 use super::layout::{Layout, NodePlan};
 
@@ -43,6 +45,12 @@ pub(super) fn ready(
     let program = quoted(&program.to_string_lossy());
     let replicas = layout.nodes().len().min(3);
     let _ = writeln!(text, "try, in another window:");
+    if !bootstrap.split(',').any(|address| address == DEFAULT_BROKER) {
+        let _ = writeln!(
+            text,
+            "  export KLAMM_BOOTSTRAP_SERVER={bootstrap}    # or commands go to {DEFAULT_BROKER}"
+        );
+    }
     let mut suggest = |verb: &str| {
         let _ = writeln!(text, "  {program} topic {verb} --bootstrap-server {bootstrap}");
     };

@@ -113,8 +113,12 @@ fn checked(options: StandaloneRegistry, listen: &Endpoint) -> Result<RegistryOpt
         load_tls(settings, names, "--keystore")
     });
     let audit = audit_log.map(AuditLog::open).transpose();
-    let audit =
-        audit.map_err(|error| NodeError::registry("--audit-log", format!("cannot be written: {error}")))?;
+    let audit = audit.map_err(|error| {
+        NodeError::registry(
+            "--audit-log",
+            format!("cannot be written: {error}; name a file that this user may write"),
+        )
+    })?;
     let users =
         has_login.then(|| Arc::new(BrokerUsers::new(bootstrap.clone(), security.clone())) as Arc<dyn Users>);
     Ok(RegistryOptions { bootstrap, security, topic, tls: tls.transpose()?, users, audit })

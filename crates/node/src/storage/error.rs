@@ -1,6 +1,7 @@
 //! Why a node cannot use its directories.
 
-use std::path::PathBuf;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
 
 use klamm_log::LogError;
 use klamm_types::{BrokerId, QuorumId};
@@ -9,7 +10,7 @@ use klamm_types::{BrokerId, QuorumId};
 #[derive(Debug, thiserror::Error)]
 pub enum StorageError {
     /// A directory cannot be made or read.
-    #[error("log directory {} cannot be used: {source}", path.display())]
+    #[error("{}", unusable(path, source))]
     Unusable { path: PathBuf, source: LogError },
     /// A directory belongs to another node.
     #[error("{path} belongs to node {theirs}, and this is node {ours}; give node {ours} another directory (log.dirs)", path = path.display())]
@@ -54,4 +55,17 @@ pub enum StorageError {
         /// A new id that could be used.
         example: String,
     },
+}
+
+fn unusable(dir: &Path, error: &LogError) -> String {
+    let dir = dir.display();
+    match error {
+        LogError::Storage(error) if error.source.kind() == ErrorKind::PermissionDenied => {
+            format!("{error}; let this user write to the log directory {dir}, or change log.dirs")
+        }
+        LogError::Storage(error) => {
+            format!("{error}; check the log directory {dir} and its disk, or change log.dirs")
+        }
+        error => format!("log directory {dir} cannot be used: {error}"),
+    }
 }
