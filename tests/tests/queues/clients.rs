@@ -196,17 +196,17 @@ async fn scattered(queue: Queue<'_>) {
     assert_eq!(seen, expected, "{}", queue.name);
 }
 
-/// Three workers with their client's default limits share the jobs of one batch. One alone would need longer
-/// than its locks last.
+/// Three workers with their client's default limits share the jobs of one batch, in one of three partitions.
+/// One alone would need longer than its locks last.
 async fn slow_jobs(queue: Queue<'_>) {
     const JOBS: i32 = 100;
     const JOB_TIME: Duration = Duration::from_millis(200);
-    queue.create(1, &[("klamm.share.member.max.record.locks", "2"), (LOCK, "15000")]).await;
+    queue.create(3, &[("klamm.share.member.max.record.locks", "2"), (LOCK, "15000")]).await;
     let mut members = [(); 3].map(|()| queue.member_with(&["defaults"]));
     for member in &mut members {
         assert_eq!(member.poll().await, []);
     }
-    queue.until_assigned(members.len()).await;
+    queue.until_assigned(members.len(), 3).await;
     queue.produce(0, 0..JOBS).await;
     let done = Cell::new(0);
     let deadline = Instant::now() + 2 * PATIENCE;
@@ -306,13 +306,13 @@ impl Queue<'_> {
         }
     }
 
-    /// Waits until so many members have a partition.
-    async fn until_assigned(&self, members: usize) {
+    /// Waits until so many members have so many partitions each.
+    async fn until_assigned(&self, members: usize, partitions: usize) {
         let admin = self.cluster.admin();
         let assigned = wait_for(&self.name, PATIENCE, async || {
             let group =
                 GroupDescription::of_any_kind(&admin, &self.name).await.map_err(|error| error.to_string())?;
-            let count = group.members.iter().filter(|member| !member.partitions.is_empty()).count();
+            let count = group.members.iter().filter(|member| member.partitions.len() == partitions).count();
             if count == members { Ok(()) } else { Err(format!("{group:?}")) }
         });
         assigned.await.unwrap();

@@ -20,6 +20,10 @@ use super::{ShareError, ShareMember, TopicIdPartition};
 const TAKEOVER_WAIT: Duration = Duration::from_millis(50);
 /// The shortest and the longest wait of a member at its limit, in milliseconds.
 const AT_LIMIT_WAIT_MS: RangeInclusive<i64> = 5..=500;
+/// A member has done something else if this many milliseconds lie between two of its fetches.
+const AWAY_MS: i64 = 10;
+/// The most fetches that do not wait after such an absence.
+const QUICK_FETCHES_MAX: usize = 4;
 
 /// The limits of one response.
 #[derive(Clone, Copy, Debug)]
@@ -67,6 +71,14 @@ pub struct ShareFetch {
     member: Arc<ShareMember>,
     sources: Vec<(TopicIdPartition, Result<Lease, ShareError>)>,
     limits: FetchLimits,
+    /// The group's `klamm.share.member.max.record.locks`.
+    locks_max: Option<u64>,
+}
+
+impl Drop for ShareFetch {
+    fn drop(&mut self) {
+        self.member.fetched_at.store(self.member.service.clock.now().0, Ordering::Relaxed);
+    }
 }
 
 enum Attempt {
@@ -81,8 +93,9 @@ impl ShareFetch {
         member: Arc<ShareMember>,
         sources: Vec<(TopicIdPartition, Result<Lease, ShareError>)>,
         limits: FetchLimits,
+        locks_max: Option<u64>,
     ) -> Self {
-        Self { member, sources, limits }
+        Self { member, sources, limits, locks_max }
     }
 
     /// Acquires records, or returns `None` if the fetch should wait. The partitions are tried in their order.
@@ -98,6 +111,9 @@ impl ShareFetch {
     pub async fn wait(self, mut deadline: Instant, interrupted: impl Future) -> Vec<FetchedPartition> {
         let mut interrupted = std::pin::pin!(interrupted);
         let started = Instant::now();
+        if self.take_quick_fetch() {
+            deadline = deadline.min(started);
+        }
         let mut first = 0;
         loop {
             if self.member.service.is_taking_over() {
@@ -105,8 +121,9 @@ impl ShareFetch {
             }
             // Register before the attempt, or a wake-up may be missed.
             let mut wake_ups = Vec::new();
+            let has_room = self.room() > 0;
             for lease in self.leases() {
-                let (wake_up, is_at_limit) = self.wake_up_of(lease);
+                let (wake_up, is_at_limit) = self.wake_up_of(lease, has_room);
                 wake_ups.push(Box::pin(wake_up.notified()));
                 if is_at_limit {
                     deadline = deadline.min(started + self.wait_at_limit());
@@ -143,12 +160,37 @@ impl ShareFetch {
         self.sources.iter().filter_map(|(_, lease)| lease.as_ref().ok())
     }
 
-    /// Returns what wakes the fetch for this partition, and whether the member is at its limit there.
-    fn wake_up_of<'a>(&self, lease: &'a Lease) -> (&'a Notify, bool) {
+    /// The number of records that the member may still acquire. Each partition keeps the limit by itself, but
+    /// a member has many partitions, and must not hold the limit in each of them.
+    fn room(&self) -> u64 {
+        self.locks_max.map_or(u64::MAX, |max| max.saturating_sub(self.member.locks()))
+    }
+
+    /// Returns whether this fetch must not wait. With a limit, a member has partitions on many leaders. Some
+    /// clients ask the leader of one partition after another, and would wait at each idle one between two
+    /// jobs. So after an absence the member gets a quick fetch for each of its partitions here.
+    fn take_quick_fetch(&self) -> bool {
+        let ShareMember { service, fetched_at, quick_fetches, .. } = &*self.member;
+        if self.locks_max.is_none() {
+            return false;
+        }
+        let was_away =
+            service.clock.now().millis_since(Timestamp(fetched_at.load(Ordering::Relaxed))) >= AWAY_MS;
+        let left = if was_away {
+            self.sources.len().min(QUICK_FETCHES_MAX)
+        } else {
+            quick_fetches.load(Ordering::Relaxed)
+        };
+        quick_fetches.store(left.saturating_sub(1), Ordering::Relaxed);
+        left > 0
+    }
+
+    /// Returns what wakes the fetch for this partition, and whether the member is at its limit.
+    fn wake_up_of<'a>(&self, lease: &'a Lease, has_room: bool) -> (&'a Notify, bool) {
         let served = &lease.served;
         let mut state = served.lock();
-        let is_at_limit =
-            matches!(state.active(), Ok(Some(active)) if active.machine.is_at_limit(&self.member.id));
+        let is_at_limit = !has_room
+            || matches!(state.active(), Ok(Some(active)) if active.machine.is_at_limit(&self.member.id));
         let takes_any = self.limits.bytes_min <= 1 && lease.ticket <= state.confirmed_ticket && !is_at_limit;
         (if takes_any { &served.readiness.turn } else { &served.readiness.change }, is_at_limit)
     }
@@ -174,7 +216,7 @@ impl ShareFetch {
             return Attempt::Nothing;
         }
         let FetchLimits { mode, records_max, bytes_max, .. } = self.limits;
-        let mut budget = Budget::new(mode, records_max, bytes_max);
+        let mut budget = Budget::new(mode, records_max.min(self.room()), bytes_max);
         let mut found = Vec::new();
         let mut is_reset = false;
         let (before, from) = self.sources.split_at(first % self.sources.len());

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 
 use klamm_coordinator::share::ShareKey;
@@ -27,6 +27,10 @@ pub struct ShareMember {
     config: Mutex<Option<(u64, PartitionConfig)>>,
     /// When the member has last acquired a record, on the monotonic clock.
     pub(super) acquired_at: AtomicI64,
+    /// When the member's last fetch has ended, on the monotonic clock. It is `i64::MAX` until then.
+    pub(super) fetched_at: AtomicI64,
+    /// How many of the member's next fetches do not wait for records.
+    pub(super) quick_fetches: AtomicUsize,
 }
 
 struct Use {
@@ -53,15 +57,16 @@ impl ShareMember {
             uses: Mutex::default(),
             config: Mutex::default(),
             acquired_at: AtomicI64::new(0),
+            fetched_at: AtomicI64::new(i64::MAX),
+            quick_fetches: AtomicUsize::new(0),
         })
     }
 
     /// Prepares a fetch from these partitions, and begins to load those that are not loaded.
     pub fn fetch(self: &Arc<Self>, partitions: &[TopicIdPartition], mut limits: FetchLimits) -> ShareFetch {
-        // Each partition keeps the limit by itself. Without this, a response could have it many times over.
-        if let Some(max) = self.config().member_locks_max {
+        let locks_max = self.config().member_locks_max;
+        if locks_max.is_some() {
             limits.mode = AcquireMode::RecordLimit;
-            limits.records_max = limits.records_max.min(max);
         }
         let mut uses = self.uses.lock();
         uses.retain(|_, used| !used.lease.served.is_unloaded());
@@ -79,7 +84,16 @@ impl ShareMember {
             );
             (partition, lease)
         });
-        ShareFetch::new(Arc::clone(self), sources.collect(), limits)
+        ShareFetch::new(Arc::clone(self), sources.collect(), limits, locks_max)
+    }
+
+    /// The number of records that the member holds in all partitions of this leader.
+    pub(super) fn locks(&self) -> u64 {
+        let locks_in = |used: &Use| match used.lease.served.lock().active() {
+            Ok(Some(active)) => active.machine.locks_of(&self.id),
+            Ok(None) | Err(_) => 0,
+        };
+        self.uses.lock().values().map(locks_in).sum()
     }
 
     /// Notes that the member no longer fetches these partitions. It keeps its locks in them.

@@ -3,6 +3,9 @@
 //! With M members and P partitions, each partition gets ceil(M / P) members, and the members' numbers of
 //! partitions differ by at most one. Members keep their partitions as far as that allows. If subscriptions
 //! differ, this holds for each topic.
+//!
+//! A [wide](Breadth::Wide) assignment gives each partition more members, so that they share the work wherever
+//! it lies.
 
 use std::collections::BTreeSet;
 
@@ -13,6 +16,19 @@ use crate::group::PartitionsByTopic;
 
 pub(super) const NAME: &str = "simple";
 
+/// A wide assignment has at most this many pairs of a member and a partition. Each pair is stored, and costs
+/// time in every fetch of its member.
+const PAIRS_MAX: usize = 10_000;
+
+/// How many members a partition gets.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Breadth {
+    /// As few as keep all members assigned, as in Kafka.
+    Narrow,
+    /// All its subscribers, or as many as [`PAIRS_MAX`] allows, but never fewer than in a narrow assignment.
+    Wide,
+}
+
 /// A member as the assignor sees it.
 pub(super) struct Subscriber<'a> {
     /// The subscribed topics that have partitions to assign.
@@ -22,13 +38,25 @@ pub(super) struct Subscriber<'a> {
 }
 
 /// Computes the partitions of each member, in the order of `members`.
-pub(super) fn assign(partitions: &PartitionsByTopic, members: &[Subscriber<'_>]) -> Vec<PartitionsByTopic> {
+pub(super) fn assign(
+    partitions: &PartitionsByTopic,
+    members: &[Subscriber<'_>],
+    breadth: Breadth,
+) -> Vec<PartitionsByTopic> {
     let subscriptions: BTreeSet<&BTreeSet<TopicId>> =
         members.iter().map(|member| &member.topics).filter(|topics| !topics.is_empty()).collect_small();
     // The sets of topics whose partitions are distributed together.
     let pools: Vec<Vec<TopicId>> = match subscriptions.first() {
         Some(topics) if subscriptions.len() == 1 => vec![topics.iter().copied().collect()],
         _ => partitions.keys().map(|topic| vec![*topic]).collect(),
+    };
+    let sharers_max = match breadth {
+        Breadth::Narrow => 0,
+        Breadth::Wide => {
+            let subscribed =
+                partitions.iter().filter(|(id, _)| subscriptions.iter().any(|topics| topics.contains(*id)));
+            PAIRS_MAX / subscribed.map(|(_, partitions)| partitions.len()).sum::<usize>().max(1)
+        }
     };
     let mut targets = vec![PartitionsByTopic::new(); members.len()];
     let mut loads = vec![0; members.len()];
@@ -47,7 +75,13 @@ pub(super) fn assign(partitions: &PartitionsByTopic, members: &[Subscriber<'_>])
             held.filter_map(|partition| pool.binary_search(&partition).ok()).collect()
         });
         let current: Vec<Vec<usize>> = current.collect();
-        for (member, mut held) in subscribers.into_iter().zip(distribute(pool.len(), &current)) {
+        let sharers = sharers_max.min(subscribers.len());
+        let shares = if sharers > subscribers.len().div_ceil(pool.len().max(1)) {
+            deal(pool.len(), sharers, subscribers.len())
+        } else {
+            distribute(pool.len(), &current)
+        };
+        for (member, mut held) in subscribers.into_iter().zip(shares) {
             loads[member] += held.len();
             held.sort_unstable();
             for (topic, partition) in held.into_iter().map(|index| pool[index]) {
@@ -56,6 +90,16 @@ pub(super) fn assign(partitions: &PartitionsByTopic, members: &[Subscriber<'_>])
         }
     }
     targets
+}
+
+/// Deals each of the partitions `0..partition_count` to the next `sharers` members in turn. A member may lose
+/// partitions by this, but it keeps its locks in them.
+fn deal(partition_count: usize, sharers: usize, member_count: usize) -> Vec<Vec<usize>> {
+    let mut held = vec![Vec::new(); member_count];
+    for pair in 0..partition_count * sharers {
+        held[pair % member_count].push(pair / sharers);
+    }
+    held
 }
 
 /// Distributes the partitions `0..partition_count` among members whose present partitions are `current`.
@@ -142,6 +186,27 @@ mod tests {
     }
 
     #[test]
+    fn a_wide_assignment_gives_a_partition_as_many_members_as_the_bound_allows() {
+        let topic = TopicId([1; 16]);
+        let current = &PartitionsByTopic::new();
+        for (member_count, partition_count, sharers) in
+            [(3, 3, 3), (200, 50, 200), (200, 51, 196), (7, 3_000, 3), (5, 10_001, 1)]
+        {
+            let partitions =
+                PartitionsByTopic::from([(topic, (0..partition_count).map(PartitionId).collect())]);
+            let members: Vec<_> =
+                (0..member_count).map(|_| Subscriber { topics: BTreeSet::from([topic]), current }).collect();
+            let targets = assign(&partitions, &members, Breadth::Wide);
+            for partition in &partitions[&topic] {
+                let holders = targets.iter().filter(|target| target[&topic].binary_search(partition).is_ok());
+                assert_eq!(holders.count(), sharers, "{member_count} members, {partition_count} partitions");
+            }
+            let loads = || targets.iter().map(|target| target[&topic].len());
+            assert!(loads().max().unwrap() - loads().min().unwrap() <= 1);
+        }
+    }
+
+    #[test]
     fn topics_are_pooled_only_if_all_members_have_the_same() {
         let [a, b] = [1, 2].map(|byte| TopicId([byte; 16]));
         let first = vec![PartitionId(0)];
@@ -150,7 +215,10 @@ mod tests {
         let topics_for = |subscriptions: &[&[TopicId]]| -> Vec<Vec<TopicId>> {
             let members = subscriptions.iter().map(|topics| topics.iter().copied().collect());
             let members: Vec<_> = members.map(|topics| Subscriber { topics, current }).collect();
-            assign(&partitions, &members).into_iter().map(|target| target.into_keys().collect()).collect()
+            assign(&partitions, &members, Breadth::Narrow)
+                .into_iter()
+                .map(|target| target.into_keys().collect())
+                .collect()
         };
         assert_eq!(topics_for(&[&[a, b], &[a, b], &[]]), [vec![a], vec![b], vec![]]);
         assert_eq!(topics_for(&[&[a, b], &[b], &[]]), [vec![a, b], vec![b], vec![]]);

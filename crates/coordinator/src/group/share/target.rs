@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use klamm_metadata::{MetadataImage, TopicImage};
+use klamm_metadata::{ConfigResource, MetadataImage, TopicImage};
 use klamm_types::TopicName;
 
-use super::assignor::{self, Subscriber};
+use super::assignor::{self, Breadth, Subscriber};
 use super::group::ShareGroup;
 use super::record::{ShareMemberValue, ShareRecord};
 use super::step::ShareStep;
@@ -36,10 +36,21 @@ impl ShareStep<'_, '_> {
         self.update(|group| group.topics_checked_at = checked_at);
     }
 
+    /// The hash also covers the breadth, so that a change of it raises the epoch, even across a failover.
     fn metadata_hash(&mut self, group: &ShareGroup) -> i64 {
         let names = group.members.values().flat_map(|member| &member.topics);
         let names: BTreeSet<&str> = names.map(String::as_str).collect();
-        self.shard.topic_hashes.of_topics(&self.step.context.image, names.into_iter())
+        let hash = self.shard.topic_hashes.of_topics(&self.step.context.image, names.into_iter());
+        hash ^ i64::from(self.breadth() == Breadth::Wide)
+    }
+
+    /// A group that limits the locks of its members wants all of them to work, whichever partition has records.
+    fn breadth(&self) -> Breadth {
+        let resource = ConfigResource::Group(self.id.to_string());
+        let settings = self.step.context.image.configs.resource(&resource);
+        let limit = settings.and_then(|settings| settings.get("klamm.share.member.max.record.locks"));
+        let is_set = limit.is_some_and(|text| text.trim().parse::<i32>().is_ok_and(|limit| limit > 0));
+        if is_set { Breadth::Wide } else { Breadth::Narrow }
     }
 
     /// Computes a new target assignment if the group needs one, and the assignment interval allows it.
@@ -67,7 +78,8 @@ impl ShareStep<'_, '_> {
             current: group.targets.get(id).map_or(&none, AsRef::as_ref),
         });
         let subscribers: Vec<Subscriber<'_>> = subscribers.collect();
-        for (member, target) in group.members.keys().zip(assignor::assign(&partitions, &subscribers)) {
+        let targets = assignor::assign(&partitions, &subscribers, self.breadth());
+        for (member, target) in group.members.keys().zip(targets) {
             if group.targets.get(member).map(AsRef::as_ref) != Some(&target) {
                 self.write(ShareRecord::Target(Arc::clone(member), Some(target)));
             }

@@ -145,6 +145,11 @@ impl SharePartition {
         self.member_room(member) == 0
     }
 
+    /// The number of records that the member holds.
+    pub fn locks_of(&self, member: &str) -> u64 {
+        self.held.locks_of(member)
+    }
+
     /// The number of records that `klamm.share.member.max.record.locks` allows the member to acquire.
     fn member_room(&self, member: &str) -> u64 {
         self.config.member_locks_max.map_or(u64::MAX, |max| max.saturating_sub(self.held.locks_of(member)))

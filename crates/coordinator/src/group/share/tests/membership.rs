@@ -142,6 +142,24 @@ fn the_settings_of_the_group_apply_within_the_bounds() {
 }
 
 #[test]
+fn all_members_get_all_partitions_while_their_locks_are_limited() {
+    let mut test = shard();
+    test.settle(join("a", &["t"]));
+    test.settle(join("b", &["t"]));
+    for (limit, expected) in [("1", [vec![0, 1], vec![0, 1]]), ("0", [vec![0], vec![1]])] {
+        let record = MetadataRecord::ConfigChanged {
+            resource: ConfigResource::Group(GROUP.to_owned()),
+            key: "klamm.share.member.max.record.locks".to_owned(),
+            value: Some(limit.to_owned()),
+        };
+        test.change_metadata(&[record], &TopicChanges::default());
+        test.advance(1_000);
+        let held = ["a", "b"].map(|member| assigned(&test.settle(join(member, &["t"]))));
+        assert_eq!(held, expected.map(Some), "{limit}");
+    }
+}
+
+#[test]
 fn a_member_loses_a_topic_as_soon_as_it_unsubscribes() {
     let mut test = shard();
     test.settle(join("a", &["t"]));

@@ -281,4 +281,8 @@ async fn a_member_at_its_limit_gets_an_empty_response_early_and_holds_up_no_othe
     queue.append(1, batch(&["v"; 40])).await;
     let fetched = third.send(fetch_from(&[0, 1])).await;
     assert_eq!(fetched.copied.len(), 2, "the limit also holds for a response with several partitions");
+    for _ in 0..2 {
+        let more = third.send(fetch_from(&[0, 1])).await;
+        assert!(more.copied.is_empty(), "the limit holds for all partitions of the leader together");
+    }
 }
