@@ -18,6 +18,7 @@ mod reader;
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::BoxFuture;
+use klamm_protocol::ErrorCode;
 use klamm_types::{Timestamp, TopicId, TopicName, TopicPartition};
 
 pub use self::address::{ParseRecordAddressError, RecordAddress};
@@ -26,7 +27,8 @@ pub use self::error::ReplayError;
 use self::journal::{Claim, Entry, Journal, Progress};
 use self::letters::Contents;
 pub use self::letters::DeadLetter;
-use crate::admin::{Admin, ShareGroup};
+use crate::admin::{Admin, GroupDescription, ShareGroup};
+use crate::consumer::ConsumedRecord;
 use crate::error::{ApiError, ClientError};
 
 /// What a replay has done with one record.
@@ -40,6 +42,8 @@ pub enum Outcome {
     /// The group does not read the partition that the letter names. Every producer of the dead-letter topic
     /// can write such a letter, and must not reach other topics with the permissions of this user.
     NotRead,
+    /// The user may not see the record's topic, so it is unknown whether the group reads it.
+    NotAuthorized,
     /// The topic has refused the record. A later replay tries again.
     Refused(ApiError),
 }
@@ -51,6 +55,9 @@ impl Outcome {
             Self::Sent | Self::SentBefore => None,
             Self::Gone => Some("the record is deleted, and its dead letter has no copy".to_owned()),
             Self::NotRead => Some("the group does not read this partition".to_owned()),
+            Self::NotAuthorized => Some(
+                "not authorized: the replay needs the permissions Read and Write on its topic".to_owned(),
+            ),
             Self::Refused(error) => Some(format!("the topic refuses it with {error}")),
         }
     }
@@ -67,6 +74,8 @@ pub struct Replay {
     remaining: BTreeSet<RecordAddress>,
     /// The partitions that the group reads, with the ids of their topics.
     read: BTreeMap<TopicPartition, TopicId>,
+    /// The outcome of the records in each topic that was looked up because a partition is not in `read`.
+    unread: BTreeMap<TopicName, Outcome>,
     journal: Journal,
     contents: Contents,
     /// The size of the next batch. It shrinks after a refusal, until only the records at fault fail.
@@ -78,17 +87,27 @@ impl Replay {
     pub fn open<'a>(admin: &'a Admin, group: &'a str) -> BoxFuture<'a, Result<Self, ReplayError>> {
         Box::pin(async move {
             let cluster = admin.cluster();
-            let no_topic = || ReplayError::NoTopic { group: group.to_owned() };
             let share = ShareGroup::new(admin, group);
-            let name = share.dead_letter_topic_name().await?.and_then(|name| TopicName::new(&name).ok());
-            let name = name.ok_or_else(no_topic)?;
-            let topic = match cluster.topic_with_retries(name.as_str()).await {
-                Err(error) if error.is_unknown_topic() => return Err(no_topic()),
-                topic => topic?,
+            let name = share.dead_letter_topic_name().await;
+            let Some(name) = name.map_err(|error| ReplayError::of_group(error, "DescribeConfigs", group))?
+            else {
+                return Err(why_no_topic(admin, group).await);
             };
-            let letters = letters::read_all(cluster, &name, &topic, group).await?;
+            let Ok(name) = TopicName::new(&name) else {
+                return Err(ReplayError::MissingTopic { topic: name });
+            };
+            let topic = match cluster.topic_with_retries(name.as_str()).await {
+                Err(error) if error.is_unknown_topic() => {
+                    return Err(ReplayError::MissingTopic { topic: name.to_string() });
+                }
+                topic => topic.map_err(|error| ReplayError::of_topic(error, "Read", &name))?,
+            };
+            let letters = letters::read_all(cluster, &name, &topic, group).await;
+            let letters = letters.map_err(|error| ReplayError::of_topic(error, "Read", &name))?;
+            let starts = share.start_offsets().await;
+            let starts = starts.map_err(|error| ReplayError::of_group(error, "Describe", group))?;
             let mut read = BTreeMap::new();
-            for at in share.start_offsets().await?.into_keys() {
+            for at in starts.into_keys() {
                 match cluster.topic_with_retries(at.topic.as_str()).await {
                     Err(error) if error.is_unknown_topic() => {}
                     source => _ = read.insert(at, source?.topic_id.into()),
@@ -99,6 +118,7 @@ impl Replay {
                 remaining: letters.keys().cloned().collect(),
                 letters,
                 read,
+                unread: BTreeMap::new(),
                 journal: Journal::open(admin, &name, &topic, group).await?,
                 contents: Contents::new(cluster),
                 records_max: RECORDS_MAX,
@@ -129,7 +149,10 @@ impl Replay {
             let Some(first) = self.remaining.first().cloned() else { return Ok(None) };
             let outcomes = match (self.progress(&first), self.read.get(&first.partition).copied()) {
                 (Progress::Sent, _) => vec![(first, Outcome::SentBefore)],
-                (_, None) => vec![(first, Outcome::NotRead)],
+                (_, None) => {
+                    let outcome = self.why_unread(&first.partition.topic).await?;
+                    vec![(first, outcome)]
+                }
                 (Progress::Claimed(claim), Some(_)) => self.finish(&claim.clone(), now).await?,
                 (Progress::Free, Some(topic_id)) => self.begin(first.partition, topic_id, now).await?,
             };
@@ -138,6 +161,25 @@ impl Replay {
             }
             Ok(Some(outcomes))
         })
+    }
+
+    /// The start offsets of a group leave out the topics that the user may not see.
+    async fn why_unread(&mut self, topic: &TopicName) -> Result<Outcome, ClientError> {
+        if let Some(outcome) = self.unread.get(topic) {
+            return Ok(outcome.clone());
+        }
+        let outcome = match self.admin.cluster().topic_with_retries(topic.as_str()).await {
+            Err(error) if error.is_denied() => Outcome::NotAuthorized,
+            Err(error) if !error.is_unknown_topic() => return Err(error),
+            _ => Outcome::NotRead,
+        };
+        self.unread.insert(topic.clone(), outcome.clone());
+        Ok(outcome)
+    }
+
+    async fn load(&mut self, record: &RecordAddress) -> Result<Option<ConsumedRecord>, ReplayError> {
+        let content = self.contents.load(record, self.letters.get(record)).await;
+        content.map_err(|error| ReplayError::of_topic(error, "Read", &record.partition.topic))
     }
 
     fn progress(&self, record: &RecordAddress) -> Progress<'_> {
@@ -163,7 +205,7 @@ impl Replay {
         let mut batch = Batch::default();
         let mut outcomes = Outcomes::new();
         for record in free {
-            match self.contents.load(&record, self.letters.get(&record)).await? {
+            match self.load(&record).await? {
                 Some(content) if !batch.has_room_for(&content) => break,
                 Some(content) => batch.push(record, content),
                 None => outcomes.push((record, Outcome::Gone)),
@@ -172,8 +214,11 @@ impl Replay {
         if batch.is_empty() {
             return Ok(outcomes);
         }
+        // A user gets a producer id only with the permission to write to some topic.
+        let producer_id = batch::new_producer_id(self.admin.cluster()).await;
         let claim = Claim {
-            producer_id: batch::new_producer_id(self.admin.cluster()).await?,
+            producer_id: producer_id
+                .map_err(|error| ReplayError::of_topic(error, "Write", &partition.topic))?,
             end_offset: reader::end_offset(self.admin.cluster(), &partition).await?,
             records: batch.addresses().map(|record| (record.offset, self.written_at(record))).collect(),
             partition,
@@ -188,14 +233,15 @@ impl Replay {
 
     /// Finishes the claim of another run.
     async fn finish(&mut self, claim: &Claim, now: Timestamp) -> Result<Outcomes, ReplayError> {
-        if batch::is_written(self.admin.cluster(), claim).await? {
+        let is_written = batch::is_written(self.admin.cluster(), claim).await;
+        if is_written.map_err(|error| ReplayError::of_topic(error, "Read", &claim.partition.topic))? {
             self.journal.append(&Entry::Sent(claim.producer_id), now).await?;
             return Ok(claim.addresses().map(|record| (record, Outcome::SentBefore)).collect());
         }
         let mut batch = Batch::default();
         let mut outcomes = Outcomes::new();
         for record in claim.addresses() {
-            match self.contents.load(&record, self.letters.get(&record)).await? {
+            match self.load(&record).await? {
                 Some(content) => batch.push(record, content),
                 None => outcomes.push((record, Outcome::Gone)),
             }
@@ -225,8 +271,20 @@ impl Replay {
                 }
                 Outcome::Refused(error)
             }
-            Err(error) => return Err(error.into()),
+            Err(error) => return Err(ReplayError::of_topic(error, "Write", &claim.partition.topic)),
         };
         Ok(batch.addresses().map(|record| (record.clone(), outcome.clone())).collect())
+    }
+}
+
+/// Finds out why the settings of `group` name no dead-letter topic. Every id has settings, even an unused one.
+async fn why_no_topic(admin: &Admin, group: &str) -> ReplayError {
+    match GroupDescription::of_any_kind(admin, group).await {
+        Ok(found) if found.is_share() => ReplayError::NoTopic { group: found.group },
+        Ok(found) => ReplayError::NotShareGroup { group: found.group, kind: found.kind },
+        Err(ClientError::Api(error)) if error.code == ErrorCode::GroupIdNotFound => {
+            ReplayError::NoGroup { group: group.to_owned() }
+        }
+        Err(error) => ReplayError::of_group(error, "Describe", group),
     }
 }

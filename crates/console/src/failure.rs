@@ -73,7 +73,11 @@ impl Failure {
             }
             Self::Form(_)
             | Self::Replay(
-                ReplayError::NoTopic { .. }
+                ReplayError::NoGroup { .. }
+                | ReplayError::NotShareGroup { .. }
+                | ReplayError::NoTopic { .. }
+                | ReplayError::MissingTopic { .. }
+                | ReplayError::Denied { .. }
                 | ReplayError::NoLetter(_)
                 | ReplayError::Client(ClientError::Api(_)),
             )

@@ -224,10 +224,34 @@ pub(crate) async fn a_dead_letter_topic_that_cannot_work_is_accepted_with_a_warn
         assert_eq!(code, 0, "{topic}: {errors}");
         assert!(warning.map_or(errors.is_empty(), |warning| errors.contains(warning)), "{topic}: {errors}");
     }
+    mistakes_are_named(cluster).await;
     // Users of Kafka's tools find the warning in the broker's log.
     let logged = wait_for("the warning", PATIENCE, async || {
         let log = std::fs::read_to_string(cluster.home(1).join("log")).unwrap();
         if log.contains("the topic dlq.closed does not accept dead letters") { Ok(()) } else { Err(log) }
     });
     logged.await.unwrap();
+}
+
+/// The group `warned` does not exist yet, and has no dead-letter topic.
+async fn mistakes_are_named(cluster: &Cluster) {
+    create_topic(&cluster.admin(), "backlog", 1, &[]).await;
+    produce(cluster, "backlog", [job(0)]).await;
+    for (line, expected_code, part) in [
+        ("group replay warned", 1, "the group warned does not exist"),
+        ("topic consume backlog --share warned", 0, "is new to backlog, and begins at its end"),
+        ("config set group/warned share.auto.offset.reset=earliest", 0, "has no start offset yet"),
+        ("topic consume backlog --share warned --from beginning", 2, "klamm group reset-offsets"),
+        ("config set group/warned share.record.lock.duration.ms=600000", 1, "group.share.max.record.lock"),
+        ("group replay warned", 1, "the group warned has no dead-letter topic"),
+        ("config set group/warned errors.deadletterqueue.topic.name=dlq.absent", 0, "warning"),
+        ("group replay warned", 1, "the dead-letter topic dlq.absent does not exist"),
+        ("why group/warned", 1, "dead-letter-topic-unusable"),
+        ("group reset-offsets plain --topic backlog --to-latest --execute", 0, "backlog"),
+        ("group replay plain", 1, "is a classic group"),
+    ] {
+        let (code, printed, errors) = klamm(cluster, line).await;
+        let text = printed + &errors;
+        assert!(code == expected_code && text.contains(part), "{line}: {code}: {text}");
+    }
 }

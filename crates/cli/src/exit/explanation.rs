@@ -121,7 +121,8 @@ impl Explanation {
     /// A broker's message has the valid values of a setting, and our tables have its right name.
     fn for_setting(subject: &str, text: &str, hint: &str) -> Self {
         if let Some((cause, valid)) = text.split_once(": it must be ") {
-            return Self::new(cause, format!("it must be {valid}"));
+            let limits = if subject.starts_with("group") { limits_of_group_setting(cause) } else { None };
+            return Self::new(cause, format!("it must be {valid}{}", limits.unwrap_or_default()));
         }
         let meant = text.strip_prefix("unknown setting ").and_then(|name| meant_setting(subject, name));
         Self::new(with_small_initial(text), meant.unwrap_or_else(|| hint.to_owned()))
@@ -180,6 +181,16 @@ pub(super) fn meant_setting(subject: &str, name: &str) -> Option<String> {
         _ => Table::Server,
     };
     table.nearest(name).filter(|meant| *meant != name).map(|meant| format!("did you mean {meant}?"))
+}
+
+/// Names the brokers' settings that limit the group's setting in `cause`, as the end of a hint.
+fn limits_of_group_setting(cause: &str) -> Option<String> {
+    cause.split([' ', '=']).find_map(|word| {
+        let (kind, rest) = word.split_once('.')?;
+        let min = Table::Server.find(&format!("group.{kind}.min.{rest}"))?.name;
+        let max = Table::Server.find(&format!("group.{kind}.max.{rest}"))?.name;
+        Some(format!("; the brokers' settings {min} and {max} limit it"))
+    })
 }
 
 /// Whether the broker says that a partition is missing, so that its topic may exist.

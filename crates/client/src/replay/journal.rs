@@ -191,7 +191,7 @@ impl Journal {
         let reader = match cluster.topic_with_retries(partition.topic.as_str()).await {
             Ok(_) => Some(Reader::open(cluster, &partition, Offset::ZERO).await?),
             Err(error) if error.is_unknown_topic() => None,
-            Err(error) => return Err(error.into()),
+            Err(error) => return Err(ReplayError::of_topic(error, "Read", &partition.topic)),
         };
         let mut journal = Self {
             admin: admin.clone(),
@@ -207,7 +207,7 @@ impl Journal {
             reader,
             ledger: Ledger::default(),
         };
-        journal.catch_up().await?;
+        journal.catch_up().await.map_err(|error| journal.failure(error, "Read"))?;
         Ok(journal)
     }
 
@@ -218,14 +218,20 @@ impl Journal {
     /// Writes an entry, and applies it together with those that other runs have written.
     pub(super) async fn append(&mut self, entry: &Entry, now: Timestamp) -> Result<(), ReplayError> {
         if self.reader.is_none() {
-            self.create().await?;
+            self.create().await.map_err(|error| self.failure(error, "Create"))?;
         }
         let record = OwnedRecord {
             key: Some(self.group.clone()),
             ..OwnedRecord::of_value(now, entry.to_string().into())
         };
-        self.producer.send(&self.partition, record).await?.wait().await?;
-        self.catch_up().await
+        let delivery = self.producer.send(&self.partition, record).await;
+        let delivery = delivery.map_err(|error| self.failure(error, "Write"))?;
+        delivery.wait().await.map_err(|error| self.failure(error, "Write"))?;
+        self.catch_up().await.map_err(|error| self.failure(error, "Read"))
+    }
+
+    fn failure(&self, error: impl Into<ReplayError>, operation: &'static str) -> ReplayError {
+        ReplayError::of_topic(error, operation, &self.partition.topic)
     }
 
     async fn create(&mut self) -> Result<(), ClientError> {

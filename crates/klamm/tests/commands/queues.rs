@@ -91,7 +91,8 @@ async fn records_in_flight_and_dead_letters_are_shown() {
     assert_eq!(counts, json!([4, 2, 1, 1, 1]));
     let members = cluster.done(&words("group describe workers --members"));
     assert!(
-        members.contains("dlq.jobs, which does not exist") && members.contains(r"red\u{1b}[31m"),
+        members.contains("cannot be written to dlq.jobs: the topic dlq.jobs does not exist")
+            && members.contains(r"red\u{1b}[31m"),
         "{members}"
     );
     let problems = || String::from_utf8(cluster.with_input(&words("cluster health"), "").stdout).unwrap();

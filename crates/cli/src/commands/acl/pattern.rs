@@ -61,8 +61,10 @@ pub(super) fn principal(text: &str) -> Result<String, &'static str> {
     }
 }
 
+/// Takes `describe-configs`, and Kafka's spellings `DescribeConfigs` and `DESCRIBE_CONFIGS`.
 pub(super) fn operation(text: &str) -> Result<Operation, String> {
-    let known = Operation::from_name(&text.to_uppercase().replace('-', "_"));
+    let letters = |name: &str| name.to_uppercase().replace(['-', '_'], "");
+    let known = Operation::ALL.iter().copied().find(|operation| letters(operation.name()) == letters(text));
     known.ok_or_else(|| {
         let names = Operation::ALL.iter().map(|operation| operation.name().to_lowercase().replace('_', "-"));
         format!("one of {}", names.collect::<Vec<_>>().join(", "))
@@ -83,7 +85,9 @@ mod tests {
         }
         assert_eq!(principal("alice"), Ok("User:alice".to_owned()));
         assert_eq!(principal("User:CN=a"), Ok("User:CN=a".to_owned()));
-        assert_eq!(operation("describe-configs"), Ok(Operation::DescribeConfigs));
+        for text in ["describe-configs", "DescribeConfigs", "DESCRIBE_CONFIGS"] {
+            assert_eq!(operation(text), Ok(Operation::DescribeConfigs));
+        }
         assert!(operation("look").unwrap_err().contains("idempotent-write"));
     }
 }

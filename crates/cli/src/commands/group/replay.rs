@@ -8,7 +8,8 @@ use serde::Serialize;
 use crate::clock::now;
 use crate::exit::{Exit, Failure};
 use crate::output::columns::{or_hyphen, printable};
-use crate::output::{Format, json, rows};
+use crate::output::{Format, json, rows, say};
+use crate::records::signals::StopSignals;
 use crate::session::{ConnectArgs, FormatArgs};
 
 /// The dead letters to send back.
@@ -48,28 +49,59 @@ struct OutcomeRow<'a> {
     problem: Option<String>,
 }
 
+/// The numbers of records by their outcome.
+#[derive(Default)]
+struct Counts {
+    sent: u64,
+    sent_before: u64,
+    failed: u64,
+}
+
 pub(super) async fn run(args: &ReplayArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
+    if args.dry_run {
+        let replay = open(args).await?;
+        print_waiting(args, &replay, stdout)?;
+        return Ok(Exit::Done);
+    }
+    let mut stop = StopSignals::new()?;
+    let mut counts = Counts::default();
+    let is_complete = tokio::select! {
+        ended = Box::pin(send(args, &mut counts, stdout)) => ended.map(|()| true)?,
+        () = stop.next() => false,
+    };
+    let Counts { sent, sent_before, failed } = counts;
+    if args.format.format() == Format::Table {
+        writeln!(stdout, "{sent} sent, {sent_before} sent before, {failed} not sent")?;
+    }
+    if !is_complete {
+        say(
+            "stopped, perhaps with one more batch sent; run the command again for the rest, which sends nothing twice",
+        );
+    }
+    Ok(if is_complete && failed == 0 { Exit::Done } else { Exit::Failed })
+}
+
+async fn open(args: &ReplayArgs) -> Result<Replay, Failure> {
     let admin = args.connect.admin().await?;
     let mut replay = Replay::open(&admin, &args.group).await.map_err(failure)?;
     if !args.records.is_empty() {
         replay.choose(&args.records).map_err(failure)?;
     }
-    if args.dry_run {
-        print_waiting(args, &replay, stdout)?;
-        return Ok(Exit::Done);
-    }
+    Ok(replay)
+}
+
+async fn send(args: &ReplayArgs, counts: &mut Counts, stdout: &mut impl Write) -> Result<(), Failure> {
+    let mut replay = open(args).await?;
     let format = args.format.format();
-    let mut sent = 0_u64;
-    let mut sent_before = 0_u64;
-    let mut failed = 0_u64;
     while let Some(outcomes) = replay.step(now()).await.map_err(failure)? {
         for (record, outcome) in outcomes {
             let (name, count) = match outcome {
-                Outcome::Sent => ("sent", &mut sent),
-                Outcome::SentBefore => ("sent-before", &mut sent_before),
-                Outcome::Gone => ("gone", &mut failed),
-                Outcome::NotRead => ("not-read", &mut failed),
-                Outcome::Refused(_) => ("refused", &mut failed),
+                Outcome::Sent => ("sent", &mut counts.sent),
+                Outcome::SentBefore => ("sent-before", &mut counts.sent_before),
+                Outcome::Gone => ("gone", &mut counts.failed),
+                Outcome::NotRead => ("not-read", &mut counts.failed),
+                Outcome::NotAuthorized => ("not-authorized", &mut counts.failed),
+                Outcome::Refused(_) => ("refused", &mut counts.failed),
             };
             *count += 1;
             let problem = outcome.problem();
@@ -83,10 +115,7 @@ pub(super) async fn run(args: &ReplayArgs, stdout: &mut impl Write) -> Result<Ex
             }
         }
     }
-    if format == Format::Table {
-        writeln!(stdout, "{sent} sent, {sent_before} sent before, {failed} not sent")?;
-    }
-    Ok(if failed == 0 { Exit::Done } else { Exit::Failed })
+    Ok(())
 }
 
 fn print_waiting(args: &ReplayArgs, replay: &Replay, stdout: &mut impl Write) -> std::io::Result<()> {
@@ -117,7 +146,16 @@ fn failure(error: ReplayError) -> Failure {
         ReplayError::NoLetter(_) => {
             return Failure::Usage { message, hint: "--dry-run lists the records that can be sent" };
         }
-        ReplayError::NoTopic { .. } => "`klamm group describe` shows where its dead letters go",
+        ReplayError::NoGroup { .. } | ReplayError::NotShareGroup { .. } => {
+            "`klamm group list` shows the groups that exist, and their types"
+        }
+        ReplayError::NoTopic { .. } => {
+            "set its errors.deadletterqueue.topic.name to keep the records that it gives up from then on"
+        }
+        ReplayError::MissingTopic { .. } => "`klamm group describe` shows how to repair it",
+        ReplayError::Denied { .. } => {
+            "ask an administrator for `klamm acl allow USER OPERATION --on RESOURCE`, and run the command again"
+        }
         ReplayError::NameTooLong(_) => "give the group a dead-letter topic with a shorter name",
         ReplayError::ForeignEntry(_) => {
             "use the newest version of klamm, and let no other program write to that topic"

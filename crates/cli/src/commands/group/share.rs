@@ -43,14 +43,17 @@ pub(super) async fn dead_letter_topic(
 }
 
 pub(super) fn dead_letter_line(topic: &DeadLetterTopic) -> String {
+    if let Some(problem) = &topic.problem {
+        return format!("dead letters cannot be written to {}: {problem}", topic.name);
+    }
     let detail = match topic.records {
         _ if topic.is_missing => ", which does not exist".to_owned(),
-        Some(1) => ", which has 1 record".to_owned(),
-        Some(records) => format!(", which has {records} records"),
+        Some(0) => ", which has no records".to_owned(),
+        Some(1) => ", which has 1 record, replayed or not".to_owned(),
+        Some(records) => format!(", which has {records} records, replayed or not"),
         None => String::new(),
     };
-    let problem = topic.problem.as_ref().map(|problem| format!(", but cannot be written: {problem}"));
-    format!("dead letters go to {}{detail}{}", topic.name, problem.unwrap_or_default())
+    format!("dead letters go to {}{detail}", topic.name)
 }
 
 pub(super) async fn print_partitions(

@@ -66,7 +66,7 @@ pub struct ConsumeArgs {
     /// Take the records as a member of this share group, and accept each after printing it. A new group starts where
     /// its setting share.auto.offset.reset says, by default at the end. Without --follow, ends when the group has no lag,
     /// or has delivered nothing for 3 seconds.
-    #[arg(long, value_name = "GROUP", conflicts_with_all = ["partition", "from", "until", "group", "committed"])]
+    #[arg(long, value_name = "GROUP", conflicts_with_all = ["partition", "until", "group", "committed"])]
     share: Option<String>,
     /// Print keys and values unchanged. By default those with a schema of the registry are printed as JSON.
     #[arg(long, conflicts_with = "schema_registry")]

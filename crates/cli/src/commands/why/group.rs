@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use klamm_client::why::{Finding, Severity};
-use klamm_client::{Admin, ClientError, GroupDescription, GroupMember, PartitionLag, TopicView};
+use klamm_client::{Admin, ClientError, GroupDescription, GroupMember, PartitionLag, ShareGroup, TopicView};
 use klamm_protocol::ErrorCode;
 use klamm_types::Timestamp;
 use tokio::time::{sleep, timeout};
@@ -62,10 +62,11 @@ pub(super) async fn findings(
     unread.sort_by_key(|lag| (lag.next_unread.is_none(), lag.next_unread));
     let transactions =
         join_all(unread.iter().take(LOOKED_AT_MAX).map(|lag| topic::transaction(admin, &lag.partition)));
-    let (findings, transactions, rebalance) = tokio::join!(
+    let (findings, transactions, rebalance, dead_letters) = tokio::join!(
         concerning(admin, topics, Some(name), is_used),
         transactions,
-        lasting_rebalance(&apart, &group)
+        lasting_rebalance(&apart, &group),
+        Box::pin(unusable_dead_letter_topic(&apart, &group))
     );
     let mut findings = findings?;
     findings.extend(rebalance.or_else(|| not_ready(&group)));
@@ -74,7 +75,34 @@ pub(super) async fn findings(
         findings.extend(unknown_lag(&lags));
         findings.extend(behind(&group, &unread, now()).or_else(|| without_commits(&group, &lags)));
     }
+    // The alarm of a broker names the same cause.
+    if findings.iter().all(|finding| finding.code != "dead-letters-failing") {
+        findings.extend(dead_letters);
+    }
     Ok(findings)
+}
+
+/// A broker raises an alarm only once the group has given up a record.
+async fn unusable_dead_letter_topic(admin: &Admin, group: &GroupDescription) -> Option<Finding> {
+    if !group.is_share() {
+        return None;
+    }
+    let unseen = |reason: String| Some(Finding::unseen("the dead-letter topic", reason));
+    let problem = match timeout(PATIENCE, ShareGroup::new(admin, &group.group).dead_letter_topic()).await {
+        Ok(Ok(topic)) => topic?.problem?,
+        Ok(Err(error)) if error.is_denied() => return None,
+        Ok(Err(error)) => return unseen(error.to_string()),
+        Err(_) => return unseen(format!("no response within {PATIENCE:?}")),
+    };
+    Some(Finding {
+        evidence: vec![problem.to_string()],
+        advice: "repair it before the group gives up a record, which would stay unfinished".to_owned(),
+        ..about(
+            group,
+            "dead-letter-topic-unusable",
+            "the dead letters of the group cannot be written".to_owned(),
+        )
+    })
 }
 
 async fn look(admin: &Admin, name: &str) -> Result<(GroupDescription, Vec<PartitionLag>), ClientError> {

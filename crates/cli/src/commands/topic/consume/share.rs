@@ -4,13 +4,15 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use klamm_cli_records::LinePrinter;
-use klamm_client::{Admin, ApiError, ClientError, Cluster, ShareConsumer, ShareGroup};
+use klamm_client::{Admin, ApiError, ClientError, Cluster, ConfigResource, ShareConsumer, ShareGroup};
 use klamm_protocol::ErrorCode;
 use klamm_types::TopicPartition;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::{ConsumeArgs, say};
 use crate::exit::{Exit, Failure};
+use crate::input::places::{Place, resolve};
+use crate::output::shell::quoted;
 use crate::records::signals::StopSignals;
 use crate::records::stalls::StallWarnings;
 
@@ -18,6 +20,8 @@ use crate::records::stalls::StallWarnings;
 const RECORDS_MAX: i32 = 500;
 /// How long to wait for the rest of the lag, which may be delayed or belong to other members.
 const IDLE_MAX: Duration = Duration::from_secs(3);
+/// How long the search for records that a new group skips may delay the read.
+const NOTE_PATIENCE: Duration = Duration::from_secs(5);
 
 /// A running read as a member of a share group.
 struct Reading<'a> {
@@ -39,6 +43,13 @@ pub(super) async fn run(
     partitions: &[TopicPartition],
     printer: &mut LinePrinter<'_>,
 ) -> Result<Exit, Failure> {
+    if args.from.is_some() {
+        return Err(Failure::Usage {
+            message: "--from does not go with --share, because all members of a share group have one start"
+                .to_owned(),
+            hint: "move it first, as in `klamm group reset-offsets GROUP --share --topic TOPIC --to-earliest --execute`",
+        });
+    }
     let topics = args.topics.iter().map(|topic| topic.0.clone()).collect();
     let mut reading = Reading {
         args,
@@ -73,9 +84,13 @@ impl Reading<'_> {
         let mut exit = Exit::Done;
         let mut warnings = StallWarnings::default();
         let mut left = self.args.count.unwrap_or(u64::MAX);
+        let mut note = timeout(NOTE_PATIENCE, Box::pin(self.skipped_backlog())).await.ok().flatten();
         while left > 0 && !is_stopping.get() {
             let wanted = i32::try_from(left).unwrap_or(RECORDS_MAX).min(RECORDS_MAX);
             let mut records = self.consumer.poll(wanted).await.map_err(|error| self.failure(error))?;
+            if let Some(note) = note.take_if(|_| self.consumer.has_assignment()) {
+                say(&note);
+            }
             let stall = self.consumer.coordinator_stall();
             let warning = stall.and_then(|stall| warnings.of("the group's coordinator", stall));
             warning
@@ -98,6 +113,28 @@ impl Reading<'_> {
             self.idle_since = Instant::now();
         }
         Ok(exit)
+    }
+
+    /// Returns a note if the group will begin at the end of partitions that have records. The read does not
+    /// need it, so an error only leaves it out.
+    async fn skipped_backlog(&self) -> Option<String> {
+        let settings =
+            self.admin.describe_configs(&ConfigResource::Group(self.group.to_owned())).await.ok()?;
+        let reset = settings.iter().find(|entry| entry.name == "share.auto.offset.reset")?;
+        if reset.value.as_deref() != Some("latest") {
+            return None;
+        }
+        let known = ShareGroup::new(&self.admin, self.group).start_offsets().await.ok()?;
+        let new: Vec<_> = self.partitions.iter().filter(|at| !known.contains_key(*at)).cloned().collect();
+        let cluster = self.admin.cluster();
+        let starts = resolve(cluster, &new, Place::Beginning, self.args.isolation()).await.ok()?;
+        let ends = resolve(cluster, &new, Place::End, self.args.isolation()).await.ok()?;
+        let topic = &new.iter().find(|at| starts.get(*at) < ends.get(*at))?.topic;
+        let group = quoted(self.group);
+        Some(format!(
+            "the group {group} is new to {topic}, and begins at its end; to get the older records, run \
+             `klamm group reset-offsets {group} --topic {topic} --to-earliest --execute`"
+        ))
     }
 
     /// Whether no more records are to be expected. Fails if the group or a partition stays unavailable.
