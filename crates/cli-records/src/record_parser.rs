@@ -23,6 +23,11 @@ pub struct RecordParser {
 }
 
 impl RecordParser {
+    /// `None` if each line is one value.
+    pub(crate) fn line_format(&self) -> Option<&LineArgs> {
+        (!self.has_only_values).then_some(&self.format)
+    }
+
     /// Parses line `number`. Returns `None` for a blank line that is no record.
     pub(crate) fn parse(&self, number: u64, line: &[u8]) -> Result<Option<WrittenRecord>, LineError> {
         let written = if self.has_only_values {

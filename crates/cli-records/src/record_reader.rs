@@ -37,7 +37,7 @@ pub struct RecordReader {
 
 impl RecordReader {
     pub fn new(parser: RecordParser) -> Self {
-        let has_objects = parser.format.as_ref().is_some_and(LineArgs::is_json);
+        let has_objects = parser.line_format().is_some_and(LineArgs::is_json);
         let encoder = &parser.encoder;
         let splitter = (encoder.value.as_ref())
             .map(|schema| Splitter::new(has_objects || !schema.takes_arrays(encoder.message.as_deref())));
@@ -51,7 +51,7 @@ impl RecordReader {
             let written = self.parser.parse(number, &line).map_err(line_error)?;
             return written.map(|written| self.complete(RecordPlace::Line(number), written)).transpose();
         };
-        let format = self.parser.format.as_ref();
+        let format = self.parser.line_format();
         let text = format.map_or(Ok(&line[..]), |format| format.without_mark(number, &line));
         let mut json = line.slice_ref(text.map_err(line_error)?);
         if !splitter.is_inside() && !format.is_some_and(LineArgs::is_json) {
@@ -81,7 +81,7 @@ impl RecordReader {
     /// Returns the next record that ends in the last line.
     pub(crate) fn next_record(&mut self) -> Result<Option<ReadRecord>, ReadError> {
         let Some(splitter) = &mut self.splitter else { return Ok(None) };
-        let format = self.parser.format.as_ref();
+        let format = self.parser.line_format();
         let next = splitter.next_value().map_err(|error| ReadError::Encode(error.into()))?;
         let Some((place, json)) = next else {
             if !format.is_some_and(LineArgs::continues_json) {
