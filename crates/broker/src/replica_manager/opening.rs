@@ -169,7 +169,8 @@ impl ReplicaManager {
         };
         let message = format!(
             "{logs} to no replica, and may be the only copy of some records; move the directories that end with \
-             -stray out of the log directory, and keep them until you know that their partitions were deleted or moved"
+             -stray out of the log directory, and keep them until you know that the current replicas have their records, \
+             or that their topics were deleted on purpose"
         );
         Some(Alarm { code: AlarmCode::StrayLogs, message })
     }

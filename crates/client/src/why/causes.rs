@@ -130,7 +130,7 @@ fn absent_voters(facts: &Facts, known: &[Finding]) -> Vec<Finding> {
             AWAIT_HEALTH,
         );
         let advice = format!(
-            "start it, or let the other controllers reach it; if it will not return, `klamm node remove {id}`"
+            "start it, or let the other controllers reach it at the address in `klamm cluster quorum`; if it will not return, `klamm node remove {id}`"
         );
         Finding { since: voter.last_fetch, ..finding.advising(advice).on(id) }
     })
