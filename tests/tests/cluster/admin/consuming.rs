@@ -102,6 +102,8 @@ pub(super) async fn members_share_partitions_and_commit_at_ctrl_c(cluster: &Clus
         files.iter().all(|file| read(file).ends_with('\n')).then_some(()).ok_or_else(String::new)
     });
     both.await.unwrap();
+    let third = Verbs::at(cluster, 1).run(&["topic", "consume", "shared", "--group", "pair"]).await;
+    assert!(String::from_utf8_lossy(&third.stderr).contains("of 2 partitions; the others"), "{third:?}");
     for member in &mut members {
         kill_process(Pid::from_child(member), Signal::INT).unwrap();
         until_success(member).await;

@@ -138,7 +138,7 @@ pub(super) async fn run(args: &ConsumeArgs, stdout: &mut impl Write) -> Result<E
         return share::run(args, group, &cluster, &partitions, &mut printer).await;
     }
     if let Some(group) = &args.group {
-        return Box::pin(group::run(args, group, &cluster, &mut printer)).await;
+        return Box::pin(group::run(args, group, &cluster, &partitions, &mut printer)).await;
     }
     args.empty_range().inspect(|reason| say(reason));
     let reading = Reading {
@@ -226,7 +226,8 @@ impl Reading<'_> {
         let starts = resolve(cluster, &ready, self.args.start(), self.args.isolation()).await?;
         let ends = self.args.ends(cluster, &ready).await?;
         if self.args.empty_range().is_none() {
-            late_start(&starts, &ends, &log_ends).inspect(|notice| say(notice));
+            let sequel = if self.args.follow { "; such a partition is read from its beginning" } else { "" };
+            late_start(&starts, &ends, &log_ends).inspect(|notice| say(&format!("{notice}{sequel}")));
         }
         for ((at, start), end) in starts.into_iter().zip(ends.into_values()) {
             self.unstarted.remove(&at);

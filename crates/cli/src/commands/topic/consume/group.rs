@@ -4,7 +4,7 @@
 //! that this one has not printed.
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use klamm_cli_records::{LinePrinter, retain_before};
@@ -30,6 +30,8 @@ const QUIET_WAIT: Duration = Duration::from_secs(3);
 struct Reading<'a> {
     args: &'a ConsumeArgs,
     group: &'a str,
+    /// All partitions of the topics, of which this member gets a share.
+    partitions: BTreeSet<&'a TopicPartition>,
     admin: Admin,
     member: GroupConsumer,
     /// Without `--follow`, the end of each partition when this member first got it.
@@ -42,6 +44,7 @@ pub(super) async fn run(
     args: &ConsumeArgs,
     group: &str,
     cluster: &Cluster,
+    partitions: &[TopicPartition],
     printer: &mut LinePrinter<'_>,
 ) -> Result<Exit, Failure> {
     let subscription = Subscription {
@@ -56,6 +59,7 @@ pub(super) async fn run(
     let mut reading = Reading {
         args,
         group,
+        partitions: partitions.iter().collect(),
         admin: Admin::new(cluster.clone()),
         member: GroupConsumer::new(cluster, options, subscription),
         ends: BTreeMap::new(),
@@ -124,10 +128,23 @@ impl Reading<'_> {
             printer.print(&records).await?;
             self.member.processed(&records);
             if !self.args.follow && left > 0 && self.is_finished().await? {
+                self.report_unread_partitions();
                 break;
             }
         }
         Ok(())
+    }
+
+    /// Without this line, a script that gets only a share would seem to have read everything.
+    fn report_unread_partitions(&self) {
+        let all = self.partitions.len();
+        let read = self.partitions.iter().filter(|at| self.ends.contains_key(**at)).count();
+        if read < all {
+            say(&format!(
+                "read {read} of {all} partitions; the others belong to other members, which `klamm group \
+                 describe` shows"
+            ));
+        }
     }
 
     /// Requests the ends of new partitions. One that has stalled has returned no records, so its end can wait.
