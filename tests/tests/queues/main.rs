@@ -44,13 +44,17 @@ async fn create_queue(cluster: &Cluster, name: &str, partitions: i32) {
 
 #[tokio::test]
 async fn a_single_node_keeps_the_rules_of_queues() {
-    let cluster = Cluster::start(&nodes(1)).await.unwrap();
+    let spec = nodes(1)
+        .with("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")
+        .with("allow.everyone.if.no.acl.found", "true");
+    let cluster = Cluster::start(&spec).await.unwrap();
     // The first step counts the sessions of the whole node, and the last one changes a setting of the broker.
     steps!(&cluster;
         bad_input::invalid_requests_and_lost_connections_harm_no_other_member,
         bad_input::the_session_of_a_former_member_cannot_undo_a_reset,
         replay::records_come_back_as_they_were_or_as_their_copies,
         replay::no_record_is_sent_twice_by_runs_that_are_killed_or_race,
+        replay::a_missing_permission_is_named,
         replay::a_dead_letter_topic_that_cannot_work_is_accepted_with_a_warning,
         dead_letters::letters_fit_their_topic_and_lose_only_a_copy_that_is_too_large,
     );

@@ -204,6 +204,32 @@ pub(crate) async fn no_record_is_sent_twice_by_runs_that_are_killed_or_race(clus
     assert_eq!(sent, Vec::from_iter(0..JOBS));
 }
 
+pub(crate) async fn a_missing_permission_is_named(cluster: &Cluster) {
+    reject_all(cluster, "locked", vec![job(0)]).await;
+    for (operation, resource) in [
+        ("DescribeConfigs", "group/locked"),
+        ("Describe", "group/locked"),
+        ("Read", "topic/dlq.locked"),
+        ("All", "topic/locked"),
+        ("Read", "topic/locked"),
+        ("Write", "topic/dlq.locked.replays"),
+        ("Read", "topic/dlq.locked.replays"),
+        ("Write", "topic/locked"),
+    ] {
+        for change in ["allow * All".to_owned(), format!("deny * {operation}")] {
+            assert_eq!(klamm(cluster, &format!("acl {change} --on {resource}")).await.0, 0);
+        }
+        let (code, printed, errors) = klamm(cluster, "group replay locked").await;
+        let is_named = match operation {
+            "All" => printed.contains("locked-0:0 is not sent: not authorized"),
+            _ => errors.contains(&format!("needs the permission {operation} on {resource}\n")),
+        };
+        assert!(code == 1 && is_named, "{operation} on {resource}: {printed}{errors}");
+        assert_eq!(klamm(cluster, &format!("acl remove * --on {resource}")).await.0, 0);
+    }
+    assert_eq!(klamm(cluster, "group replay locked").await.1, "1 sent, 0 sent before, 0 not sent\n");
+}
+
 pub(crate) async fn a_dead_letter_topic_that_cannot_work_is_accepted_with_a_warning(cluster: &Cluster) {
     let admin = cluster.admin();
     create_topic(&admin, "dlq.closed", 1, &[]).await;

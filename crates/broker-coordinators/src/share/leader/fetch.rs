@@ -22,8 +22,6 @@ const TAKEOVER_WAIT: Duration = Duration::from_millis(50);
 const AT_LIMIT_WAIT_MS: RangeInclusive<i64> = 5..=500;
 /// A member has done something else if this many milliseconds lie between two of its fetches.
 const AWAY_MS: i64 = 10;
-/// The most fetches that do not wait after such an absence.
-const QUICK_FETCHES_MAX: usize = 4;
 
 /// The limits of one response.
 #[derive(Clone, Copy, Debug)]
@@ -111,8 +109,8 @@ impl ShareFetch {
     pub async fn wait(self, mut deadline: Instant, interrupted: impl Future) -> Vec<FetchedPartition> {
         let mut interrupted = std::pin::pin!(interrupted);
         let started = Instant::now();
-        if self.take_quick_fetch() {
-            deadline = deadline.min(started);
+        if self.locks_max.is_some() {
+            deadline = deadline.min(started + self.take_wait());
         }
         let mut first = 0;
         loop {
@@ -166,23 +164,15 @@ impl ShareFetch {
         self.locks_max.map_or(u64::MAX, |max| max.saturating_sub(self.member.locks()))
     }
 
-    /// Returns whether this fetch must not wait. With a limit, a member has partitions on many leaders. Some
-    /// clients ask the leader of one partition after another, and would wait at each idle one between two
-    /// jobs. So after an absence the member gets a quick fetch for each of its partitions here.
-    fn take_quick_fetch(&self) -> bool {
-        let ShareMember { service, fetched_at, quick_fetches, .. } = &*self.member;
-        if self.locks_max.is_none() {
-            return false;
-        }
-        let was_away =
-            service.clock.now().millis_since(Timestamp(fetched_at.load(Ordering::Relaxed))) >= AWAY_MS;
-        let left = if was_away {
-            self.sources.len().min(QUICK_FETCHES_MAX)
-        } else {
-            quick_fetches.load(Ordering::Relaxed)
-        };
-        quick_fetches.store(left.saturating_sub(1), Ordering::Relaxed);
-        left > 0
+    /// Returns how long this fetch may wait. With a limit, a member has partitions on many leaders. Some clients
+    /// ask those in turn, and would wait at each idle one between two jobs. So the wait begins at zero after
+    /// an absence, and doubles with each fetch.
+    fn take_wait(&self) -> Duration {
+        let ShareMember { service, fetched_at, next_wait_ms, .. } = &*self.member;
+        let away_ms = service.clock.now().millis_since(Timestamp(fetched_at.load(Ordering::Relaxed)));
+        let wait_ms = if away_ms >= AWAY_MS { 0 } else { next_wait_ms.load(Ordering::Relaxed) };
+        next_wait_ms.store(wait_ms.saturating_mul(2).max(1), Ordering::Relaxed);
+        Duration::from_millis(wait_ms.into())
     }
 
     /// Returns what wakes the fetch for this partition, and whether the member is at its limit.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, Ordering};
 use std::task::{Context, Poll};
 
 use klamm_coordinator::share::ShareKey;
@@ -29,8 +29,8 @@ pub struct ShareMember {
     pub(super) acquired_at: AtomicI64,
     /// When the member's last fetch has ended, on the monotonic clock. It is `i64::MAX` until then.
     pub(super) fetched_at: AtomicI64,
-    /// How many of the member's next fetches do not wait for records.
-    pub(super) quick_fetches: AtomicUsize,
+    /// How long the member's next fetch may wait if its group limits its locks, in milliseconds.
+    pub(super) next_wait_ms: AtomicU32,
 }
 
 struct Use {
@@ -58,7 +58,7 @@ impl ShareMember {
             config: Mutex::default(),
             acquired_at: AtomicI64::new(0),
             fetched_at: AtomicI64::new(i64::MAX),
-            quick_fetches: AtomicUsize::new(0),
+            next_wait_ms: AtomicU32::new(u32::MAX),
         })
     }
 
