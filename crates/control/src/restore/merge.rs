@@ -104,7 +104,7 @@ impl<'a> Merge<'a> {
     }
 
     /// Adds the topics of the trash, except those that exist in the merged image. The lost history may have
-    /// brought one back, so its partitions are treated like all others.
+    /// brought one back, so its partitions are treated like all others, and its grace begins anew.
     fn add_trash(&self, draft: &mut Draft, first: &MetadataImage, second: Option<&MetadataImage>) {
         let exists = |id| {
             let added = second.and_then(|second| second.topics.topic(id));
@@ -117,8 +117,12 @@ impl<'a> Merge<'a> {
                 continue;
             }
             for mut record in trashed.records() {
-                if let MetadataRecord::PartitionCreated { topic, partition, registration } = &mut record {
-                    *registration = self.partition(*topic, *partition, registration.clone());
+                match &mut record {
+                    MetadataRecord::TopicTrashed { deleted_at, .. } => *deleted_at = None,
+                    MetadataRecord::PartitionCreated { topic, partition, registration } => {
+                        *registration = self.partition(*topic, *partition, registration.clone());
+                    }
+                    _ => {}
                 }
                 draft.push(record);
             }

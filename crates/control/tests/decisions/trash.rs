@@ -331,6 +331,7 @@ fn a_recovery_keeps_the_trash_and_a_restore_keeps_its_tiered_topics() {
     let recovered = control.recover(&mut cluster.chance).expect("it is supported");
     assert_eq!((trashed(&recovered), &recovered.tiers), (vec![tiered, plain], &backup.tiers));
     cluster.image = recovered;
+    assert_eq!(expire(&mut cluster, Some(NOON.plus_millis(DAY_MS))), 2, "the grace begins anew");
     undelete(&mut cluster, tiered, "u", true).expect("it is in the trash");
     let partition = cluster.partition("u", 0);
     assert!(
