@@ -175,6 +175,11 @@ impl ReplicaManager {
         let is_its = |log: &Arc<Log>| log.topic_id().is_none_or(|id| id == deleted.topic);
         let Some(log) = self.logs().get(&partition).filter(is_its) else { return };
         let moved = image.topics.partition(key.0, key.1).filter(|_| log.topic_id().is_some());
+        let old = delta.base().topics.partition(key.0, key.1);
+        let was_in_sync = old.is_some_and(|old| {
+            old.isr.contains(&self.config.node_id)
+                && moved.is_some_and(|new| new.last_unclean_epoch == old.last_unclean_epoch)
+        });
         if deleted.topic_deleted && self.maybe_trash(&partition, deleted.topic, image) {
             return;
         }
@@ -182,14 +187,13 @@ impl ReplicaManager {
             self.erase_log(&log);
         } else if delta.skips_records() {
             self.set_aside(&partition, "the metadata lacks this replica, and no record says why");
-        } else if moved.is_some() && is_halted {
+        } else if moved.is_some_and(|new| is_halted || has_missed_unclean_election(&log, new, was_in_sync)) {
             self.set_aside(
                 &partition,
-                "the replica was moved, and has committed records that its leader lacks",
+                "the replica was moved, and may have committed records that its leader lacks",
             );
         } else if let Some(new) = moved.filter(|_| log.size_bytes() > 0) {
             tracing::info!(%partition, "replica removed; its log stays until an in-sync replica reports no damage");
-            let old = delta.base().topics.partition(key.0, key.1);
             let needs_scrub = old.is_none_or(|old| is_reduction(self.config.node_id, old, new));
             self.removed
                 .insert(key, RemovedLog { log, scrub_epoch: needs_scrub.then_some(new.leader_epoch) });
@@ -337,6 +341,11 @@ async fn in_background(work: impl FnOnce() + Send + 'static) {
             Err(error) => tracing::warn!(%error, "cannot apply metadata to replicas"),
         }
     }
+}
+
+/// Whether `log` may still have records that an unclean election has replaced.
+fn has_missed_unclean_election(log: &Log, new: &PartitionRegistration, was_in_sync: bool) -> bool {
+    !was_in_sync && log.size_bytes() > 0 && new.last_unclean_epoch > log.latest_epoch()
 }
 
 /// Whether the step from `old` to `new` has removed the full replica of `node` without adding another.

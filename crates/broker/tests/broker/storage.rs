@@ -342,6 +342,23 @@ async fn a_log_that_no_record_has_deleted_is_set_aside() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_moved_replica_that_has_missed_an_unclean_election_is_set_aside() {
+    let cluster = Cluster::of(&[1, 2]).await;
+    cluster.create_topic(&[1], &[]).await;
+    cluster.append(1, Acks::All, &["a"]).await.unwrap();
+    let elect_and_move = |partition: &mut PartitionRegistration| {
+        partition.replicas = vec![BrokerId(2)];
+        partition.isr = vec![BrokerId(2)];
+        partition.leader = Some(BrokerId(2));
+        partition.leader_epoch = partition.leader_epoch.next().unwrap();
+        partition.last_unclean_epoch = Some(partition.leader_epoch);
+    };
+    cluster.change(elect_and_move).await;
+    let entries = klamm_log::fs::LogFs::list(&cluster.disks[&1], "/data".as_ref()).unwrap();
+    assert!(entries.iter().any(|entry| entry.name.ends_with("-stray")), "{entries:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn no_empty_log_stands_in_for_the_only_copy() {
     use klamm_log::fs::LogFs as _;
 
