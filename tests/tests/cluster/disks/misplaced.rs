@@ -176,24 +176,24 @@ async fn a_leader_that_was_restored_from_a_snapshot_is_named_and_not_followed() 
             .until_health(1, &format!("broker {id}: broker 1 leads orders-0 and lacks committed records"))
             .await;
     }
-    move_away_from_3_and_back(&scene).await;
+    move_away_from_3(&scene).await;
     // The remedy that the alarm names.
     scene.stop(1).await;
     fs::remove_dir_all(data.join("orders-0")).unwrap();
     scene.cluster.node(1).restart().unwrap();
+    scene.until_health(2, "healthy: cluster").await;
+    Verbs::at(&scene.cluster, 2).rows("partition move orders-0=1,2,3 --wait").await;
     scene.assert_whole().await;
 }
 
 /// Broker 3 has refused its leader, so a move must not delete its log.
-async fn move_away_from_3_and_back(scene: &Scene) {
-    let verbs = Verbs::at(&scene.cluster, 1);
-    verbs.rows("partition move orders-0=1,2").await;
+async fn move_away_from_3(scene: &Scene) {
+    Verbs::at(&scene.cluster, 1).rows("partition move orders-0=1,2").await;
     scene.until_health(1, "[stray-logs]").await;
     let home = scene.cluster.home(3);
     let mut entries = fs::read_dir(home.join("data")).unwrap().map(|entry| entry.unwrap().path());
     let stray = entries.find(|path| path.to_string_lossy().ends_with("-stray")).unwrap();
     fs::rename(stray, home.join("kept")).unwrap();
-    verbs.rows("partition move orders-0=1,2,3").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
