@@ -164,11 +164,9 @@ async fn until_alarm(cluster: &Cluster, text: Option<&str>) {
         let leader = topic.partitions[0].leader.ok_or("no leader")?;
         let alarms = BrokerAlarm::of_brokers(&admin, &[leader]).await.remove(0).1;
         let alarms = alarms.map_err(|error| error.to_string())?;
-        match (alarms.iter().find(|alarm| alarm.code == "dead-letters-failing"), text) {
-            (None, None) => Ok(()),
-            (Some(alarm), Some(text)) if alarm.message.contains(text) => Ok(()),
-            _ => Err(format!("{alarms:?}")),
-        }
+        let mut failing = alarms.iter().filter(|alarm| alarm.code == "dead-letters-failing");
+        let is_found = failing.any(|alarm| text.is_none_or(|text| alarm.message.contains(text)));
+        if is_found == text.is_some() { Ok(()) } else { Err(format!("{alarms:?}")) }
     });
     reached.await.unwrap();
 }
@@ -239,7 +237,9 @@ async fn groups_without_members_get_their_letters_and_their_alarm_after_a_restar
         order.into_iter().for_each(|node| cluster.node(node).kill().unwrap());
         order.into_iter().for_each(|node| cluster.node(node).restart().unwrap());
         cluster.wait_ready().await.unwrap();
-        until_alarm(&cluster, Some("creates it (2 more")).await;
+        for group in ["a", "b", "c"] {
+            until_alarm(&cluster, Some(&format!("share group {group:?} for jobs-0 are waiting"))).await;
+        }
     }
 
     create_topic(&cluster.admin(), "dlq.late", 1, &[(ACCEPTS_LETTERS, "true")]).await;
