@@ -114,7 +114,8 @@ pub(super) fn acquire(
 ) -> Result<Option<FetchedRecords>, ShareError> {
     let served = &lease.served;
     served.check_leads()?;
-    let fetch = Fetch::new(Arc::clone(&member.id), budget.mode, budget.records);
+    let fetch =
+        Fetch::new(Arc::clone(&member.id), budget.mode, budget.records).following_others(!budget.is_empty);
     let mut pass =
         Pass { lease, member, budget, fetch, parts: Vec::new(), jumps: 0, has_begun: false, generation: 0 };
     let outcome = pass.run();
@@ -125,7 +126,7 @@ pub(super) fn acquire(
         return outcome.map(|()| None);
     }
     member.acquired_at.store(served.service.clock.now().0, Ordering::Relaxed);
-    budget.records = budget.records.saturating_sub(fetch.records());
+    budget.records = if fetch.is_throttled() { 0 } else { budget.records.saturating_sub(fetch.records()) };
     let batches = batches_of(parts, Trimmer::new(fetch.acquired(), &mut budget.copied_bytes));
     served.replica.count_bytes_out(batches.iter().map(FetchedBatches::size).sum());
     served.service.metrics.count_deliveries(fetch.acquired());

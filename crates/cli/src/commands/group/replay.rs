@@ -144,7 +144,10 @@ fn failure(error: ReplayError) -> Failure {
         ReplayError::Client(error) => return error.into(),
         ReplayError::Build(error) => return error.into(),
         ReplayError::NoLetter(_) => {
-            return Failure::Usage { message, hint: "--dry-run lists the records that can be sent" };
+            return Failure::Usage {
+                message,
+                hint: "--dry-run lists the records that have not been sent back",
+            };
         }
         ReplayError::NoGroup { .. } | ReplayError::NotShareGroup { .. } => {
             "`klamm group list` shows the groups that exist, and their types"

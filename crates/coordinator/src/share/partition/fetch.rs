@@ -84,6 +84,9 @@ pub struct Fetch {
     ahead: Range<Offset>,
     /// Where a [resumed](SharePartition::resume) pass ends.
     resumed_end: Option<Offset>,
+    /// Whether the response has records of another partition already.
+    follows_others: bool,
+    is_throttled: bool,
 }
 
 impl Fetch {
@@ -96,7 +99,21 @@ impl Fetch {
             acquired: Vec::new(),
             ahead: Offset::ZERO..Offset(i64::MAX),
             resumed_end: None,
+            follows_others: false,
+            is_throttled: false,
         }
+    }
+
+    /// Says whether the response has records of another partition. The pass then leaves those that have failed
+    /// often to a later response.
+    #[must_use]
+    pub fn following_others(self, follows_others: bool) -> Self {
+        Self { follows_others, ..self }
+    }
+
+    /// Whether the pass has acquired records that have failed often, so that the response must get no others.
+    pub fn is_throttled(&self) -> bool {
+        self.is_throttled && self.records > 0
     }
 
     pub fn is_resumed(&self) -> bool {
@@ -316,7 +333,7 @@ impl SharePartition {
         }
     }
 
-    /// Keeps records that have failed often apart from others. If the pass has acquired nothing yet, it ends
+    /// Keeps records that have failed often apart from others. If the response has none yet, the pass ends
     /// after some of these records. Otherwise it ends before them.
     fn throttle(&self, fetch: &mut Fetch, range: &PendingRange) {
         let first = range.offsets.start;
@@ -325,7 +342,8 @@ impl SharePartition {
         if self.config.throttle(range.delivery_count, 1).is_none() {
             return;
         }
-        if fetch.records == 0 {
+        if fetch.records == 0 && !fetch.follows_others {
+            fetch.is_throttled = true;
             // The range may go on in later batches.
             let whole = self.pending.next(first..fetch.ahead.end).map_or(1, |whole| length(&whole.offsets));
             fetch.ahead.end =

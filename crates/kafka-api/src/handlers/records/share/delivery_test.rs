@@ -286,3 +286,23 @@ async fn a_member_at_its_limit_gets_an_empty_response_early_and_holds_up_no_othe
         assert!(more.copied.is_empty(), "the limit holds for all partitions of the leader together");
     }
 }
+
+/// The partitions take turns, so the two rounds begin at different ones.
+#[tokio::test]
+async fn a_last_delivery_comes_without_the_records_of_other_partitions() {
+    for empty_fetches in 1..=2 {
+        let queue = Queue::new().await;
+        queue.set("share.delivery.count.limit", "3").await;
+        let mut member = queue.member(1);
+        for _ in 0..empty_fetches {
+            member.send(ShareFetchRequest { max_wait_ms: 20, ..fetch_from(&[0, 1]) }).await;
+        }
+        queue.produce(1).await;
+        let release = || with_acks(fetch_from(&[0, 1]), &[(0, 0, RELEASE)]);
+        member.send(fetch_from(&[0, 1])).await;
+        member.send(release()).await;
+        queue.append(1, batch(&["v"])).await;
+        assert_eq!(member.send(release()).await.batches().len(), 1);
+        assert_eq!(member.send(fetch_from(&[0, 1])).await.batches().len(), 1);
+    }
+}
