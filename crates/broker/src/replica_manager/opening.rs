@@ -153,7 +153,9 @@ impl ReplicaManager {
         };
         let message = format!(
             "the directory of {first} was gone at a start{others}, and no other replica is known to have all its records; start \
-             the other replicas, or stop the node, and mount its disk or put the directory back in place of the empty one"
+             the other replicas, or stop the node, and mount its disk or put the directory back in place of the empty one. \
+             If it is not wanted or cannot return, `klamm partition elect {first} --unclean` elects the longest log, \
+             and loses the records that this one lacks"
         );
         Some(Alarm { code: AlarmCode::OnlyCopyMissing, message })
     }

@@ -181,6 +181,13 @@ async fn a_leader_that_was_restored_from_a_snapshot_is_named_and_not_followed() 
     scene.stop(1).await;
     fs::remove_dir_all(data.join("orders-0")).unwrap();
     scene.cluster.node(1).restart().unwrap();
+    scene.until_health(2, "klamm partition elect orders-0 --unclean").await;
+    let elected = wait_for("the election of the longest log", 60 * SECOND, async || {
+        let output =
+            Verbs::at(&scene.cluster, 2).run(&["partition", "elect", "orders-0", "--unclean", "--yes"]).await;
+        if output.status.success() { Ok(()) } else { Err(format!("{output:?}")) }
+    });
+    elected.await.unwrap();
     scene.until_health(2, "healthy: cluster").await;
     Verbs::at(&scene.cluster, 2).rows("partition move orders-0=1,2,3 --wait").await;
     scene.assert_whole().await;
