@@ -43,7 +43,7 @@ pub struct Claimant {
     pub history: HistoryImage,
     /// The offset of the last record in its metadata.
     pub offset: Offset,
-    /// Whether the cluster has committed an upload, or has used a bucket at this location. Its bucket then
+    /// Whether the cluster has committed an upload, or has used any bucket. Its bucket then
     /// has an owner, so a bucket without one must be the wrong bucket.
     pub has_objects: bool,
 }

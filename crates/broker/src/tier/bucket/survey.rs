@@ -109,7 +109,7 @@ impl Surveyor {
     pub(super) async fn survey(&mut self, on_doubt: impl FnOnce() + Send) -> Result<Surveyed, BucketError> {
         let listed_at = self.clock.now();
         // This is read before the listing, or another broker's first claim could come between the two.
-        let was_used = self.metadata.image().has_used_store(&self.tier.store().to_string());
+        let was_used = traces::has_used_any_store(&self.metadata.image());
         let survey = self.list().await.inspect_err(|_| self.notice.interrupt())?;
         let (mut image, mut claimant) = self.current(was_used)?;
         let mut verdict = survey.judge(&claimant);
@@ -137,7 +137,7 @@ impl Surveyor {
             own.clear();
             self.confirm_place(&image, claimant.mark(owner), &survey).await?;
         }
-        if is_confirmed && !was_used {
+        if is_confirmed && !image.has_used_store(&self.tier.store().to_string()) {
             traces::note_used(self.tier.store(), &self.controller).await;
         }
         let of_place = self.unconfirmed_since.map(|_| Contest::OtherPlace);

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use klamm_metadata::used_store_mark;
+use klamm_metadata::{ConfigResource, MetadataImage, is_used_store_mark, used_store_mark};
 use klamm_pb::controller::v1 as pb;
 use klamm_pb::metadata::v1::ResourceType;
 use klamm_tier::backup::Mark;
@@ -30,6 +30,13 @@ pub(super) async fn confirm_place(
         tier.store().put(&own.key(), Bytes::new()).await?;
     }
     Ok(verdict != PlaceVerdict::Unconfirmed)
+}
+
+/// Whether the cluster has claimed a store at any location. An empty one is then a broker's mistake, or a move
+/// that an operator must confirm.
+pub(super) fn has_used_any_store(image: &MetadataImage) -> bool {
+    let marks = image.configs.resource(&ConfigResource::Planner);
+    marks.is_some_and(|marks| marks.iter().any(|(key, value)| is_used_store_mark(key, value)))
 }
 
 /// Notes in the metadata that `store` has a claim of this cluster. The next survey repeats a change that has

@@ -33,6 +33,8 @@ pub(super) struct Cluster {
     leader_epoch: LeaderEpoch,
     clocks: ClockPoll,
     is_tiered: bool,
+    /// Whether the metadata says that a store has been claimed.
+    has_used_store: bool,
     /// How many uploaded records stay on the disks.
     local_records: i64,
     /// The cluster's `klamm.trash.retention.ms`.
@@ -147,6 +149,7 @@ impl Cluster {
             leader_epoch: LeaderEpoch(0),
             clocks: ClockPoll::default(),
             is_tiered: false,
+            has_used_store: false,
             local_records: [0, 2, 1_000][site.chance.range(0, 2) as usize],
             grace_ms: 0,
         }

@@ -32,7 +32,8 @@ pub(super) struct Surveyor {
 
 impl Cluster {
     fn claimant(&self) -> Claimant {
-        Claimant::of(&self.metadata.image).expect("the quorum has an id")
+        let claimant = Claimant::of(&self.metadata.image).expect("the quorum has an id");
+        Claimant { has_objects: claimant.has_objects || self.has_used_store, ..claimant }
     }
 
     fn surveyor(&mut self, index: usize) -> &mut Surveyor {
@@ -121,6 +122,7 @@ impl Cluster {
             self.confirm_place(index, &survey, owner, site)?;
         }
         self.brokers[index].store_mut(site)?.claims.insert(owner);
+        self.has_used_store = true;
         self.surveyor(index).owner = Some(owner);
         self.surveyor(index).is_alone = is_alone;
         self.back_up(index, owner, &own, site)?;
