@@ -150,8 +150,14 @@ impl Cluster {
         let logs = &mut self.brokers[index].logs;
         if let Some(log) = logs.get_mut(&topic) {
             let has_id = std::mem::replace(&mut log.has_id, true);
-            let found =
-                FoundLog { is_of_topic: has_id.then_some(true), has_id, was_removed: false, is_counted_on };
+            // A log of several segments has a segment list, which names its topic.
+            let is_recognised = has_id || log.local.len() > 1;
+            let found = FoundLog {
+                is_of_topic: is_recognised.then_some(true),
+                has_id,
+                was_removed: false,
+                is_counted_on,
+            };
             if matches!(found.opening(), Opening::Use | Opening::Adopt) {
                 return;
             }
