@@ -150,8 +150,9 @@ impl Cluster {
         let logs = &mut self.brokers[index].logs;
         if let Some(log) = logs.get_mut(&topic) {
             let has_id = std::mem::replace(&mut log.has_id, true);
-            // A log of several segments has a segment list, which names its topic.
-            let is_recognised = has_id || log.local.len() > 1;
+            // A log of several segments has a segment list, which names its topic. A replica in sync
+            // must do without that list too.
+            let is_recognised = has_id || (log.local.len() > 1 && !is_counted_on);
             let found = FoundLog {
                 is_of_topic: is_recognised.then_some(true),
                 has_id,
