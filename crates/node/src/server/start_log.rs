@@ -32,7 +32,8 @@ pub(super) fn log_settings(config: &NodeConfig, loaded: &LoadedSettings, derived
             "controller.quorum.voters names a port of this node that its controller does not listen on"
         );
     }
-    let (node_id, roles) = (config.node_id, config.roles);
+    let node_id = config.node_id;
+    let roles = config.roles;
     let version = env!("CARGO_PKG_VERSION");
     tracing::info!(%node_id, broker = roles.broker, controller = roles.controller, version, "starting");
 }
