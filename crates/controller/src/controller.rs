@@ -386,10 +386,28 @@ async fn found(raft: Raft, founders: BTreeMap<u64, ControllerNode>, this: u64) {
     let rank = founders.keys().filter(|founder| **founder < this).count();
     // Usually the first founder has created the quorum by then and stands for election without a competitor.
     tokio::time::sleep(FOUNDING_STAGGER * u32::try_from(rank).unwrap_or(u32::MAX)).await;
-    if matches!(raft.is_initialized().await, Ok(false))
-        && let Err(error) = raft.initialize(founders).await
-    {
-        tracing::info!(%error, "another node has already created the metadata quorum");
+    if !matches!(raft.is_initialized().await, Ok(false)) {
+        return;
+    }
+    match raft.initialize(founders).await {
+        Ok(()) => repeat_first_election(&raft).await,
+        Err(error) => tracing::info!(%error, "another node has already created the metadata quorum"),
+    }
+}
+
+/// Stands for election again until the new quorum has a leader, or the election timeout is as quick. Founders
+/// refuse votes while they still ask each other for their state, and Raft requests each vote only once.
+async fn repeat_first_election(raft: &Raft) {
+    let timeout = Duration::from_millis(raft.config().election_timeout_min);
+    let mut metrics = raft.server_metrics();
+    let mut pause = FOUNDING_STAGGER;
+    while pause < timeout {
+        let elected = wait_until(&mut metrics, |metrics| metrics.current_leader.is_some());
+        // The pre-vote protects a leader that this node does not know yet.
+        if tokio::time::timeout(pause, elected).await.is_ok() || raft.trigger().elect(true).await.is_err() {
+            return;
+        }
+        pause *= 2;
     }
 }
 

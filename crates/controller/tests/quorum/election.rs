@@ -29,6 +29,25 @@ fn a_leader_whose_process_is_gone_is_replaced_without_waiting_for_its_silence() 
 }
 
 #[test]
+fn the_first_election_is_repeated_if_the_other_founders_were_not_ready_for_it() {
+    let mut cluster = Cluster::planned(3, |options| {
+        options.timing.election_timeout_min_ms = 60_000;
+        options.timing.election_timeout_max_ms = 120_000;
+    });
+    for id in [2, 3] {
+        cluster.start_node(id);
+    }
+    for id in [2, 3] {
+        cluster.wait_for(id, |status| status.awaited.len() == 1);
+    }
+    // Their pauses between two calls grow, so the first founder asks for their votes during one of them.
+    std::thread::sleep(Duration::from_millis(400));
+    cluster.start_node(1);
+    let active = cluster.active();
+    assert_eq!(cluster.wait_for(active, |status| status.is_active).failure, None);
+}
+
+#[test]
 fn a_returning_follower_does_not_depose_the_leader() {
     let cluster = Cluster::start(3);
     accepted(cluster.submit(set("m", "k", "v")));
