@@ -4,7 +4,6 @@ pub(crate) mod columns;
 pub(crate) mod json;
 pub(crate) mod progress;
 pub(crate) mod rows;
-pub(crate) mod shell;
 pub(crate) mod table;
 
 pub(crate) use klamm_cli_records::say;

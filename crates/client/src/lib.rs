@@ -9,7 +9,8 @@
 //!   id, and applies a timeout to every request.
 //! - [`Cluster`]: the known brokers and partition leaders, and one connection to each broker in use.
 //! - [`Admin`], [`Producer`], [`Consumer`], [`GroupConsumer`], [`ShareConsumer`]: the operations on a cluster.
-//! - [`status`]: the state of partitions and disks, the lag of a commit, and the offsets of a reset.
+//! - [`status`]: the state of partitions and disks, the lag of a commit, and the offsets of a reset or a trim.
+//! - [`access`]: how ACLs and quotas are written, and what a user may do.
 //! - [`loss`]: how many records a change would delete.
 //! - [`replay`]: sends the dead letters of a share group back to their topic.
 //! - [`why`]: what is wrong with a cluster, by its causes.
@@ -20,6 +21,7 @@
 //! An `async fn` is compiled again in each crate that awaits it, at that crate's level of optimisation. So the few
 //! functions that all operations pass through, and those that work on every record, return a boxed future.
 
+pub mod access;
 mod admin;
 mod cluster;
 mod connection;
@@ -33,7 +35,9 @@ mod partitioner;
 mod producer;
 pub mod replay;
 mod retries;
+mod selection;
 mod share_consumer;
+pub mod shell;
 pub mod status;
 mod view;
 pub mod why;
@@ -57,19 +61,20 @@ pub use error::{ApiError, ClientError};
 pub use group_consumer::{GroupConsumer, MemberOptions, Subscription};
 pub use klamm_pb::controller::v1::{BlockedPartition, NodePlan, Plan, PlannedMove};
 pub use klamm_security::audit;
-pub use klamm_security::quota::{EntityType, QuotaEntity, QuotaWindow, TokenBucket};
+pub use klamm_security::quota::{EntityType, QuotaEntity, QuotaKind, QuotaWindow, TokenBucket};
 pub use klamm_security::sasl::SaslMechanism;
 pub use klamm_security::tls::{
     HttpsTrust, NameRules, ServerTls, Store, TlsError, describe as describe_tls_error, subject_of,
 };
 pub use klamm_security::{
-    AclBinding, AclEntry, ClientSecurity, Login, Operation, PatternType, Permission, ResourcePattern,
-    ResourceType, Secret,
+    AclBinding, AclEntry, ClientSecurity, Decision, EVERYONE, Login, Operation, PatternType, Permission,
+    ResourcePattern, ResourceType, Secret,
 };
 pub use klamm_types::{NodeAddress, ParseAddressError};
 pub use offsets::{Isolation, OffsetSpec, PartitionOffset};
 pub use options::ClientOptions;
 pub use partitioner::partition_of_key;
 pub use producer::{Acks, Delivered, Delivery, OwnedRecord, ProduceError, Producer, ProducerOptions};
+pub use selection::TopicSelection;
 pub use share_consumer::ShareConsumer;
 pub use view::{Leader, PartitionView, TopicView};

@@ -5,8 +5,10 @@ mod disk;
 mod log_range;
 mod partition;
 mod reset;
+mod trim;
 
 pub use disk::DiskSpace;
 pub use log_range::LogRange;
 pub use partition::{MIN_ISR_SETTING, PartitionCounts, PartitionState, min_isr};
 pub use reset::{NoCommitToShift, ResetTarget};
+pub use trim::Cut;

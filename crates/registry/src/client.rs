@@ -4,6 +4,7 @@
 
 mod address;
 mod decoders;
+mod deletion;
 mod discovery;
 mod encoder;
 mod import;
@@ -14,6 +15,7 @@ mod transport;
 
 pub use address::{RegistryAddress, RegistryAddressError};
 pub use decoders::{Decoders, Decoding, Undecoded};
+pub use deletion::Deletion;
 pub use discovery::{DiscoveryError, LISTENER_SETTING, find_registry};
 pub use encoder::{Encoder, subject_of};
 pub use import::{Import, ImportError};

@@ -6,6 +6,7 @@
 
 pub(crate) mod acl;
 
+use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
@@ -13,7 +14,7 @@ use klamm_metadata::MetadataImage;
 use klamm_types::mutant;
 
 use crate::authorizer::acl::{
-    AclEntry, Operation, PatternType, Permission, ResourcePattern, ResourceType, stored_name,
+    AclBinding, AclEntry, Operation, PatternType, Permission, ResourcePattern, ResourceType, stored_name,
 };
 use crate::principal::Principal;
 
@@ -37,42 +38,106 @@ pub struct Authorizer {
 }
 
 /// The principal of entries for everyone.
-const EVERYONE: &str = "User:*";
+pub const EVERYONE: &str = "User:*";
+
+/// Why a request is allowed or denied. `T` is the ACL that has decided.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Decision<T> {
+    SuperUser,
+    Allowed(T),
+    Denied(T),
+    /// The resource has no ACL, and `allow.everyone.if.no.acl.found` is set.
+    Unprotected,
+    NotGranted,
+}
+
+impl<T> Decision<T> {
+    pub fn is_allowed(&self) -> bool {
+        matches!(self, Self::SuperUser | Self::Allowed(_) | Self::Unprotected)
+    }
+}
 
 impl Authorizer {
-    /// A denial that matches wins over everything but a super user; then a permission; without either, access
-    /// is denied.
+    /// From the values of `super.users` and `allow.everyone.if.no.acl.found`.
+    pub fn new(super_users: &str, allow_without_acl: bool) -> Self {
+        let users = super_users.split(';').map(str::trim).filter(|user| !user.is_empty());
+        Self { super_users: users.map(str::to_owned).collect(), allow_without_acl }
+    }
+
+    /// Whether the request is allowed by the ACLs in the metadata.
     pub fn allows(&self, image: &MetadataImage, request: &AccessRequest<'_>) -> bool {
         let principal = request.principal.to_string();
         if self.super_users.contains(&principal) {
             return true;
         }
-        let (mut is_allowed, mut has_acl) = (false, false);
         let index = image.configs.acl_index();
         let literal = |name| index.pattern(&stored_name(request.resource, PatternType::Literal, name));
         let prefixed = stored_name(request.resource, PatternType::Prefixed, request.name);
         let literals = [request.name, ResourcePattern::EVERY].into_iter().filter_map(literal);
-        for pattern in literals.chain(index.prefixes_of(&prefixed)) {
+        let patterns = literals.chain(index.prefixes_of(&prefixed)).map(|pattern| {
+            let keys = pattern.keys_of(&principal).chain(pattern.keys_of(EVERYONE));
+            keys.filter_map(AclEntry::from_stored_key)
+        });
+        self.decide(patterns, request).is_allowed()
+    }
+
+    /// Decides as [`Self::allows`] does, by a sorted list of ACLs, for tools that have no metadata image.
+    pub fn explain<'a>(
+        &self,
+        sorted: &'a [AclBinding],
+        request: &AccessRequest<'_>,
+    ) -> Decision<&'a AclBinding> {
+        let principal = request.principal.to_string();
+        if self.super_users.contains(&principal) {
+            return Decision::SuperUser;
+        }
+        let literals = [request.name, ResourcePattern::EVERY].map(|name| (PatternType::Literal, name));
+        let prefixes = (0..=request.name.len()).filter_map(|end| request.name.get(..end));
+        let names = literals.into_iter().chain(prefixes.map(|prefix| (PatternType::Prefixed, prefix)));
+        let patterns = names.map(|(pattern, name)| {
+            let wanted = (request.resource, pattern, name);
+            equal_range(sorted, |acl| {
+                (acl.pattern.resource, acl.pattern.pattern, acl.pattern.name.as_str()).cmp(&wanted)
+            })
+        });
+        let patterns = patterns.filter(|acls| !acls.is_empty()).map(|acls| {
+            let of = |who: &str| equal_range(acls, |acl| acl.entry.principal.as_str().cmp(who));
+            of(&principal).iter().chain(of(EVERYONE))
+        });
+        self.decide(patterns, request)
+    }
+
+    /// A denial wins over a permission, and without either, access is denied. `patterns` has an item for each
+    /// pattern with ACLs that matches the resource: its entries for the principal and for everyone.
+    fn decide<T: AsRef<AclEntry>>(
+        &self,
+        patterns: impl Iterator<Item = impl Iterator<Item = T>>,
+        request: &AccessRequest<'_>,
+    ) -> Decision<T> {
+        let mut grant = None;
+        let mut has_acl = false;
+        for acls in patterns {
             has_acl = true;
-            for who in [principal.as_str(), EVERYONE] {
-                let entries = pattern.keys_of(who).filter_map(AclEntry::from_stored_key);
-                for entry in entries.filter(|entry| matches_host(&entry.host, request.host)) {
-                    match entry.permission {
-                        Permission::Deny
-                            if (entry.operation == request.operation
-                                || entry.operation == Operation::All)
-                                && !mutant!("acl-denial-ignored") =>
-                        {
-                            return false;
-                        }
-                        Permission::Allow if entry.operation.implies(request.operation) => is_allowed = true,
-                        Permission::Deny | Permission::Allow => {}
+            for acl in acls.filter(|acl| matches_host(&acl.as_ref().host, request.host)) {
+                let AclEntry { operation, permission, .. } = *acl.as_ref();
+                match permission {
+                    Permission::Deny
+                        if (operation == request.operation || operation == Operation::All)
+                            && !mutant!("acl-denial-ignored") =>
+                    {
+                        return Decision::Denied(acl);
                     }
+                    Permission::Allow if operation.implies(request.operation) => grant = grant.or(Some(acl)),
+                    Permission::Deny | Permission::Allow => {}
                 }
             }
         }
         let is_unprotected = !has_acl || mutant!("protected-resource-open-to-all");
-        is_allowed || (is_unprotected && self.allow_without_acl)
+        match grant {
+            Some(acl) => Decision::Allowed(acl),
+            None if is_unprotected && self.allow_without_acl => Decision::Unprotected,
+            None => Decision::NotGranted,
+        }
     }
 
     /// Whether the principal may do `operation` to at least one resource of the kind (KIP-679).
@@ -105,6 +170,13 @@ impl Authorizer {
         };
         allows_below("") || has_usable_grant(&request.principal.to_string()) || has_usable_grant(EVERYONE)
     }
+}
+
+/// The ACLs of a sorted list that `compare` finds equal.
+fn equal_range(sorted: &[AclBinding], compare: impl Fn(&AclBinding) -> Ordering) -> &[AclBinding] {
+    let start = sorted.partition_point(|acl| compare(acl).is_lt());
+    let end = sorted.partition_point(|acl| compare(acl).is_le());
+    sorted.get(start..end).unwrap_or_default()
 }
 
 /// Addresses are compared, not their texts: `::1` has several, and an IPv4 client may arrive as an IPv6 one.

@@ -2,7 +2,6 @@ use klamm_metadata::{ConfigResource, MetadataDelta, MetadataProvenance, Metadata
 use proptest::prelude::*;
 
 use super::*;
-use crate::authorizer::acl::AclBinding;
 
 const HOST: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 1));
 
@@ -128,13 +127,18 @@ proptest! {
         operation in proptest::sample::select(Operation::ALL),
     ) {
         let gone: Vec<_> = acls.iter().take(removed).cloned().collect();
-        let left: Vec<_> = acls.iter().filter(|acl| !gone.contains(acl)).cloned().collect();
+        let mut left: Vec<_> = acls.iter().filter(|acl| !gone.contains(acl)).cloned().collect();
+        left.sort_unstable();
         let principal = Principal::user(&who);
         let resource = ResourceType::Topic;
         let request = AccessRequest { principal: &principal, host: HOST, operation, resource, name: &name };
         let authorizer = Authorizer { allow_without_acl, ..Authorizer::default() };
         prop_assert_eq!(
             authorizer.allows(&image(&acls, &gone), &request),
+            model(&left, allow_without_acl, &request)
+        );
+        prop_assert_eq!(
+            authorizer.explain(&left, &request).is_allowed(),
             model(&left, allow_without_acl, &request)
         );
     }

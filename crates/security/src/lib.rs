@@ -41,7 +41,7 @@ pub mod tls;
 pub use authorizer::acl::{
     AclBinding, AclEntry, Operation, PatternType, Permission, ResourcePattern, ResourceType,
 };
-pub use authorizer::{AccessRequest, Authorizer};
+pub use authorizer::{AccessRequest, Authorizer, Decision, EVERYONE};
 pub use client::{ClientSecurity, Login, LoginExchange};
 pub use logged_rejections::LoggedRejections;
 pub use principal::Principal;

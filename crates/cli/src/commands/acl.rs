@@ -3,16 +3,15 @@
 use std::io::Write;
 
 use clap::Subcommand;
-use klamm_client::{AclBinding, AclEntry, Admin, Operation, Permission, SecurityAdmin};
+use klamm_client::access::{
+    AclSelection, Resource, new_acls, operation, operation_name, permission, permission_name, principal,
+};
+use klamm_client::{AclBinding, Admin, Operation, Permission, SecurityAdmin};
 use serde::Serialize;
 
 use crate::exit::{Exit, Failure};
 use crate::output::{Format, rows};
 use crate::session::{ConnectArgs, FormatArgs, block_on};
-
-mod pattern;
-
-use pattern::{PatternArg, operation, principal};
 
 /// What can be done with access control lists.
 ///
@@ -53,7 +52,7 @@ pub struct ChangeArgs {
     operations: Vec<Operation>,
     /// The resource; may be given several times.
     #[arg(long, required = true, value_name = "RESOURCE")]
-    on: Vec<PatternArg>,
+    on: Vec<Resource>,
     /// Only from this IP address.
     #[arg(long, value_name = "ADDRESS", default_value = "*")]
     host: String,
@@ -77,7 +76,13 @@ pub struct RemoveArgs {
     operations: Vec<Operation>,
     /// Only the ACLs of this resource, as `klamm acl list` shows it; may be given several times.
     #[arg(long, value_name = "RESOURCE")]
-    on: Vec<PatternArg>,
+    on: Vec<Resource>,
+    /// Only the ACLs for this IP address, or with * only those for all addresses.
+    #[arg(long, value_name = "ADDRESS")]
+    host: Option<String>,
+    /// Only the ACLs that allow, or only those that deny.
+    #[arg(long, value_name = "allow|deny", value_parser = permission)]
+    permission: Option<Permission>,
     /// Only show the ACLs; change nothing.
     #[arg(long)]
     dry_run: bool,
@@ -100,11 +105,11 @@ struct AclRow {
 impl AclRow {
     fn new(AclBinding { pattern, entry }: &AclBinding) -> Self {
         Self {
-            resource: PatternArg(pattern.clone()).to_string(),
+            resource: Resource(pattern.clone()).to_string(),
             principal: entry.principal.clone(),
             host: entry.host.clone(),
-            operation: entry.operation.name().to_lowercase().replace('_', "-"),
-            permission: if entry.permission == Permission::Allow { "allow" } else { "deny" },
+            operation: operation_name(entry.operation),
+            permission: permission_name(entry.permission),
         }
     }
 
@@ -145,18 +150,7 @@ async fn list(args: &ListArgs, stdout: &mut impl Write) -> Result<Exit, Failure>
 }
 
 async fn change(args: &ChangeArgs, permission: Permission, stdout: &mut impl Write) -> Result<Exit, Failure> {
-    let lines = args.on.iter().flat_map(|PatternArg(pattern)| {
-        args.operations.iter().map(move |operation| AclBinding {
-            pattern: pattern.clone(),
-            entry: AclEntry {
-                principal: args.user.clone(),
-                host: args.host.clone(),
-                operation: *operation,
-                permission,
-            },
-        })
-    });
-    let acls: Vec<_> = lines.collect();
+    let acls = new_acls(&args.user, &args.host, permission, &args.operations, &args.on);
     if !args.dry_run {
         let admin = args.connect.admin().await?;
         let answer = SecurityAdmin::new(&admin).create_acls(&acls).await;
@@ -169,11 +163,14 @@ async fn change(args: &ChangeArgs, permission: Permission, stdout: &mut impl Wri
 async fn remove(args: &RemoveArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
     let admin = args.connect.admin().await?;
     let mut acls = known(&admin).await?;
-    acls.retain(|AclBinding { pattern, entry }| {
-        entry.principal == args.user
-            && (args.operations.is_empty() || args.operations.contains(&entry.operation))
-            && (args.on.is_empty() || args.on.iter().any(|wanted| wanted.0 == *pattern))
-    });
+    let selection = AclSelection {
+        principal: args.user.clone(),
+        operations: args.operations.clone(),
+        resources: args.on.clone(),
+        host: args.host.clone(),
+        permission: args.permission,
+    };
+    acls.retain(|acl| selection.has(acl));
     if acls.is_empty() {
         return Err(Failure::Usage {
             message: format!("{} has no such line", args.user),

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io::Write;
 
 use clap::Subcommand;
+use klamm_client::access::{DEFAULT_ENTITY, quota_entity};
 use klamm_client::{EntityType, QuotaEntity, SecurityAdmin};
 use serde::Serialize;
 
@@ -11,9 +12,6 @@ use super::config::resource::rejected;
 use crate::exit::{Exit, Failure};
 use crate::output::{Format, json, rows};
 use crate::session::{ConnectArgs, FormatArgs, block_on};
-
-/// The name that stands for the default of an entity type.
-const DEFAULT: &str = "*";
 
 /// What can be done with quotas.
 #[derive(Debug, Subcommand)]
@@ -86,17 +84,8 @@ struct EntityArgs {
 
 impl EntityArgs {
     fn entity(&self) -> Result<QuotaEntity, Failure> {
-        let parts = [
-            (EntityType::User, &self.user),
-            (EntityType::ClientId, &self.client),
-            (EntityType::Ip, &self.ip),
-        ];
-        let parts = parts.into_iter().filter_map(|(entity_type, name)| {
-            name.as_deref().map(|name| (entity_type.name(), (name != DEFAULT).then_some(name)))
-        });
-        QuotaEntity::new(parts).map_err(|error| Failure::Usage {
-            message: error.to_string(),
-            hint: "name it with --user, --client or --ip",
+        quota_entity(self.user.as_deref(), self.client.as_deref(), self.ip.as_deref()).map_err(|error| {
+            Failure::Usage { message: error.to_string(), hint: "name it with --user, --client or --ip" }
         })
     }
 }
@@ -156,8 +145,9 @@ async fn list(args: &ListArgs, stdout: &mut impl Write) -> Result<Exit, Failure>
         })
     });
     let cells = |row: &QuotaRow<'_>| {
-        let name =
-            |of: EntityType| row.entity.get(of.name()).map_or("-", |name| name.unwrap_or(DEFAULT)).to_owned();
+        let name = |of: EntityType| {
+            row.entity.get(of.name()).map_or("-", |name| name.unwrap_or(DEFAULT_ENTITY)).to_owned()
+        };
         [
             name(EntityType::User),
             name(EntityType::ClientId),

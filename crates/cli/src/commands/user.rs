@@ -140,7 +140,7 @@ fn password(file: Option<&PathBuf>) -> Result<Secret, Failure> {
 }
 
 async fn exists(admin: SecurityAdmin<'_>, user: &str) -> Result<bool, ClientError> {
-    Ok(admin.list_users().await?.iter().any(|known| known.name == user))
+    Ok(admin.user(user).await?.is_some())
 }
 
 async fn set(args: &SetArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use klamm_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
+use klamm_protocol::messages::describe_client_quotas_request::ComponentData;
 use klamm_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
 use klamm_security::quota::QuotaEntity;
 
@@ -12,7 +13,25 @@ use crate::error::{ApiError, ClientError};
 impl SecurityAdmin<'_> {
     /// All quotas, by entity and key.
     pub async fn list_quotas(&self) -> Result<BTreeMap<QuotaEntity, BTreeMap<String, f64>>, ClientError> {
-        let request = DescribeClientQuotasRequest::default();
+        self.describe_quotas(DescribeClientQuotasRequest::default()).await
+    }
+
+    /// The quotas that are set for exactly this entity, by key.
+    pub async fn quotas_of(&self, entity: &QuotaEntity) -> Result<BTreeMap<String, f64>, ClientError> {
+        let components = entity.parts().map(|(entity_type, name)| ComponentData {
+            entity_type: entity_type.name().to_owned(),
+            // Kafka's numbers are 0 for a name and 1 for the default.
+            match_type: i8::from(name.is_none()),
+            r#match: name.map(str::to_owned),
+        });
+        let request = DescribeClientQuotasRequest { components: components.collect(), strict: true };
+        Ok(self.describe_quotas(request).await?.remove(entity).unwrap_or_default())
+    }
+
+    async fn describe_quotas(
+        &self,
+        request: DescribeClientQuotasRequest,
+    ) -> Result<BTreeMap<QuotaEntity, BTreeMap<String, f64>>, ClientError> {
         let found = self.0.look_up(&request, |answer| {
             ApiError::check(answer.error_code, answer.error_message.as_deref())?;
             Ok(answer.entries.unwrap_or_default())

@@ -8,9 +8,10 @@ use klamm_protocol::messages::alter_user_scram_credentials_request::{
 };
 use klamm_protocol::messages::create_acls_request::AclCreation;
 use klamm_protocol::messages::delete_acls_request::DeleteAclsFilter;
+use klamm_protocol::messages::describe_user_scram_credentials_request::UserName;
 use klamm_protocol::messages::{
     AlterUserScramCredentialsRequest, CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest,
-    DescribeUserScramCredentialsRequest,
+    DescribeClusterRequest, DescribeUserScramCredentialsRequest,
 };
 use klamm_security::scram::{ScramMechanism, random, salted_password};
 use klamm_security::{
@@ -22,6 +23,8 @@ use crate::error::{ApiError, ClientError};
 
 /// Kafka's number for anything in a filter.
 const ANY: i8 = 1;
+/// Kafka's number for all patterns that apply to the name in a filter.
+const MATCH: i8 = 2;
 /// The iterations of new passwords, as in Kafka's tools.
 const ITERATIONS: NonZeroU32 = NonZeroU32::new(8_192).unwrap();
 
@@ -41,9 +44,35 @@ impl<'a> SecurityAdmin<'a> {
         Self(admin)
     }
 
+    /// Whether the cluster allows this client an operation on the cluster itself. A client that may not
+    /// describe the cluster is refused all.
+    pub async fn may(&self, operation: Operation) -> Result<bool, ClientError> {
+        let request =
+            DescribeClusterRequest { include_cluster_authorized_operations: true, ..Default::default() };
+        let found = self.0.look_up(&request, |answer| {
+            ApiError::check(answer.error_code, answer.error_message.as_deref())?;
+            Ok(answer.cluster_authorized_operations)
+        });
+        // The number is negative if the broker does not report the operations.
+        found.await.map(|bits| bits < 0 || bits & (1 << operation.code()) != 0)
+    }
+
     /// All users with a password in the metadata, by name.
     pub async fn list_users(&self) -> Result<Vec<UserDescription>, ClientError> {
-        let request = DescribeUserScramCredentialsRequest { users: None };
+        self.describe_users(None).await
+    }
+
+    /// The user with this name, if it has a password in the metadata.
+    pub async fn user(&self, name: &str) -> Result<Option<UserDescription>, ClientError> {
+        let found = self.describe_users(Some(vec![UserName { name: name.to_owned() }])).await?;
+        Ok(found.into_iter().find(|user| user.name == name))
+    }
+
+    async fn describe_users(
+        &self,
+        users: Option<Vec<UserName>>,
+    ) -> Result<Vec<UserDescription>, ClientError> {
+        let request = DescribeUserScramCredentialsRequest { users };
         let found = self.0.look_up(&request, |answer| {
             ApiError::check(answer.error_code, answer.error_message.as_deref())?;
             Ok(answer.results)
@@ -51,6 +80,7 @@ impl<'a> SecurityAdmin<'a> {
         let mut users: Vec<_> = found
             .await?
             .into_iter()
+            .filter(|user| user.error_code != ErrorCode::ResourceNotFound.code())
             .map(|user| UserDescription {
                 name: user.user,
                 mechanisms: user
@@ -94,8 +124,7 @@ impl<'a> SecurityAdmin<'a> {
     /// # Errors
     /// [`ClientError`] if there is no response, or the cluster returns an error; RESOURCE_NOT_FOUND if there is no such user.
     pub async fn delete_user(&self, user: &str) -> Result<(), ClientError> {
-        let known = self.list_users().await?.into_iter().find(|known| known.name == user);
-        let Some(known) = known else {
+        let Some(known) = self.user(user).await? else {
             return Err(ClientError::Api(ApiError { code: ErrorCode::ResourceNotFound, message: None }));
         };
         for mechanism in known.mechanisms {
@@ -118,15 +147,27 @@ impl<'a> SecurityAdmin<'a> {
 
     /// All ACLs, by resource.
     pub async fn list_acls(&self) -> Result<Vec<AclBinding>, ClientError> {
+        self.describe_acls(all_acls()).await
+    }
+
+    /// The ACLs that name this principal, by resource.
+    pub async fn acls_of(&self, principal: &str) -> Result<Vec<AclBinding>, ClientError> {
+        self.describe_acls(DescribeAclsRequest { principal_filter: Some(principal.to_owned()), ..all_acls() })
+            .await
+    }
+
+    /// The ACLs that apply to a resource, also by a prefix or the wildcard, in order.
+    pub async fn acls_on(&self, resource: ResourceType, name: &str) -> Result<Vec<AclBinding>, ClientError> {
         let request = DescribeAclsRequest {
-            resource_type_filter: ANY,
-            resource_name_filter: None,
-            pattern_type_filter: ANY,
-            principal_filter: None,
-            host_filter: None,
-            operation: ANY,
-            permission_type: ANY,
+            resource_type_filter: resource.code(),
+            resource_name_filter: Some(name.to_owned()),
+            pattern_type_filter: MATCH,
+            ..all_acls()
         };
+        self.describe_acls(request).await
+    }
+
+    async fn describe_acls(&self, request: DescribeAclsRequest) -> Result<Vec<AclBinding>, ClientError> {
         let found = self.0.look_up(&request, |answer| {
             ApiError::check(answer.error_code, answer.error_message.as_deref())?;
             Ok(answer.resources)
@@ -182,5 +223,17 @@ impl<'a> SecurityAdmin<'a> {
             ApiError::check(result.error_code, result.error_message.as_deref())?;
         }
         Ok(())
+    }
+}
+
+fn all_acls() -> DescribeAclsRequest {
+    DescribeAclsRequest {
+        resource_type_filter: ANY,
+        resource_name_filter: None,
+        pattern_type_filter: ANY,
+        principal_filter: None,
+        host_filter: None,
+        operation: ANY,
+        permission_type: ANY,
     }
 }

@@ -19,14 +19,10 @@ pub(crate) fn authorizer(settings: &ServerSettings) -> Result<Option<Authorizer>
         ));
     }
     let users = settings.get(keys::SUPER_USERS).unwrap_or_default();
-    let users = users.split(';').map(str::trim).filter(|user| !user.is_empty());
+    let authorizer = Authorizer::new(&users, settings.get(keys::ALLOW_EVERYONE_IF_NO_ACL_FOUND));
     let prefix = format!("{}:", Principal::TYPE);
-    if let Some(bad) = users.clone().find(|user| !user.starts_with(&prefix)) {
+    if let Some(bad) = authorizer.super_users.iter().find(|user| !user.starts_with(&prefix)) {
         return Err(format!("needs super.users like User:admin, separated by semicolons, not {bad:?}"));
     }
-    let super_users = users.map(str::to_owned).collect();
-    Ok(Some(Authorizer {
-        super_users,
-        allow_without_acl: settings.get(keys::ALLOW_EVERYONE_IF_NO_ACL_FOUND),
-    }))
+    Ok(Some(authorizer))
 }

@@ -15,6 +15,34 @@ use super::transport::{RegistryClient, RequestError, encoded};
 const PAGE_SCHEMAS: usize = 1_000;
 
 impl Setting {
+    /// The value that removes a setting.
+    pub const DEFAULT: &'static str = "DEFAULT";
+
+    /// The values that it can have.
+    pub fn values(self) -> &'static [&'static str] {
+        match self {
+            Self::Compatibility => &[
+                "BACKWARD",
+                "BACKWARD_TRANSITIVE",
+                "FORWARD",
+                "FORWARD_TRANSITIVE",
+                "FULL",
+                "FULL_TRANSITIVE",
+                "NONE",
+            ],
+            Self::Mode => &["READWRITE", "READONLY", "READONLY_OVERRIDE", "IMPORT"],
+        }
+    }
+
+    /// Reads one of its values or [`Self::DEFAULT`], in any case and also with hyphens.
+    pub fn parse(self, text: &str) -> Result<String, String> {
+        let value = text.to_uppercase().replace('-', "_");
+        if value == Self::DEFAULT || self.values().contains(&value.as_str()) {
+            return Ok(value);
+        }
+        Err(format!("one of {}, default", self.values().join(", ").to_lowercase()))
+    }
+
     fn path(self, subject: Option<&str>) -> String {
         let route = if self == Self::Mode { "mode" } else { "config" };
         subject.map_or_else(|| format!("/{route}"), |subject| format!("/{route}/{}", encoded(subject)))
@@ -255,6 +283,19 @@ impl RegistryClient {
     ) -> Result<(), RequestError> {
         let path = format!("{}{}", setting.path(subject), if force { "?force=true" } else { "" });
         self.send(Method::PUT, &path, json(fields)).await.map(drop)
+    }
+
+    /// Sets a value that [`Setting::parse`] has returned.
+    pub async fn change(
+        &self,
+        setting: Setting,
+        subject: Option<&str>,
+        value: &str,
+    ) -> Result<(), RequestError> {
+        match value {
+            Setting::DEFAULT => self.unset(setting, subject).await,
+            value => self.set(setting, subject, value).await,
+        }
     }
 
     /// Removes a setting, if there is one.

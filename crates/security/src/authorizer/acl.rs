@@ -178,6 +178,18 @@ pub struct AclBinding {
     pub entry: AclEntry,
 }
 
+impl AsRef<Self> for AclEntry {
+    fn as_ref(&self) -> &Self {
+        self
+    }
+}
+
+impl AsRef<AclEntry> for AclBinding {
+    fn as_ref(&self) -> &AclEntry {
+        &self.entry
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

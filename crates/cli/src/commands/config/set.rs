@@ -3,6 +3,7 @@
 use std::io::Write;
 use std::time::Duration;
 
+use klamm_client::shell::quoted;
 use klamm_client::{Admin, ApiError, ClientError, ConfigOperation, ConfigResource, ShareGroup};
 use klamm_config::dead_letters::GROUP_TOPIC;
 use klamm_protocol::ErrorCode;
@@ -13,7 +14,6 @@ use super::resource::ResourceArg;
 use crate::exit::{Exit, Failure};
 use crate::input::ask::ConfirmArgs;
 use crate::output::say;
-use crate::output::shell::quoted;
 use crate::session::{ConnectArgs, FormatArgs};
 
 const OFFSET_RESET: &str = "share.auto.offset.reset";

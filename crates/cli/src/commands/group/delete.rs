@@ -2,8 +2,7 @@
 
 use std::io::Write;
 
-use klamm_client::{Admin, ApiError, ClientError, GroupDescription};
-use klamm_protocol::ErrorCode;
+use klamm_client::{Admin, ClientError, GroupDescription};
 use serde::Serialize;
 
 use super::complain;
@@ -55,8 +54,5 @@ pub(super) async fn run(args: &DeleteArgs, stdout: &mut impl Write) -> Result<Ex
 
 /// Fails as the deletion would, if the group does not exist or has members.
 async fn check(admin: &Admin, group: &str) -> Result<(), ClientError> {
-    if GroupDescription::of_any_kind(admin, group).await?.members.is_empty() {
-        return Ok(());
-    }
-    Err(ApiError { code: ErrorCode::NonEmptyGroup, message: None }.into())
+    Ok(GroupDescription::of_any_kind(admin, group).await?.check_empty()?)
 }

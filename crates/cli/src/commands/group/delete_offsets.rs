@@ -2,10 +2,10 @@
 
 use std::io::Write;
 
-use klamm_client::{ClientError, CommittedOffset, GroupDescription, ShareGroup};
+use klamm_client::{ClientError, CommittedOffset, GroupDescription, ShareGroup, TopicSelection};
 use serde::Serialize;
 
-use super::{TopicSelection, complain};
+use super::complain;
 use crate::exit::{Exit, Failure};
 use crate::output::{Format, json};
 use crate::session::{ConnectArgs, FormatArgs};

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 
-use klamm_client::{Admin, ApiError, ClientError, CommittedOffset, GroupDescription, ShareGroup};
+use klamm_client::{Admin, ClientError, CommittedOffset, GroupDescription, ShareGroup, TopicSelection};
 use klamm_protocol::ErrorCode;
 use klamm_types::TopicPartition;
 use serde::Serialize;
 
 use super::target::{self, TargetArgs};
-use super::{TopicSelection, complain, say};
+use super::{complain, say};
 use crate::clock::now;
 use crate::exit::{Exit, Failure};
 use crate::input::places::partitions_of;
@@ -125,9 +125,8 @@ async fn check_group(args: &ResetArgs, admin: &Admin) -> Result<&'static str, Fa
             return Err(Failure::Usage { message, hint: "leave out --share, or choose another name" });
         }
         Ok(found) if found.members.is_empty() => {}
-        Ok(_) if args.execute => {
-            let error = ApiError { code: ErrorCode::NonEmptyGroup, message: None };
-            return Err(Failure::Rejected { subject, error });
+        Ok(found) if args.execute => {
+            found.check_empty().map_err(|error| Failure::Rejected { subject, error })?;
         }
         Ok(_) => say(&format!("{subject} has members; stop them before you use --execute")),
         Err(ClientError::Api(error)) if error.code == ErrorCode::GroupIdNotFound && !args.all_topics => {

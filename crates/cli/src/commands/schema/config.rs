@@ -10,12 +10,6 @@ use crate::exit::{Exit, Failure};
 use crate::output::rows;
 use crate::output::say;
 
-/// The value that removes a setting.
-const DEFAULT: &str = "DEFAULT";
-const LEVELS: [&str; 7] =
-    ["BACKWARD", "BACKWARD_TRANSITIVE", "FORWARD", "FORWARD_TRANSITIVE", "FULL", "FULL_TRANSITIVE", "NONE"];
-const MODES: [&str; 4] = ["READWRITE", "READONLY", "READONLY_OVERRIDE", "IMPORT"];
-
 /// The settings to show or change.
 #[derive(Debug, clap::Args)]
 pub struct ConfigArgs {
@@ -24,10 +18,10 @@ pub struct ConfigArgs {
     subject: Option<String>,
     /// Set the compatibility level: backward, forward, full, each also with _transitive, or none. default removes the
     /// setting.
-    #[arg(long, value_name = "LEVEL", value_parser = |text: &str| one_of(text, &LEVELS))]
+    #[arg(long, value_name = "LEVEL", value_parser = |text: &str| Setting::Compatibility.parse(text))]
     compatibility: Option<String>,
     /// Set the mode: readwrite, readonly, readonly_override or import. default removes the setting.
-    #[arg(long, value_name = "MODE", value_parser = |text: &str| one_of(text, &MODES))]
+    #[arg(long, value_name = "MODE", value_parser = |text: &str| Setting::Mode.parse(text))]
     mode: Option<String>,
     /// Only show the current values, and what would be changed.
     #[arg(long)]
@@ -45,14 +39,6 @@ struct SettingRow {
     source: &'static str,
 }
 
-fn one_of(text: &str, values: &[&str]) -> Result<String, String> {
-    let value = text.to_uppercase().replace('-', "_");
-    if value == DEFAULT || values.contains(&value.as_str()) {
-        return Ok(value);
-    }
-    Err(format!("one of {}, default", values.join(", ").to_lowercase()))
-}
-
 pub(super) async fn run(args: &ConfigArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
     let subject = args.subject.as_deref();
     let registry = args.shared.client().await?;
@@ -65,8 +51,7 @@ pub(super) async fn run(args: &ConfigArgs, stdout: &mut impl Write) -> Result<Ex
         match value.as_deref() {
             None => {}
             Some(value) if args.dry_run => say(&format!("{} would be set to {value}", setting.name())),
-            Some(DEFAULT) => registry.unset(setting, subject).await?,
-            Some(value) => registry.set(setting, subject, value).await?,
+            Some(value) => registry.change(setting, subject, value).await?,
         }
     }
     let mut settings = Vec::new();

@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use klamm_registry::client::{RegistryClient, RequestError};
+use klamm_registry::client::{Deletion, RegistryClient, RequestError};
 use serde::Serialize;
 
 use super::SharedArgs;
@@ -55,12 +55,14 @@ pub(super) fn confirm(args: &DeleteArgs) -> Result<(), Failure> {
 pub(super) async fn run(args: &DeleteArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
     let subject = &args.subject;
     let registry = args.shared.client().await?;
-    let versions = if args.dry_run { preview(&registry, args).await } else { delete(&registry, args).await };
+    let deletion = Deletion { subject: subject.clone(), version: args.version, is_permanent: args.permanent };
+    let versions =
+        if args.dry_run { deletion.versions(&registry).await } else { deletion.apply(&registry).await };
     let may_be_referenced = match &versions {
         Ok(_) => args.dry_run,
         Err(error) => matches!(error, RequestError::Rejected { code: 42206, .. }),
     };
-    if may_be_referenced && name_referrers(&registry, args).await? {
+    if may_be_referenced && name_referrers(&registry, &deletion).await? {
         say(&format!("{subject} cannot be deleted: first delete the versions that refer to it"));
         return Ok(Exit::Failed);
     }
@@ -78,36 +80,11 @@ pub(super) async fn run(args: &DeleteArgs, stdout: &mut impl Write) -> Result<Ex
     Ok(Exit::Done)
 }
 
-async fn preview(registry: &RegistryClient, args: &DeleteArgs) -> Result<Vec<u32>, RequestError> {
-    match args.version {
-        Some(version) => registry.version(&args.subject, Some(version)).await.map(|_| vec![version]),
-        None => registry.versions(&args.subject, args.permanent).await,
-    }
-}
-
 /// Prints the live versions that prevent the deletion, and returns whether there are any.
-async fn name_referrers(registry: &RegistryClient, args: &DeleteArgs) -> Result<bool, RequestError> {
-    let subject = &args.subject;
-    let mut is_referenced = false;
-    for version in preview(registry, args).await? {
-        for referrer in registry.referrers(subject, version).await? {
-            if args.version.is_some() || referrer.subject != *subject {
-                say(&format!(
-                    "{} version {} refers to version {version}",
-                    referrer.subject, referrer.version
-                ));
-                is_referenced = true;
-            }
-        }
+async fn name_referrers(registry: &RegistryClient, deletion: &Deletion) -> Result<bool, RequestError> {
+    let referrers = deletion.referrers(registry).await?;
+    for (version, referrer) in &referrers {
+        say(&format!("{} version {} refers to version {version}", referrer.subject, referrer.version));
     }
-    Ok(is_referenced)
-}
-
-async fn delete(registry: &RegistryClient, args: &DeleteArgs) -> Result<Vec<u32>, RequestError> {
-    let soft = registry.delete(&args.subject, args.version, false).await;
-    // What is not found may be soft-deleted already.
-    if args.permanent && soft.as_ref().err().is_none_or(RequestError::is_not_found) {
-        return registry.delete(&args.subject, args.version, true).await;
-    }
-    soft
+    Ok(!referrers.is_empty())
 }

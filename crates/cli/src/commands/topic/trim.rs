@@ -2,9 +2,9 @@
 
 use std::io::Write;
 
-use klamm_client::{ApiError, Isolation};
-use klamm_protocol::ErrorCode;
-use klamm_types::{Offset, TopicPartition};
+use klamm_client::Isolation;
+use klamm_client::status::{Cut, LogRange};
+use klamm_types::TopicPartition;
 use serde::Serialize;
 
 use super::{complain, schema_topic};
@@ -49,27 +49,17 @@ struct TrimmedRow {
     done: bool,
 }
 
-/// The records to delete from a partition.
-struct Cut {
-    at: TopicPartition,
-    start: Offset,
-    before: Offset,
-    /// The end of the partition, if `before` lies beyond it. Such a cut is refused.
-    passed_end: Option<Offset>,
-}
-
 pub(super) fn run(args: &TrimArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
     let cuts = block_on(plan(args))?;
     if !args.dry_run && !cuts.is_empty() {
-        let records: i64 =
-            cuts.iter().filter(|cut| cut.passed_end.is_none()).map(|cut| cut.before.0 - cut.start.0).sum();
+        let records: u64 = cuts.iter().filter_map(|(_, cut)| cut.records().ok()).sum();
         let question = format!("delete {records} records of {}?", args.topic.0);
         args.confirm.confirm(&question, "deleted records cannot be recovered; confirm with --yes")?;
     }
     block_on(cut(args, cuts, stdout))
 }
 
-async fn plan(args: &TrimArgs) -> Result<Vec<Cut>, Failure> {
+async fn plan(args: &TrimArgs) -> Result<Vec<(TopicPartition, Cut)>, Failure> {
     let cluster = args.connect.cluster(|_| {}).await?;
     let partitions = partitions_of(&cluster, &args.topic.0, &args.partition).await?;
     schema_topic::warn(&cluster, &[args.topic.0.to_string()]).await?;
@@ -77,25 +67,26 @@ async fn plan(args: &TrimArgs) -> Result<Vec<Cut>, Failure> {
     let starts = resolve(&cluster, &partitions, Place::Beginning, isolation).await?;
     let befores = resolve(&cluster, &partitions, args.before, isolation).await?;
     let ends = resolve(&cluster, &partitions, Place::End, isolation).await?;
-    let cuts = starts.into_iter().map(|(at, start)| {
-        let before = befores.get(&at).copied().unwrap_or(start);
-        let passed_end = ends.get(&at).copied().filter(|end| *end < before);
-        Cut { at, start, before, passed_end }
+    let cuts = starts.into_iter().filter_map(|(at, start)| {
+        let cut = Cut::new(LogRange { start, end: *ends.get(&at)? }, *befores.get(&at)?)?;
+        Some((at, cut))
     });
-    Ok(cuts.filter(|cut| cut.before > cut.start).collect())
+    Ok(cuts.collect())
 }
 
-async fn cut(args: &TrimArgs, cuts: Vec<Cut>, stdout: &mut impl Write) -> Result<Exit, Failure> {
+async fn cut(
+    args: &TrimArgs,
+    cuts: Vec<(TopicPartition, Cut)>,
+    stdout: &mut impl Write,
+) -> Result<Exit, Failure> {
     let admin = args.connect.admin().await?;
     let (mut exit, mut trimmed) = (Exit::Done, Vec::new());
-    for Cut { at, start, before, passed_end } in cuts {
-        let after = match passed_end {
-            Some(end) => {
-                let message = Some(format!("offset {before} is beyond the end, which is {end}"));
-                Err(ApiError { code: ErrorCode::OffsetOutOfRange, message }.into())
-            }
-            None if args.dry_run => Ok(before),
-            None => admin.delete_records(&at, Some(before)).await,
+    for (at, cut) in cuts {
+        let start = cut.log.start;
+        let after = match cut.records() {
+            Err(error) => Err(error.into()),
+            Ok(_) if args.dry_run => Ok(cut.before),
+            Ok(_) => admin.delete_records(&at, Some(cut.before)).await,
         };
         match after {
             Ok(after) => trimmed.push(TrimmedRow {

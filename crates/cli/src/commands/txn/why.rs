@@ -5,6 +5,7 @@
 
 use std::io::{self, Write};
 
+use klamm_client::shell::quoted;
 use klamm_client::why::Finding;
 use klamm_client::{Admin, ClientError, Isolation, OffsetSpec, PartitionProducer, TransactionDescription};
 use klamm_types::{Offset, Timestamp, TopicPartition};
@@ -15,7 +16,6 @@ use crate::commands::config::resource::rejected;
 use crate::exit::{Exit, Failure};
 use crate::input::places::{PartitionArg, partitions_of};
 use crate::output::columns::printable;
-use crate::output::shell::quoted;
 use crate::output::{Format, json};
 use crate::session::{ConnectArgs, FormatArgs};
 

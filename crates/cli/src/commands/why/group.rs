@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use klamm_client::shell::quoted;
 use klamm_client::why::{Finding, Severity};
 use klamm_client::{Admin, ClientError, GroupDescription, GroupMember, PartitionLag, ShareGroup, TopicView};
 use klamm_protocol::ErrorCode;
@@ -15,7 +16,6 @@ use super::{concerning, topic};
 use crate::clock::{duration, now};
 use crate::commands::config::resource::rejected;
 use crate::exit::Failure;
-use crate::output::shell::quoted;
 
 const OFFSETS_TOPIC: &str = "__consumer_offsets";
 /// How long the coordinator and the leaders may take.

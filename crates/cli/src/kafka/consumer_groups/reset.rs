@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::Path;
 
-use klamm_client::{Admin, ApiError, ClientError};
+use klamm_client::{Admin, ApiError, ClientError, TopicSelection};
 use klamm_protocol::ErrorCode;
 use klamm_types::{Offset, PartitionId, TopicName, TopicPartition};
 
 use super::{Args, Stop};
 use crate::clock::now;
-use crate::commands::group::{TopicSelection, target};
+use crate::commands::group::target;
 use crate::input::text_file;
 use crate::kafka::{Ended, warn};
 use crate::output::columns::Columns;

@@ -65,6 +65,14 @@ impl GroupDescription {
         if is_missing(&other) { first } else { other }
     }
 
+    /// Fails as the deletion of the group or a reset of its offsets would, if it has members.
+    pub fn check_empty(&self) -> Result<(), ApiError> {
+        if self.members.is_empty() {
+            return Ok(());
+        }
+        Err(ApiError { code: ErrorCode::NonEmptyGroup, message: None })
+    }
+
     pub fn is_share(&self) -> bool {
         self.kind == ShareGroup::KIND
     }

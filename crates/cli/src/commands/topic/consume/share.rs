@@ -4,6 +4,7 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use klamm_cli_records::LinePrinter;
+use klamm_client::shell::quoted;
 use klamm_client::{Admin, ApiError, ClientError, Cluster, ConfigResource, ShareConsumer, ShareGroup};
 use klamm_protocol::ErrorCode;
 use klamm_types::TopicPartition;
@@ -12,7 +13,6 @@ use tokio::time::{Instant, timeout};
 use super::{ConsumeArgs, say};
 use crate::exit::{Exit, Failure};
 use crate::input::places::{Place, resolve};
-use crate::output::shell::quoted;
 use crate::records::signals::StopSignals;
 use crate::records::stalls::StallWarnings;
 

@@ -1,13 +1,17 @@
-//! Parses what access control lists speak of.
+//! Reads and writes the parts of ACLs and quotas as people type them.
 
 use std::fmt;
 use std::str::FromStr;
 
-use klamm_client::{Operation, PatternType, ResourcePattern, ResourceType};
+use klamm_security::quota::{EntityType, QuotaEntity, QuotaError};
+use klamm_security::{Operation, PatternType, Permission, ResourcePattern, ResourceType};
+
+/// The name that stands for the default of a type of quota entities.
+pub const DEFAULT_ENTITY: &str = "*";
 
 /// Resources, as `KIND/NAME`, `KIND/PREFIX*` or `KIND/*`.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct PatternArg(pub(super) ResourcePattern);
+pub struct Resource(pub ResourcePattern);
 
 const KINDS: [(&str, ResourceType); 4] = [
     ("topic", ResourceType::Topic),
@@ -16,7 +20,7 @@ const KINDS: [(&str, ResourceType); 4] = [
     ("user", ResourceType::User),
 ];
 
-impl FromStr for PatternArg {
+impl FromStr for Resource {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
@@ -41,7 +45,7 @@ impl FromStr for PatternArg {
     }
 }
 
-impl fmt::Display for PatternArg {
+impl fmt::Display for Resource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ResourcePattern { resource, pattern, name } = &self.0;
         if *resource == ResourceType::Cluster {
@@ -54,7 +58,7 @@ impl fmt::Display for PatternArg {
 }
 
 /// A user as ACLs name it: `User:alice`.
-pub(super) fn principal(text: &str) -> Result<String, &'static str> {
+pub fn principal(text: &str) -> Result<String, &'static str> {
     match text.strip_prefix("User:").unwrap_or(text) {
         "" => Err("is empty"),
         user => Ok(format!("User:{user}")),
@@ -62,13 +66,39 @@ pub(super) fn principal(text: &str) -> Result<String, &'static str> {
 }
 
 /// Takes `describe-configs`, and Kafka's spellings `DescribeConfigs` and `DESCRIBE_CONFIGS`.
-pub(super) fn operation(text: &str) -> Result<Operation, String> {
+pub fn operation(text: &str) -> Result<Operation, String> {
     let letters = |name: &str| name.to_uppercase().replace(['-', '_'], "");
     let known = Operation::ALL.iter().copied().find(|operation| letters(operation.name()) == letters(text));
     known.ok_or_else(|| {
-        let names = Operation::ALL.iter().map(|operation| operation.name().to_lowercase().replace('_', "-"));
+        let names = Operation::ALL.iter().copied().map(operation_name);
         format!("one of {}", names.collect::<Vec<_>>().join(", "))
     })
+}
+
+/// An operation as `describe-configs`.
+pub fn operation_name(operation: Operation) -> String {
+    operation.name().to_lowercase().replace('_', "-")
+}
+
+/// Takes `allow` and `deny`.
+pub fn permission(text: &str) -> Result<Permission, &'static str> {
+    Permission::from_name(&text.to_uppercase()).ok_or("one of allow and deny")
+}
+
+pub fn permission_name(permission: Permission) -> &'static str {
+    if permission == Permission::Allow { "allow" } else { "deny" }
+}
+
+/// The entity with these names, of which [`DEFAULT_ENTITY`] is the default.
+pub fn quota_entity(
+    user: Option<&str>,
+    client: Option<&str>,
+    ip: Option<&str>,
+) -> Result<QuotaEntity, QuotaError> {
+    let parts = [(EntityType::User, user), (EntityType::ClientId, client), (EntityType::Ip, ip)];
+    QuotaEntity::new(parts.into_iter().filter_map(|(entity_type, name)| {
+        name.map(|name| (entity_type.name(), (name != DEFAULT_ENTITY).then_some(name)))
+    }))
 }
 
 #[cfg(test)]
@@ -78,10 +108,10 @@ mod tests {
     #[test]
     fn resources_are_shown_as_they_are_read() {
         for text in ["topic/orders", "topic/orders-*", "topic/*", "group/a/b", "txn/x", "cluster"] {
-            assert_eq!(text.parse::<PatternArg>().unwrap().to_string(), text);
+            assert_eq!(text.parse::<Resource>().unwrap().to_string(), text);
         }
         for bad in ["", "orders", "topic/", "broker/1"] {
-            assert!(bad.parse::<PatternArg>().is_err(), "{bad}");
+            assert!(bad.parse::<Resource>().is_err(), "{bad}");
         }
         assert_eq!(principal("alice"), Ok("User:alice".to_owned()));
         assert_eq!(principal("User:CN=a"), Ok("User:CN=a".to_owned()));

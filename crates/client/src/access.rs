@@ -1,0 +1,12 @@
+//! The rules for ACLs and quotas that the command line and the console share: how they are written, which
+//! ACLs a change concerns, and what a user may do.
+
+mod notation;
+mod rights;
+mod selection;
+
+pub use notation::{
+    DEFAULT_ENTITY, Resource, operation, operation_name, permission, permission_name, principal, quota_entity,
+};
+pub use rights::{Rights, applies_to, governs_connections, operations_of};
+pub use selection::{AclSelection, new_acls};
