@@ -23,7 +23,8 @@ impl AuditedChange {
     /// `None` without an audit log, and for requests that are not administrative changes.
     pub(crate) fn of(context: &RequestContext, request: &dyn Any) -> Option<Box<Self>> {
         let audit = context.session.audit.as_ref()?;
-        let resources = changes::resources(request)?;
+        let resources = changes::resources(request)
+            .or_else(|| changes::reset_group(request, context.client_id.as_deref()))?;
         Some(Box::new(Self {
             audit: audit.clone(),
             principal: context.session.principal(),

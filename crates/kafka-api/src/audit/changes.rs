@@ -54,6 +54,8 @@ changes! { |request|
     InitializeShareGroupStateRequest => [&request.group_id];
     WriteShareGroupStateRequest => [&request.group_id];
     DeleteShareGroupStateRequest => [&request.group_id];
+    AlterShareGroupOffsetsRequest => [&request.group_id];
+    DeleteShareGroupOffsetsRequest => [&request.group_id];
     OffsetDeleteRequest => [&request.group_id];
     ElectLeadersRequest => [if request.election_type == 0 { "preferred election" } else { "unclean election" }]
         .into_iter().chain(request.topic_partitions.iter().flatten().map(|topic| topic.topic.as_str()));
@@ -69,6 +71,15 @@ changes! { |request|
     UnregisterBrokerRequest => [request.broker_id];
     UnregisterControllerRequest => [request.controller_id];
     WriteTxnMarkersRequest => request.markers.iter().map(|marker| format!("producer {}", marker.producer_id));
+}
+
+/// The group whose offsets an administrator's tool sets. A consumer that assigns its own partitions sends the
+/// same request every few seconds, so only the client id tells them apart.
+pub(super) fn reset_group(request: &dyn Any, client_id: Option<&str>) -> Option<Vec<String>> {
+    let request = request.downcast_ref::<OffsetCommitRequest>()?;
+    let client_id = client_id.filter(|_| request.member_id.is_empty())?;
+    let is_tool = matches!(client_id, "klamm-cli" | "klamm-console") || client_id.starts_with("adminclient-");
+    is_tool.then(|| listed([&request.group_id]))
 }
 
 fn listed(resources: impl IntoIterator<Item = impl Display>) -> Vec<String> {
