@@ -160,12 +160,15 @@ function showCreateCommand() {
   const data = new FormData(form);
   const value = (/** @type {string} */ name) => String(data.get(name)).trim();
   const quoted = (/** @type {string} */ word) => (/^[\w.,=:-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`);
-  const words = [value("name") || "NAME"];
+  const name = value("name") || "NAME";
+  const words = name.startsWith("-") ? [] : [name];
   if (value("partitions")) words.push("--partitions", value("partitions"));
   if (value("replicas")) words.push("--replication-factor", value("replicas"));
   for (const line of value("settings").split("\n")) {
     if (line.trim()) words.push("--config", line.trim().replace(/\s*=\s*/, "="));
   }
+  // Such a name would be taken for an option.
+  if (name.startsWith("-")) words.push("--", name);
   command.textContent = `klamm topic create ${words.map(quoted).join(" ")}`;
 }
 

@@ -6,7 +6,10 @@ use std::time::Duration;
 use axum::extract::FromRequestParts;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
-use klamm_client::{Admin, ClientOptions, ClientSecurity, Cluster, NodeAddress, Producer, ProducerOptions};
+use klamm_client::{
+    Admin, ClientOptions, ClientSecurity, Cluster, NodeAddress, Operation, Producer, ProducerOptions,
+    SecurityAdmin,
+};
 use klamm_registry::client::{RegistryAddress, SCHEMA_TOPIC_WARNING};
 
 use crate::failure::Failure;
@@ -124,6 +127,16 @@ impl App {
     pub(crate) fn frame(&self, section: Section) -> Frame {
         let user = self.shared.user.clone().map(|user| (user, self.token()));
         Frame { section, has_menu: true, has_schemas: self.schemas().has_registry(), user }
+    }
+
+    /// Whether the user may do this to the cluster itself.
+    pub(crate) async fn may(&self, operation: Operation) -> Result<bool, Failure> {
+        Ok(SecurityAdmin::new(self.admin()).may(operation).await?)
+    }
+
+    /// The name with which the console logs in at the brokers, if it has a password.
+    pub(crate) fn login_name(&self) -> Option<&str> {
+        self.cluster().options().security.login.as_ref().map(|login| login.user.as_str())
     }
 
     /// The current metadata of a topic.

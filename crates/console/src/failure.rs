@@ -6,6 +6,7 @@ use klamm_client::replay::ReplayError;
 use klamm_client::{ApiError, ClientError, ProduceError};
 use klamm_protocol::ErrorCode;
 use klamm_registry::client::{DiscoveryError, RequestError};
+use klamm_types::TopicPartition;
 
 use crate::html::page::Problem;
 
@@ -64,6 +65,14 @@ impl Failure {
 
     pub(crate) fn form(field: &'static str, problem: impl Into<String>) -> Self {
         FormError { field, problem: problem.into() }.into()
+    }
+
+    /// The failure of a change of `total` partitions, if it has failed in any.
+    pub(crate) fn of_partitions(failed: Vec<(TopicPartition, ClientError)>, total: usize) -> Option<Self> {
+        let done = total.saturating_sub(failed.len());
+        let (at, error) = failed.into_iter().next()?;
+        let partly = |error| format!("only {done} of {total} were changed; {at}: {error}");
+        Some(if done == 0 { error.into() } else { Self::form("Partitions", partly(error)) })
     }
 
     pub(crate) fn status(&self) -> StatusCode {

@@ -12,6 +12,7 @@
 
 mod app;
 mod auth;
+mod change;
 mod failure;
 mod html;
 mod pages;

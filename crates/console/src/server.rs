@@ -17,12 +17,13 @@ use tokio::time::{MissedTickBehavior, interval, sleep};
 use crate::app::Connecting;
 use crate::auth::sessions::Site;
 use crate::auth::{guard, login};
+use crate::change;
 use crate::html::page::Problem;
 use crate::html::picture::SAMPLE_INTERVAL;
-use crate::pages::cluster::{access, broker, overview, partitions};
-use crate::pages::groups::{self, group, replay, reset};
+use crate::pages::cluster::{broker, overview, partitions};
+use crate::pages::groups::{self, group, replay};
 use crate::pages::topics::{self, deleted, live, messages, produce, record, settings, topic};
-use crate::pages::{search, subjects};
+use crate::pages::{access, search, setting, subject_changes, subjects};
 use crate::state::loader::{Loader, LoaderThread};
 
 /// How often it is checked whether the address of the schema registry has expired.
@@ -171,9 +172,12 @@ fn router(site: Site) -> Router {
         .route("/topics/{name}/record", get(record::show))
         .route("/topics/{name}/download", get(record::download))
         .route("/topics/{name}/produce", get(produce::ask).post(produce::send))
-        .route("/topics/{name}/partitions", get(topic::partitions).post(topic::grow))
+        .route(
+            "/topics/{name}/partitions",
+            get(topic::partitions).post(change::submit::<topics::grow::AddPartitions>),
+        )
         .route("/topics/{name}/groups", get(topic::groups))
-        .route("/topics/{name}/settings", get(settings::show).post(settings::change))
+        .route("/topics/{name}/settings", get(settings::show).post(change::submit::<setting::ChangeSetting>))
         .route("/topics/{name}/delete", get(topic::ask_delete).post(topic::delete))
         .route("/deleted-topics", get(deleted::list))
         .route("/deleted-topic", get(deleted::show))
@@ -182,11 +186,10 @@ fn router(site: Site) -> Router {
         .route("/groups", get(groups::list::show))
         .route("/group", get(group::show))
         .route("/group/replay", get(replay::list).post(replay::send))
-        .route("/group/reset", get(reset::preview).post(reset::apply))
         .route("/cluster", get(overview::show))
         .route("/partitions", get(partitions::list))
         .route("/broker", get(broker::show))
-        .route("/access", get(access::show))
+        .merge(access_and_changes())
         .route("/search", get(search::show))
         .route("/schemas", get(subjects::list))
         .route("/schema", get(subjects::show))
@@ -208,6 +211,25 @@ fn router(site: Site) -> Router {
         .with_state(site.clone())
         .layer(DefaultBodyLimit::max(guard::FORM_BYTES_MAX))
         .layer(middleware::from_fn_with_state(site, guard::check))
+}
+
+/// The pages of Access, and the changes that have an address of their own.
+fn access_and_changes() -> Router<Site> {
+    Router::new()
+        .route("/access", get(access::list::show))
+        .route("/access/rights", get(access::rights::show))
+        .route("/access/quotas", get(access::list::quotas))
+        .route("/access/acl", change::route::<access::acl::AddAcls>())
+        .route("/access/acl/remove", change::route::<access::acl::RemoveAcls>())
+        .route("/access/user", change::route::<access::user::SetUser>())
+        .route("/access/user/delete", change::route::<access::user::DeleteUser>())
+        .route("/access/quota", change::route::<access::quota::SetQuota>())
+        .route("/topics/{name}/empty", change::route::<topics::trim::TrimTopic>())
+        .route("/group/reset", change::route::<groups::reset::ResetOffsets>())
+        .route("/group/delete", change::route::<groups::delete::DeleteGroup>())
+        .route("/broker/setting", change::route::<setting::ChangeSetting>())
+        .route("/schema/delete", change::route::<subject_changes::DeleteSchema>())
+        .route("/schema/level", change::route::<subject_changes::SetLevel>())
 }
 
 fn asset(kind: &'static str, text: &'static str) -> Response {

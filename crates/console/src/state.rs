@@ -1,5 +1,6 @@
 //! Requests the state of the cluster from its brokers, and caches it.
 
+pub(crate) mod access;
 pub(crate) mod bounds;
 pub(crate) mod cached;
 pub(crate) mod diagnosis;

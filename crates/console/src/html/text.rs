@@ -59,6 +59,12 @@ pub(crate) fn count(number: impl Into<i128>) -> String {
     text
 }
 
+/// `1 record`, or `1,204 records`.
+pub(crate) fn counted(number: impl TryInto<i128>, noun: &str) -> String {
+    let number = number.try_into().unwrap_or(i128::MAX);
+    format!("{} {noun}{}", count(number), if number == 1 { "" } else { "s" })
+}
+
 /// A size with three digits: `20.0 KiB`.
 pub(crate) fn bytes(size: u64) -> String {
     const UNITS: [&str; 5] = ["KiB", "MiB", "GiB", "TiB", "PiB"];

@@ -1,6 +1,5 @@
-//! The health of the cluster, its brokers, and its users.
+//! The health of the cluster, and its brokers.
 
-pub(crate) mod access;
 pub(crate) mod broker;
 mod moves;
 pub(crate) mod overview;

@@ -1,5 +1,6 @@
 //! The list of groups, and the pages of one group.
 
+pub(crate) mod delete;
 pub(crate) mod group;
 pub(crate) mod list;
 pub(crate) mod replay;

@@ -5,12 +5,13 @@ use axum::Form;
 use axum::extract::Query;
 use axum::response::{IntoResponse as _, Redirect, Response};
 use klamm_registry::client::{
-    Compatibility, NewSchema, RegistryClient, RequestError, Setting, StoredSchema, Usage,
+    Compatibility, NewSchema, Reference, RegistryClient, RequestError, Setting, StoredSchema, Usage,
 };
 use serde::Deserialize;
 use similar::{ChangeTag, TextDiff};
 
 use crate::app::App;
+use crate::change::Command;
 use crate::failure::Failure;
 use crate::html::page::{self, Frame, Pagination, Section};
 use crate::html::text::urlencoded;
@@ -230,6 +231,8 @@ struct SchemaFormPage {
     form: SchemaForm,
     result: Option<Compatibility>,
     problem: Option<String>,
+    /// Empty until the form has been checked.
+    commands: Vec<Command>,
 }
 
 /// `GET /new-schema`: with the newest version, if the subject has one.
@@ -255,7 +258,12 @@ fn form_page(
     problem: Option<String>,
 ) -> Response {
     let frame = app.frame(Section::Schemas);
-    page::show(&SchemaFormPage { frame, token: app.token(), form, result, problem })
+    let references: Vec<Reference> = serde_json::from_str(&form.references).unwrap_or_default();
+    let references = references.iter().map(|to| format!("{}={}:{}", to.name, to.subject, to.version));
+    let command = Command::new("klamm schema register").argument(&form.subject).argument("FILE");
+    let command = command.option("--type", form.kind.to_lowercase()).options("--reference", references);
+    let commands = Vec::from_iter((result.is_some() || problem.is_some()).then_some(command));
+    page::show(&SchemaFormPage { frame, token: app.token(), form, result, problem, commands })
 }
 
 /// `POST /new-schema`: checks it, or saves it.

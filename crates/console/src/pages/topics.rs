@@ -1,6 +1,7 @@
 //! The list of topics, and the pages of one topic.
 
 pub(crate) mod deleted;
+pub(crate) mod grow;
 pub(crate) mod list;
 pub(crate) mod live;
 pub(crate) mod messages;
@@ -8,3 +9,4 @@ pub(crate) mod produce;
 pub(crate) mod record;
 pub(crate) mod settings;
 pub(crate) mod topic;
+pub(crate) mod trim;

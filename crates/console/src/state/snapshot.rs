@@ -7,6 +7,7 @@ use klamm_client::{Admin, Cluster, GroupSummary, TopicView};
 
 use crate::failure::Failure;
 use crate::schemas::Schemas;
+use crate::state::access::AccessLists;
 use crate::state::bounds::{Bounds, RecordCount, partitions_of};
 use crate::state::cached::{Aged, Cached, CachedByName, Lookup};
 use crate::state::diagnosis::Diagnosis;
@@ -25,6 +26,7 @@ pub(crate) struct Snapshot {
     quorum_admin: Admin,
     /// Likewise: the lag of replicas is requested with DescribeQuorum, too.
     replica_admin: Admin,
+    access: AccessLists,
     topics: Cached<Topics>,
     disks: Cached<Disks>,
     diagnosis: Cached<Diagnosis>,
@@ -42,6 +44,7 @@ impl Snapshot {
             admin: Admin::new(cluster.apart()),
             quorum_admin: Admin::new(cluster.apart()),
             replica_admin: Admin::new(cluster.apart()),
+            access: AccessLists::new(Admin::new(cluster.apart()), loader),
             topics: Cached::new(loader),
             disks: Cached::new(loader),
             diagnosis: Cached::new(loader),
@@ -61,6 +64,10 @@ impl Snapshot {
 
     pub(crate) fn quorum_admin(&self) -> &Admin {
         &self.quorum_admin
+    }
+
+    pub(crate) fn access(&self) -> &AccessLists {
+        &self.access
     }
 
     pub(crate) async fn topics(&self) -> Lookup<Topics> {
@@ -147,6 +154,17 @@ impl Snapshot {
             }
             Arc::new(topics)
         });
+    }
+
+    pub(crate) fn on_group_deleted(&self, id: &str) {
+        self.on_offsets_reset(id);
+        let id = id.to_owned();
+        self.group_list
+            .update(move |old| Arc::new(old.iter().filter(|known| known.group != id).cloned().collect()));
+    }
+
+    pub(crate) fn on_subject_deleted(&self) {
+        self.subjects.expire();
     }
 
     pub(crate) fn on_offsets_reset(&self, id: &str) {

@@ -1,5 +1,7 @@
 //! One broker: its log directories and its settings.
 
+use std::collections::BTreeSet;
+
 use askama::Template;
 use axum::extract::Query;
 use axum::response::Response;
@@ -45,6 +47,8 @@ struct BrokerPage {
     disks: Vec<DiskRow>,
     pagination: Pagination,
     rows: Vec<SettingRow>,
+    /// The names of the rows that can be changed while the broker runs.
+    dynamic: BTreeSet<String>,
     /// Why there are no settings.
     problem: Option<String>,
     data_age: DataAge,
@@ -83,6 +87,7 @@ pub(crate) async fn show(app: App, Query(query): Query<BrokerQuery>) -> Result<R
         broker,
         disks: own.into_iter().flatten().map(|disk| disk_row(disk, has_sizes)).collect(),
         pagination,
+        dynamic: entries.iter().filter(|entry| !entry.is_read_only).map(|entry| entry.name.clone()).collect(),
         rows: entries.into_iter().map(row).collect(),
         problem,
         data_age,

@@ -1,5 +1,7 @@
 //! Lists the dead letters of a share group, and sends all or chosen ones back to their topic.
 
+use std::collections::BTreeMap;
+
 use askama::Template;
 use axum::Form;
 use axum::extract::Query;
@@ -9,6 +11,7 @@ use klamm_client::replay::{DeadLetter, Outcome, RecordAddress, Replay};
 use serde::Deserialize;
 
 use crate::app::App;
+use crate::change::Command;
 use crate::failure::Failure;
 use crate::html::page::{self, Frame, Pagination, Section};
 use crate::html::text::{self, count};
@@ -51,6 +54,9 @@ struct ReplayPage {
     rows: Vec<Row>,
     pagination: Pagination,
     sent_before: usize,
+    /// The last waiting letter in each partition of the dead-letter topic.
+    last: Vec<RecordAddress>,
+    commands: Vec<Command>,
 }
 
 /// `GET /group/replay?id=`
@@ -59,6 +65,7 @@ pub(crate) async fn list(app: App, Query(query): Query<ReplayQuery>) -> Result<R
 }
 
 /// `POST /group/replay`, with the field `id`, and either `all` or one `record` for each chosen record.
+/// With `last`, `all` leaves out the letters that have arrived since the page was loaded.
 pub(crate) async fn send(app: App, Form(fields): Form<Vec<(String, String)>>) -> Result<Response, Failure> {
     let values =
         |name: &'static str| fields.iter().filter(move |(key, _)| key == name).map(|(_, value)| value);
@@ -72,6 +79,15 @@ pub(crate) async fn send(app: App, Form(fields): Form<Vec<(String, String)>>) ->
     let mut replay = open(&app, &id).await?;
     if !is_all {
         replay.choose(&chosen)?;
+    } else if values("last").next().is_some() {
+        let last: BTreeMap<_, _> = values("last")
+            .filter_map(|text| text.parse::<RecordAddress>().ok())
+            .map(|last| (last.partition, last.offset))
+            .collect();
+        let was_shown = |at: &RecordAddress| last.get(&at.partition).is_some_and(|last| at.offset <= *last);
+        let shown = replay.remaining().filter(|(_, letter, _)| was_shown(&letter.address));
+        let shown: Vec<_> = shown.map(|(record, _, _)| record.clone()).collect();
+        replay.choose(&shown)?;
     }
     let mut report = Report::default();
     while let Some(outcomes) = replay.step(text::now()).await? {
@@ -99,6 +115,12 @@ async fn open(app: &App, id: &str) -> Result<Replay, Failure> {
 async fn show(app: &App, query: ReplayQuery, report: Option<Report>) -> Result<Response, Failure> {
     let replay = open(app, &query.id).await?;
     let (sent, mut waiting): (Vec<_>, Vec<_>) = replay.remaining().partition(|(_, _, is_sent)| *is_sent);
+    let mut last = BTreeMap::new();
+    for (_, DeadLetter { address, .. }, _) in &waiting {
+        let known = last.entry(&address.partition).or_insert(address);
+        *known = address.max(*known);
+    }
+    let last = last.into_values().cloned().collect();
     let pagination = Pagination::of(&mut waiting, query.page);
     let rows = waiting.into_iter().map(|(record, letter, _)| Row {
         record: record.clone(),
@@ -108,6 +130,8 @@ async fn show(app: &App, query: ReplayQuery, report: Option<Report>) -> Result<R
     Ok(page::show(&ReplayPage {
         frame: app.frame(Section::Groups),
         token: app.token(),
+        commands: vec![Command::new("klamm group replay").argument(&query.id)],
+        last,
         id: query.id,
         report,
         rows: rows.collect(),

@@ -1,227 +1,168 @@
-//! Resets the offsets of a group: first a preview, then the change itself.
+//! Resets the offsets of a group: of all its topics, of one, or of some partitions.
 
 use std::collections::BTreeMap;
 
-use askama::Template;
-use axum::Form;
-use axum::extract::Query;
-use axum::response::{IntoResponse as _, Redirect, Response};
-use klamm_client::status::{LogRange, NoCommitToShift, ResetTarget};
 use klamm_client::{CommittedOffset, GroupDescription};
-use klamm_types::{Offset, PartitionId, TopicName, TopicPartition};
-use serde::Deserialize;
+use klamm_types::{Offset, TopicPartition};
 
 use crate::app::App;
+use crate::change::{Change, ChangeForm, Command, Field, Fields, Preview, Table};
 use crate::failure::Failure;
-use crate::html::page::{self, Frame, Section};
-use crate::html::text::{self, count};
-use crate::html::token::Token;
-use crate::state::bounds::{Bounds, partitions_of};
+use crate::html::page::Section;
+use crate::html::text::{count, counted, urlencoded};
+use crate::pages::offset_choice::{
+    OffsetChoice, Position, chosen_partitions, partitions_field, time_argument,
+};
 use crate::state::lag::describe;
 
-/// Where a group shall go on.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct ResetForm {
-    id: String,
-    /// All topics of the group, if empty.
-    topic: String,
-    /// `earliest`, `latest`, `time`, `offset` or `shift`.
-    to: String,
-    at: String,
+/// The topics that the form suggests; it takes any topic.
+const SUGGESTED_MAX: usize = 50;
+
+/// `/group/reset?id=`
+pub(crate) struct ResetOffsets(Fields);
+
+/// The partitions that the form chooses.
+struct Scope {
+    partitions: Vec<TopicPartition>,
+    committed: BTreeMap<TopicPartition, CommittedOffset>,
+    /// The value of `--topic`; `None` for all topics.
+    selection: Option<String>,
 }
 
-/// Partitions that a form can reset at once, and those that the preview lists.
-const CHANGES_MAX: usize = 1_000;
-const SHOWN_MAX: usize = 50;
-/// The most bytes of offsets in a form.
-const OFFSETS_BYTES_MAX: usize = 50_000;
-
-struct Change {
-    partition: TopicPartition,
-    old: Option<Offset>,
-    new: Offset,
-    end: Offset,
-}
-
-impl Change {
-    fn old_text(&self) -> String {
-        self.old.map_or_else(|| "no commit".to_owned(), |offset| count(offset.0))
-    }
-
-    fn new_text(&self) -> String {
-        count(self.new.0)
-    }
-
-    fn end_text(&self) -> String {
-        count(self.end.0)
-    }
-
-    /// How many records are read again, or skipped.
-    fn effect(&self) -> String {
-        let Some(old) = self.old else { return "first commit".to_owned() };
-        match self.new.0 - old.0 {
-            0 => "no change".to_owned(),
-            again if again < 0 => format!("{} read again", count(-again)),
-            skipped => format!("{} skipped", count(skipped)),
-        }
-    }
-}
-
-#[derive(Template)]
-#[template(path = "reset.html")]
-struct ResetPage {
-    frame: Frame,
-    token: Token,
-    form: ResetForm,
-    /// Suggestions for the field; it takes any topic.
-    topics: Vec<String>,
-    members: usize,
-    is_share: bool,
-    changes: Vec<Change>,
-    /// How many there are; the page shows the first.
-    change_count: usize,
-    /// What the second form sends: the offsets as they were shown.
-    offsets: String,
-    notes: Vec<String>,
-}
-
-impl ResetForm {
-    fn is_to(&self, to: &str) -> bool {
-        self.to == to
-    }
-
-    fn target(&self) -> Result<ResetTarget, Failure> {
-        let number = || {
-            let number = self.at.trim().parse::<i64>();
-            number.map_err(|_| Failure::form("Offset", "write a number, as 1200, or -100 to shift back"))
+impl ResetOffsets {
+    async fn scope(&self, app: &App, group: &GroupDescription) -> Result<Scope, Failure> {
+        let id = self.0.get("id");
+        let Some(topic) = self.0.given("topic") else {
+            if self.0.given("partitions").is_some() {
+                return Err(Failure::form("Topic", "name the topic of these partitions"));
+            }
+            let committed = CommittedOffset::of_group(app.admin(), id, group.kind).await?;
+            return Ok(Scope { partitions: committed.keys().cloned().collect(), committed, selection: None });
         };
-        match self.to.as_str() {
-            // For a time, `Bounds::start_at` moves the starts.
-            "earliest" | "time" => Ok(ResetTarget::Earliest),
-            "latest" => Ok(ResetTarget::Latest),
-            "offset" => Ok(ResetTarget::Offset(Offset(number()?))),
-            "shift" => Ok(ResetTarget::Shift(number()?)),
-            _ => Err(Failure::form("To", "choose earliest, latest, time, offset or shift")),
-        }
-    }
-}
-
-/// `GET /group/reset?id=`: without `to` only the form.
-pub(crate) async fn preview(app: App, Query(form): Query<ResetForm>) -> Result<Response, Failure> {
-    let group = describe(app.admin(), &form.id).await?;
-    let Some(known) = app.snapshot().group(&form.id).await? else {
-        return Ok(page::loading(app.frame(Section::Groups), "Reset offsets"));
-    };
-    let known = known.value;
-    let (mut changes, mut notes) = (Vec::new(), Vec::new());
-    if !form.to.is_empty() {
-        if form.topic.is_empty() && known.partitions.len() > CHANGES_MAX {
-            return Err(too_many(known.partitions.len()));
-        }
-        (changes, notes) = changes_of(&app, &group, &form).await?;
-    }
-    let offset = |change: &Change| format!("{}:{}", change.partition, change.new);
-    let offsets = changes.iter().map(offset).collect::<Vec<_>>().join(",");
-    if offsets.len() > OFFSETS_BYTES_MAX {
-        return Err(too_many(changes.len()));
-    }
-    Ok(page::show(&ResetPage {
-        frame: app.frame(Section::Groups),
-        token: app.token(),
-        topics: known.sums.topics.iter().take(SHOWN_MAX).map(|(topic, _)| topic.to_string()).collect(),
-        members: group.members.len(),
-        is_share: group.is_share(),
-        offsets,
-        change_count: changes.len(),
-        changes: changes.into_iter().take(SHOWN_MAX).collect(),
-        notes,
-        form,
-    }))
-}
-
-fn too_many(partitions: usize) -> Failure {
-    let advice = "choose one topic, or use klamm group reset-offsets";
-    Failure::form("Topic", format!("{partitions} partitions are too many for a page: {advice}"))
-}
-
-/// The changes, from current offsets, and notes on the partitions that are left out.
-async fn changes_of(
-    app: &App,
-    group: &GroupDescription,
-    form: &ResetForm,
-) -> Result<(Vec<Change>, Vec<String>), Failure> {
-    let (committed, partitions) = if form.topic.is_empty() {
-        let committed = CommittedOffset::of_group(app.admin(), &form.id, group.kind).await?;
-        let partitions: Vec<_> = committed.keys().cloned().collect();
-        (committed, partitions)
-    } else {
-        // All partitions of the topic, also those without a commit.
-        let partitions = partitions_of(&app.topic(form.topic.trim()).await?.view);
-        let committed = if group.is_share() {
-            CommittedOffset::of_group(app.admin(), &form.id, group.kind).await?
-        } else {
-            CommittedOffset::of_partitions(app.admin(), &form.id, &partitions).await?
+        // Partitions without a commit count too.
+        let (partitions, selection) = chosen_partitions(&self.0, &app.topic(topic).await?.view)?;
+        let committed = match group.is_share() {
+            true => CommittedOffset::of_group(app.admin(), id, group.kind).await?,
+            false => CommittedOffset::of_partitions(app.admin(), id, &partitions).await?,
         };
-        (committed, partitions)
-    };
-    if partitions.len() > CHANGES_MAX {
-        return Err(too_many(partitions.len()));
+        Ok(Scope { partitions, committed, selection: Some(selection) })
     }
-    let mut bounds = Bounds::of(app.cluster(), &partitions).await;
-    if form.to == "time" {
-        let time = text::read_time(&form.at, text::now()).ok_or_else(|| {
-            Failure::form("Time", "write it in UTC as 2026-05-01 12:00, or as 15m, 2h or 3d ago")
-        })?;
-        bounds.start_at(app.cluster(), time).await;
+
+    fn command(&self, selection: Option<String>, position: Position) -> Command {
+        let command = Command::new("klamm group reset-offsets").argument(self.0.get("id"));
+        let command = command.flag_if(selection.is_none(), "--all-topics").options("--topic", selection);
+        let command = match position {
+            Position::Earliest => command.flag("--to-earliest"),
+            Position::Latest => command.flag("--to-latest"),
+            Position::Offset(offset) => command.option("--to-offset", offset),
+            Position::Shift(records) => command.option("--shift-by", records),
+            Position::Time(time) => command.option("--to-datetime", time_argument(time)),
+        };
+        command.flag("--execute")
     }
-    let mut notes = bounds.notes();
-    let target = form.target()?;
-    let mut changes = Vec::new();
-    let mut uncommitted = Vec::new();
-    for (partition, (start, end)) in bounds.found {
-        let old = committed.get(&partition).map(|committed| committed.offset);
-        match target.new_offset(old, LogRange { start, end }) {
-            Ok(new) => changes.push(Change { partition, old, new, end }),
-            Err(NoCommitToShift) => uncommitted.push(partition),
-        }
+
+    fn group_address(&self) -> String {
+        format!("/group?id={}", urlencoded(self.0.get("id")))
     }
-    notes.extend(match uncommitted.as_slice() {
-        [] => None,
-        [only] => Some(format!("partition {only} has no commit to shift from")),
-        [first, more @ ..] => {
-            Some(format!("partition {first} and {} more have no commit to shift from", more.len()))
-        }
-    });
-    Ok((changes, notes))
 }
 
-/// The offsets that were shown.
-#[derive(Debug, Deserialize)]
-pub(crate) struct ApplyForm {
-    id: String,
-    offsets: String,
+impl Change for ResetOffsets {
+    /// The kind of the group, and its new offsets.
+    type Plan = (&'static str, BTreeMap<TopicPartition, Offset>);
+
+    fn new(fields: Fields) -> Self {
+        Self(fields)
+    }
+
+    async fn form(&self, app: &App) -> Result<ChangeForm, Failure> {
+        let id = self.0.get("id");
+        describe(app.admin(), id).await?;
+        let known = app.snapshot().group(id).await.ok().flatten();
+        let topics = known.iter().flat_map(|known| &known.value.sums.topics).take(SUGGESTED_MAX);
+        let positions = [
+            ("earliest", "the first record"),
+            ("latest", "the end"),
+            ("time", "a time"),
+            ("offset", "an offset"),
+            ("shift", "so many records on or back"),
+        ];
+        Ok(ChangeForm::new(Section::Groups, format!("Reset the offsets of {id}"), self.group_address())
+            .field(Field::text("topic", "Topic").options(topics.map(|(topic, _)| (topic.to_string(), ""))).hint("Empty for all that the group reads"))
+            .field(partitions_field())
+            .field(Field::select("to", "To").options(positions))
+            .field(Field::text("at", "Time, offset or number").hint(
+                "A time in UTC as 2026-05-01 12:00, an age as 15m, 2h or 3d, an offset, or a number such as -100",
+            ))
+            .complete_if(self.0.has("to")))
+    }
+
+    async fn preview(&self, app: &App) -> Result<(Preview, Self::Plan), Failure> {
+        let choice = OffsetChoice::read(&self.0)?;
+        let group = describe(app.admin(), self.0.get("id")).await?;
+        let scope = self.scope(app, &group).await?;
+        let targets = choice.targets(app, &scope.partitions).await?;
+        let mut offsets = BTreeMap::new();
+        let mut rows = Vec::new();
+        let mut olds = Vec::new();
+        for (at, log, target) in targets.found {
+            let old = scope.committed.get(&at).map(|committed| committed.offset);
+            let Ok(new) = target.new_offset(old, log) else { continue };
+            let old_text = old.map_or_else(|| "no commit".to_owned(), |offset| count(offset.0));
+            rows.push(vec![at.to_string(), old_text, count(new.0), count(log.end.0), effect(old, new)]);
+            olds.push(old);
+            offsets.insert(at, new);
+        }
+        let mut warnings = targets.warnings;
+        let mut selection = scope.selection;
+        let uncommitted = scope.partitions.iter().filter(|at| !scope.committed.contains_key(at)).count();
+        if uncommitted > 0 && matches!(choice.position, Position::Shift(_)) {
+            warnings.push(format!(
+                "Left out: {} with no commit to shift from.",
+                counted(uncommitted, "partition")
+            ));
+            // The command would refuse such partitions.
+            let numbers = Vec::from_iter(offsets.keys().map(|at| at.partition.to_string()));
+            selection = Some(format!("{}:{}", self.0.trimmed("topic"), numbers.join(",")));
+        }
+        if offsets.is_empty() {
+            let effects = vec!["There is nothing to reset in this choice.".to_owned()];
+            return Ok((Preview { effects, warnings, ..Preview::default() }, (group.kind, offsets)));
+        }
+        let redelivery = "The group forgets what it has delivered and acknowledged in these partitions, even where \
+                          the start offset stays: it delivers every record from there again.";
+        let preview = Preview {
+            effects: Vec::from_iter(group.is_share().then(|| redelivery.to_owned())),
+            table: Some(
+                Table::new(&["Partition", "Now", "New", "End", "Effect"], rows.into_iter()).numbers(1..4),
+            ),
+            warnings,
+            commands: vec![self.command(selection, choice.position)],
+            button: "Set these offsets",
+            is_destructive: true,
+            blocked: super::delete::blocked_by_members(&group),
+            basis: Preview::basis_of(&(group.kind, olds)),
+            pinned: choice.pin(&offsets)?,
+            ..Preview::default()
+        };
+        Ok((preview, (group.kind, offsets)))
+    }
+
+    async fn apply(&self, app: &App, (kind, offsets): Self::Plan) -> Result<String, Failure> {
+        let id = self.0.get("id");
+        let results = CommittedOffset::reset(app.admin(), id, kind, &offsets).await;
+        app.snapshot().on_offsets_reset(id);
+        let failed =
+            Vec::from_iter(results?.into_iter().filter_map(|(at, result)| Some((at, result.err()?.into()))));
+        Failure::of_partitions(failed, offsets.len()).map_or_else(|| Ok(self.group_address()), Err)
+    }
 }
 
-/// `POST /group/reset`
-pub(crate) async fn apply(app: App, Form(form): Form<ApplyForm>) -> Result<Response, Failure> {
-    let read = |item: &str| {
-        let (partition, offset) = item.rsplit_once(':')?;
-        let (topic, number) = partition.rsplit_once('-')?;
-        let at = TopicPartition::new(TopicName::new(topic).ok()?, PartitionId(number.parse().ok()?));
-        Some((at, Offset(offset.parse().ok().filter(|offset| *offset >= 0)?)))
-    };
-    let offsets: Option<BTreeMap<_, _>> = form.offsets.split(',').map(read).collect();
-    let offsets =
-        offsets.ok_or_else(|| Failure::form("Offsets", "this form is damaged: preview the reset again"))?;
-    let group = describe(app.admin(), &form.id).await?;
-    let results = CommittedOffset::reset(app.admin(), &form.id, group.kind, &offsets).await;
-    app.snapshot().on_offsets_reset(&form.id);
-    for (at, result) in results? {
-        if let Err(error) = result {
-            return Err(Failure::form("Offsets", format!("{at}: {}", error.text())));
-        }
+/// How many records are read again, or skipped.
+fn effect(old: Option<Offset>, new: Offset) -> String {
+    let Some(old) = old else { return "first commit".to_owned() };
+    match new.0 - old.0 {
+        0 => "no change".to_owned(),
+        again if again < 0 => format!("{} read again", count(-again)),
+        skipped => format!("{} skipped", count(skipped)),
     }
-    let id = text::urlencoded(&form.id);
-    Ok(Redirect::to(&format!("/group?id={id}")).into_response())
 }

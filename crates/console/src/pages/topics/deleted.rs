@@ -9,6 +9,7 @@ use serde::Deserialize;
 
 use super::topic::wait_for_partition_count;
 use crate::app::App;
+use crate::change::Command;
 use crate::failure::Failure;
 use crate::html::page::{self, Frame, Pagination, Section};
 use crate::html::text::{bytes, span, time};
@@ -81,6 +82,8 @@ struct TopicPage {
     frame: Frame,
     token: Token,
     row: Row,
+    undelete: [Command; 1],
+    erase: [Command; 1],
 }
 
 /// A deleted topic, and what a form says about it.
@@ -104,7 +107,11 @@ async fn find(app: &App, id: &str) -> Result<Row, Failure> {
 /// `GET /deleted-topic`
 pub(crate) async fn show(app: App, Query(query): Query<TopicForm>) -> Result<Response, Failure> {
     let row = find(&app, &query.id).await?;
-    Ok(page::show(&TopicPage { frame: app.frame(Section::Topics), token: app.token(), row }))
+    let command = |program| Command::new(program).argument(&row.topic.name).option("--id", row.topic.id);
+    let undelete =
+        [command("klamm topic undelete").flag_if(row.topic.incomplete_partitions > 0, "--accept-loss")];
+    let erase = [command("klamm topic delete").flag("--permanently")];
+    Ok(page::show(&TopicPage { frame: app.frame(Section::Topics), token: app.token(), row, undelete, erase }))
 }
 
 /// `POST /deleted-topic/undelete`

@@ -1,16 +1,15 @@
 //! The settings of a topic, and the rows in which all settings are shown.
 
 use askama::Template;
-use axum::Form;
 use axum::extract::{Path, Query};
-use axum::response::{IntoResponse as _, Redirect, Response};
-use klamm_client::{ConfigEntry, ConfigOperation, ConfigResource, ConfigSource, loss};
+use axum::response::Response;
+use klamm_client::{ConfigEntry, ConfigResource, ConfigSource};
 use serde::Deserialize;
 
 use crate::app::App;
 use crate::failure::Failure;
 use crate::html::page::{self, Frame, Section};
-use crate::html::text::{bytes, now, span};
+use crate::html::text::{bytes, span};
 use crate::html::token::Token;
 use crate::pages::topics::topic::Head;
 
@@ -83,57 +82,4 @@ impl From<ConfigEntry> for SettingRow {
         };
         Self { is_own: entry.source == ConfigSource::Topic, name: entry.name, value, meaning, source }
     }
-}
-
-/// One setting to be changed.
-#[derive(Debug, Deserialize)]
-pub(crate) struct SettingForm {
-    name: String,
-    value: String,
-    /// `set`, or `unset` to go back to the default.
-    operation: String,
-    /// Whether the user has seen what the change deletes.
-    #[serde(default)]
-    confirmed: bool,
-}
-
-/// The question before a change that deletes records.
-#[derive(Template)]
-#[template(path = "confirm_setting.html")]
-struct ConfirmPage {
-    frame: Frame,
-    head: Head,
-    token: Token,
-    form: SettingForm,
-    warnings: Vec<String>,
-}
-
-/// `POST /topics/{name}/settings`
-pub(crate) async fn change(
-    app: App,
-    Path(name): Path<String>,
-    Form(form): Form<SettingForm>,
-) -> Result<Response, Failure> {
-    let topic = app.changeable(&name).await?;
-    let setting = form.name.trim();
-    if setting.is_empty() {
-        return Err(Failure::form("Setting", "write its name, as retention.ms"));
-    }
-    let operation = match form.operation.as_str() {
-        "unset" => ConfigOperation::Delete,
-        _ => ConfigOperation::Set(form.value.trim().to_owned()),
-    };
-    let resource = ConfigResource::Topic(name.clone());
-    let changes = [(setting.to_owned(), operation)];
-    let warnings = match form.confirmed {
-        true => Vec::new(),
-        false => loss::before_change(app.admin(), &resource, &changes, now()).await?,
-    };
-    if !warnings.is_empty() {
-        let frame = app.frame(Section::Topics);
-        let head = Head::new(&topic, "settings");
-        return Ok(page::show(&ConfirmPage { frame, head, token: app.token(), form, warnings }));
-    }
-    app.admin().alter_configs(&resource, &changes).await?;
-    Ok(Redirect::to(&format!("/topics/{name}/settings")).into_response())
 }

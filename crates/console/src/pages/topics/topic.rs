@@ -11,11 +11,12 @@ use axum::response::{IntoResponse as _, Redirect, Response};
 use klamm_client::status::PartitionState;
 use klamm_client::{ApiError, Operation, PartitionTiers, TierAdmin};
 use klamm_registry::client::SCHEMA_TOPIC_WARNING;
-use klamm_types::{Offset, PartitionId, TopicName, TopicPartition};
+use klamm_types::{Offset, PartitionId, TopicId, TopicName, TopicPartition};
 use serde::Deserialize;
 use tokio::time::{Instant, sleep};
 
 use crate::app::App;
+use crate::change::Command;
 use crate::failure::Failure;
 use crate::html::page::{self, Frame, Pagination, Section};
 use crate::html::picture::Picture;
@@ -199,30 +200,14 @@ pub(crate) async fn groups(
     }))
 }
 
-/// The new number of partitions.
-#[derive(Debug, Deserialize)]
-pub(crate) struct GrowForm {
-    partitions: i32,
-}
-
-/// `POST /topics/{name}/partitions`
-pub(crate) async fn grow(
-    app: App,
-    Path(name): Path<String>,
-    Form(form): Form<GrowForm>,
-) -> Result<Response, Failure> {
-    app.changeable(&name).await?;
-    app.admin().create_partitions(&name, form.partitions, &[]).await?;
-    wait_for_partition_count(&app, &name, usize::try_from(form.partitions).ok()).await;
-    Ok(Redirect::to(&format!("/topics/{name}/partitions")).into_response())
-}
-
 #[derive(Template)]
 #[template(path = "delete_topic.html")]
 struct DeletePage {
     frame: Frame,
     head: Head,
     token: Token,
+    id: String,
+    commands: Vec<Command>,
     count: Option<Arc<RecordCount>>,
     /// How long the topic can come back, if it can.
     grace: Option<String>,
@@ -247,6 +232,8 @@ pub(crate) async fn ask_delete(app: App, Path(name): Path<String>) -> Result<Res
         frame: app.frame(Section::Topics),
         head: Head::new(&topic, "delete"),
         token: app.token(),
+        id: TopicId::from(topic.topic_id).to_string(),
+        commands: vec![Command::new("klamm topic delete").argument(&name)],
         count,
         grace,
         readers: readers.map(|readers| readers.value.of_topic(&name, 1)),
@@ -258,6 +245,8 @@ pub(crate) async fn ask_delete(app: App, Path(name): Path<String>) -> Result<Res
 #[derive(Debug, Deserialize)]
 pub(crate) struct DeleteForm {
     confirm: String,
+    /// The id of the topic that the page has shown.
+    id: Option<String>,
 }
 
 /// `POST /topics/{name}/delete`
@@ -266,7 +255,12 @@ pub(crate) async fn delete(
     Path(name): Path<String>,
     Form(form): Form<DeleteForm>,
 ) -> Result<Response, Failure> {
-    app.changeable(&name).await?;
+    let topic = app.changeable(&name).await?;
+    if form.id.is_some_and(|id| id != TopicId::from(topic.topic_id).to_string()) {
+        let problem =
+            format!("{name} was deleted and created again since the page was loaded; nothing was deleted");
+        return Err(Failure::form("Topic", problem));
+    }
     if form.confirm.trim() != name {
         return Err(Failure::form(
             "Name",

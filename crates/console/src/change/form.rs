@@ -1,0 +1,125 @@
+//! The form of a change, described field by field.
+
+use super::fields::Fields;
+use crate::html::page::Section;
+
+/// The page of a change without its preview.
+pub(crate) struct ChangeForm {
+    pub(super) section: Section,
+    pub(super) title: String,
+    /// Where Cancel leads.
+    pub(super) back: String,
+    pub(super) fields: Vec<Field>,
+    /// Whether the address has all values, so that the page opens with the preview.
+    pub(super) is_complete: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    Text,
+    Secret,
+    Area,
+    Select,
+    Checks,
+}
+
+pub(crate) struct Field {
+    pub(super) kind: Kind,
+    pub(super) name: String,
+    pub(super) label: String,
+    pub(super) hint: String,
+    /// Values and their labels: the choices, or the suggestions for a text.
+    pub(super) options: Vec<(String, String)>,
+    /// Only checkboxes have several.
+    values: Vec<String>,
+    pub(super) is_required: bool,
+}
+
+impl ChangeForm {
+    pub(crate) fn new(section: Section, title: impl Into<String>, back: impl Into<String>) -> Self {
+        Self { section, title: title.into(), back: back.into(), fields: Vec::new(), is_complete: false }
+    }
+
+    pub(crate) fn field(mut self, field: Field) -> Self {
+        self.fields.push(field);
+        self
+    }
+
+    /// Opens the page with the preview.
+    pub(crate) fn complete_if(self, is_complete: bool) -> Self {
+        Self { is_complete, ..self }
+    }
+
+    /// Puts the user's values in place of the defaults.
+    pub(super) fn fill(&mut self, fields: &Fields) {
+        for field in self.fields.iter_mut().filter(|field| fields.has(&field.name)) {
+            field.values = fields.all(&field.name).into_iter().map(str::to_owned).collect();
+        }
+    }
+}
+
+impl Field {
+    fn new(kind: Kind, name: impl Into<String>, label: impl Into<String>) -> Self {
+        Self {
+            kind,
+            name: name.into(),
+            label: label.into(),
+            hint: String::new(),
+            options: Vec::new(),
+            values: Vec::new(),
+            is_required: false,
+        }
+    }
+
+    pub(crate) fn text(name: impl Into<String>, label: impl Into<String>) -> Self {
+        Self::new(Kind::Text, name, label)
+    }
+
+    pub(crate) fn secret(name: impl Into<String>, label: impl Into<String>) -> Self {
+        Self::new(Kind::Secret, name, label)
+    }
+
+    pub(crate) fn area(name: impl Into<String>, label: impl Into<String>) -> Self {
+        Self::new(Kind::Area, name, label)
+    }
+
+    /// One of the [`Self::options`].
+    pub(crate) fn select(name: impl Into<String>, label: impl Into<String>) -> Self {
+        Self::new(Kind::Select, name, label)
+    }
+
+    /// Any number of the [`Self::options`].
+    pub(crate) fn checks(name: impl Into<String>, label: impl Into<String>) -> Self {
+        Self::new(Kind::Checks, name, label)
+    }
+
+    /// Values with their labels. A text field suggests the values.
+    pub(crate) fn options<V: Into<String>, L: Into<String>>(
+        self,
+        options: impl IntoIterator<Item = (V, L)>,
+    ) -> Self {
+        let options = options.into_iter().map(|(value, label)| (value.into(), label.into()));
+        Self { options: options.collect(), ..self }
+    }
+
+    pub(crate) fn hint(self, hint: impl Into<String>) -> Self {
+        Self { hint: hint.into(), ..self }
+    }
+
+    /// The value that the field has until the user gives another.
+    pub(crate) fn value(self, value: impl Into<String>) -> Self {
+        Self { values: vec![value.into()], ..self }
+    }
+
+    pub(crate) fn required(self) -> Self {
+        Self { is_required: true, ..self }
+    }
+
+    pub(super) fn first(&self) -> &str {
+        self.values.first().map_or("", String::as_str)
+    }
+
+    pub(super) fn has(&self, value: &str) -> bool {
+        self.values.iter().any(|known| known == value)
+    }
+}
