@@ -8,6 +8,7 @@ mod comparer;
 mod decoder;
 mod defaults;
 mod encoder;
+mod example;
 mod logical;
 mod model;
 mod parser;
@@ -21,7 +22,7 @@ use self::parser::Checks;
 use self::printer::Form;
 use crate::compatibility::Incompatibility;
 use crate::error::{EncodeError, InvalidSchema};
-use crate::json;
+use crate::json::{self, Json};
 use crate::limits::SCHEMA_BYTES_MAX;
 use crate::references::References;
 
@@ -78,6 +79,10 @@ impl AvroSchema {
 
     pub(crate) fn takes_arrays(&self) -> bool {
         self.model.root.branches().iter().any(|branch| matches!(branch, Type::Array(..)))
+    }
+
+    pub(crate) fn example(&self) -> Option<Json> {
+        example::example(&self.model)
     }
 
     pub(crate) fn encode(&self, json: &str) -> Result<Vec<u8>, EncodeError> {

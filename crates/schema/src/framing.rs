@@ -15,7 +15,8 @@ pub enum RecordPart {
 }
 
 impl RecordPart {
-    fn header_name(self) -> &'static [u8] {
+    /// The header in which serializers may put the schema id of this part.
+    pub fn header_name(self) -> &'static [u8] {
         match self {
             Self::Key => b"__key_schema_id",
             Self::Value => b"__value_schema_id",

@@ -14,6 +14,7 @@ mod checker;
 mod compatibility;
 mod decoder;
 mod error;
+mod example;
 mod format;
 mod framing;
 mod id;

@@ -4,6 +4,7 @@ use crate::avro::AvroSchema;
 use crate::compatibility::{Incompatibility, Policy};
 use crate::error::{EncodeError, InvalidSchema};
 use crate::format::SchemaFormat;
+use crate::framing::Framed;
 use crate::json_schema::JsonSchema;
 use crate::limits::{REFERENCED_BYTES_MAX, REFERENCES_MAX, SCHEMA_BYTES_MAX};
 use crate::protobuf::ProtobufSchema;
@@ -123,6 +124,23 @@ impl Schema {
             Parsed::Protobuf(schema) => schema.encode("[]", message).is_ok(),
             Parsed::Json(schema) => schema.takes_arrays(),
         }
+    }
+
+    /// Generates indented JSON with a value for every field, as a start for [`Self::encode`]. Returns `None` if
+    /// the schema lacks `message`, or has no value of a readable size. A JSON schema may refuse its example,
+    /// for instance by a `pattern`.
+    pub fn example(&self, message: Option<&str>) -> Option<String> {
+        let example = match &self.0 {
+            Parsed::Avro(schema) => schema.example(),
+            Parsed::Protobuf(schema) => schema.example(message),
+            Parsed::Json(schema) => schema.example(),
+        };
+        Some(example?.pretty())
+    }
+
+    /// The full name of the Protobuf message that `framed` holds. Other formats have none.
+    pub fn message_of(&self, framed: &Framed<'_>) -> Option<String> {
+        if let Parsed::Protobuf(schema) = &self.0 { schema.message_of(framed) } else { None }
     }
 
     /// Turns JSON, as [`crate::Decoder`] prints it, into the bytes that follow the schema id. For Protobuf

@@ -10,7 +10,7 @@ pub fn subject_of(topic: &str, part: RecordPart) -> String {
     format!("{topic}-{}", if part == RecordPart::Key { "key" } else { "value" })
 }
 
-/// Writes keys or values with one version of a subject.
+/// Writes keys or values with one schema.
 #[derive(Debug)]
 pub struct Encoder {
     id: SchemaId,
@@ -27,6 +27,15 @@ impl Encoder {
         let stored = registry.version(subject, version).await?;
         let id = stored.id.ok_or_else(|| RequestError::unusable("it has no id"))?;
         Ok(Self { id: SchemaId::Number(id), schema: registry.parsed(&stored).await? })
+    }
+
+    /// Loads the schema with this id, to write a value like an existing one.
+    pub async fn of_id(registry: &RegistryClient, id: SchemaId) -> Result<Self, RequestError> {
+        Ok(Self { id, schema: registry.parsed(&registry.schema(id).await?).await? })
+    }
+
+    pub fn schema(&self) -> &Schema {
+        &self.schema
     }
 
     /// Whether a JSON array may be one value of the schema.

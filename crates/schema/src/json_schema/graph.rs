@@ -7,6 +7,7 @@ use std::ops::{BitAnd, BitOr, Index, Sub};
 
 use super::constant::Constant;
 use super::decimal::Decimal;
+use crate::json::Json;
 use crate::limits::JSON_SCHEMA_DEPTH_MAX;
 
 pub(super) type NodeId = usize;
@@ -62,6 +63,8 @@ pub(super) struct Node {
     pub(super) edges: Vec<Edge>,
     /// Whether the schema has a `default`, or refers to a schema that has one.
     pub(super) has_default: bool,
+    /// The value that the schema suggests for a generated example.
+    pub(super) sample: Option<Json>,
 }
 
 impl Node {

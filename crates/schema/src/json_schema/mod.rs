@@ -8,6 +8,7 @@
 mod compare;
 mod constant;
 mod decimal;
+mod example;
 mod graph;
 mod parse;
 mod pattern;
@@ -60,6 +61,10 @@ impl JsonSchema {
 
     pub(crate) fn takes_arrays(&self) -> bool {
         self.graph.possible_types().overlaps(Types::ARRAY)
+    }
+
+    pub(crate) fn example(&self) -> Option<Json> {
+        example::example(&self.graph)
     }
 
     /// Validates the JSON `text` against the schema, and returns it without white space.

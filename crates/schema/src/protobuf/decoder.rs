@@ -23,7 +23,16 @@ pub(crate) struct ProtobufDecoder {
 
 impl ProtobufDecoder {
     pub(crate) fn new(schema: &str, references: &References) -> Result<Self, SchemaError> {
-        Ok(Self { file: load(schema, references)?.1, dates: Dates::Plain })
+        Ok(Self::of(load(schema, references)?.1))
+    }
+
+    pub(super) fn of(file: FileDescriptor) -> Self {
+        Self { file, dates: Dates::Plain }
+    }
+
+    /// The full name of the type as which [`Self::decode`] reads the message.
+    pub(super) fn message_name(&self, indexes: &[u8], data: Option<&[u8]>) -> Option<String> {
+        Some(self.read(indexes, data).ok()?.descriptor().full_name().to_owned())
     }
 
     /// Reads a message. `indexes` begins with the path to its type. The message follows the path, unless

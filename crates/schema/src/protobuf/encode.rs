@@ -36,7 +36,10 @@ fn parse(text: &str) -> Result<Json, EncodeError> {
 }
 
 /// Finds the message `name`, which may leave out the package. Without a name, it returns the first message.
-fn find_message(file: &FileDescriptor, name: Option<&str>) -> Result<MessageDescriptor, EncodeError> {
+pub(super) fn find_message(
+    file: &FileDescriptor,
+    name: Option<&str>,
+) -> Result<MessageDescriptor, EncodeError> {
     let Some(name) = name else {
         return file.messages().next().ok_or_else(|| EncodeError("the schema has no messages".to_owned()));
     };

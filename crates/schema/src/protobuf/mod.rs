@@ -7,6 +7,7 @@ mod dates;
 mod decoder;
 mod dialect;
 mod encode;
+mod example;
 mod load;
 mod print;
 mod rules;
@@ -27,6 +28,8 @@ use self::print::Style;
 use self::undeclared::Undeclared;
 use crate::compatibility::Incompatibility;
 use crate::error::{EncodeError, InvalidSchema};
+use crate::framing::Framed;
+use crate::json::Json;
 use crate::limits::SCHEMA_BYTES_MAX;
 use crate::references::References;
 
@@ -80,6 +83,14 @@ impl ProtobufSchema {
 
     pub(crate) fn problems_reading(&self, writer: &Self) -> Vec<Incompatibility> {
         compare::problems(&self.file, &writer.file)
+    }
+
+    pub(crate) fn example(&self, message: Option<&str>) -> Option<Json> {
+        example::example(&encode::find_message(&self.file, message).ok()?)
+    }
+
+    pub(crate) fn message_of(&self, framed: &Framed<'_>) -> Option<String> {
+        ProtobufDecoder::of(self.file.clone()).message_name(framed.indexes, framed.data)
     }
 
     pub(crate) fn encode(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>, EncodeError> {

@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 
 use self::links::{Link, Resource};
 use self::rules::wrong_form;
+use super::example::sample;
 use super::graph::{Edge, Graph, Node, NodeId, Slot, Types};
 use crate::error::InvalidSchema;
 use crate::json::Json;
@@ -119,7 +120,8 @@ impl<'a> Builder<'a> {
         if id >= SUBSCHEMAS_MAX {
             return Err(json.invalid(format!("the schema has more than {SUBSCHEMAS_MAX} subschemas")));
         }
-        let mut node = Node { has_default: json.get("default").is_some(), ..Node::default() };
+        let mut node =
+            Node { has_default: json.get("default").is_some(), sample: sample(json), ..Node::default() };
         if json.as_bool() == Some(false) {
             node.rules.types = Types::NONE;
         }
