@@ -152,6 +152,34 @@ function showSearch(isRunning) {
   say(isRunning ? "Searching…" : "");
 }
 
+/**
+ * Adds a blank condition to the search, or removes one.
+ * @param {HTMLElement} button
+ */
+function changeConditions(button) {
+  const list = /** @type {HTMLElement} */ (find("#conditions"));
+  const removed = button.closest(".condition");
+  if (removed) removed.remove();
+  else {
+    const added = /** @type {HTMLElement} */ (list.children[0].cloneNode(true));
+    added.querySelectorAll("input").forEach((input) => (input.value = ""));
+    added.querySelectorAll("select").forEach((select) => (select.selectedIndex = 0));
+    list.append(added);
+  }
+  find('[data-action="add-condition"]')?.toggleAttribute("disabled", list.children.length >= Number(list.dataset.max));
+  find(".condition:last-child select")?.focus();
+}
+
+/**
+ * Puts a generated example into the field for the key or the value.
+ * @param {HTMLElement} button
+ */
+function useExample(button) {
+  const field = /** @type {HTMLInputElement} */ (find(`form.tall [name="${button.dataset.field}"]`));
+  field.value = button.dataset.example ?? "";
+  field.focus();
+}
+
 /** Keeps the command below the form for a new topic equal to the form. */
 function showCreateCommand() {
   const command = find("#create-command");
@@ -351,7 +379,12 @@ function onClick(event) {
   else if (action.dataset.action === "live") toggleLive(action);
   else if (action.dataset.action === "help") /** @type {HTMLDialogElement} */ (find("#help")).showModal();
   else if (action.dataset.action === "copy") copy(action.dataset.source ?? "");
-  else if (action.dataset.action === "stop") {
+  else if (action.dataset.action === "use-example") useExample(action);
+  else if (action.dataset.action?.endsWith("-condition")) {
+    // Without this script, the server adds the row.
+    event.preventDefault();
+    changeConditions(action);
+  } else if (action.dataset.action === "stop") {
     window.stop();
     showSearch(false);
     say("The search was stopped.");

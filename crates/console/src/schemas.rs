@@ -29,6 +29,13 @@ pub(crate) struct Decoding {
     pub(crate) json: Result<String, String>,
 }
 
+impl Decoding {
+    /// The JSON, if there is a schema and it has decoded the bytes.
+    pub(crate) fn text(decoding: Option<&Self>) -> Option<&str> {
+        decoding?.json.as_deref().ok()
+    }
+}
+
 /// What the registry says of a record.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Decodings {

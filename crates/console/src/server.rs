@@ -169,6 +169,7 @@ fn router(site: Site) -> Router {
         .route("/new-topic", get(topics::list::ask_create).post(topics::list::create))
         .route("/topics/{name}", get(messages::show))
         .route("/topics/{name}/live", get(live::stream))
+        .route("/topics/{name}/export", get(topics::export::download))
         .route("/topics/{name}/record", get(record::show))
         .route("/topics/{name}/download", get(record::download))
         .route("/topics/{name}/produce", get(produce::ask).post(produce::send))

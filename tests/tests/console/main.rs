@@ -7,6 +7,7 @@ mod browser;
 mod large_broker;
 mod login;
 mod measurement;
+mod messages;
 mod pages;
 mod queues;
 mod registry;

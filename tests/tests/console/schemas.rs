@@ -40,6 +40,7 @@ async fn the_registry_of_the_cluster_is_found_and_used() {
     json_is_encoded_and_decoded(&browser, &cluster).await;
     arrays_are_sent_and_dates_are_shown(&browser).await;
     the_topic_of_the_schemas_is_locked(&browser).await;
+    super::messages::messages_are_found_downloaded_and_edited(&browser, &cluster).await;
 
     let mut read_only = tokio::process::Command::new(binary().unwrap());
     read_only.args([
@@ -83,6 +84,7 @@ async fn json_is_encoded_and_decoded(browser: &Browser, cluster: &Cluster) {
     let form = browser.get("/topics/orders/produce").await.body;
     assert!(form.contains("name=\"value_subject\" value=\"orders-value\""), "{form}");
     assert!(form.contains("name=\"key_subject\" value=\"\""), "{form}");
+    assert!(form.contains("klamm topic produce orders --schema orders-value --key KEY"), "{form}");
     let send = async |value: &str| {
         browser.post("/topics/orders/produce", &[("value", value), ("value_subject", "orders-value")]).await
     };

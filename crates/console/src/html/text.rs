@@ -35,7 +35,7 @@ impl Escaper for Visible {
 }
 
 /// Whether a browser would draw nothing for it, or change the order of the surrounding text.
-fn is_hidden(c: char) -> bool {
+pub(crate) fn is_hidden(c: char) -> bool {
     match c {
         '\n' | '\t' => false,
         '\u{ad}' | '\u{61c}' | '\u{180e}' | '\u{feff}' => true,
@@ -105,7 +105,11 @@ pub(crate) fn span(millis: u64) -> String {
     }
 }
 
-/// Reads `2026-05-01 12:00[:05[.123]]` (UTC), milliseconds since 1970, or a span before `now` as `15m`, `2h`, `3d`.
+/// How to write what [`read_time`] reads.
+pub(crate) const TIME_ADVICE: &str =
+    "write a time in UTC as 2026-05-01 12:00, or how long ago, as 15m, 2h or 3d";
+
+/// Reads `2026-05-01[ 12:00[:05[.123]]]` (UTC), milliseconds since 1970, or a span before `now` as `15m`, `2h`, `3d`.
 pub(crate) fn read_time(text: &str, now: Timestamp) -> Option<Timestamp> {
     let text = text.trim().trim_end_matches('Z');
     if let Ok(millis) = text.parse::<i64>() {
@@ -124,6 +128,7 @@ pub(crate) fn read_time(text: &str, now: Timestamp) -> Option<Timestamp> {
         return Some(Timestamp((now.0 - i64::from(number) * seconds * 1000).max(0)));
     }
     let text = text.replace('T', " ");
+    let text = if text.contains(' ') { text } else { format!("{text} 00:00") };
     let shapes = ["%Y-%m-%d %H:%M:%S%.f", "%Y-%m-%d %H:%M"];
     let found = shapes.iter().find_map(|shape| NaiveDateTime::parse_from_str(&text, shape).ok())?;
     Some(Timestamp(found.and_utc().timestamp_millis()))

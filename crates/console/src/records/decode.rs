@@ -3,9 +3,12 @@
 //! A truncated value shows its full size, and binary data is shown as hex. Numbers keep
 //! their text from the record, since a browser would round them.
 
+use std::borrow::Cow;
 use std::fmt::Write as _;
+use std::sync::LazyLock;
 
 use klamm_schema::SchemaId;
+use regex::Regex;
 use serde::de::IgnoredAny;
 
 use crate::schemas::Decoding;
@@ -18,6 +21,14 @@ const LINE_CHARS: usize = 240;
 const INDENT_DEPTH_MAX: usize = 16;
 /// JSON with more objects and arrays is shown without folds, whose markup would exceed the size of a page.
 const FOLDS_MAX: usize = 300;
+
+/// An escape in a JSON string: a surrogate pair, another code, or a single character.
+static ESCAPE: LazyLock<Regex> = LazyLock::new(|| {
+    fixed_pattern(r"\\u[dD][89abAB][[:xdigit:]]{2}\\u[[:xdigit:]]{4}|\\u[[:xdigit:]]{4}|\\[\\/]")
+});
+/// A control character that is unusual in a text.
+static ODD: LazyLock<Regex> = LazyLock::new(|| fixed_pattern(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f]"));
+static LINE_END: LazyLock<Regex> = LazyLock::new(|| fixed_pattern(r"[ \t]*[\r\n][ \t\r\n]*"));
 
 /// How to show bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -100,10 +111,7 @@ impl Shown {
                 ("text", text[..end].to_owned(), end < text.len())
             }
             _ => {
-                shown.integer = match *bytes {
-                    [a, b, c, d] => Some(i32::from_be_bytes([a, b, c, d]).into()),
-                    _ => bytes.try_into().ok().map(i64::from_be_bytes),
-                };
+                shown.integer = integer(bytes);
                 // A line of hex has four characters and more for each byte.
                 let end = bytes.len().min((max / 4).next_multiple_of(16));
                 ("hex", hex_lines(&bytes[..end]), end < bytes.len())
@@ -151,14 +159,13 @@ impl Shown {
             shown.is_cut = (start.len() as u64) < shown.size;
             return shown;
         }
-        let json = decoding.and_then(|decoding| decoding.json.as_deref().ok());
+        let json = Decoding::text(decoding);
         let data = json.map_or_else(|| without_schema_id(bytes.unwrap_or_default()).1, str::as_bytes);
         let start = String::from_utf8_lossy(&data[..data.len().min(4 * LINE_CHARS)]);
         let line = if shown.kind == "text" {
             start.replace('\n', "↵").replace('\t', "⇥")
         } else {
-            // JSON has no line ends within its strings.
-            start.lines().map(str::trim_ascii).collect::<Vec<_>>().join(" ")
+            unescaped(&one_line(&start)).into_owned()
         };
         shown.text = line.chars().take(LINE_CHARS).collect();
         shown.is_cut = data.len() > 4 * LINE_CHARS || shown.text.len() < line.len();
@@ -176,22 +183,56 @@ pub(crate) fn without_schema_id(bytes: &[u8]) -> (Option<SchemaId>, &[u8]) {
 
 /// Whether control characters are more than a tenth of it, which indicates binary data.
 fn is_binary(text: &str) -> bool {
-    let is_odd = |c: &char| c.is_control() && !matches!(c, '\n' | '\r' | '\t');
-    text.chars().filter(is_odd).count() * 10 > text.chars().count()
+    ODD.is_match(text) && ODD.find_iter(text).count() * 10 > text.chars().count()
+}
+
+/// The text of bytes that a page does not show as hex.
+pub(crate) fn as_text(bytes: &[u8]) -> Option<&str> {
+    str::from_utf8(bytes).ok().filter(|text| !is_binary(text))
+}
+
+/// Reads four or eight bytes as the big-endian integer that Kafka's serialisers write.
+pub(crate) fn integer(bytes: &[u8]) -> Option<i64> {
+    match *bytes {
+        [a, b, c, d] => Some(i32::from_be_bytes([a, b, c, d]).into()),
+        _ => bytes.try_into().ok().map(i64::from_be_bytes),
+    }
+}
+
+pub(crate) fn fixed_pattern(pattern: &'static str) -> Regex {
+    Regex::new(pattern).expect("the patterns in the code are valid")
+}
+
+/// Resolves the escapes of JSON that stand for visible characters, such as `\u00fc`. The meaning stays the same.
+pub(crate) fn unescaped(json: &str) -> Cow<'_, str> {
+    ESCAPE.replace_all(json, |found: &regex::Captures<'_>| {
+        let resolved = format!("\"{}\"", &found[0]).parse();
+        let needs_escape =
+            |c: char| matches!(c, '"' | '\\') || c.is_control() || crate::html::text::is_hidden(c);
+        match resolved {
+            Ok(serde_json::Value::String(text)) if !text.contains(needs_escape) => text,
+            _ => found[0].to_owned(),
+        }
+    })
+}
+
+/// Joins the lines of JSON, which has no line ends within its strings.
+pub(crate) fn one_line(json: &str) -> String {
+    LINE_END.replace_all(json.trim_ascii(), " ").into_owned()
 }
 
 pub(crate) fn is_json(text: &str) -> bool {
     text.trim_start().starts_with(['{', '[']) && serde_json::from_str::<IgnoredAny>(text).is_ok()
 }
 
-/// Indents valid JSON, one field per line, without changing its tokens; up to about `max` bytes.
+/// Indents valid JSON, one field per line, up to about `max` bytes. Of its tokens, only escapes change.
 pub(crate) fn indented(json: &str, max: usize) -> (String, bool) {
     let mut text = String::with_capacity(json.len().min(max) + 64);
     let (mut depth, mut in_string, mut is_escaped) = (0_usize, false, false);
     let mut chars = json.trim().chars().peekable();
     while let Some(c) = chars.next() {
         if text.len() >= max {
-            return (text, true);
+            return (unescaped(&text).into_owned(), true);
         }
         if in_string {
             text.push(c);
@@ -230,7 +271,7 @@ pub(crate) fn indented(json: &str, max: usize) -> (String, bool) {
             }
         }
     }
-    (text, false)
+    (unescaped(&text).into_owned(), false)
 }
 
 fn new_line(text: &mut String, depth: usize) {
@@ -279,6 +320,14 @@ mod tests {
     #[test]
     fn json_keeps_control_characters_in_strings() {
         assert_eq!(shown("[\r\n\"a\u{7f}\u{85}\"]".as_bytes()).text, "[\n  \"a\u{7f}\u{85}\"\n]");
+    }
+
+    #[test]
+    fn escapes_of_visible_characters_are_resolved() {
+        let json = br#"["M\u00fcller\/\ud83d\ude00","\u0022\u000a\u202e\ud83d\\u00fc"]"#;
+        let kept = r#""\u0022\u000a\u202e\ud83d\\u00fc""#;
+        assert_eq!(shown(json).text, format!("[\n  \"Müller/😀\",\n  {kept}\n]"));
+        assert_eq!(Shown::line(Some(json), None).text, format!("[\"Müller/😀\",{kept}]"));
     }
 
     #[test]

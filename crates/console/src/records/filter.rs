@@ -1,157 +1,183 @@
-//! The filter of a record search.
+//! The filter of a record search: conditions on the key, the value, the headers and the time of a record.
 //!
-//! This crate is compiled without optimisation, so loops over the bytes of records are left to libraries.
+//! A condition looks at a record as the pages display it. This crate is compiled without optimisation, so
+//! loops over the bytes of records are left to libraries.
 
 use klamm_client::ConsumedRecord;
-use regex::bytes::Regex;
+use klamm_types::Timestamp;
 
 use crate::failure::Failure;
-use crate::records::decode::without_schema_id;
-use crate::schemas::{Decoding, Decodings};
+use crate::html::text;
+use crate::records::matcher::Matcher;
+use crate::schemas::Decodings;
 
-/// The memory that a regular expression may take once compiled.
-const REGEX_BYTES_MAX: usize = 1 << 20;
+/// The most conditions of one search. Each may parse every record.
+pub(crate) const CONDITIONS_MAX: usize = 10;
+
+/// A condition as the form and the address have it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct WrittenCondition {
+    pub(crate) field: String,
+    /// The place in JSON, or the name of a header, for the fields that need one.
+    pub(crate) path: String,
+    pub(crate) how: String,
+    pub(crate) text: String,
+}
 
 /// The part of a record that is searched.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Field {
+enum Field {
+    /// The key, the value or a header.
     Any,
     Key,
     Value,
-    Header,
-    /// The part of a JSON value at this JSON pointer.
-    Path(String),
+    /// The name or the value of any header.
+    Headers,
+    /// The value of the headers with this name.
+    Header(String),
+    /// The part of a JSON key at this JSON pointer.
+    KeyPath(String),
+    ValuePath(String),
+    Time,
 }
 
-/// What the part must be like.
 #[derive(Clone, Debug)]
-pub(crate) enum Condition {
-    /// It exists.
-    Any,
-    Is(Vec<u8>),
-    Matches(Regex),
-}
-
-/// A part and its condition.
-#[derive(Clone, Debug)]
-pub(crate) struct Filter {
+struct Condition {
     field: Field,
-    condition: Condition,
+    matcher: Matcher,
+    /// Whether the condition holds for the records in which the matcher finds nothing.
+    is_negated: bool,
+    /// A time before which the condition holds for no record.
+    since: Option<Timestamp>,
+}
+
+/// The default takes every record.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Filter {
+    conditions: Vec<Condition>,
+    /// Whether one condition is enough.
+    takes_any: bool,
 }
 
 impl Filter {
-    /// From the fields of a form.
-    pub(crate) fn read(field: &str, path: &str, how: &str, text: &str) -> Result<Self, Failure> {
-        let field = match field {
-            "" | "any" => Field::Any,
-            "key" => Field::Key,
-            "value" => Field::Value,
-            "header" => Field::Header,
-            "path" => Field::Path(pointer(path).ok_or_else(|| {
-                Failure::form("JSON path", "write it as customer.id, items[0].price or /customer/id")
-            })?),
-            _ => return Err(Failure::form("Search in", "choose any, key, value, header or path")),
-        };
-        let condition = match how {
-            _ if text.is_empty() => Condition::Any,
-            "" | "contains" => Condition::Matches(containing(text)?),
-            "is" => Condition::Is(text.as_bytes().to_vec()),
-            "matches" => Condition::Matches(regex(text)?),
-            _ => return Err(Failure::form("How", "choose contains, is or matches")),
-        };
-        Ok(Self { field, condition })
+    /// Reads the conditions of a form, and skips the blank ones.
+    pub(crate) fn read(written: &[WrittenCondition], takes_any: bool) -> Result<Self, Failure> {
+        if written.len() > CONDITIONS_MAX {
+            return Err(Failure::form("Conditions", format!("use at most {CONDITIONS_MAX}")));
+        }
+        let conditions = written.iter().filter_map(|one| Condition::read(one).transpose());
+        let conditions = conditions.collect::<Result<Vec<_>, _>>()?;
+        Ok(Self { takes_any: takes_any && conditions.len() > 1, conditions })
     }
 
     /// Whether there is anything to search for.
     pub(crate) fn is_search(&self) -> bool {
-        !matches!(self.condition, Condition::Any) || matches!(self.field, Field::Path(_))
+        !self.conditions.is_empty()
     }
 
     /// The key, if the search is for an exact key. Its records are in one partition.
     pub(crate) fn whole_key(&self) -> Option<&[u8]> {
-        match (&self.field, &self.condition) {
-            (Field::Key, Condition::Is(key)) => Some(key),
-            _ => None,
-        }
+        self.required().filter(|one| one.field == Field::Key).find_map(|one| one.matcher.whole())
+    }
+
+    /// A time before which no record matches, so that older ones need not be read.
+    pub(crate) fn since(&self) -> Option<Timestamp> {
+        self.required().filter_map(|one| one.since).max()
+    }
+
+    /// The conditions whose matcher must find something in every hit.
+    fn required(&self) -> impl Iterator<Item = &Condition> {
+        self.conditions.iter().filter(|one| !self.takes_any && !one.is_negated)
     }
 
     pub(crate) fn takes(&self, record: &ConsumedRecord, decodings: &Decodings) -> bool {
-        if !self.is_search() {
-            return true;
-        }
-        let key = || self.takes_part(record.key.as_deref(), decodings.key.as_ref());
-        let value = || self.takes_part(record.value.as_deref(), decodings.value.as_ref());
-        let header = || {
-            let mut headers = record.headers.iter();
-            headers.any(|(name, value)| {
-                self.condition.holds(name)
-                    || value.as_deref().is_some_and(|value| self.condition.holds(value))
-            })
+        let holds = |one: &Condition| one.finds(record, decodings) != one.is_negated;
+        if self.takes_any { self.conditions.iter().any(holds) } else { self.conditions.iter().all(holds) }
+    }
+}
+
+impl Field {
+    fn read(field: &str, path: &str) -> Result<Self, Failure> {
+        let pointer = || {
+            let advice = "write it as customer.id, items[0].price or /customer/id";
+            pointer(path).ok_or_else(|| Failure::form("Field name", advice))
         };
-        match &self.field {
-            Field::Any => key() || value() || header(),
-            Field::Key => key(),
-            Field::Value => value(),
-            Field::Header => header(),
-            Field::Path(pointer) => {
-                let json = json(decodings.value.as_ref());
-                let text = json.or_else(|| record.value.as_deref().map(|value| without_schema_id(value).1));
-                text.is_some_and(|text| self.takes_json(text, pointer))
+        Ok(match field {
+            "" | "any" => Self::Any,
+            "key" => Self::Key,
+            "value" => Self::Value,
+            "header" => Self::Headers,
+            "named-header" if path.is_empty() => return Err(Failure::form("Header name", "write one")),
+            "named-header" => Self::Header(path.to_owned()),
+            "key-path" => Self::KeyPath(pointer()?),
+            "path" => Self::ValuePath(pointer()?),
+            "time" => Self::Time,
+            _ => {
+                let advice = "choose any, key, value, header, named-header, key-path, path or time";
+                return Err(Failure::form("Search in", advice));
             }
-        }
-    }
-
-    /// Either the bytes as they are, or the text that their schema gives.
-    fn takes_part(&self, bytes: Option<&[u8]>, decoding: Option<&Decoding>) -> bool {
-        bytes.is_some_and(|bytes| self.condition.holds(bytes))
-            || json(decoding).is_some_and(|text| self.condition.holds(text))
-    }
-
-    fn takes_json(&self, text: &[u8], pointer: &str) -> bool {
-        // Unlike `from_slice`, this parser is not generic, so it is compiled with the library.
-        let Ok(Ok(value)) = str::from_utf8(text).map(str::parse::<serde_json::Value>) else { return false };
-        value.pointer(pointer).is_some_and(|found| match found {
-            serde_json::Value::String(text) => self.condition.holds(text.as_bytes()),
-            // Parsing has changed the spelling of numbers such as 2.50.
-            serde_json::Value::Number(number) if self.condition.is_number(number) => true,
-            other => self.condition.holds(other.to_string().as_bytes()),
         })
     }
 }
 
 impl Condition {
-    fn is_number(&self, number: &serde_json::Number) -> bool {
-        let Self::Is(text) = self else { return false };
-        serde_json::from_slice::<serde_json::Number>(text).is_ok_and(|wanted| wanted == *number)
+    /// Returns `None` for a row of the form that was left blank.
+    fn read(written: &WrittenCondition) -> Result<Option<Self>, Failure> {
+        let field = Field::read(&written.field, &written.path)?;
+        let (how, is_negated) = match written.how.as_str() {
+            "lacks" => ("contains", true),
+            "is-not" => ("is", true),
+            "missing" => ("exists", true),
+            how => (how, false),
+        };
+        let mut since = None;
+        let mut matcher = match (&field, how) {
+            (_, "exists") => Matcher::anything(),
+            // A name alone finds the records that have this field or header.
+            (Field::Header(_) | Field::KeyPath(_) | Field::ValuePath(_), _) if written.text.is_empty() => {
+                Matcher::anything()
+            }
+            _ if written.text.is_empty() => return Ok(None),
+            _ => Matcher::read(how, &written.text)?,
+        };
+        if field == Field::Time && matcher.is_comparison() {
+            let time = text::read_time(&written.text, text::now());
+            let time = time.ok_or_else(|| Failure::form("Time", text::TIME_ADVICE))?;
+            since = matches!(how, "at-least" | "above").then_some(time);
+            matcher = Matcher::read(how, &time.0.to_string())?;
+        }
+        Ok(Some(Self { field, matcher, is_negated, since }))
     }
 
-    fn holds(&self, bytes: &[u8]) -> bool {
-        match self {
-            Self::Any => true,
-            Self::Is(whole) => bytes == whole,
-            Self::Matches(regex) => regex.is_match(bytes),
+    fn finds(&self, record: &ConsumedRecord, decodings: &Decodings) -> bool {
+        let matcher = &self.matcher;
+        let key = || matcher.finds(record.key.as_deref(), decodings.key.as_ref());
+        let value = || matcher.finds(record.value.as_deref(), decodings.value.as_ref());
+        let mut headers = record.headers.iter();
+        let mut header = || {
+            headers
+                .any(|(name, value)| matcher.finds(Some(name), None) || matcher.finds(value.as_deref(), None))
+        };
+        match &self.field {
+            Field::Any => key() || value() || header(),
+            Field::Key => key(),
+            Field::Value => value(),
+            Field::Headers => header(),
+            Field::Header(wanted) => record.headers.iter().any(|(name, value)| {
+                name == wanted.as_bytes() && matcher.finds(Some(value.as_deref().unwrap_or_default()), None)
+            }),
+            Field::KeyPath(pointer) => {
+                matcher.finds_at(record.key.as_deref(), decodings.key.as_ref(), pointer)
+            }
+            Field::ValuePath(pointer) => {
+                matcher.finds_at(record.value.as_deref(), decodings.value.as_ref(), pointer)
+            }
+            Field::Time if matcher.is_comparison() => {
+                matcher.holds(record.timestamp.0.to_string().as_bytes())
+            }
+            Field::Time => matcher.holds(text::time(record.timestamp).as_bytes()),
         }
     }
-}
-
-fn json(decoding: Option<&Decoding>) -> Option<&[u8]> {
-    decoding.and_then(|decoding| decoding.json.as_deref().ok()).map(str::as_bytes)
-}
-
-fn regex(text: &str) -> Result<Regex, Failure> {
-    let built = regex::bytes::RegexBuilder::new(text).size_limit(REGEX_BYTES_MAX).build();
-    built.map_err(|error| {
-        // The other lines show the place in a text of fixed width.
-        let message = error.to_string();
-        let reason = message.lines().last().unwrap_or_default().trim_start_matches("error: ");
-        Failure::form("Pattern", format!("it is no regular expression: {reason}"))
-    })
-}
-
-/// An expression that finds `text`, in any case of ASCII letters.
-fn containing(text: &str) -> Result<Regex, Failure> {
-    let escaped: String = text.bytes().map(|byte| format!(r"\x{byte:02x}")).collect();
-    Regex::new(&format!("(?i-u){escaped}")).map_err(|_| Failure::form("Pattern", "it is too long"))
 }
 
 /// `$.items[0].price`, `items[0].price` and `/items/0/price` as a JSON pointer.
@@ -176,42 +202,5 @@ fn pointer(path: &str) -> Option<String> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn takes(how: &str, text: &str, bytes: &[u8]) -> bool {
-        Filter::read("any", "", how, text).unwrap().condition.holds(bytes)
-    }
-
-    #[test]
-    fn a_part_is_found_whatever_its_case() {
-        let contains = |bytes: &[u8], text| takes("contains", text, bytes);
-        assert!(contains(b"The Order", "order") && contains(b"x", "") && contains(b"\xffab", "AB"));
-        assert!(!contains(b"or", "order") && !contains(b"", "o") && !contains(b"ordeR", "orders"));
-        assert!(contains(b"a.(b", ".(") && !contains(b"ab", "."));
-        assert!(contains("KÄSE".as_bytes(), "kÄse") && !contains("KÄSE".as_bytes(), "käse"));
-    }
-
-    #[test]
-    fn texts_are_compared_as_the_form_says() {
-        assert!(takes("contains", "rde", b"ORDER") && !takes("is", "rde", b"order"));
-        assert!(takes("is", "order", b"order") && takes("matches", r"^o\w+r$", b"order"));
-        let error = Filter::read("any", "", "matches", "(").unwrap_err().to_string();
-        assert!(error.starts_with("Pattern: it is no regular expression"), "{error}");
-        assert!(Filter::read("any", "", "matches", r"(\w{1000}){1000}").is_err(), "too large");
-    }
-
-    #[test]
-    fn paths_are_written_in_three_ways() {
-        for path in ["$.items[0].price", "items[0].price", "/items/0/price", "$['items'][0].price"] {
-            assert_eq!(pointer(path).as_deref(), Some("/items/0/price"), "{path}");
-        }
-        assert_eq!((pointer("$"), pointer(""), pointer("a[0")), (None, None, None));
-        let filter = Filter::read("path", "items[0].id", "is", "9007199254740993").unwrap();
-        assert!(filter.takes_json(br#"{"items":[{"id":9007199254740993}]}"#, "/items/0/id"));
-        assert!(!filter.takes_json(br#"{"items":[]}"#, "/items/0/id") && !filter.takes_json(b"{", "/items"));
-        let filter = Filter::read("path", "price", "is", "2.50").unwrap();
-        assert!(filter.takes_json(br#"{"price":2.50}"#, "/price"));
-        assert!(!filter.takes_json(br#"{"price":2.51}"#, "/price"));
-    }
-}
+#[path = "filter_test.rs"]
+mod tests;

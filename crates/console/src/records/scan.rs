@@ -15,12 +15,15 @@ use tokio::time::Instant;
 use crate::app::App;
 use crate::records::decode::Shown;
 use crate::records::filter::Filter;
+use crate::records::origin::Origin;
 use crate::schemas::{Decodings, Schemas};
 
 /// How long a search may take before the page shows its partial result.
 const TIME_MAX: Duration = Duration::from_secs(10);
 /// How many bytes of records a search may read.
 const READ_BYTES_MAX: u64 = 256 << 20;
+/// How long one round of a download may take. A download has no "go on", so it waits longer.
+const ROUND_TIME_MAX: Duration = Duration::from_secs(60);
 /// How many records of one partition are read at a time, at most.
 const STEP_MAX: i64 = 20_000;
 /// How long to wait for a leader before checking the deadline.
@@ -46,19 +49,29 @@ pub(crate) struct Row {
     pub(crate) partition: i32,
     pub(crate) offset: i64,
     pub(crate) timestamp: Timestamp,
+    /// The record that it stands for, if it is a dead letter.
+    pub(crate) origin: Option<Origin>,
     pub(crate) key: Shown,
     pub(crate) value: Shown,
     pub(crate) headers: usize,
 }
 
+/// A record that matches the filter, in the form that the caller wants.
+#[derive(Clone, Debug)]
+struct Hit<T> {
+    offset: i64,
+    timestamp: Timestamp,
+    item: T,
+}
+
 /// The unread part of a partition.
 #[derive(Clone, Debug)]
-pub(crate) struct PartitionRange {
+pub(crate) struct PartitionRange<T = Row> {
     pub(crate) at: TopicPartition,
     start: i64,
     end: i64,
     /// Matching records that are not returned yet, the next one first.
-    found: VecDeque<Row>,
+    found: VecDeque<Hit<T>>,
     /// Offsets per wanted record: 1, or more in the gaps of a compacted log.
     stretch: i64,
     /// The time of the last record that was read.
@@ -67,14 +80,14 @@ pub(crate) struct PartitionRange {
 
 /// Offsets of one partition that are being read.
 #[derive(Debug)]
-struct Piece {
+struct Piece<T> {
     start: i64,
     end: i64,
     /// How many records were read so far.
     records: i64,
     reached: Option<Timestamp>,
     /// The records that match the filter, by ascending offset.
-    rows: Vec<Row>,
+    rows: Vec<Hit<T>>,
 }
 
 /// How a search ended.
@@ -112,6 +125,7 @@ impl Row {
             partition: record.partition.partition.0,
             offset: record.offset.0,
             timestamp: record.timestamp,
+            origin: Origin::of(&record.headers),
             key: Shown::line(record.key.as_deref(), decodings.key.as_ref()),
             value: Shown::line(record.value.as_deref(), decodings.value.as_ref()),
             headers: record.headers.len(),
@@ -119,7 +133,7 @@ impl Row {
     }
 }
 
-impl PartitionRange {
+impl<T> PartitionRange<T> {
     /// The offsets from `start` to before `end`.
     pub(crate) fn new(at: TopicPartition, start: Offset, end: Offset) -> Self {
         Self { at, start: start.0, end: end.0, found: VecDeque::new(), stretch: 1, reached: None }
@@ -130,7 +144,7 @@ impl PartitionRange {
     }
 
     /// The next piece to read.
-    fn piece(&self, direction: Direction, step: i64) -> Piece {
+    fn piece(&self, direction: Direction, step: i64) -> Piece<T> {
         let length = step.saturating_mul(self.stretch).min(self.end - self.start);
         let (start, end) = match direction {
             Direction::Backward => (self.end - length, self.end),
@@ -140,7 +154,7 @@ impl PartitionRange {
     }
 
     /// Returns whether a stretched piece has too many records. It is then dropped, and the next one is shorter.
-    fn maybe_shrink(&mut self, step: i64, piece: &Piece) -> bool {
+    fn maybe_shrink(&mut self, step: i64, piece: &Piece<T>) -> bool {
         let is_too_dense = self.stretch > 1 && piece.records > 2 * step;
         if is_too_dense {
             self.stretch /= STRETCH_FACTOR;
@@ -148,7 +162,7 @@ impl PartitionRange {
         is_too_dense
     }
 
-    fn on_read(&mut self, direction: Direction, step: i64, mut piece: Piece) {
+    fn on_read(&mut self, direction: Direction, step: i64, mut piece: Piece<T>) {
         match direction {
             Direction::Backward => {
                 piece.rows.reverse();
@@ -176,14 +190,16 @@ impl PartitionRange {
 }
 
 /// A search under way.
-pub(crate) struct Scan {
+pub(crate) struct Scan<T = Row> {
     consumer: Consumer,
     schemas: Arc<Schemas>,
     direction: Direction,
     filter: Filter,
-    ranges: Vec<PartitionRange>,
+    convert: fn(&ConsumedRecord, &Decodings) -> T,
+    ranges: Vec<PartitionRange<T>>,
     step: i64,
     deadline: Instant,
+    fetched_bytes_max: u64,
     /// Records of finished pieces.
     read: u64,
     /// All records that have arrived, and their size.
@@ -192,27 +208,6 @@ pub(crate) struct Scan {
 }
 
 impl Scan {
-    pub(crate) fn new(app: &App, direction: Direction, filter: Filter, ranges: Vec<PartitionRange>) -> Self {
-        let options = ConsumerOptions {
-            reset: Reset::Earliest,
-            wait_max: POLL_INTERVAL,
-            partition_bytes_max: ((8 << 20) / ranges.len().max(1)).clamp(32 << 10, 256 << 10) as i32,
-            ..ConsumerOptions::default()
-        };
-        Self {
-            consumer: Consumer::new(app.cluster(), options),
-            schemas: Arc::clone(app.schemas()),
-            direction,
-            filter,
-            ranges,
-            step: STEP_FIRST,
-            deadline: Instant::now() + TIME_MAX,
-            read: 0,
-            fetched: 0,
-            fetched_bytes: 0,
-        }
-    }
-
     /// Up to `limit` records that match the filter.
     pub(crate) async fn run(mut self, limit: usize) -> Result<Outcome, ClientError> {
         let share = limit.div_ceil(self.ranges.len().max(1)).max(5);
@@ -237,29 +232,85 @@ impl Scan {
         let silent = silent.map(|range| range.at.partition).collect();
         Ok(Outcome { rows, read: self.read, reached: self.reached(), rest: rest.collect(), silent })
     }
+}
+
+impl<T> Scan<T> {
+    pub(crate) fn new(
+        app: &App,
+        direction: Direction,
+        filter: Filter,
+        ranges: Vec<PartitionRange<T>>,
+        convert: fn(&ConsumedRecord, &Decodings) -> T,
+    ) -> Self {
+        let options = ConsumerOptions {
+            reset: Reset::Earliest,
+            wait_max: POLL_INTERVAL,
+            partition_bytes_max: ((8 << 20) / ranges.len().max(1)).clamp(32 << 10, 256 << 10) as i32,
+            ..ConsumerOptions::default()
+        };
+        Self {
+            consumer: Consumer::new(app.cluster(), options),
+            schemas: Arc::clone(app.schemas()),
+            direction,
+            filter,
+            convert,
+            ranges,
+            fetched_bytes_max: READ_BYTES_MAX,
+            step: STEP_FIRST,
+            deadline: Instant::now() + TIME_MAX,
+            read: 0,
+            fetched: 0,
+            fetched_bytes: 0,
+        }
+    }
+
+    /// Reads one more piece of the ranges that need it, and returns the hits whose turn has come. Each round
+    /// has a budget of its own; a caller stops once [`Self::is_done`] or [`Self::is_over_budget`].
+    pub(crate) async fn next_round(&mut self) -> Result<Vec<T>, ClientError> {
+        self.deadline = Instant::now() + ROUND_TIME_MAX;
+        self.fetched_bytes_max = self.fetched_bytes + READ_BYTES_MAX;
+        self.fetch_pieces().await?;
+        // Every range may hold the hits of a whole piece, so they share the bytes of a round.
+        self.step = self.step_within_round(self.step * 4, self.ranges.len());
+        let mut hits = Vec::new();
+        while !self.ranges.iter().any(PartitionRange::needs_fetch)
+            && let Some(hit) = self.take_next()
+        {
+            hits.push(hit);
+        }
+        Ok(hits)
+    }
+
+    pub(crate) fn is_done(&self) -> bool {
+        self.ranges.iter().all(|range| range.rest(self.direction).is_none())
+    }
 
     /// How many records the next piece of each partition has.
     fn next_step(&self, page_step: i64) -> i64 {
         // Where little is found, larger pieces cost fewer requests.
         let wanted = if self.filter.is_search() { page_step.max(self.step * 4) } else { page_step };
-        let partitions = self.ranges.iter().filter(|range| range.needs_fetch()).count().max(1) as u64;
+        self.step_within_round(wanted, self.ranges.iter().filter(|range| range.needs_fetch()).count())
+    }
+
+    fn step_within_round(&self, wanted: i64, partitions: usize) -> i64 {
+        let partitions = partitions.max(1) as u64;
         let record_bytes = (self.fetched_bytes / self.fetched.max(1)).max(1);
         wanted.min((ROUND_BYTES / record_bytes / partitions).cast_signed()).clamp(1, STEP_MAX)
     }
 
-    fn is_over_budget(&self) -> bool {
-        Instant::now() >= self.deadline || self.fetched_bytes >= READ_BYTES_MAX
+    pub(crate) fn is_over_budget(&self) -> bool {
+        Instant::now() >= self.deadline || self.fetched_bytes >= self.fetched_bytes_max
     }
 
     /// The newest record found, or the oldest.
-    fn take_next(&mut self) -> Option<Row> {
+    fn take_next(&mut self) -> Option<T> {
         let heads = self.ranges.iter_mut().filter(|range| !range.found.is_empty());
-        let time = |range: &&mut PartitionRange| range.found.front().map(|row| row.timestamp);
+        let time = |range: &&mut PartitionRange<T>| range.found.front().map(|row| row.timestamp);
         let range = match self.direction {
             Direction::Backward => heads.max_by_key(time),
             Direction::Forward => heads.min_by_key(time),
         };
-        range?.found.pop_front()
+        range?.found.pop_front().map(|hit| hit.item)
     }
 
     /// Reads the next piece of every range that has no found records left.
@@ -298,7 +349,7 @@ impl Scan {
         Ok(())
     }
 
-    async fn add(&mut self, piece: &mut Piece, record: &ConsumedRecord) {
+    async fn add(&mut self, piece: &mut Piece<T>, record: &ConsumedRecord) {
         self.fetched += 1;
         self.fetched_bytes += size(record);
         piece.records += 1;
@@ -307,7 +358,8 @@ impl Scan {
         }
         let decodings = self.schemas.of(record).await;
         if self.filter.takes(record, &decodings) {
-            piece.rows.push(Row::of(record, &decodings));
+            let item = (self.convert)(record, &decodings);
+            piece.rows.push(Hit { offset: record.offset.0, timestamp: record.timestamp, item });
         }
     }
 
@@ -336,16 +388,8 @@ mod tests {
     use crate::app::Connecting;
     use crate::state::loader::Loader;
 
-    fn row(offset: i64) -> Row {
-        let nothing = Shown::line(None, None);
-        Row {
-            partition: 0,
-            offset,
-            timestamp: Timestamp(offset),
-            key: nothing.clone(),
-            value: nothing,
-            headers: 0,
-        }
+    fn row(offset: i64) -> Hit<()> {
+        Hit { offset, timestamp: Timestamp(offset), item: () }
     }
 
     #[tokio::test]
@@ -357,8 +401,7 @@ mod tests {
             loader: Loader::new(tokio::runtime::Handle::current()),
         };
         let app = App::new(&connecting, Default::default(), None);
-        let mut scan =
-            Scan::new(&app, Direction::Backward, Filter::read("", "", "", "").unwrap(), Vec::new());
+        let mut scan = Scan::new(&app, Direction::Backward, Filter::default(), Vec::new(), Row::of);
         for (record_bytes, step) in [(100, 100), (5 << 20, 3), (100 << 20, 1)] {
             (scan.fetched, scan.fetched_bytes) = (2, 2 * record_bytes);
             assert_eq!(scan.next_step(100), step);
@@ -371,7 +414,7 @@ mod tests {
         let (gap, end) = (1_000..1_000_000_000, 1_000_001_000);
         for direction in [Direction::Backward, Direction::Forward] {
             let at = TopicPartition::parse_dir_name("t-0").unwrap();
-            let mut range = PartitionRange::new(at, Offset(0), Offset(end));
+            let mut range = PartitionRange::<()>::new(at, Offset(0), Offset(end));
             let (mut pieces, mut records) = (0, 0);
             while range.needs_fetch() {
                 let mut piece = range.piece(direction, STEP);

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::app::App;
 use crate::failure::Failure;
-use crate::pages::topics::messages::SearchForm;
+use crate::pages::topics::search_form::SearchForm;
 use crate::records::filter::Filter;
 use crate::records::scan::{Row, size};
 use crate::schemas::Schemas;

@@ -4,63 +4,51 @@ use std::collections::BTreeMap;
 
 use askama::Template;
 use axum::extract::{Path, Query};
+use axum::http::StatusCode;
 use axum::response::Response;
 use klamm_client::{TopicView, partition_of_key};
-use klamm_types::{Offset, PartitionId, Timestamp, TopicName, TopicPartition};
-use serde::Deserialize;
+use klamm_types::{Offset, PartitionId, TopicPartition};
 
 use crate::app::App;
 use crate::failure::Failure;
 use crate::html::page::{self, Frame, Section};
 use crate::html::text::{self, count};
+use crate::pages::topics::export;
+use crate::pages::topics::search_form::{Block, SearchForm, Start};
 use crate::pages::topics::topic::Head;
-use crate::records::filter::Filter;
+use crate::records::filter::{CONDITIONS_MAX, Filter};
 use crate::records::scan::{Direction, Outcome, PartitionRange, Row, Scan};
 use crate::state::bounds::Bounds;
 
 /// Messages on a page.
 const ROWS: usize = 50;
 
-/// How many partitions a page merges. It fetches from each, and the address of "go on" has an offset for each.
-const BLOCK_PARTITIONS: usize = 500;
+/// The choices of "Search in": the value, the label, and whether a name belongs to it.
+const FIELDS: [(&str, &str, bool); 8] = [
+    ("any", "anything", false),
+    ("key", "key", false),
+    ("key-path", "key field", true),
+    ("value", "value", false),
+    ("path", "value field", true),
+    ("header", "any header", false),
+    ("named-header", "header", true),
+    ("time", "time", false),
+];
 
-/// The partitions that a page reads of a topic with more than [`BLOCK_PARTITIONS`].
-#[derive(Clone, Copy, Debug)]
-struct Block {
-    number: usize,
-    first: usize,
-    last: usize,
-}
-
-/// The query parameters of the form above the messages.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct SearchForm {
-    pub(crate) from: String,
-    pub(crate) at: String,
-    pub(crate) partition: String,
-    pub(crate) field: String,
-    /// Where in a JSON value, for the field `path`.
-    pub(crate) path: String,
-    /// `contains`, `is` or `matches`.
-    pub(crate) how: String,
-    pub(crate) text: String,
-    /// Where to continue, as `partition:offset,...`.
-    next: String,
-    /// Which block of partitions to read, from 0.
-    block: Option<usize>,
-    /// How many records the form for producing has just sent.
-    sent: Option<usize>,
-}
-
-/// Where to begin.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Start {
-    Newest,
-    Oldest,
-    Time(Timestamp),
-    Offset(Offset),
-}
+/// The choices of "How", with their labels.
+const COMPARISONS: [(&str, &str); 11] = [
+    ("contains", "contains"),
+    ("lacks", "lacks"),
+    ("is", "is"),
+    ("is-not", "is not"),
+    ("matches", "matches"),
+    ("below", "<"),
+    ("at-most", "≤"),
+    ("at-least", "≥"),
+    ("above", ">"),
+    ("exists", "exists"),
+    ("missing", "is missing"),
+];
 
 #[derive(Template)]
 #[template(path = "messages.html")]
@@ -68,6 +56,11 @@ struct MessagesPage {
     frame: Frame,
     head: Head,
     form: SearchForm,
+    /// The result, or what is wrong with the form.
+    found: Result<Found, String>,
+}
+
+struct Found {
     rows: Vec<Row>,
     /// What was read, and how much there is.
     progress: String,
@@ -80,98 +73,15 @@ struct MessagesPage {
     is_empty_topic: bool,
 }
 
-impl SearchForm {
-    fn start(&self) -> Result<Start, Failure> {
-        let at = self.at.trim();
-        match self.from.as_str() {
-            "" | "newest" => Ok(Start::Newest),
-            "oldest" => Ok(Start::Oldest),
-            "time" => text::read_time(at, text::now()).map(Start::Time).ok_or_else(|| {
-                Failure::form(
-                    "Since",
-                    "write a time in UTC as 2026-05-01 12:00, or how long ago, as 15m, 2h or 3d",
-                )
-            }),
-            "offset" => match at.parse() {
-                Ok(offset) if offset >= 0 => Ok(Start::Offset(Offset(offset))),
-                _ => Err(Failure::form("Offset", "write a number from 0 on")),
-            },
-            _ => Err(Failure::form("From", "choose newest, oldest, time or offset")),
-        }
+impl MessagesPage {
+    fn block(&self) -> Option<Block> {
+        self.found.as_ref().ok()?.block
     }
 
-    pub(crate) fn filter(&self) -> Result<Filter, Failure> {
-        Filter::read(&self.field, &self.path, &self.how, &self.text)
-    }
-
-    /// The partitions that are read: one, a block, or all.
-    pub(crate) fn partitions(
-        &self,
-        topic: &TopicView,
-        filter: &Filter,
-    ) -> Result<Vec<TopicPartition>, Failure> {
-        let name = TopicName::new(&topic.name).map_err(|_| Failure::no_topic(&topic.name))?;
-        if self.reads_all() {
-            let first = self.block(topic, filter).map_or(0, |block| block.first);
-            let views = topic.partitions.iter().skip(first).take(BLOCK_PARTITIONS);
-            return Ok(views.map(|one| TopicPartition::new(name.clone(), one.partition)).collect());
-        }
-        let found =
-            self.partition.trim().parse().ok().and_then(|number| topic.partition(PartitionId(number)));
-        let found =
-            found.ok_or_else(|| Failure::NotFound { what: format!("partition {}", self.partition) })?;
-        Ok(vec![TopicPartition::new(name, found.partition)])
-    }
-
-    /// The chosen block, or the one with the partition of the key, or the first.
-    fn block(&self, topic: &TopicView, filter: &Filter) -> Option<Block> {
-        let count = topic.partitions.len();
-        (self.reads_all() && count > BLOCK_PARTITIONS).then(|| {
-            let of_key = filter.whole_key().map(|key| partition_of_key(key, count) / BLOCK_PARTITIONS);
-            let number = self.block.or(of_key).unwrap_or(0).min((count - 1) / BLOCK_PARTITIONS);
-            let first = number * BLOCK_PARTITIONS;
-            Block { number, first, last: count.min(first + BLOCK_PARTITIONS) - 1 }
-        })
-    }
-
-    /// The search as a query string, for links that continue it.
+    /// The search in the same partitions, as a query string.
     fn query(&self) -> String {
-        let fields = [
-            ("from", &self.from),
-            ("at", &self.at),
-            ("partition", &self.partition),
-            ("field", &self.field),
-            ("path", &self.path),
-            ("how", &self.how),
-            ("text", &self.text),
-        ];
-        fields.map(|(name, value)| format!("{name}={}", text::urlencoded(value))).join("&")
-    }
-
-    fn reads_all(&self) -> bool {
-        matches!(self.partition.trim(), "" | "all")
-    }
-
-    fn resumed(&self) -> Result<Option<BTreeMap<PartitionId, Offset>>, Failure> {
-        if self.next.is_empty() {
-            return Ok(None);
-        }
-        let read = |item: &str| {
-            let (partition, offset) = item.split_once(':')?;
-            Some((PartitionId(partition.parse().ok()?), Offset(offset.parse().ok()?)))
-        };
-        let places: Option<BTreeMap<_, _>> = self.next.split(',').map(read).collect();
-        places.map(Some).ok_or_else(|| Failure::form("Go on", "this address is damaged: search again"))
-    }
-
-    /// For a template: marks the chosen entry of a menu.
-    fn has(&self, field: &str, value: &str) -> bool {
-        let chosen = match field {
-            "from" => &self.from,
-            "field" => &self.field,
-            _ => &self.how,
-        };
-        chosen == value
+        let block = self.block().map(|block| format!("&block={}", block.number));
+        self.form.query() + &block.unwrap_or_default()
     }
 }
 
@@ -182,26 +92,38 @@ pub(crate) async fn show(
     Query(form): Query<SearchForm>,
 ) -> Result<Response, Failure> {
     let topic = app.topic(&name).await?;
-    let (start, filter, resumed) = (form.start()?, form.filter()?, form.resumed()?);
-    let (partitions, block) = (form.partitions(&topic, &filter)?, form.block(&topic, &filter));
+    let (status, found) = match search(&app, &topic, &form).await {
+        Ok(found) => (StatusCode::OK, Ok(found)),
+        Err(Failure::Form(error)) => (StatusCode::BAD_REQUEST, Err(error.to_string())),
+        Err(failure) => return Err(failure),
+    };
+    let head = Head::new(&topic, "messages");
+    Ok(page::respond(status, &MessagesPage { frame: app.frame(Section::Topics), head, form, found }))
+}
+
+async fn search(app: &App, topic: &TopicView, form: &SearchForm) -> Result<Found, Failure> {
+    let start = form.start()?;
+    let filter = form.filter()?;
+    let resumed = form.resumed()?;
+    let partitions = form.partitions(topic, &filter)?;
+    let block = form.block(topic, &filter);
     let mut bounds = Bounds::of(app.cluster(), &partitions).await;
     let total = bounds.records();
     // A partition that failed on an earlier page resumes at 0, and still needs the offset for the time.
-    if let Start::Time(time) = start
-        && resumed.as_ref().is_none_or(|places| places.values().any(|place| place.0 == 0))
-    {
+    let needs_start = resumed.as_ref().is_none_or(|places| places.values().any(|place| place.0 == 0));
+    if let Some(time) = start.time().filter(|_| needs_start).max(filter.since()) {
         bounds.start_at(app.cluster(), time).await;
     }
-    let direction = if start == Start::Newest { Direction::Backward } else { Direction::Forward };
+    let direction = start.direction();
     let (first, others) = match &resumed {
         Some(places) => (resume(&bounds, direction, places), Vec::new()),
-        None => home_first(&filter, &topic, begin(&bounds, start)),
+        None => home_first(&filter, topic, start.ranges(&bounds)),
     };
     let is_search = filter.is_search();
-    let mut outcome = Scan::new(&app, direction, filter.clone(), first).run(ROWS).await?;
+    let mut outcome = Scan::new(app, direction, filter.clone(), first, Row::of).run(ROWS).await?;
     if outcome.rest.is_empty() && outcome.rows.len() < ROWS && !others.is_empty() {
         let rows = ROWS - outcome.rows.len();
-        outcome.add(Scan::new(&app, direction, filter, others).run(rows).await?);
+        outcome.add(Scan::new(app, direction, filter, others, Row::of).run(rows).await?);
     } else if !others.is_empty() {
         outcome.reached = None;
         outcome.rest.extend(others.iter().filter_map(|one| Some((one.at.partition, one.rest(direction)?))));
@@ -211,20 +133,15 @@ pub(crate) async fn show(
     }
     let next: Vec<String> =
         outcome.rest.iter().map(|(partition, offset)| format!("{partition}:{offset}")).collect();
-    let progress = progress(&outcome, total, is_search, direction);
-    let notes = bounds.notes().into_iter().chain(silence(&outcome)).collect();
-    Ok(page::show(&MessagesPage {
-        frame: app.frame(Section::Topics),
-        head: Head::new(&topic, "messages"),
+    Ok(Found {
+        progress: progress(&outcome, total, is_search, direction),
+        notes: bounds.notes().into_iter().chain(silence(&outcome)).collect(),
         rows: outcome.rows,
-        progress,
-        notes,
         block,
         next: (!next.is_empty()).then(|| next.join(",")),
         is_search,
         is_empty_topic: total == 0 && bounds.failed.is_empty() && partitions.len() == topic.partitions.len(),
-        form,
-    }))
+    })
 }
 
 fn silence(outcome: &Outcome) -> Option<String> {
@@ -259,18 +176,6 @@ fn home_first(
     let (first, others): (Vec<_>, Vec<_>) =
         ranges.into_iter().partition(|range| Some(range.at.partition) == home);
     if first.is_empty() { (others, first) } else { (first, others) }
-}
-
-/// The offset ranges to read: the whole logs, or from `start` on.
-fn begin(bounds: &Bounds, start: Start) -> Vec<PartitionRange> {
-    let range = |(at, (first, end)): (&TopicPartition, &(Offset, Offset))| {
-        let from = match start {
-            Start::Newest | Start::Oldest | Start::Time(_) => *first,
-            Start::Offset(offset) => offset.clamp(*first, (*end).max(*first)),
-        };
-        PartitionRange::new(at.clone(), from, *end)
-    };
-    bounds.found.iter().map(range).collect()
 }
 
 /// Where the failed partitions resume, so that a later page shows their records.

@@ -17,6 +17,7 @@ use crate::html::page::{self, Frame, Pagination, Section};
 use crate::html::text::time;
 use crate::pages::topics::topic::Head;
 use crate::records::decode::{Form, SHOWN_BYTES_MAX, Shown};
+use crate::records::origin::Origin;
 use crate::schemas::Decoding;
 use crate::state::bounds::Bounds;
 
@@ -59,6 +60,7 @@ struct RecordPage {
     query: RecordQuery,
     timestamp: String,
     leader_epoch: i32,
+    origin: Option<Origin>,
     key: Shown,
     value: Shown,
     headers: Vec<HeaderRow>,
@@ -167,6 +169,7 @@ pub(crate) async fn show(
         head: Head::new(&topic, "messages"),
         timestamp: time(record.timestamp),
         leader_epoch: record.leader_epoch.0,
+        origin: Origin::of(&record.headers),
         key: shown("key", record.key.as_ref(), decodings.key.as_ref()),
         value: shown("value", record.value.as_ref(), decodings.value.as_ref()),
         headers,

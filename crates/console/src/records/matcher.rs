@@ -1,0 +1,190 @@
+//! Compares a key, a value or a header with the text that a user has typed.
+//!
+//! People type what they see, so a matcher tries each way in which a page displays the bytes: decoded by
+//! their schema, with the escapes of JSON resolved, indented, as hex, or as an integer.
+
+use std::cmp::Ordering;
+use std::sync::LazyLock;
+
+use regex::bytes::{Regex, RegexBuilder};
+
+use crate::failure::Failure;
+use crate::records::decode::{
+    self, fixed_pattern, indented, is_json, one_line, unescaped, without_schema_id,
+};
+use crate::schemas::Decoding;
+
+/// The memory that a regular expression may take once compiled.
+const REGEX_BYTES_MAX: usize = 1 << 20;
+
+/// White space where a page adds it to JSON, in a text or in a regular expression.
+static LAYOUT: LazyLock<regex::Regex> = LazyLock::new(|| fixed_pattern(r"[:,\[{](\s|\\[sn])|\s[\]}]"));
+static HEX: LazyLock<regex::Regex> = LazyLock::new(|| fixed_pattern(r"^(?i)[0-9a-f]{2}( [0-9a-f]{2})+$"));
+/// The code that a page draws for a character that cannot be seen.
+static CODE: LazyLock<regex::Regex> = LazyLock::new(|| fixed_pattern(r"⟨U\+([0-9A-F]{4,5})⟩"));
+
+#[derive(Clone, Debug)]
+pub(crate) struct Matcher {
+    test: Test,
+    /// The same test for binary data, if the text spells bytes as a page does: `ff fe 00`.
+    hex_test: Option<Test>,
+    /// Whether the text may depend on the layout of JSON. Only then is it worth laying out every record.
+    has_layout: bool,
+}
+
+#[derive(Clone, Debug)]
+enum Test {
+    Anything,
+    Is(Vec<u8>),
+    Matches(Regex),
+    /// Holds if the order of a text and `wanted` is `accepted`.
+    Compares {
+        wanted: String,
+        accepted: fn(Ordering) -> bool,
+    },
+}
+
+impl Matcher {
+    pub(crate) fn anything() -> Self {
+        Self { test: Test::Anything, hex_test: None, has_layout: false }
+    }
+
+    pub(crate) fn read(how: &str, text: &str) -> Result<Self, Failure> {
+        let compares = |accepted| Test::Compares { wanted: text.trim().to_owned(), accepted };
+        let hex = || HEX.is_match(text).then(|| text.split(' '));
+        let (test, hex_test) = match how {
+            "" | "contains" => {
+                let pattern =
+                    hex().map(|pairs| pairs.map(|pair| format!(r"(?-u:\x{pair})")).collect::<String>());
+                (containing(text)?, pattern.as_deref().map(matching).transpose()?)
+            }
+            "is" => {
+                let bytes = hex().map(|pairs| pairs.filter_map(|pair| u8::from_str_radix(pair, 16).ok()));
+                (Test::Is(without_codes(text).into_bytes()), bytes.map(|bytes| Test::Is(bytes.collect())))
+            }
+            "matches" => (matching(text)?, None),
+            "below" => (compares(Ordering::is_lt), None),
+            "at-most" => (compares(Ordering::is_le), None),
+            "at-least" => (compares(Ordering::is_ge), None),
+            "above" => (compares(Ordering::is_gt), None),
+            _ => {
+                let advice = "choose contains, lacks, is, is-not, matches, below, at-most, at-least, above, exists or missing";
+                return Err(Failure::form("How", advice));
+            }
+        };
+        Ok(Self { test, hex_test, has_layout: LAYOUT.is_match(text) })
+    }
+
+    /// The bytes, if only these match.
+    pub(crate) fn whole(&self) -> Option<&[u8]> {
+        if let Test::Is(whole) = &self.test { Some(whole) } else { None }
+    }
+
+    pub(crate) fn is_comparison(&self) -> bool {
+        matches!(self.test, Test::Compares { .. })
+    }
+
+    /// Tests exactly these bytes.
+    pub(crate) fn holds(&self, bytes: &[u8]) -> bool {
+        self.test.holds(bytes)
+    }
+
+    /// Tests a key, a value or a header in each of its displayed forms. Null matches nothing.
+    pub(crate) fn finds(&self, bytes: Option<&[u8]>, decoding: Option<&Decoding>) -> bool {
+        let Some(bytes) = bytes else { return false };
+        // The view "text" shows the bytes as they are, but they have no meaningful order.
+        if !self.is_comparison() && self.holds(bytes) {
+            return true;
+        }
+        let decoded = Decoding::text(decoding);
+        let Some(text) = decoded.or_else(|| decode::as_text(without_schema_id(bytes).1)) else {
+            return self.hex_test.as_ref().is_some_and(|test| test.holds(bytes))
+                || decode::integer(bytes).is_some_and(|number| self.holds(number.to_string().as_bytes()));
+        };
+        let is_string = decoded.is_some() && text.starts_with('"');
+        if self.is_comparison() {
+            return if is_string { self.finds_in_json(text, "") } else { self.holds(text.as_bytes()) };
+        }
+        (text.as_ptr() != bytes.as_ptr() && self.holds(text.as_bytes()))
+            || (is_string && self.finds_in_json(text, ""))
+            || (self.finds_rewritten(text) && (decoded.is_some() || is_json(text)))
+    }
+
+    /// Tests the part of a JSON key or value at a JSON pointer.
+    pub(crate) fn finds_at(&self, bytes: Option<&[u8]>, decoding: Option<&Decoding>, pointer: &str) -> bool {
+        let text = Decoding::text(decoding).or_else(|| str::from_utf8(without_schema_id(bytes?).1).ok());
+        text.is_some_and(|text| self.finds_in_json(text, pointer))
+    }
+
+    /// Tests the forms that a page gives to `text` if it is JSON.
+    fn finds_rewritten(&self, text: &str) -> bool {
+        let resolved = unescaped(text);
+        (resolved.len() != text.len() && self.holds(resolved.as_bytes()))
+            || (self.has_layout
+                && (self.holds(one_line(&resolved).as_bytes())
+                    || self.holds(indented(text, usize::MAX).0.as_bytes())))
+    }
+
+    fn finds_in_json(&self, text: &str, pointer: &str) -> bool {
+        // Unlike `from_slice`, this parser is not generic, so it is compiled with the library.
+        let Ok(value) = text.parse::<serde_json::Value>() else { return false };
+        value.pointer(pointer).is_some_and(|found| match (found, &self.test) {
+            (serde_json::Value::String(text), _) => self.holds(text.as_bytes()),
+            // Parsing has changed the spelling of numbers such as 2.50.
+            (serde_json::Value::Number(number), Test::Is(wanted)) => str::from_utf8(wanted)
+                .is_ok_and(|wanted| order(&number.to_string(), wanted) == Some(Ordering::Equal)),
+            (serde_json::Value::Null, Test::Compares { .. }) => false,
+            (other, _) => self.holds(other.to_string().as_bytes()),
+        })
+    }
+}
+
+impl Test {
+    fn holds(&self, bytes: &[u8]) -> bool {
+        match self {
+            Self::Anything => true,
+            Self::Is(whole) => bytes == whole,
+            Self::Matches(regex) => regex.is_match(bytes),
+            Self::Compares { wanted, accepted } => {
+                str::from_utf8(bytes).ok().and_then(|text| order(text, wanted)).is_some_and(accepted)
+            }
+        }
+    }
+}
+
+/// Compares as numbers if `wanted` is one, and otherwise as texts, which puts ISO dates in order too.
+fn order(text: &str, wanted: &str) -> Option<Ordering> {
+    let Some(number) = wanted.parse::<f64>().ok().filter(|number| number.is_finite()) else {
+        return Some(text.cmp(wanted));
+    };
+    match (text.parse::<i128>(), wanted.parse::<i128>()) {
+        // A float would round large ids.
+        (Ok(whole), Ok(wanted)) => Some(whole.cmp(&wanted)),
+        _ => text.parse::<f64>().ok()?.partial_cmp(&number),
+    }
+}
+
+fn matching(pattern: &str) -> Result<Test, Failure> {
+    RegexBuilder::new(pattern).size_limit(REGEX_BYTES_MAX).build().map(Test::Matches).map_err(|error| {
+        // The other lines show the place in a text of fixed width.
+        let message = error.to_string();
+        let reason = message.lines().last().unwrap_or_default().trim_start_matches("error: ");
+        Failure::form("Pattern", format!("it is no regular expression: {reason}"))
+    })
+}
+
+/// Finds `text` in any case. The list of messages draws line ends and tabs as arrows.
+fn containing(text: &str) -> Result<Test, Failure> {
+    let pattern = regex::escape(&without_codes(text)).replace('↵', r"[↵\n]").replace('⇥', r"[⇥\t]");
+    Regex::new(&format!("(?i){pattern}"))
+        .map(Test::Matches)
+        .map_err(|_| Failure::form("Pattern", "it is too long"))
+}
+
+fn without_codes(text: &str) -> String {
+    let character = |found: &regex::Captures<'_>| {
+        let character = u32::from_str_radix(&found[1], 16).ok().and_then(char::from_u32);
+        character.map_or_else(|| found[0].to_owned(), String::from)
+    };
+    CODE.replace_all(text, character).into_owned()
+}
