@@ -47,6 +47,7 @@ pub use planner::{GoalChange, PlannerAdmin};
 pub use quorum::{QuorumDescription, QuorumNode, QuorumReplica};
 pub use replicas::{FollowerLag, FollowerLags};
 pub use security::{SecurityAdmin, UserDescription};
+pub(crate) use tiers::pair_value;
 pub use tiers::{ClaimPreview, ClaimedTopic, PartitionTiers, TierAdmin, TierStatus, VerifiedPart};
 pub use topics::{CreatedTopic, NewTopic, PartitionDescription, TopicDescription, TopicSummary};
 pub use transactions::{PartitionProducer, TransactionDescription, TransactionSummary};

@@ -11,6 +11,7 @@
 //! - [`Admin`], [`Producer`], [`Consumer`], [`GroupConsumer`], [`ShareConsumer`]: the operations on a cluster.
 //! - [`status`]: the state of partitions and disks, the lag of a commit, and the offsets of a reset or a trim.
 //! - [`access`]: how ACLs and quotas are written, and what a user may do.
+//! - [`activity`]: the counters and sizes of topics and brokers.
 //! - [`loss`]: how many records a change would delete.
 //! - [`replay`]: sends the dead letters of a share group back to their topic.
 //! - [`why`]: what is wrong with a cluster, by its causes.
@@ -22,6 +23,7 @@
 //! functions that all operations pass through, and those that work on every record, return a boxed future.
 
 pub mod access;
+pub mod activity;
 mod admin;
 mod cluster;
 mod connection;

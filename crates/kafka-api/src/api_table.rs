@@ -27,6 +27,7 @@ use crate::handlers::configs::describe_configs::DescribeConfigsHandler;
 use crate::handlers::configs::incremental_alter_configs::IncrementalAlterConfigsHandler;
 use crate::handlers::configs::list_config_resources::ListConfigResourcesHandler;
 use crate::handlers::configs::log_levels::LogLevels;
+use crate::handlers::configs::traffic::Traffic;
 use crate::handlers::groups::add_group_apis;
 use crate::handlers::groups::find_coordinator::FindCoordinatorHandler;
 use crate::handlers::records::DataDependencies;
@@ -84,9 +85,11 @@ pub fn api_table(dependencies: ApiDependencies) -> Result<ApiTable, TableError> 
     let changes = Arc::new(changes.with_backups(backups.clone()));
     let features = ClusterFeatures::new(cluster.clone(), supported_features);
     let plane = data.plane.clone();
+    let table = ApiTable::builder();
     let describe_configs = DescribeConfigsHandler::new(cluster.clone(), log_levels, alarms)
         .with_data_plane(plane.clone())
         .with_backups(backups)
+        .with_traffic(Traffic { plane: plane.clone(), produce_durations: table.produce_durations() })
         .with_share_partitions(data.share_partitions.clone());
     let of_transactions = TransactionDependencies {
         cluster: cluster.clone(),
@@ -94,7 +97,7 @@ pub fn api_table(dependencies: ApiDependencies) -> Result<ApiTable, TableError> 
         transactions: transactions.clone(),
         producer_ids: data.producer_ids.clone(),
     };
-    let table = data.add_rows(ApiTable::builder(), &transactions);
+    let table = data.add_rows(table, &transactions);
     let table = add_group_apis(table, &cluster, &groups);
     let table = add_transaction_apis(table, &of_transactions);
     let table = add_streams_apis(table, &cluster, &groups);

@@ -246,7 +246,7 @@ fn field<T: FromStr>(entry: &Entry, name: &str) -> Result<T, ApiError> {
 }
 
 /// One of an entry's `NAME=VALUE` pairs. A newer broker may send more of them.
-pub(super) fn pair_value<T: FromStr>(entry: &Entry, name: &str) -> Option<T> {
+pub(crate) fn pair_value<T: FromStr>(entry: &Entry, name: &str) -> Option<T> {
     let mut pairs =
         entry.value.iter().flat_map(|value| value.split(' ')).filter_map(|pair| pair.split_once('='));
     pairs.find(|pair| pair.0 == name).and_then(|pair| pair.1.parse().ok())

@@ -9,12 +9,14 @@ use klamm_protocol::messages::{
     IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, alter_configs_response,
     incremental_alter_configs_response,
 };
-use klamm_security::Operation;
+use klamm_security::{Operation, ResourcePattern, ResourceType};
 
 use super::{
     AccessCheck, Authorize, CLUSTER_DENIED, Decision, GROUP_DENIED, TOPIC_DENIED, message, remove_denied,
 };
-use crate::handlers::configs::{alarms, plan, schema_marks, share_records, store_claim, tiers, trash};
+use crate::handlers::configs::{
+    alarms, plan, schema_marks, share_records, store_claim, tiers, traffic, trash,
+};
 
 /// Kafka's numbers of resource types in these requests.
 const TOPIC: i8 = 2;
@@ -52,6 +54,19 @@ fn may_change_trash<'a>(
             .all(|new_name| may(Operation::Create, new_name) && (new_name == name || may_copy_to(new_name)))
 }
 
+/// Removes the topics that the client may not describe from a request for counters, and the broker's totals if it
+/// may not describe the cluster. No denial is logged, since a console repeats the request every few seconds.
+fn limit_traffic(access: &AccessCheck, resource: &mut DescribeConfigsResource) {
+    if let Some(keys) = &mut resource.configuration_keys {
+        keys.retain(|key| match key.as_str() {
+            traffic::BROKER_KEY => {
+                access.sees(Operation::Describe, ResourceType::Cluster, ResourcePattern::CLUSTER)
+            }
+            topic => access.sees_topic(topic),
+        });
+    }
+}
+
 fn is_allowed(access: &AccessCheck, operation: Operation, kind: i8, name: &str) -> bool {
     match kind {
         TOPIC => access.topic(operation, name),
@@ -80,7 +95,7 @@ fn is_allowed(access: &AccessCheck, operation: Operation, kind: i8, name: &str) 
             let is_known = schema_marks::topics(&access.cluster, &access.image).contains(name);
             access.topic(Operation::Write, name) && (is_known || access.cluster(operation))
         }
-        trash::RESOURCE_TYPE if operation == Operation::DescribeConfigs => true,
+        trash::RESOURCE_TYPE | traffic::RESOURCE_TYPE if operation == Operation::DescribeConfigs => true,
         _ => access.cluster(operation),
     }
 }
@@ -102,6 +117,9 @@ impl Authorize for DescribeConfigsRequest {
             is_registry_address(one)
                 || is_allowed(access, Operation::DescribeConfigs, one.resource_type, &one.resource_name)
         });
+        for one in self.resources.iter_mut().filter(|one| one.resource_type == traffic::RESOURCE_TYPE) {
+            limit_traffic(access, one);
+        }
         let lists_topics =
             self.resources.iter().any(|one| is_topic_list(one.resource_type, &one.resource_name));
         if denied.is_empty() && !lists_topics {

@@ -6,6 +6,7 @@ use std::future::Future;
 use std::sync::Arc;
 
 use klamm_protocol::{ApiKey, ApiMessage, ApiRequest, DecodeError, Reader, VersionRange};
+use klamm_types::DurationHistogram;
 
 use crate::authorization::{AccessCheck, Authorize, Decision};
 use crate::dispatch::context::RequestContext;
@@ -165,6 +166,8 @@ pub struct ApiTable {
     /// The cluster whose ACLs apply to the requests.
     cluster: Option<Arc<Cluster>>,
     pub(crate) quotas: Option<ClientQuotas>,
+    /// The server counts the durations of Produce requests here, where a handler can read them.
+    pub(crate) produce_durations: Arc<DurationHistogram>,
 }
 
 impl fmt::Debug for ApiTable {
@@ -175,7 +178,12 @@ impl fmt::Debug for ApiTable {
 
 impl ApiTable {
     pub fn builder() -> ApiTableBuilder {
-        ApiTableBuilder { entries: BTreeMap::new(), cluster: None, error: None }
+        ApiTableBuilder {
+            entries: BTreeMap::new(),
+            cluster: None,
+            error: None,
+            produce_durations: Arc::default(),
+        }
     }
 
     /// The rows by ascending API key.
@@ -233,6 +241,7 @@ pub struct ApiTableBuilder {
     entries: BTreeMap<ApiKey, Entry>,
     cluster: Option<Arc<Cluster>>,
     error: Option<TableError>,
+    produce_durations: Arc<DurationHistogram>,
 }
 
 impl fmt::Debug for ApiTableBuilder {
@@ -265,6 +274,11 @@ impl ApiTableBuilder {
         Self { cluster: Some(cluster), ..self }
     }
 
+    /// Where a server with this table will count the durations of Produce requests.
+    pub(crate) fn produce_durations(&self) -> Arc<DurationHistogram> {
+        Arc::clone(&self.produce_durations)
+    }
+
     /// The rows added so far.
     pub(crate) fn rows(&self) -> impl Iterator<Item = Row> {
         self.entries.values().map(|entry| entry.row)
@@ -278,7 +292,8 @@ impl ApiTableBuilder {
             next += entry.row.versions.iter().count();
         }
         let quotas = self.cluster.clone().map(ClientQuotas::new);
-        self.error.map_or(Ok(ApiTable { entries: self.entries, cluster: self.cluster, quotas }), Err)
+        let Self { entries, cluster, error, produce_durations } = self;
+        error.map_or(Ok(ApiTable { entries, cluster, quotas, produce_durations }), Err)
     }
 }
 

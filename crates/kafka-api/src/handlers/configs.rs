@@ -13,5 +13,6 @@ pub(crate) mod schema_marks;
 pub(crate) mod share_records;
 pub(crate) mod store_claim;
 pub(crate) mod tiers;
+pub(crate) mod traffic;
 pub(crate) mod trash;
 pub(crate) mod view;

@@ -1,6 +1,7 @@
 //! The counters of the socket server.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -166,7 +167,7 @@ pub(crate) struct Served {
 #[derive(Debug)]
 pub(crate) struct RequestCounts {
     versions: Box<[VersionCount]>,
-    durations: BTreeMap<ApiKey, DurationHistogram>,
+    durations: BTreeMap<ApiKey, Arc<DurationHistogram>>,
     errors: Mutex<BTreeMap<(ApiKey, i16), u64>>,
 }
 
@@ -179,9 +180,11 @@ struct VersionCount {
 impl RequestCounts {
     pub(crate) fn of(table: &ApiTable) -> Self {
         let versions = table.served_versions().map(|(key, _)| VersionCount { key, count: AtomicU64::new(0) });
+        let histogram =
+            |key| if key == ApiKey::Produce { Arc::clone(&table.produce_durations) } else { Arc::default() };
         Self {
             versions: versions.collect(),
-            durations: table.rows().map(|row| (row.key, DurationHistogram::default())).collect(),
+            durations: table.rows().map(|row| (row.key, histogram(row.key))).collect(),
             errors: Mutex::default(),
         }
     }

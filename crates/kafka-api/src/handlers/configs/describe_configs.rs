@@ -30,6 +30,7 @@ use crate::handlers::configs::schema_marks;
 use crate::handlers::configs::share_records;
 use crate::handlers::configs::store_claim;
 use crate::handlers::configs::tiers;
+use crate::handlers::configs::traffic::{self, Traffic};
 use crate::handlers::configs::trash;
 use crate::handlers::configs::view::{ConfigView, Detail, log_level};
 use crate::handlers::records::data_plane::DataPlane;
@@ -45,13 +46,14 @@ pub(crate) struct DescribeConfigsHandler {
     share_partitions: Option<SharePartitions>,
     plane: Option<Arc<DataPlane>>,
     backups: Option<Arc<Backups>>,
+    traffic: Option<Traffic>,
 }
 
 type Entries = Vec<DescribeConfigsResourceResult>;
 
 impl DescribeConfigsHandler {
     pub(crate) fn new(cluster: Arc<Cluster>, loggers: Arc<dyn LogLevels>, alarms: Arc<dyn Alarms>) -> Self {
-        Self { cluster, loggers, alarms, share_partitions: None, plane: None, backups: None }
+        Self { cluster, loggers, alarms, share_partitions: None, plane: None, backups: None, traffic: None }
     }
 
     pub(crate) fn with_share_partitions(self, partitions: SharePartitions) -> Self {
@@ -64,6 +66,10 @@ impl DescribeConfigsHandler {
 
     pub(crate) fn with_backups(self, backups: Option<Arc<Backups>>) -> Self {
         Self { backups, ..self }
+    }
+
+    pub(crate) fn with_traffic(self, traffic: Traffic) -> Self {
+        Self { traffic: Some(traffic), ..self }
     }
 
     fn entries(&self, view: &ConfigView, kind: i8, name: &str, detail: Detail) -> Result<Entries, ApiError> {
@@ -223,6 +229,12 @@ impl Handler for DescribeConfigsHandler {
                 let results = vec![tiers::verify(&plane, resource).await];
                 Response::Message(DescribeConfigsResponse { throttle_time_ms: 0, results })
             });
+        }
+        if let Some(traffic) = &self.traffic
+            && let Some(resource) =
+                resources.pop_if(|resource| is_alone && resource.resource_type == traffic::RESOURCE_TYPE)
+        {
+            return traffic.clone().describe(resource);
         }
         let results = self.results(&view, resources, detail);
         PendingResponse::ready(Response::Message(DescribeConfigsResponse { throttle_time_ms: 0, results }))
