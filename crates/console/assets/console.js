@@ -180,6 +180,29 @@ function useExample(button) {
   field.focus();
 }
 
+/**
+ * Shows the values of a chart under the pointer. They come from its table, which has them for the keyboard too.
+ * @param {PointerEvent} event
+ */
+function showReading(event) {
+  const svg = /** @type {Element} */ (event.target).closest(".plot svg");
+  for (const plot of document.querySelectorAll(".plot")) {
+    let path = "";
+    let text = "";
+    if (svg instanceof SVGSVGElement && plot.contains(svg)) {
+      const { left, width } = svg.getBoundingClientRect();
+      const slot = Math.round(((event.clientX - left) / width) * svg.viewBox.baseVal.width);
+      const figure = plot.parentElement ?? plot;
+      const labels = figure.querySelectorAll("th");
+      const cells = [...figure.querySelectorAll(`[data-slot="${slot}"] td`)];
+      path = `M${slot} 0V100`;
+      text = cells.map((cell, index) => `${index ? labels[index].textContent : ""} ${cell.textContent}`).join(" · ");
+    }
+    find(".cursor", plot)?.setAttribute("d", path);
+    find(".reading", plot)?.replaceChildren(...(text ? [text] : []));
+  }
+}
+
 /** Keeps the command below the form for a new topic equal to the form. */
 function showCreateCommand() {
   const command = find("#create-command");
@@ -398,6 +421,8 @@ document.addEventListener("DOMContentLoaded", () => {
   document.documentElement.classList.add("has-script");
   document.addEventListener("keydown", onKey);
   document.addEventListener("click", onClick);
+  document.addEventListener("pointermove", showReading);
+  document.addEventListener("pointerdown", showReading);
   // A list that has only one reasonable answer to a choice gives it at once.
   document.addEventListener("change", (event) => {
     const field = /** @type {HTMLInputElement} */ (event.target);

@@ -13,11 +13,11 @@ use klamm_client::{
 use klamm_registry::client::{RegistryAddress, SCHEMA_TOPIC_WARNING};
 
 use crate::failure::Failure;
+use crate::history::sampler::History;
 use crate::html::page::{Frame, Section};
 use crate::html::token::Token;
 use crate::schemas::Schemas;
 use crate::state::loader::Loader;
-use crate::state::sampler::Sampler;
 use crate::state::snapshot::Snapshot;
 use crate::state::topic::Topic;
 
@@ -48,7 +48,7 @@ struct Shared {
     admin: Admin,
     producer: Producer,
     snapshot: Snapshot,
-    sampler: Sampler,
+    history: Arc<History>,
     schemas: Arc<Schemas>,
     /// Who has logged in.
     user: Option<String>,
@@ -79,8 +79,8 @@ impl App {
             producer: Producer::new(cluster.apart(), delivery),
             snapshot: Snapshot::new(&cluster, &connecting.loader),
             schemas: Arc::new(Schemas::new(cluster.clone(), connecting.schema_registry.clone())),
+            history: Arc::new(History::new(&cluster)),
             admin: Admin::new(cluster),
-            sampler: Sampler::default(),
             user,
         };
         Self { shared: Arc::new(shared), token: Token::random() }
@@ -112,8 +112,8 @@ impl App {
         &self.shared.snapshot
     }
 
-    pub(crate) fn sampler(&self) -> &Sampler {
-        &self.shared.sampler
+    pub(crate) fn history(&self) -> &Arc<History> {
+        &self.shared.history
     }
 
     pub(crate) fn schemas(&self) -> &Arc<Schemas> {

@@ -1,6 +1,6 @@
 //! The layout, the escaping and the formats that all pages share.
 
+pub(crate) mod chart;
 pub(crate) mod page;
-pub(crate) mod picture;
 pub(crate) mod text;
 pub(crate) mod token;

@@ -14,6 +14,7 @@ mod app;
 mod auth;
 mod change;
 mod failure;
+mod history;
 mod html;
 mod pages;
 mod records;

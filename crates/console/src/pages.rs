@@ -1,6 +1,7 @@
 //! The request handlers, grouped by the entries of the menu.
 
 pub(crate) mod access;
+mod charts;
 pub(crate) mod cluster;
 pub(crate) mod groups;
 mod offset_choice;

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::DefaultBodyLimit;
@@ -12,14 +13,14 @@ use axum::{Router, middleware};
 use klamm_client::{ClientSecurity, NodeAddress};
 use klamm_registry::client::RegistryAddress;
 use tokio::net::TcpListener;
-use tokio::time::{MissedTickBehavior, interval, sleep};
+use tokio::time::sleep;
 
 use crate::app::Connecting;
 use crate::auth::sessions::Site;
 use crate::auth::{guard, login};
 use crate::change;
+use crate::history::sampler::{self, RoundKind};
 use crate::html::page::Problem;
-use crate::html::picture::SAMPLE_INTERVAL;
 use crate::pages::cluster::{broker, overview, partitions};
 use crate::pages::groups::{self, group, replay};
 use crate::pages::topics::{self, deleted, live, messages, produce, record, settings, topic};
@@ -33,6 +34,8 @@ const LOCATE_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug)]
 pub struct ConsoleOptions {
     pub bootstrap: Vec<NodeAddress>,
+    /// The least time between two samples of the charts. With `None` the charts stay empty.
+    pub sample_interval: Option<Duration>,
     /// Where to listen; port 0 takes any free one.
     pub listen: SocketAddr,
     /// TLS and the login, if the cluster wants them.
@@ -47,10 +50,14 @@ pub struct ConsoleOptions {
 }
 
 impl ConsoleOptions {
+    /// The usual time between two samples.
+    pub const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
+
     /// For people on this machine, who may do everything.
     pub fn open(bootstrap: Vec<NodeAddress>, listen: SocketAddr) -> Self {
         Self {
             bootstrap,
+            sample_interval: Some(Self::SAMPLE_INTERVAL),
             listen,
             security: ClientSecurity::default(),
             has_login: false,
@@ -120,7 +127,9 @@ impl Console {
             loader: loader.clone(),
         };
         let site = Site::new(connecting, options.has_login);
-        loader.spawn(sample(site.clone(), loader.clone()));
+        if let Some(interval) = options.sample_interval {
+            start_sampling(&site, &loader, interval);
+        }
         loader.spawn(locate_registries(site.clone()));
         Ok(Self { listener, address, site, _loader_thread: thread })
     }
@@ -139,15 +148,12 @@ impl Console {
     }
 }
 
-/// Takes the samples for the charts of each user.
-async fn sample(site: Site, loader: Loader) {
-    let mut ticks = interval(SAMPLE_INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
-        ticks.tick().await;
-        for app in site.visitors() {
-            app.sampler().sample(app.snapshot().admin(), &loader.pace()).await;
-        }
+/// Starts to take the samples for the charts of each user.
+fn start_sampling(site: &Site, loader: &Loader, interval: Duration) {
+    for kind in [RoundKind::Traffic, RoundKind::Lag] {
+        let site = site.clone();
+        let histories = move || site.visitors().iter().map(|app| Arc::clone(app.history())).collect();
+        loader.spawn(sampler::sample(kind, histories, loader.clone(), interval));
     }
 }
 
@@ -168,6 +174,7 @@ fn router(site: Site) -> Router {
         .route("/topics", get(topics::list::show))
         .route("/new-topic", get(topics::list::ask_create).post(topics::list::create))
         .route("/topics/{name}", get(messages::show))
+        .route("/topics/{name}/history", get(topics::history::show))
         .route("/topics/{name}/live", get(live::stream))
         .route("/topics/{name}/export", get(topics::export::download))
         .route("/topics/{name}/record", get(record::show))

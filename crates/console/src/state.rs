@@ -9,7 +9,6 @@ pub(crate) mod health;
 pub(crate) mod lag;
 pub(crate) mod loader;
 pub(crate) mod readers;
-pub(crate) mod sampler;
 pub(crate) mod snapshot;
 pub(crate) mod topic;
 pub(crate) mod topic_list;

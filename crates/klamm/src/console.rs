@@ -34,6 +34,7 @@ pub(crate) fn run(args: &ConsoleArgs) -> ExitCode {
     };
     let options = ConsoleOptions {
         bootstrap,
+        sample_interval: Some(ConsoleOptions::SAMPLE_INTERVAL),
         security,
         listen: args.listen,
         has_login: args.login,

@@ -4,6 +4,7 @@ pub(crate) mod deleted;
 mod draft;
 pub(crate) mod export;
 pub(crate) mod grow;
+pub(crate) mod history;
 pub(crate) mod list;
 pub(crate) mod live;
 pub(crate) mod messages;

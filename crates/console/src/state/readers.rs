@@ -1,11 +1,13 @@
 //! The groups that read each topic. The protocol has no request for this, so the offsets of every group are fetched.
 
 use std::collections::{BTreeMap, HashMap};
+use std::ops::Range;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
 use klamm_client::{Admin, CommittedOffset, GroupSummary};
 use klamm_types::{Offset, TopicPartition};
+use tokio::time::Instant;
 
 use crate::failure::Failure;
 use crate::html::page::Pagination;
@@ -24,6 +26,10 @@ const GROUP_COST: usize = 50;
 pub(crate) struct Reader {
     pub(crate) group: Arc<GroupSummary>,
     pub(crate) lag: LagSum,
+    /// The sum of its committed offsets in the topic.
+    pub(crate) offsets: u64,
+    /// From the request for them to the response.
+    pub(crate) read: Range<Instant>,
 }
 
 /// One page of the groups that read a topic.
@@ -51,7 +57,9 @@ impl AllReaders {
                 .iter()
                 .map(|group| CommittedOffset::of_group(&admin, &group.group, &group.kind))
                 .collect();
+            let requested_at = Instant::now();
             let results = join_all(requests).await;
+            let read = requested_at..Instant::now();
             let commit_count: usize = results.iter().flatten().map(BTreeMap::len).sum();
             let mut oldest: BTreeMap<&TopicPartition, Offset> = BTreeMap::new();
             for (at, committed) in results.iter().flatten().flatten() {
@@ -67,24 +75,38 @@ impl AllReaders {
                     all.unknown += 1;
                     continue;
                 };
-                let mut lags: BTreeMap<&str, LagSum> = BTreeMap::new();
+                let mut lags: BTreeMap<&str, (LagSum, u64)> = BTreeMap::new();
                 let mut total = LagSum::default();
                 for (at, committed) in &commits {
                     let lag = bounds.group_lag(at, committed);
-                    lags.entry(at.topic.as_str()).or_default().add(lag);
+                    let (sum, offsets) = lags.entry(at.topic.as_str()).or_default();
+                    sum.add(lag);
+                    *offsets = offsets.saturating_add_signed(committed.offset.0);
                     total.add(lag);
                 }
                 all.by_group.insert(group.group.clone(), (lags.len(), total));
                 let group = Arc::new(group.clone());
-                for (topic, lag) in lags {
-                    all.by_topic
-                        .entry(topic.to_owned())
-                        .or_default()
-                        .push(Reader { group: Arc::clone(&group), lag });
+                for (topic, (lag, offsets)) in lags {
+                    all.by_topic.entry(topic.to_owned()).or_default().push(Reader {
+                        group: Arc::clone(&group),
+                        lag,
+                        offsets,
+                        read: read.clone(),
+                    });
                 }
             }
         }
         Ok(all)
+    }
+
+    /// Each topic that a group has commits for, with all such groups.
+    pub(crate) fn by_topic(&self) -> impl Iterator<Item = (&String, &Vec<Reader>)> {
+        self.by_topic.iter()
+    }
+
+    /// Whether the offsets of every group were fetched.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.unknown == 0
     }
 
     pub(crate) fn of_topic(&self, topic: &str, page: usize) -> Readers {

@@ -16,6 +16,7 @@ use klamm_types::{BrokerId, LeaderEpoch, PartitionId};
 
 use crate::failure::Failure;
 use crate::state::cached::Load;
+use crate::state::loader::Pace;
 
 /// Partitions in one DescribeTopicPartitions response. A broker visits all topics for each, so they are not smaller.
 const PARTITIONS_PER_RESPONSE: usize = 1_000;
@@ -23,6 +24,9 @@ const PARTITIONS_PER_RESPONSE: usize = 1_000;
 const TOPICS_PER_REQUEST: usize = 100;
 /// The settings of a topic cost a broker about as much as this many partitions.
 const SETTINGS_COST: usize = 10;
+
+/// Gets the topics that a load has so far.
+type Publish<'a> = dyn Fn(&[Arc<TopicView>]) + Sync + 'a;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Topics {
@@ -34,21 +38,12 @@ pub(crate) struct Topics {
 
 impl Topics {
     pub(crate) async fn load(admin: Admin, load: Load<Self>) -> Result<Self, Failure> {
-        let cluster = admin.cluster();
         // Learns the brokers, so that another one is tried if this one fails.
-        cluster.metadata(Some(&[])).await?;
-        let with_schemas = schema_topics(cluster).await?;
-        let all = if cluster.any_broker().await?.versions(ApiKey::DescribeTopicPartitions).is_some() {
-            load_in_slices(cluster, &load, &with_schemas).await?
-        } else {
-            let mut all = Vec::new();
-            for mut topic in admin.list_topics().await? {
-                topic.view.is_internal |= with_schemas.contains(&topic.view.name);
-                all.push(Arc::new(topic.view));
-            }
-            load.pace.count(all.iter().map(|topic| topic.partitions.len()).sum());
-            all
-        };
+        admin.cluster().metadata(Some(&[])).await?;
+        let with_schemas = schema_topics(admin.cluster()).await?;
+        let publish =
+            |whole: &[Arc<TopicView>]| load.publish(|| Self { all: whole.to_vec(), ..Self::default() });
+        let all = load_all(&admin, &load.pace, &with_schemas, &publish).await?;
         let under_replicated: Vec<String> = all
             .iter()
             .filter(|topic| topic.partitions.iter().any(PartitionView::is_under_replicated))
@@ -67,11 +62,36 @@ impl Topics {
     }
 }
 
+/// Learns the brokers, and loads the metadata of all topics past every cache.
+pub(crate) async fn list_topics(admin: &Admin, pace: &Pace) -> Result<Vec<Arc<TopicView>>, Failure> {
+    admin.cluster().metadata(Some(&[])).await?;
+    load_all(admin, pace, &BTreeSet::new(), &|_| {}).await
+}
+
 /// Loads all topics. Those `with_schemas` count as internal.
+async fn load_all(
+    admin: &Admin,
+    pace: &Pace,
+    with_schemas: &BTreeSet<String>,
+    publish: &Publish<'_>,
+) -> Result<Vec<Arc<TopicView>>, Failure> {
+    if admin.cluster().any_broker().await?.versions(ApiKey::DescribeTopicPartitions).is_some() {
+        return load_in_slices(admin.cluster(), pace, with_schemas, publish).await;
+    }
+    let mut all = Vec::new();
+    for mut topic in admin.list_topics().await? {
+        topic.view.is_internal |= with_schemas.contains(&topic.view.name);
+        all.push(Arc::new(topic.view));
+    }
+    pace.count(all.iter().map(|topic| topic.partitions.len()).sum());
+    Ok(all)
+}
+
 async fn load_in_slices(
     cluster: &Cluster,
-    load: &Load<Topics>,
+    pace: &Pace,
     with_schemas: &BTreeSet<String>,
+    publish: &Publish<'_>,
 ) -> Result<Vec<Arc<TopicView>>, Failure> {
     let mut request = DescribeTopicPartitionsRequest {
         response_partition_limit: PARTITIONS_PER_RESPONSE as i32,
@@ -87,9 +107,9 @@ async fn load_in_slices(
         let Some(next) = response.next_cursor else { return Ok(all) };
         // The topic of the cursor still lacks partitions.
         let whole = all.partition_point(|topic| topic.name < next.topic_name);
-        load.publish(|| Topics { all: all[..whole].to_vec(), ..Topics::default() });
+        publish(&all[..whole]);
         request.cursor = Some(Cursor { topic_name: next.topic_name, partition_index: next.partition_index });
-        load.pace.pause_after(PARTITIONS_PER_RESPONSE).await;
+        pace.pause_after(PARTITIONS_PER_RESPONSE).await;
     }
 }
 

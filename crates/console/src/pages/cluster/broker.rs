@@ -13,6 +13,7 @@ use crate::app::App;
 use crate::failure::Failure;
 use crate::html::page::{self, Frame, Pagination, Section};
 use crate::html::text::{bytes, urlencoded};
+use crate::pages::charts::{Charts, RangeQuery};
 use crate::pages::topics::settings::SettingRow;
 use crate::state::cached::DataAge;
 use crate::state::disks::Disk;
@@ -45,6 +46,7 @@ struct BrokerPage {
     link: String,
     broker: BrokerDescription,
     disks: Vec<DiskRow>,
+    charts: Charts,
     pagination: Pagination,
     rows: Vec<SettingRow>,
     /// The names of the rows that can be changed while the broker runs.
@@ -55,7 +57,11 @@ struct BrokerPage {
 }
 
 /// `GET /broker?id=`
-pub(crate) async fn show(app: App, Query(query): Query<BrokerQuery>) -> Result<Response, Failure> {
+pub(crate) async fn show(
+    app: App,
+    Query(query): Query<BrokerQuery>,
+    Query(range): Query<RangeQuery>,
+) -> Result<Response, Failure> {
     let id = BrokerId(query.id);
     let brokers = app.admin().describe_cluster().await?.brokers;
     let broker = brokers.into_iter().find(|broker| broker.id == id);
@@ -86,6 +92,7 @@ pub(crate) async fn show(app: App, Query(query): Query<BrokerQuery>) -> Result<R
         query,
         broker,
         disks: own.into_iter().flatten().map(|disk| disk_row(disk, has_sizes)).collect(),
+        charts: Charts::of_broker(app.history(), &range, id.0),
         pagination,
         dynamic: entries.iter().filter(|entry| !entry.is_read_only).map(|entry| entry.name.clone()).collect(),
         rows: entries.into_iter().map(row).collect(),

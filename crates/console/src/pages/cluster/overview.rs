@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use askama::Template;
+use axum::extract::Query;
 use axum::response::Response;
 use klamm_client::status::{DiskSpace, PartitionState};
 use klamm_client::why::{self, Finding};
@@ -16,8 +17,8 @@ use super::moves::{Moves, Spread};
 use crate::app::App;
 use crate::failure::{Failure, is_forbidden};
 use crate::html::page::{self, Frame, Section};
-use crate::html::picture::Picture;
 use crate::html::text::{bytes, count, time};
+use crate::pages::charts::{Charts, RangeQuery};
 use crate::state::cached::DataAge;
 use crate::state::disks::Disk;
 use crate::state::health::{self, StateText as _};
@@ -102,7 +103,7 @@ struct ClusterPage {
     rows: Vec<BrokerRow>,
     spread: Vec<Spread>,
     moves: Option<Moves>,
-    rate: Option<Picture>,
+    charts: Charts,
     /// Whether the findings are known.
     is_diagnosed: bool,
     /// Whether all topics are loaded.
@@ -139,7 +140,7 @@ impl ClusterPage {
 }
 
 /// `GET /cluster`
-pub(crate) async fn show(app: App) -> Result<Response, Failure> {
+pub(crate) async fn show(app: App, Query(range): Query<RangeQuery>) -> Result<Response, Failure> {
     let admin = app.admin();
     let (cluster, topics, controller) = tokio::join!(
         admin.describe_cluster(),
@@ -199,7 +200,7 @@ pub(crate) async fn show(app: App) -> Result<Response, Failure> {
         spread: Spread::of_all(&loads),
         moves: diagnosis.as_ref().and_then(|found| Moves::new(found.plan.as_ref()?)),
         is_diagnosed: diagnosis.is_some(),
-        rate: snapshot.is_complete.then(|| app.sampler().cluster_rate(topics)).flatten(),
+        charts: Charts::of_cluster(app.history(), &range),
         is_complete: snapshot.is_complete,
         data_age,
     }))

@@ -10,8 +10,8 @@ use serde::Deserialize;
 use crate::app::App;
 use crate::failure::Failure;
 use crate::html::page::{self, Frame, Pagination, Section};
-use crate::html::picture::Picture;
 use crate::html::text::{count, now, span};
+use crate::pages::charts::{Charts, RangeQuery};
 use crate::state::cached::DataAge;
 use crate::state::lag::{LagSum, Queue};
 
@@ -83,7 +83,7 @@ struct GroupPage<'a> {
     /// Partitions without a commit, and those whose leader does not answer.
     uncommitted: usize,
     unavailable: usize,
-    picture: Option<Picture>,
+    charts: Charts,
     pagination: Pagination,
     rows: Vec<Row>,
     /// How many there are; the page has the first.
@@ -97,7 +97,11 @@ struct GroupPage<'a> {
 }
 
 /// `GET /group?id=`
-pub(crate) async fn show(app: App, Query(query): Query<GroupQuery>) -> Result<Response, Failure> {
+pub(crate) async fn show(
+    app: App,
+    Query(query): Query<GroupQuery>,
+    Query(range): Query<RangeQuery>,
+) -> Result<Response, Failure> {
     let id = query.id;
     let Some(snapshot) = app.snapshot().group(&id).await? else {
         return Ok(page::loading(app.frame(Section::Groups), &format!("Group {id}")));
@@ -129,7 +133,6 @@ pub(crate) async fn show(app: App, Query(query): Query<GroupQuery>) -> Result<Re
         }),
     });
     let mut starts = all.partitions.iter().filter_map(|(lag, _)| lag.committed.as_ref());
-    let partitions = all.partitions.iter().map(|(lag, _)| lag.partition.clone());
     Ok(page::show(&GroupPage {
         frame: app.frame(Section::Groups),
         kind: group.kind,
@@ -149,7 +152,7 @@ pub(crate) async fn show(app: App, Query(query): Query<GroupQuery>) -> Result<Re
             .unwrap_or_default(),
         uncommitted: sums.uncommitted,
         unavailable: sums.unavailable,
-        picture: app.sampler().group_lag(&id, group.kind, partitions),
+        charts: Charts::of_group(app.history(), &range, &id, &sums.topics),
         rows: lags.iter().zip(owners).map(row).collect(),
         topic_count: sums.topics.len(),
         topics: sums.topics.iter().take(TOPICS_MAX).cloned().collect(),

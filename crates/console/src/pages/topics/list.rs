@@ -15,18 +15,16 @@ use serde::Deserialize;
 use crate::app::App;
 use crate::auth::guard::cookie;
 use crate::failure::Failure;
+use crate::html::chart::Sparkline;
 use crate::html::page::{self, Frame, Pagination, Section};
-use crate::html::picture::Picture;
 use crate::html::text::{bytes, count, span};
 use crate::html::token::Token;
+use crate::pages::charts::sparkline;
 use crate::state::bounds::{Bounds, partitions_of};
 use crate::state::cached::DataAge;
 
 /// The most partitions whose offsets are requested for one page.
 const ASKED_MAX: usize = 2_000;
-
-/// Topics with more partitions are not sampled for the list.
-const SAMPLED_MAX: usize = 100;
 
 /// The query parameters of the list.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -52,7 +50,7 @@ struct Row {
     behind: usize,
     records: Option<String>,
     /// Records per second.
-    rate: Option<Picture>,
+    rate: Sparkline,
     /// Of one replica of each partition.
     size: Option<String>,
     /// How long records are kept.
@@ -126,10 +124,7 @@ pub(crate) async fn show(
         offline: topic.partitions.iter().filter(|one| one.is_offline()).count(),
         behind: topic.partitions.iter().filter(|one| one.is_under_replicated()).count(),
         records: records.get(&topic.name).copied().map(count),
-        rate: (topic.partitions.len() <= SAMPLED_MAX)
-            .then(|| app.sampler().topic_rate(topic))
-            .flatten()
-            .map(Picture::recent),
+        rate: sparkline(app.history(), &topic.name),
         size: disks.as_ref().and_then(|disks| disks.value.topic_bytes.get(&topic.name)).copied().map(bytes),
         kept: kept.get(&topic.name).cloned().unwrap_or_default(),
         readers: readers.as_ref().map(|readers| readers.value.summary(&topic.name)),

@@ -19,7 +19,6 @@ use crate::app::App;
 use crate::change::Command;
 use crate::failure::Failure;
 use crate::html::page::{self, Frame, Pagination, Section};
-use crate::html::picture::Picture;
 use crate::html::text::{bytes, count};
 use crate::html::token::Token;
 use crate::state::bounds::{Bounds, RecordCount, partitions_of};
@@ -131,7 +130,6 @@ struct PartitionsPage {
     pagination: Pagination,
     rows: Vec<PartitionRow>,
     is_tiered: bool,
-    rate: Option<Picture>,
 }
 
 /// `GET /topics/{name}/partitions`
@@ -170,7 +168,6 @@ pub(crate) async fn partitions(
         pagination,
         rows: rows.collect(),
         is_tiered: !tiers.partitions.is_empty(),
-        rate: app.sampler().topic_rate(&topic),
     }))
 }
 
