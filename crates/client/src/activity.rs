@@ -16,10 +16,11 @@ use klamm_protocol::messages::describe_configs_response::DescribeConfigsResource
 use klamm_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use klamm_protocol::messages::{DescribeConfigsRequest, ListOffsetsRequest};
 use klamm_types::BrokerId;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use crate::admin::pair_value;
 use crate::cluster::Cluster;
+use crate::connection::Connection;
 use crate::view::TopicView;
 
 const TRAFFIC_RESOURCE: i8 = 121;
@@ -28,8 +29,6 @@ const BROKER_KEY: &str = "@broker";
 pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The partitions in one ListOffsets request. A small request does not delay the other clients of a broker.
 const PARTITIONS_PER_REQUEST: usize = 500;
-/// How long a broker that has refused the resource type is spared the request, since it may log each refusal.
-const REFUSAL_PAUSE: Duration = Duration::from_secs(600);
 
 /// Counters that only grow. Two readings can be subtracted if they have the same `origin`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -79,7 +78,9 @@ pub struct ActivityReader {
     live: BTreeSet<BrokerId>,
     /// Those of them that have not responded. Each further request of the round would wait for them again.
     silent: BTreeSet<BrokerId>,
-    refused_at: BTreeMap<BrokerId, Instant>,
+    /// The connections on which brokers have refused the resource type. A broker may log each refusal, so the
+    /// request is repeated only after its connection was closed, as it is by an upgrade.
+    refusals: BTreeMap<BrokerId, Connection>,
     disk_bytes: BTreeMap<BrokerId, u64>,
 }
 
@@ -89,7 +90,7 @@ impl ActivityReader {
             cluster,
             live: BTreeSet::new(),
             silent: BTreeSet::new(),
-            refused_at: BTreeMap::new(),
+            refusals: BTreeMap::new(),
             disk_bytes: BTreeMap::new(),
         }
     }
@@ -99,8 +100,7 @@ impl ActivityReader {
         self.live = self.cluster.brokers().into_iter().map(|(id, _)| id).collect();
         self.silent.clear();
         self.disk_bytes.clear();
-        // A broker that was down may have been upgraded.
-        self.refused_at.retain(|id, at| self.live.contains(id) && at.elapsed() < REFUSAL_PAUSE);
+        self.refusals.retain(|_, connection| !connection.is_closed());
     }
 
     /// The activity of each of `topics`, in their order.
@@ -168,7 +168,7 @@ impl ActivityReader {
                     add_end_query(requests.entry(leader).or_insert_with(empty), name, partition.partition.0);
                 }
             }
-            for topic in self.ask(requests).await.into_iter().flat_map(|(_, response)| response.topics) {
+            for topic in self.ask(requests).await.into_iter().flat_map(|(_, _, response)| response.topics) {
                 let (found, sum) = ends.entry(topic.name).or_default();
                 for partition in topic.partitions.iter().filter(|partition| partition.error_code == 0) {
                     if let Ok(end) = u64::try_from(partition.offset) {
@@ -186,7 +186,7 @@ impl ActivityReader {
         &mut self,
         mut keys: BTreeMap<BrokerId, Vec<String>>,
     ) -> BTreeMap<BrokerId, HashMap<String, Entry>> {
-        keys.retain(|broker, _| !self.refused_at.contains_key(broker));
+        keys.retain(|broker, _| !self.refusals.contains_key(broker));
         let request = |(broker, keys): (BrokerId, Vec<String>)| {
             let resource = DescribeConfigsResource {
                 resource_type: TRAFFIC_RESOURCE,
@@ -196,14 +196,14 @@ impl ActivityReader {
             (broker, DescribeConfigsRequest { resources: vec![resource], ..Default::default() })
         };
         let mut entries = BTreeMap::new();
-        for (broker, response) in self.ask(keys.into_iter().map(request).collect()).await {
+        for (broker, connection, response) in self.ask(keys.into_iter().map(request).collect()).await {
             match response.results.into_iter().next().filter(|result| result.error_code == 0) {
                 Some(result) => {
                     let named = result.configs.into_iter().map(|entry| (entry.name.clone(), entry));
                     entries.insert(broker, named.collect());
                 }
                 // It is a broker of Apache Kafka, or an older one of Klamm.
-                None => self.refused_at.extend([(broker, Instant::now())]),
+                None => self.refusals.extend([(broker, connection)]),
             }
         }
         entries
@@ -213,7 +213,7 @@ impl ActivityReader {
     async fn ask<R: ApiRequest>(
         &mut self,
         mut requests: BTreeMap<BrokerId, R>,
-    ) -> Vec<(BrokerId, R::Response)> {
+    ) -> Vec<(BrokerId, Connection, R::Response)> {
         requests.retain(|broker, _| self.live.contains(broker) && !self.silent.contains(broker));
         let mut calls = Vec::new();
         for (broker, request) in &requests {
@@ -223,7 +223,7 @@ impl ActivityReader {
         let mut responses = Vec::new();
         for (broker, result) in requests.into_keys().zip(results) {
             match result {
-                Some(response) => responses.push((broker, response)),
+                Some((connection, response)) => responses.push((broker, connection, response)),
                 None => self.silent.extend([broker]),
             }
         }
@@ -231,9 +231,14 @@ impl ActivityReader {
     }
 }
 
-async fn call<R: ApiRequest>(cluster: &Cluster, broker: BrokerId, request: &R) -> Option<R::Response> {
+async fn call<R: ApiRequest>(
+    cluster: &Cluster,
+    broker: BrokerId,
+    request: &R,
+) -> Option<(Connection, R::Response)> {
     let connection = timeout(RESPONSE_TIMEOUT, cluster.broker(broker)).await.ok()?.ok()?;
-    connection.call_within(request, RESPONSE_TIMEOUT).await.ok()
+    let response = connection.call_within(request, RESPONSE_TIMEOUT).await.ok()?;
+    Some((connection, response))
 }
 
 /// The partitions of a topic must be added one after another.

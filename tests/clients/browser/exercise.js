@@ -270,7 +270,7 @@ async function share(page) {
 
 /** @param {Page} page */
 async function change(page) {
-  for (const [tab, text] of Object.entries({ partitions: "Grow to", groups: "billing", settings: "Set by" })) {
+  for (const [tab, text] of Object.entries({ history: "Time (UTC)", partitions: "Grow to", groups: "billing", settings: "Set by" })) {
     await open(page, `/topics/demo_1/${tab}`, text);
     await inspect(page, `topic-${tab}`);
   }
@@ -357,7 +357,7 @@ async function lose(page) {
   await inspect(page, "partitions");
   await open(page, "/cluster", "2 of 3");
   await activate(page, ".samples summary");
-  await see(page, "Minutes ago");
+  await see(page, "Time (UTC)");
   await inspect(page, "chart-table");
   await ask("restart");
   await see(page, "3 of 3");

@@ -38,6 +38,12 @@ impl Browser {
         Self::of(ConsoleOptions::open(bootstrap, listen)).await
     }
 
+    /// Like [`Self::open`], for a test that counts requests, or whose cluster is too large to be sampled too.
+    pub(crate) async fn without_history(bootstrap: Vec<NodeAddress>) -> Self {
+        let options = ConsoleOptions::open(bootstrap, SocketAddr::from(([127, 0, 0, 1], 0)));
+        Self::of(ConsoleOptions { sample_interval: None, ..options }).await
+    }
+
     /// Reads the pages of a running console.
     pub(crate) fn at(address: SocketAddr) -> Self {
         let (host, origin) = (address.to_string(), format!("http://{address}"));

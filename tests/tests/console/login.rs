@@ -71,6 +71,7 @@ async fn people_log_in_as_users_of_the_cluster() {
     assert_eq!(form.status, 404, "{}", form.body);
     assert!(form.body.contains("ben</span>"), "an error page has the menu: {}", form.body);
     forbidden_actions_are_disabled(&cluster, &console, &ben).await;
+    super::history::users_get_only_their_figures(&cluster, &console, &ben, (&address, "ben", PASSWORD)).await;
     assert!(console.get_as(&anna, "/access").await.body.contains("User:ben"));
     let access = console.get_as(&ben, "/access").await.body;
     assert!(access.contains("needs the ACL operation Describe") && !access.contains("User:ben"), "{access}");
@@ -89,6 +90,7 @@ fn with_logins(broker: &str) -> ConsoleOptions {
     let listen = SocketAddr::from(([127, 0, 0, 1], 0));
     ConsoleOptions {
         has_login: true,
+        sample_interval: Some(Duration::from_secs(1)),
         ..ConsoleOptions::open(NodeAddress::parse_list(broker).unwrap(), listen)
     }
 }

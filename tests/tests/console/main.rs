@@ -4,6 +4,7 @@
 
 mod apache;
 mod browser;
+mod history;
 mod large_broker;
 mod login;
 mod measurement;

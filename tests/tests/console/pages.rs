@@ -45,7 +45,7 @@ async fn people_find_their_way_with_keys_only() {
     let schema_registry = Some(format!("http://{}", registry::start().await).parse().unwrap());
     let console = Browser::of(ConsoleOptions { schema_registry, ..options }).await;
     let large_broker = LargeBroker::start().await;
-    let large = Browser::open(vec![large_broker.endpoint.clone()]).await;
+    let large = Browser::without_history(vec![large_broker.endpoint.clone()]).await;
 
     let mut command = Command::from(packages.command());
     command.arg(source.join("exercise.js")).arg(format!("http://{}", console.address)).arg(chromium);

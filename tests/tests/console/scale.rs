@@ -67,7 +67,7 @@ pub(crate) fn value() -> Bytes {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn pages_of_a_large_cluster_are_small_and_share_their_requests() {
     let broker = LargeBroker::start().await;
-    let browser = Browser::open(vec![broker.endpoint.clone()]).await;
+    let browser = Browser::without_history(vec![broker.endpoint.clone()]).await;
     no_page_waits_for_the_whole_cluster(&broker, &browser).await;
     for (path, text) in PAGES {
         browser.see(path, text).await;

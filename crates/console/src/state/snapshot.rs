@@ -57,6 +57,11 @@ impl Snapshot {
         }
     }
 
+    /// The client for work in the background.
+    pub(crate) fn admin(&self) -> &Admin {
+        &self.admin
+    }
+
     pub(crate) fn quorum_admin(&self) -> &Admin {
         &self.quorum_admin
     }

@@ -127,7 +127,7 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         minutes: 3,
         work: Work::Upgrade(LongTests {
             package: "klamm-tests",
-            programs: &["chaos", "registry"],
+            programs: &["chaos", "registry", "console"],
             names: &["rolling_upgrade"],
         }),
     },
