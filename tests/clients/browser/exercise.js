@@ -262,10 +262,40 @@ async function share(page) {
   await follow(page, 'a[href^="/group/reset"]');
   await fill(page, "topic", "demo_1");
   await follow(page, "button.main");
-  await open(page, page.url(), "read again");
+  await see(page, "read again");
   await inspect(page, "reset");
   await follow(page, "button.danger");
   await see(page, "21 records");
+}
+
+/**
+ * The pages of Access, and the changes, which share one template.
+ * @param {Page} page
+ */
+async function previews(page) {
+  const user = encodeURIComponent(MARKUP);
+  const acl = `/access/acl?user=${user}&permission=allow&operation=read&on=topic/demo*&preview`;
+  const quota = `/access/quota?user=${user}&quota=producer_byte_rate&value=1048576&preview`;
+  for (const [name, address] of Object.entries({ acl, quota })) {
+    await open(page, address, "What will change");
+    await inspect(page, `change-${name}`);
+    await follow(page, "#preview button");
+  }
+  for (const [name, address, text] of [
+    ["quotas", "/access/quotas", "1.0 MiB/s"],
+    ["rights", `/access/rights?user=${user}`, "read, describe"],
+    ["change-removal", `/access/acl/remove?principal=User:${user}`, "removes 1 ACL"],
+    ["change-user", `/access/user?user=${user}&preview`, "is created"],
+    ["change-user-missing", "/access/user/delete?user=ben", "no SCRAM user"],
+    ["change-empty", "/topics/demo_1/empty?to=latest", "deletes 21 records"],
+    ["change-group", "/group/delete?id=billing", "loses its offsets"],
+    ["change-broker", "/broker/setting?id=1&name=max.connections&value=9&preview", "lock you out"],
+    ["change-level", "/schema/level?level=FULL&preview", "to full"],
+    ["change-schema", "/schema/delete?subject=orders-value", "permanently"],
+  ]) {
+    await open(page, address, text);
+    await inspect(page, name);
+  }
 }
 
 /** @param {Page} page */
@@ -277,6 +307,8 @@ async function change(page) {
   await fill(page, "name", "retention.ms");
   await fill(page, "value", "18000000");
   await follow(page, 'button[value="set"]');
+  await see(page, "klamm config set topic/demo_1 retention.ms=18000000");
+  await follow(page, "#preview button");
   await see(page, "5 h");
   await follow(page, 'a[href="/topics/demo_1/delete"]');
   await see(page, "21 records will be gone");
@@ -418,7 +450,7 @@ async function main() {
     page.on("pageerror", (error) => problems.push(String(error)));
     page.on("dialog", (dialog) => problems.push(`a dialog: ${dialog.message()}`));
     await page.setViewport(DESK);
-    for (const part of [create, read, share, change, others, odd, lose, stop, fillIn]) await part(page);
+    for (const part of [create, read, share, previews, change, others, odd, lose, stop, fillIn]) await part(page);
     assert.deepEqual([...problems, ...findings], []);
     console.log("done");
   } finally {

@@ -46,9 +46,10 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::large_access;
 use super::scale::{WIDE_PARTITIONS, groups, partition_count, topics, topics_of_group, value};
 
-const SERVED: [(ApiKey, i16); 12] = [
+const SERVED: [(ApiKey, i16); 15] = [
     (ApiKey::ApiVersions, 4),
     (ApiKey::Metadata, 12),
     (ApiKey::Fetch, 12),
@@ -60,6 +61,9 @@ const SERVED: [(ApiKey, i16); 12] = [
     (ApiKey::DescribeCluster, 2),
     (ApiKey::DescribeConfigs, 4),
     (ApiKey::DescribeLogDirs, 4),
+    (ApiKey::DescribeAcls, 3),
+    (ApiKey::DescribeClientQuotas, 1),
+    (ApiKey::DescribeUserScramCredentials, 0),
     (ApiKey::DescribeTopicPartitions, 0),
 ];
 const LOG_START: i64 = 10;
@@ -174,6 +178,9 @@ impl LargeBroker {
                 DescribeClusterResponse { brokers, ..Default::default() }.into()
             }
             Request::DescribeConfigs(_) => DescribeConfigsResponse::default().into(),
+            Request::DescribeAcls(_) => large_access::acls().into(),
+            Request::DescribeClientQuotas(_) => large_access::quotas().into(),
+            Request::DescribeUserScramCredentials(_) => large_access::users().into(),
             other => panic!("not served: {other:?}"),
         }
     }

@@ -16,7 +16,7 @@ use klamm_tests::ports;
 use super::browser::{Browser, encoded};
 
 /// With characters that a form has to encode.
-const PASSWORD: &str = "geheimß &1";
+pub(crate) const PASSWORD: &str = "geheimß &1";
 
 #[tokio::test]
 async fn people_log_in_as_users_of_the_cluster() {
@@ -86,7 +86,7 @@ async fn people_log_in_as_users_of_the_cluster() {
     assert_eq!(console.get_as(&anna, "/topics").await.status, 303, "the session has ended");
 }
 
-fn with_logins(broker: &str) -> ConsoleOptions {
+pub(crate) fn with_logins(broker: &str) -> ConsoleOptions {
     let listen = SocketAddr::from(([127, 0, 0, 1], 0));
     ConsoleOptions {
         has_login: true,
@@ -164,18 +164,18 @@ async fn forbidden_actions_are_disabled(cluster: &Cluster, console: &Browser, be
     }
 }
 
-async fn log_in(console: &Browser, user: &str, password: &str) -> Response {
+pub(crate) async fn log_in(console: &Browser, user: &str, password: &str) -> Response {
     let token = token(&console.get("/login").await);
     let fields = [("user", user), ("password", password), ("to", "/topics")];
     console.post_with("", &token, "/login", &fields).await
 }
 
-fn token(page: &Response) -> String {
+pub(crate) fn token(page: &Response) -> String {
     let rest = page.body.split("name=\"token\" value=\"").nth(1).expect(&page.body);
     rest.split('"').next().unwrap().to_owned()
 }
 
-fn cookie(response: &Response) -> String {
+pub(crate) fn cookie(response: &Response) -> String {
     let line =
         response.head.lines().find_map(|line| line.strip_prefix("set-cookie: ")).expect(&response.head);
     line.split(';').next().unwrap().to_owned()

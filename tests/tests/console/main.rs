@@ -4,7 +4,10 @@
 
 mod apache;
 mod browser;
+mod changes;
+mod forms;
 mod history;
+mod large_access;
 mod large_broker;
 mod login;
 mod measurement;
@@ -21,6 +24,7 @@ use std::time::Duration;
 
 use browser::{Browser, encoded};
 use bytes::Bytes;
+use forms::Session;
 use klamm_client::{Admin, OwnedRecord, Producer, ProducerOptions, TrashAdmin};
 use klamm_console::ConsoleOptions;
 use klamm_tests::cluster::{Cluster, ClusterSpec};
@@ -319,13 +323,14 @@ async fn groups_are_reset_as_previewed(browser: &Browser, admin: &Admin) {
     let preview = browser.get(&format!("/group/reset?id={id}&topic=orders&to=earliest")).await.body;
     assert!(preview.contains("1 read again") && preview.contains("no commit"), "{preview}");
     let shift = browser.get(&format!("/group/reset?id={id}&topic=orders&to=shift&at=-1")).await.body;
-    assert!(shift.contains("value=\"orders-0:0\"") && shift.contains("no commit to shift from"), "{shift}");
+    assert!(shift.contains("value=\";orders-0:0\"") && shift.contains("no commit to shift from"), "{shift}");
+    assert!(shift.contains("--topic orders:0 --shift-by=-1"), "{shift}");
     assert_eq!(
         admin.committed_offsets(&group).await.unwrap()[&at].offset,
         Offset(1),
         "a preview changes nothing"
     );
-    let done = browser.post("/group/reset", &[("id", &group), ("offsets", "orders-0:0,orders-1:0")]).await;
+    let done = Session::open(browser).confirm(&preview, &[]).await;
     assert_eq!(done.status, 303, "{}", done.body);
     let offsets = admin.committed_offsets(&group).await.unwrap();
     assert!(
@@ -343,7 +348,10 @@ async fn brokers_and_partitions_are_listed(browser: &Browser) {
     browser.see("/partitions?broker=1&state=in-sync", "orders-1").await;
     browser.see("/partitions?broker=2", "No partition matches").await;
     browser.see("/access", "has no authorizer").await;
-    assert_eq!(browser.post("/topics/orders/partitions", &[("partitions", "3")]).await.status, 303);
+    assert_eq!(
+        Session::open(browser).change("/topics/orders/partitions", &[("partitions", "3")]).await.status,
+        303
+    );
     browser.see("/topics/orders/partitions", "1–3 of 3").await;
 }
 

@@ -37,6 +37,8 @@ async fn people_find_their_way_with_keys_only() {
         .without_pings()
         .with("group.initial.rebalance.delay.ms", "0")
         .with("default.replication.factor", "3")
+        .with("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")
+        .with("super.users", "User:ANONYMOUS")
         .with("offsets.topic.num.partitions", "3");
     let mut cluster = Cluster::start(&spec).await.unwrap();
     cluster.wait_ready().await.unwrap();

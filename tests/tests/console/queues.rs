@@ -9,6 +9,7 @@ use klamm_tests::streams_requests::{join, subtopology};
 use klamm_types::{Offset, TopicPartition};
 
 use super::browser::Browser;
+use super::forms::{Session, commands};
 use super::{DRAWN, HOSTILE, produce};
 
 pub(crate) async fn share_groups_and_streams_groups_are_seen_and_reset(cluster: &Cluster) {
@@ -44,10 +45,15 @@ pub(crate) async fn share_groups_and_streams_groups_are_seen_and_reset(cluster: 
     send_dead_letters_back(&browser, &mut member).await;
 
     let preview = browser.get("/group/reset?id=idle&topic=jobs&to=shift&at=3").await.body;
-    assert!(preview.contains("3 skipped") && preview.contains("value=\"jobs-0:3\""), "{preview}");
-    assert_eq!(browser.post("/group/reset", &[("id", "idle"), ("offsets", "jobs-0:3")]).await.status, 303);
+    assert!(preview.contains("3 skipped") && preview.contains("value=\";jobs-0:3\""), "{preview}");
+    let session = Session::open(&browser);
+    assert_eq!(session.confirm(&preview, &[]).await.status, 303);
     assert_eq!(ShareGroup::new(&admin, "idle").start_offsets().await.unwrap()[&at].offset, Offset(3));
-    assert_eq!(browser.post("/group/reset", &[("id", "workers"), ("offsets", "jobs-0:3")]).await.status, 400);
+    for path in ["/group/reset?id=workers&to=latest", "/group/delete?id=workers"] {
+        let preview = browser.get(path).await.body;
+        assert!(preview.contains("Stop its consumers first") && preview.contains(" disabled>"), "{preview}");
+        assert_eq!(session.confirm(&preview, &[]).await.status, 400);
+    }
 
     let broker = admin.cluster().any_broker().await.unwrap();
     for (group, source) in [("ready", "jobs"), ("waiting", "absent")] {
@@ -75,11 +81,15 @@ async fn send_dead_letters_back(browser: &Browser, member: &mut ShareMember) {
     for wrong in [&[][..], &[("record", HOSTILE)], &[("record", "jobs-0:1")]] {
         assert_eq!(post(wrong).await.status, 400, "{wrong:?}");
     }
+    // The page showed no letter, as far as this form says.
+    let page = post(&[("all", "on"), ("last", "dlq.other-0:0")]).await.body;
+    assert!(page.contains("0 records sent back") && page.contains("value=\"dlq.jobs-0:2\""), "{page}");
+    assert_eq!(commands(&page), ["klamm group replay workers"]);
     let page = post(&[("record", "jobs-0:0"), ("record", "jobs-0:3")]).await.body;
     assert!(page.contains("2 records sent back") && page.contains("value=\"jobs-0:2\""), "{page}");
     assert!(!page.contains("value=\"jobs-0:3\""), "{page}");
     for report in ["1 record sent back", "0 records sent back"] {
-        let page = post(&[("all", "on")]).await.body;
+        let page = post(&[("all", "on"), ("last", "dlq.jobs-0:2")]).await.body;
         assert!(page.contains(report) && page.contains("No dead letter waits"), "{page}");
     }
     assert_eq!(member.acquire().await.unwrap(), [(4, 6, 1)]);

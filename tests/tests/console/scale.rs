@@ -14,7 +14,7 @@ use super::large_broker::LargeBroker;
 pub(crate) const WIDE_PARTITIONS: i32 = 5_000;
 
 /// Each page, with a text that it has when it is complete.
-pub(crate) const PAGES: [(&str, &str); 26] = [
+pub(crate) const PAGES: [(&str, &str); 30] = [
     ("/topics", "of 10001"),
     ("/topics?page=100", "topic-04999"),
     ("/topics?sort=partitions", "wide"),
@@ -24,7 +24,11 @@ pub(crate) const PAGES: [(&str, &str); 26] = [
     ("/partitions", "1–50 of 105"),
     ("/broker?id=1", "Log directories"),
     ("/search?q=999", "topic-00999"),
-    ("/access", "SCRAM users"),
+    ("/access", "1–50 of 100000"),
+    ("/access?name=user-99999", "topic/topic-09999"),
+    ("/access/rights?user=user-99999", "<td>read, describe</td>"),
+    ("/access/quotas?page=2000", "user-99999"),
+    ("/topics/topic-00000/empty?to=latest", "deletes 200 records"),
     ("/topics?sort=size", "4.9 MiB"),
     ("/topics/missing", "there is no topic missing"),
     ("/topics/topic-00000", "Go on"),
@@ -89,6 +93,10 @@ async fn pages_of_a_large_cluster_are_small_and_share_their_requests() {
     browser.see("/group?id=group-0", ">200 records").await;
     browser.see("/group?id=all", ">2,099,980 records").await;
 
+    let deletion = browser.see("/group/delete?id=all", "offsets in 105,000 partitions").await;
+    assert!(deletion.len() < 100_000, "{}", deletion.len());
+    browser.see("/topics/wide/empty?to=latest", "5000 are too many for a page").await;
+
     failed_partitions_are_named(&browser).await;
     go_on_shows_each_record_once(&browser).await;
 }
@@ -97,14 +105,16 @@ async fn no_page_waits_for_the_whole_cluster(broker: &LargeBroker, browser: &Bro
     broker.hold(|request| match request {
         Request::DescribeTopicPartitions(request) => request.cursor.is_some(),
         Request::OffsetFetch(request) => request.topics.is_none(),
-        other => matches!(other, Request::ListGroups(_) | Request::DescribeLogDirs(_)),
+        other => {
+            matches!(other, Request::ListGroups(_) | Request::DescribeLogDirs(_) | Request::DescribeAcls(_))
+        }
     });
     let topics = browser.see("/topics", "1–50 of at least 100").await;
     assert!(topics.contains("Still loading: the rest of the topics") && topics.contains(">200<"), "{topics}");
     for (path, text) in PAGES {
         let page = browser.get_once(path).await;
         assert!(is_loading(&page) || page.body.contains(text), "{path}: {page:?}");
-        for claim in ["All is well", "No group has", "No topic has", "Nothing has this"] {
+        for claim in ["All is well", "No group has", "No topic has", "Nothing has this", "No ACL"] {
             assert!(!page.body.contains(claim), "{path}: {page:?}");
         }
     }

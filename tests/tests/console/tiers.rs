@@ -5,6 +5,7 @@ use klamm_tests::stores::TestStore;
 use klamm_types::TopicPartition;
 
 use super::browser::Browser;
+use super::forms::Session;
 use super::produce;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -29,20 +30,23 @@ async fn a_tiered_topic_shows_both_tiers_and_its_remote_records() {
     browser.see("/topics/orders/record?p=0&o=0", "from the store").await;
     assert!(!browser.get("/topics/plain/partitions").await.body.contains("Tiers"));
 
-    let change = async |name: &str, value: &str, more: &[(&str, &str)]| {
-        let fields = [&[("name", name), ("value", value), ("operation", "set")], more].concat();
-        browser.post("/topics/orders/settings", &fields).await
+    let session = Session::open(&browser);
+    let preview = async |name: &str, value: &str| {
+        session.post("/topics/orders/settings", &[("name", name), ("value", value)]).await.body
     };
-    assert_eq!(change("remote.log.delete.on.disable", "true", &[]).await.status, 303);
+    assert_eq!(
+        session.confirm(&preview("remote.log.delete.on.disable", "true").await, &[]).await.status,
+        303
+    );
     for (name, value, warning) in [
         ("retention.ms", "60000", "up to 3 records of orders: those that exceed retention.ms"),
         ("retention.bytes", "0", "about 3 records of orders"),
         ("remote.storage.enable", "false", "3 records of orders: those that only the object store has"),
     ] {
-        let page = change(name, value, &[]).await.body;
+        let page = preview(name, value).await;
         assert!(page.contains(&format!("this deletes {warning}")), "{page}");
     }
     browser.see("/topics/orders/record?p=0&o=0", "from the store").await;
-    assert_eq!(change("retention.ms", "60000", &[("confirmed", "true")]).await.status, 303);
+    assert_eq!(session.confirm(&preview("retention.ms", "60000").await, &[]).await.status, 303);
     browser.see("/topics/orders/settings", ">60000<").await;
 }

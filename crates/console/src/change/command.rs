@@ -7,6 +7,8 @@ use klamm_client::shell::word;
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Command {
     program: &'static str,
+    /// What it does to records, if it destroys any.
+    pub(crate) cost: Option<&'static str>,
     arguments: Vec<String>,
     /// Quoted already.
     options: Vec<String>,
@@ -15,7 +17,12 @@ pub(crate) struct Command {
 impl Command {
     /// `program` is the program with its subcommands.
     pub(crate) fn new(program: &'static str) -> Self {
-        Self { program, arguments: Vec::new(), options: Vec::new() }
+        Self { program, cost: None, arguments: Vec::new(), options: Vec::new() }
+    }
+
+    /// A command that destroys records. Its caption says so, since it may be copied without the preview.
+    pub(crate) fn costly(program: &'static str, cost: &'static str) -> Self {
+        Self { cost: Some(cost), ..Self::new(program) }
     }
 
     pub(crate) fn argument(mut self, argument: impl ToString) -> Self {

@@ -107,10 +107,10 @@ async fn find(app: &App, id: &str) -> Result<Row, Failure> {
 /// `GET /deleted-topic`
 pub(crate) async fn show(app: App, Query(query): Query<TopicForm>) -> Result<Response, Failure> {
     let row = find(&app, &query.id).await?;
-    let command = |program| Command::new(program).argument(&row.topic.name).option("--id", row.topic.id);
-    let undelete =
-        [command("klamm topic undelete").flag_if(row.topic.incomplete_partitions > 0, "--accept-loss")];
-    let erase = [command("klamm topic delete").flag("--permanently")];
+    let named = |command: Command| command.argument(&row.topic.name).option("--id", row.topic.id);
+    let is_incomplete = row.topic.incomplete_partitions > 0;
+    let undelete = [named(Command::new("klamm topic undelete")).flag_if(is_incomplete, "--accept-loss")];
+    let erase = [named(Command::costly("klamm topic delete", "erases the records")).flag("--permanently")];
     Ok(page::show(&TopicPage { frame: app.frame(Section::Topics), token: app.token(), row, undelete, erase }))
 }
 

@@ -230,7 +230,7 @@ pub(crate) async fn ask_delete(app: App, Path(name): Path<String>) -> Result<Res
         head: Head::new(&topic, "delete"),
         token: app.token(),
         id: TopicId::from(topic.topic_id).to_string(),
-        commands: vec![Command::new("klamm topic delete").argument(&name)],
+        commands: vec![Command::costly("klamm topic delete", "deletes the records").argument(&name)],
         count,
         grace,
         readers: readers.map(|readers| readers.value.of_topic(&name, 1)),

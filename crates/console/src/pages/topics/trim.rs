@@ -80,7 +80,8 @@ impl Change for TrimTopic {
             let effects = vec!["There is no record to delete in this choice.".to_owned()];
             return Ok((Preview { effects, warnings: targets.warnings, ..Preview::default() }, cuts));
         }
-        let command = Command::new("klamm topic trim").argument(&topic.name).option("--before", place);
+        let command = Command::costly("klamm topic trim", "deletes the records");
+        let command = command.argument(&topic.name).option("--before", place);
         let preview = Preview {
             effects: vec![
                 format!("This deletes {} of {}. They cannot come back.", counted(total, "record"), topic.name),
