@@ -63,6 +63,7 @@ impl From<&AppendFailure> for CoordinatorError {
                 | LogAppendError::NotAtEnd { .. }
                 | LogAppendError::OffsetsExhausted => Self::Unstorable,
             },
+            AppendFailure::Refused(_) | AppendFailure::Mirror(_) => Self::NotAvailable,
             AppendFailure::Early(_) | AppendFailure::Forgotten => Self::ProducerFenced,
         }
     }

@@ -27,6 +27,7 @@ mod isr_log;
 mod lag;
 mod lease;
 mod lock;
+mod mirror;
 mod offsets;
 mod ports;
 mod read;
@@ -64,12 +65,14 @@ pub use describe::PartitionDescription;
 pub use errors::{AppendFailure, DeletionFailure, NotServing, ReadFailure};
 pub use isolation::ReadIsolation;
 pub use klamm_log::{AppendOrigin, TransactionGuard};
+pub use klamm_replica::mirror::{MirrorError, MirrorLag, SourceReport};
 pub use klamm_replica::{
     Acks, AppendError, DeletionError, FetchBounds, FetchError, FetchId, FollowerFetch, IsrProposal,
 };
 pub use lag::{FollowerView, LeaderView, ReplicaLag};
 pub(crate) use lease::PeerEpochs;
 pub use lease::SessionLease;
+pub use mirror::{MirrorAppend, PendingMirrorAppend};
 pub use offsets::{ListedOffset, OffsetQuery};
 pub use ports::{FetchOutcome, FollowerFetches, IsrProposals};
 pub use read::{PartitionRead, ReadRequest, RecordSlice, RemoteReader};
@@ -122,6 +125,7 @@ struct Shared {
     /// Whether the disk was found full or demoted, and this is not reported yet.
     lacks_room: AtomicBool,
     appends: WaitingAppends,
+    heard_from_copiers: mirror::HeardFromCopiers,
     lock: PartitionLock,
 }
 
@@ -190,6 +194,7 @@ impl PartitionHandle {
             lacks_room: AtomicBool::new(false),
             disks: PartitionDisks::new(disk),
             appends: WaitingAppends::default(),
+            heard_from_copiers: mirror::HeardFromCopiers::default(),
             lock: PartitionLock::new(State {
                 replica,
                 fetch_gate: FetchGate::default(),

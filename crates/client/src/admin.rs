@@ -97,7 +97,7 @@ impl Admin {
     }
 
     /// Sends a read request until `classify` accepts a response or the operation times out.
-    async fn look_up<R: ApiRequest, T>(
+    pub(crate) async fn look_up<R: ApiRequest, T>(
         &self,
         request: &R,
         mut classify: impl FnMut(R::Response) -> Result<T, ClientError>,

@@ -13,6 +13,7 @@
 //! - [`access`]: how ACLs and quotas are written, and what a user may do.
 //! - [`activity`]: the counters and sizes of topics and brokers.
 //! - [`loss`]: how many records a change would delete.
+//! - [`mirror`]: the appends, the states and the lag of topics that mirror another cluster.
 //! - [`replay`]: sends the dead letters of a share group back to their topic.
 //! - [`why`]: what is wrong with a cluster, by its causes.
 //!
@@ -31,6 +32,7 @@ mod consumer;
 mod error;
 mod group_consumer;
 pub mod loss;
+pub mod mirror;
 mod offsets;
 mod options;
 mod partitioner;

@@ -12,7 +12,9 @@ use crate::decision::draft::Draft;
 use crate::partitions::partition_change::Election;
 use crate::partitions::replication_control::{LeaderEligibility, is_unfenced};
 use crate::partitions::settings::{MIN_INSYNC_REPLICAS, min_insync_replicas};
-use crate::{ControlConfig, ControlResult, HasErrorCode, ReplicationControl, schema_marks, tier_control};
+use crate::{
+    ControlConfig, ControlResult, HasErrorCode, ReplicationControl, mirrors, schema_marks, tier_control,
+};
 
 /// The longest value, as in Kafka.
 const VALUE_BYTES_MAX: usize = 32_767;
@@ -210,7 +212,7 @@ impl<'a> ConfigurationControl<'a> {
         if alter.replace_all
             && let Some(current) = self.control.image.configs.resource(resource)
         {
-            for key in current.keys() {
+            for key in current.keys().filter(|key| !mirrors::is_mirror_setting(key)) {
                 values.entry(key.clone()).or_insert(None);
             }
         }
@@ -229,6 +231,7 @@ impl<'a> ConfigurationControl<'a> {
         if let ConfigResource::Topic(name) = resource {
             tier_control::check_settings(self.control.image, name, &together)
                 .map_err(ConfigError::Rejected)?;
+            mirrors::check_change(self.control.image, name, &together).map_err(ConfigError::Rejected)?;
         }
         Ok(values)
     }
@@ -329,8 +332,14 @@ pub(crate) fn apply(draft: &mut Draft, resource: &ConfigResource, values: NewVal
     let eligibility = LeaderEligibility { may_lead: &may_lead, may_stay: &may_stay };
     let control = ReplicationControl::new(&before, config);
     // Each new schema changes a setting of the planner, which must not cost a visit to every partition.
-    let may_change_minimum =
-        *resource != ConfigResource::Planner || before.lowest_min_isr() != after.image().lowest_min_isr();
+    // Nor must each of the thousands of topics that one `klamm mirror stop` changes.
+    let may_change_minimum = match resource {
+        ConfigResource::Planner => before.lowest_min_isr() != after.image().lowest_min_isr(),
+        ConfigResource::Topic(name) => {
+            min_insync_replicas(&before, config, name) != min_insync_replicas(after.image(), config, name)
+        }
+        _ => true,
+    };
     let partitions = may_change_minimum.then(|| control.partitions());
     for located in partitions.into_iter().flatten() {
         let min_isr = min_insync_replicas(after.image(), config, &located.topic.name);

@@ -25,6 +25,7 @@ mod configuration_control;
 mod decision;
 mod feature_control;
 mod goals;
+mod mirrors;
 mod partitions;
 pub mod planner;
 mod producer_id_control;

@@ -3,12 +3,14 @@
 use std::collections::BTreeSet;
 
 use klamm_metadata::{ConfigResource, MetadataRecord, PartitionRegistration, TopicImage};
-use klamm_types::{BrokerId, ErrorCode, PartitionId, Timestamp, TopicId, TopicName, TopicNameError};
+use klamm_types::{
+    BrokerId, ErrorCode, MIRROR_STATE, PartitionId, Timestamp, TopicId, TopicName, TopicNameError,
+};
 
 use crate::configuration_control::ConfigValueError;
 use crate::decision::draft::Draft;
 use crate::partitions::placement::{PlacementError, ReplicaPlacer};
-use crate::{ConfigSchema, ControlResult, HasErrorCode, Randomness, ReplicationControl};
+use crate::{ConfigSchema, ControlResult, HasErrorCode, Randomness, ReplicationControl, mirrors};
 
 /// The maximum number of records per request; the rest of the request is rejected. As in Kafka.
 pub const RECORDS_PER_REQUEST_MAX: usize = 10_000;
@@ -213,11 +215,15 @@ impl ReplicationControl<'_> {
         schema.validate_together(&resource, &together).map_err(TopicError::Config)?;
         schema.validate_change(draft.image(), &resource, &together).map_err(TopicError::Config)?;
         crate::tier_control::check_settings(draft.image(), &name, &together).map_err(TopicError::Config)?;
+        mirrors::check_new(draft.image(), &name, &together).map_err(TopicError::Config)?;
         let room = RECORDS_PER_REQUEST_MAX.saturating_sub(draft.records.len() + 1 + topic.configs.len());
         let partitions = self.new_partitions(topic, placer, room)?;
         let replication_factor = partitions.first().map_or(0, |partition| partition.replicas.len());
         let id = draw_topic_id(draft, randomness);
         let created = CreatedTopic { id, partitions: partitions.len(), replication_factor };
+        if together.contains_key(MIRROR_STATE) {
+            mirrors::leave_foreign_producer_ids(draft, randomness);
+        }
         draft.push(MetadataRecord::TopicCreated { id, name });
         push_partitions(draft, id, 0, partitions);
         for (key, value) in &topic.configs {

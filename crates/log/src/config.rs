@@ -9,14 +9,16 @@ use std::fmt;
 use std::sync::Arc;
 
 use klamm_record::{Codec, Compression, TimestampType};
-use klamm_types::{BrokerId, PartitionId};
+use klamm_types::{BrokerId, MIRROR_SOURCE, MIRROR_STATE, MirrorState, PartitionId};
 
 mod definitions;
+mod mirror;
 mod remote;
 mod schemas;
 
 use definitions::ValueError;
 pub use definitions::{BrokerSynonym, ConfigKind, TopicConfigDef, definitions};
+pub use mirror::MirrorConfig;
 pub use remote::{RemoteConfig, RemoteConflict};
 pub use schemas::{SchemaChecks, SubjectStrategy};
 
@@ -69,6 +71,8 @@ pub struct LogConfig {
     pub min_compaction_lag_ms: i64,
     /// `min.insync.replicas`: replicas that must have a record before `acks=all` is answered, from 1.
     pub min_insync_replicas: u32,
+    /// `klamm.mirror.*`: whether the topic mirrors another cluster.
+    pub mirror: MirrorConfig,
     /// `errors.deadletterqueue.group.enable`: share groups may write their dead letters to the topic.
     pub accepts_dead_letters: bool,
     /// `preallocate`: accepted for Kafka's tools, without effect.
@@ -198,6 +202,7 @@ impl Default for LogConfig {
             min_cleanable_dirty_ratio: 0.5,
             min_compaction_lag_ms: 0,
             min_insync_replicas: 1,
+            mirror: MirrorConfig::default(),
             accepts_dead_letters: false,
             preallocate: false,
             remote: RemoteConfig::default(),
@@ -232,6 +237,15 @@ impl LogConfig {
                 None if name == INTERNAL_SEGMENT_BYTES => {
                     let bytes = value.trim().parse::<i32>().ok().and_then(|bytes| u32::try_from(bytes).ok());
                     internal_segment_bytes = bytes.filter(|bytes| *bytes > 0);
+                    Ok(())
+                }
+                None if name == MIRROR_SOURCE => {
+                    config.mirror.source = Some(value.into());
+                    Ok(())
+                }
+                None if name == MIRROR_STATE => {
+                    // In this state no writer is accepted, which is safe whatever an unknown one means.
+                    config.mirror.state = Some(value.parse().unwrap_or(MirrorState::Stopping));
                     Ok(())
                 }
                 None => Err(ConfigError::unknown(name)),

@@ -7,6 +7,7 @@ mod defaults;
 mod features;
 mod goals;
 mod history;
+mod mirrors;
 mod offline;
 mod producer_ids;
 mod schema_marks;
@@ -28,6 +29,7 @@ pub use features::{
 pub use goals::{Goal, NodeGoal};
 pub use history::{HistoryImage, HistoryPosition, Timeline};
 use klamm_types::{Offset, QuorumId};
+pub use mirrors::MirrorSettings;
 pub use offline::OfflineReplicasImage;
 pub use producer_ids::ProducerIdsImage;
 pub use schema_marks::SchemaMark;

@@ -51,7 +51,7 @@ pub use image::{
     UNCLEAN_EPOCH_LEVEL, UNVERIFIED_ELR_LEVEL, VALIDATION_VERSION, supported_features, validation_switch,
 };
 pub use image::{DefaultsOwner, DeletionDefaults, LOWEST_MIN_ISR, UNCLEAN_DEFAULT, UncleanDefault};
-pub use image::{Goal, NodeGoal, PLANNER_LEVEL, SchemaMark};
+pub use image::{Goal, MirrorSettings, NodeGoal, PLANNER_LEVEL, SchemaMark};
 pub use image::{HISTORY_LEVEL, HistoryImage, HistoryPosition, Timeline};
 pub use image::{REMOTE_STORAGE_ENABLE, TIER_LEVEL, TiersImage, is_always_copied, is_tiered};
 pub use image::{TrashImage, TrashedTopic};

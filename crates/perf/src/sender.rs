@@ -72,6 +72,7 @@ impl Sender {
             acks: self.acks,
             timeout_ms: i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX),
             topic_data: vec![topic],
+            ..Default::default()
         };
         let newest = if leader.topic_id.is_zero() { 12 } else { i16::MAX };
         let version = leader.connection.newest(ApiKey::Produce, newest)?;

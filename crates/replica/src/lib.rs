@@ -12,7 +12,7 @@
 //! see [`Event`].
 //!
 //! Smaller machines stand beside it: [`Suspension`] for a replica whose step is stuck on a hung disk,
-//! [`DiskMonitor`], which judges a disk, and those of [`tier`].
+//! [`DiskMonitor`], which judges a disk, and those of [`tier`] and [`mirror`].
 //!
 //! # Picture
 //! ```text
@@ -36,6 +36,7 @@ mod invariants;
 mod isr;
 mod leader;
 mod log_position;
+pub mod mirror;
 mod opening;
 mod partition;
 mod registration;

@@ -18,6 +18,7 @@ mod epoch;
 mod error_code;
 mod ids;
 mod leader_epochs;
+mod mirror;
 mod mutants;
 mod offset;
 mod random;
@@ -32,6 +33,10 @@ pub use epoch::{BrokerEpoch, CoordinatorEpoch, LeaderEpoch, PartitionEpoch, Prod
 pub use error_code::ErrorCode;
 pub use ids::{BrokerId, PartitionId, ProducerId, QuorumId, TopicId, TopicIdError};
 pub use leader_epochs::{EpochEndOffset, EpochEntry, EpochOrderError, LeaderEpochCache};
+pub use mirror::{
+    MIRROR_PRODUCER_IDS, MIRROR_SOURCE, MIRROR_STATE, MirrorRefusal, MirrorState, UnknownMirrorState,
+    may_be_foreign,
+};
 pub use mutants::is_chosen_mutant;
 pub use offset::Offset;
 pub use random::{SplitMix64, XorShift64};

@@ -102,6 +102,7 @@ impl TransactionalProducer {
                     partition_data,
                     ..Default::default()
                 }],
+                ..Default::default()
             };
             let answer = async {
                 let leader = self.client.leader(at).await.map_err(|error| error.to_string())?;

@@ -115,6 +115,7 @@ async fn open_transaction(cluster: &Cluster) -> ProducerId {
             partition_data: vec![PartitionProduceData { index: 0, records: Some(records.into()) }],
             ..TopicProduceData::default()
         }],
+        ..Default::default()
     };
     let answer = connection.start(&request, PRODUCE, PATIENCE).await.unwrap().wait().await.unwrap();
     assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);

@@ -281,7 +281,13 @@ pub(crate) fn produce(topic: &str, partition: i32, records: Bytes) -> ProduceReq
         partition_data: vec![partition],
         ..TopicProduceData::default()
     };
-    ProduceRequest { acks: -1, timeout_ms: 10_000, topic_data: vec![topic], transactional_id: None }
+    ProduceRequest {
+        acks: -1,
+        timeout_ms: 10_000,
+        topic_data: vec![topic],
+        transactional_id: None,
+        ..Default::default()
+    }
 }
 
 /// A read that does not wait, by name.

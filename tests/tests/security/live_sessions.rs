@@ -41,6 +41,7 @@ async fn produce(connection: &Connection, topic: &str, id: Option<&str>, mut bat
         acks: -1,
         timeout_ms: 120_000,
         topic_data: vec![TopicProduceData { name: topic.to_owned(), partition_data, ..Default::default() }],
+        ..Default::default()
     };
     // The last version with topic names.
     let response = connection.start(&request, 12, PATIENCE).await.unwrap().wait().await.unwrap();

@@ -277,7 +277,12 @@ impl MarkerSender {
         let mut by_queue: BTreeMap<MarkerQueue, Vec<_>> = BTreeMap::new();
         let mut done = BTreeSet::new();
         for at in &pending.partitions {
-            match (self.written.next_step(&decision, at), registration(image, at)) {
+            // A mirror that refuses the producer has none of its records. It has taken the name of a deleted
+            // topic. The coordinator admits producers by the image of the replicas, which may be newer.
+            let admits =
+                |image: &MetadataImage| image.admit_to_mirror(&at.topic, pending.producer.id).is_ok();
+            let is_admitted = admits(image) || admits(&self.transactions.markers.replicas.image());
+            match (self.written.next_step(&decision, at), registration(image, at).filter(|_| is_admitted)) {
                 (MarkerStep::Wait, _) => {}
                 // The marker of a deleted partition is postponed, or is not needed.
                 (MarkerStep::Report, _) | (MarkerStep::Send, None) => _ = done.insert(at.clone()),

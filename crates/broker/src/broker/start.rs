@@ -265,7 +265,9 @@ impl Links {
     }
 
     fn start_producer_ids(&self, lifecycle: &BrokerLifecycle, tasks: &mut JoinSet<()>) -> Arc<ProducerIds> {
-        let blocks = ControllerBlocks { client: self.controller.clone(), lifecycle: lifecycle.clone() };
+        let metadata = Arc::clone(&self.metadata);
+        let blocks =
+            ControllerBlocks { metadata, client: self.controller.clone(), lifecycle: lifecycle.clone() };
         let producer_ids = Arc::new(ProducerIds::new(Arc::new(blocks)));
         let ids = Arc::clone(&producer_ids);
         let lifecycle = lifecycle.clone();

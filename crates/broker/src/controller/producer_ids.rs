@@ -7,11 +7,12 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use klamm_pb::controller::v1::{AllocateProducerIdsRequest, ProducerIdBlock};
 use klamm_rpc::Deadline;
-use klamm_types::{BrokerEpoch, ProducerId};
+use klamm_types::{BrokerEpoch, ProducerId, may_be_foreign};
 use tokio::sync::Mutex;
 
 use crate::controller::client::{ControllerClient, ControllerError};
 use crate::controller::lifecycle::{BrokerLifecycle, BrokerPhase};
+use crate::metadata::MetadataCache;
 
 /// How long an attempt to get the first block may take, and the pause after one that has failed.
 const PREFETCH_TIMEOUT: Duration = Duration::from_secs(3);
@@ -38,6 +39,11 @@ pub enum ProducerIdError {
 pub trait ProducerIdBlocks: Send + Sync + fmt::Debug {
     /// Allocates a block for this broker alone.
     fn allocate(&self, timeout: Duration) -> BoxFuture<'_, Result<ProducerIdBlock, ControllerError>>;
+
+    /// Whether the rest of a block, which begins at `next`, must not be used.
+    fn is_outdated(&self, _next: ProducerId) -> bool {
+        false
+    }
 }
 
 /// Blocks from the active controller, for this broker's registration.
@@ -46,6 +52,7 @@ pub struct ControllerBlocks {
     /// The client of the active controller.
     pub client: ControllerClient,
     pub lifecycle: BrokerLifecycle,
+    pub metadata: Arc<MetadataCache>,
 }
 
 impl ProducerIdBlocks for ControllerBlocks {
@@ -53,6 +60,11 @@ impl ProducerIdBlocks for ControllerBlocks {
         let epoch: BrokerEpoch = self.lifecycle.state().epoch;
         let request = AllocateProducerIdsRequest { caller: None, broker_epoch: epoch.0 };
         Box::pin(self.client.call(request, timeout))
+    }
+
+    /// Mirrors refuse the ids from before the first of them.
+    fn is_outdated(&self, next: ProducerId) -> bool {
+        may_be_foreign(next) && !may_be_foreign(self.metadata.image().producer_ids.end())
     }
 }
 
@@ -97,7 +109,7 @@ impl ProducerIds {
     }
 
     async fn refill(&self, left: &mut (i64, i64), deadline: Deadline) -> Result<(), ProducerIdError> {
-        if left.0 >= left.1 {
+        if left.0 >= left.1 || self.blocks.is_outdated(ProducerId(left.0)) {
             let asked = self.blocks.allocate(deadline.remaining());
             let block = tokio::time::timeout_at(deadline.instant(), asked);
             let ProducerIdBlock { first, length } = block.await.map_err(|_| ProducerIdError::TimedOut)??;

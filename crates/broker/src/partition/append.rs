@@ -146,7 +146,8 @@ impl PartitionHandle {
         // The log's lock may be held by a write that hangs.
         let entered =
             if self.shared.disks.current().hangs_in_writes() { Err(Unavailable::Hung) } else { self.enter() };
-        let _state = entered.map_err(|_| AppendError::LogFailed { appended: false })?;
+        let state = entered.map_err(|_| AppendError::LogFailed { appended: false })?;
+        self.admit_writer(&state, || producer)?;
         let begun = self.shared.log.begin_transaction(producer, epoch);
         begun.map_err(|error| LogAppendError::Producer(error).into())
     }
@@ -167,6 +168,9 @@ impl PartitionHandle {
     }
 
     fn append_locked(&self, state: &mut State, records: Records, options: &AppendOptions) -> Outcome {
+        if let Err(refusal) = self.admit_writer(state, || records.sequenced_producer()) {
+            return Outcome::Known(Err(refusal.into()));
+        }
         let first_sequence = options.first_sequence;
         state.last_id += 1;
         let id = AppendId(state.last_id);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use klamm_replica::{DeletionError, DeletionId, DeletionRequest, Event};
-use klamm_types::Offset;
+use klamm_types::{Offset, ProducerId};
 use tokio::sync::oneshot;
 
 use super::step_io::StepIo;
@@ -60,6 +60,9 @@ impl PartitionHandle {
         before: Option<Offset>,
         timeout: Duration,
     ) -> PendingDeletion {
+        if let Err(refusal) = self.admit_writer(state, || ProducerId::NONE) {
+            return PendingDeletion(Outcome::Known(Err(refusal.into())));
+        }
         state.last_id += 1;
         let id = DeletionId(state.last_id);
         let offset = before.unwrap_or_else(|| state.replica.log().high_watermark());

@@ -123,6 +123,9 @@ impl PartitionHandle {
     }
 
     fn append_as_leader(&self, id: AppendId, epoch: LeaderEpoch, io: &mut StepIo) -> Event {
+        if let Some(mirror) = &mut io.mirror {
+            return self.write_mirrored(id, epoch, mirror);
+        }
         let Some(Records { bytes, origin, first_sequence, prepared }) = io.append.take() else {
             io.rejected = Some(LogAppendError::Empty);
             return Event::AppendDropped { id };

@@ -1,9 +1,10 @@
 //! Errors of a partition. The Kafka API layer maps them to Kafka's error codes.
 
 use klamm_log::{ProducerError, ReadError};
+use klamm_replica::mirror::MirrorError;
 use klamm_replica::{AppendError, DeletionError};
 use klamm_tier::RemoteError;
-use klamm_types::{BrokerId, LeaderEpoch, Offset};
+use klamm_types::{BrokerId, LeaderEpoch, MirrorRefusal, Offset};
 
 /// Why an append was not acknowledged.
 #[derive(Debug, thiserror::Error)]
@@ -23,6 +24,12 @@ pub enum AppendFailure {
     /// known. Kafka would respond with OUT_OF_ORDER_SEQUENCE_NUMBER.
     #[error("the records were appended before; their offsets are not remembered")]
     Forgotten,
+    /// The topic is a mirror, and does not take the records of this writer.
+    #[error(transparent)]
+    Refused(#[from] MirrorRefusal),
+    /// The request of a mirror's copier does not fit the topic or its log.
+    #[error(transparent)]
+    Mirror(#[from] MirrorError),
 }
 
 impl AppendFailure {
@@ -30,7 +37,7 @@ impl AppendFailure {
     pub fn is_definite(&self) -> bool {
         match self {
             Self::Replica(error) => error.is_definite(),
-            Self::Log(_) | Self::Early(_) => true,
+            Self::Log(_) | Self::Early(_) | Self::Refused(_) | Self::Mirror(_) => true,
             Self::Forgotten => false,
         }
     }
@@ -106,4 +113,7 @@ pub enum DeletionFailure {
     /// The topic does not delete records: its `cleanup.policy` lacks `delete`. Kafka: POLICY_VIOLATION.
     #[error("the topic's cleanup.policy does not allow deletion")]
     NotDeletable,
+    /// The topic is a mirror, whose log start follows its source.
+    #[error(transparent)]
+    Refused(#[from] MirrorRefusal),
 }

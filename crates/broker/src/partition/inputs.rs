@@ -40,7 +40,8 @@ impl PartitionHandle {
         self.submit(Input::LogFailed);
     }
 
-    /// Raises the log start after remote records have expired, if this replica still leads in `leader_epoch`.
+    /// Raises the log start after remote records have expired or a mirror's source has deleted records, if this
+    /// replica still leads in `leader_epoch`.
     pub(crate) fn advance_log_start(&self, leader_epoch: LeaderEpoch, offset: Offset) {
         self.submit(Input::RemoteRecordsExpired { leader_epoch, offset });
     }

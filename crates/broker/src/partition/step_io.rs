@@ -5,16 +5,21 @@
 
 use bytes::Bytes;
 use klamm_log::{AppendError as LogAppendError, AppendInfo, AppendOrigin, CutState, PreparedAppend};
+use klamm_replica::mirror::MirrorRequest;
 use klamm_replica::{
     Acknowledged, Acks, AppendError, AppendId, DeletionError, DeletionId, FetchBounds, FetchError,
 };
-use klamm_types::Offset;
+use klamm_types::{MirrorState, Offset};
+
+use super::AppendFailure;
 
 /// The input of a step, and its immediate results for the caller.
 #[derive(Debug, Default)]
 pub(super) struct StepIo {
     /// The records that the caller wants to append.
     pub(super) append: Option<Records>,
+    /// The request of a mirror's copier, in place of `append`.
+    pub(super) mirror: Option<Box<MirrorIo>>,
     /// The id of the caller's append.
     pub(super) id: Option<AppendId>,
     /// Whether the caller's append is acknowledged before it is on disk, so that its flush is not urgent.
@@ -50,6 +55,17 @@ pub(super) struct Records {
     pub(super) first_sequence: Option<i32>,
     /// The result of the log's checks, if they were done before the lock was taken.
     pub(super) prepared: Option<Result<PreparedAppend, LogAppendError>>,
+}
+
+/// The request of a mirror's copier.
+#[derive(Debug)]
+pub(super) struct MirrorIo {
+    pub(super) request: MirrorRequest,
+    pub(super) state: MirrorState,
+    /// Batches whose checksums were verified before the lock was taken.
+    pub(super) records: Bytes,
+    /// Why the request was not written, or only a part of it.
+    pub(super) failure: Option<AppendFailure>,
 }
 
 impl StepIo {

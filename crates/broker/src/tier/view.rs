@@ -50,7 +50,7 @@ pub(super) fn settings(context: &TierContext, partition: &PartitionHandle) -> Ti
     let image = context.host.image();
     let limits = context.tier.limits();
     let config = partition.log().config();
-    let deletes = config.cleanup_policy.delete;
+    let deletes = config.has_retention();
     let topic = &partition.partition().topic;
     let is_internal = is_always_copied(&image, topic);
     let upload_interval_ms = match is_internal {

@@ -357,7 +357,7 @@ fn request(
         Acks::All => -1,
     };
     let timeout_ms = i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX);
-    ProduceRequest { transactional_id: None, acks, timeout_ms, topic_data: vec![topic] }
+    ProduceRequest { transactional_id: None, acks, timeout_ms, topic_data: vec![topic], ..Default::default() }
 }
 
 /// Sequence numbers wrap around from 2^31 - 1 to 0.

@@ -135,7 +135,13 @@ async fn produce_once(
         partition_data: vec![data],
     };
     let timeout_ms = i32::try_from(cluster.options().request_timeout.as_millis()).unwrap_or(i32::MAX);
-    let request = ProduceRequest { transactional_id: None, acks: -1, timeout_ms, topic_data: vec![topic] };
+    let request = ProduceRequest {
+        transactional_id: None,
+        acks: -1,
+        timeout_ms,
+        topic_data: vec![topic],
+        ..Default::default()
+    };
     let response = leader.connection.call(&request).await?;
     let result = response.responses.first().and_then(|topic| topic.partition_responses.first());
     let mismatch =

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use klamm_protocol::ErrorCode;
-use klamm_types::{ProducerId, TopicPartition};
+use klamm_types::{MirrorRefusal, ProducerId, TopicPartition};
 
 use super::request::Addition;
 use super::shard::{TransactionEffects, TransactionShard};
@@ -26,6 +26,12 @@ impl TransactionShard {
         };
         if partitions.iter().any(|at| value.holds_back_writes(&context.image, at)) {
             return ErrorCode::ConcurrentTransactions;
+        }
+        // A mirror would refuse the marker too, and the transaction could not end.
+        match partitions.iter().try_for_each(|at| context.image.admit_to_mirror(&at.topic, producer.id)) {
+            Err(MirrorRefusal::Stopping) => return ErrorCode::ConcurrentTransactions,
+            Err(refusal) => return refusal.error_code(),
+            Ok(()) => {}
         }
         let is_open = value.state == TransactionState::Ongoing;
         if is_open && partitions.is_subset(&value.partitions) {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use klamm_protocol::ErrorCode;
-use klamm_types::ProducerId;
+use klamm_types::{ProducerId, may_be_foreign};
 
 use super::shard::{TransactionEffects, TransactionShard};
 use super::value::EPOCH_LAST;
@@ -50,6 +50,16 @@ impl TransactionShard {
         }
         let stored = self.value(&init.id);
         let action = stored.as_ref().map_or(InitAction::Fresh, |value| validate_init(value, init.expected));
+        // Mirrors refuse the ids from before the first of them, so a producer that restarts gets another one.
+        let replaces_old_id = init.expected.is_none() && !may_be_foreign(context.image.producer_ids.end());
+        let action = match (action, &stored) {
+            (InitAction::Next { .. }, Some(value))
+                if replaces_old_id && may_be_foreign(value.producer.id) =>
+            {
+                InitAction::Fresh
+            }
+            (action, _) => action,
+        };
         let (producer, last_epoch) = match (action, &stored) {
             (InitAction::Rejected(code), _) => return TransactionResponse::Producer(Err(code)),
             (InitAction::AbortFirst, _) => {

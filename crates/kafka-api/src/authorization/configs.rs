@@ -15,7 +15,7 @@ use super::{
     AccessCheck, Authorize, CLUSTER_DENIED, Decision, GROUP_DENIED, TOPIC_DENIED, message, remove_denied,
 };
 use crate::handlers::configs::{
-    alarms, plan, schema_marks, share_records, store_claim, tiers, traffic, trash,
+    alarms, mirrors, plan, schema_marks, share_records, store_claim, tiers, traffic, trash,
 };
 
 /// Kafka's numbers of resource types in these requests.
@@ -30,10 +30,11 @@ fn is_registry_address(resource: &DescribeConfigsResource) -> bool {
         && matches!(resource.configuration_keys.as_deref(), Some([key]) if key == "klamm.registry.listener")
 }
 
-/// Whether the resource lists the topics that hold schemas, or the deleted ones. A client gets those that it may
-/// describe.
+/// Whether the resource lists the topics that hold schemas, the deleted ones, or mirrors. A client gets those that it
+/// may describe.
 fn is_topic_list(kind: i8, name: &str) -> bool {
-    matches!(kind, schema_marks::RESOURCE_TYPE | trash::RESOURCE_TYPE) && name.is_empty()
+    let is_of_mirrors = matches!(kind, mirrors::TOPICS_RESOURCE_TYPE | mirrors::LAG_RESOURCE_TYPE);
+    (is_of_mirrors || matches!(kind, schema_marks::RESOURCE_TYPE | trash::RESOURCE_TYPE)) && name.is_empty()
 }
 
 /// Whether the client may erase the topic `name`, or bring it back under each of `new_names`. Another name is like a
@@ -96,6 +97,11 @@ fn is_allowed(access: &AccessCheck, operation: Operation, kind: i8, name: &str) 
             access.topic(Operation::Write, name) && (is_known || access.cluster(operation))
         }
         trash::RESOURCE_TYPE | traffic::RESOURCE_TYPE if operation == Operation::DescribeConfigs => true,
+        mirrors::TOPICS_RESOURCE_TYPE | mirrors::LAG_RESOURCE_TYPE
+            if operation == Operation::DescribeConfigs =>
+        {
+            true
+        }
         _ => access.cluster(operation),
     }
 }
@@ -130,7 +136,10 @@ impl Authorize for DescribeConfigsRequest {
             for list in
                 response.results.iter_mut().filter(|one| is_topic_list(one.resource_type, &one.resource_name))
             {
-                list.configs.retain(|entry| entry.name == trash::RETENTION || access.sees_topic(&entry.name));
+                let is_trash = list.resource_type == trash::RESOURCE_TYPE;
+                list.configs.retain(|entry| {
+                    (is_trash && entry.name == trash::RETENTION) || access.sees_topic(&entry.name)
+                });
             }
             response.results.extend(denied.into_iter().map(|one| DescribeConfigsResult {
                 error_code: code_of(one.resource_type),

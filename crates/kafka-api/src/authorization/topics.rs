@@ -27,12 +27,18 @@ use klamm_protocol::messages::{
 use klamm_record::BatchHeader;
 use klamm_security::{Operation, ResourcePattern, ResourceType};
 
-use super::{AccessCheck, Authorize, Decision, TOPIC_DENIED, TRANSACTION_DENIED, message, remove_denied};
+use super::{
+    AccessCheck, Authorize, CLUSTER_DENIED, Decision, TOPIC_DENIED, TRANSACTION_DENIED, message,
+    remove_denied,
+};
 use crate::dispatch::response::Response;
 
 impl Authorize for ProduceRequest {
     fn authorize(&mut self, access: &Arc<AccessCheck>) -> Decision<ProduceResponse> {
+        let is_mirrored = !self.mirrors.is_empty();
         let is_allowed = match self.transactional_id.as_deref() {
+            // A copier writes markers, and the batches of any producer.
+            _ if is_mirrored => access.cluster(Operation::Alter),
             Some(id) => access.transaction(Operation::Write, id),
             // Leaving out the id must not evade its ACL (CVE-2018-17196).
             None => !has_transactional_batch(self),
@@ -42,7 +48,8 @@ impl Authorize for ProduceRequest {
                 return Decision::Rejected(Response::CloseConnection);
             }
             let mut response = ProduceResponse::default();
-            deny_produce(&mut response, std::mem::take(&mut self.topic_data), TRANSACTION_DENIED);
+            let code = if is_mirrored { CLUSTER_DENIED } else { TRANSACTION_DENIED };
+            deny_produce(&mut response, std::mem::take(&mut self.topic_data), code);
             return Decision::denied(response);
         }
         let denied = remove_denied(&mut self.topic_data, |topic| {

@@ -7,6 +7,7 @@ pub(crate) mod describe_configs;
 pub(crate) mod incremental_alter_configs;
 pub(crate) mod list_config_resources;
 pub(crate) mod log_levels;
+pub(crate) mod mirrors;
 pub(crate) mod plan;
 pub(crate) mod resource;
 pub(crate) mod schema_marks;

@@ -120,7 +120,13 @@ fn produce(acks: i16, records: Bytes) -> ProduceRequest {
         partition_data: vec![partition],
         ..TopicProduceData::default()
     };
-    ProduceRequest { acks, timeout_ms: 10_000, topic_data: vec![topic], transactional_id: None }
+    ProduceRequest {
+        acks,
+        timeout_ms: 10_000,
+        topic_data: vec![topic],
+        transactional_id: None,
+        ..Default::default()
+    }
 }
 
 fn fetch(fetch_offset: i64) -> FetchRequest {

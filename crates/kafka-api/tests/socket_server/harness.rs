@@ -232,6 +232,7 @@ pub(crate) fn produce(acks: i16, gate: Option<&str>, len: usize) -> Vec<u8> {
         acks,
         timeout_ms: 1_000,
         topic_data: vec![topic],
+        ..Default::default()
     };
     request(9, 5, &body)
 }

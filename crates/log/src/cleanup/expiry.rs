@@ -82,7 +82,7 @@ impl LocalRetention {
     /// Also applies the limits of `config` to a log of `log_bytes`, at the `agreed` time.
     #[must_use]
     pub fn with_limits(mut self, config: &LogConfig, log_bytes: u64, agreed: Option<Timestamp>) -> Self {
-        if config.cleanup_policy.delete {
+        if config.has_retention() {
             self.surplus = config.retention_bytes.map_or(0, |keep| log_bytes.saturating_sub(keep));
             let limit = agreed.zip(config.retention_ms);
             self.expired_before = limit.map(|(now, keep_ms)| now.plus_millis(keep_ms.saturating_neg()));

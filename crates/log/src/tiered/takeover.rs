@@ -5,7 +5,7 @@
 //! tiered records, and the next election begins again.
 
 use klamm_record::{BatchError, BatchHeader, BuildError, EndTxnMarker, TransactionResult};
-use klamm_types::{CoordinatorEpoch, LeaderEpoch, Offset, TierPointer, Timestamp};
+use klamm_types::{CoordinatorEpoch, LeaderEpoch, MirrorState, Offset, TierPointer, Timestamp};
 
 use super::CutState;
 use crate::damage::empty_batch;
@@ -86,6 +86,9 @@ impl Log {
     /// log. It is aborted if it is among `aborted`, those of the newest remote segment, and committed
     /// otherwise: a segment is uploaded only when all its transactions have ended. Appends all markers or
     /// none; returns their number.
+    ///
+    /// A mirror that may go on gets none, since a marker would take an offset of its source. The copier brings
+    /// the real ones.
     pub fn end_tiered_transactions(
         &self,
         tiered: &TierPointer,
@@ -95,7 +98,8 @@ impl Log {
         now: Timestamp,
     ) -> Result<usize, TakeoverError> {
         check_state(tiered, state)?;
-        if self.needs_repair() {
+        let may_mirror = self.config().mirror.state.is_some_and(|state| state <= MirrorState::Stopping);
+        if self.needs_repair() || may_mirror {
             return Ok(0);
         }
         let mut at_end = Producers::new(usize::MAX);

@@ -185,7 +185,7 @@ impl Log {
         self.writer().state.producers.begin_transaction(producer, epoch)
     }
 
-    fn check_online(&self) -> Result<(), AppendError> {
+    pub(super) fn check_online(&self) -> Result<(), AppendError> {
         self.dir.log_dir().check()?;
         match self.dir.is_deleted() {
             true => Err(AppendError::Deleted(self.partition().clone())),
@@ -282,7 +282,7 @@ impl LogWriter<'_> {
     }
 
     /// Checks that a leader's batches continue this log.
-    fn check_continues(&self, ready: &[Ready]) -> Result<(), AppendError> {
+    pub(super) fn check_continues(&self, ready: &[Ready]) -> Result<(), AppendError> {
         let mut log_end_offset = self.log_end_offset();
         let mut latest = self.latest_epoch().unwrap_or(LeaderEpoch::NONE);
         for Ready { header, .. } in ready {
@@ -300,7 +300,7 @@ impl LogWriter<'_> {
 
     /// Writes batches that have their offsets, and only then makes them visible to readers. `records` are
     /// their bytes.
-    fn write(
+    pub(super) fn write(
         &mut self,
         records: &mut [IoSlice<'_>],
         ready: &[Ready],

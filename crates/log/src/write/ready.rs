@@ -63,6 +63,19 @@ impl<'a> Assigned<'a> {
         Ok(assigned)
     }
 
+    /// Leaves `batches` at the offsets that they have, and gives them the leader epoch `epoch`.
+    pub(crate) fn in_place(batches: &[RecordBatch<'a>], epoch: LeaderEpoch) -> Result<Self, AppendError> {
+        let count = batches.len();
+        let mut assigned = Self { ready: Vec::with_capacity(count), parts: Vec::with_capacity(count) };
+        for batch in batches {
+            let mut patched = PatchedHeader::of(batch);
+            patched.assign(batch.base_offset(), epoch)?;
+            assigned.ready.push(Ready { header: *patched.header(), marker: marker_of(batch)? });
+            assigned.parts.push((patched, batch.payload()));
+        }
+        Ok(assigned)
+    }
+
     /// The bytes to be written, in their order.
     pub(crate) fn slices(&self) -> Vec<IoSlice<'_>> {
         let slices = self.parts.iter().flat_map(|(header, payload)| {

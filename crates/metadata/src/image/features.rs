@@ -40,7 +40,7 @@ pub const TRANSACTION_VERSION: &str = "transaction.version";
 pub const VALIDATION_VERSION: &str = "klamm.validation.version";
 
 /// The feature whose level 1 allows the records that guard deletions, such as those of the trash. An older
-/// node cannot read them, so it cannot be lowered.
+/// node cannot read them, so it cannot be lowered. Mirrors need it too, since such a node would ignore them.
 pub const DELETION_VERSION: &str = "klamm.deletion.version";
 
 /// The level of `metadata.version` from which a partition may remember its last unclean election.

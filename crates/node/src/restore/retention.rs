@@ -75,7 +75,7 @@ fn of_config(
     pointers: &[TierPointer],
     now: Timestamp,
 ) -> Vec<LiftedLimit> {
-    if !config.cleanup_policy.delete {
+    if !config.has_retention() {
         return Vec::new();
     }
     // The pointer of a copy does not show how old its first records are.

@@ -22,6 +22,8 @@ pub struct ProduceRequest {
     pub timeout_ms: i32,
     /// `TopicProduceData` list.
     pub topic_data: Vec<TopicProduceData>,
+    /// `MirrorTopicData` list; version 13 only (refused in others); tag 10000.
+    pub mirrors: Vec<MirrorTopicData>,
 }
 
 impl ProduceRequest {
@@ -32,16 +34,26 @@ impl ProduceRequest {
     pub fn decode(version: i16, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         DecodeError::check_version("ProduceRequest", version, Self::VERSIONS)?;
         let flexible = version >= 9;
-        let value = Self {
+        let mut value = Self {
             transactional_id: reader.optional_string(flexible)?,
             acks: reader.int16()?,
             timeout_ms: reader.int32()?,
             topic_data: reader.array(flexible, TopicProduceData::len_min(version), |reader| {
                 TopicProduceData::decode(version, reader)
             })?,
+            mirrors: Vec::new(),
         };
         if flexible {
-            reader.skip_tagged_fields()?;
+            reader.tagged_fields(|tag, reader| {
+                match tag {
+                    10000 if version >= 13 => {
+                        value.mirrors =
+                            reader.array(true, 19, |reader| MirrorTopicData::decode(version, reader))?;
+                    }
+                    _ => return Ok(false),
+                }
+                Ok(true)
+            })?;
         }
         Ok(value)
     }
@@ -54,8 +66,17 @@ impl ProduceRequest {
         writer.int16(self.acks);
         writer.int32(self.timeout_ms);
         writer.array(flexible, &self.topic_data, |writer, item| item.encode(version, writer))?;
+        if version < 13 {
+            EncodeError::check_absent(self.mirrors.is_empty(), "ProduceRequest.Mirrors", version)?;
+        }
         if flexible {
-            writer.no_tags();
+            let tags = writer.begin_tags();
+            if version >= 13 && !self.mirrors.is_empty() {
+                writer.tag(tags, 10000, |writer| {
+                    writer.array(true, &self.mirrors, |writer, item| item.encode(version, writer))?;
+                    Ok(())
+                })?;
+            }
         }
         Ok(())
     }
@@ -151,6 +172,82 @@ impl PartitionProduceData {
         if flexible {
             writer.no_tags();
         }
+        Ok(())
+    }
+}
+
+/// An element of [`ProduceRequest::mirrors`]; version 13 only.
+#[derive(Clone, Debug, PartialEq, Default)]
+pub struct MirrorTopicData {
+    /// UUID.
+    pub topic_id: Uuid,
+    /// Text of at most 32,767 bytes.
+    pub source: String,
+    /// `MirrorPartitionData` list.
+    pub partitions: Vec<MirrorPartitionData>,
+}
+
+impl MirrorTopicData {
+    fn decode(version: i16, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let value = Self {
+            topic_id: reader.uuid()?,
+            source: reader.string(true)?,
+            partitions: reader.array(true, 30, |reader| MirrorPartitionData::decode(version, reader))?,
+        };
+        reader.skip_tagged_fields()?;
+        Ok(value)
+    }
+
+    fn encode(&self, version: i16, writer: &mut Writer) -> Result<(), EncodeError> {
+        writer.uuid(self.topic_id);
+        writer.string(true, &self.source)?;
+        writer.array(true, &self.partitions, |writer, item| item.encode(version, writer))?;
+        writer.no_tags();
+        Ok(())
+    }
+}
+
+/// An element of [`MirrorTopicData::partitions`]; version 13 only.
+#[derive(Clone, Debug, PartialEq)]
+pub struct MirrorPartitionData {
+    /// Signed 32-bit number.
+    pub index: i32,
+    /// Signed 64-bit number; -1 by default.
+    pub expected_end: i64,
+    /// Signed 64-bit number; -1 by default.
+    pub source_start: i64,
+    /// Signed 64-bit number; -1 by default.
+    pub source_end: i64,
+    /// Text of at most 32,767 bytes; may be null; null by default.
+    pub failure: Option<String>,
+}
+
+impl Default for MirrorPartitionData {
+    fn default() -> Self {
+        Self { index: 0, expected_end: -1, source_start: -1, source_end: -1, failure: None }
+    }
+}
+
+impl MirrorPartitionData {
+    fn decode(_version: i16, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let value = Self {
+            index: reader.int32()?,
+            expected_end: reader.int64()?,
+            source_start: reader.int64()?,
+            source_end: reader.int64()?,
+            failure: reader.optional_string(true)?,
+        };
+        reader.skip_tagged_fields()?;
+        Ok(value)
+    }
+
+    fn encode(&self, _version: i16, writer: &mut Writer) -> Result<(), EncodeError> {
+        writer.int32(self.index);
+        writer.int64(self.expected_end);
+        writer.int64(self.source_start);
+        writer.int64(self.source_end);
+        writer.optional_string(true, self.failure.as_deref())?;
+        writer.no_tags();
         Ok(())
     }
 }

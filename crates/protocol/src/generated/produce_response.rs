@@ -149,6 +149,10 @@ pub struct PartitionProduceResponse {
     pub error_message: Option<String>,
     /// `LeaderIdAndEpoch`; versions 10 to 13 (refused in others); tag 0.
     pub current_leader: LeaderIdAndEpoch,
+    /// Signed 64-bit number; version 13 only (refused in others); tag 10000; -1 by default.
+    pub mirror_end: i64,
+    /// Text of at most 32,767 bytes; version 13 only (refused in others); tag 10001.
+    pub mirror_state: String,
 }
 
 impl Default for PartitionProduceResponse {
@@ -162,6 +166,8 @@ impl Default for PartitionProduceResponse {
             record_errors: Vec::new(),
             error_message: None,
             current_leader: LeaderIdAndEpoch::default(),
+            mirror_end: -1,
+            mirror_state: String::new(),
         }
     }
 }
@@ -182,12 +188,20 @@ impl PartitionProduceResponse {
             },
             error_message: if version >= 8 { reader.optional_string(flexible)? } else { None },
             current_leader: LeaderIdAndEpoch::default(),
+            mirror_end: -1,
+            mirror_state: String::new(),
         };
         if flexible {
             reader.tagged_fields(|tag, reader| {
                 match tag {
                     0 if version >= 10 => {
                         value.current_leader = LeaderIdAndEpoch::decode(version, reader)?;
+                    }
+                    10000 if version >= 13 => {
+                        value.mirror_end = reader.int64()?;
+                    }
+                    10001 if version >= 13 => {
+                        value.mirror_state = reader.string(true)?;
                     }
                     _ => return Ok(false),
                 }
@@ -228,11 +242,37 @@ impl PartitionProduceResponse {
                 version,
             )?;
         }
+        if version < 13 {
+            EncodeError::check_absent(
+                self.mirror_end == -1,
+                "ProduceResponse.PartitionProduceResponse.MirrorEnd",
+                version,
+            )?;
+        }
+        if version < 13 {
+            EncodeError::check_absent(
+                self.mirror_state.is_empty(),
+                "ProduceResponse.PartitionProduceResponse.MirrorState",
+                version,
+            )?;
+        }
         if flexible {
             let tags = writer.begin_tags();
             if version >= 10 && self.current_leader != LeaderIdAndEpoch::default() {
                 writer.tag(tags, 0, |writer| {
                     self.current_leader.encode(version, writer)?;
+                    Ok(())
+                })?;
+            }
+            if version >= 13 && self.mirror_end != -1 {
+                writer.tag(tags, 10000, |writer| {
+                    writer.int64(self.mirror_end);
+                    Ok(())
+                })?;
+            }
+            if version >= 13 && !self.mirror_state.is_empty() {
+                writer.tag(tags, 10001, |writer| {
+                    writer.string(true, &self.mirror_state)?;
                     Ok(())
                 })?;
             }

@@ -6,6 +6,7 @@ use klamm_record::{BatchError, BuildError};
 
 pub(super) const STORE_FAILED: u32 = 50_001;
 pub(super) const TIMED_OUT: u32 = 50_002;
+pub(super) const READ_ONLY: u32 = 42_205;
 pub(super) const TOO_LARGE: u32 = 42_209;
 
 #[derive(Debug, thiserror::Error)]
@@ -16,6 +17,8 @@ pub(super) enum StoreError {
     Partitions(usize),
     #[error("it has cleanup.policy={0}, which would delete old schemas; set cleanup.policy=compact")]
     NotCompacted(String),
+    #[error("it is a mirror; change schemas at its source, or make it writable with `klamm mirror stop`")]
+    Mirrored,
     #[error("a batch is damaged: {0}")]
     Damaged(#[from] BatchError),
     #[error("the records do not fit into a batch: {0}")]

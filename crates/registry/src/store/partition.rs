@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
-use super::error::{STORE_FAILED, StoreError, TOO_LARGE};
+use super::error::{READ_ONLY, STORE_FAILED, StoreError, TOO_LARGE};
 use crate::state::RegistryError;
 use crate::tasks;
 
@@ -112,6 +112,10 @@ impl Partition {
 
     /// Converts an error to the form that the registry's clients get.
     pub(super) fn explain(&self, error: &StoreError) -> RegistryError {
+        if matches!(error, StoreError::Mirrored) {
+            let topic = &self.topic;
+            return RegistryError::new(READ_ONLY, format_args!("The topic {topic} is read-only: {error}"));
+        }
         let is_too_large =
             matches!(error.code(), Some(ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge));
         let code = if is_too_large { TOO_LARGE } else { STORE_FAILED };
@@ -304,6 +308,7 @@ impl Partition {
             acks: -1,
             timeout_ms: REPLICATION_TIMEOUT_MS,
             topic_data,
+            ..Default::default()
         };
         let response = self.call(leader, Purpose::Write, &request).await?;
         let partition = response.responses.first().and_then(|topic| topic.partition_responses.first());

@@ -2,6 +2,7 @@
 
 use klamm_client::{Admin, ConfigResource, NewTopic};
 use klamm_protocol::ErrorCode;
+use klamm_types::{MIRROR_STATE, MirrorState};
 
 use super::error::StoreError;
 use super::partition::{Leader, Partition};
@@ -40,12 +41,18 @@ pub(super) async fn create(partition: &Partition) -> Result<(), StoreError> {
 }
 
 /// Refuses a topic whose old records are deleted, such as one that a client has created by asking for it.
+/// Also refuses a mirror, so that a change claims no id that its source may still give.
 pub(super) async fn check(partition: &Partition, leader: &Leader) -> Result<(), StoreError> {
     let admin = Admin::new(partition.cluster(Some(&leader.address)));
     let entries = match admin.describe_configs(&ConfigResource::Topic(partition.topic().to_owned())).await {
         Err(error) if error.is_denied() => return Ok(()),
         entries => entries?,
     };
+    let state =
+        entries.iter().find(|entry| entry.name == MIRROR_STATE).and_then(|entry| entry.value.as_deref());
+    if state.is_some_and(|state| state.parse() != Ok(MirrorState::Stopped)) {
+        return Err(StoreError::Mirrored);
+    }
     let policy =
         entries.into_iter().find(|entry| entry.name == "cleanup.policy").and_then(|entry| entry.value);
     policy

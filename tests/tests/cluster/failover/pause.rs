@@ -205,5 +205,11 @@ fn produce(topic_id: klamm_protocol::Uuid, partition: i32) -> ProduceRequest {
     let records = Records::from(Bytes::from(batch.build().unwrap()));
     let partition = PartitionProduceData { index: partition, records: Some(records) };
     let topic = TopicProduceData { name: "orders".to_owned(), topic_id, partition_data: vec![partition] };
-    ProduceRequest { transactional_id: None, acks: 1, timeout_ms: 5_000, topic_data: vec![topic] }
+    ProduceRequest {
+        transactional_id: None,
+        acks: 1,
+        timeout_ms: 5_000,
+        topic_data: vec![topic],
+        ..Default::default()
+    }
 }

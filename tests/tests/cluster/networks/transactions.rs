@@ -91,8 +91,13 @@ impl Transactions {
         let topic =
             TopicProduceData { name: at.topic.to_string(), topic_id: leader.topic_id, partition_data };
         let transactional_id = Some(self.id.clone());
-        let request =
-            ProduceRequest { transactional_id, acks: -1, timeout_ms: 30_000, topic_data: vec![topic] };
+        let request = ProduceRequest {
+            transactional_id,
+            acks: -1,
+            timeout_ms: 30_000,
+            topic_data: vec![topic],
+            ..Default::default()
+        };
         let response = leader.connection.call(&request).await.map_err(text);
         let written = response.and_then(|it| check(it.responses[0].partition_responses[0].error_code));
         written.inspect_err(|_| self.client.mark_stale(at))

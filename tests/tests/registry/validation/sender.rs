@@ -85,6 +85,7 @@ impl Sender {
                 acks: -1,
                 timeout_ms: 60_000,
                 topic_data: vec![topic],
+                ..Default::default()
             };
             pending.push(self.connection.start(&request, 12, PATIENCE).await.unwrap());
         }

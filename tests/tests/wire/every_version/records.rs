@@ -43,7 +43,13 @@ fn produce(bed: &Bed, version: i16, partition: i32, records: Bytes) -> ProduceRe
     let (name, topic_id) = named(bed, version);
     let topic = TopicProduceData { name, topic_id, partition_data: vec![partition] };
     let acks = if version % 2 == 0 { 1 } else { -1 };
-    ProduceRequest { acks, timeout_ms: 30_000, topic_data: vec![topic], transactional_id: None }
+    ProduceRequest {
+        acks,
+        timeout_ms: 30_000,
+        topic_data: vec![topic],
+        transactional_id: None,
+        ..Default::default()
+    }
 }
 
 /// The topic by its name, or by its id.

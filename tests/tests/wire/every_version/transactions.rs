@@ -189,6 +189,7 @@ pub(crate) async fn have_markers(bed: &mut Bed) {
             acks: -1,
             timeout_ms: 30_000,
             topic_data: vec![topic],
+            ..Default::default()
         };
         let answer = bed.ask(11, &request).await;
         assert_eq!(answer.responses[0].partition_responses[0].error_code, 0, "version {version}");

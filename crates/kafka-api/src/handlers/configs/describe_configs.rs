@@ -24,6 +24,7 @@ use crate::handlers::cluster::controller_request::ApiError;
 use crate::handlers::configs::alarms;
 use crate::handlers::configs::alarms::Alarms;
 use crate::handlers::configs::log_levels::LogLevels;
+use crate::handlers::configs::mirrors;
 use crate::handlers::configs::plan;
 use crate::handlers::configs::resource::{ResourceKind, broker_of};
 use crate::handlers::configs::schema_marks;
@@ -113,6 +114,12 @@ impl DescribeConfigsHandler {
             None if kind == trash::RESOURCE_TYPE && name.is_empty() => trash::entries(view.image()),
             None => match &self.plane {
                 Some(plane) if kind == tiers::STATUS_RESOURCE_TYPE => tiers::status(plane, name),
+                Some(plane) if kind == mirrors::TOPICS_RESOURCE_TYPE && name.is_empty() => {
+                    Ok(mirrors::topics(plane))
+                }
+                Some(plane) if kind == mirrors::LAG_RESOURCE_TYPE && name.is_empty() => {
+                    Ok(mirrors::lags(plane))
+                }
                 _ => invalid(format!("Unsupported resource type: {kind}")),
             },
         }

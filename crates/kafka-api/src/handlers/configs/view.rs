@@ -13,7 +13,7 @@ use klamm_protocol::messages::create_topics_response::CreatableTopicConfigs;
 use klamm_protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsSynonym,
 };
-use klamm_types::{BrokerId, TopicName};
+use klamm_types::{BrokerId, MIRROR_SOURCE, MIRROR_STATE, TopicName};
 
 use crate::handlers::cluster::Cluster;
 
@@ -133,7 +133,11 @@ impl ConfigView {
         let broker = self.own(&ConfigResource::Broker(self.broker));
         let all = self.own(&ConfigResource::BrokerDefault);
         let layers = BrokerLayers { own: &broker, all: &all, started_with: &self.settings };
-        let shown = Table::Topic.settings().iter().filter(|setting| !setting.internal);
+        let is_of_mirror = |setting: &Setting| {
+            matches!(setting.name, MIRROR_SOURCE | MIRROR_STATE) && own.value(setting.name).is_some()
+        };
+        let shown =
+            Table::Topic.settings().iter().filter(|setting| !setting.internal || is_of_mirror(setting));
         let resolve = |setting: &'static Setting| {
             let of_broker = topic_synonyms(setting.name).first().map_or(setting.name, |synonym| synonym.name);
             (setting, self.with_longer(of_broker, resolve_topic(setting, own, layers)))

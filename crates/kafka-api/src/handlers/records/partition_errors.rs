@@ -2,7 +2,7 @@
 //! needs a decision.
 
 use klamm_broker::partition::{
-    AppendError, AppendFailure, DeletionError, DeletionFailure, NotServing, ReadFailure,
+    AppendError, AppendFailure, DeletionError, DeletionFailure, MirrorError, NotServing, ReadFailure,
 };
 use klamm_log::{ProducerError, ReadError};
 use klamm_protocol::ErrorCode;
@@ -17,6 +17,13 @@ pub(crate) fn append_code(failure: &AppendFailure) -> ErrorCode {
         AppendFailure::Early(_) => ErrorCode::NotEnoughReplicas,
         // Clients treat this code as an acknowledgement without an offset.
         AppendFailure::Forgotten => ErrorCode::DuplicateSequenceNumber,
+        AppendFailure::Refused(refusal) => refusal.error_code(),
+        AppendFailure::Mirror(error) => match error {
+            MirrorError::OtherSource => ErrorCode::InconsistentClusterId,
+            MirrorError::NotMirroring(_) => ErrorCode::PolicyViolation,
+            MirrorError::NotAtEnd { .. } => ErrorCode::OffsetOutOfRange,
+            MirrorError::SourceStartPassed { .. } => ErrorCode::PositionOutOfRange,
+        },
     }
 }
 
@@ -39,7 +46,7 @@ fn log_append_code(error: &klamm_log::AppendError) -> ErrorCode {
     match error {
         Error::Invalid(error) => error.error_code(),
         Error::Batch(_) | Error::Recompress(RecompressError::Read(_)) => ErrorCode::CorruptMessage,
-        Error::Empty => ErrorCode::InvalidRecord,
+        Error::Empty | Error::NotAtEnd { .. } => ErrorCode::InvalidRecord,
         // After recompression, the batch would exceed the largest possible batch size.
         Error::TooLarge { .. } | Error::Recompress(RecompressError::Write(_)) => ErrorCode::MessageTooLarge,
         Error::Producer(error) => producer_code(error),
@@ -47,7 +54,7 @@ fn log_append_code(error: &klamm_log::AppendError) -> ErrorCode {
         Error::EpochWentBack { .. } => ErrorCode::NotLeaderOrFollower,
         Error::Deleted(_) => ErrorCode::UnknownTopicOrPartition,
         Error::Full(_) | Error::Storage(_) | Error::Offline(_) => ErrorCode::KafkaStorageError,
-        Error::NotAtEnd { .. } | Error::OffsetsExhausted => ErrorCode::UnknownServerError,
+        Error::OffsetsExhausted => ErrorCode::UnknownServerError,
     }
 }
 
@@ -105,6 +112,6 @@ pub(crate) fn deletion_code(failure: &DeletionFailure) -> ErrorCode {
             DeletionError::TimedOut => ErrorCode::RequestTimedOut,
             DeletionError::LogFailed => ErrorCode::KafkaStorageError,
         },
-        DeletionFailure::NotDeletable => ErrorCode::PolicyViolation,
+        DeletionFailure::NotDeletable | DeletionFailure::Refused(_) => ErrorCode::PolicyViolation,
     }
 }

@@ -11,8 +11,9 @@
 //!
 //! The first batch of a transaction to a partition waits until the transaction coordinator has confirmed the
 //! partition (`produce/transactional.rs`). A batch for a topic with schema validation may wait for its
-//! schemas (`produce/validated.rs`).
+//! schemas (`produce/validated.rs`). The requests of a mirror's copier take another path (`produce/mirrored.rs`).
 
+mod mirrored;
 pub(crate) mod rejected_sequences;
 mod transactional;
 mod validated;
@@ -82,7 +83,11 @@ impl Handler for ProduceHandler {
     const KEEPS_FRAME: bool = true;
 
     fn handle(&self, context: RequestContext, request: ProduceRequest) -> PendingResponse<ProduceResponse> {
-        let (plane, transactions) = (Arc::clone(&self.plane), Arc::clone(&self.transactions));
+        let plane = Arc::clone(&self.plane);
+        if !request.mirrors.is_empty() {
+            return mirrored::handle(plane, context, request);
+        }
+        let transactions = Arc::clone(&self.transactions);
         let mut job = Job { plane, transactions, context, admissions: Admissions::default() };
         let Some(acks) = acks_of(request.acks) else {
             let topics = reject_all(request, ErrorCode::InvalidRequiredAcks);
@@ -205,7 +210,7 @@ impl From<ErrorCode> for Failure {
 impl From<AppendFailure> for Failure {
     fn from(failure: AppendFailure) -> Self {
         let code = append_code(&failure);
-        if let AppendFailure::Early(_) = failure {
+        if let AppendFailure::Early(_) | AppendFailure::Refused(_) = failure {
             return Self { code, message: Some(failure.to_string()), records: Vec::new() };
         }
         let AppendFailure::Log(error) = &failure else { return code.into() };
@@ -583,6 +588,7 @@ fn rejection(index: i32, failure: Failure, current_leader: LeaderIdAndEpoch) -> 
         record_errors: failure.records,
         error_message: failure.message,
         current_leader,
+        ..PartitionProduceResponse::default()
     }
 }
 

@@ -11,7 +11,7 @@ use klamm_protocol::messages::write_txn_markers_response::{
 };
 use klamm_protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use klamm_protocol::{ErrorCode, VersionRange};
-use klamm_types::{CoordinatorEpoch, PartitionId, TopicName, TopicPartition};
+use klamm_types::{CoordinatorEpoch, PartitionId, ProducerId, TopicName, TopicPartition};
 
 use crate::dispatch::context::RequestContext;
 use crate::dispatch::table::{Handler, PendingResponse, Response};
@@ -72,6 +72,9 @@ async fn write(
             let code = match known.filter(|known| known.partition(PartitionId(partition_index)).is_some()) {
                 None => ErrorCode::UnknownTopicOrPartition,
                 Some(_) if marker.producer_id < 0 || marker.producer_epoch < 0 => ErrorCode::InvalidRequest,
+                Some(known) if image.admit_to_mirror(&known.name, ProducerId::NONE).is_err() => {
+                    ErrorCode::PolicyViolation
+                }
                 Some(known) => {
                     let at = TopicPartition::new(known.name.clone(), PartitionId(partition_index));
                     match transactions.write_marker(end, at).await {

@@ -18,7 +18,13 @@ fn data(index: i32, records: Bytes) -> PartitionProduceData {
 
 fn request(acks: i16, partitions: Vec<PartitionProduceData>) -> ProduceRequest {
     let topic = TopicProduceData { name: "t".to_owned(), partition_data: partitions, ..Default::default() };
-    ProduceRequest { acks, timeout_ms: 5000, topic_data: vec![topic], transactional_id: None }
+    ProduceRequest {
+        acks,
+        timeout_ms: 5000,
+        topic_data: vec![topic],
+        transactional_id: None,
+        ..Default::default()
+    }
 }
 
 async fn ask(test: &TestBroker, version: i16, request: ProduceRequest) -> ProduceResponse {

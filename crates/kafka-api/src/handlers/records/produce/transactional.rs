@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use klamm_broker::partition::{AppendOrigin, FirstSequence, TransactionGuard};
+use klamm_broker::partition::{AppendFailure, AppendOrigin, FirstSequence, TransactionGuard};
 use klamm_broker_coordinators::{Enrolment, EnrolmentKind};
 use klamm_coordinator::transaction::{Producer, TransactionalId};
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::ProduceRequest;
-use klamm_types::{PartitionId, ProducerEpoch, TopicId, TopicPartition};
+use klamm_types::{MirrorRefusal, PartitionId, ProducerEpoch, TopicId, TopicPartition};
 
 use super::{Job, header_of, records_of};
 use crate::handlers::records::data_plane::DataPlane;
@@ -66,6 +66,10 @@ impl Job {
                         let ProducerEpoch(epoch) = epoch;
                         let producer = Producer { id: header.producer_id(), epoch };
                         by_producer.entry(producer).or_default().push(Question { key, at, guard });
+                    }
+                    // The append refuses the batch again, and then says why.
+                    Err(AppendFailure::Refused(MirrorRefusal::ForeignProducerId(_))) => {
+                        self.admissions.0.insert(key, Ok(AppendOrigin::Transaction(None)));
                     }
                     Err(failure) => _ = self.admissions.0.insert(key, Err(append_code(&failure))),
                 }

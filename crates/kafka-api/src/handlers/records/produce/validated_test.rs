@@ -36,8 +36,13 @@ async fn send(test: &TestBroker, name: &str, batches: Vec<Bytes>) -> (Vec<Partit
     let data = |(index, records): (i32, Bytes)| PartitionProduceData { index, records: Some(records.into()) };
     let partition_data = (0..).zip(batches).map(data).collect();
     let topic_data = vec![TopicProduceData { name: name.to_owned(), partition_data, ..Default::default() }];
-    let request =
-        ProduceRequest { acks: -1, timeout_ms: 5000, topic_data, transactional_id: Some("x".to_owned()) };
+    let request = ProduceRequest {
+        acks: -1,
+        timeout_ms: 5000,
+        topic_data,
+        transactional_id: Some("x".to_owned()),
+        ..Default::default()
+    };
     let handler = ProduceHandler::new(test.plane.clone(), Arc::new(NoTransactions));
     let pending = handler.handle(context::<ProduceRequest>(12), request);
     let has_waited = pending.waits_for_order();

@@ -1,0 +1,56 @@
+//! The mirrors of a cluster and their lag, as entries of a DescribeConfigs response.
+//!
+//! This works like the [tiers](super::tiers). The resource has no name. Each entry is named after its topic,
+//! so a client gets only those of topics that it may describe. Values are `NAME=VALUE` pairs, separated by
+//! spaces.
+
+use klamm_broker::partition::ReadFrom;
+use klamm_metadata::TopicImage;
+use klamm_protocol::messages::describe_configs_response::DescribeConfigsResourceResult as Entry;
+
+use crate::handlers::records::data_plane::DataPlane;
+
+/// Has an entry for each topic that is or was a mirror. Its documentation is the source.
+pub(crate) const TOPICS_RESOURCE_TYPE: i8 = 118;
+/// Has an entry for each mirrored partition that this broker leads. Its documentation is the failure.
+pub(crate) const LAG_RESOURCE_TYPE: i8 = 119;
+
+fn entry(topic: &TopicImage, value: String, documentation: Option<String>) -> Entry {
+    Entry {
+        name: topic.name.to_string(),
+        value: Some(value),
+        read_only: true,
+        documentation,
+        ..Entry::default()
+    }
+}
+
+pub(crate) fn topics(plane: &DataPlane) -> Vec<Entry> {
+    let image = plane.image();
+    let described = image.topics.topics().filter_map(|topic| {
+        let mirror = image.mirror(&topic.name)?;
+        let value = format!("id={} state={} partitions={}", topic.id, mirror.state, topic.partition_count());
+        Some(entry(topic, value, Some(mirror.source.to_owned())))
+    });
+    described.collect()
+}
+
+pub(crate) fn lags(plane: &DataPlane) -> Vec<Entry> {
+    let image = plane.image();
+    let mirrors = image.topics.topics().filter(|topic| image.mirror(&topic.name).is_some());
+    let partitions = mirrors.flat_map(|topic| topic.partitions().map(move |(number, _)| (topic, number)));
+    let described = partitions.filter_map(|(topic, number)| {
+        let partition = plane.partition(topic, number.0).ok()?;
+        partition.check_serving(None, ReadFrom::Leader).ok()?;
+        let lag = partition.mirror_lag()?;
+        let value = format!(
+            "partition={number} end={} source_end={} behind_ms={} silent_ms={}",
+            lag.end,
+            lag.source_end.map_or(-1, |end| end.0),
+            lag.behind_ms,
+            lag.silent_ms,
+        );
+        Some(entry(topic, value, lag.failure))
+    });
+    described.collect()
+}
