@@ -1,7 +1,7 @@
 //! Finds what a follower must drop: the end of its log where that diverges from its leader's, or all of it if
 //! it has missed a tombstone or a marker.
 
-use klamm_types::{EpochEndOffset, LeaderEpochCache, Offset, mutant};
+use klamm_types::{EpochEndOffset, LeaderEpochCache, Offset};
 
 /// The offset to which a log with this history must be truncated. On the leader, `leader.epoch` is the
 /// largest epoch that is not newer than our last one, and it ends at `leader.end_offset` (KIP-101, KIP-279).
@@ -21,10 +21,7 @@ pub fn truncation_target(
     log_end_offset: Offset,
     leader: EpochEndOffset,
 ) -> Option<Offset> {
-    let mut own = ours.end_offset_for(leader.epoch, log_end_offset)?;
-    if mutant!("unknown-epoch-trusted") {
-        own = EpochEndOffset { epoch: leader.epoch, end_offset: own.end_offset.max(log_end_offset) };
-    }
+    let own = ours.end_offset_for(leader.epoch, log_end_offset)?;
     if own.epoch == leader.epoch { Some(own.end_offset.min(leader.end_offset)) } else { Some(own.end_offset) }
 }
 

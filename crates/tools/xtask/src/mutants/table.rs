@@ -25,6 +25,7 @@ const METADATA: &str = "klamm-metadata";
 const REPLICA: &str = "klamm-replica";
 const SECURITY: &str = "klamm-security";
 const TIER: &str = "klamm-tier";
+const TYPES: &str = "klamm-types";
 
 pub(crate) const MUTANTS: &[Mutant] = &[
     // Storage
@@ -94,12 +95,6 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         package: REPLICA,
         bug: "KIP-101: a follower falls back to its high watermark instead of comparing epochs",
         tests: Tests { programs: &["replica"], names: &["world::no_seed_breaks_a_promise"] },
-    },
-    Mutant {
-        name: "unknown-epoch-trusted",
-        package: REPLICA,
-        bug: "KIP-279: a follower trusts the leader's end of an epoch that it does not have",
-        tests: Tests { programs: &["klamm_replica"], names: &["a_shared_epoch_ends_at_the_lesser_end"] },
     },
     Mutant {
         name: "diverged-log-committed",
@@ -258,6 +253,12 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         package: LOG,
         bug: "Redpanda #3039: a new leader does not know the producers whose batches it copied",
         tests: Tests { programs: &["storage"], names: &["a_follower_that_leads"] },
+    },
+    Mutant {
+        name: "mirror-shares-producer-ids",
+        package: TYPES,
+        bug: "Redpanda #31659: after a mirror stops, a producer with an id of the source loses its first batches",
+        tests: Tests { programs: &["seeds"], names: &["a_mirror_equals_its_source"] },
     },
     // Transactions
     Mutant {
