@@ -289,7 +289,7 @@ async function previews(page) {
     ["change-user-missing", "/access/user/delete?user=ben", "no SCRAM user"],
     ["change-empty", "/topics/demo_1/empty?to=latest", "deletes 21 records"],
     ["change-group", "/group/delete?id=billing", "loses its offsets"],
-    ["change-broker", "/broker/setting?id=1&name=max.connections&value=9&preview", "lock you out"],
+    ["change-broker", "/broker/setting?id=1&name=max.connection.creation.rate&value=9&preview", "lock you out"],
     ["change-level", "/schema/level?level=FULL&preview", "to full"],
     ["change-schema", "/schema/delete?subject=orders-value", "permanently"],
   ]) {

@@ -81,6 +81,7 @@ async fn changes_need_their_right_and_do_what_they_show() {
         });
         alike.await.unwrap();
     }
+    a_checked_schema_has_its_command(&twin, &anna).await;
     rights_are_explained(&anna).await;
     wrong_values_stay_in_the_form(&anna).await;
     lockouts_are_announced(&secured, &anna).await;
@@ -182,15 +183,10 @@ fn data_cases() -> Vec<Case> {
         case(
             "/broker/setting?id=1",
             &setting("one", "set"),
-            "of broker 1 changes",
+            "is set there afterwards",
             "broker 1: log.cleaner.threads",
         ),
-        case(
-            "/broker/setting?id=1",
-            &setting("one", "unset"),
-            "from 2 to 2",
-            "broker 1: log.cleaner.threads",
-        ),
+        case("/broker/setting?id=1", &setting("one", "unset"), "stays at 2", "broker 1: log.cleaner.threads"),
         case(
             format!("/schema/level?subject={name}"),
             &[("level", "FULL")],
@@ -371,7 +367,8 @@ impl Secured {
             case "$1" in schema) set -- "$1" "$2" --schema-registry "$REGISTRY" "${@:3}" ;; esac
             "$PROGRAM" "$@"
         }"#;
-        std::fs::write(self.path("FILE"), NEW_PASSWORD).unwrap();
+        let content = if command.starts_with("klamm schema") { "\"string\"" } else { NEW_PASSWORD };
+        std::fs::write(self.path("FILE"), content).unwrap();
         let output = Command::new("bash")
             .args(["-c", &format!("{function}\n{command}")])
             .current_dir(self.directory.path())
@@ -384,6 +381,16 @@ impl Secured {
             .unwrap();
         assert!(output.status.success(), "{command}: {}", String::from_utf8_lossy(&output.stderr));
     }
+}
+
+async fn a_checked_schema_has_its_command(twin: &Secured, anna: &Session<'_>) {
+    assert!(!anna.get("/new-schema").await.body.contains("value=\"save\""));
+    let checked =
+        anna.post("/new-schema", &[("subject", NAME), ("kind", "AVRO"), ("schema", "\"string\"")]).await;
+    assert!(checked.body.contains("value=\"save\""), "{}", checked.body);
+    twin.run(&commands(&checked.body)[0]).await;
+    let latest = twin.registry().get(&format!("/subjects/{}/versions/latest", encoded(NAME))).await.unwrap();
+    assert!(latest.body.contains("string"), "{}", latest.body);
 }
 
 async fn rights_are_explained(anna: &Session<'_>) {
@@ -449,7 +456,9 @@ async fn lockouts_are_announced(secured: &Secured, anna: &Session<'_>) {
     let quota = |user| [("user", user), ("quota", "request_percentage"), ("value", "0.01")];
     assert!(warns(anna.post("/access/quota", &quota("*")).await));
     assert!(!warns(anna.post("/access/quota", &quota("ben")).await));
-    assert!(warns(anna.post("/broker/setting?id=1", &[("name", "max.connections"), ("value", "1")]).await));
+    assert!(warns(
+        anna.post("/broker/setting?id=1", &[("name", "max.connection.creation.rate"), ("value", "1")]).await
+    ));
 
     // Dora has got her password in the console.
     secured.grant("dora", Permission::Allow, &[Operation::Alter], &["cluster"]).await;

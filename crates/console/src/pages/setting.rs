@@ -202,5 +202,10 @@ fn effect(
             .value
             .as_deref()
     };
-    format!("{name} of {} changes from {} to {}.", owner.words, words(old), words(value.or_else(inherited)))
+    let new = value.or_else(inherited);
+    if new == old && !is_hidden {
+        let origin = if value.is_some() { "is set there" } else { "is inherited" };
+        return format!("{name} of {} stays at {}, and {origin} afterwards.", owner.words, words(old));
+    }
+    format!("{name} of {} changes from {} to {}.", owner.words, words(old), words(new))
 }

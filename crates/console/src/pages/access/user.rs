@@ -33,7 +33,7 @@ impl Change for SetUser {
         let exists = SecurityAdmin::new(app.admin()).user(user).await?.is_some();
         let effect = match exists {
             true => format!("{user} gets a new password. Its clients cannot log in with the old one."),
-            false => format!("{user} is created, and can log in by SCRAM-SHA-256 and SCRAM-SHA-512."),
+            false => format!("{user} is created, with a password for SCRAM-SHA-256 and SCRAM-SHA-512."),
         };
         let warning = "This is your own user. Your session has the old password, so log in again afterwards.";
         let preview = Preview {
