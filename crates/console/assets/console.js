@@ -66,7 +66,7 @@ function patch(old, fresh) {
 function update(page) {
   const focused = document.activeElement;
   const row = selectedRow();
-  if (!find("#pending", page)) find("#pending")?.replaceWith(...page.querySelectorAll("#content > :not(#status)"));
+  if (!find("#pending", page)) find("#pending")?.replaceWith(...page.querySelectorAll("#content > *"));
   for (const old of document.querySelectorAll("[data-fresh]")) {
     const fresh = page.getElementById(old.id);
     if (fresh) patch(old, fresh);

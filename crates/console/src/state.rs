@@ -10,5 +10,6 @@ pub(crate) mod lag;
 pub(crate) mod loader;
 pub(crate) mod readers;
 pub(crate) mod snapshot;
+pub(crate) mod tiered;
 pub(crate) mod topic;
 pub(crate) mod topic_list;

@@ -209,6 +209,9 @@ async function read(page) {
   await see(page, "Live: new messages appear");
   await ask("produce");
   await see(page, "message 19");
+  const isStatusAboveRows = () =>
+    document.querySelector("#status").getBoundingClientRect().bottom <= document.querySelector("main").getBoundingClientRect().top;
+  assert(await page.evaluate(isStatusAboveRows), "the status covers the page");
   await setHidden(page, true);
   await setHidden(page, false);
   await see(page, "while this tab was hidden");
@@ -382,6 +385,7 @@ async function lose(page) {
   const lost = await ask("kill");
   await see(page, `klamm node remove ${lost}`);
   await see(page, "Spread of data and leaders");
+  assert.match(await page.$eval("#problems", (list) => list.innerText), /^[^`]*Cause[^`]*Evidence[^`]*Command[^`]*$/);
   await see(page, "under-replicated");
   await page.waitForFunction((id) => /^\d/.test(document.querySelectorAll("tbody.rows tr")[id - 1].cells[6].innerText), POLLING, lost);
   await inspect(page, "cluster");

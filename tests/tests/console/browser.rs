@@ -155,3 +155,11 @@ pub(crate) fn encoded(text: &str) -> String {
     };
     text.bytes().map(byte).collect()
 }
+
+/// A page without the markup that colours JSON and schemas.
+pub(crate) fn without_colours(page: &str) -> String {
+    let classes = ["k", "s", "n", "w", "c"];
+    classes
+        .iter()
+        .fold(page.replace("</i>", ""), |page, class| page.replace(&format!("<i class=\"{class}\">"), ""))
+}

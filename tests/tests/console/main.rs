@@ -22,7 +22,7 @@ mod tiers;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use browser::{Browser, encoded};
+use browser::{Browser, encoded, without_colours};
 use bytes::Bytes;
 use forms::Session;
 use klamm_client::{Admin, OwnedRecord, Producer, ProducerOptions, TrashAdmin};
@@ -159,11 +159,15 @@ async fn values_are_decoded_by_their_schemas() {
 
     produce(&cluster.admin(), &at, 3_000, "json", b"\0\0\0\0\x0b{\"id\":-9223372036854775807}").await;
     let json = browser.see("/topics/orders/record?p=0&o=2", "schema 11").await;
+    assert!(json.contains("<i class=\"k\">&quot;id&quot;</i>: <i class=\"n\">-92"), "{json}");
+    let json = without_colours(&json);
     assert!(json.contains("&quot;id&quot;: -9223372036854775807") && !json.contains("Not decoded"), "{json}");
     browser.see("/topics", "/schema?subject=orders-value").await;
 
     assert!(browser.get("/schemas").await.body.contains("orders-value"));
     let schema = browser.get("/schema?subject=orders-value").await.body;
+    assert!(schema.contains("<i class=\"s\">&quot;note&quot;</i>"), "{schema}");
+    let schema = without_colours(&schema);
     assert!(
         schema.contains("backward (global)") && schema.contains("+       &quot;name&quot;: &quot;note&quot;"),
         "{schema}"
@@ -173,7 +177,8 @@ async fn values_are_decoded_by_their_schemas() {
     {
         assert!(schema.contains(part), "{part}: {schema}");
     }
-    let reversed = browser.get("/schema?subject=orders-value&version=1&compare=3").await.body;
+    let reversed =
+        without_colours(&browser.get("/schema?subject=orders-value&version=1&compare=3").await.body);
     assert!(reversed.contains("-       &quot;name&quot;: &quot;note&quot;"), "{reversed}");
     let next = browser.get("/new-schema?subject=orders-value").await.body;
     assert!(next.contains("&#34;subject&#34;:&#34;customer&#34;"), "references are kept: {next}");
@@ -344,7 +349,13 @@ async fn brokers_and_partitions_are_listed(browser: &Browser) {
     browser.see("/broker?id=1", "Disk in use").await;
     browser.see("/topics?sort=size", " MiB</td>").await;
     let settings = browser.get("/broker?id=1&name=log.retention.ms").await.body;
-    assert!(settings.contains("1–1 of 1") && settings.contains(">-1<"), "{settings}");
+    assert!(settings.contains("1–1 of 1") && settings.contains("title=\"-1\">no limit<"), "{settings}");
+    let settings = browser.get("/topics/orders/settings").await.body;
+    for text in
+        [">7 days<", "title=\"9223372036854775807\">no limit<", ">8 MiB<", "How old records are removed"]
+    {
+        assert!(settings.contains(text), "{text}: {settings}");
+    }
     browser.see("/partitions?broker=1&state=in-sync", "orders-1").await;
     browser.see("/partitions?broker=2", "No partition matches").await;
     browser.see("/access", "has no authorizer").await;

@@ -4,7 +4,7 @@ use klamm_tests::cluster::{Cluster, ClusterSpec};
 use klamm_tests::node_process::binary;
 use klamm_types::TopicPartition;
 
-use super::browser::Browser;
+use super::browser::{Browser, without_colours};
 use super::{DRAWN, HOSTILE, produce};
 
 const MARKUP: &str = "</textarea><script>alert(1)</script>";
@@ -72,7 +72,7 @@ async fn versions_are_checked_saved_and_compared(browser: &Browser) {
         submit(browser, "save", &schema(r#",{"name":"count","type":"int","default":1}"#)).await.0,
         303
     );
-    let page = browser.get("/schema?subject=orders-value").await.body;
+    let page = without_colours(&browser.get("/schema?subject=orders-value").await.body);
     assert!(page.contains("+       &quot;name&quot;: &quot;count&quot;"), "{page}");
     assert!(page.contains("backward (global)") && page.contains("&lt;script&gt;alert(1)"), "{page}");
     let form = browser.get("/new-schema?subject=orders-value").await.body;

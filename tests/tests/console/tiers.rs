@@ -29,6 +29,12 @@ async fn a_tiered_topic_shows_both_tiers_and_its_remote_records() {
     assert!(page.contains("<h2>Tiers</h2>"), "{page}");
     browser.see("/topics/orders/record?p=0&o=0", "from the store").await;
     assert!(!browser.get("/topics/plain/partitions").await.body.contains("Tiers"));
+    assert!(page.contains(">tiered<") && !browser.get("/topics/plain").await.body.contains(">tiered<"));
+    // The disk has none of the records, so the whole size is that in the store.
+    let cells = page.split(">0–2</td><td class=\"number\">").nth(1).unwrap();
+    let size = cells.split('<').next().unwrap();
+    let list = browser.see("/topics?sort=size", &format!(">{size}</td>")).await;
+    assert!(size != "0 B" && list.matches(">tiered<").count() == 1, "{list}");
 
     let session = Session::open(&browser);
     let preview = async |name: &str, value: &str| {
@@ -48,5 +54,5 @@ async fn a_tiered_topic_shows_both_tiers_and_its_remote_records() {
     }
     browser.see("/topics/orders/record?p=0&o=0", "from the store").await;
     assert_eq!(session.confirm(&preview("retention.ms", "60000").await, &[]).await.status, 303);
-    browser.see("/topics/orders/settings", ">60000<").await;
+    browser.see("/topics/orders/settings", ">1 minute<").await;
 }

@@ -182,7 +182,15 @@ impl ConfigEntry {
             include_documentation: false,
         };
         let entries = entries(admin.cluster.broker(id).await?.call(&request).await?)?;
-        Ok(entries.into_iter().find(|entry| entry.name == name))
+        Ok(entries.into_iter().map(|(entry, _)| entry).find(|entry| entry.name == name))
+    }
+
+    /// Returns all settings of a resource as [`Admin::describe_configs`] does, each with the broker's explanation.
+    pub async fn explained(
+        admin: &Admin,
+        resource: &ConfigResource,
+    ) -> Result<Vec<(Self, String)>, ClientError> {
+        admin.describe_all(resource, true).await
     }
 
     fn from_wire(config: DescribeConfigsResourceResult) -> Self {
@@ -208,11 +216,18 @@ impl Admin {
     /// Returns all settings of a resource. For a broker, the request goes to that broker, since no other one knows
     /// its properties.
     pub async fn describe_configs(&self, resource: &ConfigResource) -> Result<Vec<ConfigEntry>, ClientError> {
+        Ok(self.describe_all(resource, false).await?.into_iter().map(|(entry, _)| entry).collect())
+    }
+
+    async fn describe_all(
+        &self,
+        resource: &ConfigResource,
+        include_documentation: bool,
+    ) -> Result<Vec<(ConfigEntry, String)>, ClientError> {
         let (resource_type, resource_name) = resource.to_wire();
         let resources =
             vec![DescribeConfigsResource { resource_type, resource_name, configuration_keys: None }];
-        let request =
-            DescribeConfigsRequest { resources, include_synonyms: true, include_documentation: false };
+        let request = DescribeConfigsRequest { resources, include_synonyms: true, include_documentation };
         if let Some(id) = resource.broker() {
             return entries(self.cluster.broker(id).await?.call(&request).await?);
         }
@@ -262,14 +277,18 @@ impl Admin {
     }
 }
 
+/// The settings by name, each with its documentation if that was requested.
 fn entries(
     answer: klamm_protocol::messages::DescribeConfigsResponse,
-) -> Result<Vec<ConfigEntry>, ClientError> {
+) -> Result<Vec<(ConfigEntry, String)>, ClientError> {
     let mut found = Vec::new();
     for result in answer.results {
         ApiError::check(result.error_code, result.error_message.as_deref())?;
-        found.extend(result.configs.into_iter().map(ConfigEntry::from_wire));
+        for mut config in result.configs {
+            let documentation = config.documentation.take().unwrap_or_default();
+            found.push((ConfigEntry::from_wire(config), documentation));
+        }
     }
-    found.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+    found.sort_unstable_by(|(a, _), (b, _)| a.name.cmp(&b.name));
     Ok(found)
 }

@@ -44,6 +44,16 @@ impl PartitionTiers {
     pub fn pending(&self) -> u64 {
         self.remote.end.max(self.offsets.start).distance_to(self.offsets.end)
     }
+
+    /// The size of one copy of all records. The tiers overlap, so only a part of the local log adds to the store's
+    /// size; that part is estimated from its offsets.
+    pub fn whole_bytes(&self) -> u64 {
+        let local = self.local_start.distance_to(self.offsets.end);
+        let pending = u128::from(self.local_bytes) * u128::from(self.pending().min(local));
+        let pending_bytes =
+            u64::try_from(pending.div_ceil(u128::from(local.max(1)))).unwrap_or(self.local_bytes);
+        self.local_bytes.max(self.remote_bytes + pending_bytes)
+    }
 }
 
 /// The responses of the brokers.

@@ -159,10 +159,7 @@ async fn bytes(admin: &Admin, affected: &[Affected<'_>]) -> BTreeMap<TopicPartit
     }
     let status = TierAdmin::new(admin.clone()).status(&topics, PATIENCE).await;
     for (at, tiers) in status.partitions {
-        // The tiers overlap, so only a part of the local log adds to the store's size.
-        let local = tiers.local_start.distance_to(tiers.offsets.end);
-        let pending_bytes = share(tiers.local_bytes, tiers.pending().min(local), local);
-        sizes.insert(at, tiers.local_bytes.max(tiers.remote_bytes + pending_bytes));
+        sizes.insert(at, tiers.whole_bytes());
     }
     // Without the status of its leader, a partition may have more in the store than on the disk.
     let is_missing = |one: &&Affected<'_>| status.failures.iter().any(|(id, _)| Some(*id) == one.leader);

@@ -113,7 +113,9 @@ fn lacking_by_broker(facts: &Facts) -> BTreeMap<BrokerId, Lacking> {
         .map(|one| ((one.partition.topic.as_str(), one.partition.partition), &one.adding[..]))
         .collect();
     let mut all: BTreeMap<BrokerId, Lacking> = BTreeMap::new();
-    for topic in &facts.topics {
+    // A line names only its first partitions, and users know their own topics best.
+    let topics = |is_internal| facts.topics.iter().filter(move |topic| topic.is_internal == is_internal);
+    for topic in topics(false).chain(topics(true)) {
         for view in topic.partitions.iter().filter(|view| view.is_under_replicated() || view.is_offline()) {
             let adding = adding.get(&(topic.name.as_str(), view.partition)).copied().unwrap_or_default();
             let is_needed =
@@ -166,7 +168,7 @@ fn attach_blocked(blocked: &[BlockedPartition], findings: &mut Vec<Finding>) {
     let mut by_cause: BTreeMap<(&str, Option<i32>), Vec<&BlockedPartition>> = BTreeMap::new();
     blocked.iter().for_each(|one| by_cause.entry((&one.code, one.broker_id)).or_default().push(one));
     for alike in by_cause.into_values() {
-        let first = alike[0];
+        let first = alike.iter().find(|one| !one.topic.starts_with("__")).unwrap_or(&alike[0]);
         let others =
             if alike.len() > 1 { format!(", and {} more like it", alike.len() - 1) } else { String::new() };
         let line = format!("{}-{} cannot move: {}{others}", first.topic, first.partition_id, first.message);

@@ -129,6 +129,16 @@ fn a_dead_node_is_one_finding_with_all_its_effects() {
 }
 
 #[test]
+fn the_topics_of_users_are_named_before_internal_ones() {
+    let mut facts = facts(&[1, 2]);
+    let name = "__consumer_offsets".to_owned();
+    let internal = TopicView { name, is_internal: true, ..TopicView::clone(&facts.topics[0]) };
+    facts.topics.insert(0, Arc::new(internal));
+    let evidence = &facts.findings()[0].evidence;
+    assert_eq!(evidence[0], "2 partitions with a replica out of sync: t-0, __consumer_offsets-0");
+}
+
+#[test]
 fn a_replica_is_behind_only_if_nothing_explains_it() {
     assert_eq!(codes(&facts(&[1, 2, 3])), [""; 0]);
     let mut lagging = facts(&[1, 2]);

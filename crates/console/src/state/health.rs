@@ -61,9 +61,10 @@ pub(crate) struct Partition<'a> {
     pub(crate) state: PartitionState,
 }
 
-/// All partitions, by topic and number.
+/// All partitions, by topic and number. Those of internal topics come last.
 pub(crate) fn partitions(topics: &Topics) -> impl Iterator<Item = Partition<'_>> {
-    topics.all.iter().flat_map(|topic| {
+    let of_kind = |is_internal| topics.all.iter().filter(move |topic| topic.is_internal == is_internal);
+    of_kind(false).chain(of_kind(true)).flat_map(|topic| {
         let minimum = topics.minimums.get(&topic.name).copied();
         topic.partitions.iter().map(move |view| Partition {
             topic,

@@ -16,6 +16,7 @@ use crate::state::health::{ReplicaLags, load_replica_lags};
 use crate::state::lag::GroupLag;
 use crate::state::loader::Loader;
 use crate::state::readers::AllReaders;
+use crate::state::tiered::TieredSizes;
 use crate::state::topic_list::Topics;
 
 #[derive(Debug)]
@@ -29,6 +30,7 @@ pub(crate) struct Snapshot {
     access: AccessLists,
     topics: Cached<Topics>,
     disks: Cached<Disks>,
+    tiered_sizes: Cached<TieredSizes>,
     diagnosis: Cached<Diagnosis>,
     replica_lags: Cached<ReplicaLags>,
     record_counts: CachedByName<RecordCount>,
@@ -47,6 +49,7 @@ impl Snapshot {
             access: AccessLists::new(Admin::new(cluster.apart()), loader),
             topics: Cached::new(loader),
             disks: Cached::new(loader),
+            tiered_sizes: Cached::new(loader),
             diagnosis: Cached::new(loader),
             replica_lags: Cached::new(loader),
             record_counts: CachedByName::new(loader),
@@ -80,6 +83,15 @@ impl Snapshot {
             return Ok(None);
         }
         self.disks.get(|load| Disks::load(self.admin.clone(), Arc::clone(&topics.value), load)).await
+    }
+
+    /// The load starts when the list of topics is complete.
+    pub(crate) async fn tiered_sizes(&self, topics: &Aged<Topics>) -> Lookup<TieredSizes> {
+        if !topics.is_complete {
+            return Ok(None);
+        }
+        let topics = Arc::clone(&topics.value);
+        self.tiered_sizes.get(|load| TieredSizes::load(self.admin.clone(), topics, load.pace)).await
     }
 
     /// The load starts when the list of topics is complete.

@@ -2,7 +2,7 @@
 
 use std::ops::Deref;
 
-use klamm_client::{ApiError, Cluster, Operation, TopicView};
+use klamm_client::{Admin, ApiError, Cluster, ConfigEntry, Operation, TopicView};
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::MetadataRequest;
 use klamm_protocol::messages::metadata_request::MetadataRequestTopic;
@@ -11,12 +11,17 @@ use klamm_types::TopicName;
 
 use crate::failure::Failure;
 
+/// The setting that makes a topic tiered.
+pub(crate) const TIERED_SETTING: &str = "remote.storage.enable";
+
 /// The metadata of a topic, with the user's rights.
 #[derive(Debug)]
 pub(crate) struct Topic {
     pub(crate) view: TopicView,
     /// Whether a registry keeps its schemas here. The topic then counts as internal.
     pub(crate) holds_schemas: bool,
+    /// Whether it has records in an object store. Only [`Self::with_tiering`] finds this out.
+    pub(crate) is_tiered: bool,
     /// A bit for each authorized operation; negative if the broker does not report them.
     operations: i32,
 }
@@ -42,7 +47,8 @@ impl Topic {
                 let holds_schemas =
                     view.partitions.len() == 1 && schema_topics(cluster).await?.contains(name);
                 view.is_internal |= holds_schemas;
-                Ok(Some(Self { view, holds_schemas, operations: topic.topic_authorized_operations }))
+                let operations = topic.topic_authorized_operations;
+                Ok(Some(Self { view, holds_schemas, is_tiered: false, operations }))
             }
             Err(error) => match error.code {
                 ErrorCode::UnknownTopicOrPartition | ErrorCode::TopicAuthorizationFailed => Ok(None),
@@ -51,9 +57,24 @@ impl Topic {
         }
     }
 
+    /// Adds whether the topic is tiered, if the user may see its settings.
+    pub(crate) async fn with_tiering(mut self, admin: &Admin) -> Self {
+        if self.allows(Operation::DescribeConfigs) {
+            let names = std::slice::from_ref(&self.view.name);
+            let found = ConfigEntry::of_topics(admin, names, &[TIERED_SETTING]).await.unwrap_or_default();
+            self.is_tiered = found.values().any(|entries| is_tiered(entries));
+        }
+        self
+    }
+
     pub(crate) fn allows(&self, operation: Operation) -> bool {
         self.operations < 0 || self.operations & (1 << operation.code()) != 0
     }
+}
+
+/// Whether a topic with these settings is tiered.
+pub(crate) fn is_tiered(entries: &[ConfigEntry]) -> bool {
+    entries.iter().any(|entry| entry.name == TIERED_SETTING && entry.value.as_deref() == Some("true"))
 }
 
 impl Deref for Topic {

@@ -69,15 +69,19 @@ pub(crate) async fn show(
     let entries = if broker.is_fenced {
         Err("The broker is offline.".to_owned())
     } else {
-        app.admin().describe_configs(&ConfigResource::Broker(id)).await.map_err(|error| error.to_string())
+        ConfigEntry::explained(app.admin(), &ConfigResource::Broker(id))
+            .await
+            .map_err(|error| error.to_string())
     };
     let problem = entries.as_ref().err().cloned();
     let mut entries = entries.unwrap_or_default();
-    entries.retain(|entry| entry.name.contains(query.name.trim()));
-    entries.sort_by_cached_key(|entry| (entry.source == ConfigSource::Default, entry.name.clone()));
+    entries.retain(|(entry, _)| entry.name.contains(query.name.trim()));
+    entries.sort_by_cached_key(|(entry, _)| (entry.source == ConfigSource::Default, entry.name.clone()));
     let pagination = Pagination::of(&mut entries, query.page);
-    let row =
-        |entry: ConfigEntry| SettingRow { is_own: entry.source != ConfigSource::Default, ..entry.into() };
+    let row = |entry: (ConfigEntry, String)| SettingRow {
+        is_own: entry.0.source != ConfigSource::Default,
+        ..entry.into()
+    };
     let disks = match app.snapshot().topics().await? {
         Some(topics) => app.snapshot().disks(&topics).await,
         None => Ok(None),

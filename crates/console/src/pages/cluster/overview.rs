@@ -45,10 +45,12 @@ struct Problem {
     what: String,
     /// The page with the details.
     link: String,
-    /// The code of a finding, or the first of the affected partitions.
-    examples: String,
-    /// Its cause, or what it means.
-    why: String,
+    /// The code of a finding.
+    code: String,
+    /// What shows the problem, such as the first of the affected partitions.
+    evidence: Vec<String>,
+    /// What it means, or what to do.
+    advice: String,
     /// The command that shows or fixes the problem.
     command: String,
 }
@@ -60,6 +62,11 @@ impl Problem {
             Severity::Endangered => "at risk",
             Severity::Uneven => "note",
         }
+    }
+
+    /// The parts of one of its texts, and whether each is a command. Findings put commands between backticks.
+    fn parts<'a>(&self, text: &'a str) -> Vec<(&'a str, bool)> {
+        text.split('`').zip([false, true].into_iter().cycle()).collect()
     }
 }
 
@@ -216,8 +223,7 @@ async fn controller(admin: &Admin) -> Controller {
 }
 
 fn of_finding(finding: &Finding) -> Problem {
-    let since = finding.since.map(|since| format!("since {}", time(since)));
-    let advice = Some(finding.advice.clone()).filter(|advice| !advice.is_empty());
+    let since = finding.since.map(|since| format!("since {} UTC", time(since)));
     Problem {
         severity: if finding.severity == why::Severity::Failing {
             Severity::Failing
@@ -226,13 +232,9 @@ fn of_finding(finding: &Finding) -> Problem {
         },
         what: finding.what.clone(),
         link: finding.nodes.first().map(|id| format!("/partitions?broker={id}")).unwrap_or_default(),
-        examples: finding.code.clone(),
-        why: since
-            .into_iter()
-            .chain(finding.evidence.iter().cloned())
-            .chain(advice)
-            .collect::<Vec<_>>()
-            .join(" · "),
+        code: finding.code.clone(),
+        evidence: finding.evidence.iter().cloned().chain(since).collect(),
+        advice: finding.advice.clone(),
         command: finding.command.clone(),
     }
 }
@@ -279,8 +281,9 @@ fn of_partitions(topics: &Topics, reassignments: &[Reassignment]) -> Vec<Problem
             severity,
             what: format!("{} {noun} {}", count(total), state.label()),
             link: format!("/partitions?state={}", state.key()),
-            examples: format!("{}{more}", examples.join(", ")),
-            why: why.to_owned(),
+            code: String::new(),
+            evidence: vec![format!("{}{more}", examples.join(", "))],
+            advice: why.to_owned(),
             command: command.to_owned(),
         })
     };
@@ -321,8 +324,9 @@ fn of_disk(broker: BrokerId, dir: &Disk) -> Option<Problem> {
         severity: Severity::Endangered,
         what: format!("the disk of {path} of broker {broker} is nearly full"),
         link: format!("/broker?id={broker}"),
-        examples: String::new(),
-        why: format!("{} of {} are free. A full disk takes no records.", bytes(free), bytes(total)),
+        code: String::new(),
+        evidence: vec![format!("{} of {} are free", bytes(free), bytes(total))],
+        advice: "A full disk takes no records.".to_owned(),
         command: "klamm topic alter TOPIC --config retention.ms=...".to_owned(),
     })
 }
@@ -360,16 +364,16 @@ mod tests {
             is_internal: false,
             partitions,
         };
-        let found = of_partitions(
-            &Topics { all: vec![Arc::new(topic)], minimums: [("t".to_owned(), 2)].into() },
-            &[],
-        );
+        let partitions = vec![partition(0, None, &[1], &[1])];
+        let internal = TopicView { name: "__a".to_owned(), is_internal: true, partitions, ..topic.clone() };
+        let all = vec![Arc::new(internal), Arc::new(topic)];
+        let found = of_partitions(&Topics { all, minimums: [("t".to_owned(), 2)].into() }, &[]);
         let texts: Vec<_> =
-            found.iter().map(|problem| format!("{}: {}", problem.what, problem.examples)).collect();
+            found.iter().map(|problem| format!("{}: {}", problem.what, problem.evidence[0])).collect();
         assert_eq!(
             texts,
             [
-                "1 partition offline: t-1",
+                "2 partitions offline: t-1, __a-0",
                 "1 partition below min.insync.replicas: t-2",
                 "1 partition under-replicated: t-3",
                 "1 partition not led by the preferred replica: t-4",

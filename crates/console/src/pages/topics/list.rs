@@ -21,7 +21,10 @@ use crate::html::text::{bytes, count, span};
 use crate::html::token::Token;
 use crate::pages::charts::sparkline;
 use crate::state::bounds::{Bounds, partitions_of};
-use crate::state::cached::DataAge;
+use crate::state::cached::{Aged, DataAge};
+use crate::state::disks::Disks;
+use crate::state::tiered::TieredSizes;
+use crate::state::topic::{TIERED_SETTING, is_tiered};
 
 /// The most partitions whose offsets are requested for one page.
 const ASKED_MAX: usize = 2_000;
@@ -43,6 +46,7 @@ pub(crate) struct ListQuery {
 struct Row {
     name: String,
     is_internal: bool,
+    is_tiered: bool,
     partitions: usize,
     replicas: usize,
     /// Partitions without a leader, and those that lack replicas.
@@ -51,7 +55,7 @@ struct Row {
     records: Option<String>,
     /// Records per second.
     rate: Sparkline,
-    /// Of one replica of each partition.
+    /// Of one replica of each partition, with what only the object store has.
     size: Option<String>,
     /// How long records are kept.
     kept: String,
@@ -100,33 +104,42 @@ pub(crate) async fn show(
     } else if query.sort == "size"
         && let Ok(Some(disks)) = app.snapshot().disks(&snapshot).await
     {
-        shown
-            .sort_by_cached_key(|topic| std::cmp::Reverse(disks.value.topic_bytes.get(&topic.name).copied()));
+        let tiered = app.snapshot().tiered_sizes(&snapshot).await.unwrap_or_default();
+        let size = |topic: &TopicView| {
+            let whole = tiered.as_ref().and_then(|sizes| sizes.value.of(topic));
+            whole.or_else(|| disks.value.topic_bytes.get(&topic.name).copied())
+        };
+        shown.sort_by_cached_key(|topic| std::cmp::Reverse(size(topic)));
     }
     let pagination = Pagination::of(&mut shown, query.page);
     // The list of topics gets the budget for loads first.
     let readers = async { if snapshot.is_complete { app.snapshot().readers().await } else { Ok(None) } };
-    let (records, kept, disks, readers, subjects) = tokio::join!(
+    let (records, settings, disks, readers, subjects) = tokio::join!(
         records(&app, &shown),
-        kept(&app, &shown),
+        settings(&app, &shown),
         app.snapshot().disks(&snapshot),
         readers,
         app.snapshot().subjects(app.schemas())
     );
+    let has_tiered = settings.values().any(|entries| is_tiered(entries));
+    let tiered = if has_tiered { Some(app.snapshot().tiered_sizes(&snapshot).await) } else { None };
+    let tiered = tiered.and_then(|sizes| data_age.note("sizes in the object store", sizes));
+    let settings_of = |topic: &TopicView| settings.get(&topic.name).map_or(&[][..], Vec::as_slice);
     let disks = data_age.note("sizes", disks);
     let readers = data_age.note("groups", readers);
     let subjects = data_age.note("schemas", subjects);
     let rows = shown.iter().map(|topic| Row {
         name: topic.name.clone(),
         is_internal: topic.is_internal,
+        is_tiered: is_tiered(settings_of(topic)),
         partitions: topic.partitions.len(),
         replicas: topic.partitions.iter().map(|one| one.replicas.len()).max().unwrap_or(0),
         offline: topic.partitions.iter().filter(|one| one.is_offline()).count(),
         behind: topic.partitions.iter().filter(|one| one.is_under_replicated()).count(),
         records: records.get(&topic.name).copied().map(count),
         rate: sparkline(app.history(), &topic.name),
-        size: disks.as_ref().and_then(|disks| disks.value.topic_bytes.get(&topic.name)).copied().map(bytes),
-        kept: kept.get(&topic.name).cloned().unwrap_or_default(),
+        size: size(topic, is_tiered(settings_of(topic)), disks.as_ref(), tiered.as_ref()),
+        kept: kept(settings_of(topic)).unwrap_or_default(),
         readers: readers.as_ref().map(|readers| readers.value.summary(&topic.name)),
         has_schema: subjects.as_ref().is_some_and(|all| all.value.contains(&format!("{}-value", topic.name))),
         is_starred: stars.contains(topic.name.as_str()),
@@ -149,24 +162,38 @@ fn stars(headers: &HeaderMap) -> BTreeSet<&str> {
     found.split('/').filter(|name| !name.is_empty()).collect()
 }
 
-/// How long each topic keeps its records, in words.
-async fn kept(app: &App, topics: &[&TopicView]) -> BTreeMap<String, String> {
+/// The settings that the list shows of each topic.
+async fn settings(app: &App, topics: &[&TopicView]) -> BTreeMap<String, Vec<ConfigEntry>> {
     let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
-    let settings = ["cleanup.policy", "retention.ms"];
-    let found = ConfigEntry::of_topics(app.admin(), &names, &settings).await.unwrap_or_default();
-    let words = |(topic, entries): (String, Vec<ConfigEntry>)| {
-        let value = |name: &str| entries.iter().find(|entry| entry.name == name)?.value.clone();
-        let (policy, retention) = (value(settings[0])?, value(settings[1])?);
-        let time = retention.parse().map_or_else(|_| "for ever".to_owned(), span);
-        let words = match (policy.contains("compact"), policy.contains("delete")) {
-            (true, true) => format!("last of each key, {time}"),
-            (true, false) => "last of each key".to_owned(),
-            (false, true) => time,
-            (false, false) => "for ever".to_owned(),
-        };
-        Some((topic, words))
-    };
-    found.into_iter().filter_map(words).collect()
+    let settings = ["cleanup.policy", "retention.ms", TIERED_SETTING];
+    ConfigEntry::of_topics(app.admin(), &names, &settings).await.unwrap_or_default()
+}
+
+/// How long a topic keeps its records, in words.
+fn kept(entries: &[ConfigEntry]) -> Option<String> {
+    let value = |name: &str| entries.iter().find(|entry| entry.name == name)?.value.as_deref();
+    let policy = value("cleanup.policy")?;
+    let time = value("retention.ms")?.parse().map_or_else(|_| "for ever".to_owned(), span);
+    Some(match (policy.contains("compact"), policy.contains("delete")) {
+        (true, true) => format!("last of each key, {time}"),
+        (true, false) => "last of each key".to_owned(),
+        (false, true) => time,
+        (false, false) => "for ever".to_owned(),
+    })
+}
+
+/// The size of a topic. Without the reports of its leaders, only the local part of a tiered topic is known.
+fn size(
+    topic: &TopicView,
+    is_tiered: bool,
+    disks: Option<&Aged<Disks>>,
+    tiered: Option<&Aged<TieredSizes>>,
+) -> Option<String> {
+    if let Some(whole) = tiered.and_then(|sizes| sizes.value.of(topic)) {
+        return Some(bytes(whole));
+    }
+    let local = bytes(*disks?.value.topic_bytes.get(&topic.name)?);
+    Some(if is_tiered { format!("at least {local}") } else { local })
 }
 
 /// How many records topics hold: those whose partitions all answer.

@@ -9,7 +9,7 @@ use serde::Deserialize;
 use crate::app::App;
 use crate::failure::Failure;
 use crate::html::page::{self, Frame, Section};
-use crate::html::text::{bytes, span};
+use crate::html::setting;
 use crate::html::token::Token;
 use crate::pages::topics::topic::Head;
 
@@ -18,6 +18,7 @@ pub(crate) struct SettingRow {
     pub(crate) value: String,
     /// In words, where the number is hard to read.
     pub(crate) meaning: String,
+    pub(crate) explanation: String,
     pub(crate) source: &'static str,
     /// Whether it is set for the topic itself, or for the broker whose page shows it.
     pub(crate) is_own: bool,
@@ -48,7 +49,7 @@ pub(crate) async fn show(
     Query(query): Query<EditQuery>,
 ) -> Result<Response, Failure> {
     let topic = app.topic(&name).await?;
-    let entries = app.admin().describe_configs(&ConfigResource::Topic(name)).await?;
+    let entries = ConfigEntry::explained(app.admin(), &ConfigResource::Topic(name)).await?;
     let mut rows: Vec<_> = entries.into_iter().map(SettingRow::from).collect();
     rows.sort_by_key(|row| !row.is_own);
     let edited = rows.iter().find(|row| row.name == query.edit);
@@ -62,17 +63,11 @@ pub(crate) async fn show(
     }))
 }
 
-impl From<ConfigEntry> for SettingRow {
-    fn from(entry: ConfigEntry) -> Self {
+impl From<(ConfigEntry, String)> for SettingRow {
+    fn from((entry, documentation): (ConfigEntry, String)) -> Self {
         let value =
             entry.value.unwrap_or_else(|| if entry.is_sensitive { "(secret)" } else { "" }.to_owned());
-        let number = value.parse::<u64>().ok().filter(|number| *number < i64::MAX as u64);
-        let meaning = match number {
-            Some(number) if entry.name.ends_with(".ms") && number >= 1000 => span(number),
-            Some(number) if entry.name.ends_with("bytes") && number >= 1024 => bytes(number),
-            None if value == "-1" && entry.name.starts_with("retention.") => "no limit".to_owned(),
-            _ => String::new(),
-        };
+        let meaning = setting::meaning(&entry.name, &value).unwrap_or_default();
         let source = match entry.source {
             ConfigSource::Topic => "this topic",
             ConfigSource::DynamicBroker | ConfigSource::StaticBroker => "broker",
@@ -80,6 +75,8 @@ impl From<ConfigEntry> for SettingRow {
             ConfigSource::Default => "default",
             _ => "elsewhere",
         };
-        Self { is_own: entry.source == ConfigSource::Topic, name: entry.name, value, meaning, source }
+        let explanation = setting::explanation(&documentation);
+        let is_own = entry.source == ConfigSource::Topic;
+        Self { name: entry.name, value, meaning, explanation, source, is_own }
     }
 }

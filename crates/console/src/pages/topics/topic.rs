@@ -37,6 +37,7 @@ pub(crate) struct Head {
     pub(crate) name: String,
     pub(crate) partitions: usize,
     pub(crate) is_internal: bool,
+    pub(crate) is_tiered: bool,
     /// What the deletion of the topic would mean, if it holds schemas.
     pub(crate) schema_warning: Option<&'static str>,
     pub(crate) may_write: bool,
@@ -52,6 +53,7 @@ impl Head {
             name: topic.name.clone(),
             partitions: topic.partitions.len(),
             is_internal: topic.is_internal,
+            is_tiered: topic.is_tiered,
             schema_warning: topic.holds_schemas.then_some(SCHEMA_TOPIC_WARNING),
             may_write: topic.allows(Operation::Write),
             may_delete: topic.allows(Operation::Delete),
