@@ -1,9 +1,10 @@
 //! The clients and the cached data with which the pages of one user are made.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::FromRequestParts;
+use axum::extract::{ConnectInfo, FromRequestParts};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use klamm_client::{
@@ -11,10 +12,13 @@ use klamm_client::{
     SecurityAdmin,
 };
 use klamm_registry::client::{RegistryAddress, SCHEMA_TOPIC_WARNING};
+use klamm_security::audit::{AuditEntry, AuditEvent, AuditLog};
 
+use crate::connect::workers::Workers;
 use crate::failure::Failure;
 use crate::history::sampler::History;
 use crate::html::page::{Frame, Section};
+use crate::html::text::now;
 use crate::html::token::Token;
 use crate::schemas::Schemas;
 use crate::state::loader::Loader;
@@ -32,6 +36,8 @@ pub(crate) struct Connecting {
     pub(crate) bootstrap: Vec<NodeAddress>,
     pub(crate) security: ClientSecurity,
     pub(crate) schema_registry: Option<RegistryAddress>,
+    pub(crate) connect: Option<Workers>,
+    pub(crate) audit: Option<AuditLog>,
     pub(crate) loader: Loader,
 }
 
@@ -41,6 +47,8 @@ pub(crate) struct App {
     /// The same for all sessions of a user.
     shared: Arc<Shared>,
     token: Token,
+    /// Where the current request comes from.
+    peer: Option<SocketAddr>,
 }
 
 #[derive(Debug)]
@@ -50,6 +58,8 @@ struct Shared {
     snapshot: Snapshot,
     history: Arc<History>,
     schemas: Arc<Schemas>,
+    connect: Option<Workers>,
+    audit: Option<AuditLog>,
     /// Who has logged in.
     user: Option<String>,
 }
@@ -59,7 +69,8 @@ impl<S: Sync> FromRequestParts<S> for App {
     type Rejection = StatusCode;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, StatusCode> {
-        parts.extensions.get::<Self>().cloned().ok_or(StatusCode::UNAUTHORIZED)
+        let app = parts.extensions.get::<Self>().cloned().ok_or(StatusCode::UNAUTHORIZED)?;
+        Ok(Self { peer: parts.extensions.get::<ConnectInfo<SocketAddr>>().map(|info| info.0), ..app })
     }
 }
 
@@ -81,14 +92,16 @@ impl App {
             schemas: Arc::new(Schemas::new(cluster.clone(), connecting.schema_registry.clone())),
             history: Arc::new(History::new(&cluster)),
             admin: Admin::new(cluster),
+            connect: connecting.connect.clone(),
+            audit: connecting.audit.clone(),
             user,
         };
-        Self { shared: Arc::new(shared), token: Token::random() }
+        Self { shared: Arc::new(shared), token: Token::random(), peer: None }
     }
 
     /// Another session with the same connections and cached data.
     pub(crate) fn with_new_token(&self) -> Self {
-        Self { shared: Arc::clone(&self.shared), token: Token::random() }
+        Self { shared: Arc::clone(&self.shared), token: Token::random(), peer: None }
     }
 
     /// The same for two sessions only if they share their data.
@@ -120,13 +133,31 @@ impl App {
         &self.shared.schemas
     }
 
+    pub(crate) fn connect(&self) -> Option<&Workers> {
+        self.shared.connect.as_ref()
+    }
+
+    /// Adds an event of this user to the console's audit log, if it has one.
+    pub(crate) fn record(&self, event: AuditEvent<'_>) {
+        let Some(audit) = &self.shared.audit else { return };
+        let principal = Some(format!("User:{}", self.login_name().unwrap_or("ANONYMOUS")));
+        let peer = self.peer.unwrap_or_else(|| SocketAddr::from(([0, 0, 0, 0], 0)));
+        audit.record(&AuditEntry { time_ms: now().0, event, principal, peer, listener: "CONSOLE" });
+    }
+
     pub(crate) fn token(&self) -> Token {
         self.token.clone()
     }
 
     pub(crate) fn frame(&self, section: Section) -> Frame {
         let user = self.shared.user.clone().map(|user| (user, self.token()));
-        Frame { section, has_menu: true, has_schemas: self.schemas().has_registry(), user }
+        Frame {
+            section,
+            has_menu: true,
+            has_schemas: self.schemas().has_registry(),
+            has_connect: self.connect().is_some(),
+            user,
+        }
     }
 
     /// Whether the user may do this to the cluster itself.

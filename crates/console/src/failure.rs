@@ -8,6 +8,8 @@ use klamm_protocol::ErrorCode;
 use klamm_registry::client::{DiscoveryError, RequestError};
 use klamm_types::TopicPartition;
 
+use crate::connect::secrets::Secrets;
+use crate::connect::workers::ConnectError;
 use crate::html::page::Problem;
 
 /// The error as the page shows it.
@@ -31,6 +33,9 @@ pub(crate) enum Failure {
     /// It is unknown where the schema registry is.
     #[error(transparent)]
     Discovery(#[from] DiscoveryError),
+    /// A worker of Kafka Connect returned an error, or did not respond.
+    #[error(transparent)]
+    Connect(ConnectError),
     /// A record did not arrive, or may not have.
     #[error(transparent)]
     Produce(#[from] ProduceError),
@@ -55,6 +60,13 @@ pub(crate) struct FormError {
 impl From<ApiError> for Failure {
     fn from(error: ApiError) -> Self {
         Self::Client(error.into())
+    }
+}
+
+impl From<ConnectError> for Failure {
+    /// This masks what looks like a password. A caller that knows the connector's secrets masks those first.
+    fn from(error: ConnectError) -> Self {
+        Self::Connect(Secrets::default().mask_error(error))
     }
 }
 
@@ -96,6 +108,7 @@ impl Failure {
             Self::Replay(_) | Self::Client(_) | Self::Registry(_) | Self::Discovery(_) | Self::Produce(_) => {
                 StatusCode::BAD_GATEWAY
             }
+            Self::Connect(error) => error.status(),
             Self::Interrupted => StatusCode::INTERNAL_SERVER_ERROR,
         }
     }
@@ -103,6 +116,7 @@ impl Failure {
     pub(crate) fn advice(&self) -> &'static str {
         match self {
             Self::NotFound { .. } => "It may have been deleted. The lists show what there is.",
+            Self::Connect(error) => error.advice(),
             Self::Interrupted => "Load the page again.",
             Self::Form(_) => "Go back, change the field and try again.",
             Self::Client(error) if error.is_unreachable() => {
@@ -141,7 +155,8 @@ pub(crate) fn is_forbidden(code: ErrorCode) -> bool {
 
 impl IntoResponse for Failure {
     fn into_response(self) -> Response {
-        let is_retried = matches!(&self, Self::Client(error) if error.is_unreachable());
+        let is_retried = matches!(&self, Self::Client(error) if error.is_unreachable())
+            || matches!(&self, Self::Connect(error) if error.is_passing());
         Problem { is_retried, ..Problem::new(self.status(), self.to_string(), self.advice()) }.into_response()
     }
 }

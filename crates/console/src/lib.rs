@@ -5,7 +5,8 @@
 //!
 //! **Not for:** deciding anything: who may do what is up to the cluster. Without a login it serves this machine only.
 //!
-//! **Called by:** the program `klamm`. **Calls:** `client`, `schema`, and the HTTP client of `registry`.
+//! **Called by:** the program `klamm`. **Calls:** `client`, `schema`, the HTTP client of `registry`, the audit log
+//! of `security`, and the REST API of Kafka Connect.
 //!
 //! HTML is made here and escaped by its templates; the browser gets one small script that needs no build. Every request
 //! passes `auth/guard.rs` first.
@@ -13,6 +14,7 @@
 mod app;
 mod auth;
 mod change;
+mod connect;
 mod failure;
 mod history;
 mod html;

@@ -3,6 +3,7 @@
 pub(crate) mod access;
 mod charts;
 pub(crate) mod cluster;
+pub(crate) mod connect;
 pub(crate) mod groups;
 mod offset_choice;
 pub(crate) mod search;

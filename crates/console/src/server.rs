@@ -2,6 +2,7 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,6 +13,7 @@ use axum::routing::{get, post};
 use axum::{Router, middleware};
 use klamm_client::{ClientSecurity, NodeAddress};
 use klamm_registry::client::RegistryAddress;
+use klamm_security::audit::AuditLog;
 use tokio::net::TcpListener;
 use tokio::time::sleep;
 
@@ -19,12 +21,13 @@ use crate::app::Connecting;
 use crate::auth::sessions::Site;
 use crate::auth::{guard, login};
 use crate::change;
+use crate::connect::workers::Workers;
 use crate::history::sampler::{self, RoundKind};
 use crate::html::page::Problem;
 use crate::pages::cluster::{broker, overview, partitions};
 use crate::pages::groups::{self, group, replay};
 use crate::pages::topics::{self, deleted, live, messages, produce, record, settings, topic};
-use crate::pages::{access, search, setting, subject_changes, subjects};
+use crate::pages::{access, connect, search, setting, subject_changes, subjects};
 use crate::state::loader::{Loader, LoaderThread};
 
 /// How often it is checked whether the address of the schema registry has expired.
@@ -47,6 +50,10 @@ pub struct ConsoleOptions {
     pub allow_remote: bool,
     /// Where the schemas of keys and values are; by default in the registry that the brokers serve.
     pub schema_registry: Option<RegistryAddress>,
+    /// The workers of Kafka Connect, whose address has the same form as a registry's.
+    pub connect: Option<RegistryAddress>,
+    /// The file for the changes of connectors, which no broker sees.
+    pub audit_log: Option<PathBuf>,
 }
 
 impl ConsoleOptions {
@@ -63,6 +70,8 @@ impl ConsoleOptions {
             has_login: false,
             allow_remote: false,
             schema_registry: None,
+            connect: None,
+            audit_log: None,
         }
     }
 }
@@ -81,6 +90,8 @@ pub enum ConsoleError {
     /// The address is not available.
     #[error("the console cannot listen on {listen}: {source}")]
     Listen { listen: SocketAddr, source: io::Error },
+    #[error("the console cannot open the audit log {}: {source}", path.display())]
+    AuditLog { path: PathBuf, source: io::Error },
 }
 
 /// A console with a bound socket. Connections wait until it runs.
@@ -117,6 +128,10 @@ impl Console {
         options.remove_shared_login();
         let listen = options.listen;
         let failed = |source| ConsoleError::Listen { listen, source };
+        let audit = options.audit_log.map(|path| {
+            AuditLog::open(path.clone()).map_err(|source| ConsoleError::AuditLog { path, source })
+        });
+        let audit = audit.transpose()?;
         let listener = TcpListener::bind(listen).await.map_err(failed)?;
         let address = listener.local_addr().map_err(failed)?;
         let (thread, loader) = LoaderThread::start().map_err(failed)?;
@@ -124,6 +139,8 @@ impl Console {
             bootstrap: options.bootstrap,
             security: options.security,
             schema_registry: options.schema_registry,
+            connect: options.connect.map(Workers::new),
+            audit,
             loader: loader.clone(),
         };
         let site = Site::new(connecting, options.has_login);
@@ -144,7 +161,8 @@ impl Console {
     /// # Errors
     /// The listener has failed.
     pub async fn run(self) -> io::Result<()> {
-        axum::serve(self.listener, router(self.site)).await
+        axum::serve(self.listener, router(self.site).into_make_service_with_connect_info::<SocketAddr>())
+            .await
     }
 }
 
@@ -202,6 +220,7 @@ fn router(site: Site) -> Router {
         .route("/schemas", get(subjects::list))
         .route("/schema", get(subjects::show))
         .route("/new-schema", get(subjects::ask).post(subjects::add))
+        .merge(connect::routes())
         .route("/login", get(login::ask).post(login::enter))
         .route("/logout", post(login::leave))
         .route(

@@ -6,6 +6,8 @@ use std::path::PathBuf;
 use clap::{Parser, Subcommand};
 use klamm_cli::AdminCommand;
 
+use crate::connect::WorkerArgs;
+
 /// A streaming platform that speaks Kafka's protocol.
 #[derive(Debug, Parser)]
 #[command(name = "klamm", version = env!("VERSION_WITH_COMMIT"), arg_required_else_help = true)]
@@ -16,7 +18,7 @@ pub(crate) struct Args {
 
 /// The commands of the program.
 #[derive(Debug, Subcommand)]
-#[expect(clippy::large_enum_variant, reason = "a process has one")]
+#[allow(clippy::large_enum_variant, reason = "a process has one")]
 pub(crate) enum Command {
     /// Run a node: a broker, a controller, or both.
     Server(ServerArgs),
@@ -120,6 +122,12 @@ pub(crate) struct ConsoleArgs {
     pub(crate) login: bool,
     #[command(flatten)]
     pub(crate) registry: klamm_cli::RegistryArgs,
+    #[command(flatten)]
+    pub(crate) connect: WorkerArgs,
+    /// Append the changes of connectors, and the denied ones, to this file, one JSON object per line. The brokers
+    /// record all other changes.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) audit_log: Option<PathBuf>,
     /// The address to listen on.
     #[arg(long, value_name = "ADDRESS:PORT", default_value = "127.0.0.1:8080", value_parser = socket_address)]
     pub(crate) listen: SocketAddr,
@@ -153,8 +161,10 @@ pub(crate) struct DevArgs {
     #[arg(long, value_name = "ADDRESS", num_args = 0..=1, default_missing_value = "127.0.0.1")]
     #[arg(value_parser = crate::dev::containers::address)]
     pub(crate) containers: Option<IpAddr>,
+    #[command(flatten)]
+    pub(crate) connect: WorkerArgs,
     /// For tests: run one node with free ports and a temporary directory, print its addresses as a line of JSON, and
     /// remove everything when standard input ends.
-    #[arg(long, conflicts_with_all = ["brokers", "data", "port", "containers"])]
+    #[arg(long, conflicts_with_all = ["brokers", "data", "port", "containers", "connect"])]
     pub(crate) ephemeral: bool,
 }

@@ -9,7 +9,7 @@ use klamm_console::{Console, ConsoleError, ConsoleOptions, NodeAddress, Registry
 use klamm_node::{CheckedSettings, NodeConfig, Sources, keys};
 use tokio::runtime::{Builder, Runtime};
 
-use crate::args::ConsoleArgs;
+use crate::args::{ConsoleArgs, DevArgs};
 use crate::{EXIT_CONFIGURATION, EXIT_FAILED, complain};
 
 /// Where `klamm dev` serves the console, and how many ports it tries from there.
@@ -18,28 +18,12 @@ const PORTS_TRIED: u16 = 100;
 
 /// Serves the console until the process is stopped.
 pub(crate) fn run(args: &ConsoleArgs) -> ExitCode {
-    let (bootstrap, security) = match args.cluster.connection(args.login) {
-        Ok(connection) => connection,
+    let options = match options_of_command(args) {
+        Ok(options) => options,
         Err(error) => {
             complain(&error);
             return ExitCode::from(EXIT_CONFIGURATION);
         }
-    };
-    let schema_registry = match args.registry.address() {
-        Ok(address) => address,
-        Err(error) => {
-            complain(&error);
-            return ExitCode::from(EXIT_CONFIGURATION);
-        }
-    };
-    let options = ConsoleOptions {
-        bootstrap,
-        sample_interval: Some(ConsoleOptions::SAMPLE_INTERVAL),
-        security,
-        listen: args.listen,
-        has_login: args.login,
-        allow_remote: args.allow_remote,
-        schema_registry,
     };
     let (runtime, console) = match bind(options) {
         Ok(bound) => bound,
@@ -47,6 +31,7 @@ pub(crate) fn run(args: &ConsoleArgs) -> ExitCode {
             let fix = match error {
                 ConsoleError::NotLoopback { .. } => "add --login, or choose such an address with --listen",
                 ConsoleError::Listen { .. } => "--listen chooses another address",
+                ConsoleError::AuditLog { .. } => "--audit-log chooses another file",
             };
             complain(&format!("{error}; {fix}"));
             return ExitCode::from(EXIT_CONFIGURATION);
@@ -62,6 +47,35 @@ pub(crate) fn run(args: &ConsoleArgs) -> ExitCode {
             ExitCode::from(EXIT_FAILED)
         }
     }
+}
+
+fn options_of_command(args: &ConsoleArgs) -> Result<ConsoleOptions, String> {
+    let (bootstrap, security) = args.cluster.connection(args.login)?;
+    Ok(ConsoleOptions {
+        security,
+        has_login: args.login,
+        allow_remote: args.allow_remote,
+        schema_registry: args.registry.address()?,
+        connect: args.connect.address()?,
+        audit_log: args.audit_log.clone(),
+        ..ConsoleOptions::open(bootstrap, args.listen)
+    })
+}
+
+/// The console of a `klamm dev` cluster, still without the brokers and the port. It shares the nodes' audit log.
+///
+/// # Errors
+/// What is wrong with an argument, in one line.
+pub(crate) fn options_of_dev(args: &DevArgs) -> Result<ConsoleOptions, String> {
+    let audit_log = args.set.iter().rev().find_map(|setting| {
+        let (name, value) = setting.split_once('=')?;
+        (name.trim() == "klamm.audit.log.file").then(|| value.trim())
+    });
+    Ok(ConsoleOptions {
+        connect: args.connect.address()?,
+        audit_log: audit_log.filter(|path| !path.is_empty()).map(Into::into),
+        ..ConsoleOptions::open(Vec::new(), SocketAddr::from((Ipv4Addr::LOCALHOST, PORT)))
+    })
 }
 
 /// Serves the console on a thread of its own as long as the process lives; gives its address.
@@ -86,11 +100,14 @@ pub(crate) fn start(options: ConsoleOptions) -> Result<SocketAddr, ConsoleError>
 ///
 /// # Errors
 /// If no port is free.
-pub(crate) fn start_on_free_port(bootstrap: &str) -> Result<SocketAddr, ConsoleError> {
+pub(crate) fn start_on_free_port(
+    options: &ConsoleOptions,
+    bootstrap: &str,
+) -> Result<SocketAddr, ConsoleError> {
     let bootstrap = NodeAddress::parse_list(bootstrap).unwrap_or_default();
     let on = |port| {
         let listen = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-        start(ConsoleOptions::open(bootstrap.clone(), listen))
+        start(ConsoleOptions { bootstrap: bootstrap.clone(), listen, ..options.clone() })
     };
     let found = (PORT..PORT + PORTS_TRIED).find_map(|port| on(port).ok());
     found.map_or_else(|| on(0), Ok)

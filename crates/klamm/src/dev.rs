@@ -21,6 +21,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use klamm_console::ConsoleOptions;
 use klamm_node::StopReason;
 
 use crate::args::DevArgs;
@@ -56,6 +57,7 @@ pub(crate) fn run(args: &DevArgs) -> Result<(), DevError> {
             pid: cluster.pid,
         });
     }
+    let console = console::options_of_dev(args).map_err(DevError::Console)?;
     let stop = klamm_node::stop_requests()?;
     let layout = Layout::plan(args)?;
     if let Some(address) = args.containers {
@@ -77,7 +79,7 @@ pub(crate) fn run(args: &DevArgs) -> Result<(), DevError> {
         let node = RunningNode::start(plan).map_err(|source| DevError::Start { node: plan.id, source })?;
         cluster.nodes.push(node);
     }
-    let outcome = cluster.live(&layout);
+    let outcome = cluster.live(&layout, &console);
     let stopped = cluster.stop_all();
     outcome.and(stopped)
 }
@@ -94,13 +96,13 @@ struct DevCluster {
 
 impl DevCluster {
     /// Waits until all nodes are ready, then watches them until the user stops the cluster.
-    fn live(&mut self, layout: &Layout) -> Result<(), DevError> {
+    fn live(&mut self, layout: &Layout, console: &ConsoleOptions) -> Result<(), DevError> {
         let started = now();
         if !self.wait_until_ready(started)? {
             return Ok(());
         }
         let nodes: Vec<(u16, u32)> = self.nodes.iter().map(|node| (node.plan.id, node.pid())).collect();
-        let console = match console::start_on_free_port(&layout.bootstrap()) {
+        let console = match console::start_on_free_port(console, &layout.bootstrap()) {
             Ok(address) => Some(address),
             Err(error) => {
                 print_text(&format!("{error}\n"))?;

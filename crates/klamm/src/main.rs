@@ -4,6 +4,7 @@
 //! administration of [`klamm_cli`], and the web console of [`klamm_console`].
 
 mod args;
+mod connect;
 mod console;
 mod dev;
 mod health;

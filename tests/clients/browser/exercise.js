@@ -434,6 +434,75 @@ async function fillIn(page) {
   await see(page, "2,099,980");
 }
 
+/**
+ * The pages of Kafka Connect, with a mock of a worker.
+ * @param {Page} page
+ */
+async function connectors(page) {
+  for (const [name, address, text] of [
+    ["connectors", "/connect", "1 task failed"],
+    ["connector", "/connector?name=broken", "no file for pin"],
+    ["connector-edit", "/connector/edit?name=broken", "Remove secrets"],
+    ["connector-action", "/connector/action?name=broken&do=delete", "What will change"],
+    ["plugins", "/connect/plugins", "FileConnector"],
+    ["new-connector", "/new-connector?plugin=com.example.FileConnector", "More settings"],
+  ]) {
+    await open(page, address, text);
+    await inspect(page, name);
+  }
+}
+
+/**
+ * With a real worker, a file source is created, fails, shows why, is mended and delivers. This part runs only if
+ * KLAMM_PART names it. The directory KLAMM_FILES has the file orders.txt.
+ * @param {Page} page
+ */
+async function fileSource(page) {
+  const files = process.env.KLAMM_FILES;
+  const type = (name, text) => page.locator(`#values [name="${name}"]`).fill(text);
+  const click = (selector) => Promise.all([page.waitForNavigation(), page.click(selector)]);
+  await open(page, "/connect", "There is no connector yet");
+  await click('a[href="/connect/plugins"]');
+  await click('a[href$="FileStreamSourceConnector"]');
+  await type("name", "eu/orders");
+  await click("#values button");
+  await see(page, "rejects the name in its addresses");
+  await see(page, 'Missing required configuration "topic"');
+  await inspect(page, "real-objections");
+  await type("name", "orders: ä & b? #1+2;");
+  await type("set.topic", "orders");
+  // Connect accepts any path, and the task fails when it opens this one.
+  await type("set.file", path.join(files, "orders.txt", "today"));
+  await type("more", "db.password=open-sesame");
+  await click("#values button");
+  await inspect(page, "real-preview");
+  await click("#preview button");
+  const address = page.url();
+  await see(page, "1 task failed");
+  await see(page, "Not a directory");
+  await inspect(page, "real-failed");
+  await click('a[href^="/connector/edit"]');
+  assert(!(await page.content()).includes("open-sesame"), "the form shows a secret");
+  await type("set.file", path.join(files, "orders.txt"));
+  await click("#values button");
+  await click("#preview button");
+  await see(page, "1 of 1");
+  await see(page, "********");
+  await open(page, "/topics/orders", "second order");
+  await page.goto(address);
+  await page.waitForSelector('a[href="/topics/orders"]');
+  for (const [action, result] of [["pause", "paused"], ["resume", "1 of 1"], ["restart", "1 of 1"], ["restart-task", "1 of 1"]]) {
+    await click(`a[href*="do=${action}"]`);
+    await click("#preview button");
+    assert.equal(page.url(), address, await page.evaluate(() => document.body.innerText));
+    await see(page, result);
+  }
+  await click('a[href$="do=delete"]');
+  await page.type('[name="confirm"]', "orders: ä & b? #1+2;");
+  await click("#preview button");
+  await see(page, "There is no connector yet");
+}
+
 async function main() {
   if (PICTURES) fs.mkdirSync(PICTURES, { recursive: true });
   const browser = await puppeteer.launch({
@@ -454,7 +523,8 @@ async function main() {
     page.on("pageerror", (error) => problems.push(String(error)));
     page.on("dialog", (dialog) => problems.push(`a dialog: ${dialog.message()}`));
     await page.setViewport(DESK);
-    for (const part of [create, read, share, previews, change, others, odd, lose, stop, fillIn]) await part(page);
+    const parts = [create, read, share, previews, change, others, connectors, odd, lose, stop, fillIn];
+    for (const part of process.env.KLAMM_PART === "fileSource" ? [fileSource] : parts) await part(page);
     assert.deepEqual([...problems, ...findings], []);
     console.log("done");
   } finally {

@@ -175,7 +175,12 @@ impl LargeBroker {
             }
             Request::DescribeCluster(_) => {
                 let brokers = vec![DescribeClusterBroker { broker_id: 1, ..Default::default() }];
-                DescribeClusterResponse { brokers, ..Default::default() }.into()
+                DescribeClusterResponse {
+                    brokers,
+                    cluster_authorized_operations: i32::MAX,
+                    ..Default::default()
+                }
+                .into()
             }
             Request::DescribeConfigs(_) => DescribeConfigsResponse::default().into(),
             Request::DescribeAcls(_) => large_access::acls().into(),

@@ -5,6 +5,7 @@
 mod apache;
 mod browser;
 mod changes;
+mod connect;
 mod forms;
 mod history;
 mod large_access;

@@ -19,20 +19,30 @@ use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::browser::Browser;
+use super::connect::mock;
 use super::large_broker::LargeBroker;
 use super::{HOSTILE, produce, registry};
 
 const TEST: &str = "people_find_their_way_with_keys_only";
 
-#[tokio::test(flavor = "multi_thread")]
-async fn people_find_their_way_with_keys_only() {
+/// The command that runs the script on a console, unless the test is skipped for lack of its tools.
+pub(crate) async fn script(test: &str, console: &Browser) -> Option<Command> {
     let source = tools::workspace().join("tests/clients/browser");
     let packages = {
         let source = source.clone();
         spawn_blocking(move || NodePackages::of_lock("browser", &source)).await.unwrap()
     };
-    let Some(packages) = skip::unless(TEST, packages) else { return };
-    let Some(chromium) = skip::unless(TEST, tools::on_path("chromium")) else { return };
+    let packages = skip::unless(test, packages)?;
+    let chromium = skip::unless(test, tools::on_path("chromium"))?;
+    let mut command = Command::from(packages.command());
+    command.arg(source.join("exercise.js")).arg(format!("http://{}", console.address)).arg(chromium);
+    // Where a person wants to see the pages.
+    command.args(env::var_os("KLAMM_PICTURES")).kill_on_drop(true);
+    Some(command)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn people_find_their_way_with_keys_only() {
     let spec = ClusterSpec::default()
         .without_pings()
         .with("group.initial.rebalance.delay.ms", "0")
@@ -45,15 +55,13 @@ async fn people_find_their_way_with_keys_only() {
     let options = ConsoleOptions::open(cluster.bootstrap(), ([127, 0, 0, 1], 0).into());
     let with_login = Browser::of(ConsoleOptions { has_login: true, ..options.clone() }).await;
     let schema_registry = Some(format!("http://{}", registry::start().await).parse().unwrap());
-    let console = Browser::of(ConsoleOptions { schema_registry, ..options }).await;
+    let connect = format!("http://{}@{}", mock::LOGIN, mock::Worker::start(None).await.address).parse().ok();
+    let console = Browser::of(ConsoleOptions { schema_registry, connect, ..options }).await;
     let large_broker = LargeBroker::start().await;
     let large = Browser::without_history(vec![large_broker.endpoint.clone()]).await;
 
-    let mut command = Command::from(packages.command());
-    command.arg(source.join("exercise.js")).arg(format!("http://{}", console.address)).arg(chromium);
-    // Where a person wants to see the pages.
-    command.args(env::var_os("KLAMM_PICTURES"));
-    command.stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
+    let Some(mut command) = script(TEST, &console).await else { return };
+    command.stdin(Stdio::piped()).stdout(Stdio::piped());
     let mut script = command.spawn().unwrap();
     let mut answers = script.stdin.take().unwrap();
     let mut requests = BufReader::new(script.stdout.take().unwrap()).lines();

@@ -53,8 +53,8 @@ impl<'a> SecurityAdmin<'a> {
             ApiError::check(answer.error_code, answer.error_message.as_deref())?;
             Ok(answer.cluster_authorized_operations)
         });
-        // The number is negative if the broker does not report the operations.
-        found.await.map(|bits| bits < 0 || bits & (1 << operation.code()) != 0)
+        // The number is negative if the broker does not report the operations. That grants nothing.
+        found.await.map(|bits| bits >= 0 && bits & (1 << operation.code()) != 0)
     }
 
     /// All users with a password in the metadata, by name.

@@ -36,6 +36,11 @@ impl Fields {
         self.query.iter().map(|(name, value)| (name.as_str(), value.as_str()))
     }
 
+    /// The values that a form of ours has sent. Any other page can make a browser send a query.
+    pub(crate) fn body(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.body.iter().map(|(name, value)| (name.as_str(), value.as_str()))
+    }
+
     /// The values of the body and the query.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
         self.body.iter().chain(&self.query).map(|(name, value)| (name.as_str(), value.as_str()))

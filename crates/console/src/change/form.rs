@@ -10,6 +10,8 @@ pub(crate) struct ChangeForm {
     /// Where Cancel leads.
     pub(super) back: String,
     pub(super) fields: Vec<Field>,
+    /// Further fields in groups that start folded, each with its title.
+    pub(super) folds: Vec<(String, Vec<Field>)>,
     /// Whether the address has all values, so that the page opens with the preview.
     pub(super) is_complete: bool,
 }
@@ -33,15 +35,32 @@ pub(crate) struct Field {
     /// Only checkboxes have several.
     values: Vec<String>,
     pub(super) is_required: bool,
+    /// What is wrong with its value; empty if nothing.
+    pub(super) problem: String,
+    /// Whether it keeps its value, whatever the request has.
+    is_fixed: bool,
 }
 
 impl ChangeForm {
     pub(crate) fn new(section: Section, title: impl Into<String>, back: impl Into<String>) -> Self {
-        Self { section, title: title.into(), back: back.into(), fields: Vec::new(), is_complete: false }
+        Self {
+            section,
+            title: title.into(),
+            back: back.into(),
+            fields: Vec::new(),
+            folds: Vec::new(),
+            is_complete: false,
+        }
     }
 
     pub(crate) fn field(mut self, field: Field) -> Self {
         self.fields.push(field);
+        self
+    }
+
+    /// Adds fields that are seldom needed. They keep their values, as if they were [`Field::fixed`].
+    pub(crate) fn fold(mut self, title: String, fields: Vec<Field>) -> Self {
+        self.folds.push((title, fields));
         self
     }
 
@@ -52,7 +71,7 @@ impl ChangeForm {
 
     /// Puts the user's values in place of the defaults.
     pub(super) fn fill(&mut self, fields: &Fields) {
-        for field in self.fields.iter_mut().filter(|field| fields.has(&field.name)) {
+        for field in self.fields.iter_mut().filter(|field| !field.is_fixed && fields.has(&field.name)) {
             field.values = fields.all(&field.name).into_iter().map(str::to_owned).collect();
         }
     }
@@ -68,6 +87,8 @@ impl Field {
             options: Vec::new(),
             values: Vec::new(),
             is_required: false,
+            problem: String::new(),
+            is_fixed: false,
         }
     }
 
@@ -113,6 +134,15 @@ impl Field {
 
     pub(crate) fn required(self) -> Self {
         Self { is_required: true, ..self }
+    }
+
+    pub(crate) fn problem(self, problem: String) -> Self {
+        Self { problem, ..self }
+    }
+
+    /// For a change that works out the value of the field itself.
+    pub(crate) fn fixed(self) -> Self {
+        Self { is_fixed: true, ..self }
     }
 
     pub(super) fn first(&self) -> &str {

@@ -14,6 +14,7 @@ pub(crate) enum Section {
     Topics,
     Groups,
     Schemas,
+    Connect,
     Access,
     None,
 }
@@ -26,6 +27,8 @@ pub(crate) struct Frame {
     pub(crate) has_menu: bool,
     /// Whether the menu has schemas.
     pub(crate) has_schemas: bool,
+    /// Whether the menu has connectors.
+    pub(crate) has_connect: bool,
     /// The logged-in user, and the token of the logout form.
     pub(crate) user: Option<(String, Token)>,
 }
@@ -33,7 +36,7 @@ pub(crate) struct Frame {
 impl Frame {
     /// For a page that shows nothing of the cluster.
     pub(crate) fn anonymous() -> Self {
-        Self { section: Section::None, has_menu: false, has_schemas: false, user: None }
+        Self { section: Section::None, has_menu: false, has_schemas: false, has_connect: false, user: None }
     }
 
     /// For `aria-current` of the menu's entry.
@@ -43,6 +46,7 @@ impl Frame {
             Section::Topics => "topics",
             Section::Groups => "groups",
             Section::Schemas => "schemas",
+            Section::Connect => "connect",
             Section::Access => "access",
             Section::None => "",
         };

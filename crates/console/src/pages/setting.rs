@@ -8,6 +8,7 @@ use crate::app::App;
 use crate::change::{Change, ChangeForm, Command, Field, Fields, Preview};
 use crate::failure::Failure;
 use crate::html::page::Section;
+use crate::html::setting::in_words;
 use crate::html::text::{now, urlencoded};
 
 /// `POST /topics/{name}/settings`, and `/broker/setting?id=`
@@ -188,7 +189,7 @@ fn effect(
         None => "the default".to_owned(),
         Some(_) if is_hidden => "a secret value".to_owned(),
         Some("") => "an empty value".to_owned(),
-        Some(value) => value.to_owned(),
+        Some(value) => in_words(name, value),
     };
     let old = entry.and_then(|entry| entry.value.as_deref().or(entry.is_sensitive.then_some("")));
     if value.is_none() && entry.is_none_or(|entry| entry.source != owner.source) {

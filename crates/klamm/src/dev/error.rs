@@ -39,6 +39,9 @@ pub(crate) enum DevError {
         "cannot listen on {address} for containers: {source}; give --containers an address of this machine"
     )]
     Containers { address: SocketAddr, source: io::Error },
+    /// An option for the console is invalid.
+    #[error("{0}")]
+    Console(String),
     /// Signals cannot be caught, or standard output cannot be written.
     #[error("{0}")]
     System(#[from] io::Error),
@@ -51,6 +54,7 @@ impl DevError {
             Self::Node(error) => error.is_configuration(),
             Self::Layout(LayoutError::Settings { .. } | LayoutError::OwnSetting { .. })
             | Self::NoInput
+            | Self::Console(_)
             | Self::Containers { .. } => true,
             _ => false,
         }

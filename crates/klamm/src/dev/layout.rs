@@ -323,7 +323,15 @@ mod tests {
     use crate::dev::saved::CLUSTER_FILE;
 
     fn args(data: &Path, brokers: Option<u16>, port: u16) -> DevArgs {
-        DevArgs { brokers, data: data.to_owned(), port, set: Vec::new(), containers: None, ephemeral: false }
+        DevArgs {
+            brokers,
+            data: data.to_owned(),
+            port,
+            set: Vec::new(),
+            containers: None,
+            connect: Default::default(),
+            ephemeral: false,
+        }
     }
 
     #[test]

@@ -51,6 +51,17 @@ impl RegistryAddress {
         Ok(address)
     }
 
+    /// The URL of each node, and the header `Authorization` for it. Other HTTP services have such addresses too.
+    pub fn nodes(&self) -> Vec<(&str, Option<&str>)> {
+        let nodes = [self].into_iter().chain(&self.others);
+        nodes.map(|node| (node.url.as_str(), node.authorization.as_deref())).collect()
+    }
+
+    /// The certificates to trust for all nodes.
+    pub fn trust(&self) -> &HttpsTrust {
+        &self.trust
+    }
+
     /// Whether the address of every node includes a login.
     pub fn has_login(&self) -> bool {
         self.authorization.is_some() && self.others.iter().all(Self::has_login)

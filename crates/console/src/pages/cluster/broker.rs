@@ -98,7 +98,11 @@ pub(crate) async fn show(
         disks: own.into_iter().flatten().map(|disk| disk_row(disk, has_sizes)).collect(),
         charts: Charts::of_broker(app.history(), &range, id.0),
         pagination,
-        dynamic: entries.iter().filter(|entry| !entry.is_read_only).map(|entry| entry.name.clone()).collect(),
+        dynamic: entries
+            .iter()
+            .filter(|(entry, _)| !entry.is_read_only)
+            .map(|(entry, _)| entry.name.clone())
+            .collect(),
         rows: entries.into_iter().map(row).collect(),
         problem,
         data_age,

@@ -162,6 +162,12 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         ),
     },
     Campaign {
+        name: "connectors",
+        what: "in the console, a file source of a real Connect worker is created, fails, is mended and delivers",
+        minutes: 2,
+        work: with_nodes(&["console"], &["a_file_source_is_created"]),
+    },
+    Campaign {
         name: "iceberg",
         what: "the manual's Iceberg table has each record once, while the sink's worker and nodes are killed",
         minutes: 5,

@@ -137,7 +137,7 @@ const TABLE: [Row; 34] = [
         8,
         &[OS, CONFIG, TYPES, RECORD, PROTOCOL, SECURITY, CLIENT, LOG, SCHEMA, REGISTRY, CLI_RECORDS, PERF],
     ),
-    row(CONSOLE, 8, &[TYPES, SCHEMA, PROTOCOL, CLIENT, REGISTRY]),
+    row(CONSOLE, 8, &[TYPES, SCHEMA, PROTOCOL, SECURITY, CLIENT, REGISTRY]),
     row(TESTS, 8, &[TYPES, RECORD, PROTOCOL, CLIENT, TIER]),
     // A tool that measures the program from outside; nothing uses it.
     row(BENCH, 9, &[TYPES, RECORD, PROTOCOL, CLIENT, TESTS]),

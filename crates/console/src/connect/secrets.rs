@@ -1,0 +1,273 @@
+//! Finds the secrets among the settings of a connector, and removes them from the texts that a page shows.
+//!
+//! A setting is a secret if its plug-in says so, if its name or its value looks like one, or if the worker cannot
+//! say what its plug-in defines. A reference such as `${file:/etc/db:password}` only names a secret.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::sync::LazyLock;
+
+use futures_util::future::join_all;
+use regex::{Captures, Regex};
+
+use crate::connect::messages::{CLASS, Config, Definition, Validation};
+use crate::connect::workers::{ConnectError, Workers};
+
+/// What a page shows in place of a secret.
+pub(crate) const MASK: &str = "********";
+
+/// The plug-ins of one connector whose definitions are requested. The settings of further ones are masked.
+const PLUGINS_MAX: usize = 24;
+/// The characters of a worker's message that a page shows.
+const MESSAGE_CHARS_MAX: usize = 2_000;
+
+/// Settings of Connect itself, which are no secrets whatever the plug-in is.
+const PUBLIC: [&str; 7] = ["name", CLASS, "tasks.max", "topics", "topics.regex", "transforms", "predicates"];
+const CONVERTERS: [&str; 3] = ["key.converter", "value.converter", "header.converter"];
+/// The types of settings that hold no secret, whatever their names are.
+const PLAIN_TYPES: [&str; 6] = ["BOOLEAN", "SHORT", "INT", "LONG", "DOUBLE", "CLASS"];
+
+type Pattern = LazyLock<Result<Regex, regex::Error>>;
+
+static SECRET_NAME: Pattern = LazyLock::new(|| {
+    Regex::new(
+        r"(?ix) passw | passphrase | secret | jaas | user.?info | authorization | keyfile | connection.?string
+          | (^|[._-]) (pass|pwd|credentials?) $ | token $
+          | (api|access|account|private|license|keystore|sas|ssl).?key $",
+    )
+});
+/// A password in a URL, in its query or in a connection string. One of the groups is the password.
+static EMBEDDED: Pattern = LazyLock::new(|| {
+    Regex::new(
+        r#"(?ix) ://[^\s/:@]*:([^\s/]+)@ | jdbc:oracle:\w+:[^\s/@]+/([^\s@]+)@
+          | (?:password|passwd|pwd|secret|token|(?:api|access|account)[._-]?key)["']?=
+            (?:"([^"\n]+)"|'([^'\n]+)'|([^\s"'&;,]+))"#,
+    )
+});
+static REFERENCE: Pattern = LazyLock::new(|| Regex::new(r"^\$\{[^{}:]+:[^{}]+\}$"));
+
+/// The secrets of one connector.
+#[derive(Default)]
+pub(crate) struct Secrets {
+    /// The settings that plug-ins define as passwords.
+    passwords: BTreeSet<String>,
+    /// The settings that plug-ins define as numbers and the like.
+    plain: BTreeSet<String>,
+    /// The prefixes of the settings of plug-ins without a definition.
+    undefined: Vec<String>,
+    /// The texts to remove, the longest first.
+    values: BTreeSet<(Reverse<usize>, String)>,
+}
+
+impl Secrets {
+    /// Asks for the definitions of the plug-ins that `configs` name. These are versions of one connector.
+    pub(crate) async fn of(workers: &Workers, configs: &[&Config]) -> Result<Self, ConnectError> {
+        let plugins: BTreeSet<_> = configs.iter().flat_map(|config| plugins_of(config)).collect();
+        let requests: Vec<_> =
+            plugins.iter().take(PLUGINS_MAX).map(|(_, class)| workers.definitions(class)).collect();
+        let mut results = join_all(requests).await.into_iter();
+        let mut secrets = Self::default();
+        for (prefix, _) in plugins {
+            match results.next() {
+                Some(Ok(definitions)) => definitions.iter().for_each(|one| secrets.define(&prefix, one)),
+                None | Some(Err(ConnectError::Rejected { .. } | ConnectError::Unaddressable)) => {
+                    secrets.undefined.push(prefix);
+                }
+                Some(Err(error)) => return Err(error),
+            }
+        }
+        configs.iter().for_each(|config| secrets.add_values(config));
+        Ok(secrets)
+    }
+
+    /// Adds what a check of `config` has shown: more definitions, and the values behind references.
+    pub(crate) fn add_checked(&mut self, config: &Config, validation: &Validation) {
+        validation.configs.iter().flat_map(|one| &one.definition).for_each(|one| self.define("", one));
+        self.add_values(config);
+        for checked in validation.values() {
+            if config.get(&checked.name).is_some_and(|written| written.contains("${"))
+                && let Some(resolved) = &checked.value
+            {
+                self.add_value(resolved);
+            }
+        }
+    }
+
+    fn define(&mut self, prefix: &str, definition: &Definition) {
+        let name = format!("{prefix}{}", definition.name);
+        if definition.kind == "PASSWORD" {
+            self.passwords.insert(name);
+        } else if PLAIN_TYPES.contains(&definition.kind.as_str()) {
+            self.plain.insert(name);
+        }
+    }
+
+    fn add_values(&mut self, config: &Config) {
+        for (name, value) in config {
+            if self.is_secret(name, value) {
+                self.add_value(value);
+            }
+        }
+    }
+
+    fn add_value(&mut self, value: &str) {
+        // An error may quote a value without its spaces, or only a line or the password in it.
+        let parts =
+            [value.trim()].into_iter().chain(value.lines().map(str::trim).filter(|line| line.len() >= 8));
+        for part in parts.chain(embedded(value)).filter(|part| !part.is_empty()) {
+            self.values.insert((Reverse(part.len()), part.to_owned()));
+        }
+    }
+
+    /// Whether no page may show this value of a setting.
+    pub(crate) fn is_secret(&self, name: &str, value: &str) -> bool {
+        if PUBLIC.contains(&name) || prefix_of_plugin(name).is_some() || is_reference(value) {
+            return false;
+        }
+        self.passwords.contains(name)
+            || self.undefined.iter().any(|prefix| name.starts_with(prefix))
+            || !embedded(value).is_empty()
+            || (!self.plain.contains(name)
+                && SECRET_NAME.as_ref().map_or(true, |pattern| pattern.is_match(name)))
+    }
+
+    /// The value of a setting as a page may show it.
+    pub(crate) fn shown<'a>(&self, name: &str, value: &'a str) -> &'a str {
+        if !value.is_empty() && self.is_secret(name, value) { MASK } else { value }
+    }
+
+    /// A text of the worker without the connector's secrets, and without what looks like a password.
+    pub(crate) fn mask(&self, text: &str) -> String {
+        let mut masked = text.to_owned();
+        for (_, value) in &self.values {
+            // The placeholder is one character, so a short secret cannot make the text grow again and again.
+            masked = masked.replace(value, "\0");
+        }
+        let Ok(pattern) = &*EMBEDDED else { return MASK.to_owned() };
+        let hide = |found: &Captures<'_>| match password_of(found) {
+            Some(password) => {
+                let start = found.get_match().start();
+                format!("{}\0{}", &found[0][..password.start() - start], &found[0][password.end() - start..])
+            }
+            None => found[0].to_owned(),
+        };
+        pattern.replace_all(&masked, hide).replace('\0', MASK)
+    }
+
+    /// Like [`Self::mask`], and short enough for a line of a page.
+    pub(crate) fn message(&self, text: &str) -> String {
+        cut(self.mask(text), MESSAGE_CHARS_MAX)
+    }
+
+    pub(crate) fn mask_error(&self, error: ConnectError) -> ConnectError {
+        error.map_message(|message| self.message(message))
+    }
+}
+
+/// The beginning of a text, with a mark if there is more.
+pub(crate) fn cut(mut text: String, chars_max: usize) -> String {
+    if let Some((end, _)) = text.char_indices().nth(chars_max) {
+        text.truncate(end);
+        text.push('…');
+    }
+    text
+}
+
+/// The plug-ins that the settings name, each with the prefix of its own settings.
+fn plugins_of(config: &Config) -> Vec<(String, String)> {
+    let plugin = |(name, class): (&String, &String)| Some((prefix_of_plugin(name)?, class.trim().to_owned()));
+    config.iter().filter_map(plugin).collect()
+}
+
+/// If the setting names a plug-in, the prefix of that plug-in's settings.
+fn prefix_of_plugin(name: &str) -> Option<String> {
+    let has_alias =
+        (name.starts_with("transforms.") || name.starts_with("predicates.")) && name.split('.').count() == 3;
+    match name {
+        CLASS => Some(String::new()),
+        _ if CONVERTERS.contains(&name) => Some(format!("{name}.")),
+        _ => name.strip_suffix(".type").filter(|_| has_alias).map(|alias| format!("{alias}.")),
+    }
+}
+
+fn is_reference(value: &str) -> bool {
+    REFERENCE.as_ref().is_ok_and(|pattern| pattern.is_match(value.trim()))
+}
+
+/// The passwords that are a part of a value.
+fn embedded(value: &str) -> Vec<&str> {
+    let Ok(pattern) = &*EMBEDDED else { return vec![value] };
+    let passwords = pattern.captures_iter(value).filter_map(|found| Some(password_of(&found)?.as_str()));
+    passwords.collect()
+}
+
+fn password_of<'a>(found: &Captures<'a>) -> Option<regex::Match<'a>> {
+    found.iter().skip(1).flatten().next().filter(|password| !is_reference(password.as_str()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn config(pairs: &[(&str, &str)]) -> Config {
+        pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
+    }
+
+    #[test]
+    fn secrets_are_known_by_their_definitions_names_and_values() {
+        let mut secrets = Secrets { undefined: vec!["transforms.odd.".to_owned()], ..Secrets::default() };
+        for (name, kind) in [("pin", "PASSWORD"), ("secret.ttl.ms", "LONG")] {
+            secrets.define(
+                "",
+                &Definition { name: name.to_owned(), kind: kind.to_owned(), ..Definition::default() },
+            );
+        }
+        for (name, value) in [
+            ("pin", "1"),
+            ("transforms.odd.salt", "a"),
+            ("aws.secret.access.key", "a"),
+            ("producer.override.sasl.jaas.config", "a"),
+            ("value.converter.basic.auth.user.info", "a:b"),
+            ("snowflake.private.key", "a"),
+            ("connection.uri", "mongodb://anna:p@ss@db/orders"),
+            ("connection.url", "jdbc:sqlserver://db;user=a;Password=b"),
+            ("connection.url", "jdbc:oracle:thin:anna/b@db"),
+            ("pin", "${file:/a:b}c"),
+        ] {
+            assert_eq!(secrets.shown(name, value), MASK, "{name}={value}");
+        }
+        for (name, value) in [
+            ("secret.ttl.ms", "5"),
+            ("pin", "${file:/etc/db:password}"),
+            ("connection.url", "jdbc:postgresql://db:5432/a?password=${env:PASSWORD}"),
+            ("key.converter", "StringConverter"),
+            ("transforms.odd.type", "Odd"),
+            ("message.key.columns", "id"),
+        ] {
+            assert_eq!(secrets.shown(name, value), value, "{name}");
+        }
+    }
+
+    #[test]
+    fn a_trace_loses_whole_secrets_their_parts_and_other_passwords() {
+        let mut secrets = Secrets::default();
+        let jaas = "Module required password=\"inner one\";";
+        secrets.add_values(&config(&[
+            ("password", "*"),
+            ("a.password", "*long"),
+            ("sasl.jaas.config", jaas),
+        ]));
+        assert_eq!(
+            secrets.mask("*long or * or inner one at https://anna:old@db/?pwd=older&a=b"),
+            "* or * or * at https://anna:*@db/?pwd=*&a=b".replace('*', MASK)
+        );
+    }
+
+    #[test]
+    fn the_value_behind_a_reference_is_masked_in_errors() {
+        let response = r#"{"configs":[{"value":{"name":"user","value":"resolved","visible":true}}]}"#;
+        let mut secrets = Secrets::default();
+        secrets.add_checked(&config(&[("user", "${file:/a:b}")]), &serde_json::from_str(response).unwrap());
+        assert_eq!(secrets.mask("Invalid value resolved"), format!("Invalid value {MASK}"));
+    }
+}
