@@ -24,7 +24,7 @@ use crate::change;
 use crate::connect::workers::Workers;
 use crate::history::sampler::{self, RoundKind};
 use crate::html::page::Problem;
-use crate::pages::cluster::{broker, overview, partitions};
+use crate::pages::cluster::{broker, mirrors, overview, partitions};
 use crate::pages::groups::{self, group, replay};
 use crate::pages::topics::{self, deleted, live, messages, produce, record, settings, topic};
 use crate::pages::{access, connect, search, setting, subject_changes, subjects};
@@ -213,6 +213,7 @@ fn router(site: Site) -> Router {
         .route("/group", get(group::show))
         .route("/group/replay", get(replay::list).post(replay::send))
         .route("/cluster", get(overview::show))
+        .route("/mirrors", get(mirrors::show))
         .route("/partitions", get(partitions::list))
         .route("/broker", get(broker::show))
         .merge(access_and_changes())

@@ -8,6 +8,7 @@ pub(crate) mod disks;
 pub(crate) mod health;
 pub(crate) mod lag;
 pub(crate) mod loader;
+pub(crate) mod mirrors;
 pub(crate) mod readers;
 pub(crate) mod snapshot;
 pub(crate) mod tiered;

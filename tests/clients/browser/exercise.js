@@ -399,6 +399,14 @@ async function lose(page) {
   await see(page, "3 of 3");
 }
 
+/** @param {Page} page */
+async function mirrors(page) {
+  await ask("mirror");
+  await open(page, "/mirrors", "Failed partitions");
+  await see(page, DRAWN);
+  await inspect(page, "mirrors");
+}
+
 /**
  * Stop ends a search that waits for a broker: in the browser, and in the console.
  * @param {Page} page
@@ -523,7 +531,7 @@ async function main() {
     page.on("pageerror", (error) => problems.push(String(error)));
     page.on("dialog", (dialog) => problems.push(`a dialog: ${dialog.message()}`));
     await page.setViewport(DESK);
-    const parts = [create, read, share, previews, change, others, connectors, odd, lose, stop, fillIn];
+    const parts = [create, read, share, previews, change, others, connectors, odd, lose, mirrors, stop, fillIn];
     for (const part of process.env.KLAMM_PART === "fileSource" ? [fileSource] : parts) await part(page);
     assert.deepEqual([...problems, ...findings], []);
     console.log("done");

@@ -13,6 +13,7 @@ mod large_broker;
 mod login;
 mod measurement;
 mod messages;
+mod mirrors;
 mod pages;
 mod queues;
 mod registry;
@@ -67,7 +68,9 @@ async fn produce(admin: &Admin, at: &TopicPartition, timestamp: i64, key: &str, 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_is_seen_and_changed_in_the_browser() {
     let cluster = one_node().await;
-    see_and_change(&Browser::open(cluster.bootstrap()).await, &cluster.admin()).await;
+    let browser = Browser::open(cluster.bootstrap()).await;
+    see_and_change(&browser, &cluster.admin()).await;
+    mirrors::a_mirror_shows_its_lag_and_its_failures(&browser, &cluster.admin()).await;
     steps!(&cluster; queues::share_groups_and_streams_groups_are_seen_and_reset);
 }
 

@@ -1,5 +1,6 @@
-//! Measures the pages of `klamm console` for a large cluster, and their effect on a producer.
+//! Measures the pages of `klamm console` for a large cluster, its memory, and its effect on a producer.
 
+use std::net::SocketAddr;
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -16,12 +17,46 @@ use tokio::time::{Instant, sleep};
 use crate::browser::is_loading;
 
 use super::browser::Browser;
+use super::connect::mock::{LOGIN, Worker};
+use super::mirrors;
 use super::scale::{PAGES, groups, partition_count, topics, topics_of_group, value};
 
+/// The pages that the mock of `scale.rs` cannot serve, or that have no text to wait for.
+const MORE_PAGES: [&str; 27] = [
+    "/cluster?range=24h",
+    "/topics/wide/history",
+    "/topics/wide/settings",
+    "/topics/wide?field=value&how=contains&text=anna&field=key&how=is&text=none&match=any",
+    "/topics/wide/empty?to=latest",
+    "/topics/topic-00000/export?format=csv",
+    "/deleted-topics",
+    "/mirrors",
+    "/mirrors?name=999",
+    "/group/delete?id=all",
+    "/broker/setting?id=1&name=log.retention.ms&value=9999999999&preview",
+    "/access/acl",
+    "/access/acl/remove",
+    "/access/user",
+    "/access/user/delete?user=anna",
+    "/access/quota",
+    "/schemas",
+    "/schema?subject=wide-value",
+    "/new-schema?subject=wide-value",
+    "/schema/level?level=FULL&preview",
+    "/schema/delete?subject=wide-value",
+    "/connect",
+    "/connect/plugins",
+    "/connector?name=archive",
+    "/connector/edit?name=archive",
+    "/connector/action?name=archive&do=delete",
+    "/new-connector?plugin=com.example.FileConnector",
+];
+/// The time within which each page is to be served.
+const PAGE_TIME_MAX: Duration = Duration::from_millis(200);
 /// The pages that stay open beside the producer.
-const OPEN_PAGES: [&str; 5] = ["/topics", "/cluster", "/groups", "/group?id=all", "/topics/wide/partitions"];
-/// How often the producer runs with and without open pages, in turns.
-const ROUNDS: usize = 4;
+const OPEN_PAGES: [&str; 5] = ["/topics", "/cluster", "/groups", "/group?id=all", "/topics/wide/history"];
+/// How often the producer runs with and without a new console, in turns.
+const ROUNDS: usize = 2;
 
 struct Size {
     /// Without the topic `wide`.
@@ -36,7 +71,7 @@ impl Size {
         if binary().unwrap().parent().is_some_and(|dir| dir.ends_with("debug")) {
             Self { topics: 100, phase: Duration::from_secs(2) }
         } else {
-            Self { topics: 10_000, phase: Duration::from_secs(30) }
+            Self { topics: 10_000, phase: Duration::from_secs(15) }
         }
     }
 
@@ -53,11 +88,12 @@ struct ConsoleProcess {
 }
 
 impl ConsoleProcess {
-    async fn start(cluster: &Cluster) -> Self {
+    async fn start(cluster: &Cluster, worker: SocketAddr) -> Self {
         let mut command = Command::new(binary().unwrap());
         command
             .args(["console", "--listen", "127.0.0.1:0", "--bootstrap-server"])
-            .arg(cluster.endpoint(1).to_string());
+            .arg(cluster.endpoint(1).to_string())
+            .arg(format!("--connect=http://{LOGIN}@{worker}"));
         let mut process = command.stdout(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
         let line = BufReader::new(process.stdout.take().unwrap()).lines().next_line().await.unwrap().unwrap();
         Self { browser: Browser::at(line.rsplit('/').next().unwrap().parse().unwrap()), process }
@@ -66,8 +102,43 @@ impl ConsoleProcess {
     async fn time(&self, path: &str) -> (Duration, Response) {
         let start = Instant::now();
         let page = self.browser.get_once(path).await;
-        assert!(page.status < 400 || path == "/topics/missing", "{path}: {page:?}");
         (start.elapsed(), page)
+    }
+
+    /// Its resident memory, the peak of that, and the processor time that it has used.
+    fn usage(&self) -> String {
+        let read =
+            |file| std::fs::read_to_string(format!("/proc/{}/{file}", self.process.id().unwrap())).unwrap();
+        let status = read("status");
+        let mebibytes = |name| {
+            let line = status.lines().find_map(|line| line.strip_prefix(name)).unwrap();
+            line.split_whitespace().next().unwrap().parse::<u64>().unwrap() / 1024
+        };
+        // These two fields have the time in user mode and in the kernel, in hundredths of a second.
+        let ticks: u64 =
+            read("stat").split(' ').skip(13).take(2).map(|ticks| ticks.parse::<u64>().unwrap()).sum();
+        let time = Duration::from_millis(10 * ticks);
+        format!(
+            "{} MiB resident, {} MiB at most, {time:.1?} of a processor",
+            mebibytes("VmRSS:"),
+            mebibytes("VmHWM:")
+        )
+    }
+
+    /// The latencies of the producer while [`OPEN_PAGES`] are open.
+    async fn beside(&self, producer: &Producer, phase: Duration) -> Vec<Duration> {
+        let refresh = async {
+            // The script requests a page every second while parts of it are loading.
+            let mut ticks = tokio::time::interval(Duration::from_secs(1) / OPEN_PAGES.len() as u32);
+            for path in OPEN_PAGES.iter().cycle() {
+                ticks.tick().await;
+                self.time(path).await;
+            }
+        };
+        tokio::select! {
+            times = latencies(producer, phase) => times,
+            () = refresh => unreachable!("the pages are refreshed for ever"),
+        }
     }
 
     async fn stop(mut self) {
@@ -79,7 +150,11 @@ impl ConsoleProcess {
 #[ignore = "a measurement: run it with KLAMM_BIN set to a release build, and --nocapture"]
 async fn measure_pages_of_a_large_cluster() {
     let size = Size::chosen();
-    let spec = ClusterSpec { nodes: 1, ..ClusterSpec::default() }.with("log.retention.ms", "-1");
+    let spec = ClusterSpec { nodes: 1, ..ClusterSpec::default() }
+        .with("log.retention.ms", "-1")
+        .with("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")
+        .with("super.users", "User:ANONYMOUS")
+        .with_registry();
     let cluster = Cluster::start(&spec).await.unwrap();
     let limit = Duration::from_secs(120);
     let options =
@@ -90,8 +165,21 @@ async fn measure_pages_of_a_large_cluster() {
     fill(&admin, &producer, &size).await;
     println!("{} topics were created in {:.1?}", size.topics + 1, start.elapsed());
     settle(&producer, size.phase / 6).await;
-    measure_pages(&cluster).await;
-    measure_producer(&cluster, &producer, size.phase).await;
+    let worker = Worker::start(None).await.address;
+
+    let mut console = ConsoleProcess::start(&cluster, worker).await;
+    let start = Instant::now();
+    console.browser.read_token().await;
+    let schema = [("subject", "wide-value"), ("kind", "AVRO"), ("schema", "\"int\""), ("operation", "save")];
+    assert_eq!(console.browser.post("/new-schema", &schema).await.status, 303);
+    let failed = measure_pages(&console).await;
+    println!("the console after all pages, at {:.0?}: {}", start.elapsed(), console.usage());
+    let beside = console.beside(&producer, 2 * size.phase).await;
+    println!("the console with five open pages, at {:.0?}: {}", start.elapsed(), console.usage());
+    console.stop().await;
+    println!("producer beside that console: {}", summary(beside));
+    measure_new_consoles(&cluster, worker, &producer, size.phase).await;
+    assert!(failed.is_empty(), "these pages have shown an error: {failed:#?}");
 }
 
 /// Waits until the node has finished the work that follows the creation of the logs: for three windows in a row, the
@@ -103,7 +191,7 @@ async fn settle(producer: &Producer, window: Duration) {
     while quiet < 3 {
         let mut times = latencies(producer, window).await;
         quiet = if percentile(&mut times, 99) < 5 * percentile(&mut times, 50) { quiet + 1 } else { 0 };
-        if start.elapsed() > 24 * window {
+        if start.elapsed() > 16 * window {
             println!("the cluster has NOT settled in {:.0?}: {}", start.elapsed(), summary(times));
             return;
         }
@@ -111,54 +199,57 @@ async fn settle(producer: &Producer, window: Duration) {
     println!("the cluster has settled in {:.0?}", start.elapsed());
 }
 
-/// Each page gets a new console, so that its first request finds nothing cached and no connection open.
-async fn measure_pages(cluster: &Cluster) {
-    println!("| page | first | complete after | slowest until then | median of 21 after it | bytes |");
+/// The console is new, so the pages compete with its first round of samples and with their own loads. Returns the
+/// pages that have shown an error.
+async fn measure_pages(console: &ConsoleProcess) -> Vec<String> {
+    println!("| page | first | complete after | median of 11 after it | slowest | bytes |");
     println!("|---|---|---|---|---|---|");
-    for (path, _) in PAGES {
-        let (console, mut times) = (ConsoleProcess::start(cluster).await, Vec::new());
+    let mut failed = Vec::new();
+    let mut slow = Vec::new();
+    for path in PAGES.iter().map(|(path, _)| *path).chain(MORE_PAGES) {
         let start = Instant::now();
         let (first, mut page) = console.time(path).await;
-        let (mut slowest, mut bytes) = (first, page.body.len());
+        let mut slowest = first;
         while is_loading(&page) {
             assert!(start.elapsed() < Duration::from_secs(180), "{path}: {page:?}");
             sleep(Duration::from_millis(300)).await;
             let time;
             (time, page) = console.time(path).await;
-            (slowest, bytes) = (slowest.max(time), bytes.max(page.body.len()));
+            slowest = slowest.max(time);
         }
         let complete = start.elapsed();
-        for _ in 0..21 {
+        let mut times = Vec::new();
+        for _ in 0..11 {
             times.push(console.time(path).await.0);
         }
+        slowest = slowest.max(percentile(&mut times, 100));
         let median = percentile(&mut times, 50);
-        println!("| `{path}` | {first:.1?} | {complete:.1?} | {slowest:.1?} | {median:.1?} | {bytes} |");
-        console.stop().await;
+        println!(
+            "| `{path}` | {first:.1?} | {complete:.1?} | {median:.1?} | {slowest:.1?} | {} |",
+            page.body.len()
+        );
+        slow.extend((slowest > PAGE_TIME_MAX).then_some(path));
+        // A page that is not found, or a change that is refused, has another status below 500.
+        failed.extend((page.status >= 500).then(|| format!("{path}: {page:?}")));
+        if page.status != 200 {
+            println!("| its status is {} |", page.status);
+        }
     }
+    println!("pages that have once taken more than {PAGE_TIME_MAX:?}: {slow:?}");
+    failed
 }
 
-/// Each phase with open pages has a new console, which is the worst case: it loads everything during the phase.
-async fn measure_producer(cluster: &Cluster, producer: &Producer, phase: Duration) {
-    let (mut without, mut with, mut pages) = (Vec::new(), Vec::new(), Vec::new());
+/// A new console is the worst case for a producer: it loads everything during the phase.
+async fn measure_new_consoles(cluster: &Cluster, worker: SocketAddr, producer: &Producer, phase: Duration) {
+    let mut without = Vec::new();
+    let mut with = Vec::new();
     for round in 1..=ROUNDS {
         let alone = latencies(producer, phase).await;
-        let console = ConsoleProcess::start(cluster).await;
-        let mut beside = Vec::new();
-        let refresh = async {
-            // The script requests a page every second while parts of it are loading.
-            let mut ticks = tokio::time::interval(Duration::from_secs(1) / OPEN_PAGES.len() as u32);
-            for path in OPEN_PAGES.iter().cycle() {
-                ticks.tick().await;
-                pages.push(console.time(path).await.0);
-            }
-        };
-        tokio::select! {
-            times = latencies(producer, phase) => beside.extend(times),
-            () = refresh => {}
-        }
+        let console = ConsoleProcess::start(cluster, worker).await;
+        let beside = console.beside(producer, phase).await;
         console.stop().await;
         println!(
-            "round {round}: alone {}; with open pages {}",
+            "round {round}: alone {}; beside a new console {}",
             summary(alone.clone()),
             summary(beside.clone())
         );
@@ -166,13 +257,17 @@ async fn measure_producer(cluster: &Cluster, producer: &Producer, phase: Duratio
         with.extend(beside);
     }
     println!("producer alone: {}", summary(without));
-    println!("producer with five open pages: {}", summary(with));
-    println!("the open pages meanwhile: {}", summary(pages));
+    println!("producer beside a new console: {}", summary(with));
 }
 
 async fn fill(admin: &Admin, producer: &Producer, size: &Size) {
-    let topic =
-        |name: String| NewTopic { partitions: Some(partition_count(&name)), name, ..NewTopic::default() };
+    // Every tenth topic is a mirror.
+    let topic = |name: String| NewTopic {
+        partitions: Some(partition_count(&name)),
+        configs: if name.ends_with('9') { mirrors::settings() } else { Vec::new() },
+        name,
+        ..NewTopic::default()
+    };
     for chunk in size.limit(topics()).into_iter().map(topic).collect::<Vec<_>>().chunks(500) {
         for (_, result) in admin.create_topics(chunk, false).await.unwrap() {
             result.unwrap();

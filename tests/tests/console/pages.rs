@@ -90,6 +90,10 @@ async fn people_find_their_way_with_keys_only() {
                 String::new()
             }
             "produce odd values" => send_odd_values(&cluster).await,
+            "mirror" => {
+                super::mirrors::create(&cluster.admin()).await;
+                String::new()
+            }
             "login" => with_login.origin.clone(),
             "large cluster" => large.origin.clone(),
             "done" => break,

@@ -112,7 +112,8 @@ impl Chart {
             label: values.label,
             path: path(&values.slots, top),
             newest: unit.text(values.newest),
-            highest: unit.text(highest(&values.slots)),
+            // The newest sample may exceed the mean of its slot.
+            highest: unit.text(highest(&[highest(&values.slots), values.newest])),
         };
         let row = |slot: usize| {
             let values = lines.iter().map(|line| line.slots[slot]);

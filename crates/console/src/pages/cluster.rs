@@ -1,6 +1,7 @@
 //! The health of the cluster, and its brokers.
 
 pub(crate) mod broker;
+pub(crate) mod mirrors;
 mod moves;
 pub(crate) mod overview;
 pub(crate) mod partitions;

@@ -15,6 +15,7 @@ use crate::state::disks::Disks;
 use crate::state::health::{ReplicaLags, load_replica_lags};
 use crate::state::lag::GroupLag;
 use crate::state::loader::Loader;
+use crate::state::mirrors::Mirror;
 use crate::state::readers::AllReaders;
 use crate::state::tiered::TieredSizes;
 use crate::state::topic_list::Topics;
@@ -33,6 +34,7 @@ pub(crate) struct Snapshot {
     tiered_sizes: Cached<TieredSizes>,
     diagnosis: Cached<Diagnosis>,
     replica_lags: Cached<ReplicaLags>,
+    mirrors: Cached<Vec<Mirror>>,
     record_counts: CachedByName<RecordCount>,
     group_list: Cached<Vec<GroupSummary>>,
     groups: CachedByName<GroupLag>,
@@ -52,6 +54,7 @@ impl Snapshot {
             tiered_sizes: Cached::new(loader),
             diagnosis: Cached::new(loader),
             replica_lags: Cached::new(loader),
+            mirrors: Cached::new(loader),
             record_counts: CachedByName::new(loader),
             group_list: Cached::new(loader),
             groups: CachedByName::new(loader),
@@ -112,6 +115,10 @@ impl Snapshot {
         let admin = self.replica_admin.clone();
         let topics = Arc::clone(&topics.value);
         self.diagnosis.get(|load| Diagnosis::load(admin, topics, load.pace)).await
+    }
+
+    pub(crate) async fn mirrors(&self) -> Lookup<Vec<Mirror>> {
+        self.mirrors.get(|load| Mirror::load_all(self.admin.clone(), load.pace)).await
     }
 
     pub(crate) async fn record_count(&self, topic: &TopicView) -> Lookup<RecordCount> {

@@ -2,6 +2,7 @@
 
 use std::ops::Deref;
 
+use klamm_client::mirror::{MIRROR_STATE, MirrorState};
 use klamm_client::{Admin, ApiError, Cluster, ConfigEntry, Operation, TopicView};
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::MetadataRequest;
@@ -20,8 +21,10 @@ pub(crate) struct Topic {
     pub(crate) view: TopicView,
     /// Whether a registry keeps its schemas here. The topic then counts as internal.
     pub(crate) holds_schemas: bool,
-    /// Whether it has records in an object store. Only [`Self::with_tiering`] finds this out.
+    /// Whether it has records in an object store. Only [`Self::with_marks`] finds this out.
     pub(crate) is_tiered: bool,
+    /// Whether only a mirror may write to it. Only [`Self::with_marks`] finds this out.
+    pub(crate) is_mirror: bool,
     /// A bit for each authorized operation; negative if the broker does not report them.
     operations: i32,
 }
@@ -48,7 +51,7 @@ impl Topic {
                     view.partitions.len() == 1 && schema_topics(cluster).await?.contains(name);
                 view.is_internal |= holds_schemas;
                 let operations = topic.topic_authorized_operations;
-                Ok(Some(Self { view, holds_schemas, is_tiered: false, operations }))
+                Ok(Some(Self { view, holds_schemas, is_tiered: false, is_mirror: false, operations }))
             }
             Err(error) => match error.code {
                 ErrorCode::UnknownTopicOrPartition | ErrorCode::TopicAuthorizationFailed => Ok(None),
@@ -57,12 +60,17 @@ impl Topic {
         }
     }
 
-    /// Adds whether the topic is tiered, if the user may see its settings.
-    pub(crate) async fn with_tiering(mut self, admin: &Admin) -> Self {
+    /// Adds whether the topic is tiered or a mirror, if the user may see its settings.
+    pub(crate) async fn with_marks(mut self, admin: &Admin) -> Self {
         if self.allows(Operation::DescribeConfigs) {
             let names = std::slice::from_ref(&self.view.name);
-            let found = ConfigEntry::of_topics(admin, names, &[TIERED_SETTING]).await.unwrap_or_default();
+            let found = ConfigEntry::of_topics(admin, names, &[TIERED_SETTING, MIRROR_STATE])
+                .await
+                .unwrap_or_default();
             self.is_tiered = found.values().any(|entries| is_tiered(entries));
+            let state = found.values().flatten().find(|entry| entry.name == MIRROR_STATE);
+            let state = state.and_then(|entry| entry.value.as_deref()?.parse::<MirrorState>().ok());
+            self.is_mirror = state.is_some_and(|state| state != MirrorState::Stopped);
         }
         self
     }

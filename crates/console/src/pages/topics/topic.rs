@@ -38,6 +38,7 @@ pub(crate) struct Head {
     pub(crate) partitions: usize,
     pub(crate) is_internal: bool,
     pub(crate) is_tiered: bool,
+    pub(crate) is_mirror: bool,
     /// What the deletion of the topic would mean, if it holds schemas.
     pub(crate) schema_warning: Option<&'static str>,
     pub(crate) may_write: bool,
@@ -54,6 +55,7 @@ impl Head {
             partitions: topic.partitions.len(),
             is_internal: topic.is_internal,
             is_tiered: topic.is_tiered,
+            is_mirror: topic.is_mirror,
             schema_warning: topic.holds_schemas.then_some(SCHEMA_TOPIC_WARNING),
             may_write: topic.allows(Operation::Write),
             may_delete: topic.allows(Operation::Delete),
