@@ -28,6 +28,7 @@ pub mod distribution;
 mod error;
 pub mod examples;
 mod faults;
+pub mod mirror;
 mod nodes;
 pub mod replicas;
 pub mod requests;

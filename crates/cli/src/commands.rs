@@ -1,6 +1,6 @@
 //! The nouns.
 
-use std::io::{self, Write as _};
+use std::io;
 
 use clap::Subcommand;
 
@@ -13,6 +13,7 @@ pub(crate) mod config;
 mod context;
 pub(crate) mod group;
 mod log;
+pub(crate) mod mirror;
 mod node;
 mod offset;
 mod partition;
@@ -83,7 +84,7 @@ pub enum AdminCommand {
 /// Runs a command on the process's stdout and stderr, and returns how it ended.
 pub fn run(command: AdminCommand) -> Exit {
     let mut stdout = io::BufWriter::new(io::stdout().lock());
-    let mut exit = match command {
+    let exit = match command {
         AdminCommand::Topic(command) => conclude(command.run(&mut stdout)),
         AdminCommand::Group(command) => conclude(command.run(&mut stdout)),
         AdminCommand::Schema(command) => conclude(command.run(&mut stdout)),
@@ -102,10 +103,11 @@ pub fn run(command: AdminCommand) -> Exit {
         AdminCommand::Perf(command) => conclude(command.run(&mut stdout)),
         AdminCommand::Log(command) => command.run(&mut stdout),
     };
-    if let Err(error) = stdout.flush() {
-        exit = exit.max(complain(&Failure::Output(error)));
-    }
-    exit
+    flushed(exit, &mut stdout)
+}
+
+fn flushed(exit: Exit, stdout: &mut impl io::Write) -> Exit {
+    stdout.flush().map_or_else(|error| exit.max(complain(&Failure::Output(error))), |()| exit)
 }
 
 /// Returns the exit code of `result`, and prints an error.

@@ -59,6 +59,9 @@ pub(crate) enum Failure {
     /// A broker returned an error, or none responded.
     #[error(transparent)]
     Client(#[from] ClientError),
+    /// The same for the source of a mirror.
+    #[error("the source: {0}")]
+    Source(ClientError),
     /// The cluster rejected one item of several.
     #[error("{subject}: {error}")]
     Rejected {
@@ -216,7 +219,9 @@ impl Failure {
     pub(crate) fn exit(&self) -> Exit {
         match self {
             _ if self.is_broken_pipe() => Exit::Done,
-            Self::Client(error) | Self::Partition { error, .. } if error.is_unreachable() => {
+            Self::Client(error) | Self::Source(error) | Self::Partition { error, .. }
+                if error.is_unreachable() =>
+            {
                 Exit::Unreachable
             }
             Self::Produce { error: ProduceError::TimedOut { last, .. }, .. } if last.is_unreachable() => {
@@ -233,6 +238,7 @@ impl Failure {
             | Self::Client(ClientError::NoBootstrap) => Exit::Usage,
             Self::Output(_)
             | Self::Client(_)
+            | Self::Source(_)
             | Self::Rejected { .. }
             | Self::Partition { .. }
             | Self::NoPlace { .. }
@@ -265,6 +271,10 @@ impl Failure {
         match self {
             Self::Client(error) | Self::Discovery(DiscoveryError::Settings(error)) => {
                 Explanation::for_client(error)
+            }
+            Self::Source(error) => {
+                Explanation { fix: self.hint().to_owned(), ..Explanation::for_client(error) }
+                    .about("the source")
             }
             Self::Rejected { subject, error } => Explanation::for_api(subject, error),
             Self::Partition { partition, error } => {
@@ -308,6 +318,9 @@ impl Failure {
             Self::Output(_) => "check that the output can be written, and that its disk is not full",
             Self::Runtime(_) => "check the limits of this user's processes and files",
             Self::Client(error) => hints::for_client(error),
+            Self::Source(_) => {
+                "check bootstrap.servers, security.protocol and the login in --mirror-config, and that user's ACLs"
+            }
             Self::Rejected { subject, error } => hints::for_error_code(subject, error.code),
             Self::Partition { error, .. } => hints::for_client(error),
             Self::Impossible { hint, .. } => hint,

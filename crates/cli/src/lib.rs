@@ -5,7 +5,7 @@
 //! **Not for:** decisions: a command only sends requests and prints results.
 //!
 //! **Called by:** the program `klamm`. **Calls:** `client`, which uses only the public protocol; `security`, for the files of clients;
-//! `schema` and the HTTP client of `registry`; and `log`, for the files of a stopped node.
+//! `mirror`; `schema` and the HTTP client of `registry`; and `log`, for the files of a stopped node.
 //!
 //! This crate is never optimised, so that it compiles quickly. Work that is done for every record therefore belongs in
 //! `cli-records`, and the loads of `klamm perf` are in `perf`.
@@ -27,6 +27,7 @@ mod records;
 mod session;
 
 pub use clock::{now, shown as shown_time, time as parse_time};
+pub use commands::mirror::MirrorCommand;
 pub use commands::{AdminCommand, run};
 pub use dev_clusters::{DEFAULT_BROKER, find_dev_clusters_with};
 pub use exit::{Exit, without_error_numbers};

@@ -30,6 +30,9 @@ pub(crate) enum Command {
     Console(ConsoleArgs),
     /// Serve a schema registry for a Klamm or Apache Kafka cluster.
     Registry(crate::registry::RegistryArgs),
+    /// Copy topics from another Kafka or Klamm cluster with the same offsets: to move, or for a standby.
+    #[command(subcommand)]
+    Mirror(klamm_cli::MirrorCommand),
     #[command(flatten)]
     Admin(AdminCommand),
     /// Back up the cluster's metadata from the files of a node.

@@ -12,6 +12,7 @@ mod help;
 mod kafka_names;
 mod manual;
 mod memory;
+mod mirror;
 mod probe;
 mod recovery;
 #[cfg(test)]
@@ -55,6 +56,7 @@ fn main() -> ExitCode {
         Command::Health(args) => health::run(&args),
         Command::Console(args) => console::run(&args),
         Command::Registry(args) => registry::run(args),
+        Command::Mirror(command) => mirror::run(command),
         Command::Admin(command) => klamm_cli::run(command).into(),
         Command::Metadata(command) => recovery::metadata(command),
         Command::Quorum(command) => recovery::quorum(command),

@@ -29,10 +29,12 @@ mod settings;
 mod signals;
 mod storage;
 mod tasks;
+mod tool_admin;
 
 pub use error::{ConfigErrors, ForeignDirectories, NodeError};
 pub use klamm_config::keys;
 pub use monitoring::admin_http::{AdminListener, NodeView};
+pub use monitoring::metrics::ToolView;
 pub use monitoring::telemetry::{LevelError, Levels, Telemetry};
 pub use registry::{StandaloneRegistry, run_registry};
 pub use restore::{
@@ -57,3 +59,4 @@ pub use storage::metadata_tool::{
 };
 pub use storage::storage_tool::{StorageReport, format_storage};
 pub use storage::{StoredIdentity, controller_dir, format_directories, random_cluster_id};
+pub use tool_admin::serve_admin;

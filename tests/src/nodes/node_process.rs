@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 use crate::error::HarnessError;
 use crate::process::Process;
 
-/// The cluster id of all clusters of tests.
+/// The cluster id of all clusters of tests that do not set `klamm.cluster.id`.
 pub const CLUSTER_ID: &str = "kLaMmTeStClUsTeRiD0001";
 
 /// A node, running or not.
@@ -57,6 +57,10 @@ impl NodeProcess {
             command.env("KLAMM_MUTANT", mutant);
         }
         command.env("CLUSTER_ID", CLUSTER_ID).current_dir(&self.home);
+        let settings = std::fs::read_to_string(self.home.join("server.properties")).unwrap_or_default();
+        if settings.lines().any(|line| line.starts_with("klamm.cluster.id=")) {
+            command.env_remove("CLUSTER_ID");
+        }
         let child = Process::spawn_node(command, log);
         self.child = Some(child.map_err(HarnessError::io(format!("start {}", self.program.display())))?);
         self.pid.send_replace(self.pid());

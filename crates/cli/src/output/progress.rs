@@ -35,13 +35,24 @@ impl Progress {
         }
         text.clone_into(&mut self.last);
     }
+
+    /// Prints a line that stays. The next text is shown below it.
+    pub(crate) fn say(&mut self, text: &str) {
+        self.clear();
+        klamm_cli_records::say(text);
+    }
+
+    fn clear(&mut self) {
+        if self.is_live && !self.last.is_empty() {
+            let _ = write!(io::stderr(), "\r\x1b[K");
+        }
+        self.last.clear();
+    }
 }
 
 /// Ends the line, so that later output starts on a new one.
 impl Drop for Progress {
     fn drop(&mut self) {
-        if self.is_live && !self.last.is_empty() {
-            let _ = write!(io::stderr(), "\r\x1b[K");
-        }
+        self.clear();
     }
 }

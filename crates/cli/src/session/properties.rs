@@ -62,6 +62,11 @@ impl ClientProperties {
         self.left.remove(name).filter(|text| !text.is_empty())
     }
 
+    /// Takes a property, also an empty one.
+    pub(crate) fn raw(&mut self, name: &str) -> Option<String> {
+        self.left.remove(name)
+    }
+
     /// Takes a property and parses it. `expected` describes the valid values.
     pub(crate) fn parsed<T>(
         &mut self,
@@ -128,6 +133,11 @@ impl ClientProperties {
             security: self.security(false)?,
             ..defaults
         })
+    }
+
+    /// The names of the properties that are left.
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
+        self.left.keys().map(String::as_str)
     }
 
     /// A warning with the names of the properties that are left, if there are any.

@@ -93,6 +93,21 @@ impl CommittedOffset {
         admin.alter_committed_offsets(group, offsets).await
     }
 
+    /// Like [`Admin::committed_offsets`], but waits until no open transaction has offsets of the group.
+    pub async fn stable(admin: &Admin, group: &str) -> Result<BTreeMap<TopicPartition, Self>, ClientError> {
+        admin.fetch_offsets(group, true).await
+    }
+
+    /// Like [`Admin::alter_committed_offsets`], but with the metadata of each offset.
+    pub async fn commit(
+        admin: &Admin,
+        group: &str,
+        offsets: &BTreeMap<TopicPartition, Self>,
+    ) -> Result<PerPartition, ClientError> {
+        let offsets = offsets.iter().map(|(at, it)| (at, it.offset, it.metadata.as_str()));
+        admin.commit_with_metadata(group, ("", -1), offsets.collect()).await
+    }
+
     /// Like [`Admin::committed_offsets`], but only for the given partitions.
     pub async fn of_partitions(
         admin: &Admin,
@@ -163,7 +178,16 @@ impl Admin {
         &self,
         group: &str,
     ) -> Result<BTreeMap<TopicPartition, CommittedOffset>, ClientError> {
+        self.fetch_offsets(group, false).await
+    }
+
+    async fn fetch_offsets(
+        &self,
+        group: &str,
+        require_stable: bool,
+    ) -> Result<BTreeMap<TopicPartition, CommittedOffset>, ClientError> {
         let by_group = OffsetFetchRequest {
+            require_stable,
             groups: vec![OffsetFetchRequestGroup {
                 group_id: group.to_owned(),
                 topics: None,
@@ -171,8 +195,12 @@ impl Admin {
             }],
             ..OffsetFetchRequest::default()
         };
-        let plain =
-            OffsetFetchRequest { group_id: group.to_owned(), topics: None, ..OffsetFetchRequest::default() };
+        let plain = OffsetFetchRequest {
+            group_id: group.to_owned(),
+            topics: None,
+            require_stable,
+            groups: Vec::new(),
+        };
         // From version 10 on, the request has topic ids instead of names.
         let choose = |version| if version >= 8 { by_group.clone() } else { plain.clone() };
         self.ask_coordinator(group, 9, choose, committed).await
@@ -192,15 +220,26 @@ impl Admin {
     async fn commit_offsets(
         &self,
         group: &str,
-        (member, epoch): (&str, i32),
+        member: (&str, i32),
         offsets: &BTreeMap<TopicPartition, Offset>,
     ) -> Result<PerPartition, ClientError> {
-        let partition = |(at, offset): (&TopicPartition, &Offset)| OffsetCommitRequestPartition {
-            partition_index: at.partition.0,
-            committed_offset: offset.0,
-            committed_metadata: Some(String::new()),
-            ..OffsetCommitRequestPartition::default()
-        };
+        let offsets = offsets.iter().map(|(at, offset)| (at, *offset, "")).collect();
+        self.commit_with_metadata(group, member, offsets).await
+    }
+
+    async fn commit_with_metadata(
+        &self,
+        group: &str,
+        (member, epoch): (&str, i32),
+        offsets: Vec<(&TopicPartition, Offset, &str)>,
+    ) -> Result<PerPartition, ClientError> {
+        let partition =
+            |(at, offset, metadata): &(&TopicPartition, Offset, &str)| OffsetCommitRequestPartition {
+                partition_index: at.partition.0,
+                committed_offset: offset.0,
+                committed_metadata: Some((*metadata).to_owned()),
+                ..OffsetCommitRequestPartition::default()
+            };
         let topics = super::partitions::by_topic(offsets.iter().map(|entry| (entry.0, partition(entry))));
         let topic = |(name, partitions)| OffsetCommitRequestTopic {
             name,

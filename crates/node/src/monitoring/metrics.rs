@@ -9,6 +9,7 @@ mod samples;
 mod share_partitions;
 mod share_state;
 mod tier;
+mod tool;
 mod transactions;
 
 use std::fmt;
@@ -36,8 +37,8 @@ use prometheus_client::registry::Registry;
 use tokio::sync::watch;
 
 use self::host::StartTime;
-pub(crate) use self::registry::RegistryView;
 use self::samples::{Samples, as_gauge};
+pub use self::tool::ToolView;
 use crate::monitoring::admin_http::NodeView;
 
 /// The sources of a broker's metrics.
@@ -261,7 +262,7 @@ impl Collector for NodeCollector {
             share_state::write_share_state(&coordinators, &mut samples)?;
             front::write_socket_server(&socket_server, &mut samples)?;
         }
-        schema_registry.map_or(Ok(()), |monitor| registry::write_registry(&monitor, &mut samples))
+        schema_registry.map_or(Ok(()), |monitor| registry::write_samples(monitor.samples(), &mut samples))
     }
 }
 

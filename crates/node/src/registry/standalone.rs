@@ -10,18 +10,16 @@ use klamm_security::tls::{ClientAuth, NameRules, Store, TlsSettings};
 use klamm_security::{ClientSecurity, Secret};
 use klamm_types::{NodeAddress, TopicName};
 use tokio::runtime::Builder;
-use tokio_util::sync::CancellationToken;
 
 use super::{RunningRegistry, load_tls};
 use crate::error::NodeError;
-use crate::monitoring::admin_http::AdminListener;
-use crate::monitoring::metrics::RegistryView;
+use crate::monitoring::metrics::ToolView;
 use crate::monitoring::telemetry::{Levels, Telemetry};
-use crate::roles::sockets::{BACKLOG, ListenAt};
+use crate::roles::sockets::ListenAt;
 use crate::settings::endpoint::{Endpoint, host_and_port};
 use crate::settings::node_config::LogFormat;
 use crate::signals::stop_reason;
-use crate::tasks;
+use crate::tool_admin;
 
 /// The options of the command.
 #[derive(Clone, Debug)]
@@ -54,17 +52,14 @@ pub fn run_registry(options: StandaloneRegistry, on_ready: impl FnOnce(SocketAdd
         let admin = options.admin.as_deref().map(|text| address("--admin", text)).transpose()?;
         let at = ListenAt { host: &listen.host, port: listen.port, name: "registry", setting: "--listen" };
         let registry = RunningRegistry::start(at, checked(options, &listen)?).await?;
-        if let Some(Endpoint { host, port, .. }) = &admin {
-            for socket in
-                (ListenAt { host, port: *port, name: "admin", setting: "--admin" }).bind(BACKLOG).await?
-            {
-                let listener = AdminListener::of_socket(socket);
-                let listener =
-                    listener.map_err(|source| NodeError::System { what: "name a socket", source })?;
-                tasks::spawn(Box::pin(
-                    listener.run(Arc::new(RegistryView::new(registry.monitor())), CancellationToken::new()),
-                ));
-            }
+        if let Some(admin) = &admin {
+            let monitor = registry.monitor();
+            let sampled = monitor.clone();
+            let readiness = move || {
+                if monitor.is_ready() { Ok(()) } else { Err("registry: waits for its topic".to_owned()) }
+            };
+            tool_admin::listen(&admin.host, admin.port, ToolView::new(move || sampled.samples(), readiness))
+                .await?;
         }
         on_ready(registry.address);
         stop_reason(false)

@@ -261,6 +261,12 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         work: with_nodes(&["queues"], &["three_hundred_faults"]),
     },
     Campaign {
+        name: "mirror",
+        what: "a mirror between two Klamm clusters: killed leaders and copiers, wrong orders of steps, a failover",
+        minutes: 4,
+        work: with_nodes(&["mirror"], &["faults::the_copy_is_exact", "mistakes::"]),
+    },
+    Campaign {
         name: "plans",
         what: "10,000 random clusters under the planner; one with 300,000 replicas loses a rack",
         minutes: 3,

@@ -39,6 +39,7 @@ const BROKER_COORDINATORS: &str = "klamm-broker-coordinators";
 const CONTROLLER: &str = "klamm-controller";
 const KAFKA_API: &str = "klamm-kafka-api";
 const REGISTRY: &str = "klamm-registry";
+const MIRROR: &str = "klamm-mirror";
 const NODE: &str = "klamm-node";
 const CLI: &str = "klamm-cli";
 const CLI_RECORDS: &str = "klamm-cli-records";
@@ -52,7 +53,7 @@ const PROTOGEN: &str = "klamm-protogen";
 const XTASK: &str = "xtask";
 
 /// All crates of the workspace.
-const TABLE: [Row; 34] = [
+const TABLE: [Row; 35] = [
     row(TYPES, 0, &[]),
     row(RECORD, 0, &[TYPES]),
     row(PB, 0, &[]),
@@ -77,6 +78,7 @@ const TABLE: [Row; 34] = [
     row(CONTROLLER, 5, &[OS, TYPES, RECORD, METADATA, CONTROL, LOG, RPC, PB]),
     row(BROKER, 5, &[OS, TYPES, RECORD, CONFIG, METADATA, REPLICA, LOG, SECURITY, TIER, RPC, PB]),
     row(REGISTRY, 5, &[TYPES, RECORD, SCHEMA, PROTOCOL, CLIENT]),
+    row(MIRROR, 5, &[TYPES, RECORD, CONFIG, PROTOCOL, CLIENT]),
     row(PERF, 5, &[TYPES, RECORD, SCHEMA, PROTOCOL, CLIENT]),
     row(CLI_RECORDS, 6, &[TYPES, RECORD, SCHEMA, PROTOCOL, LOG, CLIENT, REGISTRY]),
     row(
@@ -135,13 +137,27 @@ const TABLE: [Row; 34] = [
     row(
         CLI,
         8,
-        &[OS, CONFIG, TYPES, RECORD, PROTOCOL, SECURITY, CLIENT, LOG, SCHEMA, REGISTRY, CLI_RECORDS, PERF],
+        &[
+            OS,
+            CONFIG,
+            TYPES,
+            RECORD,
+            PROTOCOL,
+            SECURITY,
+            CLIENT,
+            LOG,
+            SCHEMA,
+            REGISTRY,
+            MIRROR,
+            CLI_RECORDS,
+            PERF,
+        ],
     ),
     row(CONSOLE, 8, &[TYPES, SCHEMA, PROTOCOL, SECURITY, CLIENT, REGISTRY]),
     row(TESTS, 8, &[TYPES, RECORD, PROTOCOL, CLIENT, TIER]),
     // A tool that measures the program from outside; nothing uses it.
     row(BENCH, 9, &[TYPES, RECORD, PROTOCOL, CLIENT, TESTS]),
-    row(KLAMM, 9, &[OS, TYPES, NODE, CLI, CONSOLE, REGISTRY]),
+    row(KLAMM, 9, &[OS, TYPES, NODE, CLI, CONSOLE, REGISTRY, MIRROR]),
     // A tool: it sees no product crate but the basic types, and of those only tests see it.
     row(CODEGEN, 0, &[TYPES]),
     row(PROTOGEN, 0, &[]),

@@ -1,0 +1,47 @@
+//! `klamm mirror`.
+
+use std::io;
+
+use clap::Subcommand;
+use klamm_mirror::Monitor;
+
+use super::{conclude, flushed};
+use crate::exit::Exit;
+use crate::session::block_on;
+
+mod file;
+mod run;
+mod status;
+mod stop;
+
+/// What can be done with a mirror.
+#[derive(Debug, Subcommand)]
+pub enum MirrorCommand {
+    /// Copy records, topics, settings, ACLs, quotas and groups' offsets into this cluster, until it is ended.
+    Run(run::RunArgs),
+    /// Show the lag of each partition, and why one is not copied. Exits with 1 if one has a problem.
+    Status(status::StatusArgs),
+    /// Make copies writable, once they have everything that the source has.
+    Stop(stop::StopArgs),
+}
+
+impl MirrorCommand {
+    /// The value of `--admin`. The program serves it, since that needs the listener of a node.
+    pub fn admin_address(&self) -> Option<&str> {
+        match self {
+            Self::Run(args) => args.admin.as_deref(),
+            Self::Status(_) | Self::Stop(_) => None,
+        }
+    }
+
+    /// Runs the command on the process's stdout and stderr. A copier writes its numbers to `monitor`.
+    pub fn run(self, monitor: Monitor) -> Exit {
+        let mut stdout = io::BufWriter::new(io::stdout().lock());
+        let exit = conclude(match self {
+            Self::Run(args) => block_on(run::run(&args, monitor, &mut stdout)),
+            Self::Status(args) => block_on(status::run(&args, &mut stdout)),
+            Self::Stop(args) => block_on(stop::run(&args, &mut stdout)),
+        });
+        flushed(exit, &mut stdout)
+    }
+}

@@ -1,0 +1,168 @@
+//! `klamm mirror status`.
+
+use std::collections::BTreeSet;
+use std::io::Write;
+use std::path::PathBuf;
+
+use klamm_client::mirror::MirrorState;
+use klamm_mirror::{Mirror, PartitionStatus};
+use klamm_types::TopicName;
+use serde::Serialize;
+
+use super::file::MirrorFile;
+use crate::clock::duration;
+use crate::exit::{Exit, Failure};
+use crate::output::columns::{or_hyphen, printable};
+use crate::output::{Format, rows, say};
+use crate::session::{ConnectArgs, FormatArgs};
+
+/// What to compare with the source.
+#[derive(Debug, clap::Args)]
+pub struct StatusArgs {
+    /// Only these topics. Default: all that the file selects.
+    #[arg(value_name = "TOPIC", value_parser = TopicName::new)]
+    topics: Vec<TopicName>,
+    /// The file of `klamm mirror run`.
+    #[arg(long, value_name = "FILE")]
+    mirror_config: PathBuf,
+    /// Show the offsets of groups in both clusters instead. A group that has stopped may move once they are equal.
+    #[arg(long)]
+    groups: bool,
+    #[command(flatten)]
+    connect: ConnectArgs,
+    #[command(flatten)]
+    format: FormatArgs,
+}
+
+/// A partition, in JSON. A number is `null` if it is unknown.
+#[derive(Serialize)]
+struct PartitionRow {
+    topic: String,
+    partition: i32,
+    state: &'static str,
+    end_offset: Option<i64>,
+    source_end_offset: Option<i64>,
+    lag: Option<u64>,
+    lag_ms: Option<u64>,
+    problem: Option<String>,
+    reason: Option<String>,
+}
+
+/// A group's offsets for a partition, in JSON.
+#[derive(Serialize)]
+struct GroupRow {
+    group: String,
+    topic: String,
+    partition: i32,
+    offset: Option<i64>,
+    source_offset: i64,
+    has_members: bool,
+}
+
+pub(super) async fn run(args: &StatusArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
+    let mirror = MirrorFile::read(&args.mirror_config, &args.connect)?.mirror(&args.connect).await?;
+    let format = args.format.format();
+    if args.groups {
+        return groups(&mirror, &args.topics, format, stdout).await;
+    }
+    let partitions = mirror.status(&args.topics).await?;
+    if let Some(name) =
+        args.topics.iter().find(|name| partitions.iter().all(|row| row.partition.topic != **name))
+    {
+        let message = format!("topic {name} is not part of this mirror");
+        return Err(Failure::Impossible {
+            message,
+            hint: "check its name, topics.include and topics.exclude",
+        });
+    }
+    let head = ["TOPIC", "PARTITION", "STATE", "END", "SOURCE END", "LAG", "TIME", "PROBLEM"];
+    let cells = |row: &PartitionRow| {
+        [
+            row.topic.clone(),
+            row.partition.to_string(),
+            row.state.to_owned(),
+            or_hyphen(row.end_offset),
+            or_hyphen(row.source_end_offset),
+            or_hyphen(row.lag),
+            or_hyphen(row.lag_ms.map(duration)),
+            or_hyphen(row.problem.as_deref().map(printable)),
+        ]
+    };
+    rows::print(stdout, format, partitions.iter().map(PartitionRow::new), (head, cells))?;
+    if format == Format::Table {
+        stdout.flush()?;
+        explain(&partitions);
+    }
+    Ok(if partitions.iter().any(|row| row.problem.is_some()) { Exit::Failed } else { Exit::Done })
+}
+
+/// Says each reason once for a topic.
+fn explain(partitions: &[PartitionStatus]) {
+    let mut said = BTreeSet::new();
+    for PartitionStatus { partition, state, problem, .. } in partitions {
+        let text = match (problem, state) {
+            (Some(problem), _) => printable(&problem.to_string()),
+            (None, None) => {
+                "it has no copy yet; `klamm mirror run` creates it, or says why it cannot".to_owned()
+            }
+            (None, Some(MirrorState::Stopping)) => {
+                "a stop has begun; if it was interrupted, repeat it".to_owned()
+            }
+            (None, Some(MirrorState::Aborting)) => {
+                "a stop with --force has begun; if it was interrupted, repeat it".to_owned()
+            }
+            (None, Some(MirrorState::Mirroring | MirrorState::Stopped)) => continue,
+        };
+        if said.insert((&partition.topic, text.clone())) {
+            say(&format!("{partition}: {text}"));
+        }
+    }
+}
+
+impl PartitionRow {
+    fn new(status: &PartitionStatus) -> Self {
+        Self {
+            topic: status.partition.topic.to_string(),
+            partition: status.partition.partition.0,
+            state: status.state.map_or("missing", MirrorState::as_str),
+            end_offset: status.end.map(|offset| offset.0),
+            source_end_offset: status.source_end.map(|offset| offset.0),
+            lag: status.lag,
+            lag_ms: status.lag_time.and_then(|time| u64::try_from(time.as_millis()).ok()),
+            problem: status.problem.as_ref().map(|problem| problem.code().to_owned()),
+            reason: status.problem.as_ref().map(ToString::to_string),
+        }
+    }
+}
+
+async fn groups(
+    mirror: &Mirror,
+    topics: &[TopicName],
+    format: Format,
+    stdout: &mut impl Write,
+) -> Result<Exit, Failure> {
+    let offsets = mirror.group_offsets().await?.into_iter();
+    let found = offsets.filter(|row| topics.is_empty() || topics.contains(&row.partition.topic)).map(|row| {
+        GroupRow {
+            group: row.group,
+            topic: row.partition.topic.to_string(),
+            partition: row.partition.partition.0,
+            offset: row.offset.map(|offset| offset.0),
+            source_offset: row.source_offset.0,
+            has_members: row.has_members,
+        }
+    });
+    let head = ["GROUP", "TOPIC", "PARTITION", "OFFSET", "SOURCE OFFSET", "MEMBERS HERE"];
+    let cells = |row: &GroupRow| {
+        [
+            printable(&row.group),
+            row.topic.clone(),
+            row.partition.to_string(),
+            or_hyphen(row.offset),
+            row.source_offset.to_string(),
+            if row.has_members { "yes" } else { "no" }.to_owned(),
+        ]
+    };
+    rows::print(stdout, format, found, (head, cells))?;
+    Ok(Exit::Done)
+}

@@ -1,0 +1,162 @@
+//! `klamm mirror stop`.
+
+use std::cell::RefCell;
+use std::io::{self, Write};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use klamm_mirror::{ForcedStop, Obstacle, Problem, StopError, StopOptions, StoppedPartition};
+use klamm_types::TopicName;
+use serde::Serialize;
+
+use super::file::MirrorFile;
+use crate::exit::{Exit, Failure};
+use crate::input::ask::ConfirmArgs;
+use crate::output::columns::{ids, or_hyphen, printable};
+use crate::output::progress::Progress;
+use crate::output::{Format, rows, say};
+use crate::session::{ConnectArgs, FormatArgs};
+
+/// Stop the source's producers and consumers of these topics first. It waits for that until --timeout, and may be
+/// repeated after any interruption.
+#[derive(Debug, clap::Args)]
+pub struct StopArgs {
+    /// The topics. Name those together that one application writes.
+    #[arg(value_name = "TOPIC", value_parser = TopicName::new, required_unless_present = "all")]
+    topics: Vec<TopicName>,
+    /// All topics that the file selects.
+    #[arg(long, conflicts_with = "topics", requires = "mirror_config")]
+    all: bool,
+    /// The file of `klamm mirror run`.
+    #[arg(long, value_name = "FILE", required_unless_present = "force")]
+    mirror_config: Option<PathBuf>,
+    /// For a source that is gone: do not ask it, abort open transactions, and list what may be missing.
+    #[arg(long)]
+    force: bool,
+    /// How many seconds the source must have had no new record.
+    #[arg(long, value_name = "SECONDS", default_value_t = 3, conflicts_with = "force")]
+    quiet_seconds: u16,
+    /// Only check that the topics could be stopped, or show what --force would lose.
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    confirm: ConfirmArgs,
+    #[command(flatten)]
+    connect: ConnectArgs,
+    #[command(flatten)]
+    format: FormatArgs,
+}
+
+/// A partition, in JSON.
+#[derive(Serialize)]
+struct StoppedRow<'a> {
+    topic: &'a str,
+    partition: i32,
+    end_offset: Option<i64>,
+    /// The offset from which the source has, or with `--force` may have, records that are not here.
+    missing_from: Option<i64>,
+    /// With `--force` it is the last number that a copier has reported, or `null`.
+    missing: Option<u64>,
+    aborted_producers: &'a [i64],
+}
+
+pub(super) async fn run(args: &StopArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
+    let file = args.mirror_config.as_deref().map(|path| MirrorFile::read(path, &args.connect)).transpose()?;
+    let file = match file {
+        Some(file) if !args.force => file,
+        file => return force(args, file, stdout).await,
+    };
+    let mirror = file.mirror(&args.connect).await?;
+    let progress = RefCell::new(Progress::new());
+    let on_wait = |obstacle: &Obstacle| {
+        if *obstacle != Obstacle::Watching {
+            progress.borrow_mut().show(&format!("waiting: {}", printable(&obstacle.to_string())));
+        }
+    };
+    let quiet_period = Duration::from_secs(args.quiet_seconds.into());
+    let options = StopOptions {
+        quiet_period,
+        limit: quiet_period + args.connect.timeout(),
+        on_wait: &on_wait,
+        say: &|text| say(&printable(text)),
+        is_dry_run: args.dry_run,
+    };
+    let stopped = mirror.stop(&args.topics, options).await;
+    drop(progress);
+    let stopped = stopped?;
+    print(stdout, args.format.format(), &stopped)?;
+    let late = stopped.iter().find_map(|row| Some((&row.partition, row.missing_from?)));
+    match late {
+        Some((at, _)) if args.dry_run => say(&Obstacle::Written(at.clone()).to_string()),
+        Some((at, offset)) => say(&format!("{at}: {}", Problem::NotCopied(offset))),
+        None if args.dry_run => say("the mirror could be stopped; nothing was changed"),
+        None => say("the mirror is stopped, and nothing is missing; start the producers on this cluster"),
+    }
+    Ok(if late.is_some() { Exit::Failed } else { Exit::Done })
+}
+
+async fn force(args: &StopArgs, file: Option<MirrorFile>, stdout: &mut impl Write) -> Result<Exit, Failure> {
+    let selection = file.map(|file| file.selection).filter(|_| args.all);
+    let stop = ForcedStop::new(args.connect.admin().await?, &args.topics, selection.as_ref()).await?;
+    let format = args.format.format();
+    if args.dry_run {
+        print(stdout, format, &stop.preview().await?)?;
+        return Ok(Exit::Done);
+    }
+    let question = format!(
+        "Stop {} topics without the records that are not copied yet? This cannot be undone.",
+        stop.topic_count()
+    );
+    args.confirm.confirm(&question, "see what may be missing with --dry-run, and confirm with --yes")?;
+    let mut printed = Ok(());
+    let mut has_aborted = false;
+    stop.carry_out(&mut |partitions| {
+        printed = print(stdout, format, partitions);
+        has_aborted = partitions.iter().any(|row| !row.aborted_producers.is_empty());
+    })
+    .await?;
+    say(
+        "the mirror is stopped; records that the source has beyond these ends are missing, and `klamm mirror status` finds them once it responds",
+    );
+    if has_aborted {
+        say("open transactions were aborted; one that spans partitions may be committed in the others");
+    }
+    printed?;
+    Ok(Exit::Done)
+}
+
+fn print(stdout: &mut impl Write, format: Format, partitions: &[StoppedPartition]) -> io::Result<()> {
+    let found = partitions.iter().map(|row| StoppedRow {
+        topic: row.partition.topic.as_str(),
+        partition: row.partition.partition.0,
+        end_offset: row.end.map(|offset| offset.0),
+        missing_from: row.missing_from.map(|offset| offset.0),
+        missing: row.missing,
+        aborted_producers: &row.aborted_producers,
+    });
+    let cells = |row: &StoppedRow<'_>| {
+        [
+            row.topic.to_owned(),
+            row.partition.to_string(),
+            or_hyphen(row.end_offset),
+            or_hyphen(row.missing_from),
+            or_hyphen(row.missing),
+            ids(row.aborted_producers),
+        ]
+    };
+    let head = ["TOPIC", "PARTITION", "END", "MISSING FROM", "KNOWN MISSING", "ABORTED PRODUCERS"];
+    rows::print(stdout, format, found, (head, cells))?;
+    stdout.flush()
+}
+
+impl From<StopError> for Failure {
+    fn from(error: StopError) -> Self {
+        let hint = match &error {
+            StopError::Mirror(error) => return error.clone().into(),
+            StopError::NoCopy(_) => "`klamm mirror status` lists the copies, and says why a topic has none",
+            StopError::Blocked(obstacle) => obstacle.fix(),
+            StopError::Unchecked(_) => "run `klamm mirror status` when the source responds",
+        };
+        Self::Impossible { message: printable(&error.to_string()), hint }
+    }
+}

@@ -1,0 +1,298 @@
+//! Pairs each selected topic of the source with its copy, and finds the pairs that must not be copied.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use klamm_client::mirror::{MIRROR_SOURCE, MIRROR_STATE, MirrorState, MirrorTopic};
+use klamm_client::{ConfigEntry, TopicView};
+use klamm_protocol::Uuid;
+use klamm_types::{PartitionId, Timestamp, TopicName, TopicPartition};
+
+use crate::mirror::{Mirror, MirrorError};
+use crate::problem::Problem;
+
+/// The most topics in one request for settings, which limits the memory of its response.
+pub(crate) const TOPICS_PER_REQUEST: usize = 500;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct SourceTopic {
+    /// Zero if the source is too old to have topic ids.
+    pub(crate) id: Uuid,
+    pub(crate) partition_count: usize,
+    pub(crate) replica_count: usize,
+    /// `delete.retention.ms` of a compacted topic.
+    pub(crate) tombstones_kept: Option<Duration>,
+    /// The id of the cluster that it mirrors itself, unless that mirror is stopped.
+    pub(crate) mirrored_cluster: Option<String>,
+}
+
+/// A topic that one of the clusters has, or both.
+#[derive(Clone, Debug)]
+pub(crate) struct Pair {
+    pub(crate) name: TopicName,
+    /// `None` if the source lacks the topic that was copied.
+    pub(crate) source: Option<SourceTopic>,
+    /// `None` unless the topic here is a copy from this source.
+    pub(crate) copy: Option<MirrorTopic>,
+    pub(crate) problem: Option<Problem>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Catalog {
+    pub(crate) source_cluster: String,
+    /// The pairs by ascending name.
+    pub(crate) pairs: Vec<Arc<Pair>>,
+}
+
+/// A partition of a pair.
+pub(crate) type Subject = (TopicPartition, Arc<Pair>);
+
+/// The value of `klamm.mirror.source`.
+pub(crate) struct Origin<'a> {
+    pub(crate) cluster: &'a str,
+    topic_id: &'a str,
+    /// When the copy was created.
+    pub(crate) created: Option<Timestamp>,
+}
+
+impl<'a> Origin<'a> {
+    pub(crate) fn text(cluster: &str, topic_id: Uuid, now: Timestamp) -> String {
+        format!("{cluster}/{topic_id}/{}", now.0)
+    }
+
+    pub(crate) fn parse(text: &'a str) -> Self {
+        let mut parts = text.split('/');
+        Self {
+            cluster: parts.next().unwrap_or_default(),
+            topic_id: parts.next().unwrap_or_default(),
+            created: parts.next().and_then(|millis| millis.parse().ok()).map(Timestamp),
+        }
+    }
+
+    /// A source gives its topics ids when it is upgraded, so a copy without one accepts any.
+    fn is_topic(&self, id: Uuid) -> bool {
+        self.topic_id == id.to_string() || self.topic_id == Uuid::ZERO.to_string()
+    }
+}
+
+impl Pair {
+    /// `clusters` has the ids of the source and of this cluster. Returns `None` for the copy of another source.
+    pub(crate) fn new(
+        (source_cluster, target_cluster): (&str, &str),
+        name: TopicName,
+        source: Option<SourceTopic>,
+        here: Here,
+    ) -> Option<Self> {
+        let is_circular =
+            source.as_ref().is_some_and(|it| it.mirrored_cluster.as_deref() == Some(target_cluster));
+        let problem = match here {
+            Here::Mirror(copy) if Origin::parse(&copy.source).cluster == source_cluster => {
+                return Some(Self::with_copy(source, copy));
+            }
+            _ if is_circular => Some(Problem::Circular),
+            Here::Mirror(copy) if copy.state != MirrorState::Stopped => {
+                Some(Problem::OtherSource(Origin::parse(&copy.source).cluster.to_owned()))
+            }
+            Here::Mirror(_) | Here::Plain => Some(Problem::Exists),
+            Here::Nothing => None,
+        };
+        Some(Self { name, source: Some(source?), copy: None, problem })
+    }
+
+    fn with_copy(source: Option<SourceTopic>, copy: MirrorTopic) -> Self {
+        let problem = match &source {
+            None => Some(Problem::Deleted),
+            Some(source) if !Origin::parse(&copy.source).is_topic(source.id) => Some(Problem::Recreated),
+            Some(_) => None,
+        };
+        Self {
+            name: copy.name.clone(),
+            source: source.filter(|_| problem.is_none()),
+            problem: problem.filter(|_| copy.state != MirrorState::Stopped),
+            copy: Some(copy),
+        }
+    }
+
+    pub(crate) fn state(&self) -> Option<MirrorState> {
+        self.copy.as_ref().map(|copy| copy.state)
+    }
+
+    /// Whether the copy takes the source's records, or may take them again.
+    pub(crate) fn is_live(&self) -> bool {
+        matches!(self.state(), Some(MirrorState::Mirroring | MirrorState::Stopping))
+    }
+
+    pub(crate) fn source_id(&self) -> Uuid {
+        self.source.as_ref().map_or(Uuid::ZERO, |source| source.id)
+    }
+
+    pub(crate) fn copy_id(&self) -> Uuid {
+        self.copy.as_ref().map_or(Uuid::ZERO, |copy| copy.id)
+    }
+
+    pub(crate) fn tombstones_kept(&self) -> Option<Duration> {
+        self.source.as_ref()?.tombstones_kept
+    }
+
+    /// The number of the source's partitions, or of the copy's if the source's topic is gone.
+    pub(crate) fn partition_count(&self) -> usize {
+        self.source.as_ref().map_or(self.copied_count(), |source| source.partition_count)
+    }
+
+    /// The number of partitions that have a copy.
+    pub(crate) fn copied_count(&self) -> usize {
+        let count = self.copy.as_ref().map_or(0, |copy| copy.partition_count);
+        self.source.as_ref().map_or(count, |source| count.min(source.partition_count))
+    }
+
+    /// The first `count` partitions.
+    pub(crate) fn subjects(self: &Arc<Self>, count: usize) -> impl Iterator<Item = Subject> {
+        let subject =
+            |number| (TopicPartition::new(self.name.clone(), PartitionId(number)), Arc::clone(self));
+        (0..).take(count).map(subject)
+    }
+}
+
+/// What this cluster has under the name of a topic.
+pub(crate) enum Here {
+    Nothing,
+    Plain,
+    Mirror(MirrorTopic),
+}
+
+impl Catalog {
+    pub(crate) async fn read(mirror: &Mirror) -> Result<Self, MirrorError> {
+        // A name may lead to another cluster at any time, so the ids are compared in every round.
+        let target_cluster =
+            mirror.target.cluster().metadata(Some(&[])).await.map_err(MirrorError::Target)?;
+        let source_cluster =
+            mirror.source.cluster().metadata(Some(&[])).await.map_err(MirrorError::Source)?;
+        let target_cluster = target_cluster.cluster_id.unwrap_or_default();
+        let source_cluster = source_cluster.cluster_id.unwrap_or_default();
+        if source_cluster == target_cluster {
+            return Err(MirrorError::SameCluster(source_cluster));
+        }
+        // A copy that another copier creates in between must not look like a plain topic, so all topics come first.
+        let all = mirror.target.list_topics().await.map_err(MirrorError::Target)?;
+        let all: BTreeSet<String> = all.into_iter().map(|topic| topic.view.name).collect();
+        let copies = mirror.copies().topics().await.map_err(MirrorError::Target)?;
+        let copies = copies.into_iter().filter(|copy| mirror.selection.has_topic(copy.name.as_str()));
+        let mut copies: BTreeMap<_, _> = copies.map(|copy| (copy.name.clone(), copy)).collect();
+        let mut sources = source_topics(mirror).await?;
+        let names: BTreeSet<TopicName> = sources.keys().chain(copies.keys()).cloned().collect();
+        let pairs = names.into_iter().filter_map(|name| {
+            let here = match copies.remove(&name) {
+                Some(copy) => Here::Mirror(copy),
+                None if all.contains(name.as_str()) => Here::Plain,
+                None => Here::Nothing,
+            };
+            let source = sources.remove(&name);
+            Pair::new((&source_cluster, &target_cluster), name, source, here).map(Arc::new)
+        });
+        let pairs = pairs.collect();
+        Ok(Self { source_cluster, pairs })
+    }
+
+    pub(crate) fn find(&self, name: &TopicName) -> Option<&Arc<Pair>> {
+        self.pairs.get(self.pairs.binary_search_by(|pair| pair.name.cmp(name)).ok()?)
+    }
+
+    /// Whether all copies have been stopped, so that the source has ceased to be the cluster to follow.
+    pub(crate) fn has_ended(&self) -> bool {
+        self.pairs.iter().any(|pair| pair.copy.is_some()) && !self.pairs.iter().any(|pair| pair.is_live())
+    }
+}
+
+async fn source_topics(mirror: &Mirror) -> Result<BTreeMap<TopicName, SourceTopic>, MirrorError> {
+    const SETTINGS: [&str; 4] = ["cleanup.policy", "delete.retention.ms", MIRROR_SOURCE, MIRROR_STATE];
+    let all = mirror.source.list_topics().await.map_err(MirrorError::Source)?;
+    let views = all.into_iter().map(|topic| topic.view);
+    let views: Vec<_> =
+        views.filter(|view| !view.is_internal && mirror.selection.has_topic(&view.name)).collect();
+    let mut topics = BTreeMap::new();
+    for views in views.chunks(TOPICS_PER_REQUEST) {
+        let names: Vec<String> = views.iter().map(|view| view.name.clone()).collect();
+        let settings =
+            ConfigEntry::of_topics(&mirror.source, &names, &SETTINGS).await.map_err(MirrorError::Source)?;
+        for view in views {
+            let entries = settings.get(&view.name).map(Vec::as_slice).unwrap_or_default();
+            topics
+                .extend(TopicName::new(&view.name).ok().map(|name| (name, SourceTopic::new(view, entries))));
+        }
+    }
+    Ok(topics)
+}
+
+impl SourceTopic {
+    fn new(view: &TopicView, settings: &[ConfigEntry]) -> Self {
+        let value = |name: &str| settings.iter().find(|entry| entry.name == name)?.value.as_deref();
+        let is_compacted = value("cleanup.policy").is_some_and(|policy| policy.contains("compact"));
+        let kept = value("delete.retention.ms").and_then(|millis| millis.parse().ok());
+        let is_mirror = value(MIRROR_STATE).is_some_and(|state| state != MirrorState::Stopped.as_str());
+        let origin = value(MIRROR_SOURCE).filter(|_| is_mirror);
+        Self {
+            id: view.topic_id,
+            partition_count: view.partitions.len(),
+            replica_count: view
+                .partitions
+                .iter()
+                .map(|partition| partition.replicas.len())
+                .min()
+                .unwrap_or(1),
+            tombstones_kept: is_compacted.then(|| kept.map_or(Duration::MAX, Duration::from_millis)),
+            mirrored_cluster: origin.map(|text| Origin::parse(text).cluster.to_owned()),
+        }
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+
+    pub(crate) const SOURCE_ID: Uuid = Uuid([1; 16]);
+
+    pub(crate) fn copy(cluster: &str, source_id: Uuid, state: MirrorState) -> MirrorTopic {
+        let source = Origin::text(cluster, source_id, Timestamp(0));
+        MirrorTopic {
+            name: TopicName::new("orders").unwrap(),
+            id: Uuid([2; 16]),
+            source,
+            state,
+            partition_count: 1,
+        }
+    }
+
+    #[test]
+    fn only_a_copy_of_the_same_topic_is_continued() {
+        use MirrorState::{Mirroring, Stopped};
+        let plain = || Some(SourceTopic { id: SOURCE_ID, ..SourceTopic::default() });
+        let mirror_of = |cluster: &str| {
+            plain().map(|it| SourceTopic { mirrored_cluster: Some(cluster.to_owned()), ..it })
+        };
+        let here = |cluster, id, state| Here::Mirror(copy(cluster, id, state));
+        let other_id = Uuid([9; 16]);
+        // The expectation is the code of the problem, and whether the pair is copied or looked after.
+        let cases = [
+            (plain(), Here::Nothing, Some(("", false))),
+            (plain(), here("a", SOURCE_ID, Mirroring), Some(("", true))),
+            (plain(), here("a", Uuid::ZERO, Mirroring), Some(("", true))),
+            (plain(), here("a", other_id, Mirroring), Some(("recreated", true))),
+            (plain(), here("a", other_id, Stopped), Some(("", false))),
+            (None, here("a", SOURCE_ID, Mirroring), Some(("deleted", true))),
+            (None, here("c", SOURCE_ID, Mirroring), None),
+            (plain(), here("c", SOURCE_ID, Mirroring), Some(("other-source", false))),
+            (plain(), here("c", SOURCE_ID, Stopped), Some(("exists", false))),
+            (plain(), Here::Plain, Some(("exists", false))),
+            (mirror_of("b"), Here::Plain, Some(("circular", false))),
+            (mirror_of("b"), Here::Nothing, Some(("circular", false))),
+            (mirror_of("c"), Here::Nothing, Some(("", false))),
+        ];
+        for (index, (source, here, expected)) in cases.into_iter().enumerate() {
+            let pair = Pair::new(("a", "b"), TopicName::new("orders").unwrap(), source, here);
+            let found =
+                pair.as_ref().map(|pair| (pair.problem.as_ref().map_or("", Problem::code), pair.is_live()));
+            assert_eq!(found, expected, "case {index}");
+        }
+    }
+}

@@ -1,0 +1,50 @@
+//! The copier of `klamm mirror`: it copies topics from another cluster into Klamm, with the same offsets.
+//!
+//! **For:** moving from Kafka, and keeping a standby. The source is Apache Kafka from 2.8 on, or Klamm.
+//!
+//! **Not for:** the rules that protect a copy. Its leaders enforce those, so a copier cannot break them.
+//!
+//! **Called by:** `cli`. **Calls:** `client`, for both clusters.
+//!
+//! The copier stores nothing: it learns from both clusters where to go on. So it may be killed at any time, and two may
+//! run at once. After any error it surveys the partition again, which compares the last copied batch with the source.
+//!
+//! | module | job |
+//! | --- | --- |
+//! | `catalog` | pairs the source's topics with their copies |
+//! | `survey` | compares the logs of a pair |
+//! | `copier` | the state machine that decides what to fetch and append; `run` carries that out |
+//! | `topics`, `settings`, `access`, `groups` | copy everything that is not a record |
+//! | `preview`, `status`, `stop` | the other commands |
+//!
+//! `cli` is not optimised, and an `async fn` is compiled in the crate that awaits it. So public functions return a
+//! boxed future.
+
+mod access;
+mod catalog;
+mod copier;
+mod groups;
+mod mirror;
+mod monitor;
+mod notes;
+mod preview;
+mod problem;
+mod run;
+mod selection;
+mod settings;
+mod status;
+mod stop;
+mod survey;
+#[cfg(test)]
+mod test_batches;
+mod topics;
+
+pub use groups::GroupOffset;
+pub use mirror::{Mirror, MirrorError};
+pub use monitor::{Monitor, Pace, Totals};
+pub use preview::PreviewItem;
+pub use problem::Problem;
+pub use run::RunOptions;
+pub use selection::{PatternError, Selection};
+pub use status::PartitionStatus;
+pub use stop::{ForcedStop, Obstacle, StopError, StopOptions, StoppedPartition};

@@ -1,0 +1,192 @@
+//! Runs a copier: it sends the requests that the state machine asks for, and repeats the rounds that copy all else.
+//!
+//! Everything runs in one task. The work for a batch is to read its header, so one thread is enough for a network's speed.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures_util::StreamExt as _;
+use futures_util::future::LocalBoxFuture;
+use futures_util::stream::FuturesUnordered;
+use klamm_client::mirror::{MirrorAppend, MirrorOutcome, MirrorState};
+use klamm_client::{ClientError, Cluster};
+use klamm_protocol::messages::FetchResponse;
+use klamm_types::{BrokerId, Timestamp};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
+
+use crate::catalog::Catalog;
+use crate::copier::{Append, Copier, Fetch, Job, Survey};
+use crate::mirror::{Mirror, MirrorError, now};
+use crate::notes::Notes;
+use crate::survey::{Surveyed, peek, survey};
+
+mod rounds;
+
+use rounds::Rounds;
+pub use rounds::RunOptions;
+
+const TICK: Duration = Duration::from_millis(100);
+
+enum Event {
+    Surveyed(Survey, Vec<Result<Surveyed, MirrorError>>),
+    Fetched(BrokerId, Result<FetchResponse, ClientError>),
+    Appended(Append, Result<Vec<MirrorOutcome>, ClientError>),
+    Reported(Vec<(MirrorAppend, MirrorOutcome)>),
+}
+
+/// The connections that carry records. A broker handles the requests of a connection in order, so these are apart from
+/// those of surveys and rounds.
+struct Pipes {
+    source: Cluster,
+    target: Cluster,
+}
+
+impl Mirror {
+    /// Copies until the future is dropped, and passes what an operator must know to `say`.
+    ///
+    /// # Errors
+    /// Only those of the first look at both clusters. Later errors are reported and retried.
+    pub fn run<'a>(
+        &'a self,
+        options: RunOptions,
+        say: &'a dyn Fn(&str),
+    ) -> LocalBoxFuture<'a, Result<Infallible, MirrorError>> {
+        Box::pin(async move {
+            let catalog = RefCell::new(Rc::new(Catalog::read(self).await?));
+            let started = (Instant::now(), now());
+            // The state machine compares this time with records' timestamps, and its timers need one that never jumps.
+            let clock =
+                || started.1.plus_millis(i64::try_from(started.0.elapsed().as_millis()).unwrap_or_default());
+            let rounds = Rounds {
+                mirror: self,
+                copier: RefCell::new(Copier::new(options.rate_limit)),
+                catalog,
+                notes: Notes::new(say),
+                clock: &clock,
+                options,
+            };
+            tokio::select! {
+                never = Box::pin(copy_records(&rounds)) => Ok(never),
+                never = Box::pin(rounds.repeat()) => Ok(never),
+            }
+        })
+    }
+}
+
+async fn copy_records(shared: &Rounds<'_>) -> Infallible {
+    let Rounds { mirror, copier, notes, options, .. } = shared;
+    let pipes = Pipes { source: mirror.source.cluster().apart(), target: mirror.target.cluster().apart() };
+    let mut pending: FuturesUnordered<LocalBoxFuture<'_, Event>> = FuturesUnordered::new();
+    let mut ticks = interval(TICK);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        let event = tokio::select! {
+            biased;
+            _ = ticks.tick() => None,
+            Some(event) = pending.next() => Some(event),
+        };
+        let now = (shared.clock)();
+        let mut copier = copier.borrow_mut();
+        match event {
+            Some(event) => on_event(&mut copier, now, event, notes),
+            None => {
+                copier.on_tick(now);
+                options.monitor.set_totals(copier.totals());
+            }
+        }
+        for job in copier.take_jobs(now) {
+            match job {
+                Job::Survey(job) => pending.push(Box::pin(async move {
+                    let results = survey(mirror, &job.subjects).await;
+                    Event::Surveyed(job, results)
+                })),
+                Job::Fetch(job) => pending.push(Box::pin(pipes.fetch(job))),
+                Job::Append(job) => pending.push(Box::pin(pipes.append(job))),
+                Job::Report(reports) => pending.push(Box::pin(report(mirror.target.cluster(), reports))),
+                Job::Warn(at, error) => notes.say_as(&error.to_string(), &format!("{at} waits for {error}")),
+            }
+        }
+    }
+}
+
+fn on_event(copier: &mut Copier, now: Timestamp, event: Event, notes: &Notes<'_>) {
+    match event {
+        Event::Surveyed(job, results) => copier.on_surveyed(now, job, results),
+        Event::Fetched(broker, response) => copier.on_fetched(now, broker, response),
+        Event::Appended(job, outcomes) => copier.on_appended(now, job, outcomes),
+        // A stopped copy differs from the source by right. So a failure is shown only after the leader has named its state.
+        Event::Reported(reports) => {
+            for (sent, outcome) in reports {
+                let (code, reason) =
+                    sent.failure.as_deref().and_then(|it| it.split_once(": ")).unwrap_or_default();
+                let at = &sent.partition;
+                if outcome.state >= Some(MirrorState::Aborting) {
+                    copier.on_stopped(&sent);
+                } else if outcome.state.is_some() {
+                    notes.say_as(&format!("{} {code}", at.topic), &format!("{at} has failed: {reason}"));
+                }
+            }
+        }
+    }
+}
+
+impl Pipes {
+    async fn fetch(&self, job: Fetch) -> Event {
+        if !job.pause.is_zero() {
+            sleep(job.pause).await;
+        }
+        let response = peek::fetch(&self.source, job.broker, &job.request, job.version_max).await;
+        Event::Fetched(job.broker, refreshed_after_error(&self.source, response).await)
+    }
+
+    async fn append(&self, job: Append) -> Event {
+        let outcomes = send(&self.target, job.leader, &job.appends).await;
+        Event::Appended(job, refreshed_after_error(&self.target, outcomes).await)
+    }
+}
+
+/// A broker may come back at another address.
+async fn refreshed_after_error<T>(
+    cluster: &Cluster,
+    result: Result<T, ClientError>,
+) -> Result<T, ClientError> {
+    if matches!(result, Err(ClientError::Connect { .. })) {
+        // The next error leads here again.
+        let _ = cluster.metadata(Some(&[])).await;
+    }
+    result
+}
+
+async fn send(
+    cluster: &Cluster,
+    leader: BrokerId,
+    appends: &[MirrorAppend],
+) -> Result<Vec<MirrorOutcome>, ClientError> {
+    let timeout = cluster.options().request_timeout;
+    let request = klamm_client::mirror::request(appends, timeout);
+    let response =
+        cluster.broker(leader).await?.call_within(&request, timeout + Duration::from_secs(1)).await?;
+    Ok(klamm_client::mirror::outcomes(appends, &response))
+}
+
+/// Tries once, since reports are repeated anyway.
+async fn report(cluster: &Cluster, reports: Vec<MirrorAppend>) -> Event {
+    let partitions: Vec<_> = reports.iter().map(|report| report.partition.clone()).collect();
+    partitions.iter().for_each(|at| cluster.mark_stale(at));
+    let mut leaders = peek::leaders(cluster, &partitions).await;
+    let mut by_leader = BTreeMap::<BrokerId, Vec<MirrorAppend>>::new();
+    for report in reports {
+        if let Ok(leader) = peek::take(&mut leaders, &report.partition) {
+            by_leader.entry(leader.broker).or_default().push(report);
+        }
+    }
+    let mut reported = Vec::new();
+    for (leader, reports) in by_leader {
+        let outcomes = send(cluster, leader, &reports).await.unwrap_or_default();
+        reported.extend(reports.into_iter().zip(outcomes));
+    }
+    Event::Reported(reported)
+}

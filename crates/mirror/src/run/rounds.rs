@@ -1,0 +1,171 @@
+//! The rounds of a running copier. Each kind has its own loop, so that a slow one does not delay the others.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::rc::Rc;
+use std::time::Duration;
+
+use klamm_client::mirror::MirrorState;
+use klamm_types::{Offset, Timestamp, TopicPartition};
+use tokio::time::sleep;
+
+use crate::access::AccessCopier;
+use crate::catalog::{Catalog, Subject};
+use crate::copier::Copier;
+use crate::groups::{self, Outcome};
+use crate::mirror::{Mirror, MirrorError};
+use crate::monitor::Monitor;
+use crate::notes::Notes;
+use crate::problem::Problem;
+use crate::survey::{bounds, tails};
+use crate::topics::{self, SettingsCopier};
+
+/// Settings are long, so their rounds get one more interval for each such number of topics.
+const TOPICS_PER_INTERVAL: usize = 1_000;
+
+#[derive(Clone, Debug)]
+pub struct RunOptions {
+    /// The most bytes per second to fetch from the source.
+    pub rate_limit: Option<u64>,
+    /// The pause between two rounds that copy topics, settings, ACLs, quotas and offsets.
+    pub refresh_interval: Duration,
+    pub monitor: Monitor,
+}
+
+/// What the loops of a copier share. No cell stays borrowed while a loop waits.
+pub(super) struct Rounds<'a> {
+    pub(super) mirror: &'a Mirror,
+    pub(super) copier: RefCell<Copier>,
+    pub(super) catalog: RefCell<Rc<Catalog>>,
+    pub(super) notes: Notes<'a>,
+    pub(super) clock: &'a dyn Fn() -> Timestamp,
+    pub(super) options: RunOptions,
+}
+
+impl Rounds<'_> {
+    pub(super) async fn repeat(&self) -> Infallible {
+        tokio::select! {
+            never = Box::pin(self.follow_topics()) => never,
+            never = Box::pin(self.follow_settings()) => never,
+            never = Box::pin(self.follow_access()) => never,
+            never = Box::pin(self.follow_groups()) => never,
+            never = Box::pin(self.watch_stopped()) => never,
+        }
+    }
+
+    fn catalog(&self) -> Rc<Catalog> {
+        Rc::clone(&self.catalog.borrow())
+    }
+
+    fn warn(&self, what: &str, result: Result<(), MirrorError>) {
+        if let Err(error) = result {
+            self.notes.say(&format!("{what} cannot be copied: {error}"));
+        }
+    }
+
+    async fn follow_topics(&self) -> Infallible {
+        loop {
+            let result = self.copy_topics().await;
+            let catalog = self.catalog();
+            let missing = catalog.pairs.iter().filter(|pair| pair.copy.is_none()).count();
+            self.options.monitor.set_totals(self.copier.borrow().totals());
+            self.options.monitor.set_topics(match &result {
+                Err(error) => Err(error.to_string()),
+                Ok(()) if missing > 0 => Err(format!("topics without a copy: {missing}")),
+                Ok(()) => Ok(()),
+            });
+            self.warn("new topics", result);
+            for pair in &catalog.pairs {
+                if let Some(problem) = pair.problem.as_ref().filter(|_| pair.copy.is_none()) {
+                    self.notes.say(&format!("topic {} is not copied: {problem}", pair.name));
+                }
+            }
+            self.notes.forget_old();
+            sleep(self.options.refresh_interval).await;
+        }
+    }
+
+    async fn copy_topics(&self) -> Result<(), MirrorError> {
+        let catalog = self.read_catalog().await?;
+        if topics::extend(self.mirror, &catalog, &self.notes).await? {
+            self.read_catalog().await?;
+        }
+        Ok(())
+    }
+
+    async fn read_catalog(&self) -> Result<Rc<Catalog>, MirrorError> {
+        let catalog = Rc::new(Catalog::read(self.mirror).await?);
+        self.copier.borrow_mut().set_topics((self.clock)(), &catalog.pairs);
+        self.catalog.replace(Rc::clone(&catalog));
+        Ok(catalog)
+    }
+
+    async fn follow_settings(&self) -> Infallible {
+        let mut settings = SettingsCopier::default();
+        loop {
+            let catalog = self.catalog();
+            self.warn("settings", settings.copy(self.mirror, &catalog.pairs, &self.notes).await);
+            let intervals = u32::try_from(1 + catalog.pairs.len() / TOPICS_PER_INTERVAL).unwrap_or(u32::MAX);
+            sleep(self.options.refresh_interval.saturating_mul(intervals)).await;
+        }
+    }
+
+    async fn follow_access(&self) -> Infallible {
+        let mut access = AccessCopier::default();
+        loop {
+            if !self.catalog().has_ended() {
+                self.warn("ACLs (acls.include)", access.copy_acls(self.mirror).await);
+                self.warn("quotas (quotas.include)", access.copy_quotas(self.mirror).await);
+            }
+            sleep(self.options.refresh_interval).await;
+        }
+    }
+
+    async fn follow_groups(&self) -> Infallible {
+        loop {
+            sleep(self.options.refresh_interval).await;
+            let ends = self.copier.borrow().verified_ends();
+            let outcomes = groups::copy(self.mirror, &ends, false).await;
+            for (group, outcome) in outcomes.iter().flatten() {
+                match outcome {
+                    Outcome::Behind(_) => self.notes.say(&format!(
+                        "group {group} has members here, so its offsets are not copied, although the source has later ones"
+                    )),
+                    Outcome::Failed(error) => {
+                        let text = format!("the offsets of group {group} cannot be copied: {error}");
+                        self.notes.say_as(&format!("offsets {error}"), &text);
+                    }
+                    Outcome::Current | Outcome::ActiveAtSource(_) => {}
+                }
+            }
+            self.warn("groups' offsets", outcomes.map(drop));
+        }
+    }
+
+    /// Reports producers that still write to the source of a stopped copy.
+    async fn watch_stopped(&self) -> Infallible {
+        let mut compared: BTreeMap<TopicPartition, Offset> = BTreeMap::new();
+        loop {
+            sleep(self.options.refresh_interval).await;
+            let catalog = self.catalog();
+            let stopped = catalog.pairs.iter().filter(|pair| pair.state() == Some(MirrorState::Stopped));
+            let stopped = stopped.filter(|pair| pair.source.is_some());
+            let mut subjects: Vec<Subject> =
+                stopped.flat_map(|pair| pair.subjects(pair.partition_count())).collect();
+            let partitions: Vec<_> = subjects.iter().map(|(at, _)| at.clone()).collect();
+            let sources = bounds(self.mirror.source.cluster(), &partitions).await;
+            compared.retain(|at, end| matches!(sources.get(at), Some(Ok((_, source))) if source.end == *end));
+            subjects.retain(|(at, _)| !compared.contains_key(at) && matches!(sources.get(at), Some(Ok(_))));
+            let found = tails(self.mirror, &subjects).await;
+            for ((at, _), tail) in subjects.into_iter().zip(found) {
+                let Ok(tail) = tail else { continue };
+                if !tail.missing.is_empty() {
+                    let text = format!("{at}: {}", Problem::NotCopied(tail.missing.start));
+                    self.notes.say_as(&format!("{} not-copied", at.topic), &text);
+                }
+                compared.insert(at, tail.missing.end);
+            }
+        }
+    }
+}

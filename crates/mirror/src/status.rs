@@ -1,0 +1,172 @@
+//! `mirror status`: compares both clusters partition by partition, and adds what the copiers have told the leaders.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::LocalBoxFuture;
+use klamm_client::Admin;
+use klamm_client::mirror::{MirrorAdmin, MirrorHealth, MirrorPartition, MirrorState};
+use klamm_types::{Offset, TopicName, TopicPartition};
+use tokio::time::sleep;
+
+use crate::catalog::{Catalog, Pair, Subject};
+use crate::mirror::{Mirror, MirrorError, now};
+use crate::problem::Problem;
+use crate::survey::{Surveyed, peek, survey, tails};
+
+/// A partition is surveyed this often before an error counts, since a leader may be changing.
+const ATTEMPTS: usize = 4;
+const ATTEMPT_PAUSE: Duration = Duration::from_millis(250);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PartitionStatus {
+    pub partition: TopicPartition,
+    /// `None` if the partition has no copy.
+    pub state: Option<MirrorState>,
+    pub end: Option<Offset>,
+    pub source_end: Option<Offset>,
+    /// The number of the source's offsets that are not copied.
+    pub lag: Option<u64>,
+    /// The age of the first record that is not copied.
+    pub lag_time: Option<Duration>,
+    pub problem: Option<Problem>,
+}
+
+type Rows = BTreeMap<TopicPartition, PartitionStatus>;
+/// What the leaders know of each copy that is not stopped.
+pub(crate) type LeaderViews = BTreeMap<TopicPartition, (MirrorState, MirrorPartition)>;
+
+impl Mirror {
+    /// The partitions of `topics`, or of all selected topics if it is empty. If the source does not respond, they have
+    /// the last numbers that a copier has reported.
+    pub fn status<'a>(
+        &'a self,
+        topics: &'a [TopicName],
+    ) -> LocalBoxFuture<'a, Result<Vec<PartitionStatus>, MirrorError>> {
+        Box::pin(async move {
+            let is_wanted = |name: &TopicName| topics.is_empty() || topics.contains(name);
+            let mut views = leader_views(&self.target).await?;
+            views.retain(|at, _| is_wanted(&at.topic) && self.selection.has_topic(at.topic.as_str()));
+            let mut rows = match Catalog::read(self).await {
+                Ok(catalog) => {
+                    let pairs: Vec<_> =
+                        catalog.pairs.into_iter().filter(|pair| is_wanted(&pair.name)).collect();
+                    compare(self, &pairs).await
+                }
+                Err(error @ MirrorError::Source(_)) if !views.is_empty() => {
+                    let problem = Some(Problem::Unavailable(error.to_string()));
+                    let row = |(at, (state, _)): (&TopicPartition, &(MirrorState, _))| {
+                        (at.clone(), PartitionStatus::new(at, Some(*state), problem.clone()))
+                    };
+                    views.iter().map(row).collect()
+                }
+                Err(error) => return Err(error),
+            };
+            for (at, (_, view)) in views {
+                let is_copied =
+                    |row: &&mut PartitionStatus| row.state.is_some_and(|it| it != MirrorState::Stopped);
+                if let Some(row) = rows.get_mut(&at).filter(is_copied) {
+                    row.add(view);
+                }
+            }
+            Ok(rows.into_values().collect())
+        })
+    }
+}
+
+pub(crate) async fn leader_views(target: &Admin) -> Result<LeaderViews, MirrorError> {
+    let copies = MirrorAdmin::new(target.clone());
+    let topics =
+        copies.status(target.cluster().options().request_timeout).await.map_err(MirrorError::Target)?;
+    let views = topics.into_iter().flat_map(|status| {
+        let topic = status.topic;
+        let view = move |it: MirrorPartition| {
+            (TopicPartition::new(topic.name.clone(), it.partition), (topic.state, it))
+        };
+        status.partitions.into_iter().map(view)
+    });
+    Ok(views.collect())
+}
+
+impl PartitionStatus {
+    fn new(at: &TopicPartition, state: Option<MirrorState>, problem: Option<Problem>) -> Self {
+        Self { partition: at.clone(), state, end: None, source_end: None, lag: None, lag_time: None, problem }
+    }
+
+    fn add(&mut self, view: MirrorPartition) {
+        let is_stalled = view.health() == MirrorHealth::Stalled;
+        self.end = self.end.or(view.end);
+        if matches!(self.problem, Some(Problem::Unavailable(_))) {
+            self.source_end = view.source_end;
+            self.lag = view.lag_records;
+            self.lag_time = view.lag;
+        }
+        let known = view.failure.map(Problem::Reported).or(is_stalled.then_some(Problem::Stalled));
+        self.problem = self.problem.take().or(known);
+    }
+}
+
+async fn compare(mirror: &Mirror, pairs: &[Arc<Pair>]) -> Rows {
+    let mut rows = Rows::new();
+    let mut live = Vec::new();
+    let mut stopped = Vec::new();
+    for (at, pair) in pairs.iter().flat_map(|pair| pair.subjects(pair.partition_count())) {
+        let state = pair.state().filter(|_| (at.partition.0 as usize) < pair.copied_count());
+        rows.insert(at.clone(), PartitionStatus::new(&at, state, pair.problem.clone()));
+        if pair.source.is_some() && pair.state() >= Some(MirrorState::Aborting) {
+            stopped.push((at, pair));
+        } else if pair.source.is_some() && state.is_some() {
+            live.push((at, pair));
+        }
+    }
+    compare_live(mirror, live, &mut rows).await;
+    for ((at, _), tail) in stopped.iter().zip(tails(mirror, &stopped).await) {
+        let Some(row) = rows.get_mut(at) else { continue };
+        match tail {
+            Ok(tail) => {
+                row.end = tail.end;
+                row.source_end = Some(tail.missing.end);
+                row.lag = Some(tail.missing.start.distance_to(tail.missing.end));
+                row.problem = (!tail.missing.is_empty()).then_some(Problem::NotCopied(tail.missing.start));
+            }
+            Err(error) => row.problem = Some(Problem::Unavailable(error.to_string())),
+        }
+    }
+    rows
+}
+
+async fn compare_live(mirror: &Mirror, mut open: Vec<Subject>, rows: &mut Rows) {
+    let mut behind = Vec::new();
+    for attempt in 0..ATTEMPTS {
+        if attempt > 0 && !open.is_empty() {
+            sleep(ATTEMPT_PAUSE).await;
+        }
+        let results = survey(mirror, &open).await;
+        for ((at, pair), result) in std::mem::take(&mut open).into_iter().zip(results) {
+            let Some(row) = rows.get_mut(&at) else { continue };
+            match result {
+                Ok(Surveyed { logs, problem, .. }) => {
+                    behind.extend((logs.lag() > 0).then(|| (at, logs.next())));
+                    row.end = Some(logs.copy.end);
+                    row.source_end = Some(logs.source.end);
+                    row.lag = Some(logs.lag());
+                    row.lag_time = (logs.lag() == 0).then_some(Duration::ZERO);
+                    row.problem = problem;
+                }
+                Err(error) => {
+                    row.problem = Some(Problem::Unavailable(error.to_string()));
+                    open.push((at, pair));
+                }
+            }
+        }
+    }
+    let now = now();
+    for (at, header) in peek::headers(mirror.source.cluster(), &behind).await {
+        let written = header.ok().flatten().map(|header| header.max_timestamp()).filter(|it| it.0 >= 0);
+        if let Some(row) = rows.get_mut(&at) {
+            row.lag_time =
+                written.map(|it| Duration::from_millis(now.millis_since(it).max(0).unsigned_abs()));
+        }
+    }
+}

@@ -1,0 +1,183 @@
+//! `mirror stop`: the planned switch, which makes copies writable once they have everything that the source has.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::LocalBoxFuture;
+use klamm_client::mirror::{MirrorState, MirrorTopic};
+use klamm_protocol::ErrorCode;
+use klamm_types::TopicName;
+use tokio::time::{Instant, sleep};
+
+use crate::catalog::{Catalog, Pair, Subject};
+use crate::mirror::{Mirror, MirrorError};
+use crate::notes::Notes;
+use crate::survey::tails;
+use crate::topics::SettingsCopier;
+
+mod forced;
+mod look;
+mod result;
+mod steps;
+
+pub use forced::ForcedStop;
+use look::Look;
+pub use result::{StopError, StoppedPartition};
+pub use steps::Obstacle;
+use steps::{Step, next_step};
+
+const LOOK_PAUSE: Duration = Duration::from_millis(250);
+/// The last comparison is tried this often, since a leader may be changing.
+const COMPARISONS: usize = 20;
+
+#[derive(Clone, Copy)]
+pub struct StopOptions<'a> {
+    /// How long the source must not have grown.
+    pub quiet_period: Duration,
+    /// How long to wait for obstacles to go.
+    pub limit: Duration,
+    /// Gets the obstacle after each look.
+    pub on_wait: &'a dyn Fn(&Obstacle),
+    pub say: &'a dyn Fn(&str),
+    /// With this it ends before the first change of a state. It still copies offsets, as `run` does.
+    pub is_dry_run: bool,
+}
+
+impl Mirror {
+    /// Stops the mirrors of `names`, or of all selected topics if it is empty. Afterwards it compares the clusters once
+    /// more, so the result shows records that a producer has written to the source at the last moment.
+    pub fn stop<'a>(
+        &'a self,
+        names: &'a [TopicName],
+        options: StopOptions<'a>,
+    ) -> LocalBoxFuture<'a, Result<Vec<StoppedPartition>, StopError>> {
+        Box::pin(async move {
+            let pairs = chosen(&Catalog::read(self).await?, names)?;
+            let names: Vec<TopicName> = pairs.iter().map(|pair| pair.name.clone()).collect();
+            if names.is_empty() {
+                return Ok(Vec::new());
+            }
+            if !options.is_dry_run {
+                // Retention begins with the stop, so it must have the source's values by then.
+                SettingsCopier::default().copy(self, &pairs, &Notes::new(options.say)).await?;
+            }
+            let switched = self.switch(&names, options).await;
+            if switched.is_err() && !options.is_dry_run {
+                // Topics that are ahead refuse this. If it fails, the next stop goes on from `stopping`.
+                let _ = self.copies().set_state(&names, MirrorState::Mirroring).await;
+            }
+            self.compare_stopped(&switched?).await.map_err(StopError::Unchecked)
+        })
+    }
+
+    /// Returns the pairs once all are stopped.
+    async fn switch(
+        &self,
+        names: &[TopicName],
+        options: StopOptions<'_>,
+    ) -> Result<Vec<Arc<Pair>>, StopError> {
+        let deadline = Instant::now() + options.limit;
+        let mut look = Look::new(self, options.quiet_period);
+        loop {
+            let pairs = chosen(&Catalog::read(self).await?, names)?;
+            let open: Vec<_> =
+                pairs.iter().filter(|it| it.state() != Some(MirrorState::Stopped)).cloned().collect();
+            if open.is_empty() {
+                self.copies()
+                    .confirm(&copies(&pairs), MirrorState::Stopped)
+                    .await
+                    .map_err(StopError::here)?;
+                return Ok(pairs);
+            }
+            let states: Vec<_> = open.iter().filter_map(|pair| pair.state()).collect();
+            let obstacle = self.confirm_and_look(&mut look, &open).await.err();
+            let state = match (next_step(&states, obstacle.as_ref()), &obstacle) {
+                (_, None) if options.is_dry_run => return Ok(pairs),
+                (step, Some(obstacle)) if step == Step::GiveUp || Instant::now() >= deadline => {
+                    // Another stop may have finished during the look, after which the logs may differ.
+                    let latest = chosen(&Catalog::read(self).await?, names)?;
+                    if latest.iter().map(|pair| pair.state()).eq(pairs.iter().map(|pair| pair.state())) {
+                        return Err(StopError::Blocked(obstacle.clone()));
+                    }
+                    None
+                }
+                (Step::Fence, _) => Some(MirrorState::Stopping),
+                (Step::Finish, _) => Some(MirrorState::Stopped),
+                (Step::Reopen, _) if !options.is_dry_run => Some(MirrorState::Mirroring),
+                (Step::Reopen | Step::Wait | Step::GiveUp, _) => None,
+            };
+            let is_refused = match state {
+                Some(state) => self.try_set_state(&open, state, deadline).await?,
+                None => false,
+            };
+            obstacle.as_ref().inspect(|obstacle| (options.on_wait)(obstacle));
+            if obstacle.is_some() || is_refused {
+                sleep(LOOK_PAUSE).await;
+            }
+        }
+    }
+
+    async fn confirm_and_look(&self, look: &mut Look<'_>, open: &[Arc<Pair>]) -> Result<(), Obstacle> {
+        if open.iter().all(|pair| pair.state() == Some(MirrorState::Stopping)) {
+            self.copies().confirm(&copies(open), MirrorState::Stopping).await.map_err(MirrorError::Target)?;
+        }
+        look.at(open).await
+    }
+
+    /// Returns whether the controller has refused a step, which it does if another stop has changed the state.
+    async fn try_set_state(
+        &self,
+        open: &[Arc<Pair>],
+        state: MirrorState,
+        deadline: Instant,
+    ) -> Result<bool, StopError> {
+        let names: Vec<TopicName> = open.iter().map(|pair| pair.name.clone()).collect();
+        let results = self.copies().set_state(&names, state).await.map_err(StopError::here)?;
+        let is_passing = |code| code == ErrorCode::InvalidConfig && Instant::now() < deadline;
+        match results.into_iter().find_map(Result::err) {
+            Some(error) if !is_passing(error.code) => Err(StopError::here(error)),
+            refusal => Ok(refusal.is_some()),
+        }
+    }
+
+    async fn compare_stopped(&self, pairs: &[Arc<Pair>]) -> Result<Vec<StoppedPartition>, MirrorError> {
+        let known = pairs.iter().filter(|pair| pair.source.is_some());
+        let subjects: Vec<Subject> = known.flat_map(|pair| pair.subjects(pair.partition_count())).collect();
+        let mut attempts = 0;
+        let tails = loop {
+            attempts += 1;
+            match tails(self, &subjects).await.into_iter().collect::<Result<Vec<_>, _>>() {
+                Err(_) if attempts < COMPARISONS => sleep(LOOK_PAUSE).await,
+                tails => break tails?,
+            }
+        };
+        let rows = subjects.into_iter().zip(tails).map(|((partition, _), tail)| StoppedPartition {
+            partition,
+            end: tail.end,
+            missing_from: (!tail.missing.is_empty()).then_some(tail.missing.start),
+            missing: Some(tail.missing.start.distance_to(tail.missing.end)),
+            aborted_producers: Vec::new(),
+        });
+        Ok(rows.collect())
+    }
+}
+
+/// The pairs of `names` by ascending name, or all pairs. A topic without a copy is an error, or it would be left behind.
+fn chosen(catalog: &Catalog, names: &[TopicName]) -> Result<Vec<Arc<Pair>>, StopError> {
+    let find = |name: &TopicName| catalog.find(name).cloned().ok_or_else(|| StopError::NoCopy(name.clone()));
+    let mut pairs = if names.is_empty() {
+        catalog.pairs.clone()
+    } else {
+        names.iter().map(find).collect::<Result<_, _>>()?
+    };
+    pairs.sort_by(|one, other| one.name.cmp(&other.name));
+    pairs.dedup_by(|one, other| one.name == other.name);
+    match pairs.iter().find(|pair| pair.copy.is_none()) {
+        Some(pair) => Err(StopError::NoCopy(pair.name.clone())),
+        None => Ok(pairs),
+    }
+}
+
+fn copies(pairs: &[Arc<Pair>]) -> Vec<MirrorTopic> {
+    pairs.iter().filter_map(|pair| pair.copy.clone()).collect()
+}

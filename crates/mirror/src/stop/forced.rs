@@ -1,0 +1,117 @@
+//! `mirror stop --force`: makes copies writable without asking the source, and says what may be missing.
+//!
+//! The states are `stopping`, `aborting` and `stopped`. Each run goes on from the state that it finds.
+
+use std::collections::BTreeMap;
+
+use futures_util::future::LocalBoxFuture;
+use futures_util::{StreamExt as _, stream};
+use klamm_client::mirror::{MirrorAdmin, MirrorState, MirrorTopic};
+use klamm_client::{Admin, Isolation, OffsetSpec};
+use klamm_types::{PartitionId, TopicName, TopicPartition};
+
+use super::result::{StopError, StoppedPartition};
+use crate::selection::Selection;
+use crate::status::leader_views;
+use crate::survey::peek;
+
+const REQUESTS_AT_ONCE: usize = 16;
+
+/// The copies that a forced stop is about.
+#[derive(Clone, Debug)]
+pub struct ForcedStop {
+    target: Admin,
+    topics: Vec<MirrorTopic>,
+}
+
+impl ForcedStop {
+    /// Finds the copies of `names`. With a `selection`, it finds all that this includes.
+    pub fn new<'a>(
+        target: Admin,
+        names: &'a [TopicName],
+        selection: Option<&'a Selection>,
+    ) -> LocalBoxFuture<'a, Result<Self, StopError>> {
+        Box::pin(async move {
+            let mut topics = MirrorAdmin::new(target.clone()).topics().await.map_err(StopError::here)?;
+            if let Some(name) = names.iter().find(|name| topics.iter().all(|topic| topic.name != **name)) {
+                return Err(StopError::NoCopy(name.clone()));
+            }
+            topics.retain(|topic| {
+                names.contains(&topic.name) || selection.is_some_and(|it| it.has_topic(topic.name.as_str()))
+            });
+            Ok(Self { target, topics })
+        })
+    }
+
+    pub fn topic_count(&self) -> usize {
+        self.topics.len()
+    }
+
+    /// What a stop at this moment would leave. It changes nothing.
+    pub fn preview(&self) -> LocalBoxFuture<'_, Result<Vec<StoppedPartition>, StopError>> {
+        Box::pin(self.describe())
+    }
+
+    /// Passes the partitions to `report` before it aborts their transactions, since a repeated run cannot list those.
+    pub fn carry_out<'a>(
+        &'a self,
+        report: &'a mut dyn FnMut(&[StoppedPartition]),
+    ) -> LocalBoxFuture<'a, Result<(), StopError>> {
+        Box::pin(async move {
+            self.advance(MirrorState::Stopping).await?;
+            report(&self.describe().await?);
+            self.advance(MirrorState::Aborting).await?;
+            self.advance(MirrorState::Stopped).await
+        })
+    }
+
+    async fn advance(&self, state: MirrorState) -> Result<(), StopError> {
+        let copies = MirrorAdmin::new(self.target.clone());
+        let behind = self.topics.iter().filter(|topic| topic.state < state);
+        let names: Vec<_> = behind.map(|topic| topic.name.clone()).collect();
+        let results = if names.is_empty() { Ok(Vec::new()) } else { copies.set_state(&names, state).await };
+        let refusal = results.map_err(StopError::here)?.into_iter().find_map(Result::err);
+        // The controller also refuses if another stop is ahead, which the leaders then confirm.
+        match copies.confirm(&self.topics, state).await {
+            Ok(_) => Ok(()),
+            Err(error) => Err(refusal.map_or_else(|| StopError::here(error), StopError::here)),
+        }
+    }
+
+    async fn describe(&self) -> Result<Vec<StoppedPartition>, StopError> {
+        let mut states = BTreeMap::new();
+        for topic in &self.topics {
+            let numbers = (0..).take(topic.partition_count);
+            states.extend(
+                numbers.map(|it| (TopicPartition::new(topic.name.clone(), PartitionId(it)), topic.state)),
+            );
+        }
+        let partitions: Vec<_> = states.keys().cloned().collect();
+        let views = leader_views(&self.target).await?;
+        let cluster = self.target.cluster();
+        let stable = peek::offsets(cluster, &partitions, OffsetSpec::Latest, Isolation::ReadCommitted).await;
+        let ends = peek::ends(cluster, &partitions).await;
+        let rows = stream::iter(states).map(|(partition, state)| {
+            let end = ends.get(&partition).and_then(|end| end.clone().ok());
+            let is_new = state != MirrorState::Stopped;
+            let is_open = is_new
+                && stable.get(&partition).and_then(|it| it.clone().ok()).is_none_or(|it| Some(it) != end);
+            let missing = views.get(&partition).and_then(|(_, view)| view.lag_records);
+            async move {
+                let producers =
+                    if is_open { self.target.describe_producers(&partition).await } else { Ok(Vec::new()) };
+                let open =
+                    producers.map_err(StopError::here)?.into_iter().filter(|it| it.open_since.is_some());
+                let aborted_producers = open.map(|it| it.producer.0).collect();
+                Ok(StoppedPartition {
+                    partition,
+                    end,
+                    missing_from: end.filter(|_| is_new),
+                    missing,
+                    aborted_producers,
+                })
+            }
+        });
+        rows.buffered(REQUESTS_AT_ONCE).collect::<Vec<_>>().await.into_iter().collect()
+    }
+}

@@ -1,0 +1,216 @@
+//! Decides from the bounds of two logs and the headers of their batches whether one is a copy of the other.
+
+use klamm_record::BatchHeader;
+use klamm_types::{LeaderEpoch, Offset, Timestamp};
+
+use crate::problem::Problem;
+
+/// A log's start and its high watermark.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Bounds {
+    pub(crate) start: Offset,
+    pub(crate) end: Offset,
+}
+
+impl Bounds {
+    pub(crate) fn is_empty(self) -> bool {
+        self.start >= self.end
+    }
+}
+
+/// What is known about a partition and its copy. The copy's bounds were read first.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Logs {
+    pub(crate) source: Bounds,
+    pub(crate) copy: Bounds,
+    /// The copy's last batch.
+    pub(crate) copied: Option<BatchHeader>,
+    /// The source's first batch from that offset on.
+    pub(crate) original: Option<BatchHeader>,
+}
+
+impl Logs {
+    /// The last copied offset, if both logs have it.
+    pub(crate) fn last_common(&self) -> Option<Offset> {
+        let is_common =
+            self.source.start.max(self.copy.start) < self.copy.end && self.copy.end <= self.source.end;
+        is_common.then(|| self.copy.end.plus(-1))
+    }
+
+    /// The first offset that is not copied yet.
+    pub(crate) fn next(&self) -> Offset {
+        self.copy.end.max(self.source.start)
+    }
+
+    pub(crate) fn lag(&self) -> u64 {
+        self.next().distance_to(self.source.end)
+    }
+
+    /// The source's leader epoch at the last copied offset. The copy's own epochs are local.
+    pub(crate) fn last_epoch(&self) -> LeaderEpoch {
+        let last = self.original.filter(|batch| batch.base_offset() < self.copy.end);
+        last.map_or(LeaderEpoch::NONE, |batch| batch.leader_epoch())
+    }
+
+    pub(crate) fn last_timestamp(&self) -> Option<Timestamp> {
+        self.copied.map(|batch| batch.max_timestamp())
+    }
+
+    pub(crate) fn problem(&self, is_compacted: bool) -> Option<Problem> {
+        let end = self.copy.end;
+        if self.source.end < end {
+            return Some(Problem::SourceBehind { source_end: self.source.end, end });
+        }
+        if self.source.start > end && !self.copy.is_empty() {
+            return Some(Problem::Overtaken { source_start: self.source.start, end });
+        }
+        let last = self.last_common()?;
+        (!agree_at(last, self.copied, self.original, is_compacted)).then_some(Problem::Diverged(last))
+    }
+}
+
+/// Whether two logs may have the same history at `offset`, given the first batch of each from there on.
+pub(crate) fn agree_at(
+    offset: Offset,
+    copied: Option<BatchHeader>,
+    original: Option<BatchHeader>,
+    is_compacted: bool,
+) -> bool {
+    let has_records = |batch: &BatchHeader| batch.base_offset() <= offset && batch.record_count() > 0;
+    let Some(copied) = copied.filter(has_records) else { return true };
+    let Some(original) = original.filter(has_records) else { return is_compacted };
+    // Compaction keeps these fields of a batch.
+    let identity = |batch: &BatchHeader| {
+        (
+            batch.base_offset(),
+            batch.last_offset(),
+            batch.producer_id(),
+            batch.producer_epoch(),
+            batch.base_sequence(),
+        )
+    };
+    let is_cleaned = |batch: &BatchHeader| {
+        batch.record_count() <= batch.last_offset_delta() || batch.attributes().has_delete_horizon()
+    };
+    identity(&copied) == identity(&original)
+        && (copied.crc() == original.crc() || is_cleaned(&copied) || is_cleaned(&original))
+}
+
+/// A binary search for the first offset of the source that a stopped copy lacks. Each cluster may have appended its own
+/// records since the stop.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct TailSearch {
+    /// The logs agree below this offset, as far as both have records.
+    low: Offset,
+    /// The copy lacks the source's records from this offset on.
+    high: Offset,
+    source_end: Offset,
+    has_compared: bool,
+}
+
+impl TailSearch {
+    pub(crate) fn new(source: Bounds, copy: Bounds) -> Self {
+        let high = copy.end.max(source.start).min(source.end);
+        Self {
+            low: source.start.max(copy.start).min(high),
+            high,
+            source_end: source.end,
+            has_compared: false,
+        }
+    }
+
+    /// The offset to compare next. The last one comes first, since it usually ends the search.
+    pub(crate) fn next(&self) -> Option<Offset> {
+        let middle = Offset(self.low.0.midpoint(self.high.0));
+        (self.low < self.high).then(|| if self.has_compared { middle } else { self.high.plus(-1) })
+    }
+
+    pub(crate) fn on_compared(&mut self, offset: Offset, do_agree: bool) {
+        self.has_compared = true;
+        if do_agree {
+            self.low = offset.next();
+        } else {
+            self.high = offset;
+        }
+    }
+
+    /// The offsets that only the source has, once the search has ended.
+    pub(crate) fn tail(&self) -> Bounds {
+        Bounds { start: self.high, end: self.source_end }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::test_batches::{batch, emptied, header};
+
+    fn bounds(start: i64, end: i64) -> Bounds {
+        Bounds { start: Offset(start), end: Offset(end) }
+    }
+
+    #[test]
+    fn the_bounds_show_lost_and_missed_records() {
+        let cases = [
+            ((0, 10), (0, 0), "", 10),
+            ((0, 10), (0, 11), "source-behind", 0),
+            ((0, 0), (5, 5), "source-behind", 0),
+            ((7, 10), (0, 7), "", 3),
+            ((8, 10), (0, 7), "overtaken", 2),
+            // The start of the source is beyond the end of an empty copy.
+            ((1 << 33, 1 << 33), (0, 0), "", 0),
+            ((8, 10), (7, 7), "", 2),
+        ];
+        for (source, copy, code, lag) in cases {
+            let logs =
+                Logs { source: bounds(source.0, source.1), copy: bounds(copy.0, copy.1), ..Logs::default() };
+            assert_eq!(logs.problem(false).as_ref().map_or("", Problem::code), code, "{source:?} {copy:?}");
+            assert_eq!(logs.lag(), lag, "{source:?} {copy:?}");
+        }
+    }
+
+    #[test]
+    fn another_last_batch_is_a_divergence_unless_compaction_explains_it() {
+        let copied = batch(&[4, 5, 6], 0, "a");
+        // The expectations are for a topic without and with compaction.
+        let cases = [
+            (batch(&[4, 5, 6], 7, "a"), [true, true]),
+            (batch(&[4, 5, 6], 0, "b"), [false, false]),
+            (batch(&[5, 6], 0, "a"), [false, false]),
+            (batch(&[4, 5, 6, 7], 0, "a"), [false, false]),
+            (batch(&[4, 6], 0, "a"), [true, true]),
+            (batch(&[9], 0, "a"), [false, true]),
+            (emptied(&copied), [false, true]),
+        ];
+        for (index, (original, expected)) in cases.iter().enumerate() {
+            let logs = Logs {
+                source: bounds(0, 10),
+                copy: bounds(0, 7),
+                copied: header(&copied),
+                original: header(original),
+            };
+            assert_eq!(
+                [false, true].map(|is_compacted| logs.problem(is_compacted).is_none()),
+                *expected,
+                "case {index}"
+            );
+        }
+    }
+
+    #[test]
+    fn the_search_finds_the_first_offset_that_was_not_copied() {
+        for (common, source_end, copy_end) in (0..9).flat_map(|common| {
+            (common..9)
+                .flat_map(move |source_end| (common..9).map(move |copy_end| (common, source_end, copy_end)))
+        }) {
+            let mut search = TailSearch::new(bounds(0, source_end), bounds(0, copy_end));
+            while let Some(offset) = search.next() {
+                assert!(offset.0 < source_end.min(copy_end));
+                search.on_compared(offset, offset.0 < common);
+            }
+            assert_eq!(search.tail(), bounds(common, source_end));
+        }
+        assert_eq!(TailSearch::new(bounds(20, 30), bounds(0, 10)).tail(), bounds(20, 30));
+        assert!(TailSearch::new(bounds(0, 10), bounds(20, 30)).tail().is_empty());
+    }
+}

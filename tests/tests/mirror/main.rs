@@ -1,0 +1,8 @@
+//! `klamm mirror` between live clusters.
+
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+
+mod faults;
+mod mistakes;
+mod sites;
+mod switch;
