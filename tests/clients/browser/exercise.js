@@ -10,8 +10,8 @@ const assert = require("node:assert/strict");
 const fs = require("node:fs");
 const path = require("node:path");
 const readline = require("node:readline");
-const axe = require("axe-core");
 const puppeteer = require("puppeteer-core");
+const { missedRoutes } = require("./routes.js");
 
 /** @typedef {import("puppeteer-core").Page} Page */
 /** @typedef {import("puppeteer-core").KeyInput} Key */
@@ -24,6 +24,19 @@ const DESK = { width: 1280, height: 800 };
 const MARKUP = '<img src=x onerror="document.title=1">';
 /** How the page must show the hostile client id and headers. */
 const DRAWN = "<script>alert(1)</script>⟨U+202E⟩\"'&⟨U+0007⟩";
+
+/** Each page compiles it anew, so it is the minified one. */
+const AXE = fs.readFileSync(require.resolve("axe-core/axe.min.js"), "utf8");
+/** The themes differ only in colours, and only these rules read colours. */
+const COLOUR_RULES = ["color-contrast", "link-in-text-block"];
+/**
+ * A page lives for about a second here. Optimising its scripts, and starting a process for each page to keep the
+ * last one for the button Back, would more than double the processor time.
+ */
+const THRIFTY = [
+  "--js-flags=--max-lazy --no-opt --no-maglev",
+  "--disable-features=BackForwardCache,SpareRendererForSitePerProcess,RenderDocument",
+];
 
 const lines = readline.createInterface({ input: process.stdin })[Symbol.asyncIterator]();
 
@@ -121,6 +134,8 @@ async function press(page, ...keys) {
 
 /** @type {string[]} What is wrong with pages. All are looked at before the test fails. */
 const findings = [];
+/** @type {string[]} The paths of the pages that were inspected. */
+const inspected = [];
 
 /**
  * Nothing serious for axe-core, in both themes; nothing wider than a phone.
@@ -130,10 +145,12 @@ const findings = [];
 async function inspect(page, name) {
   // A refresh must not replace elements while axe-core reads them.
   await setHidden(page, true);
-  await page.evaluate(axe.source);
-  for (const theme of ["light", "dark"]) {
+  await page.evaluate(AXE);
+  inspected.push(new URL(page.url()).pathname);
+  for (const [theme, runOnly] of [["light"], ["dark", COLOUR_RULES]]) {
     await page.evaluate((theme) => (document.documentElement.dataset.theme = theme), theme);
-    const found = await page.evaluate(async () => (await window.axe.run({ resultTypes: ["violations"] })).violations);
+    const options = { resultTypes: ["violations"], runOnly };
+    const found = await page.evaluate(async (options) => (await window.axe.run(options)).violations, options);
     const serious = found.filter(({ impact }) => impact === "serious" || impact === "critical");
     const report = serious.map(({ id, nodes }) => `${id}: ${nodes.map((node) => node.html).slice(0, 3).join("\n")}`);
     findings.push(...report.map((finding) => `${name}, ${theme}: ${finding}`));
@@ -230,7 +247,14 @@ async function read(page) {
   await inspect(page, "opened");
   await activate(page, '.opened a[href$="as=hex"]');
   await see(page, "00000000  7b 22");
-  await open(page, "/topics/demo_1?field=path&path=number&how=is&text=12", "1 found");
+  await open(page, "/topics/demo_1?field=path&path=number&how=above&text=12", "7 found");
+  for (let added = 0; added < 2; added++) await activate(page, '[data-action="add-condition"]');
+  await activate(page, '.condition:last-child [data-action="remove-condition"]');
+  await press(page, "Tab", "Tab");
+  await page.keyboard.type("E 14");
+  await navigate(page, "Enter");
+  await open(page, page.url(), "1 found");
+  await inspect(page, "conditions");
   await press(page, "?");
   await page.waitForSelector("dialog[open]");
   await press(page, "Escape", "g");
@@ -324,6 +348,10 @@ async function change(page) {
   await fill(page, "confirm", "demo_1");
   await follow(page, "button.danger");
   await see(page, "There is no topic yet");
+  await open(page, "/deleted-topics", "demo_1");
+  await inspect(page, "deleted-topics");
+  await follow(page, 'a[href^="/deleted-topic?"]');
+  await inspect(page, "deleted-topic");
 }
 
 /**
@@ -373,6 +401,25 @@ async function odd(page) {
   await press(page, "j", "Enter");
   await see(page, "Show all 5.0 MiB");
   await inspect(page, "odd");
+}
+
+/**
+ * A dead letter leads to its record, which is sent again with the example of a schema.
+ * @param {Page} page
+ */
+async function deadLetter(page) {
+  await ask("write a dead letter");
+  await open(page, "/group/replay?id=workers", "1–1 of 1");
+  await inspect(page, "replay");
+  await open(page, "/topics/dlq.odd/record?p=0&o=0", "This is the dead letter of");
+  await inspect(page, "dead-letter");
+  await follow(page, ".record .notice a");
+  await follow(page, 'a[href^="/topics/odd/produce?"]');
+  await fill(page, "value_subject", "orders-value");
+  await follow(page, 'button[value="example"]');
+  await activate(page, '[data-action="use-example"]');
+  assert.deepEqual(JSON.parse(await page.evaluate(() => document.activeElement.value)), { id: 1, note: "text" });
+  await inspect(page, "example");
 }
 
 /**
@@ -515,7 +562,7 @@ async function main() {
   if (PICTURES) fs.mkdirSync(PICTURES, { recursive: true });
   const browser = await puppeteer.launch({
     executablePath: CHROMIUM,
-    args: ["--no-sandbox", "--disable-gpu"],
+    args: ["--no-sandbox", "--disable-gpu", ...THRIFTY],
     timeout: TIMEOUT,
   });
   try {
@@ -531,8 +578,9 @@ async function main() {
     page.on("pageerror", (error) => problems.push(String(error)));
     page.on("dialog", (dialog) => problems.push(`a dialog: ${dialog.message()}`));
     await page.setViewport(DESK);
-    const parts = [create, read, share, previews, change, others, connectors, odd, lose, mirrors, stop, fillIn];
+    const parts = [create, read, share, previews, change, others, connectors, odd, deadLetter, lose, mirrors, stop, fillIn];
     for (const part of process.env.KLAMM_PART === "fileSource" ? [fileSource] : parts) await part(page);
+    if (!process.env.KLAMM_PART) findings.push(...missedRoutes(inspected).map((route) => `${route} was not inspected`));
     assert.deepEqual([...problems, ...findings], []);
     console.log("done");
   } finally {

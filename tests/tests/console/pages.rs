@@ -1,17 +1,21 @@
 //! The console in a real browser. `tests/clients/browser/exercise.js` says what people do, and this file what the cluster
 //! does meanwhile.
 
+use std::collections::BTreeMap;
 use std::env;
 use std::process::Stdio;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use klamm_client::{ClientOptions, ConsumerOptions, GroupConsumer, Position, Subscription};
+use klamm_client::{
+    ClientOptions, CommittedOffset, ConfigOperation, ConfigResource, ConsumerOptions, GroupConsumer,
+    OwnedRecord, Position, Producer, ProducerOptions, ShareGroup, Subscription,
+};
 use klamm_console::ConsoleOptions;
 use klamm_protocol::Request;
 use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
 use klamm_tests::tools::NodePackages;
 use klamm_tests::{skip, tools};
-use klamm_types::{TopicName, TopicPartition};
+use klamm_types::{Offset, Timestamp, TopicName, TopicPartition};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::Command;
 use tokio::runtime::Handle;
@@ -49,6 +53,7 @@ async fn people_find_their_way_with_keys_only() {
         .with("default.replication.factor", "3")
         .with("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")
         .with("super.users", "User:ANONYMOUS")
+        .with("share.coordinator.state.topic.num.partitions", "1")
         .with("offsets.topic.num.partitions", "3");
     let mut cluster = Cluster::start(&spec).await.unwrap();
     cluster.wait_ready().await.unwrap();
@@ -94,6 +99,7 @@ async fn people_find_their_way_with_keys_only() {
                 super::mirrors::create(&cluster.admin()).await;
                 String::new()
             }
+            "write a dead letter" => write_dead_letter(&cluster, &console).await,
             "login" => with_login.origin.clone(),
             "large cluster" => large.origin.clone(),
             "done" => break,
@@ -145,6 +151,31 @@ async fn send_odd_values(cluster: &Cluster) -> String {
     for (timestamp, value) in (1..).zip(values) {
         produce(&admin, &at, timestamp, HOSTILE, value).await;
     }
+    String::new()
+}
+
+/// Makes the share group `workers`, and a dead letter of it for the first record of the topic `odd`.
+async fn write_dead_letter(cluster: &Cluster, console: &Browser) -> String {
+    let admin = cluster.admin();
+    let start = BTreeMap::from([(TopicPartition::parse_dir_name("odd-0").unwrap(), Offset(0))]);
+    CommittedOffset::reset(&admin, "workers", ShareGroup::KIND, &start).await.unwrap().remove(0).1.unwrap();
+    let setting =
+        ("errors.deadletterqueue.topic.name".to_owned(), ConfigOperation::Set("dlq.odd".to_owned()));
+    admin.alter_configs(&ConfigResource::Group("workers".to_owned()), &[setting]).await.unwrap();
+    let topic = [
+        ("name", "dlq.odd"),
+        ("partitions", "1"),
+        ("settings", "errors.deadletterqueue.group.enable=true\nretention.ms=-1"),
+    ];
+    assert_eq!(console.post("/new-topic", &topic).await.status, 303);
+    admin.wait_for_leaders("dlq.odd").await.unwrap();
+    let headers =
+        [("topic", "odd"), ("partition", "0"), ("offset", "0"), ("group", "workers"), ("message", HOSTILE)];
+    let headers = headers.map(|(name, value)| (format!("__dlq.errors.{name}").into(), Some(value.into())));
+    let letter = OwnedRecord { timestamp: Timestamp(1), key: None, value: None, headers: headers.into() };
+    let at = TopicPartition::parse_dir_name("dlq.odd-0").unwrap();
+    let producer = Producer::new(cluster.client(), ProducerOptions::default());
+    producer.send(&at, letter).await.unwrap().wait().await.unwrap();
     String::new()
 }
 

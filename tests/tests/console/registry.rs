@@ -8,6 +8,7 @@ use tokio::net::{TcpListener, TcpStream};
 const FIRST: &str =
     r#"{\"type\":\"record\",\"name\":\"Order\",\"fields\":[{\"name\":\"id\",\"type\":\"long\"}]}"#;
 const SECOND: &str = r#"{\"type\":\"record\",\"name\":\"Order\",\"fields\":[{\"name\":\"id\",\"type\":\"long\"},{\"name\":\"note\",\"type\":\"string\",\"default\":\"\"}]}"#;
+const CUSTOMER: &str = r#"{\"type\":\"record\",\"name\":\"Customer\",\"fields\":[]}"#;
 
 pub(crate) const GUID: &str = "3f2c5d1e-8a47-4b90-9c36-7e1d0a5b2f84";
 const REFERENCES: &str = r#"[{"name":"Customer","subject":"customer","version":1}]"#;
@@ -56,6 +57,7 @@ async fn serve(stream: TcpStream) {
         "/subjects/orders-value/versions/3" | "/subjects/orders-value/versions/latest" => {
             ("200 OK", format!(r#"{{"id":8,"guid":"{GUID}","references":{REFERENCES},"schema":"{SECOND}"}}"#))
         }
+        "/subjects/customer/versions/1" => ("200 OK", format!(r#"{{"id":6,"schema":"{CUSTOMER}"}}"#)),
         "/config" => ("200 OK", r#"{"compatibilityLevel":"BACKWARD"}"#.to_owned()),
         "/compatibility/subjects/orders-value/versions/latest" => (
             "200 OK",
