@@ -58,15 +58,16 @@ async fn changes_need_their_right_and_do_what_they_show() {
         assert!(preview.status == 200 && preview.body.contains(case.effect), "{path}: {}", preview.body);
         assert_plain(&preview);
 
+        let typed = if path == "/access/user" { &TYPED[..] } else { &TYPED[..1] };
         let own = ben.post(path, fields).await.body;
         let refused =
-            ben.confirm(if own.contains("id=\"preview\"") { &own } else { &preview.body }, &TYPED).await;
+            ben.confirm(if own.contains("id=\"preview\"") { &own } else { &preview.body }, typed).await;
         assert!(refused.status >= 400 && refused.body.contains("has no right"), "{path}: {refused:?}");
         assert_plain(&refused);
         assert_eq!(secured.state().await, before, "{path}: neither a preview nor a refusal changes anything");
 
         let lines = secured.audited_changes().len();
-        let done = anna.confirm(&preview.body, &TYPED).await;
+        let done = anna.confirm(&preview.body, typed).await;
         assert_eq!(done.status, 303, "{path}: {}", done.body);
         secured.wait_for_audit(lines, case.audited).await;
         let next = between(&done.head, "location: ", "\r").next().unwrap().lines().next().unwrap();
@@ -413,10 +414,13 @@ async fn rights_are_explained(anna: &Session<'_>) {
         });
         shown.await.unwrap();
     }
-    let list = anna.get("/access?name=ord").await.body;
-    let link = between(&list, "<td class=\"actions\"><a href=\"", "\"").next().unwrap();
-    let removal = anna.get(&unescaped(link)).await.body;
-    assert!(removal.contains("removes 1 ACL: deny User:* write on topic/orders."), "{removal}");
+    let removal = wait_for("the link that removes the denial", PATIENCE, async || {
+        let list = anna.get("/access?name=ord").await.body;
+        let link = between(&list, "<td class=\"actions\"><a href=\"", "\"").next().unwrap_or("/access");
+        let page = anna.get(&unescaped(link)).await.body;
+        if page.contains("removes 1 ACL: deny User:* write on topic/orders.") { Ok(()) } else { Err(page) }
+    });
+    removal.await.unwrap();
 }
 
 async fn wrong_values_stay_in_the_form(anna: &Session<'_>) {
@@ -478,7 +482,7 @@ async fn only_the_shown_offsets_are_used(secured: &Secured, anna: &Session<'_>) 
     assert_eq!(anna.confirm(&trim, &[("confirm", "order")]).await.status, 400);
     assert_eq!(secured.starts().await, [Some(Offset(5)); 2]);
     for page in [reset, trim] {
-        assert_eq!(anna.confirm(&page, &TYPED).await.status, 303);
+        assert_eq!(anna.confirm(&page, &TYPED[..1]).await.status, 303);
     }
     assert_eq!(secured.starts().await, [Some(Offset(6)), Some(Offset(5))]);
     let commits = secured.admin.committed_offsets("billing").await.unwrap();
@@ -520,13 +524,12 @@ async fn a_topic_with_the_same_name_is_another_one(secured: &Secured, twin: &Sec
     for _ in 0..7 {
         produce(&admin, &partition(0), 0, "key", b"of the new topic").await;
     }
-    assert_eq!(anna.confirm(&trim, &TYPED).await.status, 409);
+    assert_eq!(anna.confirm(&trim, &TYPED[..1]).await.status, 409);
     assert_eq!(anna.post("/topics/orders/delete", &fields).await.status, 400);
     assert_eq!(secured.starts().await, [Some(Offset(0)); 2]);
 
     let deleted = anna.get(&format!("/deleted-topic?id={}", encoded(id))).await.body;
     let [undelete, erase] = <[String; 2]>::try_from(commands(&deleted)).unwrap();
     secured.run(&format!("{undelete} --as archive")).await;
-    secured.run("klamm topic delete archive").await;
     secured.run(&erase.replace("orders", "archive")).await;
 }

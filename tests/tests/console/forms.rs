@@ -24,7 +24,7 @@ impl<'a> Session<'a> {
         self.console.post_with(&self.cookie, &self.token, path, fields).await
     }
 
-    /// Sends the hidden fields of the page's preview, and those of `typed` that it asks for.
+    /// Sends the hidden fields of the page's preview, with what the user types there.
     pub(crate) async fn confirm(&self, page: &str, typed: &[(&str, &str)]) -> Response {
         let form = between(page, "id=\"preview\"", "</form>").next().expect(page);
         let action = unescaped(between(form, "action=\"", "\"").next().unwrap());
@@ -34,7 +34,7 @@ impl<'a> Session<'a> {
         });
         let hidden: Vec<_> = hidden.filter(|(name, _)| *name != "token").collect();
         let mut fields: Vec<_> = hidden.iter().map(|(name, value)| (*name, value.as_str())).collect();
-        fields.extend(typed.iter().filter(|(name, _)| form.contains(&format!("<input name=\"{name}\""))));
+        fields.extend(typed);
         self.post(&action, &fields).await
     }
 
