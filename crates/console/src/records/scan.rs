@@ -398,6 +398,8 @@ mod tests {
             bootstrap: Vec::new(),
             security: Default::default(),
             schema_registry: None,
+            connect: None,
+            audit: None,
             loader: Loader::new(tokio::runtime::Handle::current()),
         };
         let app = App::new(&connecting, Default::default(), None);
