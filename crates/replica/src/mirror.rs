@@ -49,10 +49,14 @@ pub enum MirrorError {
 }
 
 impl MirrorRequest {
-    /// Decides the request for a leader whose log has the offsets `log`. The response waits until the log end
-    /// after the write is committed.
-    pub fn decide(&self, state: MirrorState, log: Range<Offset>) -> Result<MirrorWrite, MirrorError> {
-        let end = log.end;
+    /// Decides the request for a leader whose log ends at `end`. The response waits until the log end after the
+    /// write is committed. `copy_has_records` is called only if it matters, since it may read the log.
+    pub fn decide(
+        &self,
+        state: MirrorState,
+        end: Offset,
+        copy_has_records: impl FnOnce() -> bool,
+    ) -> Result<MirrorWrite, MirrorError> {
         if self.expected_end.is_none() && !self.has_records {
             let aborts = state == MirrorState::Aborting;
             return Ok(if aborts { MirrorWrite::AbortMarkers } else { MirrorWrite::Nothing });
@@ -63,15 +67,16 @@ impl MirrorRequest {
         if self.expected_end != Some(end) {
             return Err(MirrorError::NotAtEnd { end });
         }
-        match self.source_start.filter(|start| *start > end) {
-            // Readers of the copy would skip the deleted records without an error.
-            Some(source_start) if !log.is_empty() => {
-                Err(MirrorError::SourceStartPassed { source_start, end })
-            }
-            _ if self.has_records => Ok(MirrorWrite::Records),
-            Some(source_start) => Ok(MirrorWrite::SkipTo(source_start)),
-            None => Ok(MirrorWrite::Nothing),
+        let ahead = self.source_start.filter(|start| *start > end);
+        // Readers of the copy would skip the deleted records without an error.
+        if let Some(source_start) = ahead.filter(|_| copy_has_records()) {
+            return Err(MirrorError::SourceStartPassed { source_start, end });
         }
+        Ok(match ahead {
+            _ if self.has_records => MirrorWrite::Records,
+            Some(source_start) => MirrorWrite::SkipTo(source_start),
+            None => MirrorWrite::Nothing,
+        })
     }
 
     /// Where the log may start once the request is committed up to `committed_end`.
@@ -97,18 +102,24 @@ mod tests {
         MirrorRequest { expected_end, source_start: Some(Offset(source_start)), has_records }
     }
 
-    const LOG: Range<Offset> = Offset(5)..Offset(9);
+    const END: Offset = Offset(9);
 
     #[test]
     fn records_are_taken_only_at_the_end_and_while_mirroring() {
-        assert_eq!(request(9, 0, true).decide(Mirroring, LOG), Ok(MirrorWrite::Records));
+        assert_eq!(request(9, 0, true).decide(Mirroring, END, || true), Ok(MirrorWrite::Records));
         let unplaced = MirrorRequest { has_records: true, ..MirrorRequest::default() };
         for late in [request(8, 0, true), request(10, 0, true), unplaced] {
-            assert_eq!(late.decide(Mirroring, LOG), Err(MirrorError::NotAtEnd { end: Offset(9) }));
+            assert_eq!(late.decide(Mirroring, END, || true), Err(MirrorError::NotAtEnd { end: Offset(9) }));
         }
         for state in [Stopping, Aborting, Stopped] {
-            assert_eq!(request(9, 0, true).decide(state, LOG), Err(MirrorError::NotMirroring(state)));
-            assert_eq!(request(9, 7, false).decide(state, LOG), Err(MirrorError::NotMirroring(state)));
+            assert_eq!(
+                request(9, 0, true).decide(state, END, || true),
+                Err(MirrorError::NotMirroring(state))
+            );
+            assert_eq!(
+                request(9, 7, false).decide(state, END, || true),
+                Err(MirrorError::NotMirroring(state))
+            );
         }
     }
 
@@ -116,9 +127,9 @@ mod tests {
     fn a_probe_writes_only_while_aborting_and_never_moves_the_start() {
         let probe = MirrorRequest { source_start: Some(Offset(7)), ..MirrorRequest::default() };
         for state in [Mirroring, Stopping, Stopped] {
-            assert_eq!(probe.decide(state, LOG), Ok(MirrorWrite::Nothing));
+            assert_eq!(probe.decide(state, END, || true), Ok(MirrorWrite::Nothing));
         }
-        assert_eq!(probe.decide(Aborting, LOG), Ok(MirrorWrite::AbortMarkers));
+        assert_eq!(probe.decide(Aborting, END, || true), Ok(MirrorWrite::AbortMarkers));
         assert_eq!(probe.log_start(Offset(9)), None);
     }
 
@@ -126,16 +137,18 @@ mod tests {
     fn only_an_empty_copy_follows_a_start_beyond_its_end() {
         let passed = MirrorError::SourceStartPassed { source_start: Offset(20), end: Offset(9) };
         for has_records in [false, true] {
-            assert_eq!(request(9, 20, has_records).decide(Mirroring, LOG), Err(passed));
+            assert_eq!(request(9, 20, has_records).decide(Mirroring, END, || true), Err(passed));
         }
-        let empty = || Offset(9)..Offset(9);
-        assert_eq!(request(9, 20, false).decide(Mirroring, empty()), Ok(MirrorWrite::SkipTo(Offset(20))));
-        assert_eq!(request(9, 20, true).decide(Mirroring, empty()), Ok(MirrorWrite::Records));
+        assert_eq!(
+            request(9, 20, false).decide(Mirroring, END, || false),
+            Ok(MirrorWrite::SkipTo(Offset(20)))
+        );
+        assert_eq!(request(9, 20, true).decide(Mirroring, END, || false), Ok(MirrorWrite::Records));
     }
 
     #[test]
     fn the_start_follows_without_records_but_passes_neither_source_nor_commit() {
-        assert_eq!(request(9, 9, false).decide(Mirroring, LOG), Ok(MirrorWrite::Nothing));
+        assert_eq!(request(9, 9, false).decide(Mirroring, END, || true), Ok(MirrorWrite::Nothing));
         assert_eq!(request(9, 7, false).log_start(Offset(9)), Some(Offset(7)));
         assert_eq!(request(0, 20, true).log_start(Offset(12)), Some(Offset(12)));
     }

@@ -153,7 +153,7 @@ impl PartitionHandle {
     pub(super) fn write_mirrored(&self, id: AppendId, epoch: LeaderEpoch, io: &mut MirrorIo) -> Event {
         let log = &self.shared.log;
         let before = log.log_end_offset();
-        let written = match io.request.decide(io.state, log.log_start_offset()..before) {
+        let written = match io.request.decide(io.state, before, || log.has_records()) {
             Ok(MirrorWrite::Nothing) => Ok(()),
             Ok(MirrorWrite::Records) => log.append_mirrored(&io.records, epoch, self.wall()),
             Ok(MirrorWrite::SkipTo(end)) => log.skip_to(end, epoch, self.wall()),

@@ -2,12 +2,13 @@
 //!
 //! The source has checked sequences, sizes and times already, so only the leader epoch of a batch changes.
 
-use klamm_record::{Batches, EndTxnMarker, RecordBatch, TransactionResult};
+use klamm_record::{BatchHeader, Batches, EndTxnMarker, RecordBatch, TransactionResult};
 use klamm_types::{CoordinatorEpoch, LeaderEpoch, Offset, Timestamp};
 
 use crate::damage::empty_batch;
 use crate::error::AppendError;
 use crate::log::Log;
+use crate::read::FetchIsolation;
 use crate::segment::is_out_of_reach;
 use crate::write::append::AppendOrigin;
 use crate::write::ready::Assigned;
@@ -36,13 +37,32 @@ impl Log {
         let begins_epoch = self.epochs.read().latest().is_some_and(|latest| latest.start_offset >= end);
         // Followers learn the start of an epoch from its first batch. If that came after a gap, they would
         // accept a former leader's uncommitted batches in the gap.
-        if first.base_offset() > end && epoch > LeaderEpoch(0) && begins_epoch {
+        let hides_epoch_start = first.base_offset() > end && epoch > LeaderEpoch(0) && begins_epoch;
+        // An empty segment would be replaced. After a crash the log would then start at these batches, and
+        // count all before them as committed.
+        let replaces_segment = self.active_segment().size() == 0 && is_out_of_reach(end, first.base_offset());
+        if hides_epoch_start || replaces_segment {
             writer.write_empty(end, epoch, now)?;
         }
         if !is_out_of_reach(self.log_end_offset(), last.next_offset()) {
             return writer.write(&mut assigned.slices(), &assigned.ready, now);
         }
         batches.iter().try_for_each(|batch| writer.write_far(batch, epoch, now))
+    }
+
+    /// Whether the log has more than batches without records. One that cannot be read counts as having records.
+    pub fn has_records(&self) -> bool {
+        let mut offset = self.log_start_offset();
+        while offset < self.log_end_offset() {
+            let slice = self.read(offset, 1, FetchIsolation::LogEnd).ok().and_then(|outcome| outcome.slice);
+            match slice.and_then(|slice| BatchHeader::parse(&slice.to_vec().ok()?).ok()) {
+                Some(header) if header.record_count() == 0 => {
+                    offset = header.next_offset().max(offset.next());
+                }
+                _ => return true,
+            }
+        }
+        false
     }
 
     /// Makes the log end at `end`, by a batch without records.

@@ -1,6 +1,7 @@
 //! Runs one replica: the real log, driven by the real `Replica` state machine.
 
 mod lock;
+mod mirror;
 mod tiered;
 
 use std::collections::BTreeMap;
@@ -17,6 +18,8 @@ use klamm_replica::{
 use klamm_types::{BrokerEpoch, BrokerId, EpochEntry, LeaderEpoch, Offset, PartitionId, Timestamp};
 
 use crate::message::{Address, Instance, Message, ProduceOutcome};
+
+pub(crate) use mirror::Decided;
 
 /// The maximum size of records in a response; small, so that catching up takes several.
 /// Brokers with even ids use the first, which is one batch, so that their followers fetch while they flush.
@@ -61,6 +64,7 @@ pub(crate) struct Hosted {
     /// The producers that wait for appends.
     appends: BTreeMap<AppendId, (usize, u64)>,
     appending: Vec<u8>,
+    mirroring: mirror::Mirroring,
     arriving: Bytes,
     held: BTreeMap<FollowerFetchId, Held>,
     /// The last report of each follower since its last fetch.
@@ -126,6 +130,7 @@ impl Hosted {
             config,
             appends: BTreeMap::new(),
             appending: Vec::new(),
+            mirroring: mirror::Mirroring::default(),
             arriving: Bytes::new(),
             held: BTreeMap::new(),
             reports: BTreeMap::new(),
@@ -327,6 +332,10 @@ impl Hosted {
 
     fn append(&mut self, now: Timestamp, id: AppendId, epoch: LeaderEpoch, out: &mut Vec<Request>) {
         let records = std::mem::take(&mut self.appending);
+        if let Some(request) = self.mirroring.request {
+            let event = self.write_mirrored(now, (id, epoch), (request, &records));
+            return self.feed(now, event, out);
+        }
         let origin = origin_of(&self.log, &records).map_err(AppendError::Producer);
         match origin.and_then(|origin| self.log.append_as_leader(&records, epoch, origin, now)) {
             // A delayed duplicate. Each producer waits for one batch before it sends the next, so if this

@@ -13,7 +13,8 @@
 //! faults happen (safety). In the second there are none, and within two minutes of virtual time all replicas
 //! must be in sync and equal (liveness).
 //!
-//! [`run_mistakes`] runs a second, smaller world, in which an operator makes mistakes.
+//! [`run_mistakes`] runs a second, smaller world, in which an operator makes mistakes, and [`run_mirrors`] a
+//! third, in which a partition mirrors another cluster.
 
 mod broker;
 mod bucket;
@@ -21,6 +22,7 @@ mod chance;
 mod disk;
 mod hosted;
 mod message;
+mod mirror;
 mod mistakes;
 mod network;
 mod oracle;
@@ -34,4 +36,4 @@ mod transactions;
 mod world;
 
 pub use outcome::Outcome;
-pub use runner::{Totals, Violation, run_mistakes, run_seed, run_seeds, trace_of};
+pub use runner::{Totals, Violation, run_mirrors, run_mistakes, run_seed, run_seeds, trace_of};

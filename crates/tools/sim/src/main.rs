@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::Parser;
-use klamm_sim::{run_mistakes, run_seed, run_seeds, trace_of};
+use klamm_sim::{run_mirrors, run_mistakes, run_seed, run_seeds, trace_of};
 
 // Deep scenarios allocate many small things.
 #[global_allocator]
@@ -15,6 +15,9 @@ struct Arguments {
     /// Runs the campaign of operators' mistakes in place of that of faults
     #[arg(long, conflicts_with = "seed")]
     mistakes: bool,
+    /// Runs the campaign in which a partition mirrors another cluster
+    #[arg(long, conflicts_with_all = ["seed", "mistakes"])]
+    mirrors: bool,
     /// How many seeds to run
     #[arg(long, value_name = "N", default_value_t = 1_000)]
     seeds: u64,
@@ -47,9 +50,10 @@ fn main() -> ExitCode {
             eprintln!("{done} seeds");
         }
     };
-    let Arguments { mistakes, first, seeds, threads, violations, .. } = arguments;
+    let Arguments { mistakes, mirrors, first, seeds, threads, violations, .. } = arguments;
     let totals = match mistakes {
         true => run_mistakes(first..first + seeds, threads, violations),
+        false if mirrors => run_mirrors(first..first + seeds, threads, violations),
         false => run_seeds(first, seeds, threads, violations, &progress),
     };
     println!(
@@ -63,7 +67,11 @@ fn main() -> ExitCode {
     );
     for violation in &totals.violations {
         println!("seed {}: {}", violation.seed, violation.what);
-        let options = if mistakes { "--mistakes --seeds 1 --first" } else { "--trace --seed" };
+        let options = match mistakes {
+            true => "--mistakes --seeds 1 --first",
+            false if mirrors => "--mirrors --seeds 1 --first",
+            false => "--trace --seed",
+        };
         println!("  replay: cargo run --release -p klamm-sim -- {options} {}", violation.seed);
     }
     if totals.violations.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }

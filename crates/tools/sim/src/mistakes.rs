@@ -16,6 +16,7 @@ use klamm_types::Timestamp;
 
 use self::cluster::Cluster;
 use self::ledger::Ledger;
+pub(crate) use self::metadata::Metadata;
 use self::store::{Record, Store};
 use crate::chance::Chance;
 use crate::outcome::Outcome;

@@ -1,6 +1,6 @@
 //! Runs a few seeds, and checks that a run depends only on its seed.
 
-use klamm_sim::{run_mistakes, run_seed, run_seeds, trace_of};
+use klamm_sim::{run_mirrors, run_mistakes, run_seed, run_seeds, trace_of};
 
 #[test]
 fn the_same_seed_gives_the_same_trace() {
@@ -36,6 +36,14 @@ fn mistakes_lose_no_record() {
     assert_eq!(totals.violations, []);
     assert!(totals.acknowledged > 1_000, "the runs get somewhere: {totals:?}");
     assert_eq!(run_mistakes(0..3, 1, 1), run_mistakes(0..3, 1, 1));
+}
+
+#[test]
+fn a_mirror_equals_its_source_and_loses_no_new_record() {
+    let totals = run_mirrors(0..180, 2, 1);
+    assert_eq!(totals.violations, []);
+    assert!(totals.acknowledged > 1_000, "the runs get somewhere: {totals:?}");
+    assert_eq!(run_mirrors(0..2, 1, 1), run_mirrors(0..2, 1, 1));
 }
 
 /// The campaign stops at its first violation, so this takes few seeds.

@@ -21,8 +21,8 @@ use crate::quorum::{AnySetting, TOPIC};
 pub(super) const PARTITION: PartitionId = PartitionId(0);
 
 #[derive(Clone)]
-pub(super) struct Metadata {
-    pub(super) image: MetadataImage,
+pub(crate) struct Metadata {
+    pub(crate) image: MetadataImage,
     config: ControlConfig,
 }
 
@@ -35,7 +35,7 @@ fn random_id(chance: &mut Chance) -> [u8; 16] {
 }
 
 impl Metadata {
-    pub(super) fn found(chance: &mut Chance) -> Self {
+    pub(crate) fn found(chance: &mut Chance) -> Self {
         let mut metadata = Self { image: MetadataImage::empty(), config: ControlConfig::default() };
         let quorum = QuorumId(random_id(chance));
         metadata.commit(FeatureControl::new(&metadata.image, &metadata.config).bootstrap(quorum));
@@ -74,7 +74,7 @@ impl Metadata {
         self.image = delta.apply(provenance);
     }
 
-    pub(super) fn commit<T>(&mut self, result: ControlResult<T>) -> T {
+    pub(crate) fn commit<T>(&mut self, result: ControlResult<T>) -> T {
         let (entries, response) = result.into_entries();
         for records in entries {
             self.append(&records);
@@ -82,7 +82,7 @@ impl Metadata {
         response
     }
 
-    pub(super) fn control(&self) -> ReplicationControl<'_> {
+    pub(crate) fn control(&self) -> ReplicationControl<'_> {
         ReplicationControl::new(&self.image, &self.config)
     }
 
@@ -92,7 +92,7 @@ impl Metadata {
     }
 
     /// Registers a broker that has started, and stores the defaults of its file.
-    pub(super) fn register(&mut self, id: BrokerId, file: DeletionDefaults) -> BrokerEpoch {
+    pub(crate) fn register(&mut self, id: BrokerId, file: DeletionDefaults) -> BrokerEpoch {
         let epoch = BrokerEpoch(self.offset().next().0);
         self.append(&[MetadataRecord::BrokerRegistered(BrokerRegistration {
             id,
@@ -127,7 +127,7 @@ impl Metadata {
         ]);
     }
 
-    pub(super) fn topic(&self) -> Option<TopicId> {
+    pub(crate) fn topic(&self) -> Option<TopicId> {
         self.image.topics.topics().next().map(|topic| topic.id)
     }
 
@@ -136,7 +136,7 @@ impl Metadata {
     }
 
     /// Sets or unsets settings of the topic.
-    pub(super) fn alter(&mut self, settings: &[(&str, Option<String>)]) {
+    pub(crate) fn alter(&mut self, settings: &[(&str, Option<String>)]) {
         let operation = |(key, value): &(&str, Option<String>)| {
             ((*key).to_owned(), value.clone().map_or(ConfigOperation::Delete, ConfigOperation::Set))
         };

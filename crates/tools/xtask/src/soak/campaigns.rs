@@ -58,6 +58,12 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         work: with_nodes(&["tier"], &["deleting_and_creating_10_000_topics"]),
     },
     Campaign {
+        name: "mirror-seeds",
+        what: "10,000 simulated mirrors that stop under faults",
+        minutes: 2,
+        work: Work::Simulation(&["--mirrors", "--seeds", "10000"]),
+    },
+    Campaign {
         name: "mistake-seeds",
         what: "10,000 simulated sequences of operators' mistakes",
         minutes: 2,
