@@ -10,6 +10,7 @@ mod context;
 mod elections;
 mod features;
 mod histories;
+mod mirrors;
 mod offline;
 mod placement;
 mod planner;

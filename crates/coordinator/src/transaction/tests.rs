@@ -18,6 +18,7 @@ use super::shard::TransactionEffects;
 use super::*;
 use crate::{Context, RecordPosition, RequestId, Shard};
 
+mod mirrors;
 mod trash;
 
 const ID: &str = "copier";

@@ -561,3 +561,44 @@ async fn the_trash_lists_only_topics_that_the_client_may_describe() {
     };
     guarded(&records).await.sweep(request, check).await;
 }
+
+#[tokio::test]
+async fn mirrors_need_alter_for_appends_and_describe_for_their_listing() {
+    use crate::handlers::configs::mirrors::TOPICS_RESOURCE_TYPE;
+    let mut records = vec![allowed(ResourceType::Topic, "t", Operation::Write)];
+    let secret = klamm_types::TopicName::new("secret").unwrap();
+    records.push(MetadataRecord::TopicCreated { id: klamm_types::TopicId([201; 16]), name: secret.clone() });
+    for name in [secret, klamm_types::TopicName::new("t").unwrap()] {
+        records.push(setting(ConfigResource::Topic(name.clone()), klamm_types::MIRROR_SOURCE, "source"));
+        records.push(setting(ConfigResource::Topic(name), klamm_types::MIRROR_STATE, "mirroring"));
+    }
+    let whole = guarded(&records).await;
+    let topic_id = whole.test.partition(0).topic_id().into();
+    let append = |version| ProduceRequest {
+        acks: -1,
+        topic_data: vec![produce_request::TopicProduceData {
+            name: if version < 13 { "t".to_owned() } else { String::new() },
+            topic_id,
+            partition_data: vec![produce_request::PartitionProduceData::default()],
+        }],
+        mirrors: Vec::from_iter((version >= 13).then(produce_request::MirrorTopicData::default)),
+        ..Default::default()
+    };
+    let check = |version, response: ProduceResponse| {
+        assert_eq!(response.responses[0].partition_responses[0].error_code == CLUSTER, version >= 13);
+    };
+    whole.sweep(append, check).await;
+    let list = |_| DescribeConfigsRequest {
+        resources: vec![describe_configs_request::DescribeConfigsResource {
+            resource_type: TOPICS_RESOURCE_TYPE,
+            resource_name: String::new(),
+            configuration_keys: None,
+        }],
+        ..Default::default()
+    };
+    let check = |_, response: DescribeConfigsResponse| {
+        let names: Vec<_> = response.results[0].configs.iter().map(|entry| entry.name.as_str()).collect();
+        assert_eq!(names, ["t"]);
+    };
+    whole.sweep(list, check).await;
+}

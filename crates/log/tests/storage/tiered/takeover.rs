@@ -3,9 +3,11 @@
 use std::path::Path;
 
 use klamm_log::fs::{MemoryFs, write_file};
-use klamm_log::{Agreement, Cleaner, CleanupPolicy, Export, FetchIsolation, LogConfig, TakeoverError};
+use klamm_log::{
+    Agreement, Cleaner, CleanupPolicy, Export, FetchIsolation, LogConfig, MirrorConfig, TakeoverError,
+};
 use klamm_record::{ControlRecord, RecordBatch, TransactionResult};
-use klamm_types::{LeaderEpoch, Offset, SplitMix64, TierPointer};
+use klamm_types::{LeaderEpoch, MirrorState, Offset, SplitMix64, TierPointer};
 
 use super::{append_from, config, export, header, offsets_of, pointer, records_from, roll, whole};
 use crate::batches::DataBatch;
@@ -42,6 +44,13 @@ fn transactions_that_are_open_at_the_tiered_end_get_their_recorded_outcome() {
                 log.restart_after_tiered(&tiered, Some(&exported.state), NOW).unwrap();
             }
             let continued = log.continues_tiered(&tiered);
+            // In a mirror, a marker would take an offset of the source.
+            let own = log.config();
+            let mirror = MirrorConfig { source: None, state: Some(MirrorState::Mirroring) };
+            log.set_config(LogConfig { mirror, ..LogConfig::clone(&own) }.into());
+            log.end_tiered_transactions(&tiered, &exported.state, &exported.aborted, ELECTED, NOW).unwrap();
+            assert_eq!(log.log_end_offset(), end);
+            log.set_config(own);
             let ended = log
                 .end_tiered_transactions(&tiered, &exported.state, &exported.aborted, ELECTED, NOW)
                 .unwrap();

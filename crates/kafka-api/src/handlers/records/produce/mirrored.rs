@@ -113,3 +113,7 @@ async fn answer(index: i32, append: Result<PendingMirrorAppend, ErrorCode>) -> P
     }
     response
 }
+
+#[cfg(test)]
+#[path = "mirrored_test.rs"]
+mod tests;

@@ -1,0 +1,97 @@
+//! Topics that mirror another cluster: their creation, their states, and the cluster's producer ids.
+
+use klamm_control::*;
+use klamm_metadata::*;
+use klamm_types::MirrorState::{Aborting, Mirroring, Stopped, Stopping};
+use klamm_types::*;
+
+use crate::context::*;
+
+const MIRROR: [(&str, &str); 2] = [(MIRROR_SOURCE, "cluster/topic"), (MIRROR_STATE, "mirroring")];
+
+fn with_level(level: u16) -> Cluster {
+    let mut cluster = Cluster::new(1);
+    let record = MetadataRecord::FeatureLevelSet { name: DELETION_VERSION.to_owned(), level };
+    cluster.commit(ControlResult::atomic(vec![record], ()));
+    cluster
+}
+
+fn create(cluster: &mut Cluster, name: &str, settings: &[(&str, &str)]) -> Result<(), ErrorCode> {
+    let configs = settings.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
+    let topic =
+        NewTopic { name: name.to_owned(), replication_factor: Some(1), configs, ..NewTopic::default() };
+    cluster.create(topic).map(drop).map_err(|error| error.error_code())
+}
+
+fn topic() -> ConfigResource {
+    ConfigResource::Topic(name("t"))
+}
+
+#[test]
+fn only_a_new_topic_with_both_settings_becomes_a_mirror() {
+    assert_eq!(create(&mut with_level(0), "t", &MIRROR), Err(ErrorCode::InvalidConfig));
+    let mut cluster = with_level(1);
+    let nameless = [(MIRROR_SOURCE, ""), MIRROR[1]];
+    let stopped = [MIRROR[0], (MIRROR_STATE, "stopped")];
+    for settings in [&MIRROR[..1], &MIRROR[1..], &nameless, &stopped] {
+        assert_eq!(create(&mut cluster, "t", settings), Err(ErrorCode::InvalidConfig), "{settings:?}");
+    }
+    assert_eq!(create(&mut cluster, "__consumer_offsets", &MIRROR), Err(ErrorCode::InvalidConfig));
+    create(&mut cluster, "t", &[]).expect("an ordinary topic");
+    let operations =
+        MIRROR.map(|(key, value)| (key.to_owned(), ConfigOperation::Set(value.to_owned()))).into();
+    assert!(
+        cluster.alter_config(AlterResource { resource: topic(), operations, replace_all: false }).is_err()
+    );
+    assert!(may_be_foreign(cluster.image.producer_ids.end()), "nothing has changed the ids");
+}
+
+#[test]
+fn no_step_leads_back_once_the_cluster_may_have_written() {
+    let allowed = [
+        (Mirroring, vec![Mirroring, Stopping, Aborting]),
+        (Stopping, MirrorState::ALL.to_vec()),
+        (Aborting, vec![Aborting, Stopped]),
+        (Stopped, vec![Stopped]),
+    ];
+    for (from, allowed) in allowed {
+        for next in MirrorState::ALL {
+            let mut cluster = with_level(1);
+            create(&mut cluster, "t", &MIRROR).expect("a mirror");
+            let mut set =
+                |state: MirrorState| cluster.set_config(topic(), MIRROR_STATE, state.as_str()).is_ok();
+            assert!(set(Stopping) && set(from));
+            assert_eq!(set(next), allowed.contains(&next), "{from} to {next}");
+        }
+    }
+}
+
+#[test]
+fn a_mirror_keeps_its_settings() {
+    let mut cluster = with_level(1);
+    create(&mut cluster, "t", &MIRROR).expect("a mirror");
+    assert!(cluster.set_config(topic(), MIRROR_SOURCE, "another").is_err());
+    for (key, _) in MIRROR {
+        let operations = vec![(key.to_owned(), ConfigOperation::Delete)];
+        assert!(
+            cluster
+                .alter_config(AlterResource { resource: topic(), operations, replace_all: false })
+                .is_err()
+        );
+    }
+    let replaced = AlterResource { resource: topic(), operations: Vec::new(), replace_all: true };
+    cluster.alter_config(replaced).expect("AlterConfigs works on a mirror");
+    let kept = MirrorSettings { source: MIRROR[0].1, state: Mirroring };
+    assert_eq!(cluster.image.mirror(&name("t")), Some(kept));
+}
+
+/// Redpanda #31659 and #28295: the ids changed after the topic had become writable.
+#[test]
+fn the_first_mirror_comes_with_new_producer_ids() {
+    let mut cluster = with_level(1);
+    create(&mut cluster, "t", &MIRROR).expect("a mirror");
+    let first = cluster.image.producer_ids.end();
+    assert!(MIRROR_PRODUCER_IDS.contains(&first.0), "{first}");
+    create(&mut cluster, "u", &MIRROR).expect("a mirror");
+    assert_eq!(cluster.image.producer_ids.end(), first);
+}
