@@ -163,3 +163,24 @@ groups:
         annotations:
           summary: "The metadata has changed {{ $value }} seconds ago, and has no backup since"
           runbook: "docs/operate/monitoring.md#klammbackupold"
+      - alert: KlammMirrorFailed
+        expr: sum by (topic) (klamm_mirror_failed_partitions) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} partitions of the mirror {{ $labels.topic }} cannot be copied"
+          runbook: "docs/operate/monitoring.md#klammmirrorfailed"
+      - alert: KlammMirrorStalled
+        expr: max by (topic) (klamm_mirror_silent_seconds) > 60
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "No copier has reached the mirror {{ $labels.topic }} for {{ $value }} seconds"
+          runbook: "docs/operate/monitoring.md#klammmirrorstalled"
+      - alert: KlammMirrorLagging
+        expr: max by (topic) (klamm_mirror_lag_seconds) > 60
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The mirror {{ $labels.topic }} is {{ $value }} seconds behind its source"
+          runbook: "docs/operate/monitoring.md#klammmirrorlagging"

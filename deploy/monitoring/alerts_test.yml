@@ -160,3 +160,30 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning}
             exp_annotations: {runbook: "docs/operate/monitoring.md#klammbackupold", summary: "The metadata has changed 1860 seconds ago, and has no backup since"}
+  - name: a mirror that fails, stalls and lags
+    interval: 1m
+    input_series:
+      - {series: 'klamm_mirror_failed_partitions{instance="one",topic="orders"}', values: "1x20"}
+      - {series: 'klamm_mirror_failed_partitions{instance="two",topic="orders"}', values: "2x20"}
+      - {series: 'klamm_mirror_silent_seconds{instance="one",topic="orders"}', values: "0+60x20"}
+      - {series: 'klamm_mirror_silent_seconds{instance="one",topic="prices"}', values: "5x20"}
+      - {series: 'klamm_mirror_lag_seconds{instance="one",topic="orders"}', values: "90x20"}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: KlammMirrorFailed}
+      - eval_time: 2m
+        alertname: KlammMirrorFailed
+        exp_alerts:
+          - exp_labels: {severity: critical, topic: orders}
+            exp_annotations: {runbook: "docs/operate/monitoring.md#klammmirrorfailed", summary: "3 partitions of the mirror orders cannot be copied"}
+      - {eval_time: 3m, alertname: KlammMirrorStalled}
+      - eval_time: 4m
+        alertname: KlammMirrorStalled
+        exp_alerts:
+          - exp_labels: {severity: critical, topic: orders}
+            exp_annotations: {runbook: "docs/operate/monitoring.md#klammmirrorstalled", summary: "No copier has reached the mirror orders for 240 seconds"}
+      - {eval_time: 9m, alertname: KlammMirrorLagging}
+      - eval_time: 10m
+        alertname: KlammMirrorLagging
+        exp_alerts:
+          - exp_labels: {severity: warning, topic: orders}
+            exp_annotations: {runbook: "docs/operate/monitoring.md#klammmirrorlagging", summary: "The mirror orders is 90 seconds behind its source"}

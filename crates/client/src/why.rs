@@ -7,6 +7,7 @@ mod advice;
 mod causes;
 mod effects;
 mod facts;
+mod mirrors;
 mod subject;
 
 use std::collections::BTreeSet;
@@ -82,6 +83,7 @@ impl Facts {
         effects::attach(self, &mut findings);
         findings
             .extend(causes::unseen(self, findings.iter().any(|finding| finding.code == causes::NO_QUORUM)));
+        findings.extend(mirrors::find(self, !findings.is_empty()));
         findings
     }
 }

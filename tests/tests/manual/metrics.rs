@@ -17,14 +17,15 @@ const PAGE: &str = "docs/reference/metrics.md";
 /// The page is written by hand up to this line.
 const MARKER: &str = "<!-- The rest is generated from what running nodes serve; a test compares. -->\n";
 
-/// A metric shows its labels only when it has a sample. This gives samples to those of topics, groups, compaction
-/// and errors.
+/// A metric shows its labels only when it has a sample. This gives samples to those of topics, groups, compaction,
+/// mirrors and errors.
 const LOAD: &str = "klamm topic create orders -p 3 -r 3
     klamm topic produce orders --partition 0 --value first
     klamm group reset-offsets billing --topic orders --to-earliest --execute
     klamm topic create prices -p 1 -r 3 -c cleanup.policy=compact -c segment.ms=1
     klamm topic produce prices --key tea --value 3
     klamm topic produce prices --key tea --value 4
+    klamm topic create copy -p 3 -r 3 -c klamm.mirror.source=elsewhere -c klamm.mirror.state=mirroring
     klamm topic create orders || true";
 
 #[derive(Default)]

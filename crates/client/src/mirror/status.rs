@@ -173,8 +173,11 @@ fn describe(resource_type: i8) -> DescribeConfigsRequest {
 
 fn entries(response: DescribeConfigsResponse) -> Result<Vec<Entry>, ApiError> {
     let result = response.results.into_iter().next().ok_or_else(malformed)?;
-    // A broker that does not know the resource type has no mirrors.
-    if result.error_code == ErrorCode::InvalidRequest.code() {
+    // A broker that knows the resource type gives neither error. One of 0.3.0 first asks for a right on the cluster.
+    if [ErrorCode::InvalidRequest, ErrorCode::ClusterAuthorizationFailed]
+        .map(ErrorCode::code)
+        .contains(&result.error_code)
+    {
         return Ok(Vec::new());
     }
     ApiError::check(result.error_code, result.error_message.as_deref())?;

@@ -8,6 +8,7 @@ use futures_util::future::join_all;
 use klamm_types::{BrokerId, Timestamp};
 use tokio::time::{Instant, timeout_at};
 
+use crate::mirror::{MirrorAdmin, MirrorStatus};
 use crate::status::{MIN_ISR_SETTING, min_isr};
 use crate::{
     Admin, BrokerAlarm, ClientError, ClusterDescription, ConfigEntry, FollowerLags, LogDirDescription,
@@ -52,6 +53,8 @@ pub struct Facts {
     /// `min.insync.replicas` and the lags of followers, for topics that lack replicas.
     pub minimums: BTreeMap<String, usize>,
     pub lags: FollowerLags,
+    /// All mirrors of the cluster. Only those among `topics` give findings.
+    pub mirrors: Seen<Vec<MirrorStatus>>,
 }
 
 impl Facts {
@@ -73,6 +76,7 @@ impl Facts {
         let for_quorum = apart();
         let for_plan = PlannerAdmin::new(apart());
         let for_topics = apart();
+        let for_mirrors = MirrorAdmin::new(apart());
         let unfenced = cluster.brokers.iter().filter(|broker| !broker.is_fenced);
         let brokers =
             unfenced.map(async |broker| (broker.id, see(deadline, of_broker(admin, broker.id)).await));
@@ -90,12 +94,13 @@ impl Facts {
                 ConfigEntry::of_topics(&for_topics, &names, &[MIN_ISR_SETTING]).await.unwrap_or_default(),
             ))
         };
-        let (quorum, plan, brokers, of_topics, lags) = tokio::join!(
+        let (quorum, plan, brokers, of_topics, lags, mirrors) = tokio::join!(
             see(deadline, QuorumDescription::survey(&for_quorum)),
             see(deadline, for_plan.plan(&[], moves_max)),
             join_all(brokers),
             see(deadline, of_topics),
             timeout_at(deadline, admin.follower_lags(&lacking)),
+            see(deadline, for_mirrors.status(PATIENCE / 2)),
         );
         // A quorum looks whole for a moment after it has lost a voter, which may be the node that did not respond.
         let quorum = match quorum {
@@ -110,7 +115,7 @@ impl Facts {
             settings.into_iter().filter_map(|(topic, entries)| Some((topic, min_isr(&entries)?))).collect();
         let brokers = brokers.into_iter().collect();
         let lags = lags.unwrap_or_default();
-        Ok(Self { now, cluster, topics, reassignments, quorum, plan, brokers, minimums, lags })
+        Ok(Self { now, cluster, topics, reassignments, quorum, plan, brokers, minimums, lags, mirrors })
     }
 }
 

@@ -73,6 +73,7 @@ fn facts(in_sync: &[i32]) -> Facts {
             .collect(),
         minimums: BTreeMap::from([("t".to_owned(), 2)]),
         lags: FollowerLags::new(),
+        mirrors: Ok(Vec::new()),
     }
 }
 
@@ -259,4 +260,40 @@ fn alarms_about_other_groups_and_partitions_are_dropped() {
         facts.drop_unrelated_alarms(group);
         assert_eq!(codes(&facts), Vec::from_iter(is_kept.then_some(code)), "{message}");
     }
+}
+
+#[test]
+fn a_mirror_has_its_worst_finding_if_its_partition_is_asked_about() {
+    use std::time::Duration;
+
+    use crate::mirror::{MirrorPartition, MirrorState, MirrorStatus, MirrorTopic};
+    let seconds = |seconds| Some(Duration::from_secs(seconds));
+    let findings = |name: &str, state, partition: &MirrorPartition| {
+        let name = TopicName::new(name).unwrap();
+        let topic = MirrorTopic { name, id: Uuid::ZERO, source: "s".to_owned(), state, partition_count: 1 };
+        let mirrors = Ok(vec![MirrorStatus { topic, partitions: vec![partition.clone()] }]);
+        Facts { mirrors, ..facts(&[1, 2, 3]) }.findings()
+    };
+    let current = MirrorPartition {
+        lag: seconds(59),
+        silent_for: seconds(5),
+        ..MirrorPartition::unknown(PartitionId(0))
+    };
+    let lagging = MirrorPartition { lag: seconds(61), ..current.clone() };
+    let stalled = MirrorPartition { silent_for: seconds(70), ..lagging.clone() };
+    let failed = MirrorPartition { failure: Some("diverged".to_owned()), ..stalled.clone() };
+    assert_eq!(findings("t", MirrorState::Mirroring, &current), []);
+    assert_eq!(findings("other", MirrorState::Mirroring, &failed), []);
+    for (partition, code, since) in [
+        (&lagging, "mirror-lagging", Some(Timestamp(39_000))),
+        (&stalled, "mirror-stalled", Some(Timestamp(30_000))),
+        (&failed, "mirror-failed", None),
+    ] {
+        let found = findings("t", MirrorState::Mirroring, partition);
+        assert_eq!((found.len(), found[0].code.as_str(), found[0].since), (1, code, since));
+    }
+    assert_eq!(findings("t", MirrorState::Mirroring, &failed)[0].evidence, ["t-0: diverged"]);
+    assert!(findings("t", MirrorState::Stopping, &stalled)[0].advice.contains("was interrupted"));
+    let silent = Facts { mirrors: Err(Missing::Silent("no response".to_owned())), ..facts(&[1, 2, 3]) };
+    assert_eq!(codes(&silent), ["unseen"]);
 }

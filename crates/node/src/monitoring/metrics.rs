@@ -3,6 +3,7 @@
 mod front;
 mod groups;
 mod host;
+mod mirrors;
 mod partitions;
 mod registry;
 mod samples;
@@ -254,6 +255,7 @@ impl Collector for NodeCollector {
             host::write_flushes(&broker, &mut samples)?;
             partitions::write_partitions(&broker, &mut samples)?;
             registry::write_refusals(&broker, &validation, &mut samples)?;
+            mirrors::write_mirrors(&broker, &mut samples)?;
             tier::write_tier(&broker, &mut samples)?;
             groups::write_groups(&coordinators.groups, &mut samples)?;
             share_partitions::write_share_partitions(&coordinators.share_partitions, &mut samples)?;

@@ -5,6 +5,7 @@
 
 use std::io::{self, Write};
 
+use klamm_client::mirror::{MirrorAdmin, MirrorState};
 use klamm_client::shell::quoted;
 use klamm_client::why::Finding;
 use klamm_client::{Admin, ClientError, Isolation, OffsetSpec, PartitionProducer, TransactionDescription};
@@ -51,6 +52,8 @@ enum Status {
     Completing,
     /// No coordinator will send a marker to this partition.
     Hanging,
+    /// It was copied from the source of a mirror, whose marker ends it.
+    Mirrored,
     /// Its coordinator may be one that is offline, or does not respond.
     Unknown,
 }
@@ -134,6 +137,9 @@ impl OpenRow {
             (Status::Completing, _) => {
                 "its marker is being written; if this lasts, see `klamm cluster health`".to_owned()
             }
+            (Status::Mirrored, _) => {
+                "the transaction was copied from the source of this mirror, and ends when its marker is copied too".to_owned()
+            }
             (Status::Unknown, _) => {
                 "a transaction coordinator is offline; see `klamm cluster health`".to_owned()
             }
@@ -182,6 +188,8 @@ pub(in crate::commands) async fn holding_transaction(
     let since = Timestamp(open.start_timestamp_ms.unwrap_or(open.last_timestamp_ms));
     let code = match open.status {
         Status::Hanging => "transaction-hanging",
+        // Its timestamps are those of the source. A mirror that does not bring the marker has its own findings.
+        Status::Mirrored => return Ok(None),
         _ if now().millis_since(since) < HOLDING_MS => return Ok(None),
         _ => "transaction-open",
     };
@@ -209,6 +217,9 @@ async fn oldest_transaction(admin: &Admin, at: &TopicPartition) -> Result<Option
         if let Some(row) = suspect.filter(|row: &OpenRow| row.first_offset == first.0) {
             return Ok(Some(row));
         }
+        if is_mirrored(admin, at).await? {
+            return Ok(Some(OpenRow { status: Status::Mirrored, ..OpenRow::new(at, first, oldest, None) }));
+        }
         let found = admin.find_transaction(oldest.producer.0).await;
         let known = match &found {
             Ok(Some(one)) => Some(admin.describe_transaction(&one.id).await?),
@@ -225,6 +236,11 @@ async fn oldest_transaction(admin: &Admin, at: &TopicPartition) -> Result<Option
         suspect = Some(row);
     }
     Ok(None)
+}
+
+async fn is_mirrored(admin: &Admin, at: &TopicPartition) -> Result<bool, ClientError> {
+    let mirrors = MirrorAdmin::new(admin.clone()).topics().await?;
+    Ok(mirrors.iter().any(|mirror| mirror.name == at.topic && mirror.state != MirrorState::Stopped))
 }
 
 /// Whether a partition of `__transaction_state` has no leader, so that its transactional ids are in no list.

@@ -33,7 +33,10 @@ impl HeldPartitions {
             let (at, bounds) = (partition.partition(), partition.bounds());
             let stable = bounds.last_stable_offset;
             let before = seen.get(at).copied().filter(|(offset, _)| *offset == stable);
-            let is_held = partition.role().is_leader && stable < bounds.high_watermark;
+            // A mirrored transaction ends when the copier brings its marker, which other metrics watch.
+            let is_held = partition.role().is_leader
+                && stable < bounds.high_watermark
+                && partition.mirror_lag().is_none();
             is_held.then(|| (at.clone(), before.unwrap_or((stable, now))))
         });
         *seen = held.collect();
