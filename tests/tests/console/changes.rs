@@ -401,16 +401,18 @@ async fn rights_are_explained(anna: &Session<'_>) {
     }
     let name = encoded(NAME);
     for (query, expected) in [
-        (format!("user={name}"), "topic/ord*</td><td>write, describe</td><td></td>"),
-        (format!("user={name}"), "topic/orders</td><td>describe</td><td>write</td>"),
+        (format!("user={name}"), "topic/ord*|write, describe||"),
+        (format!("user={name}"), "topic/orders|describe|write|"),
         (format!("user={name}&on=topic/orders"), "deny User:* write on topic/orders"),
-        (format!("user={name}&on=topic/other"), "<td>nothing</td>"),
+        (format!("user={name}&on=topic/other"), "topic/other|nothing|"),
         ("user=anna&on=topic/orders".to_owned(), "is in super.users"),
     ] {
         let shown = wait_for(expected, PATIENCE, async || {
             let page = anna.get(&format!("/access/rights?{query}")).await;
             assert_plain(&page);
-            if page.body.contains(expected) { Ok(()) } else { Err(page.body) }
+            let cells = between(&page.body, "<td", "</td>").filter_map(|cell| Some(cell.split_once('>')?.1));
+            let table = Vec::from_iter(cells).join("|");
+            if table.contains(expected) || page.body.contains(expected) { Ok(()) } else { Err(page.body) }
         });
         shown.await.unwrap();
     }

@@ -26,7 +26,7 @@ pub(crate) const PAGES: [(&str, &str); 30] = [
     ("/search?q=999", "topic-00999"),
     ("/access", "1–50 of 100000"),
     ("/access?name=user-99999", "topic/topic-09999"),
-    ("/access/rights?user=user-99999", "<td>read, describe</td>"),
+    ("/access/rights?user=user-99999", ">read, describe</td>"),
     ("/access/quotas?page=2000", "user-99999"),
     ("/topics/topic-00000/empty?to=latest", "deletes 200 records"),
     ("/topics?sort=size", "4.9 MiB"),
