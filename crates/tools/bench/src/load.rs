@@ -222,7 +222,8 @@ impl Produce {
         measured(&mut command, &side.pids, self.record_size, |text| perf_line(text, 0, self.records))
     }
 
-    fn perf(&self, tools: &Tools, side: &Side, topic: &str, seconds: u64) -> Command {
+    /// A command that sends the records with `klamm perf`, for at most `seconds`.
+    pub(crate) fn perf(&self, tools: &Tools, side: &Side, topic: &str, seconds: u64) -> Command {
         let mut command = perf(tools, "produce", side, topic);
         command.args(["--compression", self.codec, "--acks", self.acks]);
         for (name, value) in [

@@ -7,6 +7,7 @@ mod floor;
 mod footprint;
 mod groups;
 mod latency;
+mod mirror;
 mod partitions;
 mod produce;
 mod queues;
@@ -74,6 +75,7 @@ enum Work {
     Transactions,
     Validation,
     Tiers(tiers::Case),
+    Mirror(mirror::Case),
 }
 
 impl Work {
@@ -87,6 +89,7 @@ impl Work {
                 | Self::Delays
                 | Self::Validation
                 | Self::Tiers(_)
+                | Self::Mirror(mirror::Case::Partitions)
         )
     }
 
@@ -109,6 +112,21 @@ const ROWS: &[Row] = &[
     single("share-consumers", "1 to 100 share consumers on 1 and 12 partitions", Work::Queues),
     single("delayed-records", "1,000,000 records wait for their due times; Klamm only", Work::Delays),
     single("compaction", "compaction of 4 GiB", Work::Compaction),
+    single(
+        "mirror-rate",
+        "a copy from Kafka, beside MirrorMaker 2 and a follower",
+        Work::Mirror(mirror::Case::Rate),
+    ),
+    single(
+        "mirror-lag",
+        "its lag under a steady load, and the time of `stop`",
+        Work::Mirror(mirror::Case::Lag),
+    ),
+    single(
+        "mirror-partitions",
+        "a copier with 1,000 and 10,000 partitions; Klamm only",
+        Work::Mirror(mirror::Case::Partitions),
+    ),
     // This row comes first, because it needs nodes that have not had any load yet.
     replicated("footprint", "memory, and the CPU of idle nodes", Work::Footprint),
     replicated("replicated-large", "three replicas, batches of 1 MB", Work::Produce(&produce::LARGE)),
@@ -251,7 +269,8 @@ fn raise_open_files() -> anyhow::Result<()> {
 impl Run<'_> {
     async fn rows(&mut self, rows: &[&Row]) -> anyhow::Result<()> {
         for row in rows {
-            if !matches!(row.work, Work::Footprint) {
+            // In the rows of the mirror, Kafka is only the source that all contenders read.
+            if !matches!(row.work, Work::Footprint | Work::Mirror(_)) {
                 let start = Instant::now();
                 self.warm_up().await.context("warm up")?;
                 print_time("warming up", start);
@@ -278,6 +297,7 @@ impl Run<'_> {
             Work::Transactions => transactions::run(self, row.name).await,
             Work::Validation => validation::run(self, row.name).await,
             Work::Tiers(case) => tiers::run(self, row.name, case).await,
+            Work::Mirror(case) => mirror::run(self, row.name, case).await,
         }
     }
 
