@@ -3,6 +3,7 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.Comparator;
 import java.util.Optional;
+import java.util.concurrent.Future;
 import java.util.stream.Stream;
 import org.apache.flink.api.common.eventtime.WatermarkStrategy;
 import org.apache.flink.api.common.serialization.SimpleStringSchema;
@@ -12,12 +13,16 @@ import org.apache.flink.connector.kafka.sink.KafkaRecordSerializationSchema;
 import org.apache.flink.connector.kafka.sink.KafkaSink;
 import org.apache.flink.connector.kafka.source.KafkaSource;
 import org.apache.flink.connector.kafka.source.enumerator.initializer.OffsetsInitializer;
+import org.apache.flink.core.execution.JobClient;
+import org.apache.flink.core.execution.SavepointFormatType;
 import org.apache.flink.streaming.api.environment.StreamExecutionEnvironment;
 
 /**
- * A job of Flink, with a cluster in its own process: FlinkCopy BOOTSTRAP DIRECTORY SOURCE TARGET.
+ * A job of Flink, with a cluster in its own process: FlinkCopy BOOTSTRAP DIRECTORY SOURCE TARGET [SAVEPOINT].
  *
- * <p>It copies SOURCE to TARGET exactly once, and continues from the newest checkpoint in DIRECTORY.
+ * <p>It copies SOURCE to TARGET exactly once, and continues from the newest checkpoint in DIRECTORY. When the file
+ * DIRECTORY/stop appears, it stops with a savepoint in DIRECTORY/savepoints. With SAVEPOINT it starts from one that was
+ * made on another cluster, as the manual's page on moving from Kafka says.
  */
 public final class FlinkCopy {
     private FlinkCopy() {}
@@ -41,6 +46,13 @@ public final class FlinkCopy {
         // A node that is killed must not make a task fail.
         settings.setString("restart-strategy.type", "none");
         newest(checkpoints).ifPresent(path -> settings.setString("execution.state-recovery.path", path.toUri().toString()));
+        String sinkId = "sink";
+        if (arguments.length > 4) {
+            // The sink's state names transactions of the other cluster, which the stop has committed there.
+            sinkId = "moved-sink";
+            settings.setString("execution.state-recovery.path", Path.of(arguments[4]).toUri().toString());
+            settings.setString("execution.state-recovery.ignore-unclaimed-state", "true");
+        }
 
         KafkaSource<String> source = KafkaSource.<String>builder()
             .setBootstrapServers(arguments[0])
@@ -61,8 +73,16 @@ public final class FlinkCopy {
             .setProperty("transaction.timeout.ms", "600000")
             .build();
         StreamExecutionEnvironment job = StreamExecutionEnvironment.createLocalEnvironment(2, settings);
-        job.fromSource(source, WatermarkStrategy.noWatermarks(), "source").uid("source").sinkTo(sink).uid("sink");
-        job.execute("copy");
+        job.fromSource(source, WatermarkStrategy.noWatermarks(), "source").uid("source").sinkTo(sink).uid(sinkId);
+        JobClient client = job.executeAsync("copy");
+        Future<?> result = client.getJobExecutionResult();
+        while (!result.isDone()) {
+            if (Files.deleteIfExists(home.resolve("stop"))) {
+                client.stopWithSavepoint(false, home.resolve("savepoints").toUri().toString(), SavepointFormatType.CANONICAL);
+            }
+            Thread.sleep(100);
+        }
+        result.get();
     }
 
     /** The complete checkpoint with the highest number, which is in a directory JOB/chk-NUMBER. */

@@ -1,5 +1,7 @@
 //! Nodes of Apache Kafka, set up as the nodes of a cluster of tests are: to see what it does, and how fast.
 
+mod zookeeper;
+
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -9,7 +11,8 @@ use klamm_client::{Admin, ClientOptions, Cluster as Client, NodeAddress};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-use crate::cluster::{HarnessError, fill, wait_for};
+use self::zookeeper::ZooKeeper;
+use crate::cluster::{Cluster, HarnessError, fill, wait_for};
 use crate::tools::Jars;
 use crate::{disk, ports};
 
@@ -28,12 +31,14 @@ pub struct KafkaSpec {
     pub settings: Vec<(String, String)>,
     /// As [`ClusterSpec::data_disks`](crate::cluster::ClusterSpec::data_disks).
     pub data_disks: Vec<PathBuf>,
+    /// Whether one ZooKeeper keeps the metadata, as Kafka 2 needs. The nodes are then only brokers.
+    pub has_zookeeper: bool,
 }
 
 impl KafkaSpec {
     /// Nodes that start soon and take little memory.
     pub fn light(nodes: u16) -> Self {
-        Self::with_machine_options(nodes, &["-Xmx512m", "-XX:TieredStopAtLevel=1"])
+        Self::with_machine_options(nodes, &["-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"])
     }
 
     /// Nodes as Kafka's own start script runs them, with its 1 GiB of heap.
@@ -53,7 +58,21 @@ impl KafkaSpec {
 
     fn with_machine_options(nodes: u16, options: &[&str]) -> Self {
         let machine_options = options.iter().map(|option| (*option).to_owned()).collect();
-        Self { nodes, machine_options, settings: Vec::new(), data_disks: Vec::new() }
+        Self { nodes, machine_options, settings: Vec::new(), data_disks: Vec::new(), has_zookeeper: false }
+    }
+
+    /// With internal topics of three partitions that fit on the nodes, and groups that form and time out soon.
+    #[must_use]
+    pub fn with_small_internal_topics(self) -> Self {
+        let replicas = self.nodes.min(3).to_string();
+        let in_sync = self.nodes.min(2).to_string();
+        self.with("offsets.topic.replication.factor", &replicas)
+            .with("offsets.topic.num.partitions", "3")
+            .with("transaction.state.log.replication.factor", &replicas)
+            .with("transaction.state.log.min.isr", &in_sync)
+            .with("transaction.state.log.num.partitions", "3")
+            .with("group.initial.rebalance.delay.ms", "0")
+            .with("group.min.session.timeout.ms", "1000")
     }
 
     /// With one more setting, whose value may have the placeholders of [`ClusterSpec::with`](crate::cluster::ClusterSpec::with).
@@ -79,6 +98,7 @@ pub struct Kafka {
     spec: KafkaSpec,
     nodes: Vec<Option<Child>>,
     ports: Vec<KafkaPorts>,
+    zookeeper: Option<ZooKeeper>,
     dir: TempDir,
 }
 
@@ -89,7 +109,9 @@ impl Kafka {
         let free = ports::free(usize::from(spec.nodes) * 2)?;
         let pair = |&[client, controller]: &[u16; 2]| KafkaPorts { client, controller };
         let ports = free.as_chunks().0.iter().map(pair).collect();
-        let mut kafka = Self { jars: jars.clone(), spec: spec.clone(), nodes: Vec::new(), ports, dir };
+        let zookeeper = spec.has_zookeeper.then(|| ZooKeeper::start(jars, dir.path())).transpose()?;
+        let mut kafka =
+            Self { jars: jars.clone(), spec: spec.clone(), nodes: Vec::new(), ports, zookeeper, dir };
         for id in kafka.ids() {
             kafka.format(id)?;
         }
@@ -146,6 +168,9 @@ impl Kafka {
         };
         write().map_err(HarnessError::io("write properties"))?;
         disk::link_data(&self.spec.data_disks, id, &self.data(id))?;
+        if self.zookeeper.is_some() {
+            return Ok(());
+        }
         let mut command = self.command(id, "kafka.tools.StorageTool", &["format", "-t", CLUSTER_ID, "-c"])?;
         let status = command.status().map_err(HarnessError::io("format a node of Kafka"))?;
         if status.success() { Ok(()) } else { Err(self.ended(id, status)) }
@@ -197,6 +222,9 @@ impl Kafka {
     /// If it still runs.
     pub fn restart(&mut self, id: u16) -> Result<(), HarnessError> {
         assert!(self.slot(id).is_none(), "node {id} still runs");
+        if let Some(zookeeper) = &self.zookeeper {
+            zookeeper.until_session_ends(id)?;
+        }
         self.spawn(id)
     }
 
@@ -222,15 +250,24 @@ impl Kafka {
         let voter = |id: u16| format!("{id}@127.0.0.1:{}", self.ports(id).controller);
         let voters: Vec<_> = self.ids().map(voter).collect();
         let KafkaPorts { client, controller } = self.ports(id);
-        let mut text = format!(
-            "process.roles=broker,controller\nnode.id={id}\n\
-             controller.quorum.voters={}\n\
-             listeners=PLAINTEXT://127.0.0.1:{client},CONTROLLER://127.0.0.1:{controller}\n\
-             advertised.listeners=PLAINTEXT://127.0.0.1:{client}\n\
-             controller.listener.names=CONTROLLER\ninter.broker.listener.name=PLAINTEXT\n\
+        let mut text = match &self.zookeeper {
+            Some(zookeeper) => {
+                format!(
+                    "broker.id={id}\nlisteners=PLAINTEXT://127.0.0.1:{client}\n{}",
+                    zookeeper.properties()
+                )
+            }
+            None => format!(
+                "process.roles=broker,controller\nnode.id={id}\n\
+                 controller.quorum.voters={}\ncontroller.listener.names=CONTROLLER\n\
+                 listeners=PLAINTEXT://127.0.0.1:{client},CONTROLLER://127.0.0.1:{controller}\n",
+                voters.join(","),
+            ),
+        };
+        text += &format!(
+            "advertised.listeners=PLAINTEXT://127.0.0.1:{client}\ninter.broker.listener.name=PLAINTEXT\n\
              listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT\n\
              log.dirs={}\n",
-            voters.join(","),
             self.data(id).display(),
         );
         for (name, value) in &self.spec.settings {
@@ -243,6 +280,11 @@ impl Kafka {
     pub fn bootstrap(&self) -> Vec<NodeAddress> {
         let endpoint = |ports: &KafkaPorts| NodeAddress { host: "127.0.0.1".to_owned(), port: ports.client };
         self.ports.iter().map(endpoint).collect()
+    }
+
+    /// A client of all nodes.
+    pub fn client(&self) -> Client {
+        Cluster::client_of(self.bootstrap())
     }
 
     /// The directory with the files of all nodes.

@@ -2,10 +2,11 @@
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::process::{ExitStatus, Stdio};
 
 use klamm_tests::cluster::wait_for;
 use klamm_tests::tools::{self, Jars, ToolError};
+use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 use tokio::task::spawn_blocking;
 
@@ -56,6 +57,18 @@ impl Application {
         if let Some(status) = self.child.try_wait().unwrap() {
             panic!("{status}: {}", self.log());
         }
+    }
+
+    /// Sends SIGTERM, and waits until the program has ended in order.
+    pub(crate) async fn terminate(&mut self) {
+        let pid = self.child.id().and_then(|id| Pid::from_raw(id.cast_signed())).unwrap();
+        kill_process(pid, Signal::TERM).unwrap();
+        self.until_it_ends().await;
+    }
+
+    pub(crate) async fn until_it_ends(&mut self) -> ExitStatus {
+        let ended = tokio::time::timeout(PATIENCE, self.child.wait()).await;
+        ended.unwrap_or_else(|_| panic!("it does not end: {}", self.log())).unwrap()
     }
 
     /// Kills the process, which can therefore end nothing in order.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use klamm_client::{ConsumedRecord, Consumer, ConsumerOptions, Isolation, Position};
+use klamm_client::{Cluster as Client, ConsumedRecord, Consumer, ConsumerOptions, Isolation, Position};
 use klamm_tests::cluster::Cluster;
 use klamm_types::{Offset, PartitionId, TopicName, TopicPartition};
 use tokio::sync::oneshot;
@@ -21,8 +21,12 @@ pub(crate) struct Committed {
 
 impl Committed {
     pub(crate) fn of(cluster: &Cluster, topic: &str, partitions: i32) -> Self {
+        Self::read_by(&cluster.client(), topic, partitions)
+    }
+
+    pub(crate) fn read_by(client: &Client, topic: &str, partitions: i32) -> Self {
         let options = ConsumerOptions { isolation: Isolation::ReadCommitted, ..ConsumerOptions::default() };
-        let mut consumer = Consumer::new(&cluster.client(), options);
+        let mut consumer = Consumer::new(client, options);
         for partition in 0..partitions {
             let at = TopicPartition::new(TopicName::new(topic).unwrap(), PartitionId(partition));
             consumer.assign(at, Position::Beginning);

@@ -25,7 +25,7 @@ const PARTITIONS: i32 = 3;
 /// The nodes that are killed, in this order, before the job is killed and again after it.
 const VICTIMS: [u16; 3] = [1, 2, 3];
 /// What both frameworks need of Java 17; their own scripts pass it. The address keeps Spark from looking for another.
-const ENVIRONMENT: [(&str, &str); 2] = [
+pub(crate) const ENVIRONMENT: [(&str, &str); 2] = [
     (
         "JDK_JAVA_OPTIONS",
         "-Xmx1g --add-opens=java.base/java.lang=ALL-UNNAMED --add-opens=java.base/java.lang.invoke=ALL-UNNAMED \
@@ -66,13 +66,13 @@ async fn spark_reads_exactly_once_under_kills() {
     assert_eq!(in_topic, written);
 }
 
-async fn program(test: &str, name: &'static str, class: &str) -> Option<JavaProgram> {
+pub(crate) async fn program(test: &str, name: &'static str, class: &str) -> Option<JavaProgram> {
     let jars = skip::unless(test, jars(name).await)?;
     let source = sources(name).join(class).with_extension("java");
     skip::unless(test, spawn_blocking(move || JavaProgram::compile(jars, &source)).await.unwrap())
 }
 
-fn sorted(numbers: impl Iterator<Item = String>) -> Vec<usize> {
+pub(crate) fn sorted(numbers: impl Iterator<Item = String>) -> Vec<usize> {
     let mut numbers: Vec<_> = numbers.map(|number| number.parse().unwrap()).collect();
     numbers.sort_unstable();
     numbers

@@ -13,6 +13,7 @@ mod dependencies;
 mod frameworks;
 mod kafka_files;
 mod kafka_tools;
+mod moving;
 mod older_clients;
 mod sizing;
 mod streams_group;

@@ -16,10 +16,10 @@ use super::application::{Application, jars, sources};
 use super::committed::Committed;
 use super::{create, three};
 
-const PARTITIONS: i32 = 4;
+pub(crate) const PARTITIONS: i32 = 4;
 const WORDS: [&str; 8] = ["a", "river", "of", "records", "flows", "to", "the", "sea"];
 /// Lines before the kill, and again after it.
-const LINES: usize = 300;
+pub(crate) const LINES: usize = 300;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn kafka_streams_counts_each_word_once_though_an_instance_is_killed() {
@@ -50,7 +50,11 @@ async fn kafka_streams_counts_each_word_once_though_an_instance_is_killed() {
     words += write(&producer, LINES).await;
     counts.read_until(words).await;
     second.check_alive();
+    assert_each_counted_once(&counts, words);
+}
 
+/// Fails unless the counts of each word rise by one, and add up to `words`.
+pub(crate) fn assert_each_counted_once(counts: &Committed, words: usize) {
     let mut last: BTreeMap<String, usize> = BTreeMap::new();
     for (word, count) in counts.texts() {
         let last = last.entry(word.clone()).or_default();
@@ -66,7 +70,7 @@ fn log_of(home: &Path) -> std::path::PathBuf {
 }
 
 /// Writes lines of two to four words, and returns the number of words.
-async fn write(producer: &Producer, from: usize) -> usize {
+pub(crate) async fn write(producer: &Producer, from: usize) -> usize {
     let (mut words, mut deliveries) = (0, Vec::new());
     for number in from..from + LINES {
         let line: Vec<_> =

@@ -174,6 +174,21 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         work: with_nodes(&["console"], &["a_file_source_is_created"]),
     },
     Campaign {
+        name: "mirror-from-kafka",
+        what: "applications move from Kafka 4.4, 3.9 and 2.8 with the mirror, while leaders and a copier are killed",
+        minutes: 8,
+        work: with_nodes(&["mirror"], &["applications_move_from_kafka"]),
+    },
+    Campaign {
+        name: "moving-frameworks",
+        what: "Flink, Kafka Streams and the manual's reader move from Kafka",
+        minutes: 3,
+        work: with_nodes(
+            &["exactly_once", "manual"],
+            &["moves_from_kafka_with_its", "a_reader_moves_from_kafka"],
+        ),
+    },
+    Campaign {
         name: "iceberg",
         what: "the manual's Iceberg table has each record once, while the sink's worker and nodes are killed",
         minutes: 5,
