@@ -9,6 +9,7 @@ mod advice;
 mod iceberg;
 mod languages;
 mod metrics;
+mod mirror;
 mod pages;
 mod parsing;
 mod pinot;
@@ -67,9 +68,7 @@ fn addresses(cluster: &Cluster) -> Vec<(&'static str, String)> {
 
 /// Runs pages that a reader opens on their own, so each begins without topics. Returns the failures.
 async fn run_each_without_topics(cluster: &Cluster, pages: &[Page]) -> Vec<String> {
-    let old_cluster = Cluster::start(&ClusterSpec { nodes: 1, ..ClusterSpec::default() }).await.unwrap();
-    let mut addresses = addresses(cluster);
-    addresses.push(("kafka-1:9092,kafka-2:9092", old_cluster.endpoint(1).to_string()));
+    let addresses = addresses(cluster);
     let mut failures = Vec::new();
     for page in pages {
         let script = plan::script(page);

@@ -22,6 +22,9 @@ pub(crate) const RUN_ELSEWHERE: &[&str] = &[
     // The long tests of the modules `iceberg` and `pinot` follow these.
     "docs/develop/iceberg.md",
     "docs/develop/pinot.md",
+    // The module `mirror` follows these with two clusters.
+    "docs/start/moving-from-kafka.md",
+    "docs/operate/standby.md",
     // No test runs this one, since no package registry has the bridge.
     "docs/develop/http.md",
 ];
@@ -85,14 +88,7 @@ pub(crate) const ANY_ORDER: &[&str] = &[];
 pub(crate) const OUTPUT_VARIES: &[&str] = &["klamm tier status", "klamm tier verify"];
 
 /// What a page expects to exist.
-const GIVEN: &[(&str, &str)] = &[
-    (
-        "docs/start/moving-from-kafka.md",
-        "klamm topic create orders -p 3 --bootstrap-server kafka-1:9092,kafka-2:9092
-         klamm topic produce orders --value old --bootstrap-server kafka-1:9092,kafka-2:9092",
-    ),
-    ("docs/reference/command-line.md", "klamm topic create orders copy"),
-];
+const GIVEN: &[(&str, &str)] = &[("docs/reference/command-line.md", "klamm topic create orders copy")];
 
 /// Changes that make a command end, or end sooner.
 const SHORTENED: &[(&str, &str)] = &[

@@ -9,7 +9,7 @@ use std::time::Duration;
 use klamm_tests::node_process::binary;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tempfile::TempDir;
-use tokio::process::Command;
+use tokio::process::{Child, Command};
 
 const NAMES: [&str; 3] = ["klamm", "kafka-topics.sh", "kafka-configs.sh"];
 /// Stops at the first failure, prints each command, and leaves no process behind.
@@ -40,18 +40,8 @@ impl Shell {
     /// Runs `script` with the test's addresses in place of the printed ones. Returns its output, as an error if it
     /// fails.
     pub(crate) async fn run(&self, script: &str, addresses: &[(&str, String)]) -> Result<String, String> {
-        let script = with_addresses(script, addresses);
-        if script.contains(":9092") {
-            return Err(format!("a command names a cluster that is not the test's:\n{script}"));
-        }
         let log_path = self.path().join("output");
-        let log = File::create(&log_path).unwrap();
-        let mut command = Command::new("bash");
-        command.arg("-c").arg(format!("{PRELUDE}{script}")).current_dir(self.path()).process_group(0);
-        command.env_clear().env("HOME", self.path()).env("KLAMM_BOOTSTRAP_SERVER", &self.bootstrap);
-        command.env("PATH", format!("{}/bin:/usr/local/bin:/usr/bin:/bin", self.path().display()));
-        let mut child =
-            command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap();
+        let mut child = self.spawn(&with_addresses(script, addresses), &log_path)?;
         let group = child.id().and_then(|id| Pid::from_raw(id.cast_signed())).unwrap();
         let status = tokio::time::timeout(TIME_LIMIT, child.wait()).await;
         if status.is_err() {
@@ -63,6 +53,20 @@ impl Shell {
         }
         let lines: Vec<_> = output.lines().collect();
         Err(format!("{status:?} after\n{}", lines[lines.len().saturating_sub(40)..].join("\n")))
+    }
+
+    /// Starts `script` with its output in the file `log`. The shell is killed when the result is dropped.
+    pub(crate) fn spawn(&self, script: &str, log: &Path) -> Result<Child, String> {
+        if script.contains(":9092") {
+            return Err(format!("a command names a cluster that is not the test's:\n{script}"));
+        }
+        let log = File::create(log).unwrap();
+        let mut command = Command::new("bash");
+        command.arg("-c").arg(format!("{PRELUDE}{script}")).current_dir(self.path()).process_group(0);
+        command.env_clear().env("HOME", self.path()).env("KLAMM_BOOTSTRAP_SERVER", &self.bootstrap);
+        command.env("PATH", format!("{}/bin:/usr/local/bin:/usr/bin:/bin", self.path().display()));
+        command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log).kill_on_drop(true);
+        Ok(command.spawn().unwrap())
     }
 }
 
