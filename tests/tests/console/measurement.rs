@@ -22,7 +22,7 @@ use super::mirrors;
 use super::scale::{PAGES, groups, partition_count, topics, topics_of_group, value};
 
 /// The pages that the mock of `scale.rs` cannot serve, or that have no text to wait for.
-const MORE_PAGES: [&str; 27] = [
+const MORE_PAGES: [&str; 28] = [
     "/cluster?range=24h",
     "/topics/wide/history",
     "/topics/wide/settings",
@@ -33,7 +33,7 @@ const MORE_PAGES: [&str; 27] = [
     "/mirrors",
     "/mirrors?name=999",
     "/group/delete?id=all",
-    "/broker/setting?id=1&name=log.retention.ms&value=9999999999&preview",
+    "/broker/setting?id=1&name=max.connections&value=9999&preview",
     "/access/acl",
     "/access/acl/remove",
     "/access/user",
@@ -50,6 +50,8 @@ const MORE_PAGES: [&str; 27] = [
     "/connector/edit?name=archive",
     "/connector/action?name=archive&do=delete",
     "/new-connector?plugin=com.example.FileConnector",
+    // It counts the records that the change would delete in every topic.
+    "/broker/setting?id=1&name=log.retention.ms&value=9999999999&preview",
 ];
 /// The time within which each page is to be served.
 const PAGE_TIME_MAX: Duration = Duration::from_millis(200);
@@ -202,7 +204,7 @@ async fn settle(producer: &Producer, window: Duration) {
 /// The console is new, so the pages compete with its first round of samples and with their own loads. Returns the
 /// pages that have shown an error.
 async fn measure_pages(console: &ConsoleProcess) -> Vec<String> {
-    println!("| page | first | complete after | median of 11 after it | slowest | bytes |");
+    println!("| page | first | complete after | median after it | slowest | bytes |");
     println!("|---|---|---|---|---|---|");
     let mut failed = Vec::new();
     let mut slow = Vec::new();
@@ -219,7 +221,8 @@ async fn measure_pages(console: &ConsoleProcess) -> Vec<String> {
         }
         let complete = start.elapsed();
         let mut times = Vec::new();
-        for _ in 0..11 {
+        // A slow page is repeated less often, so that it does not hold up the measurement.
+        while times.len() < 11 && times.iter().sum::<Duration>() < 3 * PAGE_TIME_MAX {
             times.push(console.time(path).await.0);
         }
         slowest = slowest.max(percentile(&mut times, 100));
