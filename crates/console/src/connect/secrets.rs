@@ -21,6 +21,9 @@ const PLUGINS_MAX: usize = 24;
 /// The characters of a worker's message that a page shows.
 const MESSAGE_CHARS_MAX: usize = 2_000;
 
+/// A longer secret does not occur in a word by chance.
+const WORD_BYTES_MAX: usize = 10;
+
 /// Settings of Connect itself, which are no secrets whatever the plug-in is.
 const PUBLIC: [&str; 7] = ["name", CLASS, "tasks.max", "topics", "topics.regex", "transforms", "predicates"];
 const CONVERTERS: [&str; 3] = ["key.converter", "value.converter", "header.converter"];
@@ -140,8 +143,7 @@ impl Secrets {
     pub(crate) fn mask(&self, text: &str) -> String {
         let mut masked = text.to_owned();
         for (_, value) in &self.values {
-            // The placeholder is one character, so a short secret cannot make the text grow again and again.
-            masked = masked.replace(value, "\0");
+            masked = without(&masked, value);
         }
         let Ok(pattern) = &*EMBEDDED else { return MASK.to_owned() };
         let hide = |found: &Captures<'_>| match password_of(found) {
@@ -162,6 +164,25 @@ impl Secrets {
     pub(crate) fn mask_error(&self, error: ConnectError) -> ConnectError {
         error.map_message(|message| self.message(message))
     }
+}
+
+/// Puts NUL in place of a secret: with one character, the text cannot grow with each secret. A short secret stays
+/// where it is only a part of a word or of a Java name, since a mask there would give it away.
+fn without(text: &str, secret: &str) -> String {
+    let mut result = String::new();
+    let mut copied = 0;
+    for (start, _) in text.match_indices(secret) {
+        let before = &text[..start];
+        let after = &text[start + secret.len()..];
+        let is_in_word = after.starts_with(char::is_alphabetic)
+            || (before.ends_with('.') && after.starts_with('.'))
+            || (before.ends_with(char::is_alphabetic) && secret.len() < 4);
+        if !is_in_word || secret.len() > WORD_BYTES_MAX || !secret.chars().all(char::is_alphabetic) {
+            result.extend([&text[copied..start], "\0"]);
+            copied = start + secret.len();
+        }
+    }
+    result + &text[copied..]
 }
 
 /// The beginning of a text, with a mark if there is more.
@@ -261,6 +282,14 @@ mod tests {
             secrets.mask("*long or * or inner one at https://anna:old@db/?pwd=older&a=b"),
             "* or * or * at https://anna:*@db/?pwd=*&a=b".replace('*', MASK)
         );
+    }
+
+    #[test]
+    fn a_mask_does_not_give_away_a_secret_that_is_a_word() {
+        let mut secrets = Secrets::default();
+        secrets.add_values(&config(&[("a.password", "x"), ("b.password", "kafka")]));
+        let masked = secrets.mask("org.apache.kafka.Exception in box: 'x', %3Dkafka.");
+        assert_eq!(masked, "org.apache.kafka.Exception in box: '*', %3D*.".replace('*', MASK));
     }
 
     #[test]

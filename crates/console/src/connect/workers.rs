@@ -23,7 +23,6 @@ use crate::html::text::urlencoded;
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a check or a change may take. A worker gives up after 90 seconds, and then says what it waited for.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(100);
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The largest response that is read, in MiB. That is enough for several thousand connectors.
 const RESPONSE_MIB_MAX: u64 = 32;
 
@@ -166,11 +165,7 @@ struct Shared {
 impl Workers {
     pub(crate) fn new(address: RegistryAddress) -> Self {
         // Requests carry secrets, so neither a proxy nor a redirect may take them elsewhere.
-        let config = Agent::config_builder()
-            .timeout_connect(Some(CONNECT_TIMEOUT))
-            .http_status_as_error(false)
-            .max_redirects(0)
-            .proxy(None);
+        let config = Agent::config_builder().http_status_as_error(false).max_redirects(0).proxy(None);
         let agent = address.trust().agent(config);
         Self(Arc::new(Shared { address, preferred: AtomicUsize::new(0), agent }))
     }
@@ -297,9 +292,8 @@ impl Shared {
             Ok((status, body)) if status.is_success() => Ok(body),
             Ok((status, body)) => Err(ConnectError::of_response(url, status.as_u16(), &body)),
             Err(ureq::Error::BodyExceedsLimit(_)) => Err(ConnectError::TooLarge { url }),
-            Err(ureq::Error::Timeout(stage)) => {
-                let waited = if stage == ureq::Timeout::Connect { CONNECT_TIMEOUT } else { timeout };
-                let reason = format!("no response within {} seconds", waited.as_secs());
+            Err(ureq::Error::Timeout(_)) => {
+                let reason = format!("no response within {} seconds", timeout.as_secs());
                 Err(ConnectError::Unreachable { url, reason })
             }
             Err(error) => Err(ConnectError::Unreachable { url, reason: describe_tls_error(&error) }),

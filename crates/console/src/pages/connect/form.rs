@@ -163,8 +163,8 @@ impl Draft {
                 .hint(format!("{note}{explanation}"));
         }
         let note = match definition.default_value.as_deref().filter(|default| !default.is_empty()) {
-            Some(default) => format!(" Default: {}.", cut(setting::in_words(name, default), HINT_CHARS_MAX)),
-            None if definition.required => " Required.".to_owned(),
+            Some(default) => format!("Default: {}. ", cut(setting::in_words(name, default), HINT_CHARS_MAX)),
+            None if definition.required => "Required. ".to_owned(),
             None => String::new(),
         };
         let recommended = checked.into_iter().flat_map(|checked| &checked.recommended_values).flatten();
@@ -176,7 +176,7 @@ impl Draft {
             if value.contains(['\n', '\r']) { Field::area(key, name) } else { Field::text(key, name) };
         field
             .value(value)
-            .hint(format!("{explanation}{note}"))
+            .hint(format!("{note}{explanation}"))
             .options(suggestions.into_iter().map(|one| (one, one)))
     }
 }
