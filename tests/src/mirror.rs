@@ -1,4 +1,5 @@
-//! Runs the commands of `klamm mirror` between two clusters, and checks their result. The source may be Apache Kafka.
+//! Runs the commands of `klamm mirror` between two clusters, and checks their result. The source may be
+//! Apache Kafka.
 
 use std::fs::{self, File};
 use std::path::PathBuf;

@@ -1,7 +1,8 @@
 //! Copies ACLs and quotas.
 //!
-//! The first round adds what this cluster lacks, and each later round repeats the source's changes. So this cluster may
-//! have rules of its own, and two mirrors in opposite directions do not restore what the other has removed.
+//! The first round adds what this cluster lacks, and each later round repeats the source's changes. So this
+//! cluster may have rules of its own, and two mirrors in opposite directions do not restore what the other
+//! has removed.
 
 use std::collections::BTreeMap;
 

@@ -77,7 +77,8 @@ impl<'a> Origin<'a> {
 }
 
 impl Pair {
-    /// `clusters` has the ids of the source and of this cluster. Returns `None` for the copy of another source.
+    /// `clusters` has the ids of the source and of this cluster. Returns `None` for the copy of another
+    /// source.
     pub(crate) fn new(
         (source_cluster, target_cluster): (&str, &str),
         name: TopicName,
@@ -173,7 +174,8 @@ impl Catalog {
         if source_cluster == target_cluster {
             return Err(MirrorError::SameCluster(source_cluster));
         }
-        // A copy that another copier creates in between must not look like a plain topic, so all topics come first.
+        // A copy that another copier creates in between must not look like a plain topic, so all topics come
+        // first.
         let all = mirror.target.list_topics().await.map_err(MirrorError::Target)?;
         let all: BTreeSet<String> = all.into_iter().map(|topic| topic.view.name).collect();
         let copies = mirror.copies().topics().await.map_err(MirrorError::Target)?;

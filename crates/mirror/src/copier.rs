@@ -1,7 +1,8 @@
-//! The state machine that copies records: it decides what to survey, fetch and append next. It has no I/O and no clock.
+//! The state machine that copies records: it decides what to survey, fetch and append next. It has no I/O and
+//! no clock.
 //!
-//! Each broker of the source has one fetch pending. The next fetch leaves while the appends of the last response are
-//! still in flight; each append names the end that it expects, so none can follow a failed one.
+//! Each broker of the source has one fetch pending. The next fetch leaves while the appends of the last
+//! response are still in flight; each append names the end that it expects, so none can follow a failed one.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -290,7 +291,8 @@ impl Copier {
         }
     }
 
-    /// The leader has said that the mirror is stopped. The copy has its own records from here on, which is no problem.
+    /// The leader has said that the mirror is stopped. The copy has its own records from here on, which is no
+    /// problem.
     pub(crate) fn on_stopped(&mut self, sent: &MirrorAppend) {
         if self.partitions.get(&sent.partition).is_some_and(|it| it.pair.copy_id() == sent.topic_id) {
             self.leave(&sent.partition, Phase::Halted);
@@ -387,7 +389,8 @@ impl Copier {
         }
     }
 
-    /// Surveys a partition again after a pause. Its first error is no news, since leaders change all the time.
+    /// Surveys a partition again after a pause. Its first error is no news, since leaders change all the
+    /// time.
     fn retry(&mut self, now: Timestamp, at: &TopicPartition, error: Option<MirrorError>) {
         const PAUSE_OF_LASTING_ERROR_MS: i64 = 1_500;
         let Some(partition) = self.partitions.get_mut(at) else { return };

@@ -42,8 +42,8 @@ struct Group {
     has_members_here: bool,
 }
 
-/// Copies the offsets for the partitions of `ends`, up to these ends. With `is_final` it waits for offsets that are part
-/// of an open transaction, and looks for members at the source.
+/// Copies the offsets for the partitions of `ends`, up to these ends. With `is_final` it waits for offsets
+/// that are part of an open transaction, and looks for members at the source.
 pub(crate) async fn copy(
     mirror: &Mirror,
     ends: &BTreeMap<TopicPartition, Offset>,
@@ -127,7 +127,8 @@ impl Group {
         is_final: bool,
     ) -> Result<Outcome, MirrorError> {
         let GroupSummary { group, kind, .. } = &self.summary;
-        // The members are read first, so that the offsets include the last commit of one that leaves in between.
+        // The members are read first, so that the offsets include the last commit of one that leaves in
+        // between.
         let mut description = None;
         if is_final && has_members(&self.summary) {
             let described = GroupDescription::of_any_kind(&mirror.source, group).await.map(Some);

@@ -6,8 +6,9 @@
 //!
 //! **Called by:** `cli`. **Calls:** `client`, for both clusters.
 //!
-//! The copier stores nothing: it learns from both clusters where to go on. So it may be killed at any time, and two may
-//! run at once. After any error it surveys the partition again, which compares the last copied batch with the source.
+//! The copier stores nothing: it learns from both clusters where to go on. So it may be killed at any time,
+//! and two may run at once. After any error it surveys the partition again, which compares the last copied
+//! batch with the source.
 //!
 //! | module | job |
 //! | --- | --- |
@@ -17,8 +18,8 @@
 //! | `topics`, `settings`, `access`, `groups` | copy everything that is not a record |
 //! | `preview`, `status`, `stop` | the other commands |
 //!
-//! `cli` is not optimised, and an `async fn` is compiled in the crate that awaits it. So public functions return a
-//! boxed future.
+//! `cli` is not optimised, and an `async fn` is compiled in the crate that awaits it. So public functions
+//! return a boxed future.
 
 mod access;
 mod catalog;

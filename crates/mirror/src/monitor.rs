@@ -63,7 +63,8 @@ impl Monitor {
 pub struct Pace(VecDeque<(Duration, Totals)>);
 
 impl Pace {
-    /// Takes the totals at a time since the start. Returns the bytes per second, and the time left if the lag falls.
+    /// Takes the totals at a time since the start. Returns the bytes per second, and the time left if the lag
+    /// falls.
     pub fn add(&mut self, now: Duration, totals: Totals) -> (u64, Option<Duration>) {
         // The lag jumps when partitions are found, which says nothing about the speed.
         let known = |totals: &Totals| totals.partitions - totals.waiting_partitions;

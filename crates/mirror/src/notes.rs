@@ -1,4 +1,5 @@
-//! Passes messages to the operator, but the same one only now and then: the copier's rounds repeat every few seconds.
+//! Passes messages to the operator, but the same one only now and then: the copier's rounds repeat every few
+//! seconds.
 
 use std::cell::RefCell;
 use std::collections::HashMap;

@@ -1,6 +1,8 @@
-//! Runs a copier: it sends the requests that the state machine asks for, and repeats the rounds that copy all else.
+//! Runs a copier: it sends the requests that the state machine asks for, and repeats the rounds that copy all
+//! else.
 //!
-//! Everything runs in one task. The work for a batch is to read its header, so one thread is enough for a network's speed.
+//! Everything runs in one task. The work for a batch is to read its header, so one thread is enough for a
+//! network's speed.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -37,8 +39,8 @@ enum Event {
     Reported(Vec<(MirrorAppend, MirrorOutcome)>),
 }
 
-/// The connections that carry records. A broker handles the requests of a connection in order, so these are apart from
-/// those of surveys and rounds.
+/// The connections that carry records. A broker handles the requests of a connection in order, so these are
+/// apart from those of surveys and rounds.
 struct Pipes {
     source: Cluster,
     target: Cluster,
@@ -57,7 +59,8 @@ impl Mirror {
         Box::pin(async move {
             let catalog = RefCell::new(Rc::new(Catalog::read(self).await?));
             let started = (Instant::now(), now());
-            // The state machine compares this time with records' timestamps, and its timers need one that never jumps.
+            // The state machine compares this time with records' timestamps, and its timers need one that
+            // never jumps.
             let clock =
                 || started.1.plus_millis(i64::try_from(started.0.elapsed().as_millis()).unwrap_or_default());
             let rounds = Rounds {
@@ -117,7 +120,8 @@ fn on_event(copier: &mut Copier, now: Timestamp, event: Event, notes: &Notes<'_>
         Event::Surveyed(job, results) => copier.on_surveyed(now, job, results),
         Event::Fetched(broker, response) => copier.on_fetched(now, broker, response),
         Event::Appended(job, outcomes) => copier.on_appended(now, job, outcomes),
-        // A stopped copy differs from the source by right. So a failure is shown only after the leader has named its state.
+        // A stopped copy differs from the source by right. So a failure is shown only after the leader has
+        // named its state.
         Event::Reported(reports) => {
             for (sent, outcome) in reports {
                 let (code, reason) =

@@ -9,8 +9,8 @@ use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
 
 use crate::selection::Selection;
 
-/// These decide which records a topic keeps and accepts. They are copied also if they come from the source's brokers,
-/// or the defaults of this cluster would delete records that the source keeps.
+/// These decide which records a topic keeps and accepts. They are copied also if they come from the source's
+/// brokers, or the defaults of this cluster would delete records that the source keeps.
 const INHERITED: [&str; 7] = [
     POLICY,
     "delete.retention.ms",
@@ -93,8 +93,8 @@ impl Settings {
         self.0.keys().filter(|name| !INHERITED.contains(&name.as_str())).cloned().collect()
     }
 
-    /// The changes that make `copy` follow. `earlier` has the [names](Self::names) of the last round: only those are
-    /// removed, so that the copy may have settings of its own.
+    /// The changes that make `copy` follow. `earlier` has the [names](Self::names) of the last round: only
+    /// those are removed, so that the copy may have settings of its own.
     pub(crate) fn changes(
         &self,
         copy: &Self,

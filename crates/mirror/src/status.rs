@@ -1,4 +1,5 @@
-//! `mirror status`: compares both clusters partition by partition, and adds what the copiers have told the leaders.
+//! `mirror status`: compares both clusters partition by partition, and adds what the copiers have told the
+//! leaders.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -38,8 +39,8 @@ type Rows = BTreeMap<TopicPartition, PartitionStatus>;
 pub(crate) type LeaderViews = BTreeMap<TopicPartition, (MirrorState, MirrorPartition)>;
 
 impl Mirror {
-    /// The partitions of `topics`, or of all selected topics if it is empty. If the source does not respond, they have
-    /// the last numbers that a copier has reported.
+    /// The partitions of `topics`, or of all selected topics if it is empty. If the source does not respond,
+    /// they have the last numbers that a copier has reported.
     pub fn status<'a>(
         &'a self,
         topics: &'a [TopicName],

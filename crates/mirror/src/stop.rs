@@ -1,4 +1,5 @@
-//! `mirror stop`: the planned switch, which makes copies writable once they have everything that the source has.
+//! `mirror stop`: the planned switch, which makes copies writable once they have everything that the source
+//! has.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,8 +45,9 @@ pub struct StopOptions<'a> {
 }
 
 impl Mirror {
-    /// Stops the mirrors of `names`, or of all selected topics if it is empty. Afterwards it compares the clusters once
-    /// more, so the result shows records that a producer has written to the source at the last moment.
+    /// Stops the mirrors of `names`, or of all selected topics if it is empty. Afterwards it compares the
+    /// clusters once more, so the result shows records that a producer has written to the source at the last
+    /// moment.
     pub fn stop<'a>(
         &'a self,
         names: &'a [TopicName],
@@ -124,7 +126,8 @@ impl Mirror {
         look.at(open).await
     }
 
-    /// Returns whether the controller has refused a step, which it does if another stop has changed the state.
+    /// Returns whether the controller has refused a step, which it does if another stop has changed the
+    /// state.
     async fn try_set_state(
         &self,
         open: &[Arc<Pair>],
@@ -162,7 +165,8 @@ impl Mirror {
     }
 }
 
-/// The pairs of `names` by ascending name, or all pairs. A topic without a copy is an error, or it would be left behind.
+/// The pairs of `names` by ascending name, or all pairs. A topic without a copy is an error, or it would be
+/// left behind.
 fn chosen(catalog: &Catalog, names: &[TopicName]) -> Result<Vec<Arc<Pair>>, StopError> {
     let find = |name: &TopicName| catalog.find(name).cloned().ok_or_else(|| StopError::NoCopy(name.clone()));
     let mut pairs = if names.is_empty() {

@@ -1,4 +1,5 @@
-//! Compares partitions of the source with their copies. It only reads, so `run`, `status` and `stop` all rely on it.
+//! Compares partitions of the source with their copies. It only reads, so `run`, `status` and `stop` all rely
+//! on it.
 
 use std::collections::BTreeMap;
 
@@ -66,7 +67,8 @@ pub(crate) async fn survey(mirror: &Mirror, subjects: &[Subject]) -> Vec<Result<
     results
 }
 
-/// A log has a batch just below its end, unless compaction has removed it. So a missing one is still being loaded.
+/// A log has a batch just below its end, unless compaction has removed it. So a missing one is still being
+/// loaded.
 fn complete((copied, original): Headers, is_compacted: bool) -> Result<Headers, MirrorError> {
     let missing = || api_error(ErrorCode::OffsetNotAvailable, "the last copied batch cannot be read yet");
     match (copied, original) {

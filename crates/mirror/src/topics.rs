@@ -1,4 +1,5 @@
-//! Creates the copies of topics, and makes their partitions and settings follow the source. It never deletes a topic.
+//! Creates the copies of topics, and makes their partitions and settings follow the source. It never deletes
+//! a topic.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

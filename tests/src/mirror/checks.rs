@@ -120,8 +120,8 @@ pub async fn same_logs(source: &Client, copy: &Client, topic: &str) -> Result<()
     Ok(())
 }
 
-/// For a topic that both clusters compact, each at its own time: checks the ends, and the last committed value of each
-/// key with its offset.
+/// For a topic that both clusters compact, each at its own time: checks the ends, and the last committed
+/// value of each key with its offset.
 pub async fn same_latest_values(source: &Client, copy: &Client, topic: &str) -> Result<(), String> {
     let ends = offsets(source, topic, OffsetSpec::Latest).await?;
     same("an end", &ends, &offsets(copy, topic, OffsetSpec::Latest).await?)?;
@@ -155,8 +155,8 @@ pub async fn until_same_logs(source: &Client, copy: &Client, topic: &str) {
     same.await.unwrap_or_else(|error| panic!("{error}"));
 }
 
-/// Lets `count` new idempotent producers write one record each to the first partition. The test fails unless each is in
-/// the log once. A producer with an id of the source would be acknowledged without that.
+/// Lets `count` new idempotent producers write one record each to the first partition. The test fails unless
+/// each is in the log once. A producer with an id of the source would be acknowledged without that.
 pub async fn new_producers_lose_nothing(client: &Client, topic: &str, count: usize) {
     let at = partitions(client, topic).await.ok().and_then(|all| all.into_iter().next());
     let at = at.unwrap_or_else(|| panic!("{topic} has no partition"));

@@ -1,4 +1,5 @@
-//! A mirror between two clusters of three nodes, while leaders on both sides and one of two copiers are killed.
+//! A mirror between two clusters of three nodes, while leaders on both sides and one of two copiers are
+//! killed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Steps in a wrong order, and sources that change under a mirror. None may lose or repeat a record unnoticed.
+//! Steps in a wrong order, and sources that change under a mirror. None may lose or repeat a record
+//! unnoticed.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -12,7 +13,6 @@ use klamm_client::{
 use klamm_tests::cluster::Cluster;
 use klamm_tests::http::Http;
 use klamm_tests::mirror::{committed_values, new_producers_lose_nothing, until_same_logs};
-use klamm_tests::process::Process;
 use klamm_tests::steps;
 use klamm_tests::transactional::{Generation, TransactionalProducer};
 use klamm_tests::workload::{Writers, assert_nothing_lost};
@@ -119,7 +119,10 @@ async fn a_group_that_moves_skips_and_repeats_nothing(sites: &Sites) {
     sites.stop_is_refused("read", "group movers still reads read at the source").await;
     old.close().await.unwrap();
     write(&sites.source, &at, 10..20).await.unwrap();
-    let expected = json!({"group": "movers", "topic": "read", "partition": 0, "offset": 10, "source_offset": 10, "has_members": false});
+    let expected = json!({
+        "group": "movers", "topic": "read", "partition": 0,
+        "offset": 10, "source_offset": 10, "has_members": false,
+    });
     until("equal offsets", async || {
         let found = rows(&sites.mirror.output(&["status", "read", "--groups", "--json"]).await);
         if found == [expected.clone()] { Ok(()) } else { Err(format!("{found:?}")) }
@@ -270,7 +273,7 @@ async fn a_failover_leaves_no_reader_blocked_and_has_a_way_back() {
         let force = ["stop", at.topic.as_str(), "--force", "--yes", "--json"];
         // A stop that is killed leaves one of these states. The last one is reached by a real one.
         if *state == Stopped {
-            assert!(Process::spawn(&mut sites.mirror.command(&force)).unwrap().wait().unwrap().success());
+            assert_eq!(sites.mirror.output(&force).await.code, Some(0));
         } else {
             set_state(&sites, at, *state).await;
         }

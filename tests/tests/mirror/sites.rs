@@ -47,8 +47,8 @@ pub(crate) fn mirror_between(source: &Cluster, target: &Cluster) -> Mirror {
 
 impl Sites {
     pub(crate) async fn start(source: ClusterSpec, target: ClusterSpec) -> Self {
-        let source = source_spec(source);
-        let (source, target) = tokio::try_join!(Cluster::start(&source), Cluster::start(&target)).unwrap();
+        let source = Cluster::start(&source_spec(source)).await.unwrap();
+        let target = Cluster::start(&target).await.unwrap();
         Self { mirror: mirror_between(&source, &target), source, target }
     }
 
@@ -62,8 +62,8 @@ impl Sites {
         assert_eq!(stop.code, Some(0), "{stop:?}");
     }
 
-    /// Checks that a planned stop gives up for this reason, and that the copy still follows. On a loaded machine a request
-    /// may exceed the short timeout first, so it is repeated until it names the reason.
+    /// Checks that a planned stop gives up for this reason, and that the copy still follows. On a loaded
+    /// machine a request may exceed the short timeout first, so it is repeated until it names the reason.
     pub(crate) async fn stop_is_refused(&self, topic: &str, reason: &str) {
         until(reason, async || {
             let stop = self.mirror.output(&[&["stop", topic], &IMPATIENT[..]].concat()).await;

@@ -140,7 +140,8 @@ impl World {
         MirrorOutcome { result, end: Some(self.copy.end), state: Some(MirrorState::Mirroring) }
     }
 
-    /// Lets time pass, and carries out the pending request that `choose` names. With `is_lost`, its response is lost.
+    /// Lets time pass, and carries out the pending request that `choose` names. With `is_lost`, its response
+    /// is lost.
     fn step(&mut self, process: &mut Process, choose: &mut dyn FnMut(usize) -> usize, is_lost: bool) {
         self.now += 100;
         let Process { copier, pending, session } = process;

@@ -81,7 +81,8 @@ impl Cursor {
         }
     }
 
-    /// Only an empty copy may skip what the source has deleted. Any other fetches out of range, and then fails.
+    /// Only an empty copy may skip what the source has deleted. Any other fetches out of range, and then
+    /// fails.
     fn fetch_offset(&self) -> Offset {
         if self.is_copy_empty { self.sent_end.max(self.source.start) } else { self.sent_end }
     }
@@ -141,7 +142,8 @@ impl Cursor {
         Ok(Some(piece))
     }
 
-    /// Returns a piece without records if the log start has moved, or if the leader has got nothing for a while.
+    /// Returns a piece without records if the log start has moved, or if the leader has got nothing for a
+    /// while.
     pub(super) fn idle_piece(&mut self, now: Timestamp) -> Option<Piece> {
         let is_silent = self.sent_at.is_none_or(|at| now.millis_since(at) >= IDLE_INTERVAL_MS);
         if self.in_flight > 0 || !(is_silent || self.start_to_send() > self.sent_start) {
@@ -151,8 +153,8 @@ impl Cursor {
             self.complete_at = now;
         }
         let mut piece = self.send(now);
-        // The leader then moves the copy's end there. A source with records must not cause that, since its start may be
-        // inside a batch.
+        // The leader then moves the copy's end there. A source with records must not cause that, since its
+        // start may be inside a batch.
         if self.is_copy_empty && self.source.is_empty() {
             piece.source_start = self.source.start;
         }

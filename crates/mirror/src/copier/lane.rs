@@ -1,4 +1,5 @@
-//! The fetches from one broker of the source: its fetch session (KIP-227), and the appends that its responses have caused.
+//! The fetches from one broker of the source: its fetch session (KIP-227), and the appends that its responses
+//! have caused.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -7,8 +8,8 @@ use klamm_types::TopicPartition;
 
 /// A lane fetches again while fewer appends than this are in flight.
 const APPENDS_IN_FLIGHT_MAX: usize = 16;
-/// A broker looks at every partition of a session for each request. So a lane that has caught up waits this long for
-/// each partition, which also lets the copy's leaders sync more records at once.
+/// A broker looks at every partition of a session for each request. So a lane that has caught up waits this
+/// long for each partition, which also lets the copy's leaders sync more records at once.
 const PAUSE_PER_PARTITION: Duration = Duration::from_micros(10);
 const PAUSE_MIN: Duration = Duration::from_millis(2);
 
@@ -56,7 +57,8 @@ impl Lane {
         &self.members
     }
 
-    /// Returns the next request, unless one is pending or the responses to earlier ones still take too much memory.
+    /// Returns the next request, unless one is pending or the responses to earlier ones still take too much
+    /// memory.
     pub(super) fn next_request(&mut self, response_bytes_max: usize) -> Option<LaneRequest> {
         let is_full =
             self.appends_in_flight >= APPENDS_IN_FLIGHT_MAX || self.bytes_in_flight >= 2 * response_bytes_max;

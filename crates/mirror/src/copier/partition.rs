@@ -88,7 +88,8 @@ impl Partition {
         }
     }
 
-    /// A request that changes nothing in the log. Above all, the start of a failed copy must not follow the source's.
+    /// A request that changes nothing in the log. Above all, the start of a failed copy must not follow the
+    /// source's.
     pub(super) fn report(&self, at: &TopicPartition, problem: Option<&Problem>) -> MirrorAppend {
         let probe = MirrorAppend::probe(at.clone(), self.pair.copy_id(), Arc::clone(&self.origin));
         MirrorAppend { failure: problem.map(Problem::report), ..probe }

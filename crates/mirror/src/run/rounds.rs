@@ -130,7 +130,8 @@ impl Rounds<'_> {
             for (group, outcome) in outcomes.iter().flatten() {
                 match outcome {
                     Outcome::Behind(_) => self.notes.say(&format!(
-                        "group {group} has members here, so its offsets are not copied, although the source has later ones"
+                        "group {group} has members here, so its offsets are not copied, although the \
+                         source has later ones"
                     )),
                     Outcome::Failed(error) => {
                         let text = format!("the offsets of group {group} cannot be copied: {error}");

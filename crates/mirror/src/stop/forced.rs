@@ -52,7 +52,8 @@ impl ForcedStop {
         Box::pin(self.describe())
     }
 
-    /// Passes the partitions to `report` before it aborts their transactions, since a repeated run cannot list those.
+    /// Passes the partitions to `report` before it aborts their transactions, since a repeated run cannot
+    /// list those.
     pub fn carry_out<'a>(
         &'a self,
         report: &'a mut dyn FnMut(&[StoppedPartition]),

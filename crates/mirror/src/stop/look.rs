@@ -1,4 +1,5 @@
-//! One look of a planned stop at both clusters. It finds the first obstacle, and copies the groups' offsets on the way.
+//! One look of a planned stop at both clusters. It finds the first obstacle, and copies the groups' offsets
+//! on the way.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +20,8 @@ use crate::survey::{peek, survey};
 
 type Ends = BTreeMap<TopicPartition, Offset>;
 
-/// Watches whether the source's partitions grow. A copier is so fast that a copy often has no lag although producers write.
+/// Watches whether the source's partitions grow. A copier is so fast that a copy often has no lag although
+/// producers write.
 pub(super) struct Look<'a> {
     mirror: &'a Mirror,
     quiet_period: Duration,
@@ -57,7 +59,8 @@ impl<'a> Look<'a> {
             if let Some(problem) = surveyed.problem {
                 return Err(Obstacle::Failed(at.clone(), problem));
             }
-            // The ends must be equal also if the source is empty, or new records would get offsets that it has used.
+            // The ends must be equal also if the source is empty, or new records would get offsets that it
+            // has used.
             let lag = surveyed.logs.copy.end.distance_to(surveyed.logs.source.end);
             lagging = lagging.or((lag > 0).then(|| Obstacle::Lag(at.clone(), lag)));
             source_ends.insert(at.clone(), surveyed.logs.source.end);

@@ -13,7 +13,8 @@ pub struct StoppedPartition {
     pub end: Option<Offset>,
     /// The offset from which the source has records that are not here. After a forced stop it may have them.
     pub missing_from: Option<Offset>,
-    /// How many offsets are missing. After a forced stop it is the last number that a copier has reported, if any.
+    /// How many offsets are missing. After a forced stop it is the last number that a copier has reported, if
+    /// any.
     pub missing: Option<u64>,
     /// The ids of the producers whose open transactions a forced stop aborts.
     pub aborted_producers: Vec<i64>,

@@ -1,7 +1,7 @@
 //! Decides the next step of a planned stop from what the last look at both clusters has shown.
 //!
-//! No step depends on an earlier one of the same process. So a stop may be interrupted anywhere and repeated, and two
-//! may run at once.
+//! No step depends on an earlier one of the same process. So a stop may be interrupted anywhere and repeated,
+//! and two may run at once.
 
 use std::fmt;
 
@@ -40,8 +40,8 @@ pub(super) enum Step {
     GiveUp,
 }
 
-/// `states` has the states of the topics that are not stopped, as they were before the look. If all were `stopping`,
-/// every leader had confirmed that.
+/// `states` has the states of the topics that are not stopped, as they were before the look. If all were
+/// `stopping`, every leader had confirmed that.
 pub(super) fn next_step(states: &[MirrorState], obstacle: Option<&Obstacle>) -> Step {
     let is_stopping = |state: &MirrorState| *state == MirrorState::Stopping;
     match obstacle {

@@ -96,8 +96,8 @@ pub(crate) fn agree_at(
         && (copied.crc() == original.crc() || is_cleaned(&copied) || is_cleaned(&original))
 }
 
-/// A binary search for the first offset of the source that a stopped copy lacks. Each cluster may have appended its own
-/// records since the stop.
+/// A binary search for the first offset of the source that a stopped copy lacks. Each cluster may have
+/// appended its own records since the stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TailSearch {
     /// The logs agree below this offset, as far as both have records.

@@ -17,7 +17,8 @@ use crate::mirror::api_error;
 pub(crate) const FETCH_BY_NAME_MAX: i16 = 12;
 const PARTITIONS_PER_REQUEST: usize = 256;
 const RESPONSE_BYTES_MAX: i32 = 4 << 20;
-/// Only headers are needed, but a broker may leave out a batch that does not fit. So the limit begins low, and grows.
+/// Only headers are needed, but a broker may leave out a batch that does not fit. So the limit begins low,
+/// and grows.
 const FIRST_PARTITION_BYTES: i32 = 4 << 10;
 
 /// A result for each partition.

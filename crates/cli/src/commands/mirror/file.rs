@@ -54,7 +54,8 @@ impl MirrorFile {
         if let Some(key) =
             properties.names().find(|key| OWN_PREFIXES.iter().any(|prefix| key.starts_with(prefix)))
         {
-            let hint = "the patterns are topic.properties.exclude, and .include and .exclude of topics, groups, acls and quotas";
+            let hint = "the patterns are topic.properties.exclude, and .include and .exclude of \
+                        topics, groups, acls and quotas";
             return Err(invalid(format!("the key {key} is unknown"), hint));
         }
         properties.unused().inspect(|unused| say(unused));
@@ -86,7 +87,8 @@ impl From<MirrorError> for Failure {
             MirrorError::Target(error) => Self::Client(error),
             MirrorError::SameCluster(_) => Self::Usage {
                 message: error.to_string(),
-                hint: "name the source in --mirror-config and Klamm in --bootstrap-server; two clusters need different ids",
+                hint: "name the source in --mirror-config and Klamm in --bootstrap-server; two \
+                       clusters need different ids",
             },
         }
     }

@@ -25,7 +25,8 @@ pub struct StatusArgs {
     /// The file of `klamm mirror run`.
     #[arg(long, value_name = "FILE")]
     mirror_config: PathBuf,
-    /// Show the offsets of groups in both clusters instead. A group that has stopped may move once they are equal.
+    /// Show the offsets of groups in both clusters instead. A group that has stopped may move once they are
+    /// equal.
     #[arg(long)]
     groups: bool,
     #[command(flatten)]

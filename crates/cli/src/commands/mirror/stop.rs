@@ -17,8 +17,8 @@ use crate::output::progress::Progress;
 use crate::output::{Format, rows, say};
 use crate::session::{ConnectArgs, FormatArgs};
 
-/// Stop the source's producers and consumers of these topics first. It waits for that until --timeout, and may be
-/// repeated after any interruption.
+/// Stop the source's producers and consumers of these topics first. It waits for that until --timeout, and
+/// may be repeated after any interruption.
 #[derive(Debug, clap::Args)]
 pub struct StopArgs {
     /// The topics. Name those together that one application writes.
@@ -115,9 +115,8 @@ async fn force(args: &StopArgs, file: Option<MirrorFile>, stdout: &mut impl Writ
         has_aborted = partitions.iter().any(|row| !row.aborted_producers.is_empty());
     })
     .await?;
-    say(
-        "the mirror is stopped; records that the source has beyond these ends are missing, and `klamm mirror status` finds them once it responds",
-    );
+    say("the mirror is stopped; records that the source has beyond these ends are missing, and \
+         `klamm mirror status` finds them once it responds");
     if has_aborted {
         say("open transactions were aborted; one that spans partitions may be committed in the others");
     }
