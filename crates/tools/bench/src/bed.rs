@@ -79,7 +79,7 @@ pub(crate) struct Side {
 
 impl Bed {
     /// Starts the clusters with their defaults, except that files are removed soon after they are deleted, groups
-    /// rebalance without a delay, and the listen backlog is the same. Every build of Klamm knows these settings.
+    /// rebalance without a delay, and the listen backlog is the same.
     pub(crate) async fn start(spec: &BedSpec<'_>) -> anyhow::Result<Self> {
         let nodes = spec.nodes;
         // As recommended for Kafka: internal topics on all brokers, up to three.
@@ -92,6 +92,8 @@ impl Bed {
             .with(FIRST_TASK_DELAY.0, FIRST_TASK_DELAY.1);
         theirs.data_disks = spec.data_disks.to_vec();
         let mut ours = ClusterSpec { nodes, data_disks: spec.data_disks.to_vec(), ..ClusterSpec::default() };
+        // A trash would keep the files of each pass for a day. A baseline may be too old to have one.
+        ours = ours.with("klamm.trash.retention.ms", "0").with("klamm.unknown.settings", "warn");
         for (name, value) in [REBALANCE_DELAY, ASSIGNMENT_INTERVAL, DELETE_DELAY, LISTEN_BACKLOG] {
             (ours, theirs) = (ours.with(name, value), theirs.with(name, value));
         }
