@@ -232,6 +232,8 @@ pub(super) async fn leaders_and_a_copier_are_killed_under_load(site: &mut Site) 
         if local_start > 0 { Ok(()) } else { Err("all are local".to_owned()) }
     })
     .await;
+    // Many small segments would only slow the later steps down.
+    site.source.set("orders", &[("segment.ms", "3600000")]).await;
     site.until_copied("orders").await;
     let found = [assert_same_reads(site, "orders", 0).await, assert_same_reads(site, "orders", 1).await];
     assert_each_once("orders", found.concat(), site.orders.clone());
