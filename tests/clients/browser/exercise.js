@@ -327,7 +327,7 @@ async function previews(page) {
 
 /** @param {Page} page */
 async function change(page) {
-  for (const [tab, text] of Object.entries({ history: "Time (UTC)", partitions: "Grow to", groups: "billing", settings: "Set by" })) {
+  for (const [tab, text] of Object.entries({ history: "Records per second", partitions: "Grow to", groups: "billing", settings: "Set by" })) {
     await open(page, `/topics/demo_1/${tab}`, text);
     await inspect(page, `topic-${tab}`);
   }
