@@ -110,7 +110,7 @@ impl Change for ChangeSetting {
                     .and_then(|entry| entry.value.clone());
                 let dynamic =
                     entries.into_iter().filter(|entry| !entry.is_read_only).map(|entry| (entry.name, ""));
-                let scopes = [("all", "all brokers".to_owned()), ("one", format!("only broker {id}"))];
+                let scopes = [("one", format!("only broker {id}")), ("all", "all brokers".to_owned())];
                 ChangeForm::new(Section::Cluster, "Change a setting of brokers", self.list_address()?)
                     .field(name.options(dynamic))
                     .field(value.value(current.unwrap_or_default()))
