@@ -17,7 +17,7 @@ use crate::admin::Admin;
 use crate::error::{ApiError, ClientError};
 use crate::retries::Retries;
 
-pub use append::{MirrorAppend, MirrorOutcome, outcomes, request};
+pub use append::{APPENDS_PER_REQUEST, MirrorAppend, MirrorOutcome, outcomes, request};
 pub use klamm_types::{MIRROR_SOURCE, MIRROR_STATE, MirrorState};
 pub use status::{LAG_MAX, MirrorHealth, MirrorPartition, MirrorStatus, SILENCE_MAX};
 
@@ -155,8 +155,12 @@ impl MirrorAdmin {
         probes: &[MirrorAppend],
     ) -> Result<Vec<MirrorOutcome>, ClientError> {
         let cluster = self.0.cluster();
-        let request = request(probes, cluster.options().request_timeout / 2);
-        Ok(outcomes(probes, &cluster.broker(leader).await?.call(&request).await?))
+        let mut found = Vec::with_capacity(probes.len());
+        for probes in probes.chunks(APPENDS_PER_REQUEST) {
+            let request = request(probes, cluster.options().request_timeout / 2);
+            found.extend(outcomes(probes, &cluster.broker(leader).await?.call(&request).await?));
+        }
+        Ok(found)
     }
 }
 

@@ -18,6 +18,9 @@ use crate::server::memory::MemoryPermit;
 
 /// The most bytes that decoding may allocate for a request that keeps its frame, whatever its length.
 const KEPT_DECODE_BYTES_MAX: usize = 1 << 20;
+/// The partitions of a mirror's request often have no records, and then take up to four times their length.
+/// This much more covers the hundred partitions that such a request has at most.
+const RECORDLESS_BYTES_MAX: usize = 16 << 10;
 
 /// The API of a request, before it is decoded.
 pub(crate) fn key_of(frame: &[u8]) -> Option<ApiKey> {
@@ -27,7 +30,10 @@ pub(crate) fn key_of(frame: &[u8]) -> Option<ApiKey> {
 /// How many bytes may be allocated to decode `frame`.
 pub(crate) fn decode_bytes_of(table: &ApiTable, frame: &[u8]) -> usize {
     match key_of(frame) {
-        Some(key) if table.keeps_frame(key) => frame.len().min(KEPT_DECODE_BYTES_MAX).saturating_add(4 << 10),
+        Some(key) if table.keeps_frame(key) => {
+            let recordless = frame.len().saturating_mul(3).min(RECORDLESS_BYTES_MAX);
+            frame.len().saturating_add(recordless).min(KEPT_DECODE_BYTES_MAX).saturating_add(4 << 10)
+        }
         // A subtopology is mostly empty lists, which take one byte in a request and 24 in memory.
         Some(ApiKey::StreamsGroupHeartbeat) => decode_bytes(frame.len().saturating_mul(3)),
         _ => decode_bytes(frame.len()),

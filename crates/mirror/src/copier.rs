@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use klamm_client::mirror::{MirrorAppend, MirrorOutcome, MirrorState};
+use klamm_client::mirror::{APPENDS_PER_REQUEST, MirrorAppend, MirrorOutcome, MirrorState};
 use klamm_client::{ApiError, ClientError};
 use klamm_protocol::messages::{FetchRequest, FetchResponse};
 use klamm_protocol::{ErrorCode, Uuid};
@@ -31,7 +31,7 @@ use partition::{Partition, Phase};
 /// A lane holds at most three responses. These limits for one response keep all lanes at about 48 MiB.
 const RESPONSE_BYTES: std::ops::RangeInclusive<usize> = 1 << 20..=4 << 20;
 const RESPONSE_BYTES_OF_ALL_LANES: usize = 16 << 20;
-const PARTITIONS_PER_REQUEST: usize = 1_000;
+const PARTITIONS_PER_SURVEY: usize = 4_000;
 const SURVEYS_MAX: usize = 4;
 /// A new member of a lane waits at most this long for the pending fetch.
 const FETCH_WAIT_MS: i32 = 500;
@@ -129,8 +129,7 @@ impl Copier {
         let mut reports = Vec::new();
         self.last_attempt += 1;
         for (at, partition) in &mut self.partitions {
-            let has_room =
-                self.surveys_in_flight < SURVEYS_MAX && subjects.len() < 4 * PARTITIONS_PER_REQUEST;
+            let has_room = self.surveys_in_flight < SURVEYS_MAX && subjects.len() < PARTITIONS_PER_SURVEY;
             if has_room && matches!(partition.phase, Phase::Waiting(until) if until <= now) {
                 partition.phase = Phase::Surveying;
                 partition.attempt = self.last_attempt;
@@ -149,7 +148,7 @@ impl Copier {
             self.surveys_in_flight += 1;
             self.jobs.push(Job::Survey(Survey { subjects, attempt: self.last_attempt }));
         }
-        self.jobs.extend(reports.chunks(PARTITIONS_PER_REQUEST).map(|chunk| Job::Report(chunk.to_vec())));
+        self.jobs.extend(reports.chunks(APPENDS_PER_REQUEST).map(|chunk| Job::Report(chunk.to_vec())));
         self.send(idle, None);
     }
 
@@ -374,7 +373,7 @@ impl Copier {
             let Some(partition) = self.partitions.get_mut(&at) else { continue };
             let Some(leader) = partition.cursor().map(|cursor| cursor.copy_leader) else { continue };
             let requests = by_leader.entry(leader).or_default();
-            if requests.last().is_none_or(|last| last.appends.len() >= PARTITIONS_PER_REQUEST) {
+            if requests.last().is_none_or(|last| last.appends.len() >= APPENDS_PER_REQUEST) {
                 requests.push(Append { leader, appends: Vec::new(), details: Vec::new(), lane });
             }
             let Some(request) = requests.last_mut() else { continue };

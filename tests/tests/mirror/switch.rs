@@ -66,6 +66,12 @@ async fn a_topic_moves_with_its_offsets_settings_and_rules() {
     assert_eq!((&late["state"], &late["lag"]), (&json!("stopped"), &json!(2)), "{late}");
     until_logged(&sites.mirror, "records from offset 9 on are not here").await;
     assert!(!sites.mirror.logged().contains("has failed"));
+
+    // Its partitions need two requests, which have no records and must fit a node's budget for decoding.
+    let wide = create(&sites.source, "wide", 110, &[]).await;
+    write(&sites.source, &wide[109], 0..1).await.unwrap();
+    sites.until_copied("wide").await;
+    sites.stop("wide").await;
 }
 
 async fn nothing_changes_before_the_copier_runs(sites: &Sites) {

@@ -66,6 +66,10 @@ pub struct MirrorOutcome {
     pub state: Option<MirrorState>,
 }
 
+/// The most appends in one request. A node closes the connection if a request takes much more memory than its
+/// length, as one with many appends without records does.
+pub const APPENDS_PER_REQUEST: usize = 100;
+
 /// The request for `appends`, which have one leader. It waits at most `timeout` for their commit. The appends of
 /// a topic should be adjacent.
 pub fn request(appends: &[MirrorAppend], timeout: Duration) -> ProduceRequest {
