@@ -18,7 +18,7 @@ use crate::{disk, ports};
 
 /// The cluster id of every Kafka of tests.
 pub const CLUSTER_ID: &str = "kAfKaTeStClUsTeRiD0001";
-const START_TIME_MAX: Duration = Duration::from_secs(120);
+const START_TIME_MAX: Duration = Duration::from_secs(300);
 
 /// The parameters of a Kafka cluster.
 #[derive(Clone, Debug)]

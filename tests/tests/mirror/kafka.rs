@@ -19,6 +19,8 @@ use self::site::{Programs, Release, Site};
 
 /// How long anything may take that should happen, while Java machines start.
 const PATIENCE: Duration = Duration::from_secs(240);
+/// A copier ends if the source does not respond at its start, and a cold Java machine is slow with TLS.
+const PATIENT: [&str; 2] = ["--timeout", "120"];
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes minutes"]

@@ -13,11 +13,11 @@ use klamm_tests::mirror::same_latest_values;
 use klamm_tests::setup;
 use klamm_types::Offset;
 
-use super::PATIENCE;
 use super::driver::{Driver, assert_each_once, sent, values};
 use super::failures;
 use super::security::acl;
 use super::site::{Side, Site, VICTIM, first_of};
+use super::{PATIENCE, PATIENT};
 
 /// The records of each `send`, which are enough for every codec to make them smaller.
 const BATCH: usize = 20;
@@ -84,7 +84,7 @@ async fn until_compacted(site: &mut Site, is_copy: bool) {
 }
 
 pub(super) async fn two_copiers_copy_the_history(site: &mut Site) {
-    site.copiers = vec![site.mirror.run(&[]), site.mirror.run(&[])];
+    site.copiers = vec![site.mirror.run(&PATIENT), site.mirror.run(&PATIENT)];
     for topic in ["orders", "prices", "trimmed", "far"] {
         site.until_copied(topic).await;
     }

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use klamm_client::OffsetSpec;
 use serde_json::Value;
 
+use super::PATIENT;
 use super::driver::{sent, values};
 use super::site::{Site, VICTIM};
 
@@ -68,7 +69,7 @@ pub(super) async fn a_source_from_a_backup_fails_its_partition(site: &mut Site) 
     let refused = site.mirror.output(&["stop", "restored"]).await;
     assert_eq!(refused.code, Some(1), "{}", refused.stdout);
     // A new copier knows nothing of the failure, and sees a source that is ahead of the copy.
-    site.copiers = vec![site.mirror.run(&[])];
+    site.copiers = vec![site.mirror.run(&PATIENT)];
 }
 
 pub(super) async fn a_topic_that_was_made_again_fails(site: &mut Site) {

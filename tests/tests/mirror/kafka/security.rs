@@ -13,6 +13,7 @@ use klamm_types::Offset;
 use rcgen::{CertificateParams, DnType, KeyPair};
 use tempfile::TempDir;
 
+use super::PATIENT;
 use super::site::{Release, Site, first_of};
 
 pub(super) const AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
@@ -178,7 +179,7 @@ pub(super) fn acl(user: &str, resource: ResourceType, name: &str, operation: Ope
 }
 
 pub(super) async fn the_dry_run_names_the_passwords(site: &mut Site) {
-    let printed = site.mirror.output(&["run", "--dry-run", "--json"]).await;
+    let printed = site.mirror.output(&["run", "--dry-run", "--json", "--timeout", "120"]).await;
     assert_eq!(printed.code, Some(0), "{}", printed.stderr);
     let lines: Vec<serde_json::Value> = printed.stdout.lines().map(|line| line.parse().unwrap()).collect();
     let has = |name: &str, is_copied: bool| {
@@ -195,12 +196,12 @@ pub(super) async fn each_login_copies_a_topic(site: &mut Site) {
         site.create(login, 1, 3, &[]).await;
         site.source.append(login, "record", 3).await;
         let mirror = site.listeners.mirror(login, &target, &[("topics.include", login)]);
-        let _copier = mirror.run(&[]);
+        let _copier = mirror.run(&PATIENT);
         site.until_copied(login).await;
     }
     let wrong = jaas("PLAIN", USER, "not-the-password");
     let mirror = site.listeners.mirror("PLAIN", &target, &[("sasl.jaas.config", &wrong)]);
-    let refused = mirror.output(&["run"]).await;
+    let refused = mirror.output(&["run", "--timeout", "120"]).await;
     assert_ne!(refused.code, Some(0));
     assert!(refused.stderr.contains("Invalid username or password"), "{}", refused.stderr);
 }
@@ -227,7 +228,7 @@ pub(super) async fn the_listed_rights_suffice_in_klamm(site: &mut Site) {
 
     site.create("guarded", 1, 3, &[]).await;
     site.source.append("guarded", "record", 3).await;
-    let _copier = mirror.run(&["--command-config", &file]);
+    let _copier = mirror.run(&["--command-config", &file, "--timeout", "120"]);
     site.until_copied("guarded").await;
     let offsets = BTreeMap::from([(first_of("guarded"), Offset(2))]);
     site.source.admin.alter_committed_offsets("guards", &offsets).await.unwrap().remove(0).1.unwrap();
@@ -243,5 +244,5 @@ pub(super) async fn the_listed_rights_suffice_in_klamm(site: &mut Site) {
         Offset(2)
     );
     assert!(!mirror.logged().contains("AUTHORIZATION"), "{}", mirror.logged());
-    site.copiers.push(site.mirror.run(&[]));
+    site.copiers.push(site.mirror.run(&PATIENT));
 }
