@@ -27,7 +27,7 @@ mod settings;
 mod tests;
 mod validation;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub(crate) use content::rules::{Metadata, RuleSet};
@@ -95,6 +95,8 @@ pub(crate) struct State {
     contexts: BTreeMap<Box<str>, ids::Context>,
     /// The ids that may have been given according to other sources than the topic.
     given: GivenIds,
+    /// The ids of the topics that were mirrors, and have a record that skips the ids of their source.
+    former_mirrors: BTreeSet<Box<str>>,
     /// For each version that is referred to, the versions that refer to it.
     referrers: BTreeMap<VersionKey, Vec<VersionKey>>,
     settings: settings::Settings,

@@ -193,9 +193,14 @@ impl Store {
         };
         if *checked != Some(leader.topic_id) {
             let checking = partition.while_leading(leader, topic::check(partition, leader)).await;
-            if partition.unless_retryable(checking)?.is_none() {
+            let Some(was_mirror) = partition.unless_retryable(checking)? else {
                 sleep(RETRY_PAUSE).await;
                 return reader.catch_up(deadline).await.map(|()| false);
+            };
+            // Nothing tells a planned stop from a forced one, after which the source may have later ids.
+            let skip = if was_mirror { self.read().skip_ids_of_source(leader.topic_id) } else { None };
+            if let Some(record) = skip {
+                return self.append(end, &[record], deadline).await.map(|_| false);
             }
             *checked = Some(leader.topic_id);
         }

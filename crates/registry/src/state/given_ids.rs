@@ -3,8 +3,13 @@
 
 use std::collections::BTreeMap;
 
+use klamm_protocol::Uuid;
+
 use super::record::{Key, SmallValue};
 use super::{Record, State};
+
+/// So many ids at least are left to the source of a former mirror.
+const MIRROR_GAP_MIN: u32 = 100_000;
 
 /// An id for each of some contexts, by the context's name.
 pub(crate) type ContextIds = BTreeMap<String, u32>;
@@ -46,6 +51,17 @@ impl State {
             let known = self.given.highest.entry(context).or_default();
             *known = id.max(*known);
         }
+    }
+
+    /// Returns the record that makes a former mirror skip the ids that its source may have given, unless the
+    /// topic has it. The gap depends on the topic's id, since the source may have skipped from the same place.
+    pub(crate) fn skip_ids_of_source(&self, topic_id: Uuid) -> Option<Record> {
+        let in_topic = self.contexts.values().map(|context| context.highest_id);
+        let highest = in_topic.chain(self.given.highest.values().copied()).fold(self.given.floor, u32::max);
+        let gap = MIRROR_GAP_MIN + 16 * u32::from(u16::from_be_bytes([topic_id.0[14], topic_id.0[15]]));
+        let name = topic_id.to_string();
+        let is_needed = !self.former_mirrors.contains(name.as_str());
+        is_needed.then(|| Record::id_floor(&name, highest.saturating_add(gap)))
     }
 
     /// The highest id of each context according to the topic.

@@ -65,6 +65,10 @@ impl Record {
         Self::new(&Key::HighestId(context.into()), &json!({ "id": id }))
     }
 
+    pub(super) fn id_floor(topic_id: &str, id: u32) -> Self {
+        Self::new(&Key::IdFloor(topic_id.into()), &json!({ "id": id }))
+    }
+
     fn with_subject(key: &Key, subject: &Name, mut value: Value) -> Self {
         if !subject.as_str().is_empty() {
             value["subject"] = subject.as_str().into();
@@ -89,6 +93,8 @@ pub(super) enum Key {
     /// A record that preserves the highest id of a context after compaction has removed its schema. It is
     /// written as a NOOP with an extra field, so that other registries ignore it.
     HighestId(Box<str>),
+    /// The id above which all contexts continue, since the topic with this id was a mirror. It is a NOOP too.
+    IdFloor(Box<str>),
     Noop,
 }
 
@@ -101,6 +107,7 @@ struct KeyFields<'a> {
     version: Option<u32>,
     context: Option<Box<str>>,
     highest_id_of: Option<Box<str>>,
+    id_floor_of: Option<Box<str>>,
 }
 
 impl Key {
@@ -116,7 +123,10 @@ impl Key {
             "DELETE_SUBJECT" => Self::DeleteSubject(subject),
             "CLEAR_SUBJECT" => Self::ClearSubject(subject),
             "CONTEXT" => Self::Context(fields.context.ok_or_else(|| missing("context"))?),
-            "NOOP" => fields.highest_id_of.map_or(Self::Noop, Self::HighestId),
+            "NOOP" => {
+                let floor = fields.id_floor_of.map_or(Self::Noop, Self::IdFloor);
+                fields.highest_id_of.map_or(floor, Self::HighestId)
+            }
             other => return Ok(Err(other.to_owned())),
         }))
     }
@@ -140,6 +150,7 @@ impl Key {
                 text = format!(r#"{{"keytype":"CONTEXT","tenant":"default","context":{}"#, json!(name));
             }
             Self::HighestId(name) => text = format!(r#"{{"keytype":"NOOP","highestIdOf":{}"#, json!(name)),
+            Self::IdFloor(topic) => text = format!(r#"{{"keytype":"NOOP","idFloorOf":{}"#, json!(topic)),
             Self::Noop => text.push_str(r#"{"keytype":"NOOP""#),
         }
         if let Self::Schema(_, number) = self {
@@ -190,8 +201,8 @@ impl SchemaValue<'_> {
     }
 }
 
-/// The value of a DELETE_SUBJECT, MODE or highest-id record. It also reads the id of a SCHEMA record that is
-/// otherwise damaged.
+/// The value of a DELETE_SUBJECT, MODE, highest-id or floor record. It also reads the id of a SCHEMA record
+/// that is otherwise damaged.
 #[derive(Deserialize)]
 pub(super) struct SmallValue {
     pub id: Option<u32>,

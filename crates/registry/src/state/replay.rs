@@ -33,7 +33,8 @@ impl State {
         };
         // Registries write the same key as different JSON, and a deletion needs a tombstone for each
         // spelling.
-        let is_deletable = !matches!(key, Key::Noop | Key::HighestId(_) | Key::ClearSubject(_));
+        let is_deletable =
+            !matches!(key, Key::Noop | Key::HighestId(_) | Key::IdFloor(_) | Key::ClearSubject(_));
         if is_deletable && !matches!(result, Err(Skipped::Unreadable(_))) {
             self.spellings.note(&key, key_bytes, value.is_some(), was_present);
         }
@@ -47,6 +48,7 @@ impl State {
             Key::Config(scope) => self.settings.configs.contains_key(scope),
             Key::Mode(scope) => self.settings.modes.contains_key(scope),
             Key::Context(name) => self.contexts.get(name).is_some_and(|context| context.is_declared),
+            Key::IdFloor(topic_id) => self.former_mirrors.contains(topic_id),
             Key::DeleteSubject(_) | Key::ClearSubject(_) | Key::HighestId(_) | Key::Noop => true,
         }
     }
@@ -88,6 +90,10 @@ impl State {
                 context.recorded_highest_id = id;
                 context.highest_id = context.highest_id.max(id);
             }
+            Key::IdFloor(topic_id) => {
+                self.given.floor = self.given.floor.max(small()?.id.ok_or_else(|| missing("id"))?);
+                self.former_mirrors.insert(topic_id.clone());
+            }
             Key::Noop => {}
         }
         Ok(())
@@ -104,7 +110,7 @@ impl State {
             }
             Key::Context(name) => self.context_mut(name).is_declared = false,
             Key::HighestId(name) => self.context_mut(name).recorded_highest_id = 0,
-            Key::DeleteSubject(_) | Key::ClearSubject(_) | Key::Noop => {}
+            Key::DeleteSubject(_) | Key::ClearSubject(_) | Key::IdFloor(_) | Key::Noop => {}
         }
     }
 

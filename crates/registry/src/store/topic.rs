@@ -41,11 +41,12 @@ pub(super) async fn create(partition: &Partition) -> Result<(), StoreError> {
 }
 
 /// Refuses a topic whose old records are deleted, such as one that a client has created by asking for it.
-/// Also refuses a mirror, so that a change claims no id that its source may still give.
-pub(super) async fn check(partition: &Partition, leader: &Leader) -> Result<(), StoreError> {
+/// Also refuses a mirror, so that a change claims no id that its source may still give. Returns whether the
+/// topic was a mirror.
+pub(super) async fn check(partition: &Partition, leader: &Leader) -> Result<bool, StoreError> {
     let admin = Admin::new(partition.cluster(Some(&leader.address)));
     let entries = match admin.describe_configs(&ConfigResource::Topic(partition.topic().to_owned())).await {
-        Err(error) if error.is_denied() => return Ok(()),
+        Err(error) if error.is_denied() => return Ok(false),
         entries => entries?,
     };
     let state =
@@ -53,9 +54,10 @@ pub(super) async fn check(partition: &Partition, leader: &Leader) -> Result<(), 
     if state.is_some_and(|state| state.parse() != Ok(MirrorState::Stopped)) {
         return Err(StoreError::Mirrored);
     }
+    let was_mirror = state.is_some();
     let policy =
         entries.into_iter().find(|entry| entry.name == "cleanup.policy").and_then(|entry| entry.value);
     policy
         .filter(|policy| policy.contains("delete"))
-        .map_or(Ok(()), |policy| Err(StoreError::NotCompacted(policy)))
+        .map_or(Ok(was_mirror), |policy| Err(StoreError::NotCompacted(policy)))
 }

@@ -1,5 +1,6 @@
 //! New ids after the topic has lost schemas.
 
+use klamm_protocol::Uuid;
 use serde_json::json;
 
 use super::{Name, Registry, submission};
@@ -17,6 +18,20 @@ fn new_ids_lie_above_those_of_an_earlier_topic_and_those_that_the_cluster_knows(
     registry.state.note_given(GivenIds::default());
     assert_eq!(registry.register("b", json!({"schema": "\"int\""})), Ok((21, 1)));
     assert_eq!(registry.register(":.new:b", json!({"schema": "\"int\""})), Ok((11, 1)));
+}
+
+#[test]
+fn a_former_mirror_skips_the_ids_of_its_source_once() {
+    let topic_id = Uuid([0; 16]);
+    let mut registry = Registry::default();
+    assert_eq!(registry.register("a", json!({"schema": "\"int\""})), Ok((1, 1)));
+    let skip = registry.state.skip_ids_of_source(topic_id).unwrap();
+    assert_ne!(registry.state.skip_ids_of_source(Uuid([1; 16])).unwrap().value, skip.value);
+    registry.append(skip);
+    assert_eq!(registry.state.skip_ids_of_source(topic_id), None);
+    assert_eq!(registry.register("b", json!({"schema": "\"long\""})), Ok((100_002, 1)));
+    assert_eq!(registry.register(":.new:b", json!({"schema": "\"int\""})), Ok((100_002, 1)));
+    assert!(registry.state.skip_ids_of_source(Uuid([1; 16])).is_some());
 }
 
 #[test]
