@@ -107,12 +107,14 @@ impl Pair {
             Some(source) if !Origin::parse(&copy.source).is_topic(source.id) => Some(Problem::Recreated),
             Some(_) => None,
         };
-        Self {
-            name: copy.name.clone(),
-            source: source.filter(|_| problem.is_none()),
-            problem: problem.filter(|_| copy.state != MirrorState::Stopped),
-            copy: Some(copy),
-        }
+        let source = source.filter(|_| problem.is_none());
+        let problem = match (copy.state, problem) {
+            (MirrorState::Stopped, Some(Problem::Recreated)) => Some(Problem::OtherTopic),
+            // That is how a move ends.
+            (MirrorState::Stopped, _) => None,
+            (_, problem) => problem,
+        };
+        Self { name: copy.name.clone(), source, problem, copy: Some(copy) }
     }
 
     pub(crate) fn state(&self) -> Option<MirrorState> {
@@ -145,6 +147,11 @@ impl Pair {
     pub(crate) fn copied_count(&self) -> usize {
         let count = self.copy.as_ref().map_or(0, |copy| copy.partition_count);
         self.source.as_ref().map_or(count, |source| count.min(source.partition_count))
+    }
+
+    /// Whether partitions were added to the copy alone. The others are still copied.
+    pub(crate) fn has_extra_partitions(&self) -> bool {
+        self.copy.as_ref().is_some_and(|copy| copy.partition_count > self.partition_count())
     }
 
     /// The first `count` partitions.
@@ -280,7 +287,8 @@ pub(crate) mod tests {
             (plain(), here("a", SOURCE_ID, Mirroring), Some(("", true))),
             (plain(), here("a", Uuid::ZERO, Mirroring), Some(("", true))),
             (plain(), here("a", other_id, Mirroring), Some(("recreated", true))),
-            (plain(), here("a", other_id, Stopped), Some(("", false))),
+            (plain(), here("a", other_id, Stopped), Some(("other-topic", false))),
+            (None, here("a", SOURCE_ID, Stopped), Some(("", false))),
             (None, here("a", SOURCE_ID, Mirroring), Some(("deleted", true))),
             (None, here("c", SOURCE_ID, Mirroring), None),
             (plain(), here("c", SOURCE_ID, Mirroring), Some(("other-source", false))),

@@ -26,10 +26,26 @@ pub struct GroupOffset {
     pub has_members: bool,
 }
 
+impl GroupOffset {
+    /// Says what to do if the group is ahead of the source. Nothing tells a rehearsal here or a rewind there
+    /// from a group that has moved and pauses.
+    pub fn warning(&self) -> Option<String> {
+        let Self { group, partition, source_offset, .. } = self;
+        let offset = self.offset.filter(|offset| offset > source_offset && !self.has_members)?;
+        Some(format!(
+            "group {group} is ahead of the source: for {partition} it has offset {offset} here and \
+             {source_offset} there; unless it has moved here already, it will skip records, so give it the \
+             source's offsets with `klamm group reset-offsets` before it starts here"
+        ))
+    }
+}
+
 /// What has become of a group.
 #[derive(Debug)]
 pub(crate) enum Outcome {
     Current,
+    /// Its offsets are copied, but this one was higher here already.
+    Ahead(GroupOffset),
     /// It has members here, and they would read this partition from an earlier or an arbitrary offset.
     Behind(TopicPartition),
     /// It has members at the source that read this topic.
@@ -70,14 +86,12 @@ pub(crate) async fn offsets(mirror: &Mirror, catalog: &Catalog) -> Result<Vec<Gr
         let mut source = group.source_offsets(mirror, false).await?;
         source.retain(|at, _| is_wanted(at));
         let here = if source.is_empty() { Offsets::new() } else { group.offsets_here(mirror).await? };
-        let row = |(partition, committed): (TopicPartition, CommittedOffset)| GroupOffset {
-            group: group.summary.group.clone(),
-            offset: here.get(&partition).map(|committed| committed.offset),
-            source_offset: committed.offset,
-            has_members: group.has_members_here,
-            partition,
-        };
-        Ok(source.into_iter().map(row).collect::<Vec<_>>())
+        // A copier may have committed a later offset between the two requests.
+        if group.compare(&source, &here).iter().any(|row| row.warning().is_some()) {
+            source = group.source_offsets(mirror, false).await?;
+            source.retain(|at, _| is_wanted(at));
+        }
+        Ok(group.compare(&source, &here))
     });
     let lists: Vec<Result<_, MirrorError>> = lists.buffered(GROUPS_AT_ONCE).collect().await;
     Ok(lists.into_iter().collect::<Result<Vec<_>, _>>()?.concat())
@@ -102,6 +116,17 @@ fn has_members(summary: &GroupSummary) -> bool {
 impl Group {
     fn is_share(&self) -> bool {
         self.summary.kind == ShareGroup::KIND
+    }
+
+    fn compare(&self, source: &Offsets, here: &Offsets) -> Vec<GroupOffset> {
+        let row = |(partition, committed): (&TopicPartition, &CommittedOffset)| GroupOffset {
+            group: self.summary.group.clone(),
+            partition: partition.clone(),
+            offset: here.get(partition).map(|own| own.offset),
+            source_offset: committed.offset,
+            has_members: self.has_members_here,
+        };
+        source.iter().map(row).collect()
     }
 
     async fn source_offsets(&self, mirror: &Mirror, is_final: bool) -> Result<Offsets, MirrorError> {
@@ -140,8 +165,10 @@ impl Group {
             return Ok(Outcome::ActiveAtSource(topic));
         }
         let here = if source.is_empty() { Offsets::new() } else { self.offsets_here(mirror).await? };
+        let ahead = self.compare(&source, &here).into_iter().find(|row| row.warning().is_some());
+        let copied = ahead.map_or(Outcome::Current, Outcome::Ahead);
         let commits = to_commit(source, &here, ends);
-        let Some(first) = commits.keys().next() else { return Ok(Outcome::Current) };
+        let Some(first) = commits.keys().next() else { return Ok(copied) };
         if self.has_members_here {
             return Ok(Outcome::Behind(first.clone()));
         }
@@ -152,7 +179,7 @@ impl Group {
             CommittedOffset::commit(&mirror.target, group, &commits).await
         };
         match results.and_then(|results| results.into_iter().try_for_each(|(_, result)| Ok(result?))) {
-            Ok(()) => Ok(Outcome::Current),
+            Ok(()) => Ok(copied),
             Err(ClientError::Api(ApiError {
                 code: ErrorCode::UnknownMemberId | ErrorCode::NonEmptyGroup,
                 ..

@@ -9,6 +9,7 @@ use klamm_protocol::messages::DescribeDelegationTokenRequest;
 
 use crate::catalog::{Catalog, TOPICS_PER_REQUEST};
 use crate::mirror::{Mirror, MirrorError};
+use crate::problem::REPLACE;
 use crate::{access, groups, settings, topics};
 
 /// The name of the item that stands for all things of a kind.
@@ -75,8 +76,7 @@ impl Mirror {
                 let refusal =
                     creation.and_then(|it| it.result.as_ref().err()).map(|error| error.text().to_owned());
                 let is_over = pair.copy.is_some() && !pair.is_live();
-                let over = is_over
-                    .then(|| "its mirror is stopped; delete the topic here to copy it again".to_owned());
+                let over = is_over.then(|| format!("its mirror is stopped; to copy it again, {REPLACE}"));
                 items.add("topic", name, pair.problem.as_ref().map(ToString::to_string).or(refusal).or(over));
                 for (setting, reason) in
                     settings.get(name).map(|it| it.invalid(&self.selection)).unwrap_or_default()

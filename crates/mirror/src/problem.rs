@@ -4,8 +4,10 @@ use std::fmt;
 
 use klamm_types::Offset;
 
-const START_AGAIN: &str =
-    "delete the topic here to copy it again, or keep it with `klamm mirror stop --force`";
+/// A copy may be the only place that has some records, so no advice deletes it without this.
+pub(crate) const REPLACE: &str =
+    "save the records that only this cluster has, and then delete the topic here";
+const KEEP: &str = "keep the copy with `klamm mirror stop --force`";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Problem {
@@ -31,8 +33,24 @@ pub enum Problem {
     OtherSource(String),
     /// The source's topic mirrors this cluster.
     Circular,
-    /// The copy is stopped, and lacks the source's records from this offset on.
-    NotCopied(Offset),
+    /// The copy is stopped, and lacks the source's records from an offset on.
+    NotCopied {
+        from: Offset,
+        /// The first offset of the transactions that were open at `from`, and that this cluster has aborted.
+        aborted_from: Option<Offset>,
+        /// Whether the source has an open transaction, behind which a reader of committed records gets none.
+        is_open: bool,
+    },
+    /// The copy is stopped, and the source has another topic of its name.
+    OtherTopic,
+    /// The partition has no copy.
+    Missing,
+    /// The copy has got partitions that the source lacks.
+    ExtraPartitions,
+    /// A stop has begun and not ended, so neither the copier nor producers can write.
+    Interrupted {
+        is_forced: bool,
+    },
     Stalled,
     /// A request has failed with this error.
     Unavailable(String),
@@ -54,7 +72,11 @@ impl Problem {
             Self::Exists => "exists",
             Self::OtherSource(_) => "other-source",
             Self::Circular => "circular",
-            Self::NotCopied(_) => "not-copied",
+            Self::NotCopied { .. } => "not-copied",
+            Self::OtherTopic => "other-topic",
+            Self::Missing => "missing",
+            Self::ExtraPartitions => "extra-partitions",
+            Self::Interrupted { .. } => "interrupted",
             Self::Stalled => "stalled",
             Self::Unavailable(_) => "unavailable",
             Self::Reported(text) => text.split_once(": ").map_or("failed", |(code, _)| code),
@@ -72,49 +94,89 @@ impl fmt::Display for Problem {
         match self {
             Self::Diverged(offset) => write!(
                 f,
-                "the source has other records than the copy at offset {offset}, as after a restore or an unclean \
-                 election; {START_AGAIN}"
+                "the source has other records than the copy at offset {offset} and perhaps before, as after a \
+                 restore or an unclean election; {KEEP}, or {REPLACE} to copy it again"
             ),
             Self::SourceBehind { source_end, end } => write!(
                 f,
                 "the source ends at offset {source_end} and the copy at {end}, so the source has lost records; \
-                 {START_AGAIN}"
+                 {KEEP}, or {REPLACE} to copy it again"
             ),
-            Self::Recreated => write!(f, "the source's topic was deleted and created again; {START_AGAIN}"),
-            Self::Deleted => f.write_str(
-                "the source has no such topic, or hides it from the mirror's user; delete the topic here, or keep it \
-                 with `klamm mirror stop --force`",
+            Self::Recreated => write!(
+                f,
+                "the source's topic was deleted and created again; {KEEP}, or {REPLACE} to copy it again"
             ),
+            Self::Deleted => {
+                write!(
+                    f,
+                    "the source has no such topic, or hides it from the mirror's user; {KEEP}, or {REPLACE}"
+                )
+            }
             Self::Overtaken { source_start, end } => write!(
                 f,
                 "the source has deleted the records from offset {end} up to {source_start} before they were copied; \
-                 {START_AGAIN}"
+                 {KEEP}, or {REPLACE} to copy it again"
             ),
             Self::Compacted => write!(
                 f,
-                "the copy is more than delete.retention.ms behind, so it may miss deletions of keys; {START_AGAIN}"
+                "the copy is more than delete.retention.ms behind, so it may miss deletions of keys; \
+                 {KEEP}, or {REPLACE} to copy it again"
             ),
             Self::OldFormat(offset) => write!(
                 f,
                 "the batch at offset {offset} has a format from before Kafka 0.11; add the topic to topics.exclude, \
                  and copy it with MirrorMaker"
             ),
-            Self::Exists => f.write_str(
-                "this cluster has a topic of this name that is not a mirror of the source; delete it here, or add \
-                 it to topics.exclude (and for schemas use `klamm schema import`)",
+            Self::Exists => write!(
+                f,
+                "this cluster has a topic of this name that is not a mirror of the source; add it to \
+                 topics.exclude (and for schemas use `klamm schema import`), or {REPLACE}"
             ),
             Self::OtherSource(cluster) => write!(
                 f,
                 "the topic here mirrors the cluster {cluster}, and can have only one source; add it to topics.exclude"
             ),
-            Self::Circular => f.write_str(
-                "the source's topic is a mirror of this cluster; add it to topics.exclude, or stop that mirror and \
-                 delete the topic here",
-            ),
-            Self::NotCopied(offset) => write!(
+            Self::Circular => write!(
                 f,
-                "the mirror is stopped, and the source's records from offset {offset} on are not here; move the \
-                 producers that still write there, and send these records again"
+                "the source's topic is a mirror of this cluster; add it to topics.exclude, or stop that \
+                 mirror, {REPLACE}"
+            ),
+            Self::NotCopied { from, aborted_from, is_open } => {
+                write!(
+                    f,
+                    "the mirror is stopped, and the source's records from offset {from} on are not here"
+                )?;
+                if let Some(offset) = aborted_from {
+                    write!(f, ", and transactions from offset {offset} on were aborted here")?;
+                }
+                if *is_open {
+                    f.write_str(
+                        "; wait until the source has ended its open transaction, which hides records",
+                    )?;
+                }
+                f.write_str(
+                    "; move the producers that still write there, and send these records again (for schemas \
+                     use `klamm schema import`)",
+                )
+            }
+            Self::OtherTopic => write!(
+                f,
+                "the mirror is stopped, and the source has another topic of this name, of which nothing is \
+                 copied; add it to topics.exclude, or {REPLACE}"
+            ),
+            Self::Missing => {
+                f.write_str("it has no copy; `klamm mirror run` creates it, or says why it cannot")
+            }
+            Self::ExtraPartitions => write!(
+                f,
+                "the copy has more partitions than the source, so keys would change their partition; add as \
+                 many at the source, or {REPLACE} to copy it again"
+            ),
+            Self::Interrupted { is_forced } => write!(
+                f,
+                "a stop has begun, so nothing is copied and producers wait; unless it still runs, repeat \
+                 `klamm mirror stop{}`",
+                if *is_forced { " --force" } else { "" }
             ),
             Self::Stalled => f.write_str("no copier has served it for a minute; start `klamm mirror run`"),
             Self::Unavailable(error) => f.write_str(error),

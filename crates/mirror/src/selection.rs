@@ -33,9 +33,9 @@ struct Filter {
     exclude: Rules,
 }
 
-/// Alternatives, each with a pattern for the first fields of an item.
+/// Alternatives, each with its text and a pattern for the first fields of an item.
 #[derive(Clone, Debug)]
-struct Rules(Vec<Vec<Regex>>);
+struct Rules(Vec<(String, Vec<Regex>)>);
 
 impl Selection {
     /// `value` returns the text of a key, if the file has it. An empty text matches nothing.
@@ -55,6 +55,20 @@ impl Selection {
             quotas: filter("quotas", "", &[true])?,
             excluded_settings,
         })
+    }
+
+    /// A warning for each pattern of `topics.include` that matches none of the `selected` topics.
+    pub fn warnings<'a>(&self, selected: impl Iterator<Item = &'a str>) -> Vec<String> {
+        let mut unused: Vec<_> = self.topics.include.0.iter().collect();
+        for name in selected {
+            unused.retain(|(_, rule)| !rule.iter().all(|pattern| pattern.is_match(name)));
+        }
+        let warning = |text: &str| {
+            let has_stray = text.contains(['"', '\'', '#', ' ']);
+            let hint = if has_stray { "; quotes and comments count as a part of it" } else { "" };
+            format!("the pattern {text} of topics.include selects no topic{hint}")
+        };
+        unused.into_iter().map(|(text, _)| warning(text)).collect()
     }
 
     pub(crate) fn has_topic(&self, name: &str) -> bool {
@@ -119,12 +133,15 @@ impl Rules {
             Regex::new(&format!("^(?s{flags}:{regex})$")).map_err(invalid)
         };
         let rules = text.split(',').filter(|rule| !rule.trim().is_empty());
-        let rules = rules.map(|rule| rule.splitn(fields.len(), ';').zip(fields).map(field).collect());
+        let rules = rules.map(|rule| {
+            let patterns: Result<Vec<_>, _> = rule.splitn(fields.len(), ';').zip(fields).map(field).collect();
+            patterns.map(|patterns| (rule.trim().to_owned(), patterns))
+        });
         rules.collect::<Result<_, _>>().map(Self)
     }
 
     fn matches(&self, fields: &[&str]) -> bool {
-        self.0.iter().any(|rule| rule.iter().zip(fields).all(|(pattern, field)| pattern.is_match(field)))
+        self.0.iter().any(|(_, rule)| rule.iter().zip(fields).all(|(pattern, field)| pattern.is_match(field)))
     }
 }
 
@@ -157,6 +174,8 @@ pub(crate) mod tests {
         {
             assert_eq!(some.has_topic(name), is_copied, "{name}");
         }
+        let warnings = some.warnings(["orders"].into_iter());
+        assert_eq!(warnings, ["the pattern lines of topics.include selects no topic"]);
         assert!(!some.has_groups() && !some.has_group("readers"));
         assert!(some.has_setting("min.insync.replicas") && !some.has_setting("klamm.mirror.state"));
         let error = selection(&[("groups.exclude", "a,(")]).unwrap_err().to_string();

@@ -11,10 +11,12 @@ use crate::selection::Selection;
 
 /// These decide which records a topic keeps and accepts. They are copied also if they come from the source's
 /// brokers, or the defaults of this cluster would delete records that the source keeps.
-const INHERITED: [&str; 7] = [
+const INHERITED: [&str; 9] = [
     POLICY,
     "delete.retention.ms",
     "max.message.bytes",
+    "message.timestamp.after.max.ms",
+    "message.timestamp.before.max.ms",
     "message.timestamp.type",
     "min.compaction.lag.ms",
     "retention.bytes",

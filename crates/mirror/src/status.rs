@@ -129,12 +129,27 @@ async fn compare(mirror: &Mirror, pairs: &[Arc<Pair>]) -> Rows {
                 row.end = tail.end;
                 row.source_end = Some(tail.missing.end);
                 row.lag = Some(tail.missing.start.distance_to(tail.missing.end));
-                row.problem = (!tail.missing.is_empty()).then_some(Problem::NotCopied(tail.missing.start));
+                row.problem = tail.problem();
             }
             Err(error) => row.problem = Some(Problem::Unavailable(error.to_string())),
         }
     }
+    for (at, pair) in pairs.iter().flat_map(|pair| pair.subjects(pair.partition_count())) {
+        let Some(row) = rows.get_mut(&at).filter(|row| row.problem.is_none()) else { continue };
+        row.problem = problem_of_topic(&pair, row.state.is_some());
+    }
     rows
+}
+
+/// Why a partition is not copied although its logs show no problem.
+fn problem_of_topic(pair: &Pair, has_copy: bool) -> Option<Problem> {
+    match pair.state() {
+        Some(MirrorState::Stopping) => Some(Problem::Interrupted { is_forced: false }),
+        Some(MirrorState::Aborting) => Some(Problem::Interrupted { is_forced: true }),
+        Some(MirrorState::Stopped) => None,
+        Some(MirrorState::Mirroring) if pair.has_extra_partitions() => Some(Problem::ExtraPartitions),
+        Some(MirrorState::Mirroring) | None => (!has_copy).then_some(Problem::Missing),
+    }
 }
 
 async fn compare_live(mirror: &Mirror, mut open: Vec<Subject>, rows: &mut Rows) {

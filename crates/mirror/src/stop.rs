@@ -57,7 +57,13 @@ impl Mirror {
             let pairs = chosen(&Catalog::read(self).await?, names)?;
             let names: Vec<TopicName> = pairs.iter().map(|pair| pair.name.clone()).collect();
             if names.is_empty() {
-                return Ok(Vec::new());
+                return Err(StopError::Nothing);
+            }
+            let mut stopped = pairs.iter().filter(|pair| pair.state() == Some(MirrorState::Stopped));
+            if let Some(((at, _), problem)) =
+                stopped.find_map(|pair| pair.subjects(1).next().zip(pair.problem.clone()))
+            {
+                return Err(StopError::Blocked(Obstacle::Failed(at, problem)));
             }
             if !options.is_dry_run {
                 // Retention begins with the stop, so it must have the source's values by then.
@@ -79,7 +85,7 @@ impl Mirror {
         options: StopOptions<'_>,
     ) -> Result<Vec<Arc<Pair>>, StopError> {
         let deadline = Instant::now() + options.limit;
-        let mut look = Look::new(self, options.quiet_period);
+        let mut look = Look::new(self, options.quiet_period, Notes::new(options.say));
         loop {
             let pairs = chosen(&Catalog::read(self).await?, names)?;
             let open: Vec<_> =
@@ -157,7 +163,8 @@ impl Mirror {
         let rows = subjects.into_iter().zip(tails).map(|((partition, _), tail)| StoppedPartition {
             partition,
             end: tail.end,
-            missing_from: (!tail.missing.is_empty()).then_some(tail.missing.start),
+            missing_from: tail.aborted_from.or((!tail.missing.is_empty()).then_some(tail.missing.start)),
+            problem: tail.problem(),
             missing: Some(tail.missing.start.distance_to(tail.missing.end)),
             aborted_producers: Vec::new(),
         });

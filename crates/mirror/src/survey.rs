@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::join;
+use futures_util::{StreamExt as _, stream};
 use klamm_client::{ClientError, Cluster, Isolation, OffsetSpec};
 use klamm_protocol::{ErrorCode, Uuid};
 use klamm_record::BatchHeader;
@@ -17,8 +18,10 @@ mod judge;
 pub(crate) mod peek;
 
 pub(crate) use judge::{Bounds, Logs};
-use judge::{TailSearch, agree_at};
+use judge::{KeptSearch, TailSearch, agree_at};
 use peek::{Found, Leader, take};
+
+const REQUESTS_AT_ONCE: usize = 16;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Surveyed {
@@ -39,7 +42,7 @@ pub(crate) async fn survey(mirror: &Mirror, subjects: &[Subject]) -> Vec<Result<
         .zip(&results)
         .filter_map(|((at, _), result)| Some((at.clone(), last_common(result)?)));
     let mut headers = headers_of_both(mirror, &wanted.collect::<Vec<_>>()).await;
-    let mut doubted = Vec::new();
+    let mut searches = BTreeMap::new();
     for ((at, pair), result) in subjects.iter().zip(&mut results) {
         let is_compacted = pair.tombstones_kept().is_some();
         let Ok(surveyed) = result else { continue };
@@ -52,6 +55,22 @@ pub(crate) async fn survey(mirror: &Mirror, subjects: &[Subject]) -> Vec<Result<
             None => {}
         }
         surveyed.problem = surveyed.logs.problem(is_compacted);
+        if is_compacted && surveyed.problem.is_none() {
+            searches.extend(surveyed.logs.kept_search().map(|search| (at.clone(), search)));
+        }
+    }
+    let mut diverged = compare_kept(mirror, searches).await;
+    let mut doubted = Vec::new();
+    for ((at, _), result) in subjects.iter().zip(&mut results) {
+        let Ok(surveyed) = result else { continue };
+        match diverged.remove(at) {
+            Some(Ok(offset)) => surveyed.problem = Some(Problem::Diverged(offset)),
+            Some(Err(error)) => {
+                *result = Err(error);
+                continue;
+            }
+            None => {}
+        }
         doubted.extend(surveyed.problem.is_some().then(|| at.clone()));
     }
     // Another copier may have moved the copy while the source was read, which would look like a problem.
@@ -63,6 +82,44 @@ pub(crate) async fn survey(mirror: &Mirror, subjects: &[Subject]) -> Vec<Result<
             *result =
                 Err(MirrorError::Target(api_error(ErrorCode::OffsetNotAvailable, "the copy is changing")));
         }
+    }
+    results
+}
+
+/// Compares the last batch that each compacted source has kept with the copy. Returns the offsets at which
+/// they differ, and the errors.
+async fn compare_kept(
+    mirror: &Mirror,
+    mut searches: BTreeMap<TopicPartition, KeptSearch>,
+) -> BTreeMap<TopicPartition, Result<Offset, MirrorError>> {
+    let mut results = BTreeMap::new();
+    if searches.is_empty() {
+        return results;
+    }
+    loop {
+        let wanted: Vec<_> = searches.iter().filter_map(|(at, it)| Some((at.clone(), it.next()?))).collect();
+        if wanted.is_empty() {
+            break;
+        }
+        let mut headers = peek::headers(mirror.source.cluster(), &wanted).await;
+        for (at, offset) in wanted {
+            let Some(search) = searches.get_mut(&at) else { continue };
+            match take(&mut headers, &at) {
+                Ok(batch) => search.on_read(offset, batch),
+                Err(error) => {
+                    searches.remove(&at);
+                    results.insert(at, Err(MirrorError::Source(error)));
+                }
+            }
+        }
+    }
+    let wanted: Vec<_> = searches.iter().filter_map(|(at, it)| Some((at.clone(), it.found?.0))).collect();
+    let mut headers = peek::headers(mirror.target.cluster(), &wanted).await;
+    for (at, search) in searches {
+        let Some((offset, original)) = search.found else { continue };
+        let copied = take(&mut headers, &at).map_err(MirrorError::Target);
+        let differs = copied.map(|it| (!agree_at(offset, it, Some(original), true)).then_some(offset));
+        results.extend(differs.transpose().map(|result| (at, result)));
     }
     results
 }
@@ -138,10 +195,61 @@ pub(crate) struct Tail {
     pub(crate) end: Option<Offset>,
     /// The offsets at the source's end that are not in the copy.
     pub(crate) missing: Bounds,
+    /// The first offset of the transactions that a forced stop has aborted. The source may commit them.
+    pub(crate) aborted_from: Option<Offset>,
+    /// Whether records are missing, and the source has an open transaction.
+    is_open: bool,
+    /// Whether the copy has a batch of its own where the missing records begin.
+    has_own: bool,
+}
+
+impl Tail {
+    pub(crate) fn problem(&self) -> Option<Problem> {
+        let lacks_records = !self.missing.is_empty() || self.aborted_from.is_some();
+        let Self { missing, aborted_from, is_open, .. } = *self;
+        lacks_records.then_some(Problem::NotCopied { from: missing.start, aborted_from, is_open })
+    }
 }
 
 /// Finds the records that only the source has. Returns a result for each subject, in their order.
 pub(crate) async fn tails(mirror: &Mirror, subjects: &[Subject]) -> Vec<Result<Tail, MirrorError>> {
+    let mut tails = search_tails(mirror, subjects).await;
+    add_aborted(mirror.target.cluster(), subjects, &mut tails).await;
+    let lacking =
+        subjects.iter().zip(&tails).filter(|(_, it)| it.as_ref().is_ok_and(|it| it.problem().is_some()));
+    let lacking: Vec<_> = lacking.map(|((at, _), _)| at.clone()).collect();
+    let mut stable =
+        peek::offsets(mirror.source.cluster(), &lacking, OffsetSpec::Latest, Isolation::ReadCommitted).await;
+    for ((at, _), result) in subjects.iter().zip(&mut tails) {
+        let Some((stable, tail)) = stable.remove(at).zip(result.as_ref().ok().copied()) else { continue };
+        *result =
+            stable.map(|it| Tail { is_open: it < tail.missing.end, ..tail }).map_err(MirrorError::Source);
+    }
+    tails
+}
+
+async fn add_aborted(target: &Cluster, subjects: &[Subject], tails: &mut [Result<Tail, MirrorError>]) {
+    let own = subjects.iter().zip(tails.iter()).filter_map(|((at, _), tail)| {
+        let tail = tail.as_ref().ok().filter(|tail| tail.has_own)?;
+        Some((at.clone(), tail.missing.start))
+    });
+    let mut wanted: Vec<_> = own.collect();
+    // The markers of a forced stop are the first batches that only the copy has.
+    let mut headers = peek::headers(target, &wanted).await;
+    let is_data = |batch: Option<BatchHeader>| batch.is_none_or(|it| !it.attributes().is_control());
+    wanted.retain(|(at, _)| !take(&mut headers, at).is_ok_and(is_data));
+    let starts = stream::iter(wanted).map(|(at, offset)| async move {
+        let start = peek::aborted_from(target, &at, offset).await;
+        (at, start)
+    });
+    let mut starts: Found<_> = starts.buffer_unordered(REQUESTS_AT_ONCE).collect().await;
+    for ((at, _), result) in subjects.iter().zip(tails) {
+        let Some((start, tail)) = starts.remove(at).zip(result.as_ref().ok().copied()) else { continue };
+        *result = start.map(|aborted_from| Tail { aborted_from, ..tail }).map_err(MirrorError::Target);
+    }
+}
+
+async fn search_tails(mirror: &Mirror, subjects: &[Subject]) -> Vec<Result<Tail, MirrorError>> {
     let has_copy = |(at, pair): &&Subject| (at.partition.0 as usize) < pair.copied_count();
     let copied: Vec<_> = subjects.iter().filter(has_copy).map(|(at, _)| at.clone()).collect();
     let partitions: Vec<_> = subjects.iter().map(|(at, _)| at.clone()).collect();
@@ -150,16 +258,22 @@ pub(crate) async fn tails(mirror: &Mirror, subjects: &[Subject]) -> Vec<Result<T
     let mut begin = |at: &TopicPartition| {
         let copy = copies.remove(at).transpose().map_err(MirrorError::Target)?.map(|(_, bounds)| bounds);
         let (_, source) = take(&mut sources, at).map_err(MirrorError::Source)?;
-        Ok((copy.map(|copy| copy.end), TailSearch::new(source, copy.unwrap_or_default())))
+        Ok((copy, TailSearch::new(source, copy.unwrap_or_default())))
     };
-    let mut searches: Vec<Result<(Option<Offset>, TailSearch), MirrorError>> =
+    let mut searches: Vec<Result<(Option<Bounds>, TailSearch), MirrorError>> =
         partitions.iter().map(&mut begin).collect();
     loop {
         let open = partitions.iter().zip(&searches);
         let wanted: Vec<_> =
             open.filter_map(|(at, it)| Some((at.clone(), it.as_ref().ok()?.1.next()?))).collect();
         if wanted.is_empty() {
-            let tail = |(end, search): (_, TailSearch)| Tail { end, missing: search.tail() };
+            let tail = |(copy, search): (Option<Bounds>, TailSearch)| Tail {
+                end: copy.map(|copy| copy.end),
+                missing: search.tail(),
+                aborted_from: None,
+                is_open: false,
+                has_own: copy.is_some_and(|copy| (copy.start..copy.end).contains(&search.tail().start)),
+            };
             return searches.into_iter().map(|result| result.map(tail)).collect();
         }
         let mut headers = headers_of_both(mirror, &wanted).await;

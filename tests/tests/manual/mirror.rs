@@ -48,7 +48,8 @@ async fn follow_the_move(old: &NodeAddress) {
         ))
         .await;
 
-    assert!(reader.runs_next("--dry-run").await.contains("topics: 1,"));
+    let preview = reader.runs_next("--dry-run").await;
+    assert!(preview.contains("topics: 1,") && preview.contains("The topics are orders."), "{preview}");
     let _copier = reader.starts_next("mirror run");
     reader.repeats_next("mirror status", 0).await;
     reader.repeats_next("--groups", 0).await;

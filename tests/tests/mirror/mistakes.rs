@@ -84,7 +84,10 @@ async fn an_interrupted_stop_goes_back_if_the_source_has_grown(sites: &Sites) {
     let at = copied(sites, "interrupted").await;
     set_state(sites, &at, MirrorState::Stopping).await;
     write(&sites.source, &at, 10..20).await.unwrap();
-    until_status(&sites.mirror, "interrupted", "state", "stopping").await;
+    assert_eq!(
+        until_status(&sites.mirror, "interrupted", "problem", "interrupted").await["state"],
+        "stopping"
+    );
     sites.stop("interrupted").await;
     sites.until_copied("interrupted").await;
 }
@@ -138,7 +141,12 @@ async fn a_group_that_moves_skips_and_repeats_nothing(sites: &Sites) {
     sites.stop_is_refused("read-later", "group movers has members here").await;
     new.close().await.unwrap();
     sites.stop("read-later").await;
-    sites.stop("read").await;
+    // Nothing tells this group from one that a rehearsal has left ahead.
+    let warning = "group movers is ahead of the source: for read-0 it has offset 20 here and 10 there";
+    let stop = sites.mirror.output(&[&["stop", "read"], &PATIENT[..]].concat()).await;
+    assert!(stop.code == Some(0) && stop.stderr.contains(warning), "{stop:?}");
+    let status = sites.mirror.output(&["status", "read", "--groups"]).await;
+    assert!(status.code == Some(1) && status.stderr.contains(warning), "{status:?}");
     let committed = sites.target.admin().committed_offsets("movers").await.unwrap();
     assert_eq!((committed[&at].offset, committed[&other].offset), (Offset(20), Offset(7)));
 }
@@ -168,7 +176,10 @@ async fn schemas_are_read_only_until_the_stop(sites: &Sites) {
         let response = register(&sites.target, "b", "long").await;
         if response.status == 200 { Ok(response.body) } else { Err(response.body) }
     });
-    assert_eq!(serde_json::from_str::<serde_json::Value>(&body.await).unwrap()["id"], 2);
+    let id = |body: &str| serde_json::from_str::<serde_json::Value>(body).unwrap()["id"].as_u64().unwrap();
+    let first = id(&body.await);
+    assert!(first > 100_000, "the source may have given the id {first}");
+    assert_eq!(id(&register(&sites.target, "c", "int").await.body), first + 1);
 }
 
 async fn a_topic_has_one_source_and_no_mirror_leads_back(sites: &Sites) {
@@ -199,6 +210,9 @@ async fn a_topic_that_is_created_again_fails(sites: &Sites) {
     until_logged(&sites.mirror, "again-0 has failed: the source's topic was deleted and created again").await;
     sites.stop_is_refused("again", "created again").await;
     assert_eq!(committed_values(&sites.target.client(), "again").await.unwrap(), before);
+    assert_eq!(sites.mirror.output(&["stop", "again", "--force", "--yes"]).await.code, Some(0));
+    until_status(&sites.mirror, "again", "problem", "other-topic").await;
+    assert_eq!(sites.mirror.output(&["stop", "again"]).await.code, Some(1));
     delete(&sites.target, "again").await;
     sites.until_copied("again").await;
 }
@@ -279,12 +293,14 @@ async fn a_failover_leaves_no_reader_blocked_and_has_a_way_back() {
         }
         let stop = sites.mirror.output(&force).await;
         assert_eq!(stop.code, Some(0), "{stop:?}");
+        let row = &rows(&stop)[0];
         if *state <= Stopping {
-            let row = &rows(&stop)[0];
             assert_eq!(
                 (&row["missing_from"], row["aborted_producers"].as_array().unwrap().len()),
-                (&json!(11), 1)
+                (&json!(10), 1)
             );
+        } else {
+            assert!(row["missing_from"].is_null() && stop.stderr.contains("an earlier stop"), "{stop:?}");
         }
         new_producers_lose_nothing(&sites.target.client(), at.topic.as_str(), 3).await;
         assert_eq!(committed_values(&sites.target.client(), at.topic.as_str()).await.unwrap()[at].len(), 13);
@@ -292,7 +308,8 @@ async fn a_failover_leaves_no_reader_blocked_and_has_a_way_back() {
 
     sites.source.node(1).restart().unwrap();
     let tail = until_status(&sites.mirror, "mirroring", "problem", "not-copied").await;
-    assert!(tail["lag"] == 5 && tail["reason"].as_str().unwrap().contains("from offset 11 on"), "{tail}");
+    let reason = "from offset 11 on are not here, and transactions from offset 10 on were aborted here";
+    assert!(tail["lag"] == 5 && tail["reason"].as_str().unwrap().contains(reason), "{tail}");
     let back = mirror_between(&sites.target, &sites.source);
     let _copier = back.run(&[]);
     until_status(&back, "mirroring", "problem", "exists").await;

@@ -83,7 +83,18 @@ async fn nothing_changes_before_the_copier_runs(sites: &Sites) {
         ["transactional-id", "billing", false]
     ]);
     assert_eq!(items.collect::<serde_json::Value>(), expected, "{preview:?}");
-    until_status(&sites.mirror, "orders", "state", "missing").await;
+    assert_eq!(until_status(&sites.mirror, "orders", "problem", "missing").await["state"], "missing");
+    let quoted =
+        Mirror::new(&sites.source.bootstrap(), &sites.target.bootstrap(), &[("topics.include", "'orders'")]);
+    let failures: [(&[&str], &str); 3] = [
+        (&["status"], "the pattern 'orders' of topics.include selects no topic"),
+        (&["stop", "--all"], "nothing to stop"),
+        (&["stop", "--all", "--force", "--yes"], "nothing to stop"),
+    ];
+    for (arguments, message) in failures {
+        let failed = quoted.output(arguments).await;
+        assert!(failed.code == Some(1) && failed.stderr.contains(message), "{failed:?}");
+    }
 
     let target = sites.target.bootstrap();
     let wrong_files = [

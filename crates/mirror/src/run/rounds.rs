@@ -11,7 +11,7 @@ use klamm_types::{Offset, Timestamp, TopicPartition};
 use tokio::time::sleep;
 
 use crate::access::AccessCopier;
-use crate::catalog::{Catalog, Subject};
+use crate::catalog::{Catalog, Pair, Subject};
 use crate::copier::Copier;
 use crate::groups::{self, Outcome};
 use crate::mirror::{Mirror, MirrorError};
@@ -68,7 +68,8 @@ impl Rounds<'_> {
         loop {
             let result = self.copy_topics().await;
             let catalog = self.catalog();
-            let missing = catalog.pairs.iter().filter(|pair| pair.copy.is_none()).count();
+            let lacks_copy = |pair: &Pair| pair.copy.is_none() || pair.problem == Some(Problem::OtherTopic);
+            let missing = catalog.pairs.iter().filter(|pair| lacks_copy(pair)).count();
             self.options.monitor.set_totals(self.copier.borrow().totals());
             self.options.monitor.set_topics(match &result {
                 Err(error) => Err(error.to_string()),
@@ -77,10 +78,12 @@ impl Rounds<'_> {
             });
             self.warn("new topics", result);
             for pair in &catalog.pairs {
-                if let Some(problem) = pair.problem.as_ref().filter(|_| pair.copy.is_none()) {
+                if let Some(problem) = pair.problem.as_ref().filter(|_| lacks_copy(pair)) {
                     self.notes.say(&format!("topic {} is not copied: {problem}", pair.name));
                 }
             }
+            let names = catalog.pairs.iter().map(|pair| pair.name.as_str());
+            self.mirror.selection.warnings(names).iter().for_each(|text| self.notes.say(text));
             self.notes.forget_old();
             sleep(self.options.refresh_interval).await;
         }
@@ -137,7 +140,7 @@ impl Rounds<'_> {
                         let text = format!("the offsets of group {group} cannot be copied: {error}");
                         self.notes.say_as(&format!("offsets {error}"), &text);
                     }
-                    Outcome::Current | Outcome::ActiveAtSource(_) => {}
+                    Outcome::Current | Outcome::Ahead(_) | Outcome::ActiveAtSource(_) => {}
                 }
             }
             self.warn("groups' offsets", outcomes.map(drop));
@@ -161,8 +164,8 @@ impl Rounds<'_> {
             let found = tails(self.mirror, &subjects).await;
             for ((at, _), tail) in subjects.into_iter().zip(found) {
                 let Ok(tail) = tail else { continue };
-                if !tail.missing.is_empty() {
-                    let text = format!("{at}: {}", Problem::NotCopied(tail.missing.start));
+                if let Some(problem) = tail.problem() {
+                    let text = format!("{at}: {problem}");
                     self.notes.say_as(&format!("{} not-copied", at.topic), &text);
                 }
                 compared.insert(at, tail.missing.end);

@@ -2,7 +2,7 @@
 //!
 //! The states are `stopping`, `aborting` and `stopped`. Each run goes on from the state that it finds.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::LocalBoxFuture;
 use futures_util::{StreamExt as _, stream};
@@ -11,6 +11,7 @@ use klamm_client::{Admin, Isolation, OffsetSpec};
 use klamm_types::{PartitionId, TopicName, TopicPartition};
 
 use super::result::{StopError, StoppedPartition};
+use crate::catalog::Origin;
 use crate::selection::Selection;
 use crate::status::leader_views;
 use crate::survey::peek;
@@ -39,12 +40,20 @@ impl ForcedStop {
             topics.retain(|topic| {
                 names.contains(&topic.name) || selection.is_some_and(|it| it.has_topic(topic.name.as_str()))
             });
+            if topics.is_empty() {
+                return Err(StopError::Nothing);
+            }
             Ok(Self { target, topics })
         })
     }
 
     pub fn topic_count(&self) -> usize {
         self.topics.len()
+    }
+
+    /// The ids of the clusters that the topics mirror.
+    pub fn sources(&self) -> BTreeSet<&str> {
+        self.topics.iter().map(|topic| Origin::parse(&topic.source).cluster).collect()
     }
 
     /// What a stop at this moment would leave. It changes nothing.
@@ -101,15 +110,17 @@ impl ForcedStop {
             async move {
                 let producers =
                     if is_open { self.target.describe_producers(&partition).await } else { Ok(Vec::new()) };
-                let open =
-                    producers.map_err(StopError::here)?.into_iter().filter(|it| it.open_since.is_some());
-                let aborted_producers = open.map(|it| it.producer.0).collect();
+                let mut open = producers.map_err(StopError::here)?;
+                open.retain(|it| it.open_since.is_some());
+                // The source may commit these transactions. Markers hide both offsets from a later run.
+                let first = open.iter().filter_map(|it| it.open_since).min().or(end);
                 Ok(StoppedPartition {
                     partition,
                     end,
-                    missing_from: end.filter(|_| is_new),
+                    missing_from: first.filter(|_| state < MirrorState::Aborting),
+                    problem: None,
                     missing,
-                    aborted_producers,
+                    aborted_producers: open.iter().map(|it| it.producer.0).collect(),
                 })
             }
         });

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_client::mirror::MirrorState;
-use klamm_client::{Isolation, OffsetSpec};
+use klamm_client::{ApiError, ClientError, Isolation, OffsetSpec};
+use klamm_protocol::ErrorCode;
 use klamm_types::{Offset, TopicPartition};
 use tokio::time::Instant;
 
@@ -14,6 +15,7 @@ use super::steps::Obstacle;
 use crate::catalog::{Pair, Subject};
 use crate::groups::{self, Outcome};
 use crate::mirror::{Mirror, MirrorError};
+use crate::notes::Notes;
 use crate::problem::Problem;
 use crate::status::leader_views;
 use crate::survey::{peek, survey};
@@ -24,6 +26,7 @@ type Ends = BTreeMap<TopicPartition, Offset>;
 /// producers write.
 pub(super) struct Look<'a> {
     mirror: &'a Mirror,
+    notes: Notes<'a>,
     quiet_period: Duration,
     source_ends: Ends,
     quiet_since: Instant,
@@ -37,9 +40,10 @@ impl From<MirrorError> for Obstacle {
 }
 
 impl<'a> Look<'a> {
-    pub(super) fn new(mirror: &'a Mirror, quiet_period: Duration) -> Self {
+    pub(super) fn new(mirror: &'a Mirror, quiet_period: Duration, notes: Notes<'a>) -> Self {
         Self {
             mirror,
+            notes,
             quiet_period,
             source_ends: Ends::new(),
             quiet_since: Instant::now(),
@@ -115,6 +119,11 @@ impl<'a> Look<'a> {
         for (group, outcome) in groups::copy(self.mirror, &self.source_ends, true).await? {
             match outcome {
                 Outcome::Current => {}
+                Outcome::Ahead(row) => row.warning().iter().for_each(|text| self.notes.say_as(&group, text)),
+                Outcome::Failed(MirrorError::Source(ClientError::Api(ApiError {
+                    code: ErrorCode::UnstableOffsetCommit,
+                    ..
+                }))) => return Err(Obstacle::OpenOffsets(group)),
                 Outcome::Behind(at) => return Err(Obstacle::GroupBehind(group, at)),
                 Outcome::ActiveAtSource(topic) => return Err(Obstacle::ActiveGroup(group, topic)),
                 Outcome::Failed(error) => {
@@ -130,7 +139,8 @@ fn check_topic(pair: &Arc<Pair>) -> Result<(), Obstacle> {
     if pair.state() == Some(MirrorState::Aborting) {
         return Err(Obstacle::Aborting(pair.name.clone()));
     }
-    if let Some(((at, _), problem)) = pair.subjects(1).next().zip(pair.problem.clone()) {
+    let problem = pair.problem.clone().or(pair.has_extra_partitions().then_some(Problem::ExtraPartitions));
+    if let Some(((at, _), problem)) = pair.subjects(1).next().zip(problem) {
         return Err(Obstacle::Failed(at, problem));
     }
     if pair.copied_count() < pair.partition_count() {

@@ -5,14 +5,18 @@ use klamm_types::{Offset, TopicName, TopicPartition};
 
 use super::steps::Obstacle;
 use crate::mirror::MirrorError;
+use crate::problem::Problem;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoppedPartition {
     pub partition: TopicPartition,
     /// `None` if the partition has no copy, or its leader does not respond.
     pub end: Option<Offset>,
-    /// The offset from which the source has records that are not here. After a forced stop it may have them.
+    /// The offset from which the source has records that are not here. After a forced stop it may have them,
+    /// and it is the first offset of the aborted transactions, if there are any.
     pub missing_from: Option<Offset>,
+    /// What a comparison with the source has found. A forced stop makes none.
+    pub problem: Option<Problem>,
     /// How many offsets are missing. After a forced stop it is the last number that a copier has reported, if
     /// any.
     pub missing: Option<u64>,
@@ -26,6 +30,8 @@ pub enum StopError {
     Mirror(#[from] MirrorError),
     #[error("topic {0} is not one of the mirror's copies")]
     NoCopy(TopicName),
+    #[error("there is nothing to stop: this cluster has no copy that the file selects")]
+    Nothing,
     #[error("{0}")]
     Blocked(Obstacle),
     /// The topics are stopped, but the last comparison has failed.

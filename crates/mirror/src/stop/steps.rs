@@ -21,6 +21,8 @@ pub enum Obstacle {
     Lag(TopicPartition, u64),
     MissingPartitions(TopicName),
     OpenTransaction(TopicPartition),
+    /// This group has offsets in an open transaction at the source.
+    OpenOffsets(String),
     ActiveGroup(String, TopicName),
     GroupBehind(String, TopicPartition),
     Unavailable(String),
@@ -65,13 +67,18 @@ impl Obstacle {
                 "keep `klamm mirror run` running until it has caught up"
             }
             Self::OpenTransaction(_) => "let its producer end it, or wait until the source aborts it",
+            Self::OpenOffsets(_) => {
+                "let its application commit and stop it, or add the group to groups.exclude"
+            }
             Self::ActiveGroup(..) => {
                 "stop its members at the source first, or add the group to groups.exclude"
             }
             Self::GroupBehind(..) => {
                 "stop its members here until the offsets are copied, or add the group to groups.exclude"
             }
-            Self::Unavailable(_) => "try again, or use --force if the source is gone",
+            Self::Unavailable(_) => {
+                "try again, check the ACLs if a right is missing, or use --force if the source is gone"
+            }
             Self::Watching => "try again with a longer --timeout",
         }
     }
@@ -86,6 +93,7 @@ impl fmt::Display for Obstacle {
             Self::Lag(at, lag) => write!(f, "{at} is {lag} records behind the source"),
             Self::MissingPartitions(topic) => write!(f, "topic {topic} has more partitions at the source"),
             Self::OpenTransaction(at) => write!(f, "{at} has an open transaction"),
+            Self::OpenOffsets(group) => write!(f, "group {group} has offsets in an open transaction"),
             Self::ActiveGroup(group, topic) => write!(f, "group {group} still reads {topic} at the source"),
             Self::GroupBehind(group, at) => {
                 write!(f, "group {group} has members here, so its later offset for {at} cannot be copied")

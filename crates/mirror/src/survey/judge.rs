@@ -37,6 +37,14 @@ impl Logs {
         is_common.then(|| self.copy.end.plus(-1))
     }
 
+    /// The search for another batch to compare, if compaction has removed the source's last common one.
+    pub(crate) fn kept_search(&self) -> Option<KeptSearch> {
+        let last = self.last_common()?;
+        let is_kept = self.original.is_some_and(|it| it.base_offset() <= last && it.record_count() > 0);
+        let low = self.source.start.max(self.copy.start);
+        (!is_kept).then_some(KeptSearch { low, high: last, found: None })
+    }
+
     /// The first offset that is not copied yet.
     pub(crate) fn next(&self) -> Offset {
         self.copy.end.max(self.source.start)
@@ -96,6 +104,33 @@ pub(crate) fn agree_at(
         && (copied.crc() == original.crc() || is_cleaned(&copied) || is_cleaned(&original))
 }
 
+/// A binary search for the last batch with records that a compacted source has kept below the copy's end.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct KeptSearch {
+    /// The offsets from `low` up to `high` are not searched yet.
+    low: Offset,
+    high: Offset,
+    /// The last batch so far, and one of its offsets that is within the bounds of both logs.
+    pub(crate) found: Option<(Offset, BatchHeader)>,
+}
+
+impl KeptSearch {
+    pub(crate) fn next(&self) -> Option<Offset> {
+        (self.low < self.high).then(|| Offset(self.low.0.midpoint(self.high.0)))
+    }
+
+    /// Takes the source's first batch from `offset` on.
+    pub(crate) fn on_read(&mut self, offset: Offset, batch: Option<BatchHeader>) {
+        match batch.filter(|it| it.base_offset() < self.high && it.record_count() > 0) {
+            Some(batch) => {
+                self.low = batch.last_offset().max(offset).next();
+                self.found = Some((batch.base_offset().max(offset), batch));
+            }
+            None => self.high = offset,
+        }
+    }
+}
+
 /// A binary search for the first offset of the source that a stopped copy lacks. Each cluster may have
 /// appended its own records since the stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -110,7 +145,8 @@ pub(crate) struct TailSearch {
 
 impl TailSearch {
     pub(crate) fn new(source: Bounds, copy: Bounds) -> Self {
-        let high = copy.end.max(source.start).min(source.end);
+        // Records beyond the copy's end are missing also if the source has deleted them.
+        let high = copy.end.min(source.end);
         Self {
             low: source.start.max(copy.start).min(high),
             high,
@@ -198,6 +234,23 @@ mod tests {
     }
 
     #[test]
+    fn the_search_finds_the_last_batch_that_compaction_has_kept() {
+        for kept in 0..64_u8 {
+            let offsets = (0..6_i64).filter(|offset| (kept >> *offset) & 1 == 1);
+            let log: Vec<_> =
+                offsets.clone().chain([8]).filter_map(|it| header(&batch(&[it], 0, "a"))).collect();
+            let read = |offset: Offset| log.iter().copied().find(|it| it.last_offset() >= offset);
+            let logs =
+                Logs { source: bounds(0, 9), copy: bounds(0, 7), copied: None, original: read(Offset(6)) };
+            let mut search = logs.kept_search().unwrap();
+            while let Some(offset) = search.next() {
+                search.on_read(offset, read(offset));
+            }
+            assert_eq!(search.found.map(|(offset, _)| offset.0), offsets.max(), "{kept:b}");
+        }
+    }
+
+    #[test]
     fn the_search_finds_the_first_offset_that_was_not_copied() {
         for (common, source_end, copy_end) in (0..9).flat_map(|common| {
             (common..9)
@@ -210,7 +263,8 @@ mod tests {
             }
             assert_eq!(search.tail(), bounds(common, source_end));
         }
-        assert_eq!(TailSearch::new(bounds(20, 30), bounds(0, 10)).tail(), bounds(20, 30));
+        assert_eq!(TailSearch::new(bounds(20, 30), bounds(0, 10)).tail(), bounds(10, 30));
+        assert_eq!(TailSearch::new(bounds(6, 6), bounds(0, 3)).tail(), bounds(3, 6));
         assert!(TailSearch::new(bounds(0, 10), bounds(20, 30)).tail().is_empty());
     }
 }

@@ -15,6 +15,8 @@ use crate::mirror::api_error;
 
 /// The last version of Fetch that names topics. Later ones need topic ids.
 pub(crate) const FETCH_BY_NAME_MAX: i16 = 12;
+/// The protocol's number for the isolation level that hides aborted records.
+const READ_COMMITTED: i8 = 1;
 const PARTITIONS_PER_REQUEST: usize = 256;
 const RESPONSE_BYTES_MAX: i32 = 4 << 20;
 /// Only headers are needed, but a broker may leave out a batch that does not fit. So the limit begins low,
@@ -120,6 +122,28 @@ async fn headers_at(
     found
 }
 
+/// The first offset of the aborted transactions that were open at `offset`.
+pub(crate) async fn aborted_from(
+    cluster: &Cluster,
+    at: &TopicPartition,
+    offset: Offset,
+) -> Result<Option<Offset>, ClientError> {
+    let leader = take(&mut leaders(cluster, std::slice::from_ref(at)).await, at)?;
+    let request = FetchRequest {
+        isolation_level: READ_COMMITTED,
+        ..request(&[(at.clone(), offset)], FIRST_PARTITION_BYTES)
+    };
+    let response = fetch(cluster, leader.broker, &request, FETCH_BY_NAME_MAX).await?;
+    let data = response.responses.first().and_then(|topic| topic.partitions.first()).ok_or_else(throttled)?;
+    ApiError::check(data.error_code, None)?;
+    let starts = data.aborted_transactions.iter().flatten().map(|it| Offset(it.first_offset));
+    Ok(starts.min().filter(|start| *start < offset))
+}
+
+fn throttled() -> ClientError {
+    api_error(ErrorCode::ThrottlingQuotaExceeded, "the mirror has exceeded its quota")
+}
+
 /// Sends a Fetch request in the newest version up to `version_max`.
 pub(crate) async fn fetch(
     cluster: &Cluster,
@@ -174,7 +198,7 @@ fn request(wanted: &[(TopicPartition, Offset)], partition_max_bytes: i32) -> Fet
 /// Leaves out the partitions for which the response has neither an error nor a whole header.
 fn parse(response: FetchResponse) -> Result<Found<Option<BatchHeader>>, ClientError> {
     if response.responses.is_empty() {
-        return Err(api_error(ErrorCode::ThrottlingQuotaExceeded, "the mirror has exceeded its quota"));
+        return Err(throttled());
     }
     let mut found = Found::new();
     for topic in response.responses {

@@ -96,7 +96,8 @@ pub(super) async fn force_leaves_no_reader_blocked(site: &mut Site) {
     assert_eq!(forced.code, Some(0), "{}{}", forced.stdout, forced.stderr);
     let line: serde_json::Value = forced.stdout.trim().parse().unwrap();
     assert_eq!(line["aborted_producers"].as_array().map(Vec::len), Some(2), "{line}");
-    assert_eq!(line["missing_from"], end, "{line}");
+    assert_eq!(line["end_offset"], end, "{line}");
+    assert_eq!(line["missing_from"], 3, "{line}");
     site.copy.append("torn", "after", 3).await;
     let expected: Vec<_> = ["before", "behind", "after"].iter().flat_map(|prefix| sent(prefix, 3)).collect();
     for driver in &mut site.drivers {

@@ -7,6 +7,7 @@ use klamm_client::{Admin, ClientOptions, Cluster, NodeAddress};
 use klamm_mirror::{Mirror, MirrorError, Selection};
 
 use crate::exit::Failure;
+use crate::output::columns::printable;
 use crate::output::say;
 use crate::session::ConnectArgs;
 use crate::session::properties::ClientProperties;
@@ -32,8 +33,9 @@ impl MirrorFile {
             hint,
         };
         let mut properties = ClientProperties::read(Some(path), &[])?;
-        let servers = properties
-            .parsed("bootstrap.servers", "HOST:PORT,...", |text| NodeAddress::parse_list(text).ok())?;
+        let servers = properties.parsed("bootstrap.servers", "HOST:PORT,... without quotes", |text| {
+            NodeAddress::parse_list(text).ok()
+        })?;
         let servers = servers.ok_or_else(|| {
             invalid("bootstrap.servers is missing".to_owned(), "name brokers of the source")
         })?;
@@ -78,6 +80,11 @@ impl MirrorFile {
             replication_factor: self.replication_factor,
         })
     }
+}
+
+/// Names the patterns that select none of these topics.
+pub(super) fn warn_of_patterns<'a>(mirror: &Mirror, selected: impl Iterator<Item = &'a str>) {
+    mirror.selection.warnings(selected).iter().for_each(|text| say(&printable(text)));
 }
 
 impl From<MirrorError> for Failure {

@@ -10,7 +10,7 @@ use klamm_mirror::{Mirror, Monitor, Pace, RunOptions, Totals};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
-use super::file::MirrorFile;
+use super::file::{MirrorFile, warn_of_patterns};
 use crate::clock::duration;
 use crate::exit::{Exit, Failure};
 use crate::output::columns::{printable, size};
@@ -147,7 +147,7 @@ impl ProgressRow {
     }
 }
 
-/// For people it counts what is copied, and lists only the rest.
+/// For people it counts what is copied, and lists only the topics and what is not copied.
 async fn preview(mirror: &Mirror, format: Format, stdout: &mut impl Write) -> Result<Exit, Failure> {
     let mut found: Vec<_> = (mirror.preview().await?.into_iter())
         .map(|item| PreviewRow {
@@ -157,11 +157,17 @@ async fn preview(mirror: &Mirror, format: Format, stdout: &mut impl Write) -> Re
             reason: item.obstacle,
         })
         .collect();
+    let topics = found.iter().filter(|row| row.kind == "topic");
+    warn_of_patterns(mirror, topics.clone().map(|row| row.name.as_str()));
+    let names: Vec<_> = topics.filter(|row| row.is_copied).map(|row| printable(&row.name)).collect();
     if format == Format::Table {
         let mut counts = BTreeMap::from([("topic", 0)]);
         found.iter().filter(|row| row.is_copied).for_each(|row| *counts.entry(row.kind).or_default() += 1);
         let counts: Vec<_> = counts.iter().rev().map(|(kind, count)| format!("{kind}s: {count}")).collect();
         writeln!(stdout, "This would be copied: {}.", counts.join(", "))?;
+        if !names.is_empty() {
+            writeln!(stdout, "The topics are {}.", names.join(", "))?;
+        }
         found.retain(|row| !row.is_copied);
         if found.is_empty() {
             return Ok(Exit::Done);

@@ -5,11 +5,11 @@ use std::io::Write;
 use std::path::PathBuf;
 
 use klamm_client::mirror::MirrorState;
-use klamm_mirror::{Mirror, PartitionStatus};
+use klamm_mirror::{Mirror, PartitionStatus, Problem};
 use klamm_types::TopicName;
 use serde::Serialize;
 
-use super::file::MirrorFile;
+use super::file::{MirrorFile, warn_of_patterns};
 use crate::clock::duration;
 use crate::exit::{Exit, Failure};
 use crate::output::columns::{or_hyphen, printable};
@@ -76,6 +76,17 @@ pub(super) async fn run(args: &StatusArgs, stdout: &mut impl Write) -> Result<Ex
             hint: "check its name, topics.include and topics.exclude",
         });
     }
+    // Without the source, the topics that have no copy are unknown.
+    let is_unavailable = |row: &PartitionStatus| matches!(row.problem, Some(Problem::Unavailable(_)));
+    if args.topics.is_empty() && !partitions.iter().any(is_unavailable) {
+        warn_of_patterns(&mirror, partitions.iter().map(|row| row.partition.topic.as_str()));
+    }
+    if partitions.is_empty() {
+        return Err(Failure::Impossible {
+            message: "the file selects no topic of the source".to_owned(),
+            hint: "check topics.include, topics.exclude and the rights of the mirror's user",
+        });
+    }
     let head = ["TOPIC", "PARTITION", "STATE", "END", "SOURCE END", "LAG", "TIME", "PROBLEM"];
     let cells = |row: &PartitionRow| {
         [
@@ -100,20 +111,9 @@ pub(super) async fn run(args: &StatusArgs, stdout: &mut impl Write) -> Result<Ex
 /// Says each reason once for a topic.
 fn explain(partitions: &[PartitionStatus]) {
     let mut said = BTreeSet::new();
-    for PartitionStatus { partition, state, problem, .. } in partitions {
-        let text = match (problem, state) {
-            (Some(problem), _) => printable(&problem.to_string()),
-            (None, None) => {
-                "it has no copy yet; `klamm mirror run` creates it, or says why it cannot".to_owned()
-            }
-            (None, Some(MirrorState::Stopping)) => {
-                "a stop has begun; if it was interrupted, repeat it".to_owned()
-            }
-            (None, Some(MirrorState::Aborting)) => {
-                "a stop with --force has begun; if it was interrupted, repeat it".to_owned()
-            }
-            (None, Some(MirrorState::Mirroring | MirrorState::Stopped)) => continue,
-        };
+    for PartitionStatus { partition, problem, .. } in partitions {
+        let Some(problem) = problem else { continue };
+        let text = printable(&problem.to_string());
         if said.insert((&partition.topic, text.clone())) {
             say(&format!("{partition}: {text}"));
         }
@@ -142,16 +142,18 @@ async fn groups(
     format: Format,
     stdout: &mut impl Write,
 ) -> Result<Exit, Failure> {
-    let offsets = mirror.group_offsets().await?.into_iter();
-    let found = offsets.filter(|row| topics.is_empty() || topics.contains(&row.partition.topic)).map(|row| {
-        GroupRow {
-            group: row.group,
-            topic: row.partition.topic.to_string(),
-            partition: row.partition.partition.0,
-            offset: row.offset.map(|offset| offset.0),
-            source_offset: row.source_offset.0,
-            has_members: row.has_members,
-        }
+    let mut offsets = mirror.group_offsets().await?;
+    offsets.retain(|row| topics.is_empty() || topics.contains(&row.partition.topic));
+    let mut warnings: Vec<_> =
+        offsets.iter().filter_map(|row| Some((row.group.clone(), row.warning()?))).collect();
+    warnings.dedup_by(|one, other| one.0 == other.0);
+    let found = offsets.into_iter().map(|row| GroupRow {
+        group: row.group,
+        topic: row.partition.topic.to_string(),
+        partition: row.partition.partition.0,
+        offset: row.offset.map(|offset| offset.0),
+        source_offset: row.source_offset.0,
+        has_members: row.has_members,
     });
     let head = ["GROUP", "TOPIC", "PARTITION", "OFFSET", "SOURCE OFFSET", "MEMBERS HERE"];
     let cells = |row: &GroupRow| {
@@ -165,5 +167,7 @@ async fn groups(
         ]
     };
     rows::print(stdout, format, found, (head, cells))?;
-    Ok(Exit::Done)
+    stdout.flush()?;
+    warnings.iter().for_each(|(_, text)| say(&printable(text)));
+    Ok(if warnings.is_empty() { Exit::Done } else { Exit::Failed })
 }

@@ -5,11 +5,11 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use klamm_mirror::{ForcedStop, Obstacle, Problem, StopError, StopOptions, StoppedPartition};
+use klamm_mirror::{ForcedStop, Obstacle, StopError, StopOptions, StoppedPartition};
 use klamm_types::TopicName;
 use serde::Serialize;
 
-use super::file::MirrorFile;
+use super::file::{MirrorFile, warn_of_patterns};
 use crate::exit::{Exit, Failure};
 use crate::input::ask::ConfirmArgs;
 use crate::output::columns::{ids, or_hyphen, printable};
@@ -85,10 +85,13 @@ pub(super) async fn run(args: &StopArgs, stdout: &mut impl Write) -> Result<Exit
     drop(progress);
     let stopped = stopped?;
     print(stdout, args.format.format(), &stopped)?;
-    let late = stopped.iter().find_map(|row| Some((&row.partition, row.missing_from?)));
+    if args.all {
+        warn_of_patterns(&mirror, stopped.iter().map(|row| row.partition.topic.as_str()));
+    }
+    let late = stopped.iter().find_map(|row| Some((&row.partition, row.problem.as_ref()?)));
     match late {
         Some((at, _)) if args.dry_run => say(&Obstacle::Written(at.clone()).to_string()),
-        Some((at, offset)) => say(&format!("{at}: {}", Problem::NotCopied(offset))),
+        Some((at, problem)) => say(&format!("{at}: {problem}")),
         None if args.dry_run => say("the mirror could be stopped; nothing was changed"),
         None => say("the mirror is stopped, and nothing is missing; start the producers on this cluster"),
     }
@@ -98,6 +101,9 @@ pub(super) async fn run(args: &StopArgs, stdout: &mut impl Write) -> Result<Exit
 async fn force(args: &StopArgs, file: Option<MirrorFile>, stdout: &mut impl Write) -> Result<Exit, Failure> {
     let selection = file.map(|file| file.selection).filter(|_| args.all);
     let stop = ForcedStop::new(args.connect.admin().await?, &args.topics, selection.as_ref()).await?;
+    for cluster in stop.sources() {
+        say(&format!("this stops copies of the cluster {}", printable(cluster)));
+    }
     let format = args.format.format();
     if args.dry_run {
         print(stdout, format, &stop.preview().await?)?;
@@ -110,13 +116,19 @@ async fn force(args: &StopArgs, file: Option<MirrorFile>, stdout: &mut impl Writ
     args.confirm.confirm(&question, "see what may be missing with --dry-run, and confirm with --yes")?;
     let mut printed = Ok(());
     let mut has_aborted = false;
+    let mut knows_all = false;
     stop.carry_out(&mut |partitions| {
         printed = print(stdout, format, partitions);
         has_aborted = partitions.iter().any(|row| !row.aborted_producers.is_empty());
+        knows_all = partitions.iter().all(|row| row.missing_from.is_some());
     })
     .await?;
-    say("the mirror is stopped; records that the source has beyond these ends are missing, and \
-         `klamm mirror status` finds them once it responds");
+    say("the mirror is stopped; `klamm mirror status` finds the records that are missing, once the source \
+         responds");
+    if !knows_all {
+        say("an earlier stop has come first, or a leader does not respond; so some partitions do not show \
+             where the missing records begin");
+    }
     if has_aborted {
         say("open transactions were aborted; one that spans partitions may be committed in the others");
     }
@@ -152,7 +164,10 @@ impl From<StopError> for Failure {
     fn from(error: StopError) -> Self {
         let hint = match &error {
             StopError::Mirror(error) => return error.clone().into(),
-            StopError::NoCopy(_) => "`klamm mirror status` lists the copies, and says why a topic has none",
+            StopError::NoCopy(_) => {
+                "start `klamm mirror run`; `klamm mirror status` says why a topic has no copy"
+            }
+            StopError::Nothing => "check --context or --bootstrap-server, topics.include and topics.exclude",
             StopError::Blocked(obstacle) => obstacle.fix(),
             StopError::Unchecked(_) => "run `klamm mirror status` when the source responds",
         };

@@ -2,8 +2,9 @@
 
 use std::io::Write;
 
-use klamm_client::Isolation;
 use klamm_client::status::{Cut, LogRange};
+use klamm_client::{ClientError, Isolation};
+use klamm_protocol::ErrorCode;
 use klamm_types::TopicPartition;
 use serde::Serialize;
 
@@ -97,6 +98,12 @@ async fn cut(
                 records: after.0 - start.0,
                 done: !args.dry_run,
             }),
+            Err(ClientError::Api(mut error)) if error.code == ErrorCode::PolicyViolation => {
+                // The protocol has no message for this request.
+                let reason = "the topic is only compacted, or it is a mirror, whose start follows its source";
+                error.message = Some(reason.to_owned());
+                exit = exit.max(complain(&Failure::Partition { partition: at, error: error.into() }));
+            }
             Err(error) => exit = exit.max(complain(&Failure::Partition { partition: at, error })),
         }
     }
