@@ -115,10 +115,12 @@ impl Failure {
 
     pub(crate) fn advice(&self) -> &'static str {
         match self {
-            Self::NotFound { .. } => "It may have been deleted. The lists show what there is.",
+            Self::NotFound { .. } => {
+                "It may have been deleted, or your user may not see it. The lists show what you can open."
+            }
             Self::Connect(error) => error.advice(),
             Self::Interrupted => "Load the page again.",
-            Self::Form(_) => "Go back, change the field and try again.",
+            Self::Form(_) => "Go back to the previous page.",
             Self::Client(error) if error.is_unreachable() => {
                 "Is the cluster running? This page tries again by itself."
             }

@@ -5,6 +5,7 @@ pub(crate) mod bounds;
 pub(crate) mod cached;
 pub(crate) mod diagnosis;
 pub(crate) mod disks;
+pub(crate) mod group_rights;
 pub(crate) mod health;
 pub(crate) mod lag;
 pub(crate) mod loader;

@@ -472,6 +472,12 @@ async fn lockouts_are_announced(secured: &Secured, anna: &Session<'_>) {
     let dora = log_in(anna.console, "dora", NEW_PASSWORD).await;
     let deletion = "/access/user/delete?user=dora";
     assert!(warns(dora.get(deletion).await) && !warns(carl.get(deletion).await));
+    assert_eq!(anna.change(deletion, &[]).await.status, 303);
+    let ended = wait_for("the end of her session", PATIENCE, async || {
+        let page = dora.get("/cluster").await;
+        if page.head.contains("location: /login") { Ok(()) } else { Err(page.body) }
+    });
+    ended.await.unwrap();
 }
 
 /// The end of a partition moves between the preview and the confirmation.

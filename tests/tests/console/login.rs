@@ -1,5 +1,6 @@
 //! People log in to the console with users of the cluster, which decides what they may do.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
@@ -12,6 +13,7 @@ use klamm_console::ConsoleOptions;
 use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
 use klamm_tests::http::Response;
 use klamm_tests::ports;
+use klamm_types::{Offset, TopicPartition};
 
 use super::browser::{Browser, encoded};
 
@@ -75,6 +77,7 @@ async fn people_log_in_as_users_of_the_cluster() {
     assert!(console.get_as(&anna, "/access").await.body.contains("User:ben"));
     let access = console.get_as(&ben, "/access").await.body;
     assert!(access.contains("needs the ACL operation Describe") && !access.contains("User:ben"), "{access}");
+    assert!(access.contains("disabled title=\"Needs the ACL operation Alter "), "{access}");
     assert!(!console.get_as(&anna, "/topics/orders/settings").await.body.contains(" disabled"));
     the_registry_is_used_as_the_user(&console, &anna, &token, &ben).await;
     the_login_of_the_registry_is_not_lent(&cluster, &address, audit.path()).await;
@@ -153,7 +156,10 @@ async fn forbidden_actions_are_disabled(cluster: &Cluster, console: &Browser, be
             permission: Permission::Allow,
         },
     };
-    SecurityAdmin::new(&cluster.admin()).create_acls(&[read]).await.unwrap();
+    let mut of_group = read.clone();
+    of_group.pattern.resource = ResourceType::Group;
+    of_group.pattern.name = "billing".to_owned();
+    SecurityAdmin::new(&cluster.admin()).create_acls(&[read, of_group]).await.unwrap();
     let attempt = async || {
         let page = console.get_as(ben, "/topics/orders/partitions").await;
         if page.status == 200 { Ok(page.body) } else { Err(page.body) }
@@ -162,6 +168,22 @@ async fn forbidden_actions_are_disabled(cluster: &Cluster, console: &Browser, be
     for operation in ["Write", "Delete", "Alter"] {
         assert!(page.contains(&format!("disabled title=\"Needs the ACL operation {operation} ")), "{page}");
     }
+    let page = see_as(console, ben, "/cluster", "may not see the state of the brokers").await;
+    assert!(!page.contains("could not be seen") && !page.contains("All is well"), "{page}");
+
+    let offsets = BTreeMap::from([(TopicPartition::parse_dir_name("orders-0").unwrap(), Offset(0))]);
+    cluster.admin().alter_committed_offsets("billing", &offsets).await.unwrap();
+    for path in ["/group?id=billing", "/group/delete?id=billing"] {
+        see_as(console, ben, path, "the ACL operation Delete on this group").await;
+    }
+}
+
+async fn see_as(console: &Browser, user: &str, path: &str, text: &str) -> String {
+    let attempt = async || {
+        let page = console.get_as(user, path).await.body;
+        if page.contains(text) { Ok(page) } else { Err(page) }
+    };
+    wait_for(text, Duration::from_secs(60), attempt).await.unwrap()
 }
 
 pub(crate) async fn log_in(console: &Browser, user: &str, password: &str) -> Response {

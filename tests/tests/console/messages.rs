@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use klamm_client::{OwnedRecord, Producer, ProducerOptions};
 use klamm_tests::cluster::Cluster;
+use klamm_tests::transactional::{Generation, TransactionalProducer};
 use klamm_types::{Timestamp, TopicPartition};
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
@@ -32,6 +33,34 @@ pub(crate) async fn messages_are_found_downloaded_and_edited(browser: &Browser, 
     examples_are_sent_and_edited(browser).await;
     parts_that_were_not_edited_keep_their_bytes(browser, &producer).await;
     dead_letters_link_to_their_records(browser, &producer).await;
+    uncommitted_records_are_told_apart(browser, cluster).await;
+}
+
+async fn uncommitted_records_are_told_apart(browser: &Browser, cluster: &Cluster) {
+    let topic = [("name", "ledger"), ("partitions", "1"), ("settings", "cleanup.policy=compact")];
+    assert_eq!(browser.post("/new-topic", &topic).await.status, 303);
+    cluster.admin().wait_for_leaders("ledger").await.unwrap();
+    let at = TopicPartition::parse_dir_name("ledger-0").unwrap();
+    let mut producer =
+        TransactionalProducer::start(cluster.client(), "ledger", Generation::Newer).await.unwrap();
+    for (key, is_committed) in [("was-kept", true), ("was-undone", false)] {
+        producer.send(&at, key, Some("1")).await.unwrap();
+        producer.end(is_committed).await.unwrap();
+    }
+    producer.send(&at, "is-pending", Some("1")).await.unwrap();
+    browser.see("/topics/ledger", "read 3 of 3 records").await;
+    let committed = browser.see("/topics/ledger?isolation=read_committed", "read 1 of 1 records").await;
+    assert!(committed.contains("was-kept"), "{committed}");
+    assert!(!browser.see("/topics/ledger/record?p=0&o=0", "was-kept").await.contains("read_committed"));
+    browser.see("/topics/ledger/record?p=0&o=2", "was aborted").await;
+    browser.see("/topics/ledger/record?p=0&o=4", "an open transaction").await;
+    producer.end(false).await.unwrap();
+
+    let emptying = browser.get("/topics/ledger/empty?to=latest").await;
+    assert!(emptying.status == 400 && emptying.body.contains("is only compacted"), "{emptying:?}");
+    let both = [("key", "a"), ("value", "b"), ("tombstone", "on")];
+    let refused = browser.post("/topics/ledger/produce", &both).await;
+    assert!(refused.status == 400 && refused.body.contains("untick"), "{refused:?}");
 }
 
 /// Every tenth person is a Müller, whom the JSON spells with an escape.
@@ -171,6 +200,7 @@ async fn examples_are_sent_and_edited(browser: &Browser) {
         let id = between(&form, "name=\"value_schema\" value=\"", "\"");
         let value = between(&form, "autofocus>\n", "</textarea>");
         assert_eq!(value, example);
+        assert!(!form.contains("another branch"), "{form}");
         assert!(
             form.contains("Example value") && form.contains(&format!("name=\"message\" value=\"{message}\""))
         );
@@ -205,6 +235,7 @@ async fn parts_that_were_not_edited_keep_their_bytes(browser: &Browser, producer
     let offset = offset.parse::<i64>().unwrap() + 1;
     let form = browser.get(&format!("/topics/drafts/produce?p=0&o={offset}")).await.body;
     assert!(form.contains("The key of record") && form.contains("\n5</textarea>"), "{form}");
+    assert!(form.contains("A union can take another branch"), "{form}");
     for (value, bytes, headers) in [("5", &[2, 10][..], 2), ("6", &[0, 12], 1)] {
         let source = format!("0:{offset}");
         let form =

@@ -50,11 +50,9 @@ pub(crate) async fn check(State(site): State<Site>, request: Request, next: Next
     let mut response = match admit(&site, request).await {
         Ok(request) => {
             frame = request.extensions().get::<App>().map_or(frame, |app| app.frame(Section::None));
-            explained(next.run(request).await).await
+            serve(&site, request, next).await
         }
-        Err(Rejection::NoLogin { to }) => {
-            Redirect::to(&format!("/login?to={}", urlencoded(&to))).into_response()
-        }
+        Err(Rejection::NoLogin { to }) => to_login(&to),
         Err(Rejection::Foreign(problem)) => {
             Problem::new(StatusCode::FORBIDDEN, problem, "Nothing was changed.").into_response()
         }
@@ -73,6 +71,24 @@ pub(crate) async fn check(State(site): State<Site>, request: Request, next: Next
         response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
     }
     response
+}
+
+/// Runs the handler. If a page fails because the user's password is not valid any more, the session ends.
+async fn serve(site: &Site, request: Request, next: Next) -> Response {
+    // The response to a form must say what has become of the change.
+    let is_page = request.method() == Method::GET;
+    let session = session_of(request.headers()).filter(|_| is_page).map(str::to_owned);
+    let to = request.uri().path_and_query().map(ToString::to_string).unwrap_or_default();
+    let response = explained(next.run(request).await).await;
+    let has_failed = matches!(response.status(), StatusCode::BAD_REQUEST | StatusCode::BAD_GATEWAY);
+    if has_failed && Box::pin(site.end_if_refused(session.as_deref())).await {
+        return to_login(&to);
+    }
+    response
+}
+
+fn to_login(to: &str) -> Response {
+    Redirect::to(&format!("/login?to={}", urlencoded(to))).into_response()
 }
 
 /// Turns axum's plain-text rejection of an address or a form into a page.

@@ -8,14 +8,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_client::{ClientError, ClientSecurity, Login, SaslMechanism, Secret};
+use klamm_protocol::ErrorCode;
 use parking_lot::Mutex;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use crate::app::{App, Connecting};
 use crate::html::token::Token;
 
 /// How long a session lives without a request.
 const IDLE_MAX: Duration = Duration::from_secs(12 * 3600);
+/// How long a page that has failed waits for the check of its password.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 /// The oldest ones end when there are more.
 const SESSIONS_MAX: usize = 1_000;
 
@@ -126,10 +129,31 @@ impl Site {
         name
     }
 
+    /// Tries the session's password on a new connection. If the cluster refuses it, this ends the session and
+    /// returns true.
+    pub(crate) async fn end_if_refused(&self, session: Option<&str>) -> bool {
+        let Some(app) = self.visitor(session).filter(|_| !self.is_open()) else { return false };
+        let cluster = app.cluster().apart();
+        let result = timeout(CHECK_TIMEOUT, cluster.metadata(Some(&[]))).await;
+        let is_refused = matches!(&result, Ok(Err(error)) if is_refused_login(error));
+        if is_refused {
+            self.log_out(session);
+        }
+        is_refused
+    }
+
     pub(crate) fn log_out(&self, session: Option<&str>) {
         if let (Access::Login(sessions), Some(session)) = (&*self.access, session) {
             sessions.lock().remove(session);
         }
+    }
+}
+
+fn is_refused_login(error: &ClientError) -> bool {
+    match error {
+        ClientError::Api(error) => error.code == ErrorCode::SaslAuthenticationFailed,
+        ClientError::NoBroker { last } => is_refused_login(last),
+        _ => false,
     }
 }
 

@@ -36,15 +36,20 @@ static SECRET_NAME: Pattern = LazyLock::new(|| {
     Regex::new(
         r"(?ix) passw | passphrase | secret | jaas | user.?info | authorization | keyfile | connection.?string
           | (^|[._-]) (pass|pwd|credentials?) $ | token $
-          | (api|access|account|private|license|keystore|sas|ssl).?key $",
+          | (api|access|account|private|license|keystore|sas|ssl).?key $
+          | webhook (.?ur[il])? $ | (http|request|rest|api) .* headers? $",
     )
 });
-/// A password in a URL, in its query or in a connection string. One of the groups is the password.
+/// A password in a URL, in its query, in a connection string or in an HTTP header. One of the groups is the
+/// password.
 static EMBEDDED: Pattern = LazyLock::new(|| {
     Regex::new(
         r#"(?ix) ://[^\s/:@]*:([^\s/]+)@ | jdbc:oracle:\w+:[^\s/@]+/([^\s@]+)@
           | (?:password|passwd|pwd|secret|token|(?:api|access|account)[._-]?key)["']?=
-            (?:"([^"\n]+)"|'([^'\n]+)'|([^\s"'&;,]+))"#,
+            (?:"([^"\n]+)"|'([^'\n]+)'|([^\s"'&;,]+))
+          | (?:authorization["']?\s*[:=] | (?:api[._-]?key|-token)["']?:)
+            \s*["']?(?:(?:bearer|basic|token|splunk|apikey)\s+)?([^\s"',;|]+)
+          | hooks\.slack\.com/([^\s"',;]+)"#,
     )
 });
 static REFERENCE: Pattern = LazyLock::new(|| Regex::new(r"^\$\{[^{}:]+:[^{}]+\}$"));
@@ -254,6 +259,9 @@ mod tests {
             ("connection.url", "jdbc:sqlserver://db;user=a;Password=b"),
             ("connection.url", "jdbc:oracle:thin:anna/b@db"),
             ("pin", "${file:/a:b}c"),
+            ("http.headers", "X-Own: a"),
+            ("headers", "Accept: text/plain|Authorization: Bearer a"),
+            ("slack.webhook.url", "https://chat/a"),
         ] {
             assert_eq!(secrets.shown(name, value), MASK, "{name}={value}");
         }
@@ -264,6 +272,8 @@ mod tests {
             ("key.converter", "StringConverter"),
             ("transforms.odd.type", "Odd"),
             ("message.key.columns", "id"),
+            ("transforms.drop.headers", "trace"),
+            ("headers", "Authorization: Bearer ${env:TOKEN}"),
         ] {
             assert_eq!(secrets.shown(name, value), value, "{name}");
         }
@@ -281,6 +291,10 @@ mod tests {
         assert_eq!(
             secrets.mask("*long or * or inner one at https://anna:old@db/?pwd=older&a=b"),
             "* or * or * at https://anna:*@db/?pwd=*&a=b".replace('*', MASK)
+        );
+        assert_eq!(
+            secrets.mask("sent Authorization: Bearer abc"),
+            format!("sent Authorization: Bearer {MASK}")
         );
     }
 

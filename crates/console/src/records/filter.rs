@@ -3,7 +3,7 @@
 //! A condition looks at a record as the pages display it. This crate is compiled without optimisation, so
 //! loops over the bytes of records are left to libraries.
 
-use klamm_client::ConsumedRecord;
+use klamm_client::{ConsumedRecord, Isolation};
 use klamm_types::Timestamp;
 
 use crate::failure::Failure;
@@ -57,6 +57,8 @@ pub(crate) struct Filter {
     conditions: Vec<Condition>,
     /// Whether one condition is enough.
     takes_any: bool,
+    /// Whether the records of aborted and open transactions are read.
+    pub(crate) isolation: Isolation,
 }
 
 impl Filter {
@@ -67,7 +69,7 @@ impl Filter {
         }
         let conditions = written.iter().filter_map(|one| Condition::read(one).transpose());
         let conditions = conditions.collect::<Result<Vec<_>, _>>()?;
-        Ok(Self { takes_any: takes_any && conditions.len() > 1, conditions })
+        Ok(Self { takes_any: takes_any && conditions.len() > 1, conditions, isolation: Isolation::default() })
     }
 
     /// Whether there is anything to search for.
@@ -137,6 +139,8 @@ impl Condition {
             (Field::Header(_) | Field::KeyPath(_) | Field::ValuePath(_), _) if written.text.is_empty() => {
                 Matcher::anything()
             }
+            // A key or a value can be empty.
+            (Field::Key | Field::Value, "is") => Matcher::read(how, &written.text)?,
             _ if written.text.is_empty() => return Ok(None),
             _ => Matcher::read(how, &written.text)?,
         };

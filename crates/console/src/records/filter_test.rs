@@ -23,6 +23,7 @@ fn a_part_is_found_whatever_its_case() {
     let contains = |bytes: &[u8], text| finds("contains", text, bytes);
     assert!(contains(b"The Order", "order") && contains(b"x", "") && contains(b"\xffab", "AB"));
     assert!(!contains(b"or", "order") && !contains(b"", "o") && !contains(b"ordeR", "orders"));
+    assert!(finds("is", "", b"") && !finds("is", "", b"x"));
     assert!(contains(b"a.(b", ".(") && !contains(b"ab", ".") && contains("KÄSE".as_bytes(), "käse"));
 }
 

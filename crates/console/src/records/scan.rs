@@ -244,6 +244,7 @@ impl<T> Scan<T> {
     ) -> Self {
         let options = ConsumerOptions {
             reset: Reset::Earliest,
+            isolation: filter.isolation,
             wait_max: POLL_INTERVAL,
             partition_bytes_max: ((8 << 20) / ranges.len().max(1)).clamp(32 << 10, 256 << 10) as i32,
             ..ConsumerOptions::default()

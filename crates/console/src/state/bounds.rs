@@ -134,6 +134,20 @@ impl Bounds {
         }
     }
 
+    /// Moves each end back to where a consumer with this isolation stops: the first open transaction.
+    pub(crate) async fn end_for(&mut self, cluster: &Cluster, isolation: Isolation) {
+        if isolation == Isolation::ReadUncommitted {
+            return;
+        }
+        let queries: Vec<_> = self.found.keys().map(|at| (at.clone(), OffsetSpec::Latest)).collect();
+        let results = cluster.offsets(&queries, isolation).await;
+        let stable = self.keep_errors(results);
+        self.found.retain(|at, _| stable.contains_key(at));
+        for (at, stable) in stable {
+            self.found.entry(at).and_modify(|(start, end)| *end = stable.min(*end).max(*start));
+        }
+    }
+
     /// Moves each start to the first record at or after `time`, or to the end if there is none.
     pub(crate) async fn start_at(&mut self, cluster: &Cluster, time: Timestamp) {
         // In ListOffsets, negative times have other meanings, such as the log end.

@@ -14,6 +14,7 @@ use crate::failure::Failure;
 use crate::html::text::count;
 use crate::state::bounds::Bounds;
 use crate::state::cached::Load;
+use crate::state::group_rights::GroupRights;
 use crate::state::loader::SLICE_PARTITIONS;
 
 /// The lag of several partitions.
@@ -31,6 +32,7 @@ pub(crate) type OwnedPartition = (PartitionLag, Option<usize>);
 #[derive(Debug)]
 pub(crate) struct GroupLag {
     pub(crate) group: Arc<GroupDescription>,
+    pub(crate) rights: GroupRights,
     /// Each partition with a commit or an owner. Those of a large group lack their start and end offsets.
     pub(crate) partitions: Arc<[OwnedPartition]>,
     /// Empty in the first part of a load.
@@ -107,17 +109,19 @@ impl Queue {
 impl GroupLag {
     pub(crate) async fn load(admin: Admin, id: String, load: Load<Self>) -> Result<Self, Failure> {
         let group = Arc::new(describe(&admin, &id).await?);
+        let rights = GroupRights::of(&admin, &group).await;
         let committed = CommittedOffset::of_group(&admin, &id, group.kind).await?;
         let mut partitions = partitions_of(&group, committed);
         if partitions.len() <= SLICE_PARTITIONS {
             let bounds = add_bounds(&admin, &mut partitions).await;
             let sums = LagSums::new(&group, &partitions, &bounds);
             let queue = Queue::load(&admin, &group, &partitions).await?;
-            return Ok(Self { group, partitions: partitions.into(), sums, queue });
+            return Ok(Self { group, rights, partitions: partitions.into(), sums, queue });
         }
         let partitions: Arc<[_]> = partitions.into();
         load.publish(|| Self {
             group: Arc::clone(&group),
+            rights,
             partitions: Arc::clone(&partitions),
             sums: LagSums::default(),
             queue: None,
@@ -129,7 +133,7 @@ impl GroupLag {
             partitions.iter().map(|(lag, _)| (lag.partition.clone(), commit(lag))).collect();
         let bounds = Bounds::for_lag(admin.cluster(), &commits, &load.pace).await;
         let queue = Queue::load(&admin, &group, &partitions).await?;
-        Ok(Self { sums: LagSums::new(&group, &partitions, &bounds), group, partitions, queue })
+        Ok(Self { sums: LagSums::new(&group, &partitions, &bounds), group, rights, partitions, queue })
     }
 
     /// Whether the sums take several requests, and a page must get the offsets of its rows with [`Self::refresh`].

@@ -14,6 +14,7 @@ use crate::failure::Failure;
 
 /// The setting that makes a topic tiered.
 pub(crate) const TIERED_SETTING: &str = "remote.storage.enable";
+const CLEANUP_POLICY: &str = "cleanup.policy";
 
 /// The metadata of a topic, with the user's rights.
 #[derive(Debug)]
@@ -25,6 +26,8 @@ pub(crate) struct Topic {
     pub(crate) is_tiered: bool,
     /// Whether only a mirror may write to it. Only [`Self::with_marks`] finds this out.
     pub(crate) is_mirror: bool,
+    /// Whether its `cleanup.policy` lacks `delete`. Only [`Self::with_marks`] finds this out.
+    pub(crate) is_only_compacted: bool,
     /// A bit for each authorized operation; negative if the broker does not report them.
     operations: i32,
 }
@@ -51,7 +54,14 @@ impl Topic {
                     view.partitions.len() == 1 && schema_topics(cluster).await?.contains(name);
                 view.is_internal |= holds_schemas;
                 let operations = topic.topic_authorized_operations;
-                Ok(Some(Self { view, holds_schemas, is_tiered: false, is_mirror: false, operations }))
+                Ok(Some(Self {
+                    view,
+                    holds_schemas,
+                    is_tiered: false,
+                    is_mirror: false,
+                    is_only_compacted: false,
+                    operations,
+                }))
             }
             Err(error) => match error.code {
                 ErrorCode::UnknownTopicOrPartition | ErrorCode::TopicAuthorizationFailed => Ok(None),
@@ -60,17 +70,21 @@ impl Topic {
         }
     }
 
-    /// Adds whether the topic is tiered or a mirror, if the user may see its settings.
+    /// Adds whether the topic is tiered, a mirror or only compacted, if the user may see its settings.
     pub(crate) async fn with_marks(mut self, admin: &Admin) -> Self {
         if self.allows(Operation::DescribeConfigs) {
             let names = std::slice::from_ref(&self.view.name);
-            let found = ConfigEntry::of_topics(admin, names, &[TIERED_SETTING, MIRROR_STATE])
+            let found = ConfigEntry::of_topics(admin, names, &[TIERED_SETTING, MIRROR_STATE, CLEANUP_POLICY])
                 .await
                 .unwrap_or_default();
             self.is_tiered = found.values().any(|entries| is_tiered(entries));
             let state = found.values().flatten().find(|entry| entry.name == MIRROR_STATE);
             let state = state.and_then(|entry| entry.value.as_deref()?.parse::<MirrorState>().ok());
             self.is_mirror = state.is_some_and(|state| state != MirrorState::Stopped);
+            let policy = found.values().flatten().find(|entry| entry.name == CLEANUP_POLICY);
+            let policy = policy.and_then(|entry| entry.value.as_deref());
+            self.is_only_compacted =
+                policy.is_some_and(|text| text.contains("compact") && !text.contains("delete"));
         }
         self
     }

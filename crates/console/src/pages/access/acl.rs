@@ -122,9 +122,11 @@ impl Change for AddAcls {
             acl.entry.operation != Operation::All
                 && !operations_of(acl.pattern.resource).contains(&acl.entry.operation)
         });
-        preview.effects.extend(unused.take(3).map(|acl| {
-            format!("“{}” has no effect, because such a resource lacks this operation.", sentence(acl))
-        }));
+        preview.effects.extend(
+            unused
+                .take(3)
+                .map(|acl| format!("“{}” names an operation that such a resource lacks.", sentence(acl))),
+        );
         Ok((preview, acls))
     }
 
@@ -215,6 +217,10 @@ async fn compare(app: &App, acls: &BTreeSet<AclBinding>, are_added: bool) -> Res
     }
     let before = Vec::from_iter(before);
     let after = with_changed(&before, acls, are_added);
+    if are_added && acls.iter().all(|acl| before.contains(acl)) {
+        let effects = vec!["The cluster has these ACLs already, so there is nothing to add.".to_owned()];
+        return Ok(Preview { effects, ..Preview::default() });
+    }
     let rights = Rights::of_cluster(app.admin()).await?;
     let is_allowed = app.may(Operation::Alter).await?;
 

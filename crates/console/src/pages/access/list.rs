@@ -4,7 +4,7 @@ use askama::Template;
 use axum::extract::Query;
 use axum::response::Response;
 use klamm_client::access::{DEFAULT_ENTITY, Resource, operation_name, permission_name};
-use klamm_client::{AclBinding, ClientError, EntityType, Permission, QuotaEntity};
+use klamm_client::{AclBinding, ClientError, EntityType, Operation, Permission, QuotaEntity};
 use klamm_protocol::ErrorCode;
 use serde::Deserialize;
 
@@ -57,13 +57,14 @@ struct AccessPage {
     pagination: Pagination,
     acls: Vec<AclRow>,
     acls_problem: Option<String>,
+    may_change: bool,
     data_age: DataAge,
 }
 
 /// `GET /access`
 pub(crate) async fn show(app: App, Query(query): Query<AccessQuery>) -> Result<Response, Failure> {
     let lists = app.snapshot().access();
-    let (users, acls) = tokio::join!(lists.users(), lists.acls());
+    let (users, acls, may_change) = tokio::join!(lists.users(), lists.acls(), app.may(Operation::Alter));
     let mut data_age = DataAge::default();
     let users = explained(&mut data_age, "users", "Describe", users)?;
     let acls = explained(&mut data_age, "ACLs", "Describe", acls)?;
@@ -91,6 +92,7 @@ pub(crate) async fn show(app: App, Query(query): Query<AccessQuery>) -> Result<R
         pagination: Pagination::of(&mut rows, query.page),
         acls: rows.into_iter().map(row).collect(),
         acls_problem: acls.as_ref().err().cloned(),
+        may_change: may_change.unwrap_or(true),
         data_age,
         query,
     }))
@@ -114,13 +116,15 @@ struct QuotasPage {
     pagination: Pagination,
     rows: Vec<QuotaRow>,
     problem: Option<String>,
+    may_change: bool,
     data_age: DataAge,
 }
 
 /// `GET /access/quotas`
 pub(crate) async fn quotas(app: App, Query(query): Query<AccessQuery>) -> Result<Response, Failure> {
     let mut data_age = DataAge::default();
-    let quotas = app.snapshot().access().quotas().await;
+    let (quotas, may_change) =
+        tokio::join!(app.snapshot().access().quotas(), app.may(Operation::AlterConfigs));
     let quotas = explained(&mut data_age, "quotas", "DescribeConfigs", quotas)?;
     let is_wanted = query.filter();
     let entities = quotas.iter().flat_map(|quotas| quotas.value.iter());
@@ -134,6 +138,7 @@ pub(crate) async fn quotas(app: App, Query(query): Query<AccessQuery>) -> Result
         pagination: Pagination::of(&mut rows, query.page),
         rows: rows.into_iter().map(|(entity, (key, value))| quota_row(entity, key, *value)).collect(),
         problem: quotas.as_ref().err().cloned(),
+        may_change: may_change.unwrap_or(true),
         data_age,
         query,
     }))

@@ -78,6 +78,11 @@ impl Change for SetQuota {
             value.is_some() && applies_to(&entity, app.login_name().unwrap_or("ANONYMOUS"), client_id);
         let warning =
             "This can apply to the console's own connections. A low limit can lock you out of its pages.";
+        let plan = QuotaPlan { entity: entity.clone(), change, after };
+        if old == value {
+            let effects = vec![format!("Nothing changes: {key} of {entity} stays at {}.", words(old))];
+            return Ok((Preview { effects, ..Preview::default() }, plan));
+        }
         let preview = Preview {
             effects: vec![format!("{key} of {entity} changes from {} to {}.", words(old), words(value))],
             warnings: Vec::from_iter(is_own.then(|| warning.to_owned())),
@@ -86,7 +91,7 @@ impl Change for SetQuota {
             basis: format!("{old:?}"),
             ..Preview::default()
         };
-        Ok((preview, QuotaPlan { entity, change, after }))
+        Ok((preview, plan))
     }
 
     async fn apply(&self, app: &App, plan: QuotaPlan) -> Result<String, Failure> {

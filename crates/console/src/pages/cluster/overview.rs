@@ -113,6 +113,8 @@ struct ClusterPage {
     charts: Charts,
     /// Whether the findings are known.
     is_diagnosed: bool,
+    /// Whether the user may not see what the findings need.
+    is_denied: bool,
     /// Whether all topics are loaded.
     is_complete: bool,
     data_age: DataAge,
@@ -207,6 +209,7 @@ pub(crate) async fn show(app: App, Query(range): Query<RangeQuery>) -> Result<Re
         spread: Spread::of_all(&loads),
         moves: diagnosis.as_ref().and_then(|found| Moves::new(found.plan.as_ref()?)),
         is_diagnosed: diagnosis.is_some(),
+        is_denied: diagnosis.as_ref().is_some_and(|found| found.is_denied),
         charts: Charts::of_cluster(app.history(), &range),
         is_complete: snapshot.is_complete,
         data_age,

@@ -18,6 +18,7 @@ use crate::failure::Failure;
 use crate::html::page::{self, Frame, Pagination, Section};
 use crate::html::text::urlencoded;
 use crate::state::cached::DataAge;
+use crate::state::lag::LagSums;
 
 /// How many different failures, topics and settings the page shows.
 const FAILURES_MAX: usize = 3;
@@ -143,8 +144,7 @@ pub(crate) async fn show(app: App, Query(query): Query<ConnectorQuery>) -> Resul
         troubles: troubles(&status.connector, &tasks, &secrets),
         tasks: tasks.iter().map(task).collect(),
         pagination,
-        group: group
-            .map(|group| (group, sums.map_or_else(|| "unknown".to_owned(), |sums| sums.total.text()))),
+        group: group.map(|group| (group, total_lag(sums))),
         more_topics: topics.len().saturating_sub(TOPICS_MAX),
         topics: topics.into_iter().take(TOPICS_MAX).collect(),
         topics_problem: active.err().map(|error| secrets.mask_error(error).to_string()),
@@ -153,6 +153,14 @@ pub(crate) async fn show(app: App, Query(query): Query<ConnectorQuery>) -> Resul
         may_change: may_change?,
         data_age,
     }))
+}
+
+fn total_lag(sums: Option<&LagSums>) -> String {
+    match sums {
+        Some(sums) if sums.uncommitted == sums.total.partitions => "no commit".to_owned(),
+        Some(sums) => sums.total.text(),
+        None => "unknown".to_owned(),
+    }
 }
 
 /// The first different errors. The tasks of a connector usually fail alike.

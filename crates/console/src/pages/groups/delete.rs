@@ -2,22 +2,26 @@
 
 use std::collections::BTreeMap;
 
-use klamm_client::{CommittedOffset, GroupDescription};
+use klamm_client::{CommittedOffset, GroupDescription, Operation};
 
 use crate::app::App;
-use crate::change::{Change, ChangeForm, Command, Fields, Preview, Table};
+use crate::change::{Change, ChangeForm, Command, Fields, Preview, Table, needs};
 use crate::failure::Failure;
 use crate::html::page::Section;
 use crate::html::text::{counted, urlencoded};
+use crate::state::group_rights::GroupRights;
 use crate::state::lag::describe;
 
 /// `/group/delete?id=`
 pub(crate) struct DeleteGroup(Fields);
 
-/// Why the group cannot be deleted or reset now.
-pub(super) fn blocked_by_members(group: &GroupDescription) -> Option<String> {
+/// Why the group cannot be deleted or reset now. The change needs `operation` on the group.
+pub(super) async fn blocked(app: &App, group: &GroupDescription, operation: Operation) -> Option<String> {
+    let is_allowed = GroupRights::of(app.admin(), group).await.allows(operation);
     let members = counted(group.members.len(), "member");
-    group.check_empty().err().map(|_| format!("The group has {members}. Stop its consumers first."))
+    needs(is_allowed, operation, "this group").or_else(|| {
+        group.check_empty().err().map(|_| format!("The group has {members}. Stop its consumers first."))
+    })
 }
 
 impl Change for DeleteGroup {
@@ -39,6 +43,7 @@ impl Change for DeleteGroup {
     async fn preview(&self, app: &App) -> Result<(Preview, ()), Failure> {
         let id = self.0.get("id");
         let group = describe(app.admin(), id).await?;
+        let blocked = blocked(app, &group, Operation::Delete).await;
         let committed = CommittedOffset::of_group(app.admin(), id, group.kind).await?;
         let mut topics: BTreeMap<&str, usize> = BTreeMap::new();
         for at in committed.keys() {
@@ -59,7 +64,7 @@ impl Change for DeleteGroup {
             commands: vec![Command::new("klamm group delete").argument(id)],
             button: "Delete the group",
             is_destructive: true,
-            blocked: blocked_by_members(&group),
+            blocked,
             // A group that has committed since the preview is in use after all.
             basis: Preview::basis_of(&Vec::from_iter(
                 committed.iter().map(|(at, commit)| (at, commit.offset)),

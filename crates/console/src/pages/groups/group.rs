@@ -3,7 +3,7 @@
 use askama::Template;
 use axum::extract::Query;
 use axum::response::Response;
-use klamm_client::{DeadLetterTopic, GroupMember, PartitionLag, ShareRecords, StreamsStatus};
+use klamm_client::{DeadLetterTopic, GroupMember, Operation, PartitionLag, ShareRecords, StreamsStatus};
 use klamm_types::{Timestamp, TopicName};
 use serde::Deserialize;
 
@@ -71,6 +71,8 @@ struct GroupPage<'a> {
     kind: &'static str,
     is_share: bool,
     is_streams: bool,
+    may_reset: bool,
+    may_delete: bool,
     /// Whether the lag of a share group includes finished records, since the broker has not counted them.
     is_upper_bound: bool,
     queue: Option<QueueFacts<'a>>,
@@ -138,6 +140,8 @@ pub(crate) async fn show(
         kind: group.kind,
         is_share: group.is_share(),
         is_streams: group.is_streams(),
+        may_reset: all.rights.allows(Operation::Read),
+        may_delete: all.rights.allows(Operation::Delete),
         is_upper_bound: group.is_share() && starts.any(|start| start.unfinished.is_none()),
         queue: all.queue.as_ref().map(|queue| QueueFacts::new(queue, all.partitions.len())),
         statuses: &group.statuses,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use klamm_client::{CommittedOffset, GroupDescription};
+use klamm_client::{CommittedOffset, GroupDescription, Operation};
 use klamm_types::{Offset, TopicPartition};
 
 use crate::app::App;
@@ -99,6 +99,7 @@ impl Change for ResetOffsets {
     async fn preview(&self, app: &App) -> Result<(Preview, Self::Plan), Failure> {
         let choice = OffsetChoice::read(&self.0)?;
         let group = describe(app.admin(), self.0.get("id")).await?;
+        let blocked = super::delete::blocked(app, &group, Operation::Read).await;
         let scope = self.scope(app, &group).await?;
         let targets = choice.targets(app, &scope.partitions).await?;
         let mut offsets = BTreeMap::new();
@@ -139,7 +140,7 @@ impl Change for ResetOffsets {
             commands: vec![self.command(selection, choice.position)],
             button: "Set these offsets",
             is_destructive: true,
-            blocked: super::delete::blocked_by_members(&group),
+            blocked,
             basis: Preview::basis_of(&(group.kind, olds)),
             pinned: choice.pin(&offsets)?,
             ..Preview::default()

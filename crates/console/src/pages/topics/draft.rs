@@ -59,6 +59,17 @@ pub(crate) struct PartSchema {
     is_of_source: bool,
 }
 
+impl PartSchema {
+    /// Whether the JSON of a part of the source, encoded again, would give other Avro bytes than the source has.
+    pub(crate) fn alters(&self, source: &ConsumedRecord, part: RecordPart, decodings: &Decodings) -> bool {
+        let decoding = if part == RecordPart::Key { &decodings.key } else { &decodings.value };
+        let avro = decoding.as_ref().filter(|decoding| self.is_of_source && decoding.format == "avro");
+        let Some((json, bytes)) = Decoding::text(avro).zip(bytes_of(source, part)) else { return false };
+        // The source may have its schema id in a header.
+        self.encoder.encode(json, None).is_ok_and(|encoded| !encoded.ends_with(bytes))
+    }
+}
+
 impl Draft {
     pub(crate) fn blank() -> Self {
         let empty = || Some(String::new());
@@ -167,6 +178,12 @@ impl Draft {
             self.key.as_deref().filter(|_| has_key).map(|key| encode_key(key, schema.as_ref())).transpose()?
         };
         let has_value = self.tombstone.is_empty();
+        if !has_value && self.value.as_ref().is_some_and(|text| !text.trim().is_empty()) {
+            return Err(Failure::form(
+                "Value",
+                "empty this field to send null, or untick “Null instead of a value”",
+            ));
+        }
         let schema = if has_value { self.schema(app, RecordPart::Value, source).await? } else { None };
         let values = match source {
             _ if !has_value => vec![(RecordPlace::Line(1), None)],

@@ -64,6 +64,7 @@ pub(crate) async fn download(
     let start = form.start()?;
     let filter = form.filter()?;
     let mut bounds = Bounds::of(app.cluster(), &form.partitions(&topic, &filter)?).await;
+    bounds.end_for(app.cluster(), filter.isolation).await;
     if let Some(time) = start.time().max(filter.since()) {
         bounds.start_at(app.cluster(), time).await;
     }

@@ -58,13 +58,15 @@ pub(crate) async fn stream(
     let partitions = form.partitions(&topic, &filter)?;
     let options = ConsumerOptions {
         reset: Reset::Latest,
+        isolation: filter.isolation,
         bytes_max: 1 << 20,
         partition_bytes_max: 128 << 10,
         ..ConsumerOptions::default()
     };
     let mut consumer = Consumer::new(app.cluster(), options);
     // Before the response starts: once the page says "live", no new message may be missed.
-    let bounds = Bounds::of(app.cluster(), &partitions).await;
+    let mut bounds = Bounds::of(app.cluster(), &partitions).await;
+    bounds.end_for(app.cluster(), filter.isolation).await;
     let missing = Event::default().event("missing").data(bounds.notes().join("; "));
     let missing = (!bounds.failed.is_empty()).then_some(Ok::<_, Infallible>(missing));
     for (at, (_, end)) in bounds.found {

@@ -109,9 +109,11 @@ async fn search(app: &App, topic: &TopicView, form: &SearchForm) -> Result<Found
     let block = form.block(topic, &filter);
     let mut bounds = Bounds::of(app.cluster(), &partitions).await;
     let total = bounds.records();
+    bounds.end_for(app.cluster(), filter.isolation).await;
     // A partition that failed on an earlier page resumes at 0, and still needs the offset for the time.
     let needs_start = resumed.as_ref().is_none_or(|places| places.values().any(|place| place.0 == 0));
-    if let Some(time) = start.time().filter(|_| needs_start).max(filter.since()) {
+    let since = filter.since();
+    if let Some(time) = start.time().filter(|_| needs_start).max(since) {
         bounds.start_at(app.cluster(), time).await;
     }
     let direction = start.direction();
@@ -133,8 +135,13 @@ async fn search(app: &App, topic: &TopicView, form: &SearchForm) -> Result<Found
     }
     let next: Vec<String> =
         outcome.rest.iter().map(|(partition, offset)| format!("{partition}:{offset}")).collect();
+    // Offsets also count transaction markers and compacted records. Reading everything gives the true number.
+    let has_read_all = matches!(start, Start::Newest | Start::Oldest)
+        && resumed.is_none()
+        && since.is_none()
+        && outcome.rest.is_empty();
     Ok(Found {
-        progress: progress(&outcome, total, is_search, direction),
+        progress: progress(&outcome, if has_read_all { outcome.read } else { total }, is_search, direction),
         notes: bounds.notes().into_iter().chain(silence(&outcome)).collect(),
         rows: outcome.rows,
         block,

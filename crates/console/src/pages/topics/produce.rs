@@ -22,6 +22,7 @@ use crate::pages::topics::draft::{Draft, PartSchema};
 use crate::pages::topics::record;
 use crate::pages::topics::topic::Head;
 use crate::records::decode::one_line;
+use crate::schemas::Decodings;
 use crate::state::topic::Topic;
 
 /// The record to begin with.
@@ -41,6 +42,8 @@ struct Example {
     json: Option<String>,
     /// Why there is none, or why the schema refuses it as it is.
     problem: Option<String>,
+    /// Whether an edit of this part of the source can change more than what was edited.
+    is_inexact: bool,
 }
 
 #[derive(Template)]
@@ -115,12 +118,21 @@ async fn examples(app: &App, topic: &str, form: &mut Draft) -> Result<Vec<Exampl
     if let Some(message) = value.as_ref().and_then(|schema| schema.message.clone()) {
         form.message = message;
     }
-    let examples = [("value", value), ("key", key)].into_iter();
-    Ok(examples.filter_map(|(field, schema)| Some(Example::of(field, schema?))).collect())
+    let decodings = match &source {
+        Some(source) => app.schemas().of(source).await,
+        None => Decodings::default(),
+    };
+    let example = |(field, part, schema): (&'static str, RecordPart, Option<PartSchema>)| {
+        let schema = schema?;
+        let is_inexact = source.as_ref().is_some_and(|source| schema.alters(source, part, &decodings));
+        Some(Example::of(field, schema, is_inexact))
+    };
+    let parts = [("value", RecordPart::Value, value), ("key", RecordPart::Key, key)];
+    Ok(parts.into_iter().filter_map(example).collect())
 }
 
 impl Example {
-    fn of(field: &'static str, schema: PartSchema) -> Self {
+    fn of(field: &'static str, schema: PartSchema, is_inexact: bool) -> Self {
         let message = schema.message.as_deref();
         let json = schema.encoder.schema().example(message);
         let problem = match &json {
@@ -132,7 +144,7 @@ impl Example {
             None => Some("The schema has no value that is small enough to show.".to_owned()),
         };
         let json = if field == "key" { json.as_deref().map(one_line) } else { json };
-        Self { field, schema: schema.name, json, problem }
+        Self { field, schema: schema.name, json, problem, is_inexact }
     }
 }
 

@@ -5,7 +5,7 @@ use axum::extract::{Path, Query};
 use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
-use klamm_client::{ConsumedRecord, Consumer, ConsumerOptions, Position};
+use klamm_client::{ConsumedRecord, Consumer, ConsumerOptions, Isolation, Position};
 use klamm_types::{Offset, PartitionId, TopicName, TopicPartition};
 use serde::Deserialize;
 use std::time::Duration;
@@ -23,6 +23,7 @@ use crate::state::bounds::Bounds;
 
 /// How long to wait for a record.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How much of the name and of the value of a header is shown in the table.
 const HEADER_BYTES_MAX: usize = 200;
 
@@ -60,6 +61,7 @@ struct RecordPage {
     query: RecordQuery,
     timestamp: String,
     leader_epoch: i32,
+    uncommitted: Option<&'static str>,
     origin: Option<Origin>,
     key: Shown,
     value: Shown,
@@ -123,21 +125,50 @@ pub(crate) async fn read(
     if !(range.0.0..range.1.0).contains(&offset) {
         return Err(missing());
     }
-    let options = ConsumerOptions { partition_bytes_max: 1, ..ConsumerOptions::default() };
+    fetch(app, &at, Offset(offset), Isolation::ReadUncommitted).await?.ok_or_else(missing)
+}
+
+/// Returns `None` if a consumer passes over the offset: compaction has removed the record, it is a transaction
+/// marker, or the isolation hides it.
+async fn fetch(
+    app: &App,
+    at: &TopicPartition,
+    offset: Offset,
+    isolation: Isolation,
+) -> Result<Option<ConsumedRecord>, Failure> {
+    let options = ConsumerOptions { partition_bytes_max: 1, isolation, ..ConsumerOptions::default() };
     let mut consumer = Consumer::new(app.cluster(), options);
-    consumer.assign(at.clone(), Position::Offset(Offset(offset)));
+    consumer.assign(at.clone(), Position::Offset(offset));
     let deadline = Instant::now() + FETCH_TIMEOUT;
     while Instant::now() < deadline {
-        let records = consumer.poll(Duration::from_millis(250)).await?;
-        if let Some(record) = records.into_iter().find(|record| record.offset.0 == offset) {
-            return Ok(record);
+        let records = consumer.poll(POLL_INTERVAL).await?;
+        if let Some(record) = records.into_iter().find(|record| record.offset == offset) {
+            return Ok(Some(record));
         }
-        // Compaction may have removed it, or it is a transaction marker.
-        if consumer.position(&at).is_some_and(|position| position.0 > offset) {
-            break;
+        if consumer.position(at).is_some_and(|position| position > offset) {
+            return Ok(None);
         }
     }
-    Err(missing())
+    Err(Failure::Interrupted)
+}
+
+/// Why consumers with `read_committed` do not get this record, if they do not.
+async fn uncommitted(app: &App, record: &ConsumedRecord) -> Result<Option<&'static str>, Failure> {
+    // Only a producer with an id has transactions.
+    if record.producer_id.0 < 0 {
+        return Ok(None);
+    }
+    let at = &record.partition;
+    let mut bounds = Bounds::of(app.cluster(), std::slice::from_ref(at)).await;
+    bounds.end_for(app.cluster(), Isolation::ReadCommitted).await;
+    if let Some(error) = bounds.failed.remove(at) {
+        return Err(error.into());
+    }
+    if bounds.found.get(at).is_some_and(|(_, stable)| record.offset >= *stable) {
+        return Ok(Some("This record is in or behind an open transaction"));
+    }
+    let committed = fetch(app, at, record.offset, Isolation::ReadCommitted).await?;
+    Ok(committed.is_none().then_some("The transaction of this record was aborted"))
 }
 
 /// `GET /topics/{name}/record`
@@ -148,6 +179,7 @@ pub(crate) async fn show(
 ) -> Result<Response, Failure> {
     let topic = app.topic(&name).await?;
     let record = read(&app, &name, query.p, query.o).await?;
+    let uncommitted = Box::pin(uncommitted(&app, &record)).await?;
     let decodings = app.schemas().of(&record).await;
     let shown = |part: &str, bytes: Option<&Bytes>, decoding: Option<&Decoding>| {
         let max = if query.part == part { usize::MAX } else { SHOWN_BYTES_MAX };
@@ -169,6 +201,7 @@ pub(crate) async fn show(
         head: Head::new(&topic, "messages"),
         timestamp: time(record.timestamp),
         leader_epoch: record.leader_epoch.0,
+        uncommitted,
         origin: Origin::of(&record.headers),
         key: shown("key", record.key.as_ref(), decodings.key.as_ref()),
         value: shown("value", record.value.as_ref(), decodings.value.as_ref()),

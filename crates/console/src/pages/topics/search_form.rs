@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use klamm_client::{TopicView, partition_of_key};
+use klamm_client::{Isolation, TopicView, partition_of_key};
 use klamm_types::{Offset, PartitionId, Timestamp, TopicName, TopicPartition};
 use serde::Deserialize;
 
@@ -34,6 +34,8 @@ pub(crate) struct SearchForm {
     pub(crate) conditions: Vec<WrittenCondition>,
     /// Whether one of the conditions is enough.
     pub(crate) takes_any: bool,
+    /// Whether the records of aborted and open transactions are left out.
+    pub(crate) is_committed: bool,
     /// Where to continue, as `partition:offset,...`.
     next: String,
     /// Which block of partitions to read, from 0.
@@ -66,6 +68,7 @@ impl TryFrom<Vec<(String, String)>> for SearchForm {
                 "at" => form.at = value,
                 "partition" => form.partition = value,
                 "match" => form.takes_any = value == "any",
+                "isolation" => form.is_committed = value == "read_committed",
                 "next" => form.next = value,
                 "block" => form.block = number()?,
                 "sent" => form.sent = number()?,
@@ -111,7 +114,11 @@ impl SearchForm {
     }
 
     pub(crate) fn filter(&self) -> Result<Filter, Failure> {
-        Filter::read(&self.conditions, self.takes_any)
+        let mut filter = Filter::read(&self.conditions, self.takes_any)?;
+        if self.is_committed {
+            filter.isolation = Isolation::ReadCommitted;
+        }
+        Ok(filter)
     }
 
     /// The partitions that are read: one, a block, or all.
@@ -153,6 +160,7 @@ impl SearchForm {
             ("partition", &self.partition),
             ("match", combination),
         ];
+        parameters.extend(self.is_committed.then_some(("isolation", "read_committed")));
         for WrittenCondition { field, path, how, text } in &self.conditions {
             parameters.extend([("field", field.as_str()), ("path", path), ("how", how), ("text", text)]);
         }

@@ -15,12 +15,26 @@ use crate::html::text::{count, counted};
 use crate::pages::offset_choice::{
     OffsetChoice, Position, chosen_partitions, partitions_field, time_argument,
 };
+use crate::state::topic::Topic;
 
 /// The partitions whose records are deleted at the same time.
 const CUTS_AT_ONCE: usize = 16;
 
 /// `/topics/{name}/empty`
 pub(crate) struct TrimTopic(Fields);
+
+/// The cluster refuses these topics with a code that does not say why.
+fn check_trimmable(topic: &Topic) -> Result<(), Failure> {
+    let reason = if topic.is_mirror {
+        "is a mirror, whose start follows its source. Delete the records there, or stop the mirror first"
+    } else if topic.is_only_compacted {
+        "is only compacted, so it cannot be emptied. Set its cleanup.policy to compact,delete first, which also \
+         applies its retention, or send null for the keys that should go"
+    } else {
+        return Ok(());
+    };
+    Err(Failure::form("Topic", format!("{} {reason}", topic.name)))
+}
 
 impl Change for TrimTopic {
     /// The first offset that stays, by partition.
@@ -50,6 +64,7 @@ impl Change for TrimTopic {
 
     async fn preview(&self, app: &App) -> Result<(Preview, Self::Plan), Failure> {
         let topic = app.changeable(self.0.path("name")).await?;
+        check_trimmable(&topic)?;
         let choice = OffsetChoice::read(&self.0)?;
         let place = match choice.position {
             Position::Latest => "end".to_owned(),
