@@ -134,7 +134,7 @@ impl ProgressRow {
         parts.extend((self.failed_partitions > 0).then(|| format!("{} FAILED", self.failed_partitions)));
         parts.extend((self.waiting_partitions > 0).then(|| format!("{} waiting", self.waiting_partitions)));
         parts.push(format!("{} copied at {}/s", size(self.bytes), size(self.bytes_per_second)));
-        let is_sound = self.failed_partitions + self.waiting_partitions == 0;
+        let is_sound = self.partitions > 0 && self.failed_partitions + self.waiting_partitions == 0;
         parts.push(if self.lag == 0 && is_sound {
             "no lag".to_owned()
         } else {
