@@ -46,7 +46,6 @@ struct Case {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "starts two clusters and runs about thirty commands"]
 async fn changes_need_their_right_and_do_what_they_show() {
     let (secured, twin) = tokio::join!(Secured::start(), Secured::start());
     let console = Browser::of(login::with_logins(&secured.address)).await;

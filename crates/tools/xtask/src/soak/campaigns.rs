@@ -168,12 +168,6 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         ),
     },
     Campaign {
-        name: "console-changes",
-        what: "each change of the console needs its right, is audited, and does the same as the command that it shows",
-        minutes: 1,
-        work: with_nodes(&["console"], &["changes_need_their_right"]),
-    },
-    Campaign {
         name: "connectors",
         what: "in the console, a file source of a real Connect worker is created, fails, is mended and delivers",
         minutes: 2,
