@@ -126,13 +126,12 @@ async fn charts_have_every_figure_and_a_gap_while_the_node_is_paused() {
     assert!(line.unwrap().matches('M').count() >= 2, "the line is interrupted: {page}");
 }
 
-/// `user` has an address, a name and a password, and may describe only the topic `orders`. `cookie` names a
-/// session of that user.
+/// `cookie` names a session of ben, who logs in at `address` and may describe only the topic `orders`.
 pub(crate) async fn users_get_only_their_figures(
     cluster: &Cluster,
     console: &Browser,
     cookie: &str,
-    user: (&str, &str, &str),
+    address: &str,
 ) {
     let attempt = async || {
         sleep(Duration::from_millis(200)).await;
@@ -150,9 +149,8 @@ pub(crate) async fn users_get_only_their_figures(
     for name in ["orders", "wages"] {
         topics.push(Arc::new(admin.wait_for_leaders(name).await.unwrap()));
     }
-    let (address, user, password) = user;
-    let login =
-        Login { mechanism: SaslMechanism::Plain, user: user.to_owned(), password: Secret::new(password) };
+    let password = Secret::new(crate::login::PASSWORD);
+    let login = Login { mechanism: SaslMechanism::Plain, user: "ben".to_owned(), password };
     let security = ClientSecurity { login: Some(login), tls: None };
     let options = ClientOptions { security, ..ClientOptions::default() };
     let limited = klamm_client::Cluster::new(vec![address.parse().unwrap()], options);

@@ -73,7 +73,7 @@ async fn people_log_in_as_users_of_the_cluster() {
     assert_eq!(form.status, 404, "{}", form.body);
     assert!(form.body.contains("ben</span>"), "an error page has the menu: {}", form.body);
     forbidden_actions_are_disabled(&cluster, &console, &ben).await;
-    super::history::users_get_only_their_figures(&cluster, &console, &ben, (&address, "ben", PASSWORD)).await;
+    super::history::users_get_only_their_figures(&cluster, &console, &ben, &address).await;
     assert!(console.get_as(&anna, "/access").await.body.contains("User:ben"));
     let access = console.get_as(&ben, "/access").await.body;
     assert!(access.contains("needs the ACL operation Describe") && !access.contains("User:ben"), "{access}");

@@ -176,7 +176,7 @@ impl Run {
             }
             Happening::Mirror { client, to, request, records } => {
                 self.requests += 1;
-                match self.cluster.hosted(to).mirror(now, (0, self.requests), (request, &records), &mut out) {
+                match self.cluster.hosted(to).mirror(now, self.requests, (request, &records), &mut out) {
                     Some(decided) if decided.end.is_ok() => {
                         self.waiting.insert(self.requests, Waiting::Mirror(client, request, decided));
                     }

@@ -25,6 +25,7 @@ use crate::state::cached::{Aged, DataAge};
 use crate::state::disks::Disks;
 use crate::state::tiered::TieredSizes;
 use crate::state::topic::{TIERED_SETTING, is_tiered};
+use crate::state::topic_list::Topics;
 
 /// The most partitions whose offsets are requested for one page.
 const ASKED_MAX: usize = 2_000;
@@ -99,18 +100,7 @@ pub(crate) async fn show(
             && topic.name.to_lowercase().contains(&wanted)
     };
     let mut shown: Vec<&TopicView> = topics.iter().map(Arc::as_ref).filter(is_shown).collect();
-    if query.sort == "partitions" {
-        shown.sort_by_key(|topic| std::cmp::Reverse(topic.partitions.len()));
-    } else if query.sort == "size"
-        && let Ok(Some(disks)) = app.snapshot().disks(&snapshot).await
-    {
-        let tiered = app.snapshot().tiered_sizes(&snapshot).await.unwrap_or_default();
-        let size = |topic: &TopicView| {
-            let whole = tiered.as_ref().and_then(|sizes| sizes.value.of(topic));
-            whole.or_else(|| disks.value.topic_bytes.get(&topic.name).copied())
-        };
-        shown.sort_by_cached_key(|topic| std::cmp::Reverse(size(topic)));
-    }
+    sort(&app, &snapshot, &query.sort, &mut shown).await;
     let pagination = Pagination::of(&mut shown, query.page);
     // The list of topics gets the budget for loads first.
     let readers = async { if snapshot.is_complete { app.snapshot().readers().await } else { Ok(None) } };
@@ -154,6 +144,22 @@ pub(crate) async fn show(
         is_complete: snapshot.is_complete,
         data_age,
     }))
+}
+
+/// Puts the largest first. For any other `order`, the topics stay sorted by name.
+async fn sort(app: &App, snapshot: &Aged<Topics>, order: &str, shown: &mut [&TopicView]) {
+    if order == "partitions" {
+        shown.sort_by_key(|topic| std::cmp::Reverse(topic.partitions.len()));
+    } else if order == "size"
+        && let Ok(Some(disks)) = app.snapshot().disks(snapshot).await
+    {
+        let tiered = app.snapshot().tiered_sizes(snapshot).await.unwrap_or_default();
+        let size = |topic: &TopicView| {
+            let whole = tiered.as_ref().and_then(|sizes| sizes.value.of(topic));
+            whole.or_else(|| disks.value.topic_bytes.get(&topic.name).copied())
+        };
+        shown.sort_by_cached_key(|topic| std::cmp::Reverse(size(topic)));
+    }
 }
 
 /// The topics with a star. The browser keeps them, and the script changes them.

@@ -27,12 +27,12 @@ impl Hosted {
     pub(crate) fn mirror(
         &mut self,
         now: Timestamp,
-        (sender, attempt): (usize, u64),
+        attempt: u64,
         (request, records): (MirrorRequest, &Bytes),
         out: &mut Vec<Request>,
     ) -> Option<Decided> {
         self.mirroring.request = Some(request);
-        self.produce(now, Timestamp(i64::MAX), ProducedBatch { producer: sender, attempt, records }, out);
+        self.produce(now, Timestamp(i64::MAX), ProducedBatch { producer: 0, attempt, records }, out);
         std::mem::take(&mut self.mirroring).decided
     }
 
