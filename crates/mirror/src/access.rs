@@ -6,28 +6,52 @@
 
 use std::collections::BTreeMap;
 
-use klamm_client::{AclBinding, ApiError, ClientError, QuotaEntity, SecurityAdmin};
+use klamm_client::{
+    AclBinding, ApiError, ClientError, PatternType, QuotaEntity, ResourceType, SecurityAdmin,
+};
 use klamm_protocol::ErrorCode;
 
+use crate::catalog::Catalog;
 use crate::mirror::{Mirror, MirrorError};
+use crate::notes::Notes;
 
 type Acls = BTreeMap<AclBinding, ()>;
 /// The values by entity and key.
 type Quotas = BTreeMap<(QuotaEntity, String), f64>;
 
 /// What the source had in the last round that succeeded.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct AccessCopier {
+    source_cluster: String,
     acls: Acls,
     quotas: Quotas,
 }
 
 impl AccessCopier {
-    pub(crate) async fn copy_acls(&mut self, mirror: &Mirror) -> Result<(), MirrorError> {
-        let acls = source_acls(mirror).await.map_err(MirrorError::Source)?;
+    pub(crate) fn new(source_cluster: String) -> Self {
+        Self { source_cluster, acls: Acls::new(), quotas: Quotas::new() }
+    }
+
+    /// Returns the catalog if the source is still the cluster to follow. It is read after the source's rules,
+    /// since a source may return empty, and an earlier catalog would not show that, nor a failover meanwhile.
+    async fn followed(&self, mirror: &Mirror) -> Result<Option<Catalog>, MirrorError> {
+        let catalog = Catalog::read(mirror).await?;
+        let is_same = catalog.source_cluster == self.source_cluster;
+        Ok((is_same && !catalog.has_ended() && !catalog.has_lost_all()).then_some(catalog))
+    }
+
+    pub(crate) async fn copy_acls(&mut self, mirror: &Mirror, notes: &Notes<'_>) -> Result<(), MirrorError> {
+        let mut acls = source_acls(mirror).await.map_err(MirrorError::Source)?;
         if acls == self.acls {
             return Ok(());
         }
+        let Some(catalog) = self.followed(mirror).await? else { return Ok(()) };
+        // Operators take the producers' rights at the source once they have moved. Such a change waits,
+        // in case the stop was a rehearsal.
+        let stopped = catalog.pairs.iter().filter(|pair| pair.copy.is_some() && !pair.is_live());
+        let stopped: Vec<&str> = stopped.map(|pair| pair.name.as_str()).collect();
+        acls.retain(|acl, ()| !covers_any(acl, &stopped));
+        acls.extend(self.acls.keys().filter(|acl| covers_any(acl, &stopped)).map(|acl| (acl.clone(), ())));
         let target = SecurityAdmin::new(&mirror.target);
         let here =
             target.list_acls().await.map_err(MirrorError::Target)?.into_iter().map(|acl| (acl, ())).collect();
@@ -46,6 +70,14 @@ impl AccessCopier {
         let deleted = of_kind(false);
         if !deleted.is_empty() {
             target.delete_acls(&deleted).await.map_err(MirrorError::Target)?;
+            for AclBinding { pattern, entry } in &deleted {
+                notes.say(&format!(
+                    "the ACL of {} for {} on {} is removed, as at the source",
+                    entry.principal,
+                    entry.operation.name(),
+                    pattern.name
+                ));
+            }
         }
         self.acls = acls;
         Ok(())
@@ -53,7 +85,7 @@ impl AccessCopier {
 
     pub(crate) async fn copy_quotas(&mut self, mirror: &Mirror) -> Result<(), MirrorError> {
         let quotas = source_quotas(mirror).await.map_err(MirrorError::Source)?;
-        if quotas == self.quotas {
+        if quotas == self.quotas || self.followed(mirror).await?.is_none() {
             return Ok(());
         }
         let target = SecurityAdmin::new(&mirror.target);
@@ -64,6 +96,17 @@ impl AccessCopier {
         self.quotas = quotas;
         Ok(())
     }
+}
+
+/// Whether the ACL applies to one of these topics, which are in ascending order.
+fn covers_any(AclBinding { pattern, .. }: &AclBinding, topics: &[&str]) -> bool {
+    let name = pattern.name.as_str();
+    let is_covered = if pattern.pattern == PatternType::Prefixed {
+        topics.get(topics.partition_point(|topic| *topic < name)).is_some_and(|topic| topic.starts_with(name))
+    } else {
+        topics.binary_search(&name).is_ok() || (name == "*" && !topics.is_empty())
+    };
+    pattern.resource == ResourceType::Topic && is_covered
 }
 
 /// The selected ACLs. A source without an authorizer has none.
@@ -107,7 +150,34 @@ fn changes<K: Ord + Clone, V: PartialEq + Copy>(
 
 #[cfg(test)]
 mod tests {
+    use klamm_client::{AclEntry, Operation, Permission, ResourcePattern};
+
     use super::*;
+
+    #[test]
+    fn an_acl_covers_topics_by_name_prefix_or_wildcard() {
+        use PatternType::{Literal, Prefixed};
+        let cases = [
+            (ResourceType::Topic, Literal, "orders", true),
+            (ResourceType::Topic, Literal, "ord", false),
+            (ResourceType::Topic, Literal, "*", true),
+            (ResourceType::Topic, Prefixed, "ord", true),
+            (ResourceType::Topic, Prefixed, "orders-", false),
+            (ResourceType::Group, Literal, "orders", false),
+        ];
+        for (resource, pattern, name, expected) in cases {
+            let entry = AclEntry {
+                principal: "User:ann".to_owned(),
+                host: "*".to_owned(),
+                operation: Operation::Write,
+                permission: Permission::Deny,
+            };
+            let acl =
+                AclBinding { pattern: ResourcePattern { resource, pattern, name: name.to_owned() }, entry };
+            assert_eq!(covers_any(&acl, &["lines", "orders", "pay"]), expected, "{acl:?}");
+            assert!(!covers_any(&acl, &[]));
+        }
+    }
 
     #[test]
     fn only_the_changes_of_the_source_are_repeated() {

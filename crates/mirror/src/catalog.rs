@@ -211,6 +211,12 @@ impl Catalog {
     pub(crate) fn has_ended(&self) -> bool {
         self.pairs.iter().any(|pair| pair.copy.is_some()) && !self.pairs.iter().any(|pair| pair.is_live())
     }
+
+    /// Whether the source has none of the topics that were copied, as after the loss of its disks.
+    pub(crate) fn has_lost_all(&self) -> bool {
+        let mut copied = self.pairs.iter().filter(|pair| pair.copy.is_some()).peekable();
+        copied.peek().is_some() && copied.all(|pair| pair.source.is_none())
+    }
 }
 
 async fn source_topics(mirror: &Mirror) -> Result<BTreeMap<TopicName, SourceTopic>, MirrorError> {

@@ -27,6 +27,11 @@ pub enum MirrorError {
     Target(ClientError),
     #[error("the source is this cluster: both have the cluster id {0}")]
     SameCluster(String),
+    #[error(
+        "the source's address leads to the cluster {found}, and the copies are of {expected}; correct the \
+         address, or keep the copies with `klamm mirror stop --force`"
+    )]
+    OtherCluster { expected: String, found: String },
 }
 
 impl Mirror {

@@ -41,6 +41,8 @@ pub enum Problem {
         /// Whether the source has an open transaction, behind which a reader of committed records gets none.
         is_open: bool,
     },
+    /// The copy is stopped, and has lost the records by which it could be compared with the source.
+    Incomparable,
     /// The copy is stopped, and the source has another topic of its name.
     OtherTopic,
     /// The partition has no copy.
@@ -73,6 +75,7 @@ impl Problem {
             Self::OtherSource(_) => "other-source",
             Self::Circular => "circular",
             Self::NotCopied { .. } => "not-copied",
+            Self::Incomparable => "incomparable",
             Self::OtherTopic => "other-topic",
             Self::Missing => "missing",
             Self::ExtraPartitions => "extra-partitions",
@@ -159,6 +162,11 @@ impl fmt::Display for Problem {
                      use `klamm schema import`)",
                 )
             }
+            Self::Incomparable => f.write_str(
+                "the mirror is stopped, and retention or compaction has removed the records that would show \
+                 what is missing; the source's records from the offset that `klamm mirror stop` has printed \
+                 are not here; if there are none, add the topic to topics.exclude",
+            ),
             Self::OtherTopic => write!(
                 f,
                 "the mirror is stopped, and the source has another topic of this name, of which nothing is \

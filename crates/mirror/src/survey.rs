@@ -18,7 +18,7 @@ mod judge;
 pub(crate) mod peek;
 
 pub(crate) use judge::{Bounds, Logs};
-use judge::{KeptSearch, TailSearch, agree_at};
+use judge::{KeptSearch, TailSearch, agree_at, has_records_at};
 use peek::{Found, Leader, take};
 
 const REQUESTS_AT_ONCE: usize = 16;
@@ -201,10 +201,14 @@ pub(crate) struct Tail {
     is_open: bool,
     /// Whether the copy has a batch of its own where the missing records begin.
     has_own: bool,
+    is_in_doubt: bool,
 }
 
 impl Tail {
     pub(crate) fn problem(&self) -> Option<Problem> {
+        if self.is_in_doubt {
+            return Some(Problem::Incomparable);
+        }
         let lacks_records = !self.missing.is_empty() || self.aborted_from.is_some();
         let Self { missing, aborted_from, is_open, .. } = *self;
         lacks_records.then_some(Problem::NotCopied { from: missing.start, aborted_from, is_open })
@@ -272,6 +276,7 @@ async fn search_tails(mirror: &Mirror, subjects: &[Subject]) -> Vec<Result<Tail,
                 missing: search.tail(),
                 aborted_from: None,
                 is_open: false,
+                is_in_doubt: search.is_in_doubt(),
                 has_own: copy.is_some_and(|copy| (copy.start..copy.end).contains(&search.tail().start)),
             };
             return searches.into_iter().map(|result| result.map(tail)).collect();
@@ -283,7 +288,13 @@ async fn search_tails(mirror: &Mirror, subjects: &[Subject]) -> Vec<Result<Tail,
             let Some((offset, headers)) = search.next().zip(headers.remove(at)) else { continue };
             match headers.and_then(|both| complete(both, is_compacted)) {
                 Ok((copied, original)) => {
-                    search.on_compared(offset, agree_at(offset, copied, original, is_compacted));
+                    let do_both_have =
+                        [copied, original].iter().all(|it| it.is_some_and(|it| has_records_at(offset, &it)));
+                    search.on_compared(
+                        offset,
+                        agree_at(offset, copied, original, is_compacted),
+                        do_both_have,
+                    );
                 }
                 Err(error) => *result = Err(error),
             }

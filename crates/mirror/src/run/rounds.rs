@@ -98,10 +98,17 @@ impl Rounds<'_> {
     }
 
     async fn read_catalog(&self) -> Result<Rc<Catalog>, MirrorError> {
-        let catalog = Rc::new(Catalog::read(self.mirror).await?);
+        let mut catalog = Catalog::read(self.mirror).await?;
+        let expected = self.catalog().source_cluster.clone();
+        let found = std::mem::replace(&mut catalog.source_cluster, expected.clone());
+        if found != expected {
+            // No round may take anything from that cluster.
+            catalog.pairs.clear();
+        }
+        let catalog = Rc::new(catalog);
         self.copier.borrow_mut().set_topics((self.clock)(), &catalog.pairs);
         self.catalog.replace(Rc::clone(&catalog));
-        Ok(catalog)
+        if found == expected { Ok(catalog) } else { Err(MirrorError::OtherCluster { expected, found }) }
     }
 
     async fn follow_settings(&self) -> Infallible {
@@ -115,10 +122,10 @@ impl Rounds<'_> {
     }
 
     async fn follow_access(&self) -> Infallible {
-        let mut access = AccessCopier::default();
+        let mut access = AccessCopier::new(self.catalog().source_cluster.clone());
         loop {
             if !self.catalog().has_ended() {
-                self.warn("ACLs (acls.include)", access.copy_acls(self.mirror).await);
+                self.warn("ACLs (acls.include)", access.copy_acls(self.mirror, &self.notes).await);
                 self.warn("quotas (quotas.include)", access.copy_quotas(self.mirror).await);
             }
             sleep(self.options.refresh_interval).await;

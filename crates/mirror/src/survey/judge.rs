@@ -40,7 +40,7 @@ impl Logs {
     /// The search for another batch to compare, if compaction has removed the source's last common one.
     pub(crate) fn kept_search(&self) -> Option<KeptSearch> {
         let last = self.last_common()?;
-        let is_kept = self.original.is_some_and(|it| it.base_offset() <= last && it.record_count() > 0);
+        let is_kept = self.original.is_some_and(|it| has_records_at(last, &it));
         let low = self.source.start.max(self.copy.start);
         (!is_kept).then_some(KeptSearch { low, high: last, found: None })
     }
@@ -77,6 +77,11 @@ impl Logs {
     }
 }
 
+/// Takes the first batch of a log from `offset` on.
+pub(crate) fn has_records_at(offset: Offset, batch: &BatchHeader) -> bool {
+    batch.base_offset() <= offset && batch.record_count() > 0
+}
+
 /// Whether two logs may have the same history at `offset`, given the first batch of each from there on.
 pub(crate) fn agree_at(
     offset: Offset,
@@ -84,7 +89,7 @@ pub(crate) fn agree_at(
     original: Option<BatchHeader>,
     is_compacted: bool,
 ) -> bool {
-    let has_records = |batch: &BatchHeader| batch.base_offset() <= offset && batch.record_count() > 0;
+    let has_records = |batch: &BatchHeader| has_records_at(offset, batch);
     let Some(copied) = copied.filter(has_records) else { return true };
     let Some(original) = original.filter(has_records) else { return is_compacted };
     // Compaction keeps these fields of a batch.
@@ -139,8 +144,11 @@ pub(crate) struct TailSearch {
     low: Offset,
     /// The copy lacks the source's records from this offset on.
     high: Offset,
-    source_end: Offset,
+    source: Bounds,
+    copy_end: Offset,
     has_compared: bool,
+    /// Whether both logs have the batch just below `low`.
+    is_proven: bool,
 }
 
 impl TailSearch {
@@ -150,8 +158,10 @@ impl TailSearch {
         Self {
             low: source.start.max(copy.start).min(high),
             high,
-            source_end: source.end,
+            source,
+            copy_end: copy.end,
             has_compared: false,
+            is_proven: false,
         }
     }
 
@@ -161,9 +171,11 @@ impl TailSearch {
         (self.low < self.high).then(|| if self.has_compared { middle } else { self.high.plus(-1) })
     }
 
-    pub(crate) fn on_compared(&mut self, offset: Offset, do_agree: bool) {
+    /// `do_both_have` says whether both logs have records at `offset`.
+    pub(crate) fn on_compared(&mut self, offset: Offset, do_agree: bool, do_both_have: bool) {
         self.has_compared = true;
         if do_agree {
+            self.is_proven = do_both_have;
             self.low = offset.next();
         } else {
             self.high = offset;
@@ -172,7 +184,13 @@ impl TailSearch {
 
     /// The offsets that only the source has, once the search has ended.
     pub(crate) fn tail(&self) -> Bounds {
-        Bounds { start: self.high, end: self.source_end }
+        Bounds { start: self.high, end: self.source.end }
+    }
+
+    /// Whether the source has records below the tail that may be missing too. The offset of the stop is not
+    /// stored, so only an equal batch shows that the copy has not written these offsets itself.
+    pub(crate) fn is_in_doubt(&self) -> bool {
+        !self.is_proven && self.source.start < self.high && self.high < self.copy_end
     }
 }
 
@@ -259,12 +277,17 @@ mod tests {
             let mut search = TailSearch::new(bounds(0, source_end), bounds(0, copy_end));
             while let Some(offset) = search.next() {
                 assert!(offset.0 < source_end.min(copy_end));
-                search.on_compared(offset, offset.0 < common);
+                search.on_compared(offset, offset.0 < common, true);
             }
+            assert!(!search.is_in_doubt());
             assert_eq!(search.tail(), bounds(common, source_end));
         }
         assert_eq!(TailSearch::new(bounds(20, 30), bounds(0, 10)).tail(), bounds(10, 30));
         assert_eq!(TailSearch::new(bounds(6, 6), bounds(0, 3)).tail(), bounds(3, 6));
-        assert!(TailSearch::new(bounds(0, 10), bounds(20, 30)).tail().is_empty());
+        assert!(TailSearch::new(bounds(0, 10), bounds(20, 30)).is_in_doubt());
+        assert!(!TailSearch::new(bounds(10, 10), bounds(20, 30)).is_in_doubt());
+        let mut compacted = TailSearch::new(bounds(0, 5), bounds(0, 10));
+        compacted.on_compared(Offset(4), true, false);
+        assert!(compacted.is_in_doubt());
     }
 }

@@ -92,6 +92,9 @@ impl From<MirrorError> for Failure {
         match error {
             MirrorError::Source(error) => Self::Source(error),
             MirrorError::Target(error) => Self::Client(error),
+            MirrorError::OtherCluster { .. } => {
+                Self::Impossible { message: error.to_string(), hint: "check bootstrap.servers in the file" }
+            }
             MirrorError::SameCluster(_) => Self::Usage {
                 message: error.to_string(),
                 hint: "name the source in --mirror-config and Klamm in --bootstrap-server; two \

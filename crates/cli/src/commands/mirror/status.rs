@@ -84,7 +84,7 @@ pub(super) async fn run(args: &StatusArgs, stdout: &mut impl Write) -> Result<Ex
     if partitions.is_empty() {
         return Err(Failure::Impossible {
             message: "the file selects no topic of the source".to_owned(),
-            hint: "check topics.include, topics.exclude and the rights of the mirror's user",
+            hint: "check topics.include, topics.exclude, the ACLs, and whether the source was rebuilt",
         });
     }
     let head = ["TOPIC", "PARTITION", "STATE", "END", "SOURCE END", "LAG", "TIME", "PROBLEM"];
