@@ -8,6 +8,9 @@ use klamm_types::Offset;
 pub(crate) const REPLACE: &str =
     "save the records that only this cluster has, and then delete the topic here";
 const KEEP: &str = "keep the copy with `klamm mirror stop --force`";
+const EXCLUDE: &str = "add it to topics.exclude";
+const FOR_SCHEMAS: &str = "(for schemas use `klamm schema import`)";
+const STOPPED: &str = "the mirror is stopped";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Problem {
@@ -90,106 +93,106 @@ impl Problem {
     pub(crate) fn report(&self) -> String {
         format!("{}: {self}", self.code())
     }
+
+    /// What to do about it. The text of an error or a report has its own advice.
+    fn fix(&self) -> Option<String> {
+        Some(match self {
+            Self::Diverged(_)
+            | Self::SourceBehind { .. }
+            | Self::Recreated
+            | Self::Overtaken { .. }
+            | Self::Compacted => format!("{KEEP}, or {REPLACE} to copy it again"),
+            Self::Deleted => format!("{KEEP}, or {REPLACE}"),
+            Self::OldFormat(_) => "add the topic to topics.exclude, and copy it with MirrorMaker".to_owned(),
+            Self::Exists => format!("{EXCLUDE} {FOR_SCHEMAS}, or {REPLACE}"),
+            Self::OtherSource(_) => EXCLUDE.to_owned(),
+            Self::Circular => format!("{EXCLUDE}, or stop that mirror, {REPLACE}"),
+            Self::NotCopied { is_open, .. } => {
+                let wait = "wait until the source has ended its open transaction, which hides records; ";
+                let first = if *is_open { wait } else { "" };
+                format!(
+                    "{first}move the producers that still write there, and send these records again \
+                     {FOR_SCHEMAS}"
+                )
+            }
+            Self::Incomparable => format!(
+                "send the source's records from the offset that `klamm mirror stop` has printed again, and \
+                 if there are none, {EXCLUDE}"
+            ),
+            Self::OtherTopic => format!("{EXCLUDE}, or {REPLACE}"),
+            Self::Missing => "`klamm mirror run` creates it, or says why it cannot".to_owned(),
+            Self::ExtraPartitions => format!("add as many at the source, or {REPLACE} to copy it again"),
+            Self::Interrupted { is_forced } => {
+                let flag = if *is_forced { " --force" } else { "" };
+                format!("unless it still runs, repeat `klamm mirror stop{flag}`")
+            }
+            Self::Stalled => "start `klamm mirror run`".to_owned(),
+            Self::Unavailable(_) | Self::Reported(_) => return None,
+        })
+    }
+
+    fn write_cause(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Diverged(offset) => write!(
+                f,
+                "the source has other records than the copy at offset {offset} and perhaps before, as after \
+                 a restore or an unclean election"
+            ),
+            Self::SourceBehind { source_end, end } => write!(
+                f,
+                "the source ends at offset {source_end} and the copy at {end}, so the source has lost records"
+            ),
+            Self::Recreated => f.write_str("the source's topic was deleted and created again"),
+            Self::Deleted => f.write_str("the source has no such topic, or hides it from the mirror's user"),
+            Self::Overtaken { source_start, end } => write!(
+                f,
+                "the source has deleted the records from offset {end} up to {source_start} before they were \
+                 copied"
+            ),
+            Self::Compacted => f.write_str(
+                "the copy is more than delete.retention.ms behind, so it may miss deletions of keys",
+            ),
+            Self::OldFormat(offset) => {
+                write!(f, "the batch at offset {offset} has a format from before Kafka 0.11")
+            }
+            Self::Exists => {
+                f.write_str("this cluster has a topic of this name that is not a mirror of the source")
+            }
+            Self::OtherSource(cluster) => {
+                write!(f, "the topic here mirrors the cluster {cluster}, and can have only one source")
+            }
+            Self::Circular => f.write_str("the source's topic is a mirror of this cluster"),
+            Self::NotCopied { from, aborted_from, .. } => {
+                write!(f, "{STOPPED}, and the source's records from offset {from} on are not here")?;
+                let aborted =
+                    |it: Offset| write!(f, ", and transactions from offset {it} on were aborted here");
+                aborted_from.map_or(Ok(()), aborted)
+            }
+            Self::Incomparable => {
+                write!(
+                    f,
+                    "{STOPPED}, and the records that would show what is missing are deleted or compacted"
+                )
+            }
+            Self::OtherTopic => write!(f, "{STOPPED}, and the source has another topic of this name"),
+            Self::Missing => f.write_str("it has no copy"),
+            Self::ExtraPartitions => f.write_str(
+                "the copy has more partitions than the source, so keys would change their partition",
+            ),
+            Self::Interrupted { .. } => {
+                f.write_str("a stop has begun, so nothing is copied and producers wait")
+            }
+            Self::Stalled => f.write_str("no copier has served it for a minute"),
+            Self::Unavailable(error) => f.write_str(error),
+            Self::Reported(text) => f.write_str(text.split_once(": ").map_or(text, |(_, reason)| reason)),
+        }
+    }
 }
 
 impl fmt::Display for Problem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Diverged(offset) => write!(
-                f,
-                "the source has other records than the copy at offset {offset} and perhaps before, as after a \
-                 restore or an unclean election; {KEEP}, or {REPLACE} to copy it again"
-            ),
-            Self::SourceBehind { source_end, end } => write!(
-                f,
-                "the source ends at offset {source_end} and the copy at {end}, so the source has lost records; \
-                 {KEEP}, or {REPLACE} to copy it again"
-            ),
-            Self::Recreated => write!(
-                f,
-                "the source's topic was deleted and created again; {KEEP}, or {REPLACE} to copy it again"
-            ),
-            Self::Deleted => {
-                write!(
-                    f,
-                    "the source has no such topic, or hides it from the mirror's user; {KEEP}, or {REPLACE}"
-                )
-            }
-            Self::Overtaken { source_start, end } => write!(
-                f,
-                "the source has deleted the records from offset {end} up to {source_start} before they were copied; \
-                 {KEEP}, or {REPLACE} to copy it again"
-            ),
-            Self::Compacted => write!(
-                f,
-                "the copy is more than delete.retention.ms behind, so it may miss deletions of keys; \
-                 {KEEP}, or {REPLACE} to copy it again"
-            ),
-            Self::OldFormat(offset) => write!(
-                f,
-                "the batch at offset {offset} has a format from before Kafka 0.11; add the topic to topics.exclude, \
-                 and copy it with MirrorMaker"
-            ),
-            Self::Exists => write!(
-                f,
-                "this cluster has a topic of this name that is not a mirror of the source; add it to \
-                 topics.exclude (and for schemas use `klamm schema import`), or {REPLACE}"
-            ),
-            Self::OtherSource(cluster) => write!(
-                f,
-                "the topic here mirrors the cluster {cluster}, and can have only one source; add it to topics.exclude"
-            ),
-            Self::Circular => write!(
-                f,
-                "the source's topic is a mirror of this cluster; add it to topics.exclude, or stop that \
-                 mirror, {REPLACE}"
-            ),
-            Self::NotCopied { from, aborted_from, is_open } => {
-                write!(
-                    f,
-                    "the mirror is stopped, and the source's records from offset {from} on are not here"
-                )?;
-                if let Some(offset) = aborted_from {
-                    write!(f, ", and transactions from offset {offset} on were aborted here")?;
-                }
-                if *is_open {
-                    f.write_str(
-                        "; wait until the source has ended its open transaction, which hides records",
-                    )?;
-                }
-                f.write_str(
-                    "; move the producers that still write there, and send these records again (for schemas \
-                     use `klamm schema import`)",
-                )
-            }
-            Self::Incomparable => f.write_str(
-                "the mirror is stopped, and retention or compaction has removed the records that would show \
-                 what is missing; the source's records from the offset that `klamm mirror stop` has printed \
-                 are not here; if there are none, add the topic to topics.exclude",
-            ),
-            Self::OtherTopic => write!(
-                f,
-                "the mirror is stopped, and the source has another topic of this name, of which nothing is \
-                 copied; add it to topics.exclude, or {REPLACE}"
-            ),
-            Self::Missing => {
-                f.write_str("it has no copy; `klamm mirror run` creates it, or says why it cannot")
-            }
-            Self::ExtraPartitions => write!(
-                f,
-                "the copy has more partitions than the source, so keys would change their partition; add as \
-                 many at the source, or {REPLACE} to copy it again"
-            ),
-            Self::Interrupted { is_forced } => write!(
-                f,
-                "a stop has begun, so nothing is copied and producers wait; unless it still runs, repeat \
-                 `klamm mirror stop{}`",
-                if *is_forced { " --force" } else { "" }
-            ),
-            Self::Stalled => f.write_str("no copier has served it for a minute; start `klamm mirror run`"),
-            Self::Unavailable(error) => f.write_str(error),
-            Self::Reported(text) => f.write_str(text.split_once(": ").map_or(text, |(_, reason)| reason)),
-        }
+        self.write_cause(f)?;
+        self.fix().map_or(Ok(()), |fix| write!(f, "; {fix}"))
     }
 }
 
