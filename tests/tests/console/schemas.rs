@@ -28,6 +28,7 @@ async fn submit(browser: &Browser, operation: &str, schema: &str) -> (u16, Strin
 async fn the_registry_of_the_cluster_is_found_and_used() {
     let spec = ClusterSpec { nodes: 1, ..ClusterSpec::default() }
         .with("log.retention.ms", "-1")
+        .with("transaction.state.log.num.partitions", "1")
         .with_registry()
         .with("klamm.registry.topic", "meanings");
     let mut cluster = Cluster::start(&spec).await.unwrap();
