@@ -285,7 +285,15 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         name: "mirror",
         what: "a mirror between two Klamm clusters: killed leaders and copiers, wrong orders of steps, a failover",
         minutes: 4,
-        work: with_nodes(&["mirror"], &["faults::the_copy_is_exact", "mistakes::"]),
+        work: with_nodes(
+            &["mirror"],
+            &[
+                "the_copy_is_exact",
+                "a_failover_leaves_no_reader",
+                "restored_from_a_backup",
+                "no_wrong_order_of_steps",
+            ],
+        ),
     },
     Campaign {
         name: "plans",
