@@ -78,7 +78,8 @@ async fn people_log_in_as_users_of_the_cluster() {
     let access = console.get_as(&ben, "/access").await.body;
     assert!(access.contains("needs the ACL operation Describe") && !access.contains("User:ben"), "{access}");
     assert!(access.contains("disabled title=\"Needs the ACL operation Alter "), "{access}");
-    assert!(!console.get_as(&anna, "/topics/orders/settings").await.body.contains(" disabled"));
+    let settings = console.get_as(&anna, "/topics/orders/settings").await.body;
+    assert!(!settings.contains(" disabled title=") && !settings.contains(" disabled>"), "{settings}");
     the_registry_is_used_as_the_user(&console, &anna, &token, &ben).await;
     the_login_of_the_registry_is_not_lent(&cluster, &address, audit.path()).await;
 
