@@ -16,6 +16,8 @@ use crate::settings::{self, Settings};
 /// A request creates at most this many topics, and ends with the topic that reaches this many partitions.
 const CREATED_TOPICS_MAX: usize = 100;
 const CREATED_PARTITIONS_MAX: usize = 1_000;
+/// The controller refuses a request for 10,000 partitions, so a larger copy grows by this many in each round.
+const GROWTH_MAX: usize = 5_000;
 
 /// What has become of a topic that this cluster lacked.
 pub(crate) struct Creation {
@@ -59,7 +61,7 @@ pub(crate) async fn create(
             configs.push((MIRROR_STATE.to_owned(), MirrorState::Mirroring.to_string()));
             let replicas = i16::try_from(pair.source.as_ref()?.replica_count.min(brokers).max(1)).ok();
             Some(NewTopic {
-                partitions: i32::try_from(pair.partition_count()).ok(),
+                partitions: i32::try_from(pair.partition_count().min(GROWTH_MAX)).ok(),
                 replication_factor: mirror.replication_factor.or(replicas),
                 configs,
                 ..NewTopic::named(pair.name.as_str())
@@ -119,7 +121,8 @@ pub(crate) async fn extend(
     for pair in
         catalog.pairs.iter().filter(|pair| pair.is_live() && pair.copied_count() < pair.partition_count())
     {
-        let count = i32::try_from(pair.partition_count()).unwrap_or(i32::MAX);
+        let count = pair.partition_count().min(pair.copied_count() + GROWTH_MAX);
+        let count = i32::try_from(count).unwrap_or(i32::MAX);
         match mirror.target.create_partitions(pair.name.as_str(), count, &[]).await {
             // Another copier may have been faster.
             Ok(()) | Err(ClientError::Api(ApiError { code: ErrorCode::InvalidPartitions, .. })) => {

@@ -17,7 +17,8 @@ use crate::rows::Run;
 
 /// A mirror needs two clusters with different ids.
 const TARGET_ID: &str = "kLaMmBeNcHtArGeTiD0001";
-const SIZES: [u64; 2] = [1_000, 10_000];
+/// One request cannot create 10,000 partitions, so both sizes are one percent smaller.
+const SIZES: [u64; 2] = [990, 9_900];
 /// Two of the copier's rounds for settings and offsets fall into this time.
 const WATCH_TIME: Duration = Duration::from_secs(10);
 const RECORD_INTERVAL: Duration = Duration::from_millis(10);
