@@ -8,12 +8,14 @@
 //! - [`ServerSettings`] has the settings with which a node was started; they are read by the typed [`keys`].
 //! - [`BrokerLayers::resolve`], [`resolve_topic`], [`resolve_own`] determine the effective value and its source;
 //!   [`TopicConfig`] has all settings of a topic; [`effective_group_value`] is the value for a group's coordinator.
+//! - [`ConnectionLimits`] has the effective limits on the connections from one address.
 //! - [`dead_letters`] says which topics can take the dead letters of a share group.
 //! - [`decode_text`], [`read_properties`] and [`read_variable`] parse user input, given as bytes or text.
 //!
 //! **Called by:** `node`, `kafka-api`, `broker`. **Calls:** `types`.
 #![forbid(unsafe_code)]
 
+mod connection_limits;
 pub mod dead_letters;
 mod dynamic;
 mod group;
@@ -27,6 +29,7 @@ mod table;
 mod text;
 mod value;
 
+pub use connection_limits::ConnectionLimits;
 pub use dynamic::{DynamicError, check_dynamic_server, check_group, check_topic, store_setting};
 pub use group::{MEMBER_LOCKS_SETTING, check_group_settings, effective_group_value, resolve_group};
 pub use key::{FromValue, Key};
@@ -41,5 +44,6 @@ pub use table::reference::configuration_reference;
 pub use table::synonyms::{Synonym, server_synonyms, topic_synonyms};
 pub use text::encoding::{EncodingError, decode_text};
 pub use text::environment::{Variable, read_variable};
+pub use text::host_limits::Host;
 pub use text::properties::{PropertiesError, Property, read_properties, unescape_value};
 pub use value::{Value, ValueError};

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use crate::OffsetReset;
+use crate::text::host_limits::read_host_limits;
 use crate::text::units::without_unit;
 use crate::value::{Value, ValueError};
 
@@ -82,6 +83,8 @@ pub(crate) enum Allowed {
     ThrottledReplicas,
     /// `latest`, `earliest` or `by_duration:` and an ISO 8601 duration.
     OffsetReset,
+    /// Pairs of host and number.
+    HostLimits,
 }
 
 /// A setting: one row of the table.
@@ -154,6 +157,7 @@ impl Setting {
             Allowed::NonEmpty => value.texts().iter().any(|text| !text.trim().is_empty()),
             Allowed::ThrottledReplicas => is_throttled_replicas(&value.texts()),
             Allowed::OffsetReset => value.texts().iter().all(|text| OffsetReset::parse(text).is_some()),
+            Allowed::HostLimits => value.texts().iter().all(|text| read_host_limits(text).is_some()),
         }
     }
 
@@ -180,6 +184,7 @@ impl Setting {
             Allowed::NonEmpty => "a text that is not empty".to_owned(),
             Allowed::ThrottledReplicas => "a list of partition:broker pairs, or *".to_owned(),
             Allowed::OffsetReset => "latest, earliest or by_duration:PnDTnHnMn.nS".to_owned(),
+            Allowed::HostLimits => "a list of host:number pairs, with numbers from 0".to_owned(),
         }
     }
 

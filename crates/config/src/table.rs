@@ -221,6 +221,7 @@ fn read_allowed(kind: Kind, text: &'static str) -> Option<Allowed> {
         "any" => return Some(Allowed::Any),
         "filled" => return Some(Allowed::NonEmpty),
         "throttled" => return Some(Allowed::ThrottledReplicas),
+        "limits" => return Some(Allowed::HostLimits),
         "reset" => return Some(Allowed::OffsetReset),
         _ => {}
     }
