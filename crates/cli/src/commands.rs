@@ -12,6 +12,7 @@ mod cluster;
 pub(crate) mod config;
 mod context;
 pub(crate) mod group;
+mod kubernetes;
 mod log;
 pub(crate) mod mirror;
 mod node;
@@ -76,6 +77,9 @@ pub enum AdminCommand {
     /// Measure the throughput and latency of Klamm or any other Kafka cluster.
     #[command(subcommand)]
     Perf(perf::PerfCommand),
+    /// Prepare a cluster from inside a pod; the Helm chart runs this.
+    #[command(subcommand)]
+    Kubernetes(kubernetes::KubernetesCommand),
     /// Inspect the files of a log, without a broker.
     #[command(subcommand)]
     Log(log::LogCommand),
@@ -101,6 +105,7 @@ pub fn run(command: AdminCommand) -> Exit {
         AdminCommand::Why(args) => conclude(crate::session::block_on(why::run(&args, &mut stdout))),
         AdminCommand::Context(command) => conclude(command.run(&mut stdout)),
         AdminCommand::Perf(command) => conclude(command.run(&mut stdout)),
+        AdminCommand::Kubernetes(command) => conclude(command.run(&mut stdout)),
         AdminCommand::Log(command) => command.run(&mut stdout),
     };
     flushed(exit, &mut stdout)

@@ -13,7 +13,10 @@ const GROUPS: [(&str, &[&str]); 6] = [
     ("Commands to start with", &["dev", "topic", "group", "schema", "config", "why"]),
     ("Commands for applications", &["offset", "txn", "perf", "context"]),
     ("Commands that serve", &["server", "console", "registry", "mirror"]),
-    ("Commands for operators", &["health", "cluster", "node", "partition", "tier", "user", "acl", "quota"]),
+    (
+        "Commands for operators",
+        &["health", "cluster", "node", "partition", "tier", "user", "acl", "quota", "kubernetes"],
+    ),
     ("Commands for recovery", &["log", "metadata", "quorum", "restore"]),
     ("Commands for the shell", &["completion", "man"]),
 ];
