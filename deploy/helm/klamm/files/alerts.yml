@@ -1,0 +1,186 @@
+# `klamm why` names the cause of an alert, and its runbook is the section of the manual that says what to do.
+groups:
+  - name: klamm
+    rules:
+      - alert: KlammNodeDown
+        expr: up{job="klamm"} == 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not answer"
+          runbook: "docs/operate/findings.md#broker-down"
+      - alert: KlammPartitionsOffline
+        expr: max(klamm_controller_offline_partitions) > 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} partitions have no leader: they can be neither written nor read"
+          runbook: "docs/operate/findings.md#partition-offline"
+      - alert: KlammPartitionsReadOnly
+        expr: sum(klamm_broker_under_min_isr_partitions) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} partitions refuse producers with acks=all: too few replicas are in sync"
+          runbook: "docs/operate/monitoring.md#klammpartitionsreadonly"
+      - alert: KlammPartitionsUnderReplicated
+        expr: sum(klamm_broker_under_replicated_partitions) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} partitions lack a replica that is in sync"
+          runbook: "docs/operate/findings.md#replica-behind"
+      - alert: KlammNoActiveController
+        expr: absent(klamm_controller_active == 1)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No controller is active: topics, leaders and settings cannot change"
+          runbook: "docs/operate/findings.md#no-quorum"
+      - alert: KlammBrokerFenced
+        expr: max(klamm_controller_fenced_brokers) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} brokers are registered and do not serve"
+          runbook: "docs/operate/findings.md#broker-fenced"
+      - alert: KlammDiskFailed
+        expr: klamm_broker_offline_log_dirs > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has taken {{ $value }} log directories out of service"
+          runbook: "docs/operate/findings.md#disk-failed"
+      - alert: KlammDiskFull
+        expr: klamm_broker_full_log_dirs > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} refuses records, as a disk is full"
+          runbook: "docs/operate/findings.md#disk-full"
+      - alert: KlammDiskDemoted
+        expr: klamm_broker_disk_demoted > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.directory }} of {{ $labels.instance }} was hung or slow, and its replicas are out of sync"
+          runbook: "docs/operate/findings.md#disk-demoted"
+      - alert: KlammDiskFillsUp
+        expr: >-
+          klamm_broker_disk_free_bytes / klamm_broker_disk_size_bytes < 0.1
+          or (klamm_broker_disk_free_bytes / klamm_broker_disk_size_bytes < 0.4
+          and predict_linear(klamm_broker_disk_free_bytes[6h], 86400) < 0)
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.directory }} of {{ $labels.instance }} is almost full, or will be within a day"
+          runbook: "docs/operate/monitoring.md#klammdiskfillsup"
+      - alert: KlammUncleanElection
+        expr: increase(klamm_controller_unclean_leader_elections_total[10m]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "A replica leads that may lack acknowledged records"
+          runbook: "docs/operate/monitoring.md#klammuncleanelection"
+      - alert: KlammAlarm
+        expr: increase(klamm_broker_alarms_total[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has logged something that a person must look at"
+          runbook: "docs/operate/monitoring.md#klammalarm"
+      - alert: KlammLogDamageFound
+        # Damage that is found at the start is counted before the first sample.
+        expr: klamm_broker_damaged_ranges_total > 0 unless klamm_broker_damaged_ranges_total == klamm_broker_damaged_ranges_total offset 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has found damage in its logs"
+          runbook: "docs/operate/findings.md#log-damaged"
+      - alert: KlammAlarmActive
+        expr: klamm_broker_active_alarms{code!="defaults-differ"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has {{ $value }} alarms of the kind {{ $labels.code }}"
+          runbook: "docs/operate/findings.md{{ print `#` $labels.code }}"
+      - alert: KlammConnectionsRefused
+        expr: >-
+          rate(klamm_front_connections_refused_full_total[5m])
+          + rate(klamm_front_connections_refused_per_ip_total[5m]) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} refuses connections, as it has all that it may have"
+          runbook: "docs/operate/monitoring.md#klammconnectionsrefused"
+      - alert: KlammGroupFallsBehind
+        expr: >-
+          sum by (group) (klamm_group_lag) > 1000
+          and sum by (group) (deriv(klamm_group_lag[15m])) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "Group {{ $labels.group }} reads more slowly than others write, and is {{ $value }} records behind"
+          runbook: "docs/operate/findings.md#group-behind"
+      - alert: KlammTransactionsOverdue
+        expr: sum by (instance) (klamm_transactions_overdue) > 0 or sum by (instance) (klamm_partitions_with_late_transactions) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} transactions of {{ $labels.instance }} do not end, and consumers of committed records wait"
+          runbook: "docs/operate/findings.md#transaction-open"
+      - alert: KlammQueueGivesUpRecords
+        expr: increase(klamm_share_given_up_records_total[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Share groups on {{ $labels.instance }} have given up records that were rejected or delivered too often"
+          runbook: "docs/operate/monitoring.md#klammqueuegivesuprecords"
+      - alert: KlammQueueLocksExpire
+        expr: increase(klamm_share_expired_locks_total[5m]) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Members of share groups on {{ $labels.instance }} keep records for longer than their locks last"
+          runbook: "docs/operate/monitoring.md#klammqueuelocksexpire"
+      - alert: KlammQueueStateUnavailable
+        expr: increase(klamm_share_partition_timeouts_total[2m]) > 0
+        for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot load or store the state of share groups, so their members wait"
+          runbook: "docs/operate/monitoring.md#klammqueuestateunavailable"
+      - alert: KlammStreamsGroupNotReady
+        expr: sum(klamm_groups{state="NotReady"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} Streams groups have no tasks: topics are missing or have the wrong number of partitions"
+          runbook: "docs/operate/findings.md#group-not-ready"
+      - alert: KlammUploadsOverdue
+        expr: klamm_remote_upload_overdue_seconds > 600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Records on {{ $labels.instance }} are {{ $value }} seconds late for the object store"
+          runbook: "docs/operate/monitoring.md#klammuploadsoverdue"
+      - alert: KlammBackupOld
+        expr: min(klamm_remote_backup_age_seconds) > 1800
+        labels: {severity: warning}
+        annotations:
+          summary: "The metadata has changed {{ $value }} seconds ago, and has no backup since"
+          runbook: "docs/operate/monitoring.md#klammbackupold"
+      - alert: KlammMirrorFailed
+        expr: sum by (topic) (klamm_mirror_failed_partitions) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} partitions of the mirror {{ $labels.topic }} cannot be copied"
+          runbook: "docs/operate/monitoring.md#klammmirrorfailed"
+      - alert: KlammMirrorStalled
+        expr: max by (topic) (klamm_mirror_silent_seconds) > 60
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "No copier has reached the mirror {{ $labels.topic }} for {{ $value }} seconds"
+          runbook: "docs/operate/monitoring.md#klammmirrorstalled"
+      - alert: KlammMirrorLagging
+        expr: max by (topic) (klamm_mirror_lag_seconds) > 60
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The mirror {{ $labels.topic }} is {{ $value }} seconds behind its source"
+          runbook: "docs/operate/monitoring.md#klammmirrorlagging"

@@ -1,0 +1,5 @@
+# Clients outside Kubernetes reach this node through a Service of its own.
+id=${POD_NAME##*-}
+read -r -a hosts <<< "$EXTERNAL_HOSTS"
+host=${hosts[id]:-${hosts[0]}}
+KAFKA_ADVERTISED_LISTENERS+=",EXTERNAL://${host//\{id\}/$id}:$((EXTERNAL_PORT + id * EXTERNAL_PORT_STEP))"

@@ -1,0 +1,65 @@
+{{- /* Refuses values that contradict each other. The schema checks each value alone. This file renders nothing. */}}
+{{- $name := include "klamm.name" . }}
+{{- $count := int .Values.replicaCount }}
+{{- $settings := include "klamm.settings" . | fromJson }}
+{{- $access := .Values.externalAccess }}
+{{- $allowsOpen := eq (get $settings "klamm.open.listeners") "allow" }}
+{{- $toAllow := "or set klamm.open.listeners to allow in config" }}
+
+{{- if not (regexMatch "^[a-z]([-a-z0-9]{0,38}[a-z0-9])?$" $name) }}
+{{- fail (printf "%s is no name for Services: set fullnameOverride to at most 40 small letters, digits and -" $name) }}
+{{- end }}
+{{- if eq $count 2 }}
+{{- fail "replicaCount must be 1, or 3 and more: two controllers would not survive the loss of one" }}
+{{- end }}
+
+{{- range list "node.id" "broker.id" "process.roles" "listeners" "advertised.listeners" "listener.security.protocol.map"
+  "inter.broker.listener.name" "security.inter.broker.protocol" "controller.listener.names" "controller.quorum.voters"
+  "controller.quorum.bootstrap.servers" "log.dir" "log.dirs" "metadata.log.dir" "klamm.cluster.id" "klamm.node.secret.file"
+  "klamm.admin.listener" "klamm.registry.listener" "klamm.bootstrap.scram" }}
+{{- if hasKey $.Values.config . }}
+{{- fail (printf "config cannot have %s, which the chart derives from its other values" .) }}
+{{- end }}
+{{- end }}
+{{- range list "default.replication.factor" "min.insync.replicas" "offsets.topic.replication.factor"
+  "transaction.state.log.replication.factor" "share.coordinator.state.topic.replication.factor" }}
+{{- if gt (get $settings . | int) $count }}
+{{- fail (printf "config has %s=%s, which needs more nodes than replicaCount=%d" . (get $settings .) $count) }}
+{{- end }}
+{{- end }}
+{{- range .Values.provisioning.topics }}
+{{- if gt (int .replicationFactor) $count }}
+{{- fail (printf "the topic %s has %d replicas, which need more nodes than replicaCount=%d" .name (int .replicationFactor) $count) }}
+{{- end }}
+{{- end }}
+{{- if hasKey .Values.podLabels "app.kubernetes.io/name" }}
+{{- fail "podLabels cannot have app.kubernetes.io/name, by which the chart selects its pods" }}
+{{- end }}
+
+{{- if and .Values.registry.enabled .Values.auth.enabled (not .Values.tls.enabled) (not $allowsOpen) }}
+{{- fail (print "the registry would take passwords without TLS: set tls.enabled=true or registry.enabled=false, " $toAllow) }}
+{{- end }}
+
+{{- if $access.enabled }}
+{{- if not (or .Values.auth.enabled $allowsOpen) }}
+{{- fail (print "externalAccess would let anyone read and delete all data: set auth.enabled=true, " $toAllow) }}
+{{- end }}
+{{- if eq (empty $access.host) (empty $access.hosts) }}
+{{- fail "externalAccess needs either host or hosts: the name or address at which clients reach a node" }}
+{{- end }}
+{{- if and $access.hosts (lt (len $access.hosts) $count) }}
+{{- fail (printf "externalAccess.hosts needs a host for each of the %d nodes" $count) }}
+{{- end }}
+{{- if and (eq $access.type "LoadBalancer") (gt $count 1) }}
+{{- if or (and $access.host (not (contains "{id}" $access.host))) (ne (len $access.hosts) (len (uniq $access.hosts))) }}
+{{- fail "each load balancer needs a host of its own: put {id} into externalAccess.host, or list different hosts" }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- if and .Values.tieredStorage.existingSecret (not (get $settings "klamm.remote.url")) }}
+{{- fail "tieredStorage.existingSecret needs tieredStorage.url" }}
+{{- end }}
+{{- if and .Values.mirror.enabled (not (get .Values.mirror.config "bootstrap.servers")) }}
+{{- fail "mirror.config needs bootstrap.servers, the brokers of the source" }}
+{{- end }}

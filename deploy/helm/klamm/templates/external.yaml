@@ -1,0 +1,40 @@
+{{- $name := include "klamm.name" . }}
+{{- $access := .Values.externalAccess }}
+{{- $isNodePort := eq $access.type "NodePort" }}
+{{- if $access.enabled }}
+{{- range $id := until (int .Values.replicaCount) }}
+---
+# Clients connect to the leader of each partition, so each node needs an address of its own.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}-{{ $id }}-external
+  labels: {{ include "klamm.labels" $name }}
+  {{- with $access.annotations }}
+  annotations: {{ toJson . | replace "{id}" (toString $id) }}
+  {{- end }}
+spec:
+  type: {{ $access.type }}
+  # A node can lead partitions before Kubernetes has seen that it is ready.
+  publishNotReadyAddresses: true
+  selector: {statefulset.kubernetes.io/pod-name: {{ $name }}-{{ $id }}}
+  {{- if and (not $isNodePort) $access.loadBalancerSourceRanges }}
+  loadBalancerSourceRanges: {{ toJson $access.loadBalancerSourceRanges }}
+  {{- end }}
+  ports:
+    - name: kafka
+      port: 9092
+      targetPort: external
+      {{- if $isNodePort }}
+      nodePort: {{ add $access.firstNodePort $id }}
+      {{- end }}
+    {{- if $.Values.registry.enabled }}
+    - name: registry
+      port: 8081
+      targetPort: registry
+      {{- if $isNodePort }}
+      nodePort: {{ add $access.firstRegistryNodePort $id }}
+      {{- end }}
+    {{- end }}
+{{- end }}
+{{- end }}

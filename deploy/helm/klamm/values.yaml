@@ -1,0 +1,139 @@
+# The values of the chart, with their defaults. docs/operate/kubernetes.md shows how to use them.
+
+# The number of nodes: 1, or 3 and more. The first three are also the controllers. It cannot change from or to 1.
+replicaCount: 3
+# The name of the objects. The default is the name of the release.
+fullnameOverride: ""
+# The default is NAMESPACE_NAME. It cannot change later. Clusters that mirror each other need different ids.
+clusterId: ""
+# The name of the listener for clients inside Kubernetes. Nodes find each other by it, so it cannot change later.
+listenerName: CLIENTS
+
+image:
+  repository: klamm
+  # The default is the version of the chart.
+  tag: ""
+  pullPolicy: IfNotPresent
+  # Names of Secrets.
+  pullSecrets: []
+
+# Settings of the nodes, such as `num.partitions: 6`. A change restarts the nodes one by one.
+config: {}
+
+# The resources of a node. The memory limit includes the page cache. A CPU limit can make a node miss its heartbeats.
+resources:
+  requests: {cpu: 500m, memory: 1Gi}
+  limits: {memory: 4Gi}
+
+# The volume of a node. Kubernetes refuses to change these two later.
+persistence:
+  size: 100Gi
+  # The default is the default class of Kubernetes.
+  storageClass: ""
+
+# A Secret with the cluster secret in the key `secret`. Without one, a job creates NAME-nodes.
+existingSecret: ""
+
+tls:
+  enabled: true
+  # A Secret with tls.crt, tls.key and ca.crt, as cert-manager makes it. Without one, a job creates NAME-tls.
+  existingSecret: ""
+
+# Logins by SCRAM-SHA-512, and ACLs.
+auth:
+  enabled: true
+  # The first user, who is a super user. The registry, the mirror and the jobs log in as this user.
+  username: admin
+  # A Secret with that user's password in the key `password`. Without one, a job creates NAME-admin.
+  existingSecret: ""
+
+# A Service for each node, for clients outside Kubernetes.
+externalAccess:
+  enabled: false
+  # NodePort or LoadBalancer. A load balancer has the ports 9092 and, for the registry, 8081.
+  type: NodePort
+  # The name or address at which clients reach a node; {id} stands for its id.
+  host: ""
+  # In place of `host`, one name or address for each node.
+  hosts: []
+  # The ports of node 0 with NodePort. Each further node has the next ones.
+  firstNodePort: 30092
+  firstRegistryNodePort: 31081
+  # Annotations of the Services; {id} stands for the id of the node.
+  annotations: {}
+  loadBalancerSourceRanges: []
+
+# Spreads nodes and replicas over zones. Kubernetes must copy the label from the machine to the pod, as 1.35 does.
+racks:
+  enabled: false
+  label: topology.kubernetes.io/zone
+
+tieredStorage:
+  # The object store, such as s3://BUCKET/PREFIX?region=eu-west-1.
+  url: ""
+  # A Secret whose key `credentials` is an AWS credentials file, a Google service account key or an Azure key.
+  existingSecret: ""
+
+provisioning:
+  # Topics that a job creates or changes after each install and upgrade. Each has a `name`, and may have `partitions`,
+  # `replicationFactor` and `config`. The job deletes no topic and no setting.
+  topics: []
+
+# The schema registry, at port 8081 of each node.
+registry:
+  enabled: true
+
+# The web console, at port 8080 of the Service NAME-console.
+console:
+  enabled: true
+  resources:
+    requests: {cpu: 50m, memory: 64Mi}
+    limits: {memory: 512Mi}
+
+# A copier that mirrors another cluster into this one.
+mirror:
+  enabled: false
+  # The keys of its file, such as bootstrap.servers and topics.include.
+  config: {}
+  # A Secret that is mounted at /run/klamm-source. Its key `mirror.properties` is added to the file.
+  existingSecret: ""
+  resources:
+    requests: {cpu: 250m, memory: 256Mi}
+    limits: {memory: 1Gi}
+
+# Objects for the Prometheus operator.
+metrics:
+  serviceMonitor: false
+  alerts: false
+  # The labels by which Prometheus selects them.
+  labels: {}
+
+jobs:
+  resources:
+    requests: {cpu: 50m, memory: 64Mi}
+    limits: {memory: 512Mi}
+
+# Whether nodes must be on different machines: required, preferred or none.
+antiAffinity: required
+# These three apply to all pods.
+nodeSelector: {}
+tolerations: []
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 1000
+  runAsGroup: 1000
+  fsGroup: 1000
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+
+# The rest applies to the pods of the nodes.
+affinity: {}
+priorityClassName: ""
+podAnnotations: {}
+podLabels: {}
+# With annotations, such as the role for an object store, the nodes get a ServiceAccount of their own.
+serviceAccount:
+  annotations: {}
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
