@@ -5,6 +5,7 @@ pub(crate) mod balancer;
 mod comparison;
 pub(crate) mod election;
 pub(crate) mod invariants;
+mod leader_shares;
 pub(crate) mod log_report;
 pub(crate) mod offline_replicas;
 pub(crate) mod partition_change;

@@ -276,8 +276,8 @@ impl ReplicationControl<'_> {
             return Err(TopicError::TooLarge);
         }
         let mut partitions = Vec::with_capacity(count);
-        for _ in 0..count {
-            let replicas = placer.place(factor)?.replicas;
+        for index in 0..count {
+            let replicas = placer.place_in_topic(index, count, factor)?.replicas;
             let isr = self.active(&replicas);
             partitions.push(PartitionRegistration::new(replicas, isr));
         }

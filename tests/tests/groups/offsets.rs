@@ -105,7 +105,10 @@ async fn offsets_survive_compaction_a_wiped_follower_and_a_killed_coordinator() 
     let (replicas, leader) = (until_in_sync(&admin).await, coordinator(&admin).await);
     until_compacted(&cluster, leader).await;
 
-    // The first replica that is in sync is elected.
+    // In a partition that is placed by hand, the first replica that is in sync is elected.
+    let at = TopicPartition::new(TopicName::new(OFFSETS_TOPIC).unwrap(), PartitionId(0));
+    let order = replicas.iter().copied().map(|id| BrokerId(id.into())).collect();
+    admin.reassign(&[(at, Some(order))]).await.unwrap();
     let wiped = replicas.into_iter().find(|replica| *replica != leader).unwrap();
     cluster.node(wiped).kill().unwrap();
     fs::remove_dir_all(cluster.home(wiped).join("data")).unwrap();

@@ -336,7 +336,7 @@ impl<'a> ClusterControl<'a> {
         let image = draft.image().clone();
         let control = ReplicationControl::new(&image, self.config);
         for located in control.partitions().filter(|located| located.registration.isr.contains(&broker)) {
-            let record = control.handed_over(located, broker, &newcomers);
+            let record = control.after(draft).handed_over(located, broker, &newcomers);
             record.into_iter().for_each(|record| draft.push(record));
         }
     }

@@ -1,14 +1,16 @@
-//! Moves leaderships back to preferred leaders.
+//! Moves leaderships back to preferred leaders, and keeps them spread while one of those is away.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_metadata::{MetadataRecord, PartitionChanged};
 use klamm_types::{BrokerId, Timestamp};
 
+use crate::partitions::leader_shares::LeaderShares;
 use crate::partitions::partition_change::Election;
 use crate::{ControlConfig, ControlResult, ReplicationControl};
 
 /// Moves leaderships back to preferred leaders (`auto.leader.rebalance.enable`), a limited number per second.
+/// While a preferred leader is away, it also keeps the other brokers near their even share of the leaderships.
 ///
 /// A broker must have been in the ISR of all its partitions for a while first: moving leaderships to a broker
 /// that still loads its coordinators disturbs consumers (KAFKA-20075). The state is in memory only; a new
@@ -41,17 +43,10 @@ impl LeaderBalancer {
             return ControlResult::stepwise(Vec::new(), 0);
         }
         self.last_run = Some(now);
-        let settled = |broker: BrokerId| {
-            let since = self.whole_since.get(&broker);
-            since.is_some_and(|since| now.millis_since(*since) >= i64::from(config.rebalance_settle_ms))
-        };
-        let astray = control.partitions().filter(|located| {
-            let partition = located.registration;
-            let preferred = partition.preferred_leader();
-            partition.leader != preferred && preferred.is_some_and(settled)
-        });
-        let moved = astray.filter_map(|located| control.hold(located, Election::Preferred));
-        let records: Vec<_> = moved.filter(moves_leader).take(usize::try_from(moves).unwrap_or(0)).collect();
+        let has_settled = |since: Timestamp| now.millis_since(since) >= i64::from(config.rebalance_settle_ms);
+        let settled = self.whole_since.iter().filter(|(_, since)| has_settled(**since));
+        let settled: BTreeSet<_> = settled.map(|(broker, _)| *broker).collect();
+        let records = decide(*control, &settled, usize::try_from(moves).unwrap_or(0));
         let count = records.len();
         ControlResult::stepwise(records, count)
     }
@@ -75,6 +70,43 @@ impl LeaderBalancer {
         for broker in whole {
             self.whole_since.entry(broker).or_insert(now);
         }
+    }
+}
+
+/// Returns leaderships to the `settled` brokers that are preferred. If none can return, relieves the brokers
+/// that lead too many.
+fn decide(
+    control: ReplicationControl<'_>,
+    settled: &BTreeSet<BrokerId>,
+    moves_max: usize,
+) -> Vec<MetadataRecord> {
+    let astray = control.partitions().filter_map(|located| {
+        let preferred = located.registration.preferred_leader()?;
+        (located.registration.leader != Some(preferred)).then_some((located, preferred))
+    });
+    let (returning, waiting): (Vec<_>, Vec<_>) =
+        astray.partition(|(_, preferred)| settled.contains(preferred));
+    let has_stand_ins = waiting.iter().any(|(located, _)| located.registration.leader.is_some());
+    let mut shares = has_stand_ins.then(|| LeaderShares::new(control.image, settled));
+    let mut records = Vec::new();
+    for (located, preferred) in returning {
+        if records.len() == moves_max {
+            break;
+        }
+        let leader = located.registration.leader;
+        let is_full = shares.as_ref().is_some_and(|shares| !shares.has_room(preferred));
+        if is_full && leader.is_some() && !located.keeps_replica_order() {
+            continue;
+        }
+        let Some(record) = control.hold(located, Election::Preferred).filter(moves_leader) else { continue };
+        records.push(record);
+        if let (Some(shares), Some(leader)) = (&mut shares, leader) {
+            shares.on_moved(leader, preferred);
+        }
+    }
+    match shares {
+        Some(shares) if records.is_empty() => shares.level(control, settled, moves_max),
+        _ => records,
     }
 }
 

@@ -92,7 +92,7 @@ impl ReplicationControl<'_> {
         for replica in replicas.iter().collect::<BTreeSet<_>>() {
             let Some(located) = self.locate_replica(broker, replica) else { continue };
             if located.registration.isr.contains(&broker) {
-                let record = self.without_member(located, broker, Loss::Nothing, newcomers);
+                let record = self.after(&draft).without_member(located, broker, Loss::Nothing, newcomers);
                 record.into_iter().for_each(|record| draft.push(record));
             }
             marked.insert((replica.topic, replica.partition));
@@ -102,7 +102,8 @@ impl ReplicationControl<'_> {
         let is_marked = |replica: &&OfflineReplica| marked.contains(&(replica.topic, replica.partition));
         for replica in full.iter().filter(|replica| !is_marked(replica)).collect::<BTreeSet<_>>() {
             let located = self.locate_replica(broker, replica);
-            let record = located.and_then(|located| self.without_room(located, broker, newcomers));
+            let record =
+                located.and_then(|located| self.after(&draft).without_room(located, broker, newcomers));
             record.into_iter().for_each(|record| draft.push(record));
         }
         let marked: Vec<_> = marked.into_iter().collect();

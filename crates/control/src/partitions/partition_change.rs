@@ -1,6 +1,6 @@
 //! Computes the record that changes a partition from one state to another.
 
-use klamm_metadata::{LeaderRecovery, MetadataRecord, PartitionChanged, PartitionRegistration};
+use klamm_metadata::{LeaderRecovery, MetadataRecord, PartitionChanged, PartitionRegistration, TopicsImage};
 use klamm_types::{BrokerId, LeaderEpoch, PartitionId, TopicId, mutant};
 
 use crate::partitions::invariants::check_partition;
@@ -15,6 +15,8 @@ pub(crate) enum Election {
     Clean,
     /// Elects the preferred leader if it is in sync and active; otherwise like `Clean`.
     Preferred,
+    /// Like `Preferred`, but for this replica.
+    Chosen(BrokerId),
     /// Like `Clean`, but elects an incomplete replica if there is no other.
     Unclean,
     /// Elects this replica, which has all committed records according to a comparison of the logs.
@@ -61,6 +63,9 @@ pub(crate) struct PartitionChangeBuilder<'a> {
     pub(crate) newcomers: &'a [BrokerId],
     /// Brokers that cannot read the partition's records in the object store. They come after the newcomers.
     pub(crate) without_store: Vec<BrokerId>,
+    /// Tells how many partitions each broker leads. `None` if the replica order alone decides between replicas
+    /// that are equally fit to lead.
+    pub(crate) loads: Option<&'a TopicsImage>,
     /// Replicas that are offline, whatever the state of their brokers.
     pub(crate) offline: Vec<BrokerId>,
     /// Whether a broker may be elected.
@@ -121,12 +126,16 @@ impl PartitionChangeBuilder<'_> {
             return false;
         }
         let lacks_store = |broker: &BrokerId| self.without_store.contains(broker);
-        // If the store is down for the current leader too, the preferred one is no worse.
+        // If the store is down for the current leader too, the wanted one is no worse.
         let is_no_worse =
             |broker: &BrokerId| !lacks_store(broker) || self.old.leader.as_ref().is_some_and(lacks_store);
-        let preferred = self.target.preferred_leader().filter(is_no_worse);
-        if self.election == Election::Preferred && preferred.is_some_and(|broker| self.is_electable(broker)) {
-            self.target.leader = preferred;
+        let wanted = match self.election {
+            Election::Preferred => self.target.preferred_leader(),
+            Election::Chosen(broker) => Some(broker),
+            _ => None,
+        };
+        if wanted.filter(is_no_worse).is_some_and(|broker| self.is_electable(broker)) {
+            self.target.leader = wanted;
             return false;
         }
         let stays = |leader: &BrokerId| {
@@ -136,12 +145,20 @@ impl PartitionChangeBuilder<'_> {
             return false;
         }
         let electable = self.target.replicas.iter().copied().filter(|broker| self.is_electable(*broker));
-        self.target.leader =
-            electable.min_by_key(|broker| (lacks_store(broker), self.newcomers.contains(broker)));
+        self.target.leader = electable.min_by_key(|broker| {
+            (lacks_store(broker), self.newcomers.contains(broker), self.burden(*broker))
+        });
         if self.target.leader.is_none() && self.target.isr.is_empty() {
             self.elect_eligible_replica();
         }
         self.target.leader.is_none() && self.election == Election::Unclean && self.elect_uncleanly()
+    }
+
+    /// How many partitions `broker` leads, as far as this counts against it. Nothing counts against the
+    /// preferred leader, to which the leadership would move later anyway.
+    fn burden(&self, broker: BrokerId) -> u32 {
+        let loads = self.loads.filter(|_| self.target.preferred_leader() != Some(broker));
+        loads.map_or(0, |topics| topics.load(broker).leaders)
     }
 
     fn is_electable(&self, broker: BrokerId) -> bool {

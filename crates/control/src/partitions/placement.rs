@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use klamm_metadata::{BrokerLoad, MetadataImage};
-use klamm_types::BrokerId;
+use klamm_types::{BrokerId, SplitMix64};
 
 use crate::Randomness;
 use crate::decision::randomness::shuffle;
@@ -49,10 +49,13 @@ pub enum PlacementError {
 /// 5. The preferred leader is a broker with the fewest preferred leaders.
 /// 6. Brokers with the fewest replicas are chosen first.
 ///
-/// Between equal brokers, the order is random. It is the same for all partitions of one placer.
+/// Between equal brokers, the order is random.
 #[derive(Clone, Debug)]
 pub struct ReplicaPlacer {
     brokers: Vec<UsableBroker>,
+    /// The indexes of `brokers`, in the order in which equal ones are chosen.
+    order: Vec<usize>,
+    chance: SplitMix64,
 }
 
 impl ReplicaPlacer {
@@ -60,7 +63,7 @@ impl ReplicaPlacer {
     #[must_use]
     pub fn new(mut brokers: Vec<UsableBroker>, randomness: &mut dyn Randomness) -> Self {
         shuffle(&mut brokers, randomness);
-        Self { brokers }
+        Self { order: (0..brokers.len()).collect(), brokers, chance: SplitMix64::new(randomness.next_u64()) }
     }
 
     /// A placer for the brokers of `image` that take replicas and are not shutting down.
@@ -75,6 +78,35 @@ impl ReplicaPlacer {
             load: image.topics.load(broker.id),
         });
         Self::new(usable.collect(), randomness)
+    }
+
+    /// Like [`Self::place`], for the partition at `index` of the `count` that a topic gets.
+    ///
+    /// With one order, all partitions of a leader would have the same followers, and these alone would take
+    /// its load when it fails. So each round, in which every active broker gets one leadership, has its own
+    /// order. A round that two topics share keeps the first order, or the topics would be uneven.
+    ///
+    /// # Errors
+    /// [`PlacementError`]. The load has then not changed.
+    pub fn place_in_topic(
+        &mut self,
+        index: usize,
+        count: usize,
+        replication_factor: usize,
+    ) -> Result<Placement, PlacementError> {
+        let preferred =
+            || self.brokers.iter().filter(|broker| broker.active).map(|broker| broker.load.preferred);
+        let is_whole_round = index + preferred().count() <= count;
+        if preferred().min() == preferred().max() {
+            if index == 0 {
+                shuffle(&mut self.brokers, &mut self.chance);
+            }
+            match is_whole_round {
+                true => shuffle(&mut self.order, &mut self.chance),
+                false => self.order.sort_unstable(),
+            }
+        }
+        self.place(replication_factor)
     }
 
     /// Places one partition and adds it to the load of the chosen brokers.
@@ -92,7 +124,7 @@ impl ReplicaPlacer {
         let mut chosen: Vec<usize> = Vec::with_capacity(replication_factor);
         let mut replicas_by_rack: BTreeMap<Option<String>, usize> = BTreeMap::new();
         while chosen.len() < replication_factor {
-            let free = self.brokers.iter().enumerate().filter(|(i, _)| !chosen.contains(i));
+            let free = self.order.iter().filter(|i| !chosen.contains(i)).map(|i| (*i, &self.brokers[*i]));
             let next = free.min_by_key(|(_, broker)| {
                 let on_rack = replicas_by_rack.get(&broker.rack).copied().unwrap_or(0);
                 let preferred = if chosen.is_empty() { broker.load.preferred } else { 0 };

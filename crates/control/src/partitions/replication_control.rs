@@ -32,6 +32,14 @@ pub(crate) struct Located<'a> {
     pub(crate) min_isr: usize,
 }
 
+impl Located<'_> {
+    /// Whether the order of the replicas says who leads next, whatever the load. An operator may have put a
+    /// distant replica last, and a move puts those last that it removes.
+    pub(crate) fn keeps_replica_order(self) -> bool {
+        self.registration.marks.is_pinned || self.registration.is_reassigning()
+    }
+}
+
 /// Which brokers may become or stay leader in one decision.
 pub(crate) struct LeaderEligibility<'a> {
     pub(crate) may_lead: &'a dyn Fn(BrokerId) -> bool,
@@ -72,11 +80,23 @@ impl<'a> ReplicationControl<'a> {
         Some(Located { topic, partition, registration, min_isr })
     }
 
+    /// The same decisions on the newest image of `draft`. An election on it counts the leaderships that the
+    /// earlier ones have moved.
+    pub(crate) fn after<'b>(self, draft: &'b Draft) -> ReplicationControl<'b>
+    where
+        'a: 'b,
+    {
+        ReplicationControl::new(draft.image(), self.config)
+    }
+
     pub(crate) fn builder<'b>(
         self,
         located: Located<'b>,
         eligibility: &LeaderEligibility<'b>,
-    ) -> PartitionChangeBuilder<'b> {
+    ) -> PartitionChangeBuilder<'b>
+    where
+        'a: 'b,
+    {
         let Located { topic, partition, registration, min_isr } = located;
         let is_offline = |broker: &BrokerId| self.image.offline.contains(*broker, topic.id, partition);
         // After a restore no replica is lost, so the first one that returns must not replace the complete
@@ -98,6 +118,7 @@ impl<'a> ReplicationControl<'a> {
             forget_elr: false,
             newcomers: &[],
             without_store: self.without_store(located),
+            loads: (!located.keeps_replica_order()).then_some(&self.image.topics),
             offline: registration.replicas.iter().copied().filter(is_offline).collect(),
             may_lead: eligibility.may_lead,
             may_stay: eligibility.may_stay,
@@ -125,7 +146,7 @@ impl<'a> ReplicationControl<'a> {
             if !in_isr && !untrusted {
                 continue;
             }
-            let record = control.without_member(located, broker, loss, newcomers);
+            let record = control.after(draft).without_member(located, broker, loss, newcomers);
             record.into_iter().for_each(|record| draft.push(record));
         }
     }

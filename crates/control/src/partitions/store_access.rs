@@ -43,7 +43,8 @@ impl ReplicationControl<'_> {
         let mut moved = 0;
         if hands_over {
             let led = self.partitions().filter(|located| located.registration.leader == Some(broker));
-            for record in led.filter_map(|located| self.led_with_store(located, newcomers)) {
+            for located in led {
+                let Some(record) = self.after(&draft).led_with_store(located, newcomers) else { continue };
                 draft.push(record);
                 moved += 1;
             }

@@ -18,6 +18,7 @@ mod reassignments;
 mod restore;
 mod retention;
 mod schema_marks;
+mod spread;
 mod tiers;
 mod topics;
 mod trash;

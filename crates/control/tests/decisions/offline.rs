@@ -8,10 +8,12 @@ use klamm_types::*;
 
 use crate::context::*;
 
-/// Broker 1 leads partition 0 of `t`, broker 2 leads partition 1. Both have three replicas.
+/// Broker 1 leads partition 0 of `t`, broker 2 leads partition 1. Both have three replicas. Broker 3
+/// leads as many partitions as broker 2, so the replica order decides between them.
 fn cluster(min_isr: u16) -> Cluster {
     let mut cluster = Cluster::new(4);
     cluster.topic("t", min_isr, &[&[1, 2, 3], &[2, 1, 3]]);
+    cluster.topic("other", 1, &[&[3]]);
     cluster.set_level(4);
     cluster
 }

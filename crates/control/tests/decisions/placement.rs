@@ -34,6 +34,26 @@ fn brokers_with_fewer_replicas_get_more() {
     }
 }
 
+#[test]
+fn each_topic_of_a_request_is_even() {
+    for (count, factor) in (3..8).flat_map(|count| [(count, 2), (count, 3)]) {
+        let brokers = (0..count).map(|id| broker(id, None, true)).collect();
+        let mut placer = ReplicaPlacer::new(brokers, &mut SplitMix64::new(1));
+        for partitions in [1, 3, 12, 50, 6, 7, 20] {
+            let place =
+                |index| placer.place_in_topic(index, partitions, factor).expect("there are brokers enough");
+            let placements: Vec<_> = (0..partitions).map(place).collect();
+            let difference = |counted: usize| {
+                let has =
+                    |id| placements.iter().filter(|one| one.replicas[..counted].contains(&b(id))).count();
+                (0..count).map(has).max().unwrap_or(0) - (0..count).map(has).min().unwrap_or(0)
+            };
+            assert!(difference(1) <= 1, "leaders: {placements:?}");
+            assert!(difference(factor) <= 1, "replicas: {placements:?}");
+        }
+    }
+}
+
 proptest! {
     #[test]
     fn placement_is_spread_over_brokers_and_racks(

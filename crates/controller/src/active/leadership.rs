@@ -268,7 +268,7 @@ impl Leadership {
             let replication = ReplicationControl::new(self.appender.latest(), control);
             let moved = self.balancer.tick(&replication, control, now);
             if let Some(count @ 1..) = self.carry_out(moved).await? {
-                tracing::info!(count, "moved partition leadership to preferred replicas");
+                tracing::info!(count, "moved leaderships to preferred replicas or less busy brokers");
             }
         }
         let offset = Some(self.appender.last_offset());
