@@ -18,6 +18,7 @@ use tonic::service::Routes;
 
 use crate::active::{ActiveController, ActiveSettings, ControllerHandle};
 use crate::addresses;
+use crate::auto_join::AutoJoin;
 use crate::clock::Clock;
 use crate::controller::last_brokers::{LastBrokers, have_all_stopped};
 use crate::controller::tasks::ControllerTasks;
@@ -110,6 +111,7 @@ impl Controller {
         };
         let own = OwnState { reader: reader.clone(), lost, recovery_state: recovery_sender };
         let recovery = voter_recovery(&options, &raft, &transport, own, status_sender.clone());
+        let auto_join = AutoJoin::new(&options, &raft, &transport, &status);
         let parts = ControllerTasks { status: status_sender.clone() };
         let tasks = vec![
             parts.spawn("the active controller", active.run(mailboxes, shutdown.clone())),
@@ -119,6 +121,7 @@ impl Controller {
                 .spawn("the quorum's id", settle(identity.clone(), committed.clone(), status_sender.clone())),
             parts.spawn("the status", report(raft.clone(), committed.clone(), status_sender.clone())),
             parts.spawn("the start", become_ready(raft.clone(), status_sender, metrics.elections.clone())),
+            parts.spawn("the auto-join", auto_join.run(recovery_state.clone())),
         ];
         let routes = service::routes(ServiceDependencies {
             raft: raft.clone(),

@@ -32,6 +32,7 @@
 
 mod active;
 mod addresses;
+mod auto_join;
 mod clock;
 mod controller;
 mod detection;

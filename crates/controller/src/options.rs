@@ -95,6 +95,9 @@ pub struct ControllerOptions {
     pub voters: Vec<Voter>,
     /// Where to ask for the voters if [`voters`](Self::voters) is empty. Default: nowhere.
     pub bootstrap_servers: BootstrapServers,
+    /// With `controller.quorum.auto.join.enable`: the address at which the other controllers reach this one.
+    /// It then asks to be added if it is not a voter. Default none.
+    pub auto_join: Option<NodeAddress>,
     /// `metadata.log.dir`. The controller must open its log before other logs of the directory are opened.
     pub log_dir: Arc<LogDir>,
     /// The quorum that this node belongs to, shared with the other parts of the node. Default: none yet.
@@ -180,6 +183,7 @@ impl ControllerOptions {
             node_id,
             voters,
             bootstrap_servers: BootstrapServers::default(),
+            auto_join: None,
             log_dir,
             quorum: KnownQuorum::default(),
             may_be_new: true,

@@ -85,6 +85,11 @@ impl VoterRecoveryWatch {
     pub(crate) fn get(&self) -> VoterRecoveryState {
         *self.0.borrow()
     }
+
+    /// Waits until the recovery has ended; `false` if it has failed.
+    pub(crate) async fn becomes_whole(mut self) -> bool {
+        self.0.wait_for(|state| *state == VoterRecoveryState::Whole).await.is_ok()
+    }
 }
 
 /// The recovery state of a node that starts with `store`, and its watch.

@@ -68,7 +68,7 @@ pub use login::session::{ListenerSasl, ListenerSecurity, ListenerTls};
 pub use quotas::ThrottleTime;
 pub use schema_validation::{RefusalReason, SchemaSource, SchemaValidation};
 pub use server::blocking::CLIENT_BLOCKING_THREADS_MAX;
-pub use server::config::{ConfigError, SocketServerConfig};
+pub use server::config::{AddressLimits, ConfigError, SocketServerConfig};
 pub use server::listener::{Drained, Listener, ProtocolRouter, RunningListener};
 pub use server::metrics::{SocketServerCounts, SocketServerMetrics};
 pub use server::pending_connections::{PendingConnection, PendingConnections};

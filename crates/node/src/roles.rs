@@ -1,5 +1,6 @@
 //! Starts and stops the broker and the controller of a node, with their listeners.
 
+pub(crate) mod address_limits;
 pub(crate) mod broker;
 pub(crate) mod client_listeners;
 pub(crate) mod controller;

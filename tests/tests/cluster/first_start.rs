@@ -6,7 +6,7 @@ use std::process::Command;
 
 use klamm_protocol::Uuid;
 use klamm_protocol::messages::{AddRaftVoterRequest, add_raft_voter_request};
-use klamm_tests::cluster::Cluster;
+use klamm_tests::cluster::{Cluster, wait_for};
 use klamm_tests::node_process::{CLUSTER_ID, binary};
 
 use super::{SECOND, create, three};
@@ -30,11 +30,26 @@ async fn controllers_find_each_other_by_bootstrap_servers() {
 
     start_anew(&mut cluster, ["--standalone", "--no-initial-controllers", "--no-initial-controllers"]).await;
     assert_eq!(voters(&cluster).await, [1]);
-    for id in [2, 3] {
-        add_voter(&cluster, id).await;
-    }
+    add_voter(&cluster, 2).await;
+    the_last_controller_adds_itself(&mut cluster).await;
     survives_the_active_controller(&mut cluster, "added").await;
     a_damaged_controller_comes_back(&mut cluster, &format!("{:020}.log", 0)).await;
+}
+
+/// Restarts the third controller with auto-join.
+async fn the_last_controller_adds_itself(cluster: &mut Cluster) {
+    assert_eq!(voters(cluster).await, [1, 2]);
+    cluster.node(3).kill().unwrap();
+    let file = cluster.home(3).join("server.properties");
+    let settings = fs::read_to_string(&file).unwrap();
+    fs::write(&file, settings + "\ncontroller.quorum.auto.join.enable=true\n").unwrap();
+    cluster.node(3).restart().unwrap();
+    cluster.wait_ready().await.unwrap();
+    let joined = wait_for("three voters", 60 * SECOND, async || {
+        let voters = voters(cluster).await;
+        if voters == [1, 2, 3] { Ok(()) } else { Err(format!("{voters:?}")) }
+    });
+    joined.await.unwrap();
 }
 
 /// Flips a bit in a file of the first controller, whose settings name no other voter.

@@ -1,5 +1,6 @@
 //! Clients that misbehave or overload a node.
 
+pub(crate) mod addresses;
 pub(crate) mod expressions;
 pub(crate) mod floods;
 pub(crate) mod hostile;

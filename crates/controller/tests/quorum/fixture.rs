@@ -118,6 +118,8 @@ pub(crate) struct Cluster {
     /// Directories on real disks, for tests that measure memory, which in-memory disks would distort.
     real_disks: Option<TempDir>,
     pub(crate) founders: Vec<i32>,
+    /// Whether nodes started from now on add themselves to the voters.
+    pub(crate) auto_join: bool,
     /// Changes the options of all nodes started from now on.
     pub(crate) adjust: fn(&mut ControllerOptions),
     pub(crate) channels: ChannelPool,
@@ -155,6 +157,7 @@ impl Cluster {
             disks: (1..=count).map(|id| (id, disk())).collect(),
             real_disks: None,
             founders: (1..=count).collect(),
+            auto_join: false,
             adjust,
             channels: ChannelPool::default(),
             calls: runtime(),
@@ -189,6 +192,7 @@ impl Cluster {
             election_timeout_min_ms: 500,
             election_timeout_max_ms: 1_000,
         };
+        options.auto_join = self.auto_join.then(|| self.addresses[&id].clone());
         (self.adjust)(&mut options);
         options
     }

@@ -1,13 +1,14 @@
 //! Changes of the voters at runtime.
 
-use klamm_types::ErrorCode;
 use std::time::Duration;
 
 use bytes::Bytes;
+use klamm_controller::QuorumRole;
 use klamm_metadata::MetadataImage;
 use klamm_pb::controller::v1 as pb;
 use klamm_rpc::stubs::controller::v1::quorum_client::QuorumClient;
 use klamm_rpc::{Deadline, RpcError};
+use klamm_types::{ErrorCode, QuorumId};
 
 use crate::fixture::*;
 
@@ -74,6 +75,19 @@ impl Cluster {
         };
         let mut client = QuorumClient::new(self.channel(self.active()));
         self.calls.block_on(client.remove_voter(request)).unwrap().into_inner().refusal
+    }
+
+    /// Waits until the node itself knows that it is a voter.
+    fn wait_for_vote(&self, id: i32) {
+        self.wait_for(id, |status| status.is_ready && status.role != QuorumRole::Observer);
+    }
+
+    /// Commits a change, and waits until these nodes have applied it.
+    fn synchronize(&self, ids: &[i32]) {
+        let offset = accepted(self.submit(append("m", "x")));
+        for id in ids {
+            self.wait_for(*id, |status| status.committed_end_offset > offset);
+        }
     }
 
     fn voters(&self) -> Vec<i32> {
@@ -158,4 +172,79 @@ fn the_last_voter_stays() {
     let rejection = cluster.remove_voter(1, [0; 16]).unwrap();
     assert_eq!(rejection.code, i32::from(ErrorCode::InvalidRequest));
     accepted(cluster.submit(set("m", "k", "v")));
+}
+
+#[test]
+fn controllers_join_by_themselves_once_for_each_start() {
+    let mut cluster = Cluster::start(1);
+    cluster.active();
+    cluster.auto_join = true;
+    // Node 8 belongs to another cluster, and node 9 to another quorum.
+    cluster.adjust = |options| match options.node_id.0 {
+        8 => options.cluster_id = "other".to_owned(),
+        9 => assert!(options.quorum.settle(QuorumId([9; 16])).is_ok()),
+        _ => {}
+    };
+    for id in [8, 9, 2, 3] {
+        cluster.prepare(id);
+        cluster.start_node(id);
+    }
+    cluster.wait_for_vote(2);
+    cluster.wait_for_vote(3);
+    cluster.synchronize(&[2, 3]);
+    assert_eq!(cluster.voters(), [1, 2, 3]);
+
+    // Node 3 is removed while it runs, so only node 4 joins.
+    assert_eq!(cluster.remove_voter(3, [0; 16]), None);
+    cluster.prepare(4);
+    cluster.start_node(4);
+    cluster.wait_for_vote(4);
+    cluster.synchronize(&[2, 4]);
+    assert_eq!(cluster.voters(), [1, 2, 4]);
+
+    // Node 4 is removed while it is down, so its own log still lists it.
+    cluster.kill(4);
+    cluster.synchronize(&[2]);
+    assert_eq!(cluster.remove_voter(4, [0; 16]), None);
+    cluster.kill(3);
+    for id in [3, 4] {
+        cluster.start_node(id);
+    }
+    cluster.wait_for_vote(3);
+    cluster.wait_for_vote(4);
+    cluster.synchronize(&[2, 3, 4]);
+    assert_eq!(cluster.voters(), [1, 2, 3, 4]);
+    assert_eq!(cluster.observing_controllers(), [0; 0]);
+}
+
+#[test]
+fn auto_join_replaces_no_voter_and_shortens_no_recovery() {
+    let mut cluster = Cluster::start(3);
+    cluster.synchronize(&[1, 2, 3]);
+    cluster.auto_join = true;
+    cluster.kill(2);
+    cluster.kill(3);
+    let copy = cluster.disks.insert(2, disk()).unwrap();
+    cluster.start_node(2);
+    let status =
+        cluster.wait_for(2, |status| matches!(&status.awaited[..], [only] if only.starts_with("3@")));
+    assert!(!status.knows_quorum && status.role == QuorumRole::Observer, "{status:?}");
+    cluster.start_node(3);
+    cluster.wait_for_vote(2);
+
+    // The old disk runs as well, at another address.
+    let original = cluster.nodes.remove(&2).unwrap();
+    let address = cluster.addresses[&2].clone();
+    cluster.prepare(2);
+    cluster.disks.insert(2, copy);
+    cluster.start_node(2);
+    cluster.wait_for(2, |status| status.knows_quorum);
+    let _copy = cluster.nodes.insert(2, original);
+    cluster.addresses.insert(2, address);
+    cluster.prepare(4);
+    cluster.start_node(4);
+    cluster.wait_for_vote(4);
+    cluster.synchronize(&[1, 2, 3, 4]);
+    let ports: Vec<_> = cluster.describe().voters.iter().map(|voter| voter.port).collect();
+    assert_eq!(ports, [1, 2, 3, 4].map(|id| u32::from(cluster.addresses[&id].port)));
 }

@@ -24,6 +24,7 @@ pub(crate) struct LoginLimits {
     failures: Sensors<TokenBucket>,
     failure_rate_max: f64,
     principals: OpenConnections<Principal>,
+    connections_per_principal_max: usize,
 }
 
 impl fmt::Debug for LoginLimits {
@@ -37,7 +38,8 @@ impl LoginLimits {
         Self {
             failures: Sensors::new(FAILURE_WINDOW),
             failure_rate_max: f64::from(config.login_failure_rate_per_ip_max),
-            principals: OpenConnections::new(config.connections_per_principal_max),
+            principals: OpenConnections::new(),
+            connections_per_principal_max: config.connections_per_principal_max,
         }
     }
 
@@ -98,7 +100,7 @@ impl LoginTracker {
         self.is_admitted = true;
         let principal = session.principal();
         if principal != Principal::anonymous() {
-            let slot = limits.principals.try_enter(principal.clone());
+            let slot = limits.principals.try_enter(principal.clone(), limits.connections_per_principal_max);
             self.slot = Some(slot.ok_or(CloseCause::PrincipalConnections(principal))?);
         }
         Ok(())

@@ -1,7 +1,10 @@
 //! The settings of the socket server, under Kafka's names where Kafka has them.
 //!
-//! All settings are static: they are read when the broker starts. Settings marked *ours* do not exist in Kafka. They
-//! limit how much a client can make the broker hold.
+//! All settings but [`AddressLimits`] are static: they are read when the broker starts. Settings marked *ours* do not
+//! exist in Kafka. They limit how much a client can make the broker hold.
+
+use std::collections::HashMap;
+use std::net::IpAddr;
 
 use klamm_protocol::Budget;
 
@@ -23,8 +26,8 @@ pub struct SocketServerConfig {
     /// another one ends, as in Kafka. A listener that waits for a client counts as one connection. From 1;
     /// 2,147,483,647 by default.
     pub connections_max: usize,
-    /// `max.connections.per.ip`: the most open connections from one address. Further ones are closed at once. From 1;
-    /// 2,147,483,647 by default.
+    /// `max.connections.per.ip`: the most open connections from one address, until [`AddressLimits`] are set.
+    /// Further ones are closed at once. From 0; 2,147,483,647 by default.
     pub connections_per_ip_max: usize,
     /// Ours: the most open connections of one authenticated principal. Further ones are closed after their login.
     /// From 1; 2,147,483,647 by default.
@@ -75,6 +78,21 @@ impl Default for SocketServerConfig {
     }
 }
 
+/// The most open connections from each address.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AddressLimits {
+    /// `max.connections.per.ip`.
+    pub default: usize,
+    /// `max.connections.per.ip.overrides`, with its names resolved and without IPv4-mapped addresses.
+    pub overrides: HashMap<IpAddr, usize>,
+}
+
+impl AddressLimits {
+    pub(crate) fn of(&self, address: IpAddr) -> usize {
+        self.overrides.get(&address).copied().unwrap_or(self.default)
+    }
+}
+
 /// A setting outside its range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{name} is {value}, it must be from {min} to {max}")]
@@ -111,7 +129,7 @@ impl SocketServerConfig {
             ("socket.request.max.bytes", as_u64(self.request_bytes_max), as_u64(REQUEST_BYTES_MIN), int_max),
             ("connections.max.idle.ms", self.connections_idle_max_ms, 1, i64::MAX.unsigned_abs()),
             ("max.connections", as_u64(self.connections_max), 1, int_max),
-            ("max.connections.per.ip", as_u64(self.connections_per_ip_max), 1, int_max),
+            ("max.connections.per.ip", as_u64(self.connections_per_ip_max), 0, int_max),
             ("klamm.max.connections.per.principal", as_u64(self.connections_per_principal_max), 1, int_max),
             ("klamm.max.login.failure.rate.per.ip", self.login_failure_rate_per_ip_max.into(), 1, int_max),
             (
@@ -165,7 +183,7 @@ mod tests {
             ("socket.request.max.bytes", |config| config.request_bytes_max = 1 << 31),
             ("connections.max.idle.ms", |config| config.connections_idle_max_ms = 0),
             ("max.connections", |config| config.connections_max = 0),
-            ("max.connections.per.ip", |config| config.connections_per_ip_max = 0),
+            ("max.connections.per.ip", |config| config.connections_per_ip_max = 1 << 31),
             ("queued.max.request.bytes", |config| config.queued_request_bytes_max = 300 << 20),
             ("socket.listen.backlog.size", |config| config.listen_backlog = 0),
             ("requests.in.flight.max", |config| config.requests_in_flight_max = 1_001),

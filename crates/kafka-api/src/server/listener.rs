@@ -361,6 +361,12 @@ fn address_slot(server: &SocketServer, address: SocketAddr) -> Option<Connection
     let slot = server.address_slot(address.ip());
     if slot.is_none() {
         server.metrics.refused_per_ip();
+        if server.is_first_rejection(address.ip(), "connections of an address") {
+            tracing::warn!(
+                peer = %address,
+                "closed connection: its address has reached max.connections.per.ip, or its override of that limit"
+            );
+        }
     }
     slot
 }

@@ -9,20 +9,19 @@ use parking_lot::Mutex;
 /// Counts connections by a key. A key without connections has no entry.
 #[derive(Debug)]
 pub(crate) struct OpenConnections<K> {
-    max: usize,
     open: Arc<Mutex<HashMap<K, usize>>>,
 }
 
 impl<K: Hash + Eq + Clone> OpenConnections<K> {
-    pub(crate) fn new(max: usize) -> Self {
-        Self { max, open: Arc::default() }
+    pub(crate) fn new() -> Self {
+        Self { open: Arc::default() }
     }
 
-    /// `None` if `key` has reached the limit.
-    pub(crate) fn try_enter(&self, key: K) -> Option<ConnectionSlot<K>> {
+    /// `None` if `key` has `max` connections or more.
+    pub(crate) fn try_enter(&self, key: K, max: usize) -> Option<ConnectionSlot<K>> {
         let mut open = self.open.lock();
         let count = open.get(&key).copied().unwrap_or(0);
-        if count >= self.max {
+        if count >= max {
             return None;
         }
         open.insert(key.clone(), count + 1);
@@ -53,12 +52,12 @@ mod tests {
 
     #[test]
     fn slots_are_counted_per_key_and_come_back() {
-        let connections = OpenConnections::new(2);
-        let [first, second] = ["here"; 2].map(|key| connections.try_enter(key).unwrap());
-        assert!(connections.try_enter("here").is_none());
-        assert!(connections.try_enter("there").is_some());
+        let connections = OpenConnections::new();
+        let [first, second] = ["here"; 2].map(|key| connections.try_enter(key, 2).unwrap());
+        assert!(connections.try_enter("here", 2).is_none());
+        assert!(connections.try_enter("there", 2).is_some());
         drop(first);
-        assert!(connections.try_enter("here").is_some());
+        assert!(connections.try_enter("here", 2).is_some());
         drop(second);
         assert!(connections.open.lock().is_empty());
     }

@@ -1,5 +1,6 @@
 //! The state that all client listeners of one broker share.
 
+use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -8,13 +9,14 @@ use klamm_broker::Isolation;
 use klamm_protocol::ApiKey;
 use klamm_security::LoggedRejections;
 use klamm_types::DurationCounts;
+use parking_lot::RwLock;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use crate::dispatch::context::ConnectionId;
 use crate::dispatch::key_of;
 use crate::dispatch::table::ApiTable;
 use crate::login::limits::LoginLimits;
-use crate::server::config::{ConfigError, SocketServerConfig};
+use crate::server::config::{AddressLimits, ConfigError, SocketServerConfig};
 use crate::server::live_transports::LiveTransports;
 use crate::server::memory::MemoryPool;
 use crate::server::metrics::{RequestCounts, SocketServerCounts, SocketServerMetrics};
@@ -43,6 +45,7 @@ pub struct SocketServer {
     pub(crate) handshakes: PendingConnections,
     pub(crate) transports: LiveTransports,
     per_ip: OpenConnections<IpAddr>,
+    address_limits: RwLock<AddressLimits>,
     pub(crate) logins: LoginLimits,
     /// Whether the broker's isolation is recent.
     pub(crate) rejects_all: watch::Sender<bool>,
@@ -75,7 +78,11 @@ impl SocketServer {
             unsorted: PendingConnections::new(UNSORTED_CONNECTIONS_MAX),
             handshakes: PendingConnections::new(HANDSHAKES_MAX),
             transports: LiveTransports::default(),
-            per_ip: OpenConnections::new(config.connections_per_ip_max),
+            per_ip: OpenConnections::new(),
+            address_limits: RwLock::new(AddressLimits {
+                default: config.connections_per_ip_max,
+                overrides: HashMap::new(),
+            }),
             logins: LoginLimits::new(&config),
             rejects_all: watch::Sender::new(false),
             is_isolated: AtomicBool::new(false),
@@ -84,6 +91,11 @@ impl SocketServer {
             config,
             table,
         }))
+    }
+
+    /// Replaces the limits for new connections. As in Kafka, open ones stay, and count towards the new limits.
+    pub fn set_address_limits(&self, limits: AddressLimits) {
+        *self.address_limits.write() = limits;
     }
 
     /// A broker that is cut off from the cluster cannot name the new leaders, so it closes connections; clients then ask
@@ -158,10 +170,12 @@ impl SocketServer {
         self.connections.clone().try_acquire_owned().ok()
     }
 
-    /// A slot for a connection from `address`. `None` if `max.connections.per.ip` is reached.
+    /// A slot for a connection from `address`. `None` if the limit of that address is reached.
     pub(crate) fn address_slot(&self, address: IpAddr) -> Option<ConnectionSlot<IpAddr>> {
         // An IPv4 client may appear under its IPv4-mapped IPv6 address. Both count as one address.
-        self.per_ip.try_enter(address.to_canonical())
+        let address = address.to_canonical();
+        let limit = self.address_limits.read().of(address);
+        self.per_ip.try_enter(address, limit)
     }
 
     pub(crate) fn next_connection(&self) -> ConnectionId {

@@ -19,10 +19,12 @@ use klamm_security::sasl::SaslMechanism;
 use klamm_tier::TierConfig;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
+use tokio_util::sync::DropGuard;
 
 use crate::error::NodeError;
 use crate::monitoring::telemetry::Telemetry;
 use crate::registry::BrokerSchemas;
+use crate::roles::address_limits::LimitUpdater;
 use crate::roles::client_listeners::{BoundSockets, ServedListeners};
 use crate::roles::handlers::{HandlerDependencies, socket_server};
 use crate::roles::sockets::host_name;
@@ -74,6 +76,9 @@ pub(crate) struct BrokerRole {
     data: Handle,
     bound: Option<BoundSockets>,
     served: Option<ServedListeners>,
+    limits: LimitUpdater,
+    /// Ends the task of `limits` when it is dropped.
+    limits_task: Option<DropGuard>,
     security: BTreeMap<String, ListenerSecurity>,
     renewal: Arc<Renewal>,
     first_users: Vec<FirstUser>,
@@ -136,6 +141,8 @@ impl BrokerRole {
         let registration_timeout =
             (!config.roles.controller).then(|| derived::registration_timeout(&config.settings));
         Ok(Self {
+            limits: LimitUpdater::new(config, &broker, &socket_server),
+            limits_task: None,
             broker,
             coordinators,
             socket_server,
@@ -203,6 +210,7 @@ impl BrokerRole {
             // The metadata may name other stores than the settings do.
             tokio::task::block_in_place(|| self.renewal.start())?;
             keep_fresh(&self.renewal, Renewal::refresh);
+            self.limits_task = Some(self.limits.clone().start().await);
             let routes = self.coordinators.add_routes(self.broker.replica_routes());
             // On the control runtime, which still runs then.
             tokio::spawn(disconnect_when_blocked(self.broker.is_blocked(), Arc::clone(&self.socket_server)));

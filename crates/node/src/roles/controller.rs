@@ -31,7 +31,7 @@ use crate::security::audit::ElectionAudit;
 use crate::security::node_links::NodeLinks;
 use crate::settings::derived::DerivedSettings;
 use crate::settings::endpoint::Endpoint;
-use crate::settings::node_config::NodeConfig;
+use crate::settings::node_config::{NodeConfig, own_voter};
 use crate::settings::schema::TableSchema;
 use crate::storage::controller_dir;
 use crate::tasks;
@@ -92,6 +92,10 @@ impl ControllerRole {
         let settings = &config.settings;
         let mut options = ControllerOptions::new(cluster_id, config.node_id, voters(config), log_dir, schema);
         options.bootstrap_servers = bootstrap_servers(config);
+        if settings.get(keys::CONTROLLER_QUORUM_AUTO_JOIN_ENABLE) {
+            let own = own_voter(config);
+            options.auto_join = Some(NodeAddress::new(own.host, own.port));
+        }
         options.may_be_new = may_be_new;
         options.control = derived.control.clone();
         options.timing = derived.timing;

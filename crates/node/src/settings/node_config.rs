@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use klamm_config::{Key, ServerSettings, keys};
+use klamm_config::{BrokerLayers, ConnectionLimits, Key, ServerSettings, keys};
 use klamm_security::Secret;
 use klamm_security::jaas::JaasModule;
 use klamm_security::sasl::SaslMechanism;
@@ -22,6 +22,7 @@ mod logins;
 mod roles;
 
 pub use initial_controllers::InitialControllers;
+pub(crate) use initial_controllers::own_voter;
 pub use listeners::ListenerPlan;
 pub use roles::Roles;
 
@@ -128,6 +129,7 @@ impl NodeConfig {
         let listeners = ListenerPlan::read(loaded, roles)?;
         let quorum = quorum(loaded, roles, node_id, &listeners)?;
         check_timeouts(loaded)?;
+        check_connection_limits(loaded)?;
         let log_dirs = dirs::log_dirs(loaded)?;
         let metadata_dir = dirs::metadata_dir(loaded)?;
         let metadata_dir = metadata_dir.or_else(|| log_dirs.first().cloned()).unwrap_or_default();
@@ -229,6 +231,13 @@ fn check_timeouts(loaded: &LoadedSettings) -> Result<(), ConfigError> {
     Ok(())
 }
 
+fn check_connection_limits(loaded: &LoadedSettings) -> Result<(), ConfigError> {
+    match ConnectionLimits::of(BrokerLayers { own: &(), all: &(), started_with: &loaded.settings }) {
+        Ok(_) => Ok(()),
+        Err(error) => Err(loaded.unfit(error.name, format!("must be {}", error.allowed))),
+    }
+}
+
 fn quorum(
     loaded: &LoadedSettings,
     roles: Roles,
@@ -252,9 +261,11 @@ fn quorum(
     if !roles.controller {
         return Ok(Quorum { voters: Vec::new(), addresses, may_found: false });
     }
-    // A single voter must be this node. Several controllers ask each other for their ids.
+    // A single voter must be this node, unless the node may join that one. Several controllers ask each other
+    // for their ids.
+    let may_join = loaded.settings.get(keys::CONTROLLER_QUORUM_AUTO_JOIN_ENABLE);
     match (addresses.as_slice(), listeners.controller.first()) {
-        ([NodeAddress { host, port }], Some(own)) if *port == own.port => {
+        ([NodeAddress { host, port }], Some(own)) if *port == own.port && !may_join => {
             let only = Voter { id: node_id.0, host: host.clone(), port: *port };
             Ok(Quorum { voters: vec![only], addresses, may_found: false })
         }

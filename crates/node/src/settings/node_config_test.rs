@@ -209,3 +209,22 @@ fn what_is_no_path_here_makes_no_directory() {
     let config = load(&ALONE, &["log.dirs=/mnt/it's 1/a$,data", "metadata.log.dir=/m:1"]).unwrap();
     assert_eq!(config.log_dirs, [PathBuf::from("/mnt/it's 1/a$"), PathBuf::from("data")]);
 }
+
+#[test]
+fn no_connections_for_each_address_need_overrides() {
+    let error = error_of(&["max.connections.per.ip=0"]);
+    assert!(error.contains("at least 1 while max.connections.per.ip.overrides is empty"), "{error}");
+    assert!(load(&ALONE, &["max.connections.per.ip=0", "max.connections.per.ip.overrides=::1:5"]).is_ok());
+}
+
+#[test]
+fn a_controller_with_auto_join_does_not_take_the_only_bootstrap_server_for_itself() {
+    let more = [
+        "controller.quorum.bootstrap.servers=c1:9093",
+        "controller.quorum.auto.join.enable=true",
+        "advertised.listeners=PLAINTEXT://c2:9092,CONTROLLER://c2:9093",
+    ];
+    let config = load(&ALONE[..4], &more).unwrap();
+    assert_eq!(config.quorum.voters, []);
+    assert_eq!(own_voter(&config).to_string(), "1@c2:9093");
+}

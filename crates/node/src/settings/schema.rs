@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use klamm_config::{
-    BrokerLayers, DynamicError, Kind, MEMBER_LOCKS_SETTING, ServerSettings, Table, ValueError,
-    check_dynamic_server, check_group, check_group_settings, check_topic, keys,
+    BrokerLayers, ConnectionLimits, DynamicError, Kind, MEMBER_LOCKS_SETTING, ServerSettings, Table,
+    ValueError, check_dynamic_server, check_group, check_group_settings, check_topic, keys,
 };
 use klamm_control::{ConfigSchema, ConfigValueError};
 use klamm_kafka_api::is_internal;
@@ -57,6 +57,34 @@ impl TableSchema {
         };
         Err(ConfigValueError::BadValue { key: key.to_owned(), value: "true".to_owned(), allowed })
     }
+
+    /// A broker of 0.3.0 would ignore dynamic limits on connections, and no change may lock out all clients of
+    /// a broker. This node's settings stand in for those that the brokers were started with.
+    fn check_connection_limits(
+        &self,
+        image: &MetadataImage,
+        resource: &ConfigResource,
+        settings: &BTreeMap<String, String>,
+    ) -> Result<(), ConfigValueError> {
+        let is_changed =
+            |key: &&str| settings.get(*key).map(String::as_str) != image.configs.value(resource, key);
+        let Some(key) = ConnectionLimits::SETTINGS.into_iter().find(is_changed) else { return Ok(()) };
+        require_feature(image, settings, key)?;
+        let stored =
+            |resource: &ConfigResource| image.configs.resource(resource).cloned().unwrap_or_default();
+        let check = |own: &BTreeMap<String, String>, all: &BTreeMap<String, String>| {
+            let layers = BrokerLayers { own, all, started_with: &self.started_with };
+            ConnectionLimits::of(layers).map(drop).map_err(bad_value)
+        };
+        if *resource != ConfigResource::BrokerDefault {
+            return check(settings, &stored(&ConfigResource::BrokerDefault));
+        }
+        check(&BTreeMap::new(), settings)?;
+        image
+            .cluster
+            .brokers()
+            .try_for_each(|broker| check(&stored(&ConfigResource::Broker(broker.id)), settings))
+    }
 }
 
 fn topic_config(defaults: &LogConfig, settings: &BTreeMap<String, String>) -> LogConfig {
@@ -82,15 +110,16 @@ fn check_defaults(image: &MetadataImage, defaults: &LogConfig) -> Result<(), Rem
     Err(RemoteConflict { name: "log.cleanup.policy", value: defaults.cleanup_policy.to_string(), rule })
 }
 
-/// A broker of 0.3.0 would ignore the limit on a member's locks. No such broker is in a cluster that has
+/// Refuses a value of `key`, which a broker of 0.3.0 would ignore. No such broker is in a cluster that has
 /// [`DELETION_VERSION`], and that feature cannot be lowered.
-fn check_member_locks(
+fn require_feature(
     image: &MetadataImage,
     settings: &BTreeMap<String, String>,
+    key: &str,
 ) -> Result<(), ConfigValueError> {
-    match settings.get(MEMBER_LOCKS_SETTING) {
+    match settings.get(key) {
         Some(value) if image.features.level(DELETION_VERSION) == 0 => Err(ConfigValueError::BadValue {
-            key: MEMBER_LOCKS_SETTING.to_owned(),
+            key: key.to_owned(),
             value: value.clone(),
             allowed: format!(
                 "it needs the feature {DELETION_VERSION}; raise it with `klamm cluster upgrade`"
@@ -184,7 +213,10 @@ impl ConfigSchema for TableSchema {
     ) -> Result<(), ConfigValueError> {
         match resource {
             ConfigResource::Topic(topic) => self.check_validation(image, topic.as_str(), settings)?,
-            ConfigResource::Group(_) => check_member_locks(image, settings)?,
+            ConfigResource::Group(_) => require_feature(image, settings, MEMBER_LOCKS_SETTING)?,
+            ConfigResource::Broker(_) | ConfigResource::BrokerDefault => {
+                self.check_connection_limits(image, resource, settings)?;
+            }
             _ => {}
         }
         let has_store = self.started_with.get(keys::REMOTE_LOG_STORAGE_SYSTEM_ENABLE);
@@ -339,6 +371,17 @@ mod tests {
         };
         assert!(check(MEMBER_LOCKS_SETTING).unwrap_err().to_string().contains("klamm cluster upgrade"));
         assert_eq!(check("share.delivery.count.limit"), Ok(()));
+    }
+
+    #[test]
+    fn dynamic_limits_on_connections_are_refused_while_older_nodes_may_run() {
+        let schema = TableSchema::new(Arc::default());
+        for (name, value) in ConnectionLimits::SETTINGS.into_iter().zip(["5", "app:5"]) {
+            let settings = BTreeMap::from([(name.to_owned(), value.to_owned())]);
+            let checked =
+                schema.validate_change(&MetadataImage::default(), &ConfigResource::BrokerDefault, &settings);
+            assert!(checked.unwrap_err().to_string().contains("klamm cluster upgrade"), "{name}");
+        }
     }
 
     #[test]

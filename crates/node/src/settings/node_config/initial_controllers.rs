@@ -88,7 +88,7 @@ fn of_file(path: &Path, problem: &dyn std::fmt::Display) -> StorageError {
 
 /// This node at the address that its settings give: as the only bootstrap server, as advertised, or as it
 /// listens.
-fn own_voter(config: &NodeConfig) -> Voter {
+pub(crate) fn own_voter(config: &NodeConfig) -> Voter {
     let id = config.node_id.0;
     if let Some(own) = config.quorum.voters.iter().find(|voter| voter.id == id) {
         return own.clone();

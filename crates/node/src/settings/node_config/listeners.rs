@@ -199,7 +199,7 @@ fn advertised(
     }
     let listed = endpoints(loaded, ADVERTISED)?;
     let known: BTreeSet<_> = clients.iter().map(|endpoint| endpoint.name.as_str()).collect();
-    // Advertised controller listeners are ignored, because voters are found through controller.quorum.voters.
+    // Brokers do not register advertised controller listeners; the quorum has the addresses of its voters.
     let listed = listed.into_iter().filter(|endpoint| !controller_names.contains(&endpoint.name));
     let mut advertised = Vec::new();
     for endpoint in listed {
