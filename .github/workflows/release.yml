@@ -12,10 +12,19 @@ jobs:
   dist:
     strategy:
       matrix:
-        # A program for Linux needs the glibc that it was built with, so these are old.
-        runner: [ubuntu-22.04, ubuntu-22.04-arm, macos-15]
+        # A program for Linux needs the glibc that it was built with, so it is built in Debian 11, which has 2.31.
+        # That image has all that the build needs. The runner brings its own Node for the actions, which needs 2.28.
+        include:
+          - { runner: ubuntu-24.04, image: "rust:1.95-bullseye" }
+          - { runner: ubuntu-24.04-arm, image: "rust:1.95-bullseye" }
+          - { runner: macos-15, image: "" }
     runs-on: ${{ matrix.runner }}
+    # A job with an empty image runs without a container.
+    container: ${{ matrix.image }}
     timeout-minutes: 60
+    env:
+      # The checkout belongs to another user than the container's, so git would not name its commit.
+      KLAMM_COMMIT: ${{ github.sha }}
     steps:
       - uses: actions/checkout@v4
       - run: rustup toolchain install
@@ -52,8 +61,27 @@ jobs:
           name: image-${{ matrix.architecture }}
           path: image/
 
+  chart:
+    # This runner has Helm.
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v4
+      - name: Check that the tag is the version of the chart and of its image
+        run: |
+          helm show chart deploy/helm/klamm | grep -Fx "version: ${GITHUB_REF_NAME#v}"
+          helm show chart deploy/helm/klamm | grep -Fx "appVersion: ${GITHUB_REF_NAME#v}"
+      - name: Package the chart
+        run: |
+          helm package deploy/helm/klamm --destination chart
+          cd chart && sha256sum klamm* > SHA256SUMS
+      - uses: actions/upload-artifact@v4
+        with:
+          name: chart
+          path: chart/
+
   release:
-    needs: [dist, image]
+    needs: [dist, image, chart]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:
