@@ -42,14 +42,16 @@ impl RestoreControl<'_> {
             active: true,
             load: BrokerLoad::default(),
         });
-        let mut placer = ReplicaPlacer::new(usable.collect(), randomness);
+        let mut placer = (!brokers.is_empty()).then(|| ReplicaPlacer::new(usable.collect(), randomness));
         let mut draft = Draft::new(&MetadataImage::empty());
         for mut record in snapshot_records(self.image).filter(outlives_the_disks) {
             if let MetadataRecord::PartitionCreated { topic, partition, registration } = &mut record {
                 let index = usize::try_from(partition.0).unwrap_or(0);
                 let count = self.image.topics.topic(*topic).map_or(0, |topic| topic.partition_count());
                 let replicas = registration.target_replicas();
-                let placed = placer.place_in_topic(index, count, replicas.len().min(brokers.len()));
+                let factor = replicas.len().min(brokers.len());
+                let placed =
+                    placer.as_mut().and_then(|placer| placer.place_in_topic(index, count, factor).ok());
                 let replicas = placed.map_or(replicas, |placement| placement.replicas);
                 *registration = PartitionRegistration {
                     leader_epoch: registration.leader_epoch,
