@@ -29,7 +29,7 @@ use klamm_types::{BrokerId, Offset, PartitionId, Timestamp, TopicId, TopicName, 
 use serde_json::{Value, json};
 use tokio::process::Command;
 
-use crate::topic::until;
+use crate::topic::{Topic, until};
 use crate::uploads::until_alarm;
 use crate::{PATIENCE, nodes};
 
@@ -294,8 +294,13 @@ async fn the_command_line_shows_both_tiers_and_finds_a_damaged_object() {
     until_alarm(&cluster, "object-damaged", Some("orders-0 from offset 5 to 9")).await;
     let known = cluster.home(1).join("data").join(REMOTE_DAMAGE_FILE);
     until("the damage is stored", async || known.exists()).await;
+    // As in Kafka, the crash of the only replica undoes a trim that is not stored yet.
+    let orders = Topic::open(&cluster, &store, "orders").await;
+    let has_trim = async || orders.pointer(&cluster).is_some_and(|pointer| pointer.start == Offset(1));
+    until("the trim is stored", has_trim).await;
     kill_and_restart(&mut cluster).await;
     until_alarm(&cluster, "object-damaged", Some("orders-0 from offset 5 to 9")).await;
+    orders.until_offset(OffsetSpec::Earliest, 1).await;
     store.objects().put(&key, intact.clone()).await.unwrap();
     until_alarm(&cluster, "object-damaged", None).await;
     until("the damage is forgotten", async || !known.exists()).await;
