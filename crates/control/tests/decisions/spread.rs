@@ -245,7 +245,7 @@ fn new_topics_with_two_replicas_or_more_can_always_spread() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 32, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 100, failure_persistence: None, ..ProptestConfig::default() })]
 
     /// After each single failure, the busiest broker leads at most a tenth or one partition more than the even
     /// share, unless no choice of leaders among the in-sync replicas is better.
