@@ -1,9 +1,11 @@
-//! Linters for the Python, JavaScript and workflows of this repository, and type checkers for what is not a test.
+//! Linters for the Python, JavaScript, workflows and Helm chart of this repository, and type checkers for what is
+//! not a test.
 
 #![allow(clippy::unwrap_used, reason = "a test may unwrap")]
 
 use std::process::Command;
 
+use klamm_tests::node_process::binary;
 use klamm_tests::skip;
 use klamm_tests::tools::{self, NodePackages, PythonEnvironment};
 
@@ -32,6 +34,18 @@ fn workflows_pass_actionlint() {
     let Some(actionlint) = skip::unless("workflows_pass_actionlint", actionlint) else { return };
     // Without the linters that it would take from the machine, in any version.
     check(Command::new(actionlint).args(["-shellcheck=", "-pyflakes="]), ".github/workflows/*.yml");
+}
+
+#[test]
+fn the_helm_chart_passes_its_checks() {
+    let test = "the_helm_chart_passes_its_checks";
+    let Some(helm) = skip::unless(test, tools::conda_program("kubernetes-helm", "4.2.0")) else { return };
+    let Some(python) = skip::unless(test, PythonEnvironment::with("yaml", &["pyyaml==6.0.3"])) else {
+        return;
+    };
+    let mut checks = python.command();
+    checks.env("HELM", helm.with_file_name("helm")).env("KLAMM_BIN", binary().unwrap());
+    run(checks.arg("tests/helm/test_chart.py"));
 }
 
 /// Runs a checker on the tracked files that match `pattern`.

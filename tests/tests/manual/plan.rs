@@ -35,6 +35,7 @@ const NOT_RUN: &[&str] = &[
     // the manifest and the package.
     "docker ",
     "git ls-files | tar",
+    "helm ",
     "kubectl ",
     "apt ",
     "sudo ",

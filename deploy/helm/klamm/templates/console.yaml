@@ -4,7 +4,6 @@
 {{- if .Values.tls.enabled }}
 {{- $_ := merge $client (dict "ssl.truststore.type" "PEM" "ssl.truststore.location" "/run/klamm-tls/ca.crt") }}
 {{- end }}
-{{- if .Values.auth.enabled }}{{ $_ := set $client "sasl.mechanism" "SCRAM-SHA-512" }}{{ end }}
 {{- $properties := include "klamm.properties" $client -}}
 # The console has no password of its own: it connects as the user who has logged in.
 apiVersion: v1

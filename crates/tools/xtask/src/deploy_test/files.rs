@@ -29,7 +29,7 @@ pub(super) fn check(workspace: &Workspace, program: &Path) -> anyhow::Result<()>
     let checker = workspace.target.join("tools/deploy-check");
     write_checker(&checker, program)?;
     let mut settings = Command::new(python.join("python"));
-    settings.arg("crates/tools/xtask/src/deploy_test/settings.py").arg(&checker).args([MANIFEST, COMPOSE]);
+    settings.arg("crates/tools/xtask/src/deploy_test/settings.py").arg(&checker).arg(COMPOSE);
     command::run(settings.current_dir(root))?;
 
     let promtool = foreign_tools::prometheus(workspace)?.join("promtool");

@@ -1,8 +1,8 @@
-"""Asks the program whether it would start with the settings that files of `deploy/` give each node.
+"""Asks the program whether it would start with the settings that the compose file gives each node.
 
-usage: settings.py DIRECTORY FILE...
+usage: settings.py DIRECTORY FILE
 
-Each file is a compose file or holds Kubernetes manifests. DIRECTORY has a `klamm` that only checks its settings.
+DIRECTORY has a `klamm` that only checks its settings.
 """
 
 import os
@@ -21,37 +21,8 @@ Node = tuple[list[str], dict[str, str]]
 NODES = 5
 
 
-def expand(value: str, known: dict[str, str]) -> str:
-    """Replaces each $(NAME). A variable that is not there yet stays as it is written."""
-    return re.sub(r"\$\((\w+)\)", lambda found: known.get(found[1], found[0]), value)
-
-
-def check_secret(pod: dict[str, Any], file: str) -> None:
-    """The cluster secret must be in a mounted Secret."""
-    volumes = [volume["name"] for volume in pod["volumes"] if "secret" in volume]
-    mounts = [mount["mountPath"] for mount in pod["containers"][0]["volumeMounts"] if mount["name"] in volumes]
-    if os.path.dirname(file) not in mounts:
-        sys.exit(f"{file} is not in a mounted Secret")
-
-
-def pods(manifest: dict[str, Any]) -> Iterator[Node]:
-    """The commands and variables of all pods of a StatefulSet, as Kubernetes fills them in."""
-    name, spec = manifest["metadata"]["name"], manifest["spec"]
-    (container,) = spec["template"]["spec"]["containers"]
-    for number in range(NODES):
-        fields = {"metadata.name": f"{name}-{number}", "metadata.namespace": "default"}
-        variables: dict[str, str] = {}
-        for variable in container["env"]:
-            value = variable.get("value")
-            if value is None:
-                value = fields[variable["valueFrom"]["fieldRef"]["fieldPath"]]
-            variables[variable["name"]] = expand(value, variables)
-        check_secret(spec["template"]["spec"], variables["KAFKA_KLAMM_NODE_SECRET_FILE"])
-        yield container["command"], variables
-
-
 def nodes(compose: dict[str, Any]) -> Iterator[Node]:
-    """The same of the services that have settings; variables of the compose file have their defaults."""
+    """The services that have settings; variables of the compose file have their defaults."""
     for service in compose["services"].values():
         settings = service.get("environment", {})
         if "KAFKA_NODE_ID" in settings:
@@ -73,26 +44,23 @@ def write_secret(directory: str) -> str:
     return path
 
 
-def main(directory: str, *files: str) -> None:
+def main(directory: str, file: str) -> None:
     secret = write_secret(directory)
-    for file in files:
-        with open(file, encoding="utf-8") as text:
-            documents = list(yaml.safe_load_all(text))
-        found = [node for document in documents if document.get("kind") == "StatefulSet" for node in pods(document)]
-        found += [node for document in documents if "services" in document for node in nodes(document)]
-        said = []
-        for command, variables in found:
-            environment = {"PATH": f"{directory}:/usr/bin:/bin", **image_variables(), **variables}
-            if "KAFKA_KLAMM_NODE_SECRET_FILE" not in environment or environment["KAFKA_KLAMM_NODE_TLS"] != "enforced":
-                sys.exit(f"{file}: the links between nodes are open")
-            environment["KAFKA_KLAMM_NODE_SECRET_FILE"] = secret
-            checked = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
-            if checked.returncode != 0 or "warn" in checked.stderr.lower():
-                sys.exit(f"{file}: {checked.stdout}{checked.stderr}")
-            said.append(checked.stdout.strip())
-        if len(said) != NODES or len(set(said)) != NODES:
-            sys.exit(f"{file}: {NODES} nodes with ids of their own were expected: {said}")
-        print(f"{file}: {'; '.join(said)}")
+    with open(file, encoding="utf-8") as text:
+        found = list(nodes(yaml.safe_load(text)))
+    said = []
+    for command, variables in found:
+        environment = {"PATH": f"{directory}:/usr/bin:/bin", **image_variables(), **variables}
+        if "KAFKA_KLAMM_NODE_SECRET_FILE" not in environment or environment["KAFKA_KLAMM_NODE_TLS"] != "enforced":
+            sys.exit(f"{file}: the links between nodes are open")
+        environment["KAFKA_KLAMM_NODE_SECRET_FILE"] = secret
+        checked = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
+        if checked.returncode != 0 or "warn" in checked.stderr.lower():
+            sys.exit(f"{file}: {checked.stdout}{checked.stderr}")
+        said.append(checked.stdout.strip())
+    if len(said) != NODES or len(set(said)) != NODES:
+        sys.exit(f"{file}: {NODES} nodes with ids of their own were expected: {said}")
+    print(f"{file}: {'; '.join(said)}")
 
 
 main(*sys.argv[1:])

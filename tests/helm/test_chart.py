@@ -1,0 +1,272 @@
+"""Checks the Helm chart without Kubernetes: what it renders, what it refuses, and what its scripts do."""
+
+import functools
+import json
+import os
+import re
+import shlex
+import subprocess
+import tempfile
+import unittest
+from pathlib import Path
+
+import yaml  # type: ignore[import-untyped, unused-ignore]
+from chart import CHART, ROOT, Object, Outcome, Pod, helm, parse, read, template
+
+EVERYTHING: Object = yaml.safe_load(read(Path(__file__).with_name("everything.yaml")))
+MANIFEST = ROOT / "deploy/kubernetes/klamm.yaml"
+# The manifest is written by hand up to this line.
+MARKER = "# The rest is generated from the chart, with values.yaml of this directory; a test compares.\n"
+PASSWORD = 'a"b\\c,d] $(e) & f'
+CHECK = f'exec {shlex.quote(os.environ["KLAMM_BIN"])} "$@" --check'
+
+
+@functools.cache
+def release(count: int) -> dict[str, Object]:
+    """The default release with this many nodes."""
+    return parse(template({"replicaCount": count}))
+
+
+@functools.cache
+def everything() -> str:
+    return template(EVERYTHING)
+
+
+@functools.cache
+def secrets() -> dict[str, dict[str, str]]:
+    with tempfile.TemporaryDirectory() as directory:
+        request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=klamm -days 90"
+        names = "subjectAltName=DNS:*.klamm-nodes.shop.svc,DNS:*.example.com"
+        command = [*request.split(), "-addext", names, "-keyout", "key", "-out", "crt"]
+        subprocess.run(command, cwd=directory, capture_output=True, check=True)
+        # A file need not end with a line break.
+        key = read(Path(directory, "key")).strip()
+        certificate = read(Path(directory, "crt"))
+    return {
+        "klamm-nodes": {"secret": "0123456789abcdef" * 3},
+        "klamm-admin": {"password": PASSWORD + "\n"},
+        "klamm-tls": {"tls.key": key, "tls.crt": certificate, "ca.crt": certificate},
+        "source": {"mirror.properties": "security.protocol=SSL"},
+    }
+
+
+class Files(unittest.TestCase):
+    def test_helm_lint_passes(self) -> None:
+        for values in [{}, EVERYTHING]:
+            done = helm("lint", "--strict", values=values)
+            self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
+
+    def test_the_version_and_the_alerts_are_those_of_the_workspace(self) -> None:
+        (version,) = re.findall(r'^version = "(.*)"$', read(ROOT / "Cargo.toml"), re.MULTILINE)
+        chart = yaml.safe_load(read(CHART / "Chart.yaml"))
+        self.assertEqual([chart["version"], chart["appVersion"]], [version, version])
+        alerts = read(ROOT / "deploy/monitoring/alerts.yml")
+        self.assertEqual(read(CHART / "files/alerts.yml"), alerts, "copy deploy/monitoring/alerts.yml into the chart")
+        self.assertEqual(parse(everything())["PrometheusRule/klamm"]["spec"], yaml.safe_load(alerts))
+
+    def test_the_manifest_is_generated_from_the_chart(self) -> None:
+        text = template(yaml.safe_load(read(MANIFEST.with_name("values.yaml"))), "--no-hooks")
+        text = re.sub(r"^(# Source: .*)?\n", "", text, flags=re.MULTILINE)
+        wanted = read(MANIFEST).split(MARKER)[0] + MARKER + text
+        if read(MANIFEST) != wanted:
+            copy = Path(tempfile.gettempdir(), "klamm-manifest.yaml")
+            copy.write_text(wanted)
+            self.fail(f"the manifest is out of date; run: cp {copy} {MANIFEST.relative_to(ROOT)}")
+
+    def test_the_values_in_the_manual_are_valid(self) -> None:
+        page = read(ROOT / "docs/operate/kubernetes.md")
+        blocks = re.findall(r"^```yaml\n(.*?)^```", page, re.MULTILINE | re.DOTALL)
+        self.assertGreater(len(blocks), 3)
+        template(yaml.safe_load("".join(blocks)))
+
+
+class Templates(unittest.TestCase):
+    def test_the_same_values_give_the_same_bytes(self) -> None:
+        self.assertEqual(template(EVERYTHING, "--is-upgrade"), everything())
+        for file in CHART.glob("templates/*"):
+            self.assertNotRegex(read(file), r"\{\{[^}]*\b(lookup|rand[A-Z]\w*|uuidv4|gen[A-Z]\w*|now|Revision)\b")
+
+    def test_scaling_restarts_no_pod_and_a_setting_restarts_the_nodes(self) -> None:
+        five = parse(everything())
+        six = parse(template({**EVERYTHING, "replicaCount": 6}))
+        for name in ["StatefulSet/klamm", "Deployment/klamm-console", "Deployment/klamm-mirror"]:
+            self.assertEqual(five[name]["spec"]["template"], six[name]["spec"]["template"])
+        changed = parse(template({"config": {"num.partitions": 2}}))["StatefulSet/klamm"]
+        self.assertNotEqual(changed["spec"]["template"], release(3)["StatefulSet/klamm"]["spec"]["template"])
+
+    def test_what_kubernetes_cannot_change_is_as_in_the_released_manifest(self) -> None:
+        claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "100Gi"}}}
+        fixed = {
+            "serviceName": "klamm-nodes",
+            "podManagementPolicy": "Parallel",
+            "selector": {"matchLabels": {"app.kubernetes.io/name": "klamm"}},
+            "volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": claim}],
+        }
+        for objects in [parse(read(MANIFEST)), release(3)]:
+            spec = objects["StatefulSet/klamm"]["spec"]
+            self.assertEqual({key: spec[key] for key in spec if key not in ["replicas", "template"]}, fixed)
+
+    def test_only_nodes_match_the_selector_and_only_they_get_the_private_key(self) -> None:
+        pods = {name: found.get("spec", {}).get("template") for name, found in parse(everything()).items()}
+        pods = {name: pod for name, pod in pods.items() if pod}
+        self.assertEqual(len(pods), 6)
+        for name, pod in pods.items():
+            is_node = name == "StatefulSet/klamm"
+            self.assertEqual(pod["metadata"]["labels"]["app.kubernetes.io/name"] == "klamm", is_node)
+            for volume in pod["spec"].get("volumes", []):
+                if volume["name"] == "tls":
+                    self.assertEqual("tls.key" in [item["key"] for item in volume["secret"]["items"]], is_node)
+
+    def test_the_job_creates_only_the_secrets_that_the_values_do_not_name(self) -> None:
+        (container,) = parse(everything())["Job/klamm-secrets"]["spec"]["template"]["spec"]["containers"]
+        for argument in ["--random=klamm-admin/password", "--host=*.klamm-nodes.shop.svc", "--host=kafka-4.example.com"]:
+            self.assertIn(argument, container["args"])
+        named = template({"existingSecret": "a", "tls": {"existingSecret": "b"}, "auth": {"existingSecret": "c"}})
+        self.assertNotRegex(named, "(?<!/)klamm-(secrets|admin|tls)")
+
+    def test_a_misspelt_value_is_an_error_at_every_level(self) -> None:
+        schema = json.loads(read(CHART / "values.schema.json"))["properties"]
+        groups = [name for name, value in yaml.safe_load(read(CHART / "values.yaml")).items() if isinstance(value, dict)]
+        free = {"config", "nodeSelector", "podSecurityContext", "podAnnotations", "podLabels"}
+        self.assertLessEqual(set(groups), set(schema))
+        values: Object = {name: {f"wrong-{name}": 1} for name in groups if name not in free}
+        values["provisioning"]["topics"] = [{"name": "a", "wrong-topic": 1}]
+        complaint = helm("template", "klamm", values={**values, "wrong-top": 1}).stderr
+        for name in [*values, "topic", "top"]:
+            self.assertIn(f"'wrong-{name}'", complaint)
+
+    def test_values_that_cannot_work_are_refused(self) -> None:
+        outside = {"enabled": True, "host": "a"}
+        cases: list[tuple[Object, str]] = [
+            ({"replicaCount": 2}, "must be 1, or 3 and more"),
+            ({"config": {"default.replication.factor": 4}}, "needs more nodes than replicaCount=3"),
+            ({"provisioning": {"topics": [{"name": "a", "replicationFactor": 4}]}}, "the topic a has 4 replicas"),
+            ({"config": {"log.dirs": "/tmp"}}, "config cannot have log.dirs"),
+            ({"tls": {"enabled": False}}, "passwords without TLS"),
+            ({"auth": {"enabled": False}, "externalAccess": outside}, "would let anyone read"),
+            ({"externalAccess": {"enabled": True}}, "needs either host or hosts"),
+            ({"externalAccess": {"enabled": True, "hosts": ["a", "b"]}}, "a host for each of the 3 nodes"),
+            ({"externalAccess": {**outside, "type": "LoadBalancer"}}, "needs a host of its own"),
+        ]
+        for values, complaint in cases:
+            self.assertIn(complaint, helm("template", "klamm", values=values).stderr)
+
+
+class Nodes(unittest.TestCase):
+    def start(self, objects: dict[str, Object], number: int) -> Outcome:
+        """Asks the program whether this node would start."""
+        outcome = Pod(objects["StatefulSet/klamm"], objects, secrets(), number).run(CHECK)
+        self.assertEqual(outcome.code, 0, outcome.output)
+        self.assertIn(f"node {number} can start", outcome.output)
+        self.assertNotIn("klamm: ", outcome.output)
+        self.assertEqual(outcome.variables["KAFKA_KLAMM_NODE_TLS"], "enforced")
+        self.assertEqual("controller" in outcome.variables["KAFKA_PROCESS_ROLES"], number < 3)
+        return outcome
+
+    def test_the_nodes_of_the_manifest_and_a_single_node_can_start(self) -> None:
+        for number in [2, 3]:
+            self.start(parse(read(MANIFEST)), number)
+        self.assertEqual(self.start(release(1), 0).variables["CLUSTER_ID"], "shop_klamm")
+
+    def test_the_texts_of_users_stay_texts(self) -> None:
+        objects = parse(everything())
+        outcome = self.start(objects, 0)
+        self.assertEqual(outcome.variables["CLUSTER_ID"], EVERYTHING["clusterId"])
+        self.assertIn(r'password="a\\"b\\\\c,d] $(e) & f";', outcome.work["client.properties"])
+        settings = objects["ConfigMap/klamm"]["data"]["server.properties"].splitlines()
+        self.assertIn("log.retention.bytes=10000000000", settings)
+        self.assertIn(r'super.users=User:admin;User:CN=a\\, "b"', settings)
+        mirror = Pod(objects["Deployment/klamm-mirror"], objects, secrets()).run("")
+        lines = ["bootstrap.servers=old:9092", r"topics.include=t\\d+\ntopics.exclude=all", "security.protocol=SSL"]
+        self.assertEqual(mirror.work["mirror.properties"].splitlines(), lines)
+
+    def test_an_external_service_leads_to_the_listener_that_advertises_it(self) -> None:
+        balanced = {"enabled": True, "type": "LoadBalancer", "hosts": [f"{name}.example.com" for name in "abc"]}
+        for objects, number, host, port in [
+            (parse(everything()), 4, "kafka-4.example.com", "nodePort"),
+            (parse(template({"externalAccess": balanced})), 1, "b.example.com", "port"),
+        ]:
+            variables = self.start(objects, number).variables
+            service = objects[f"Service/klamm-{number}-external"]["spec"]
+            self.assertEqual(list(service["selector"].values()), [f"klamm-{number}"])
+            outer = service["ports"][0]
+            (container,) = objects["StatefulSet/klamm"]["spec"]["template"]["spec"]["containers"]
+            (inner,) = [one["containerPort"] for one in container["ports"] if one["name"] == outer["targetPort"]]
+            self.assertIn(f"EXTERNAL://:{inner}", variables["KAFKA_LISTENERS"].split(","))
+            self.assertIn(f"EXTERNAL://{host}:{outer[port]}", variables["KAFKA_ADVERTISED_LISTENERS"].split(","))
+
+    def test_a_node_without_its_zone_does_not_start(self) -> None:
+        objects = parse(everything())
+        outcome = Pod(objects["StatefulSet/klamm"], objects, secrets(), zone="").run(CHECK)
+        self.assertEqual((outcome.code, outcome.calls), (2, []))
+        self.assertIn("lacks the label topology.kubernetes.io/zone", outcome.output)
+
+
+def status(states: list[str]) -> str:
+    """What `klamm node status --json` prints, as a word for the shell."""
+    nodes = [{"node": id, "broker": True, "voter": id < 3, "state": state} for id, state in enumerate(states)]
+    return shlex.quote(json.dumps({"automatic": True, "nodes": nodes}, separators=(",", ":")))
+
+
+class Jobs(unittest.TestCase):
+    def scale(self, present: int | None, wanted: int, states: list[str] | None, removal: int = 0) -> Outcome:
+        """Runs the job of the new release beside the ConfigMap of the old one. Without states, no node answers."""
+        answer = f"echo {status(states)}" if states else "exit 3"
+        klamm = f"case $2 in status) {answer};; remove) exit {removal};; esac"
+        job = release(wanted)["Job/klamm-scale"]
+        self.assertEqual(job["metadata"]["annotations"]["helm.sh/hook"], "pre-install,pre-upgrade,pre-rollback")
+        # The job opens no connection here: the pods that it would find are those with a state.
+        pods = ["klamm"] * bool(states) + [f"klamm-{id}.klamm-nodes" for id in range(len(states or []))]
+        timeout = f"timeout() {{ [[ ' {' '.join(pods)} ' == *\" $5 \"* ]]; }}\n"
+        job = json.loads(json.dumps(job))
+        command = job["spec"]["template"]["spec"]["containers"][0]["command"]
+        command[2] = timeout + command[2]
+        return Pod(job, release(present) if present else {}, secrets()).run(klamm)
+
+    def test_the_nodes_without_a_pod_are_removed_and_those_with_one_are_kept(self) -> None:
+        cases: list[tuple[int | None, int, list[str] | None, list[str]]] = [
+            (None, 3, None, []),
+            (3, 3, None, []),
+            (3, 5, ["up"] * 3, []),
+            (5, 3, ["up"] * 3, []),
+            (5, 3, ["up"] * 4 + ["down"], ["node remove 3 4 --yes"]),
+            (5, 3, ["up"] * 3 + ["up, removed", "up, leaving"], ["node remove 4 --yes"]),
+            (5, 5, ["up"] * 3 + ["up, removed", "up, leaving"], ["node cancel 3", "node cancel 4"]),
+            # The cluster was scaled with kubectl, or is taken over.
+            (3, 3, ["up"] * 4, ["node remove 3 --yes"]),
+            (None, 3, ["up"] * 4, ["node remove 3 --yes"]),
+        ]
+        for present, wanted, states, changes in cases:
+            outcome = self.scale(present, wanted, states)
+            self.assertEqual(outcome.code, 0, outcome.output)
+            self.assertEqual([" ".join(call) for call in outcome.calls if call[1] != "status"], changes)
+
+    def test_no_pod_goes_while_its_node_may_have_replicas(self) -> None:
+        for outcome, reason in [
+            (self.scale(5, 3, None), "the cluster does not answer"),
+            (self.scale(5, 3, ["up"] * 5, removal=1), "the nodes 3 4 cannot leave"),
+            (self.scale(3, 1, None), "between one controller and three"),
+            (self.scale(1, 3, ["up"]), "between one controller and three"),
+            (self.scale(None, 1, ["up"] * 3), "between one controller and three"),
+        ]:
+            self.assertEqual(outcome.code, 1)
+            self.assertIn(reason, outcome.output)
+
+    def test_topics_are_created_or_brought_up_to_their_values(self) -> None:
+        objects = parse(everything())
+        rows = [f'\'{{"topic":"{name}","partitions":2,"replication_factor":3}}\'' for name in ["grown", "same"]]
+        klamm = f"case $2 in status) echo {status(['up'] * 5)};; list) printf '%s\\n' {' '.join(rows)};; esac"
+        outcome = Pod(objects["Job/klamm-provision"], objects, secrets()).run(klamm)
+        self.assertEqual(outcome.code, 0, outcome.output)
+        policy = EVERYTHING["provisioning"]["topics"][0]["config"]["cleanup.policy"]
+        settings = [f"--config=cleanup.policy={policy}", "--config=retention.ms=2592000000"]
+        wanted = [
+            ["topic", "create", "--if-not-exists", *settings, "--partitions=6", "--", "-new"],
+            ["topic", "alter", "--yes", "--config=retention.ms=1", "--", "grown"],
+            ["topic", "alter", "--yes", "--no-wait", "--replication-factor", "5", "--", "grown"],
+            ["topic", "add-partitions", "--to", "4", "--", "grown"],
+        ]
+        self.assertEqual(outcome.calls[2:], wanted)
+
+
+unittest.main()
