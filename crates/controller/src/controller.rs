@@ -85,7 +85,6 @@ impl Controller {
         let (recovery_sender, recovery_state) = voter_recovery::of(&store);
         let lost = store.lost_record()?;
         let (machine, committed, metrics) = state_machine(&options, &snapshots);
-        let this = raft_id(options.node_id.0);
         let raft = start_raft(&options, recovery_state.get(), transport.clone(), (store, machine)).await?;
         let (status_sender, status) = watch::channel(ControllerStatus::NEW);
         let shutdown = CancellationToken::new();
@@ -106,23 +105,23 @@ impl Controller {
             responses: Arc::clone(&responses),
             response_times: parking_lot::Mutex::default(),
             silence: options.leader_silence(),
-            this,
+            this: raft_id(options.node_id.0),
             recovery_state: recovery_state.clone(),
         };
         let own = OwnState { reader: reader.clone(), lost, recovery_state: recovery_sender };
         let recovery = voter_recovery(&options, &raft, &transport, own, status_sender.clone());
-        let auto_join = AutoJoin::new(&options, &raft, &transport, &status);
+        let auto_join = AutoJoin::new(&options, &raft, &transport, &status).run(recovery_state.clone());
         let parts = ControllerTasks { status: status_sender.clone() };
         let tasks = vec![
             parts.spawn("the active controller", active.run(mailboxes, shutdown.clone())),
             parts.spawn("the watch on the leader", watch_task.run()),
             parts.spawn("the recovery of the voter", recover_voter(recovery, status_sender.clone())),
-            parts
-                .spawn("the quorum's id", settle(identity.clone(), committed.clone(), status_sender.clone())),
+            parts.spawn("the quorum's id", settle(identity.clone(), committed.clone(), parts.status.clone())),
             parts.spawn("the status", report(raft.clone(), committed.clone(), status_sender.clone())),
             parts.spawn("the start", become_ready(raft.clone(), status_sender, metrics.elections.clone())),
-            parts.spawn("the auto-join", auto_join.run(recovery_state.clone())),
+            parts.spawn("the auto-join", auto_join),
         ];
+        let lease = options.timing.election_timeout_max();
         let routes = service::routes(ServiceDependencies {
             raft: raft.clone(),
             identity,
@@ -139,10 +138,9 @@ impl Controller {
             contact: Arc::default(),
             responses,
             recovery_state,
-            lease: options.timing.election_timeout_max() * 2,
+            lease: lease * 2,
             leader_silence: options.leader_silence(),
         });
-        let lease = options.timing.election_timeout_max();
         Ok(Self { raft, handle, routes, status, metrics, shutdown, tasks, lease })
     }
 

@@ -259,7 +259,7 @@ async fn the_command_line_shows_both_tiers_and_finds_a_damaged_object() {
         produce(&client, &at, number * 1_000, 400_000).await;
     }
     move_to_store(&cluster, &at, 12).await;
-    assert_eq!(cluster.admin().delete_records(&at, Some(Offset(1))).await.unwrap(), Offset(1));
+    trim_for_good(&cluster, &store, Offset(1)).await;
 
     let (code, text, errors) = klamm_tier(&cluster, &["status", "orders", "plain", "--output", "json"]).await;
     assert!(code == Some(0) && errors.contains("topic plain is not tiered"), "{errors}");
@@ -294,13 +294,9 @@ async fn the_command_line_shows_both_tiers_and_finds_a_damaged_object() {
     until_alarm(&cluster, "object-damaged", Some("orders-0 from offset 5 to 9")).await;
     let known = cluster.home(1).join("data").join(REMOTE_DAMAGE_FILE);
     until("the damage is stored", async || known.exists()).await;
-    // As in Kafka, the crash of the only replica undoes a trim that is not stored yet.
-    let orders = Topic::open(&cluster, &store, "orders").await;
-    let has_trim = async || orders.pointer(&cluster).is_some_and(|pointer| pointer.start == Offset(1));
-    until("the trim is stored", has_trim).await;
     kill_and_restart(&mut cluster).await;
+    Topic::open(&cluster, &store, "orders").await.until_offset(OffsetSpec::Earliest, 1).await;
     until_alarm(&cluster, "object-damaged", Some("orders-0 from offset 5 to 9")).await;
-    orders.until_offset(OffsetSpec::Earliest, 1).await;
     store.objects().put(&key, intact.clone()).await.unwrap();
     until_alarm(&cluster, "object-damaged", None).await;
     until("the damage is forgotten", async || !known.exists()).await;
@@ -319,6 +315,15 @@ async fn the_command_line_shows_both_tiers_and_finds_a_damaged_object() {
     let offsets: Vec<_> =
         read(&cluster, &at, Isolation::ReadUncommitted).await.iter().map(|r| r.offset.0).collect();
     assert_eq!(offsets, (1..12).collect::<Vec<_>>());
+}
+
+/// Trims `orders`, and waits until its pointer has the new start. As in Kafka, the crash of the only replica
+/// undoes a trim that is not stored yet.
+async fn trim_for_good(cluster: &Cluster, store: &TestStore, start: Offset) {
+    let orders = Topic::open(cluster, store, "orders").await;
+    assert_eq!(cluster.admin().delete_records(orders.at(), Some(start)).await.unwrap(), start);
+    let is_stored = async || orders.pointer(cluster).is_some_and(|pointer| pointer.start == start);
+    until("the trim is stored", is_stored).await;
 }
 
 async fn kill_and_restart(cluster: &mut Cluster) {

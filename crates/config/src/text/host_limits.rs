@@ -1,6 +1,6 @@
 //! Parses `max.connections.per.ip.overrides`: `host:number` pairs with commas between them.
 
-use std::net::{IpAddr, Ipv6Addr};
+use core::net::{IpAddr, Ipv6Addr};
 
 /// The longest name in the DNS, in bytes.
 const NAME_LEN_MAX: usize = 253;
