@@ -18,6 +18,7 @@ mod containers;
 mod dashboard;
 mod final_check;
 mod installed;
+mod kubernetes;
 mod own_client;
 mod power;
 mod producers;

@@ -1,11 +1,11 @@
-"""Starts and stops a real Kubernetes of one node, and runs commands against it. It needs root, and pulls no image.
+"""Starts and stops a real Kubernetes of one node, and runs commands against it.
 
     python3 tests/kubernetes/cluster.py start DIR --program target/release/klamm
     python3 tests/kubernetes/cluster.py run DIR kubectl get nodes
     python3 tests/kubernetes/cluster.py stop DIR
 
-The cluster has namespaces of its own for the network, mounts and processes. Its files are in DIR, and the logs of its
-programs in DIR/logs.
+It needs root, and pulls no image. The cluster has namespaces of its own for the network, mounts and
+processes. Its files are in DIR, and the logs of its programs and pods in DIR/logs.
 """
 
 import argparse
@@ -23,8 +23,13 @@ from isolation import KUBELET_SYSCTLS
 from layout import HERE, OUTSIDE, Failure, Tools, require, run, wait_for
 
 # The settings of the machine that the kubelet and kube-proxy write by default.
-WATCHED_SYSCTLS = [*KUBELET_SYSCTLS, "vm/panic_on_oom", "kernel/keys/root_maxkeys", "net/netfilter/nf_conntrack_max"]
-# The first process of a namespace inherits all orphans, and a shell removes them while it waits for its command.
+WATCHED_SYSCTLS = [
+    *KUBELET_SYSCTLS,
+    "vm/panic_on_oom",
+    "kernel/keys/root_maxkeys",
+    "net/netfilter/nf_conntrack_max",
+]
+# The first process of a namespace inherits all orphans, and a shell removes them while it waits.
 INIT = ["sh", "-c", '"$@"; exit', "klamm-kubernetes"]
 
 
@@ -34,17 +39,29 @@ class Cluster:
 
     def start(self, ends_with_caller: bool) -> None:
         require(os.geteuid() == 0, "Kubernetes needs root")
-        require(not self.directory.exists(), f"{self.directory} exists; stop its cluster, or name another directory")
+        require(
+            not self.directory.exists(),
+            f"{self.directory} exists; stop its cluster, or name another directory",
+        )
         tools = Tools.find()
         self.directory.mkdir(parents=True, mode=0o700)
         (self.directory / "logs").mkdir()
         (self.directory / "sysctls").write_text(sysctls())
         (self.directory / "tools").symlink_to(tools.directory)
         keeper = ["setpriv", "--pdeathsig=KILL"] if ends_with_caller else []
-        namespaces = ["unshare", "--net", "--mount", "--uts", "--ipc", "--pid", "--kill-child", "--mount-proc"]
+        namespaces = [
+            "unshare",
+            "--net",
+            "--mount",
+            "--uts",
+            "--ipc",
+            "--pid",
+            "--kill-child",
+            "--mount-proc",
+        ]
         log = self.directory / "logs/node.log"
         with log.open("w") as output:
-            # A session of its own is also a scheduling group of its own, which compilers beside it cannot starve.
+            # A session of its own is also a scheduling group, so compilers beside it cannot starve it.
             node = subprocess.Popen(
                 [*keeper, *namespaces, *self.environment(), *INIT, sys.executable, "-B", HERE / "node.py"],
                 cwd=self.directory,
@@ -55,13 +72,20 @@ class Cluster:
             )
         (self.directory / "pid").write_text(str(node.pid))
         ready = self.directory / "ready"
-        wait_for("Kubernetes is ready", lambda: require(ready.exists() or node.poll() is not None, "it starts"))
+        wait_for(
+            "Kubernetes is ready", lambda: require(ready.exists() or node.poll() is not None, "it starts")
+        )
         require(node.poll() is None, f"Kubernetes did not start:\n{log.read_text()}")
         self.check_machine()
 
     def environment(self) -> list[str]:
         tools = Tools(self.directory / "tools")
-        places = [self.directory / "bin", tools.conda / "bin", tools.debian / "usr/bin", tools.debian / "usr/sbin"]
+        places = [
+            self.directory / "bin",
+            tools.conda / "bin",
+            tools.debian / "usr/bin",
+            tools.debian / "usr/sbin",
+        ]
         return [
             "env",
             f"PATH={':'.join(map(str, places))}:{os.environ['PATH']}:/usr/sbin:/sbin",
@@ -104,6 +128,11 @@ class Cluster:
     def stop(self) -> None:
         """Ends all of its processes, and removes its directory."""
         require((self.directory / "sysctls").exists(), f"{self.directory} is not the directory of a cluster")
+        self.end_processes()
+        self.check_machine()
+        shutil.rmtree(self.directory)
+
+    def end_processes(self) -> None:
         with contextlib.suppress(Failure):
             first = os.pidfd_open(self.first_process())
             signal.pidfd_send_signal(first, signal.SIGKILL)
@@ -111,8 +140,6 @@ class Cluster:
             select.select([first], [], [])
             os.close(first)
         self.remove_control_groups()
-        self.check_machine()
-        shutil.rmtree(self.directory)
 
     def remove_control_groups(self) -> None:
         """The control groups of containers are the only thing outside the namespaces and the directory."""
@@ -140,7 +167,9 @@ def sysctls() -> str:
 
 
 def parse_arguments() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
     verbs = parser.add_subparsers(dest="verb", required=True)
     start = verbs.add_parser("start", help="start a cluster with an image of a program")
     add = verbs.add_parser("image", help="add an image of a program to a cluster")
@@ -148,11 +177,15 @@ def parse_arguments() -> argparse.Namespace:
         verb.add_argument("directory", type=Path)
         verb.add_argument("--program", type=Path, required=True, help="a build of klamm")
         verb.add_argument("--name", action="append", help="a name for the image, instead of klamm:VERSION")
-    execute = verbs.add_parser("run", help="run a command, such as kubectl, helm, klamm or bash, outside the pods")
+    execute = verbs.add_parser(
+        "run", help="run a command, such as kubectl, helm, klamm or bash, outside the pods"
+    )
     execute.add_argument("--on-node", action="store_true", help="also reach pods, services and their names")
     execute.add_argument("directory", type=Path)
     execute.add_argument("command", nargs=argparse.REMAINDER)
-    verbs.add_parser("stop", help="stop a cluster and remove its directory").add_argument("directory", type=Path)
+    verbs.add_parser("stop", help="stop a cluster and remove its directory").add_argument(
+        "directory", type=Path
+    )
     return parser.parse_args()
 
 

@@ -1,7 +1,7 @@
 """Writes images as archives that containerd imports, so that neither a registry nor a builder is needed.
 
-Klamm's image is Debian's base with a given program, the entry point and the tools of `deploy/`, and the settings of
-the Dockerfile's last stage. It lacks the scripts that stand in for other vendors' images.
+Klamm's image is Debian's base with a given program, the entry point and the tools of `deploy/`, and the
+settings of the Dockerfile's last stage. It lacks the scripts that stand in for other vendors' images.
 """
 
 import hashlib

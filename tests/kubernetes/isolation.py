@@ -6,7 +6,16 @@ These functions run in new namespaces, before any program of Kubernetes starts.
 import os
 from pathlib import Path
 
-from layout import BRIDGE_ADDRESS, NODE_ADDRESS, NODE_NAME, OUTSIDE, OUTSIDE_ADDRESS, SERVICES, require, run
+from layout import (
+    BRIDGE_ADDRESS,
+    NODE_ADDRESS,
+    NODE_NAME,
+    OUTSIDE,
+    OUTSIDE_ADDRESS,
+    SERVICES,
+    require,
+    run,
+)
 
 BRIDGE = "pods"
 # The kubelet writes these values unless it finds them, and no namespace covers them.
@@ -16,7 +25,10 @@ CORES = 16
 
 
 def isolate(directory: Path) -> None:
-    require(os.getppid() == 1 and os.getpid() == 2, "the node must run in namespaces of its own; start it with cluster.py")
+    require(
+        os.getppid() == 1 and os.getpid() == 2,
+        "the node must run in namespaces of its own; start it with cluster.py",
+    )
     run("hostname", NODE_NAME)
     for place in ("/run", "/var/lib", "/var/log"):
         private = directory / place.removeprefix("/")
@@ -24,7 +36,9 @@ def isolate(directory: Path) -> None:
         run("mount", "--bind", private, place)
         # The mounts that the kubelet makes for a pod must reach its containers.
         run("mount", "--make-shared", place)
-    resolver = f"nameserver {BRIDGE_ADDRESS}\nsearch default.svc.cluster.local svc.cluster.local cluster.local\n"
+    resolver = (
+        f"nameserver {BRIDGE_ADDRESS}\nsearch default.svc.cluster.local svc.cluster.local cluster.local\n"
+    )
     cover(directory, "/etc/resolv.conf", resolver + "options ndots:5\n")
     cover(directory, "/etc/hosts", f"127.0.0.1 localhost\n{NODE_ADDRESS} {NODE_NAME}\n")
     protect_sysctls(directory)
@@ -50,7 +64,7 @@ def protect_sysctls(directory: Path) -> None:
 
 
 def pretend_cores(directory: Path) -> None:
-    """The kubelet counts the cores in these files. Containers mount a /sys of their own, and see the real ones."""
+    """The kubelet counts the cores in these files. Containers have a /sys of their own with the real ones."""
     nodes = directory / "covers/numa"
     for core in range(CORES):
         topology = nodes / f"node0/cpu{core}/topology"

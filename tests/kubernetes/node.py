@@ -3,11 +3,13 @@
 When one of the programs ends, this process ends too, and the kernel then ends all others in the namespaces.
 """
 
+import contextlib
 import json
 import os
 import secrets
 import subprocess
 import threading
+import time
 from pathlib import Path
 from typing import Any
 
@@ -48,13 +50,17 @@ class Node:
         self.start_kubelet()
         self.start_networking()
         run("kubectl", "create", "--filename=-", stdin=json.dumps(self.storage()))
-        wait_for("the node is ready", lambda: run("kubectl", "wait", "--for=condition=Ready", "node", NODE_NAME))
+        wait_for(
+            "the node is ready", lambda: run("kubectl", "wait", "--for=condition=Ready", "node", NODE_NAME)
+        )
         wait_for("pods can be created", lambda: run("kubectl", "get", "serviceaccount", "default"))
         Path("ready").touch()
 
     def spawn(self, program: str, *arguments: str) -> None:
         with Path("logs", f"{program}.log").open("w") as log:
-            process = subprocess.Popen([program, *arguments], stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            process = subprocess.Popen(
+                [program, *arguments], stdin=subprocess.DEVNULL, stdout=log, stderr=log
+            )
 
         def end_with_it() -> None:
             print(f"{program} ended with {process.wait()}; see {log.name}", flush=True)
@@ -121,7 +127,13 @@ class Node:
 
     def start_containerd(self) -> None:
         addresses = {"type": "host-local", "subnet": PODS, "routes": [{"dst": "0.0.0.0/0"}]}
-        bridge = {"type": "bridge", "bridge": BRIDGE, "isGateway": True, "hairpinMode": True, "ipam": addresses}
+        bridge = {
+            "type": "bridge",
+            "bridge": BRIDGE,
+            "isGateway": True,
+            "hairpinMode": True,
+            "ipam": addresses,
+        }
         self.write("cni/pods.conflist", {"cniVersion": "1.0.0", "name": "pods", "plugins": [bridge]})
         config = f"""
             version = 2
@@ -149,7 +161,7 @@ class Node:
             "clusterDNS": [BRIDGE_ADDRESS],
             "clusterDomain": "cluster.local",
             "resolvConf": "",
-            # With these, it leaves the machine's control groups and its choice of a victim for lack of memory alone.
+            # With these, the kubelet sets no limits in the machine's control groups, and no OOM score.
             "cgroupsPerQOS": False,
             "enforceNodeAllocatable": [],
             "oomScoreAdj": 0,
@@ -217,10 +229,30 @@ class Node:
                 "local": {"path": str(path)},
                 "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [here]}]}},
             }
-            items.append({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": path.name}, "spec": spec})
+            items.append(
+                {
+                    "apiVersion": "v1",
+                    "kind": "PersistentVolume",
+                    "metadata": {"name": path.name},
+                    "spec": spec,
+                }
+            )
         return {"apiVersion": "v1", "kind": "List", "items": items}
+
+
+def keep_logs_of_pods() -> None:
+    """The kubelet deletes a pod's log with the pod, and a second link to the file keeps it."""
+    kept = Path("logs/pods")
+    kept.mkdir()
+    while True:
+        # A link may exist already, and a pod may be deleted meanwhile.
+        with contextlib.suppress(OSError):
+            for log in Path("var/log/pods").glob("*/*/*.log"):
+                with contextlib.suppress(OSError):
+                    (kept / f"{log.parent.parent.name}_{log.name}").hardlink_to(log)
+        time.sleep(0.5)
 
 
 if __name__ == "__main__":
     Node().start()
-    threading.Event().wait()
+    keep_logs_of_pods()

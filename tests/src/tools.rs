@@ -21,8 +21,8 @@ use std::time::Duration;
 
 pub use bookworm::debian_tree;
 pub use compiled::{GoProgram, JavaProgram};
-pub use conda::conda_program;
-pub use debian::kcat;
+pub use conda::{conda_environment, conda_program};
+pub use debian::{debian_files, kcat};
 pub use librdkafka::rdkafka_performance;
 pub use maven::Jars;
 pub use node::NodePackages;

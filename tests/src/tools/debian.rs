@@ -40,6 +40,28 @@ pub fn kcat() -> Result<PathBuf, ToolError> {
     })
 }
 
+/// The root of a file tree of `packages`, below `target/tools/debian/NAME`. The versions are those of the machine's
+/// Debian.
+pub fn debian_files(name: &str, packages: &[&str]) -> Result<PathBuf, ToolError> {
+    on_path("apt-get")?;
+    let directory = directory().join("debian").join(name);
+    let recipe = packages.join(" ");
+    let what = format!("the Debian packages {recipe}");
+    let installation = Installation { directory: &directory, recipe: &recipe, what: &what };
+    installation.ensure(|into| unpack(&installation, into, packages).map(drop))?;
+    Ok(directory.join("tree"))
+}
+
+fn unpack(installation: &Installation<'_>, into: &Path, packages: &[&str]) -> Result<PathBuf, ToolError> {
+    fetch(into, packages).map_err(|error| installation.not_installed(&error))?;
+    let tree = into.join("tree");
+    for file in packages_in(into).map_err(|error| installation.not_installed(&error))? {
+        let unpacked = run(Command::new("dpkg").arg("-x").arg(&file).arg(&tree));
+        unpacked.map_err(|error| installation.not_installed(&error))?;
+    }
+    Ok(tree)
+}
+
 /// Fills `directory` with a file tree of `packages` and a script that runs `program` from there.
 fn unpacked(directory: &Path, program: &str, packages: &[&str]) -> Result<PathBuf, ToolError> {
     let what = format!("the Debian package {program}");
@@ -47,12 +69,7 @@ fn unpacked(directory: &Path, program: &str, packages: &[&str]) -> Result<PathBu
     let installation = Installation { directory, recipe: &recipe, what: &what };
     let script = directory.join("run");
     installation.ensure(|into| {
-        fetch(into, packages).map_err(|error| installation.not_installed(&error))?;
-        let tree = into.join("tree");
-        for file in packages_in(into).map_err(|error| installation.not_installed(&error))? {
-            let unpacked = run(Command::new("dpkg").arg("-x").arg(&file).arg(&tree));
-            unpacked.map_err(|error| installation.not_installed(&error))?;
-        }
+        let tree = unpack(&installation, into, packages)?;
         write_script(&script, &tree, program).map_err(|error| installation.not_installed(&error))?;
         // A library that is missing shows here, and not in the middle of a test.
         run(Command::new(&script).arg("-V")).map_err(|error| installation.not_installed(&error))

@@ -429,6 +429,16 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         work: Work::Xtask(&["deploy-test"]),
     },
     Campaign {
+        name: "kubernetes",
+        what: "the Helm chart on a real Kubernetes under load: upgrades, lost pods and volumes, scaling, a takeover",
+        minutes: 12,
+        work: Work::Upgrade(LongTests {
+            package: "klamm-tests",
+            programs: &["chaos"],
+            names: &["the_chart_loses_no_record"],
+        }),
+    },
+    Campaign {
         name: "platforms",
         what: "the builds for macOS and for Linux on ARM; the second runs in an emulator",
         minutes: 15,

@@ -1,0 +1,155 @@
+"""A Klamm cluster in one namespace of the Kubernetes for tests, as its operator and its clients see it."""
+
+import base64
+import json
+import subprocess
+import sys
+from pathlib import Path
+from typing import Any
+
+from cluster import Cluster
+from layout import HERE, PATIENCE_SECONDS, WORKSPACE, require, wait_for
+
+CHART = WORKSPACE / "deploy/helm/klamm"
+PARTITIONS = 10
+TIMEOUT = f"--timeout={PATIENCE_SECONDS}s"
+
+
+class Client:
+    """A process of load.py, which has a topic of its own."""
+
+    def __init__(self, cluster: Cluster, topic: str, settings: dict[str, Any], on_node: bool) -> None:
+        self.topic = topic
+        arguments = [
+            sys.executable,
+            "-B",
+            str(HERE / "load.py"),
+            topic,
+            str(PARTITIONS),
+            json.dumps(settings),
+        ]
+        # librdkafka spins while a handshake is pending, so clients get no scheduling groups of their own:
+        # they would take the processors from the nodes that they wait for.
+        with (cluster.directory / f"logs/client-{topic}.log").open("w") as log:
+            self.process = subprocess.Popen(
+                [*cluster.entrance(on_node), *arguments],
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=log,
+                text=True,
+            )
+
+    def check(self) -> str:
+        """Fails unless the topic has each record exactly once. Returns the figures since the last check."""
+        assert self.process.stdin and self.process.stdout
+        print(file=self.process.stdin, flush=True)
+        line = self.process.stdout.readline()
+        require(line, f"the client of {self.topic} has ended; see its log")
+        found = json.loads(line)
+        require("failure" not in found, f"{self.topic}: {found.get('failure')}")
+        return (
+            f"{self.topic}: {found['records']} records, each once; "
+            f"slowest acknowledgement {found['slowest']:.2f} s "
+            f"(the machine stalled the client for at most {found['pause']:.2f} s)"
+        )
+
+    def end(self) -> None:
+        self.process.communicate()
+
+
+class Release:
+    """Its name is `klamm`, like that of the manifest's objects."""
+
+    def __init__(self, cluster: Cluster, namespace: str) -> None:
+        self.cluster = cluster
+        self.namespace = namespace
+        self.clients: list[Client] = []
+        cluster.run("kubectl", "create", "namespace", namespace)
+
+    def kubectl(self, *arguments: str | Path, stdin: str = "") -> str:
+        return self.cluster.run("kubectl", f"--namespace={self.namespace}", *arguments, stdin=stdin)
+
+    def helm(self, *arguments: str | Path, stdin: str = "") -> str:
+        return self.cluster.run("helm", f"--namespace={self.namespace}", *arguments, stdin=stdin)
+
+    def klamm(self, *arguments: str) -> list[Any]:
+        printed = self.kubectl("exec", "klamm-0", "--", "klamm", *arguments, "--json")
+        return [json.loads(line) for line in printed.splitlines()]
+
+    def upgrade(self, *values: str) -> None:
+        self.helm(
+            "upgrade", "klamm", CHART, "--reuse-values", TIMEOUT, *(f"--set={value}" for value in values)
+        )
+
+    def objects(self, kind: str, *selector: str) -> dict[str, Any]:
+        items = json.loads(self.kubectl("get", kind, *selector, "--output=json"))["items"]
+        return {item["metadata"]["name"]: item for item in items}
+
+    def nodes(self) -> dict[str, Any]:
+        return self.objects("pods", "--selector=app.kubernetes.io/name=klamm")
+
+    def containers(self) -> dict[str, str]:
+        """The id of each running container, by pod. It changes with every kind of restart."""
+        pods = self.objects("pods", "--selector=!job-name")
+        return {name: pod["status"]["containerStatuses"][0]["containerID"] for name, pod in pods.items()}
+
+    def volumes(self) -> dict[str, str]:
+        return {name: claim["spec"]["volumeName"] for name, claim in self.objects("pvc").items()}
+
+    def secret(self, name: str, key: str) -> str:
+        return base64.b64decode(self.objects("secrets")[name]["data"][key]).decode()
+
+    def wait_until_healthy(self, count: int) -> None:
+        """Waits until exactly `count` pods are ready and registered, with all replicas in sync."""
+        self.kubectl("rollout", "status", "statefulset/klamm", TIMEOUT)
+        for deployment in self.objects("deployments"):
+            self.kubectl("rollout", "status", f"deployment/{deployment}", TIMEOUT)
+
+        def is_healthy() -> None:
+            pods = self.objects("pods", "--selector=!job-name")
+            require(all(map(is_ready, pods.values())), "a pod is not ready")
+            require(len(self.nodes()) == count, "another number of pods runs")
+            self.klamm("cluster", "health", "--wait=20", f"--brokers={count}")
+            require(not self.klamm("partition", "list", "--under-replicated"), "a replica is behind")
+            known = [node["node"] for status in self.klamm("node", "status") for node in status["nodes"]]
+            require(known == list(range(count)), f"the cluster has the nodes {known}")
+
+        wait_for(f"{count} nodes are healthy", is_healthy)
+        for name, pod in self.objects("pods", "--selector=!job-name").items():
+            require(pod["status"]["containerStatuses"][0]["restartCount"] == 0, f"{name} has crashed")
+
+    def partitions(self) -> list[Any]:
+        return self.klamm("partition", "list", *(client.topic for client in self.clients))
+
+    def wait_until_leading(self, *nodes: int) -> None:
+        """Clients read only from leaders, so the next check shows what these nodes have copied."""
+
+        def are_leading() -> None:
+            leaders = {partition["leader"] for partition in self.partitions()}
+            require(leaders >= set(nodes), f"the leaders are {leaders}")
+
+        wait_for(f"the nodes {nodes} lead partitions", are_leading)
+
+    def start_client(self, topic: str, settings: dict[str, Any], on_node: bool) -> None:
+        client = Client(self.cluster, topic, settings, on_node)
+        self.clients.append(client)
+        client.check()
+
+    def check_clients(self) -> None:
+        for client in self.clients:
+            print(f"    {client.check()}", flush=True)
+
+    def end_last_client(self) -> None:
+        client = self.clients.pop()
+        print(f"    {client.check()}", flush=True)
+        client.end()
+
+    def remove(self) -> None:
+        for client in self.clients:
+            client.end()
+        self.cluster.run("kubectl", "delete", "namespace", self.namespace, "--wait=false")
+
+
+def is_ready(pod: Any) -> bool:
+    conditions = {condition["type"]: condition["status"] for condition in pod["status"].get("conditions", [])}
+    return conditions.get("Ready") == "True" and "deletionTimestamp" not in pod["metadata"]
