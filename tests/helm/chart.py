@@ -81,6 +81,8 @@ class Pod:
     secrets: dict[str, dict[str, str]]
     number: int = 0
     zone: str = "zone-a"
+    # Shell code in place of the scripts' look-ups and connections, with the host in $host. No test uses the network.
+    network: str = "true"
 
     def run(self, klamm: str) -> Outcome:
         """Runs the container with the shell code `klamm` in place of the program, and its volumes in a directory."""
@@ -92,8 +94,15 @@ class Pod:
             for mount in container["volumeMounts"]:
                 self.mount(volumes.get(mount["name"], {}), root, mount["mountPath"])
             record = f"printf '%s\\0' \"$@\" >> {root}/calls; printf '\\1' >> {root}/calls; env -0 > {root}/env"
-            (root / "klamm").write_text(f"#!/bin/bash\n{record}\n{klamm}\n")
-            (root / "klamm").chmod(0o700)
+            programs = {
+                "klamm": f"{record}\n{klamm}",
+                "timeout": f"host=$5\n{self.network}",
+                # Only the loop in the background sleeps for five seconds, and it must not spin.
+                "sleep": '(($1 < 5)) || exec /bin/sleep "$1"',
+            }
+            for program, text in programs.items():
+                (root / program).write_text(f"#!/bin/bash\n{text}\n")
+                (root / program).chmod(0o700)
             variables = self.variables(container, root)
             command = [expand(word, variables) for word in container["command"] + container.get("args", [])]
             code = run_to_end([moved(word, root) for word in command], variables, root / "output")

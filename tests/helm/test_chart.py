@@ -195,6 +195,12 @@ class Nodes(unittest.TestCase):
             self.assertIn(f"EXTERNAL://:{inner}", variables["KAFKA_LISTENERS"].split(","))
             self.assertIn(f"EXTERNAL://{host}:{outer[port]}", variables["KAFKA_ADVERTISED_LISTENERS"].split(","))
 
+    def test_a_new_broker_waits_for_its_name(self) -> None:
+        second_time = '[[ -e $0.asked ]] || { touch "$0.asked"; false; }'
+        outcome = Pod(release(3)["StatefulSet/klamm"], release(3), secrets(), 3, network=second_time).run("")
+        self.assertEqual(outcome.output, "waiting until DNS knows klamm-3.klamm-nodes.shop.svc\n")
+        self.assertEqual([call[0] for call in outcome.calls], ["server"])
+
     def test_a_node_without_its_zone_does_not_start(self) -> None:
         objects = parse(everything())
         outcome = Pod(objects["StatefulSet/klamm"], objects, secrets(), zone="").run(CHECK)
@@ -215,13 +221,9 @@ class Jobs(unittest.TestCase):
         klamm = f"case $2 in status) {answer};; remove) exit {removal};; esac"
         job = release(wanted)["Job/klamm-scale"]
         self.assertEqual(job["metadata"]["annotations"]["helm.sh/hook"], "pre-install,pre-upgrade,pre-rollback")
-        # The job opens no connection here: the pods that it would find are those with a state.
-        pods = ["klamm"] * bool(states) + [f"klamm-{id}.klamm-nodes" for id in range(len(states or []))]
-        timeout = f"timeout() {{ [[ ' {' '.join(pods)} ' == *\" $5 \"* ]]; }}\n"
-        job = json.loads(json.dumps(job))
-        command = job["spec"]["template"]["spec"]["containers"][0]["command"]
-        command[2] = timeout + command[2]
-        return Pod(job, release(present) if present else {}, secrets()).run(klamm)
+        hosts = ["klamm"] * bool(states) + [f"klamm-{id}.klamm-nodes" for id in range(len(states or []))]
+        network = f"[[ ' {' '.join(hosts)} ' == *\" $host \"* ]]"
+        return Pod(job, release(present) if present else {}, secrets(), network=network).run(klamm)
 
     def test_the_nodes_without_a_pod_are_removed_and_those_with_one_are_kept(self) -> None:
         cases: list[tuple[int | None, int, list[str] | None, list[str]]] = [

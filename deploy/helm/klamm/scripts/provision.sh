@@ -10,8 +10,8 @@ count_nodes() {
 }
 
 # New topics would leave out the nodes that have not started yet.
+echo "waiting until $REPLICAS nodes are up"
 until status=$(klamm node status --json) && (($(count_nodes "$status") >= REPLICAS)); do
-  echo "waiting for $REPLICAS nodes"
   sleep 2
 done
 
