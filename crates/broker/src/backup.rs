@@ -113,7 +113,7 @@ impl BackupTask {
             let image = self.backups.metadata.image();
             if !is_ready(&image) {
                 drop(image);
-                // The next pass looks at the result.
+                // The next turn of the loop checks the condition again.
                 let _ = self.backups.metadata.wait_until(is_ready, Deadline::after(INACTIVE_PAUSE)).await;
                 continue;
             }
@@ -139,7 +139,8 @@ impl BackupTask {
         let newest = surveyed.own.iter().rfind(|name| name.made_at.is_some() || !has_time);
         let rank =
             image.cluster.brokers().filter(|broker| broker.is_active() && broker.id < self.node).count();
-        // The first broker makes most backups, also those from before its restart.
+        // The active broker with the lowest id (rank 0) makes most backups. So it takes the newest one for
+        // its own, even if a restart has cleared `written`.
         let is_of_another = rank > 0 && surveyed.own.last() != self.written.as_ref();
         if self.schedule.on_listed(newest.map(|name| name.offset), image.provenance.last_offset, rank) {
             let name = self.backups.write(&image, surveyed.owner).await?;

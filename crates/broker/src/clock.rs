@@ -42,8 +42,9 @@ impl Clock {
         Self { origin: since_boot(), agreement: None }
     }
 
-    /// The clock of a broker, which follows the cluster's time. A process runs one broker, so the few shared
-    /// bytes are never freed, and copies need no count. `dirs` are its log directories, which are not open yet.
+    /// The clock of a broker, which follows the cluster's time. A process runs one broker, so the shared
+    /// state is leaked, and copies need no reference count. `dirs` are its log directories, which are not
+    /// open yet.
     pub(crate) fn start_in_cluster(dirs: &[PathBuf]) -> Self {
         let clock = AgreedClock::after(dirs.iter().filter_map(|dir| last_write(dir)).max());
         let agreement = ArcSwap::from_pointee(Agreement { clock, ..Agreement::default() });

@@ -62,7 +62,8 @@ impl BrokerConfig {
         }
     }
 
-    /// The values of [`properties`](Self::properties) that delete. Longer ones of other brokers replace them.
+    /// The values in [`properties`](Self::properties) that make the broker delete data, such as the
+    /// retention. If another broker has a value that keeps more, that one applies.
     pub fn deletion_defaults(&self) -> DeletionDefaults {
         DeletionDefaults::of_file(|name| self.properties.get(name).map(String::as_str))
     }

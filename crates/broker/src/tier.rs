@@ -3,8 +3,10 @@
 //! The state machines of [`klamm_replica::tier`] decide, and `klamm-tier` has the formats and the store.
 //! Reads of remote records are in `partition/read/remote.rs`.
 //!
-//! [`TierService`] runs a `replica_task` for each tiered replica, and one task each for deleted topics, for
-//! damaged objects, for failed calls, for the bucket's backups and for proposals to the controller.
+//! [`TierService`] runs a `replica_task` for each tiered replica. Its other tasks delete the objects of
+//! deleted topics (`deleted_topics`), track damaged objects (`damage`), retry failed calls to the object
+//! store (`access`), check that this cluster may use the bucket (`bucket`), and send new pointers to the
+//! controller (`proposer`).
 
 mod access;
 pub(crate) mod bucket;
@@ -36,7 +38,7 @@ fn millis(millis: i64) -> Duration {
 }
 
 fn random() -> u64 {
-    // Each half has a few fixed bits, in different places.
+    // Each half of a UUID has a few fixed bits, in different places, so their XOR has 64 random ones.
     let (high, low) = uuid::Uuid::new_v4().as_u64_pair();
     high ^ low
 }

@@ -211,7 +211,7 @@ impl Dump<'_> {
             StateFile::MetaProperties(meta) => self.row(&Row::MetaProperties {
                 cluster_id: &meta.cluster_id,
                 node_id: meta.node_id.0,
-                // Kafka writes all its ids in one form.
+                // Kafka writes directory ids in the same form as topic ids.
                 directory_id: klamm_types::TopicId(*meta.directory_id.as_bytes()).to_string(),
                 quorum_id: meta.quorum_id.map(|quorum| quorum.to_string()),
             }),

@@ -199,7 +199,8 @@ impl LineArgs {
     }
 }
 
-/// What was decoded gets further fields, so that `topic produce` still copies the bytes.
+/// Writes a record as JSON. A decoded key or value gets additional fields, so that `topic produce` still
+/// finds the original bytes.
 fn write_object(out: &mut impl Write, record: &ConsumedRecord, decoded: &DecodedRecord) -> io::Result<()> {
     if decoded.key.is_none() && decoded.value.is_none() {
         return json_line(out, &row(record));

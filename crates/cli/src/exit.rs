@@ -112,7 +112,7 @@ pub(crate) enum Failure {
     /// The batch of a measurement cannot be built.
     #[error(transparent)]
     Batch(#[from] BuildError),
-    /// The arguments contradict each other, or what there is.
+    /// The arguments contradict each other, or name something that does not exist.
     #[error("{message}")]
     Usage {
         message: String,

@@ -90,7 +90,8 @@ impl KafkaTool {
     }
 }
 
-/// Scripts read the first word, so it is the version of the tools that these replace.
+/// Prints the version. Scripts read the first word, so that is the version of the Kafka tools that these
+/// replace.
 fn version(stdout: &mut impl Write) -> Result<Exit, Ended> {
     writeln!(stdout, "4.4.0 (Klamm {})", env!("CARGO_PKG_VERSION"))?;
     Ok(Exit::Done)

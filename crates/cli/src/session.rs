@@ -94,7 +94,8 @@ impl FromStr for Servers {
 }
 
 impl ClusterArgs {
-    /// Brokers to begin with, and how to connect; without a login if users of the program log in themselves.
+    /// The bootstrap brokers, and the settings for TLS and the login. `users_log_in` leaves out the login,
+    /// for a program whose users log in with their own credentials.
     ///
     /// # Errors
     /// What is wrong with an argument, a variable or a file, in one line.
@@ -140,7 +141,8 @@ impl ClusterArgs {
         Ok(self.named_servers()?.unwrap_or_else(dev_clusters::default_brokers))
     }
 
-    /// The first place that names brokers counts.
+    /// The brokers from the first source that names any: `--bootstrap-server`, `--context`, the environment,
+    /// or the selected context.
     fn named_servers(&self) -> Result<Option<Vec<NodeAddress>>, Failure> {
         const VARIABLE: &str = "KLAMM_BOOTSTRAP_SERVER";
         let read = |text: &str, place: &str| {

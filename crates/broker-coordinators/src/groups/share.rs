@@ -30,9 +30,11 @@ pub struct ShareOffset {
     /// The start offset is `None` until a member has fetched from the partition.
     pub start_offset: Option<Offset>,
     pub leader_epoch: LeaderEpoch,
-    /// The records from the start offset on that are not final. `None` if that is unknown.
+    /// The records from the start offset on that are neither acknowledged nor archived. `None` if that is
+    /// unknown.
     pub lag: Option<u64>,
-    /// The start offset plus the number of final records above it: the offset from which the lag counts.
+    /// The start offset plus the number of acknowledged or archived records above it: the offset from which
+    /// the lag counts.
     pub progress: Option<Offset>,
 }
 

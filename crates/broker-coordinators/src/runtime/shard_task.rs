@@ -172,8 +172,8 @@ impl<'a, S: Shard> ShardTask<'a, S> {
             self.phase = Phase::starting(&self.host, Instant::now());
             return self.advance();
         }
-        // A new leader skips the rest of a follower's pause, but not the pause after a failure, which starts
-        // over.
+        // A new leader skips the rest of a follower's pause. It keeps the pause after a failure, which it
+        // recognises by a replay that is new again.
         let may_read = leads_in.is_some() && !replay.is_new() || *not_before <= Instant::now();
         match leads_in {
             Some(epoch) if self.is_complete() || mutant!("serve-before-load") => self.activate(epoch),

@@ -16,7 +16,7 @@ use crate::forwarding::call_broker;
 
 /// How long the coordinator may take. The client sends its batch again after that.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// How long this broker may be behind the metadata of the one that enrols a partition.
+/// How long the coordinator waits for its metadata to show a partition that is being enrolled.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -38,7 +38,7 @@ pub struct Enrolment {
 
 impl Transactions {
     /// Asks the coordinator, which waits until the producer's previous transaction is complete. Returns an
-    /// error code for each partition, which is `None` if the producer may write to it.
+    /// error code for each partition, which is `ErrorCode::None` if the producer may write to it.
     pub async fn enrol(&self, enrolment: Enrolment) -> BTreeMap<TopicPartition, ErrorCode> {
         let all = |code| enrolment.partitions.iter().map(|at| (at.clone(), code)).collect();
         let deadline = Deadline::after(TIMEOUT);

@@ -277,8 +277,9 @@ impl MarkerSender {
         let mut by_queue: BTreeMap<MarkerQueue, Vec<_>> = BTreeMap::new();
         let mut done = BTreeSet::new();
         for at in &pending.partitions {
-            // A mirror that refuses the producer has none of its records. It has taken the name of a deleted
-            // topic. The coordinator admits producers by the image of the replicas, which may be newer.
+            // A mirror that refuses the producer has none of its records, and needs no marker: it has only
+            // taken the name of a deleted topic. Both images are checked, because the coordinator admits
+            // producers by the image of the replicas, which may be newer.
             let admits =
                 |image: &MetadataImage| image.admit_to_mirror(&at.topic, pending.producer.id).is_ok();
             let is_admitted = admits(image) || admits(&self.transactions.markers.replicas.image());
@@ -374,8 +375,8 @@ async fn deliver(
     let results = results.unwrap_or_default().into_iter().chain(std::iter::repeat(MarkerOutcome::Retry));
     let image = transactions.peers.metadata.image();
     let outcomes = markers().zip(results).map(|((batch, (at, leader_epoch)), outcome)| {
-        // The marker may be on its way to the next leader too, and must not arrive there after the
-        // completion.
+        // If the leader has changed, the marker may be on its way to the new one too. It must not arrive
+        // there after the transaction is complete, so the old leader's response does not count.
         let is_replaced = registration(&image, at).is_some_and(|now| now.leader_epoch != *leader_epoch);
         // The marker may have reached a new topic of this name.
         let topic_id = |image: &MetadataImage| image.topics.topic_by_name(&at.topic).map(|topic| topic.id);

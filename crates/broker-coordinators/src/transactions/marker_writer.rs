@@ -96,7 +96,7 @@ impl MarkerWriter {
         attempt: Option<MarkerAttempt>,
     ) -> Option<PendingMarker> {
         let epoch = partition.role().leader_epoch;
-        // The log recognises a late marker that bumps the producer's epoch.
+        // A marker that bumps the producer's epoch needs no fence, since the log itself rejects a late one.
         let Some(attempt) = attempt.filter(|_| !marker.bumps_epoch) else {
             return Some(self.append(marker, partition, epoch));
         };
@@ -109,8 +109,8 @@ impl MarkerWriter {
         fence.admits(&attempt, epoch).then(|| self.append(marker, partition, epoch))
     }
 
-    /// A fenced marker is normally a late copy. Raises an alarm if it was not, which leaves its transaction
-    /// open.
+    /// Logs an error and counts an alarm if a fenced marker has left its transaction open. Normally such a
+    /// marker is only a late copy of one that has ended the transaction.
     async fn check_ended(&self, marker: Marker, partition: &PartitionHandle) {
         let log = Arc::clone(partition.log());
         if let Ok(Some(first_offset)) = tokio::task::spawn_blocking(move || left_open(&log, marker)).await {

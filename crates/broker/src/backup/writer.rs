@@ -85,8 +85,9 @@ impl Backups {
         Ok(name)
     }
 
-    /// Deletes the backups from before the grace, and the marks that a backup has replaced. Returns
-    /// [`Pruning::doubt`].
+    /// Deletes the backups from before the grace, and the marks that a backup has replaced. Backups with an
+    /// earlier encryption key go only if this broker `is_witness` and can open the newest backup. A witness
+    /// has not made that backup, or is the only broker. Returns why it cannot be opened, if so.
     pub(super) async fn prune(
         &self,
         surveyed: &Surveyed,

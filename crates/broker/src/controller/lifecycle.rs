@@ -86,7 +86,7 @@ pub trait RegistrationListener: Send + Sync + fmt::Debug + 'static {
 pub struct LifecycleOptions {
     /// The broker's data for its registration.
     pub facts: RegistrationFacts,
-    /// The values of the broker's file that delete, which heartbeats report.
+    /// The values in the broker's configuration file that make it delete data. Heartbeats report them.
     pub defaults: DeletionDefaults,
     pub client: ControllerClient,
     /// Has the applied metadata offset, which heartbeats report.

@@ -36,7 +36,8 @@ struct Totals {
     produce: Option<DurationCounts>,
 }
 
-/// The task that sends the reports. Its rounds also serve the broker's other rare chores.
+/// The task that sends the reports. It also does the broker's other infrequent work: it closes unused
+/// connections and searches for alarms.
 pub(crate) struct LoadReporter<'a> {
     pub(crate) replicas: &'a Arc<ReplicaManager>,
     pub(crate) controller: &'a ControllerClient,
@@ -50,7 +51,8 @@ pub(crate) struct LoadReporter<'a> {
 }
 
 impl<'a> LoadReporter<'a> {
-    /// Reports for as long as the result is polled. The box keeps the task out of the caller's crate.
+    /// Reports for as long as the result is polled. The future is boxed, so that it is compiled in this crate
+    /// and not in the caller's.
     pub(crate) fn start(self) -> BoxFuture<'a, ()> {
         Box::pin(self.run())
     }
@@ -136,7 +138,8 @@ fn sizes(replicas: &ReplicaManager, is_complete: bool) -> pb::ReportLoadRequest 
     pb::ReportLoadRequest {
         broker_epoch: replicas.broker_epoch().0,
         capacity_bytes: space.total,
-        // The trash gives way, so no replica has to move for it.
+        // The trash counts as free space, since it is deleted before the disk fills. So no replica has to
+        // move because of it.
         free_bytes: space.available.saturating_add(replicas.log_dirs().trash_bytes()).min(space.total),
         is_cordoned: replicas.log_dirs().is_cordoned(),
         is_complete,

@@ -62,7 +62,8 @@ impl ProducerIdBlocks for ControllerBlocks {
         Box::pin(self.client.call(request, timeout))
     }
 
-    /// Mirrors refuse the ids from before the first of them.
+    /// Once the cluster has a mirror, it allocates from a range of ids that Kafka never reaches. Mirrors
+    /// refuse lower ids, which mirrored records may have, so a block from before that is outdated.
     fn is_outdated(&self, next: ProducerId) -> bool {
         may_be_foreign(next) && !may_be_foreign(self.metadata.image().producer_ids.end())
     }

@@ -60,7 +60,8 @@ impl StoreReporter {
     async fn check(&self, machine: &mut StoreAccess) {
         let me = self.replicas.node_id();
         let image = self.replicas.image();
-        // The only broker leads everything, whatever it can read.
+        // A cluster's only broker leads all partitions even if it cannot read the store, so it makes no
+        // probe.
         let is_alone = image.cluster.brokers().all(|broker| broker.id == me);
         let (probe, error) = match self.replicas.tier() {
             _ if is_alone => (Probe::Read, None),

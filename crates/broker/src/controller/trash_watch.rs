@@ -1,8 +1,8 @@
-//! Makes this broker's logs in the trash give way before a disk fills, oldest first. It also reports logs that
-//! were gone from the trash at the start.
+//! Deletes this broker's logs in the trash, oldest first, before a disk fills. It also reports logs that were
+//! gone from the trash at the start.
 //!
-//! The controller learns of a loss before the logs go, so that no undelete counts on them. Only a disk that
-//! rejects records does not wait for that.
+//! The controller learns of a loss before the logs are deleted, so that no undelete counts on them. Only if
+//! the disk is already full are they deleted without a response of the controller.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,7 +47,7 @@ impl TrashWatch {
             if reported_in != epoch && self.replicas.is_caught_up() && self.report_missing().await {
                 reported_in = epoch;
             }
-            // A hung disk would keep the others waiting.
+            // A hung disk is skipped, since it would keep the other directories waiting.
             for (dir, _) in
                 logs.directories().into_iter().filter(|(dir, _)| dir.check().is_ok() && !dir.is_avoided())
             {

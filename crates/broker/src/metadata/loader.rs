@@ -244,7 +244,8 @@ impl Follower {
         }
     }
 
-    /// Returns the newest image to a quorum that has lost it. After `Ok` the feed is tried again.
+    /// Sends the newest image to a quorum that has lost it. Returns `went_back`, the feed's error, if that is
+    /// impossible. After `Ok` the feed is tried again.
     async fn restore(&mut self, client: &ControllerClient, went_back: FeedError) -> Result<(), FeedError> {
         let newest = self.store.as_ref().map(|store| store.newest());
         let Some(image) = newest.filter(|image| image.history.position().is_some()) else {

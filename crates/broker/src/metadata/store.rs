@@ -120,8 +120,8 @@ impl ImageStore {
         }
     }
 
-    /// Writes an image with a new topic before its first record is acknowledged. If all controllers were lost
-    /// then, no node would know the topic.
+    /// Writes an image with a new topic before the topic's first record is acknowledged. Otherwise no node
+    /// would know the topic if all controllers were lost at that moment.
     pub(crate) async fn write_for_new_topic(self: &Arc<Self>) {
         if self.newest().topics.partition_count() <= CREATION_PARTITIONS_MAX {
             let _ = tokio::time::timeout(CREATION_TIMEOUT, self.in_background(Self::write)).await;
@@ -134,7 +134,8 @@ impl ImageStore {
         let _ = tokio::time::timeout(CLOSE_TIMEOUT, self.in_background(Self::write)).await;
     }
 
-    /// Returns whether the first directory that accepts it has the newest image.
+    /// Writes the newest image to the first log directory that accepts it. Returns whether the image is on a
+    /// disk.
     fn write(&self) -> bool {
         let mut written = self.written.lock();
         let image = MetadataImage::clone(&self.newest());

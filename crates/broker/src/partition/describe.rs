@@ -14,8 +14,8 @@ pub struct PartitionDescription {
     pub log_dir: PathBuf,
     /// The size of all segments.
     pub size_bytes: u64,
-    /// How many offsets the log end is behind the high watermark. Normally 0: Kafka has this for future
-    /// replicas, which Klamm does not support.
+    /// How many offsets the log end is behind the high watermark; normally 0. The lag of a copy that moves to
+    /// another log directory is in `FutureReplica`.
     pub offset_lag: u64,
     pub log_end_offset: Offset,
 }

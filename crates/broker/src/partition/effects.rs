@@ -207,8 +207,9 @@ impl PartitionHandle {
         self.context.clock.wall()
     }
 
-    /// Keeps the records from `offset` on as a stray, if an unclean election takes them although they may have
-    /// been acknowledged. Returns the failure if that is not possible; the log must then stay as it is.
+    /// Saves the records from `offset` on as a stray log, if an unclean election truncates them although they
+    /// may have been acknowledged. Returns the failure if that is not possible; the log must then stay as it
+    /// is.
     fn save_committed(&self, state: &State, offset: Offset) -> Option<Event> {
         let log = &self.shared.log;
         if log.size_bytes() == 0 || !state.replica.loses_committed_from(offset) {

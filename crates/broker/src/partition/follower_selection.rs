@@ -12,7 +12,8 @@ impl PartitionHandle {
     /// A follower that is in sync keeps receiving the high watermark, so that its consumers make progress.
     /// One that is not may never advance.
     pub fn furthest_follower(&self, offset: Offset, candidates: &[BrokerId]) -> Option<BrokerId> {
-        // Followers serve no consumer without a session, and theirs has probably expired too.
+        // This broker's lease has expired, so the followers' leases probably have too. A follower without a
+        // lease serves no consumer.
         if self.now() >= self.context.lease.until() {
             return None;
         }

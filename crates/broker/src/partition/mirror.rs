@@ -120,7 +120,8 @@ impl PartitionHandle {
         pending(state, written)
     }
 
-    /// The state is read under the lock. So after a request that sees `stopping`, none appends as `mirroring`.
+    /// Handles a copier's request under the partition's lock. The mirror's state is read under that lock, so
+    /// once a request has seen `stopping`, no later one appends as `mirroring`.
     fn mirror_locked(
         &self,
         state: &mut State,
@@ -195,7 +196,8 @@ impl PartitionHandle {
         Ok(())
     }
 
-    /// Checks a write by another than the copier. A replica that does not lead rejects it for that reason.
+    /// Checks whether a mirror accepts a write that is not from its copier. On a follower the check passes,
+    /// so that the write fails with the error for a replica that does not lead.
     pub(super) fn admit_writer(
         &self,
         state: &State,

@@ -18,7 +18,8 @@ use super::{PartitionHandle, PartitionReader, State};
 pub(crate) struct RemoteRecords {
     /// What the replica's last look at the store has found.
     pub(crate) sighting: ArcSwapOption<Sighting>,
-    /// The restart that a follower has put off until it has seen the store.
+    /// A follower's request to empty its log and continue at a later offset. It is put off until the follower
+    /// has seen the records in the store.
     pub(crate) deferred_restart: ArcSwapOption<Restart>,
     /// Wakes the replica's task of tiered storage before its next interval.
     pub(crate) needs_poll: Notify,
@@ -57,8 +58,8 @@ impl PartitionHandle {
         }
     }
 
-    /// Whether this follower may empty its log and continue at `offset`. If not, its task looks at the store,
-    /// and a later response of the leader finds the result.
+    /// Whether this follower may empty its log and continue at `offset`. If it must first see the records in
+    /// the store, its tiering task is woken to look, and the leader's next responses repeat this check.
     pub(super) fn may_restart_at(&self, offset: Offset, log_start_offset: Offset) -> bool {
         let role = self.role.load();
         let end = self.log.log_end_offset();

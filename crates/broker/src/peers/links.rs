@@ -104,8 +104,8 @@ impl LinkState {
         Some(Duration::from_millis(u64::try_from(DEAD_AFTER_MS - now.millis_since(since)).unwrap_or(0)))
     }
 
-    /// A connection may break just before the link counts as dead. Clients do not wait for the next ping to
-    /// fail too.
+    /// Marks the link dead `DEAD_AFTER_MS` after the first failed ping was sent, without waiting for another
+    /// ping to fail.
     fn on_time(&mut self, now: Timestamp) {
         if self.dies_in(now) == Some(Duration::ZERO) {
             self.dead = self.failing_since.map(|since| DeadLink { since, alarm: None });
@@ -124,7 +124,8 @@ pub(crate) struct LinkMonitor {
     pub(crate) lease: SessionLease,
     /// Returns the replicas of this broker.
     pub(crate) partitions: Box<dyn Fn() -> Vec<PartitionHandle> + Send + Sync>,
-    /// Without it, followers leave in-sync sets only after `replica.lag.time.max.ms`.
+    /// `klamm.broker.silence.timeout.ms`: how long pings must fail before the replicas learn of a dead link.
+    /// With `None` they never do, and followers leave in-sync sets only after `replica.lag.time.max.ms`.
     pub(crate) silence_timeout_ms: Option<u32>,
 }
 

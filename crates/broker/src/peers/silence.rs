@@ -71,9 +71,9 @@ impl SilenceWatch {
                         detector.note_response_time(peer, took);
                     }
                     Ok((peer, None)) => detector.on_error(peer, self.clock.now()),
-                    // Its peer would never be pinged again.
+                    // The panic is passed on, because the peer of a lost ping would never be pinged again.
                     Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-                    // Only when the runtime shuts down.
+                    // A ping is cancelled only when the runtime shuts down.
                     Err(_) => {}
                 }
             }
@@ -139,7 +139,8 @@ fn peers(image: &MetadataImage, me: BrokerId) -> Vec<PeerId> {
     ring.take(PEERS_MAX).map(|broker| (broker.id, broker.epoch)).collect()
 }
 
-/// Reports `peer` again and again to all controllers, because its node may be the active one.
+/// Reports a silent broker again and again to all controllers, because the active controller may be on that
+/// broker's node.
 async fn report(controller: ControllerClient, (broker, epoch): PeerId) {
     let begin = Instant::now();
     let request = ReportDeathRequest {

@@ -43,7 +43,8 @@ impl Idleness {
         }
     }
 
-    /// Calls `work` for as long as it is polled. Each change of its result counts as work.
+    /// Calls `work` once per `CHECK_INTERVAL`, until the future is dropped. Each change of its result counts
+    /// as work.
     async fn track<T: PartialEq>(&self, work: impl Fn() -> T) {
         let mut known = work();
         loop {

@@ -58,7 +58,7 @@ impl ReplicaManager {
             if is_leaderless {
                 self.leaderless_changed.notify_one();
             }
-            // A single log may have failed, or the step of a partition.
+            // A replica also goes offline if only its own log fails, or a step of its partition panics.
             let offline = self.count_offline();
             if offline > known_offline || lacks_room {
                 self.look_for_offline();

@@ -1,8 +1,8 @@
 //! Finds the log of a new replica, or creates one, and sets aside the logs that belong to no replica.
 //!
-//! An empty log never stands in for one that had records (`missing-log-not-recreated`). While the controller
-//! counts on this replica, the broker takes any log that may be the right one. If that log is gone, the broker
-//! says so in its reports, and the controller elects no empty log.
+//! An empty log never stands in for one that had records (the invariant `missing-log-not-recreated`). While
+//! the replica is in the ISR, the ELR or the last known ELR, the broker takes any log that may be the right
+//! one. If that log is gone, the broker says so in its reports, and the controller elects no empty log.
 
 use std::sync::Arc;
 

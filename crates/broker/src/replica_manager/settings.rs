@@ -13,7 +13,8 @@ use super::ReplicaManager;
 use crate::storage::cleaner::CleanerConfig;
 
 impl ReplicaManager {
-    /// The broker's properties, then those of all brokers in the metadata, then its own there.
+    /// The broker's static properties, overridden by the dynamic settings for all brokers, and then by those
+    /// for this broker.
     pub(crate) fn properties(&self, image: &MetadataImage) -> BTreeMap<String, String> {
         let mut properties = self.config.properties.clone();
         for resource in [ConfigResource::BrokerDefault, ConfigResource::Broker(self.config.node_id)] {
@@ -24,7 +25,8 @@ impl ReplicaManager {
         properties
     }
 
-    /// The cluster's values of the defaults that delete.
+    /// The values that the cluster applies for the defaults that make brokers delete data, such as the
+    /// retention.
     pub(super) fn deletion_defaults(&self, image: &MetadataImage) -> DeletionDefaults {
         image.defaults_for(self.config.node_id, self.config.deletion_defaults())
     }

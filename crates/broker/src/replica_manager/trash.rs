@@ -36,7 +36,8 @@ impl ReplicaManager {
         true
     }
 
-    /// Deletes the log of a topic that has passed through the trash in one step.
+    /// Deletes the log of a topic that was both deleted and erased since the last image that this broker
+    /// applied.
     pub(super) fn erase_log(&self, log: &Log) {
         let partition = log.partition();
         let offsets = log.log_start_offset()..log.log_end_offset();
@@ -46,9 +47,9 @@ impl ReplicaManager {
         }
     }
 
-    /// Moves the logs of topics to the trash that were deleted while this broker was away. Those of a topic
-    /// that has come back under another name get that name from there, and those of one that has been
-    /// erased are deleted.
+    /// Moves the logs of topics that were deleted while this broker was away to the trash. That includes a
+    /// topic that has come back under another name: its logs get the new name when they leave the trash. The
+    /// logs of an erased topic are deleted.
     pub(super) fn trash_missed_deletions(&self, image: &MetadataImage) {
         for log in self.logs().logs() {
             let name = log.partition();
@@ -77,7 +78,7 @@ impl ReplicaManager {
         for change in changes.filter(|change| self.logs().is_in_trash(change.topic, change.partition)) {
             let partition = TopicPartition::new(change.name.clone(), change.partition);
             let is_online = self.partition(change.topic, change.partition).is_ok();
-            // This also clears the name of another topic's log.
+            // `find_log` also sets aside or deletes another topic's log that has this name.
             if is_online || !matches!(self.find_log(change, &partition, &config_of(&change.name)), Ok(None)) {
                 continue;
             }

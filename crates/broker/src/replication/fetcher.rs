@@ -120,8 +120,9 @@ impl Context {
             && self.peers.is_added_here(partition)
     }
 
-    /// Whether a fetch of the partition must wait. An operator's throttle replaces the one that moves have by
-    /// themselves, and that one never delays a partition whose producers wait for the replica.
+    /// Whether a fetch of the partition must wait. A throttle that an operator has set replaces the automatic
+    /// throttle of moves. The automatic one does not apply below `min.insync.replicas`, where producers wait
+    /// for this replica.
     pub(crate) fn admit(&self, partition: &PartitionHandle) -> Admission {
         if self.is_throttled(partition)
             && let Some(rate) = self.peers.follower_rate()

@@ -86,14 +86,14 @@ struct Context {
 
 impl Context {
     /// Whether the bytes that `follower` gets of the partition count against the leader's rate: the replica
-    /// here is named, and the follower is not in sync.
+    /// here is in `leader.replication.throttled.replicas`, and the follower is not in sync.
     fn is_throttled(&self, partition: &PartitionHandle, follower: BrokerId) -> bool {
         let named = &partition.log().config().leader_throttled_replicas;
         throttle::names(named, partition.partition().partition, self.me)
             && !partition.role().in_sync_replicas.contains(&follower)
     }
 
-    /// Whether nothing may be given that counts.
+    /// Whether the leader's rate is used up, so that throttled followers must wait.
     fn is_exhausted(&self) -> bool {
         self.hosted.leader_rate().is_some_and(|rate| self.throttle.is_exhausted(rate, Instant::now()))
     }

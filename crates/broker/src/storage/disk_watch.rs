@@ -81,7 +81,8 @@ impl DiskWatch {
                 self.on_changed(disk, std::mem::replace(&mut known, health), health, probation_ms);
             }
             if health != DiskHealth::default() {
-                // The scans report the replicas of a troubled disk, and must not be spaced meanwhile.
+                // The scans report the replicas of a troubled disk, so the broker must not become idle and
+                // slow them down.
                 self.replicas.idleness.note_work();
             }
             if health.is_demoted() {

@@ -149,8 +149,8 @@ impl Disk {
         }
     }
 
-    /// Makes [`health`](Self::health) show the monitor's verdict. Returns that, and the length of the
-    /// probation in milliseconds.
+    /// Makes [`health`](Self::health) show the monitor's verdict. Returns that, and the *probation*: the
+    /// milliseconds for which a demoted disk must work before it returns to service.
     pub(super) fn publish_health(&self) -> (DiskHealth, u64) {
         let verdict = self.monitor.as_ref().map(|monitor| {
             let monitor = monitor.lock();

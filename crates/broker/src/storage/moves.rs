@@ -33,7 +33,8 @@ pub enum MoveRefused {
     Storage,
     #[error("the log directory is cordoned")]
     Cordoned,
-    /// If the replica is created later, it gets the directory.
+    /// This broker cannot serve the replica. If the replica is created later, it gets the requested
+    /// directory.
     #[error(transparent)]
     Unavailable(#[from] PartitionUnavailable),
 }

@@ -198,8 +198,8 @@ impl Shared {
         }
     }
 
-    /// Whether the log has work whose pause after a failure has ended. A new suspect need not wait for a
-    /// failed copy.
+    /// Whether the log has work, and the pause after its last failure has ended. After a failed copy, a new
+    /// suspect segment is examined without that pause.
     fn is_due(&self, partition: &PartitionHandle) -> bool {
         let may_retry = |failure: &Failure| {
             let is_of_copy = !matches!(failure.error, RepairError::Interrupted(_));

@@ -1,6 +1,7 @@
 //! Raises alarms while reads or deletions in the object store fail, whichever part of the broker makes them.
 //!
-//! The store remembers such calls. This task has it try them again, so an alarm ends only when they work.
+//! The store's client remembers the failed calls. This task makes it retry them, so an alarm ends only when
+//! they work.
 
 use std::time::Duration;
 
@@ -13,7 +14,8 @@ use crate::alarms::{Alarm, AlarmCode};
 const EARLY_PAUSE_MS_MAX: i64 = 5_000;
 /// For how many of these pauses a call must keep failing before an alarm is raised.
 const FAILING_PAUSES: u32 = 2;
-/// After how many of its longest pauses a part that has not repeated a deletion is taken to have given it up.
+/// A failed deletion counts as abandoned if its caller has not repeated it for this many of the longest
+/// pauses between retries or backups. The deletion of a probe object is then tried in its place.
 const ABANDONED_PAUSES: i64 = 3;
 
 /// Never returns.

@@ -1,5 +1,6 @@
-//! Surveys the bucket, and remembers what this cluster may do there.
+//! Checks who owns the bucket (a *survey*), and remembers what this cluster may do there.
 //!
+//! A *history* is one branch of the metadata log; a start from copied disks or a restore begins another.
 //! Uploads need the ownership, so that two clusters never write to one bucket. Deletions also need a
 //! *permit*: no other history uses the bucket, and a backup says what a restore needs.
 //! [`klamm_tier::ownership`] decides. `survey.rs` makes the calls for that, `marks.rs` writes marks, and
@@ -33,7 +34,7 @@ use crate::metadata::MetadataCache;
 
 /// A permit lasts for two backup intervals and this time, so that the rounds of backups renew it.
 const PERMIT_SLACK_MS: i64 = 60_000;
-/// How often in a garbage interval the backup at the start of the grace is read at most.
+/// The backup at the start of the grace is read at most this many times in a garbage interval.
 const READS_PER_GARBAGE_INTERVAL: i64 = 4;
 
 /// One history of the metadata log: the quorum's id, and the offset of its last restore. Metadata offsets are
@@ -57,7 +58,7 @@ struct Known {
     checked: Option<Check>,
     permit: Option<Permit>,
     aged: Option<Aged>,
-    /// A failed survey leaves this as it is.
+    /// Why this cluster must not delete in the bucket. A failed survey leaves this as it is.
     contest: Option<Contest>,
 }
 
@@ -143,7 +144,7 @@ impl Bucket {
         self.survey_with(&mut *self.surveyor.lock().await).await
     }
 
-    /// Makes this history the owner, on an operator's word.
+    /// Makes this history the owner, at an operator's request (`klamm tier claim`).
     pub(crate) async fn claim(&self) -> Result<(), BucketError> {
         self.surveyor.lock().await.claim().await
     }
@@ -217,7 +218,8 @@ impl Bucket {
         Some(aged.tiers.pointer(key.topic, key.partition).copied().unwrap_or(TierPointer::EMPTY))
     }
 
-    /// An earlier backup than the permit's only delays deletions, and saves reading each new one.
+    /// Whether `aged` may stand for the backup at the start of the grace. An earlier backup will do if it was
+    /// read recently: that only delays deletions, and saves reading each new one.
     fn is_usable(&self, aged: &Aged, permit: &Permit) -> bool {
         let reuse_ms = self.tier.limits().garbage_interval_ms / READS_PER_GARBAGE_INTERVAL;
         let reuse_ms = reuse_ms.max(self.tier.limits().task_interval_ms.saturating_mul(2));
@@ -240,7 +242,7 @@ impl Bucket {
         self.backup_wanted.notify_one();
     }
 
-    /// Has a mark written, since an upload has been committed that no backup has yet.
+    /// Requests a mark in the store, since an upload has been committed that no backup has yet.
     pub(super) fn on_uploaded(&self) {
         self.marks.request();
     }
@@ -271,7 +273,8 @@ impl Bucket {
         tokio::join!(self.mark_uploads(), self.find_backups(), self.survey_new_timelines());
     }
 
-    /// Records this broker's place as soon as a timeline begins, since a broker that has moved waits for that.
+    /// Requests a survey, which records this broker's place, as soon as a timeline begins. A broker that has
+    /// moved may delete only after another one has recorded its place in the same timeline.
     async fn survey_new_timelines(&self) {
         let mut known = None;
         loop {

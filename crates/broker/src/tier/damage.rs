@@ -142,7 +142,7 @@ impl DamageWatch {
         }
     }
 
-    /// Returns the place and the reason of the partition's first damage.
+    /// Returns the offsets and the reason of the partition's first damage, as text for the alarm.
     async fn check(&self, key: PartitionKey) -> Result<Option<String>, RemoteError> {
         let remote = self.tier.remote();
         let current = || {

@@ -21,7 +21,9 @@ pub(super) struct Lookout {
 }
 
 impl Lookout {
-    /// Starts a look for a follower's deferred restart or for `unseen`, unless one runs or has just failed.
+    /// Starts to look in the store for the records that a follower's deferred restart would drop, or else for
+    /// `unseen`, the offsets that local retention would remove. Does nothing if a look runs or has just
+    /// failed.
     pub(super) fn maybe_start(
         &mut self,
         context: &Arc<TierContext>,

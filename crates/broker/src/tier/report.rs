@@ -30,7 +30,7 @@ pub struct TierGauges {
     pub overdue_ms: i64,
     /// The number of replicas, including followers, whose last task failed.
     pub failing_replicas: usize,
-    /// This counter and the next one start with the broker.
+    /// The segments uploaded since the start of the broker. `deleted_objects` counts from then too.
     pub uploaded_segments: u64,
     pub deleted_objects: u64,
 }

@@ -67,7 +67,8 @@ impl Uploader {
             Some((pointer, newest)) => {
                 let remote = self.tier.remote();
                 let manifest = remote.manifest(key, newest).await;
-                // The finding about the damage has the advice, and a sample may take hours to come here.
+                // A damaged manifest is passed to `damage.rs` at once. Its alarm has the advice for the
+                // operator, and its random checks may take hours to reach this partition.
                 Some((
                     pointer,
                     manifest.inspect_err(|error| remote.suspect_after(key, pointer.start, error))?,

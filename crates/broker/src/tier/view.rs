@@ -31,8 +31,8 @@ pub(super) fn mode(image: &MetadataImage, partition: &PartitionHandle) -> TierMo
     if is_always_copied(image, &partition.partition().topic) {
         return TierMode::Copy;
     }
-    // The default policy is empty while the brokers' files contradict each other. A copy must outlast that,
-    // because tiered records can never be compacted again.
+    // The default `cleanup.policy` is empty while the brokers' files contradict each other. A compacted topic
+    // must stay in `TierMode::Copy` meanwhile, because tiered records can never be compacted again.
     let stays_copy = || {
         let topic = ConfigResource::Topic(partition.partition().topic.clone());
         !config.cleanup_policy.delete

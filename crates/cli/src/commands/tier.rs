@@ -51,7 +51,8 @@ struct Selection {
 }
 
 impl Selection {
-    /// The tiered partitions. Says what is missing from them, in which case the exit code is not `Done`.
+    /// The selected tiered partitions. If some are left out because they have no leader or it does not
+    /// respond, this says so and returns `Exit::Failed` with the rest.
     async fn find(&self, admin: &Admin) -> Result<(BTreeMap<TopicPartition, PartitionTiers>, Exit), Failure> {
         let unknown = |subject| {
             let error = ApiError { code: ErrorCode::UnknownTopicOrPartition, message: None };

@@ -62,7 +62,7 @@ struct Args {
 /// A resource, and its name in Kafka's tool.
 struct Entity {
     resource: ConfigResource,
-    /// `topic orders`.
+    /// The name in messages, such as `topic orders`.
     name: String,
     source: ConfigSource,
 }

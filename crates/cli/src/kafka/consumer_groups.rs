@@ -112,7 +112,7 @@ pub(super) fn run(arguments: &[OsString], stdout: &mut impl Write) -> Result<Exi
         };
         match outcome {
             Err(Stop::Client(error @ ClientError::Api(_))) => {
-                // Kafka's tool says so, and ends with 0.
+                // Kafka's tool prints this error to stdout, and exits with 0.
                 writeln!(
                     stdout,
                     "\nError: Executing consumer group command failed due to {}",

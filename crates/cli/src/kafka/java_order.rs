@@ -2,7 +2,7 @@
 //!
 //! Kafka's tools print settings in this order, and scripts compare their output.
 
-/// Sorts `items` in the iteration order of a map that holds all `names`.
+/// Sorts `items` in the iteration order of a map with `names` entries.
 pub(super) fn sort<T>(items: &mut [T], names: usize, name: impl Fn(&T) -> &str) {
     // The table doubles when it is three quarters full.
     let mut size = 16;

@@ -1,4 +1,5 @@
-//! How far long work is: one line that changes where a person looks on, and a line now and then elsewhere.
+//! Shows the progress of long work: on a terminal as one line that changes, and elsewhere as a line every ten
+//! seconds.
 
 use std::io::{self, IsTerminal as _, Write as _};
 use std::time::Duration;

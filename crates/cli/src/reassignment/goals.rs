@@ -148,7 +148,8 @@ pub(crate) fn progress_text(plan: &Plan) -> String {
     parts.join("; ")
 }
 
-/// Shows the progress until `outcome` has one. The cluster goes on without this command, so it outlasts failures of nodes.
+/// Shows the progress until `outcome` returns a result. The moves go on when a node fails, so this keeps
+/// polling after temporary errors.
 pub(crate) async fn follow(
     planner: &PlannerAdmin,
     outcome: impl Fn(&Plan) -> Option<Result<(), Failure>>,

@@ -16,7 +16,7 @@ use crate::output::{Format, rows};
 
 /// How many partitions move at a time: each copies all its records.
 const AT_A_TIME: usize = 50;
-/// Between two looks.
+/// The time between two requests for the progress.
 const TICK: Duration = Duration::from_millis(500);
 
 /// A partition that should get other replicas.
@@ -107,7 +107,7 @@ async fn copied(admin: &Admin, under_way: &[Reassignment]) -> String {
 pub(crate) struct Copy {
     /// Bytes that the new replicas have.
     pub(crate) bytes: u64,
-    /// Their expected total size: that of the largest replica for each.
+    /// The bytes that the new replicas will have in the end, if each becomes as large as the largest replica.
     pub(crate) bytes_all: u64,
 }
 

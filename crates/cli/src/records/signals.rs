@@ -24,7 +24,8 @@ impl StopSignals {
         }
     }
 
-    /// Runs `work`, and sets `is_stopping` at the first signal. Returns `None` if the user insists before it has ended.
+    /// Runs `work`, and sets `is_stopping` at the first signal. Returns `None` if a further signal comes
+    /// before `work` has ended.
     pub(crate) async fn let_finish<T>(
         mut self,
         is_stopping: &Cell<bool>,
@@ -41,7 +42,8 @@ impl StopSignals {
         }
     }
 
-    /// A further signal, but not at once: `timeout` sends each signal twice, and the consumer must still leave its group.
+    /// Waits for two seconds, and then for a further signal. The program `timeout` sends each signal twice,
+    /// and the consumer must still have time to leave its group.
     pub(crate) async fn insisted(&mut self) {
         tokio::time::sleep(Duration::from_secs(2)).await;
         self.next().await;

@@ -83,7 +83,8 @@ impl ClientProperties {
         self.parsed(name, "a whole number from 0 on", parse)
     }
 
-    /// Values beyond 49 days, such as the largest number for "no limit", count as that.
+    /// Takes a duration in milliseconds. Larger values, such as the largest number for "no limit", are capped
+    /// at 49 days.
     pub(crate) fn millis(&mut self, name: &str) -> Result<Option<Duration>, Failure> {
         Ok(self.number(name)?.map(|millis: u64| Duration::from_millis(millis.min(u32::MAX.into()))))
     }
@@ -99,7 +100,8 @@ impl ClientProperties {
         }
     }
 
-    /// Takes the properties of TLS and of the login; without a login if users of the program log in themselves.
+    /// Takes the properties of TLS and of the login. `users_log_in` leaves out the login, for a program whose
+    /// users log in with their own credentials.
     pub(crate) fn security(&mut self, users_log_in: bool) -> Result<ClientSecurity, Failure> {
         let mut all: Vec<_> = self.left.clone().into_iter().collect();
         let is_given = |name: &str| self.left.get(name).is_some_and(|value| !value.is_empty());

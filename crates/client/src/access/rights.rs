@@ -92,7 +92,8 @@ impl Rights {
     /// Whether a user who may change ACLs by `before` may be unable to do so by `after`. Both lists are
     /// sorted. A client does not know its address as the brokers see it, so each one in the lists counts.
     pub fn may_lock_out(&self, user: &str, before: &[AclBinding], after: &[AclBinding]) -> bool {
-        // The first ACL of the cluster locks users out only with this setting, so it is assumed.
+        // The cluster's first ACL locks users out only if resources without ACLs are open to all, so that
+        // setting is assumed.
         let cautious = Authorizer { allow_without_acl: true, ..Authorizer::default() };
         let principal = Principal::user(user);
         let own = principal.to_string();

@@ -193,10 +193,12 @@ impl Pass<'_> {
         match self.read(missing) {
             // The log start has just moved, which the next step notices.
             Err(ReadFailure::Log(ReadError::OutOfRange { .. })) => self.step(None),
-            // All fetches are woken after the load. Passing the turn on now would only make them spin.
+            // All fetches are woken once the object store has responded. Waking the next one now would only
+            // make them spin.
             Err(failure @ (ReadFailure::Loading | ReadFailure::Store(_))) => Err(failure.into()),
             Err(failure) => {
-                // Another fetch may wait for this one to pass its turn on.
+                // Waiting fetches wake each other one by one (`Readiness::turn`), so this one must wake the
+                // next even after a failure.
                 self.lease.served.readiness.turn.notify_one();
                 Err(failure.into())
             }
@@ -234,8 +236,8 @@ impl Pass<'_> {
         let isolation = state.settings.isolation;
         let is_confirmed = self.lease.ticket <= state.confirmed_ticket;
         let Some(active) = state.active()?.filter(|_| is_confirmed) else { return Ok(None) };
-        // Such a member does not wait for a turn, so it has none to pass on. Waking the other fetches would
-        // make those at their limit wake each other without end.
+        // A member at its limit of locks does not wait on `Readiness::turn`, so it need not wake the next
+        // fetch. If it did, the fetches at their limit would wake each other without end.
         if !self.has_begun && active.machine.is_at_limit(&self.member.id) {
             return Ok(None);
         }

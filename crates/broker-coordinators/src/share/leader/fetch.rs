@@ -18,9 +18,10 @@ use super::{ShareError, ShareMember, TopicIdPartition};
 
 /// The longest wait of a fetch while this broker is taking over a partition.
 const TAKEOVER_WAIT: Duration = Duration::from_millis(50);
-/// The shortest and the longest wait of a member at its limit, in milliseconds.
+/// The shortest and the longest wait of a member that holds as many record locks as it may, in milliseconds.
 const AT_LIMIT_WAIT_MS: RangeInclusive<i64> = 5..=500;
-/// A member has done something else if this many milliseconds lie between two of its fetches.
+/// A member counts as having been away, such as to process records, if this many milliseconds lie between two
+/// of its fetches.
 const AWAY_MS: i64 = 10;
 
 /// The limits of one response.
@@ -164,9 +165,10 @@ impl ShareFetch {
         self.locks_max.map_or(u64::MAX, |max| max.saturating_sub(self.member.locks()))
     }
 
-    /// Returns how long this fetch may wait. With a limit, a member has partitions on many leaders. Some clients
-    /// ask those in turn, and would wait at each idle one between two jobs. So the wait begins at zero after
-    /// an absence, and doubles with each fetch.
+    /// Returns how long this fetch may wait if the group limits each member's locks. A member then has
+    /// partitions on many leaders. Some clients ask those in turn, and would wait at each idle one before
+    /// they get their next record. So the wait is zero after a pause of `AWAY_MS`, and doubles with each
+    /// fetch.
     fn take_wait(&self) -> Duration {
         let ShareMember { service, fetched_at, next_wait_ms, .. } = &*self.member;
         let away_ms = service.clock.now().millis_since(Timestamp(fetched_at.load(Ordering::Relaxed)));
@@ -187,7 +189,8 @@ impl ShareFetch {
 
     /// How long the fetch of a member at its limit may wait. A client that fetches ahead sends its
     /// acknowledgements only after the response, and gets no record before them. The wait grows with the age
-    /// of the member's records, so that it delays a short job little, and a long job causes few requests.
+    /// of the member's records, so that fast processing is delayed little, and slow processing causes few
+    /// requests.
     fn wait_at_limit(&self) -> Duration {
         let acquired_at = Timestamp(self.member.acquired_at.load(Ordering::Relaxed));
         let age_ms = self.member.service.clock.now().millis_since(acquired_at);

@@ -79,8 +79,8 @@ async fn load(served: &ServedPartition) -> Result<StateWrite, ShareError> {
     state.active()?;
     machine.set_config(state.settings.partition);
     state.phase = Phase::Active(Box::new(Active::new(machine)));
-    // A start offset that this leader has chosen must be stored first, or the next leader would choose
-    // another one.
+    // If this leader has chosen the start offset, members get no records until it is stored. Otherwise the
+    // next leader could choose another one.
     if stored.start_offset.is_some() {
         state.confirmed_ticket = ticket;
     }

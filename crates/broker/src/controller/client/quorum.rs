@@ -29,8 +29,8 @@ impl Quorum {
         &self.nodes[self.target]
     }
 
-    /// The controller to ask, or the next one that is not among `avoided`. If all are, the one that was added
-    /// longest ago.
+    /// The controller to ask, or the next one that is not among `avoided`. If all are avoided, returns the
+    /// one that was added to `avoided` longest ago.
     pub(super) fn target_other_than(&self, avoided: &[NodeAddress]) -> &NodeAddress {
         let in_turn = self.nodes.iter().cycle().skip(self.target).take(self.nodes.len());
         let best = in_turn.min_by_key(|node| avoided.iter().rposition(|other| other == *node));

@@ -120,8 +120,8 @@ impl ControllerRequest for pb::ReportLoadRequest {
     }
 }
 
-/// Changes nothing, but the forecast for a large cluster may take longer than one attempt of those that are
-/// repeated.
+/// Returns the planner's forecast. This changes nothing, but it is not `Repeat::Always`: the forecast for a
+/// large cluster may take longer than the `attempt_timeout` of such requests.
 impl ControllerRequest for pb::DescribePlanRequest {
     type Output = pb::Plan;
 
@@ -277,7 +277,8 @@ impl ControllerRequest for pb::RemoveVoterRequest {
     }
 }
 
-/// Returns metadata that the quorum has lost. This may take longer than an attempt of a repeated request.
+/// Sends the quorum the metadata that it has lost. This is not `Repeat::Always`, because it may take longer
+/// than the `attempt_timeout` of such requests.
 impl ControllerRequest for pb::RestoreRequest {
     type Output = ();
 

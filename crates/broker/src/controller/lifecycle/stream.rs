@@ -44,7 +44,7 @@ pub(super) struct SessionStreams<'a> {
     epoch: i64,
     session: Session,
     time: TimeKeeper,
-    /// The defaults of the options, as the metadata stores them.
+    /// The broker's `DeletionDefaults`, in the form in which the metadata stores them.
     defaults: String,
     requested: watch::Receiver<RequestedTransitions>,
     /// Some stream of this session has been answered since the last one broke.
@@ -192,8 +192,8 @@ impl<'a> SessionStreams<'a> {
         })
     }
 
-    /// Returns the defaults unless the metadata has them or cannot store them. An image from before this
-    /// registration says nothing about that.
+    /// Returns the deletion defaults for the next heartbeat, or `None` if the metadata has them or cannot
+    /// store them. An image from before this registration may be outdated, so they are then always sent.
     fn defaults_to_report(&self, broker: BrokerId) -> Option<String> {
         let image = self.options.cache.image();
         let is_settled = image.provenance.last_offset.0 >= self.epoch

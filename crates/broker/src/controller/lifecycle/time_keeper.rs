@@ -26,7 +26,8 @@ impl TimeKeeper {
         Self { clock, awaited: None, logged: None }
     }
 
-    /// Takes the response to the heartbeat of `sent_at`, when the broker has `applied` this offset.
+    /// Handles the response to the heartbeat that was sent at `sent_at`. `applied` is the last offset of the
+    /// metadata that the broker has applied.
     pub(super) fn on_response(
         &mut self,
         response: &pb::HeartbeatAccepted,

@@ -149,8 +149,8 @@ impl SilenceDetector {
         self.lease_limit().filter(|limit| now >= *limit).map(|since| Action::Paused { since })
     }
 
-    /// When an isolation ends, the connections come back one by one. Each peer that is still silent gets its
-    /// time again.
+    /// When an isolation ends, the connections come back one by one. So the timeout starts again for each
+    /// peer that is still silent.
     fn discount_own_isolation(&mut self, now: Timestamp) {
         if self.isolated_since.is_some() && self.peers.values().any(|peer| peer.stage < Stage::Silent) {
             for peer in self.peers.values_mut().filter(|peer| peer.stage == Stage::Silent) {
@@ -179,7 +179,7 @@ impl SilenceDetector {
     }
 
     pub(super) fn note_response_time(&mut self, id: PeerId, took: Duration) {
-        // A response that is later than that shows a pause or a cut, not how the link is.
+        // A response after the timeout shows a pause or a cut, and says nothing about the link's latency.
         let is_usual =
             |peer: &&mut Peer| took.as_millis() < peer.patience_ms(self.timeout_ms).unsigned_abs().into();
         if let Some(peer) = self.peers.get_mut(&id).filter(is_usual) {
@@ -200,7 +200,8 @@ impl SilenceDetector {
         }
     }
 
-    /// Whether the peer has responded with its silence timeout. Before that, only its session can end.
+    /// Whether the peer has responded with its silence timeout. Until then it is not reported, and is fenced
+    /// only when its session expires.
     pub(super) fn may_report(&self, id: PeerId) -> bool {
         self.peers.get(&id).is_some_and(|peer| peer.timeout_ms.is_some())
     }

@@ -4,8 +4,9 @@
 //! This is pure state without I/O. A fetch remains pending until it gets a response or is cancelled or
 //! replaced. If the stream breaks, it is sent again over the next one.
 //!
-//! A response may say that the leader *continues* its fetch. If the replica's next fetch is the one that the
-//! leader has assumed, it takes over the id on the wire, and is sent only once it acknowledges something.
+//! A response may say that the leader *continues* its fetch: the leader assumes that the follower appends all
+//! records, and sends the next ones without waiting for a request. If the replica's next fetch is the assumed
+//! one, it reuses the id on the wire, and is sent only once it has flushed records to report.
 
 use std::collections::VecDeque;
 
@@ -118,7 +119,7 @@ impl<P> InFlightFetches<P> {
             && is_as_assumed(&fetch, &assumed)
         {
             self.by_wire_id.insert(wire_id, InFlightFetch { stage: Stage::Continued, ..added });
-            // Otherwise a flush is in progress, whose end is reported.
+            // If neither holds, a flush is in progress, and `report_flushed` sends the fetch when that ends.
             let has_changed =
                 fetch.flushed_offset > assumed.flushed_offset || fetch.flushed_offset == fetch.offset;
             if has_changed {
@@ -247,7 +248,8 @@ impl<P> InFlightFetches<P> {
         Some(fetch)
     }
 
-    /// Drops a response that no fetch waits for. Later ones with its id would leave a gap.
+    /// Drops a response that no fetch waits for, and forgets the fetch that the leader has assumed. Later
+    /// responses with this id would leave a gap in the log.
     fn ignore(&mut self, wire_id: u64) {
         if let Some((key, _)) = self.assumed.remove(&wire_id) {
             self.by_partition.remove(&key);

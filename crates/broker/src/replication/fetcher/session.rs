@@ -346,7 +346,7 @@ impl SessionTask {
                     Ok(()) => {}
                     Err(error) => return StreamEnd::Error(error),
                 },
-                // A fetch may have to be held.
+                // A new fetch may be held by a throttle, so the loop must check `has_held` again.
                 () = self.session.has_fetches.notified() => {}
                 _ = idle_check.tick() => {
                     let is_idle = self.session.in_flight() == 0;
@@ -379,7 +379,7 @@ impl SessionTask {
             Ok(Ok(response)) => Ok(response.into_inner()),
             Ok(Err(status)) => Err(StreamError::NotOpened(RpcError::from(status))),
             Err(_) => {
-                // The connection may lead nowhere.
+                // The connection may be dead, so the next attempt opens a new one.
                 channels.forget(&address, TrafficClass::Replication);
                 Err(StreamError::OpeningTimedOut)
             }

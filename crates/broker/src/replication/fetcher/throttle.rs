@@ -1,5 +1,5 @@
-//! Limits the bytes a second with which the replicas that a topic names are replicated (KIP-73), so that
-//! moves do not crowd out clients. Replicas in sync are never delayed.
+//! Limits the replication rate of the replicas in a topic's `*.replication.throttled.replicas` (KIP-73), so
+//! that moves do not crowd out clients. Replicas in sync are never delayed.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;

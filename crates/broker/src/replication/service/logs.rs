@@ -33,7 +33,8 @@ pub(super) async fn read_range(
     let log = log.or_else(|| hosted.removed(topic, partition));
     let log = log.ok_or_else(|| Status::unavailable("this broker does not serve the partition"))?;
     let read = move || {
-        // No repair task looks at the log of a removed replica, which would otherwise stay unavailable.
+        // No repair task examines the log of a removed replica, so its suspect segments are examined here.
+        // Otherwise the log would stay unavailable.
         if is_removed && log.has_suspects() {
             let _ = log.examine_suspects();
         }
@@ -63,7 +64,8 @@ pub(super) fn check_logs(
         let replica = hosted.hosted(topic, partition).filter(|replica| !replica.role().is_failed);
         let is_unread = |epoch| !hosted.request_scrub(topic, partition, LeaderEpoch(epoch));
         let condition = match replica.as_ref().map(PartitionHandle::log) {
-            // The scrub is asked about first, because the damage must include what it has found.
+            // A log counts as damaged until the requested scrub has ended. This is checked first, so that the
+            // next check sees the damage that the scrub has found.
             Some(_) if asked.scrub_epoch.is_some_and(is_unread) => LogCondition::Damaged,
             Some(log) if log.has_suspects() || !log.damage().is_empty() => LogCondition::Damaged,
             Some(_) if replica.as_ref().is_some_and(|replica| replica.lacked_offsets().is_some()) => {

@@ -22,8 +22,9 @@ pub(super) struct BatchReader {
     given: VecDeque<Bytes>,
 }
 
-/// The state from which a follower continues, if it is not to copy the records at its offset: because only
-/// the object store has them, or because it `skips_tiered`.
+/// Returns the leader epochs and producers with which a follower restarts its log at a later offset, or
+/// `None` if it should copy the records at its offset. It skips records that only the object store has, and
+/// with `skips_tiered` also others that the store has.
 pub(super) fn read_state(
     partition: &PartitionHandle,
     fetch: &FollowerFetch,

@@ -85,7 +85,7 @@ struct PendingFetch {
     fetch: FollowerFetch,
     bytes_max: usize,
     skips_tiered: bool,
-    /// How many responses it may get before the follower renews them.
+    /// How many more responses the leader may send before the follower's next fetch renews this number.
     credits: u32,
 }
 
@@ -268,8 +268,9 @@ impl FollowerSession {
         }
     }
 
-    /// Handles the follower's next fetch after a continuation. Responses may be on their way, also the last
-    /// one.
+    /// Handles the follower's next fetch after a continuation (see `continue_at`), and renews its credits.
+    /// Further responses may be on their way, so the leader keeps its own position. If the last response for
+    /// `id` is among them, the fetch is only recorded.
     fn on_renewed(&mut self, key: PartitionKey, id: u64, fetch: FollowerFetch) {
         let Some(followed) = self.followed.get_mut(&key) else { return };
         let checked = followed.partition.on_follower_fetch(&fetch);
@@ -352,7 +353,7 @@ impl FollowerSession {
             Err(rejection) => {
                 let answer = rejected(pending.id, rejection);
                 self.finish(key, answer);
-                // The replica may be another by the next time.
+                // The next fetch looks the replica up again, since it may have been replaced by then.
                 self.followed.remove(&key);
             }
             Ok(_) if pending.credits == 0 => {}
@@ -388,7 +389,8 @@ impl FollowerSession {
         self.answers.push_back(answer);
     }
 
-    /// Responds, and takes the follower's next fetch for granted.
+    /// Responds, and assumes that the follower's next fetch begins at `at`. With such a *continuation*, new
+    /// records are sent without waiting for that fetch.
     fn continue_at(
         &mut self,
         key: PartitionKey,
@@ -434,13 +436,13 @@ impl FollowerSession {
         if let Some(read) = read_state(&followed.partition, &fetch, skips_tiered).transpose() {
             return self.send_state(key, id, read);
         }
-        // A backlog gets one response per round trip, so a long link needs responses beyond the usual
-        // message.
+        // A follower with a backlog gets one response per round trip. So on a long link, a larger
+        // `replica.fetch.max.bytes` may exceed the usual size of a message.
         let room = if self.partition_bytes_max > MESSAGE_BYTES { PARTITION_BYTES_MAX } else { room };
         let read = self.reader.read(&followed.partition, &fetch, bytes_max.min(room));
         match read {
             Ok(Some((bounds, batches))) => {
-                // After the read: compaction raises it before it replaces a segment.
+                // This is read after the batches, because compaction raises it before it replaces a segment.
                 let removed_end = followed.partition.log().removed_end();
                 let bytes = batches.len();
                 if self.context.is_throttled(&followed.partition, self.follower) {

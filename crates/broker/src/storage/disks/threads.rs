@@ -11,7 +11,7 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 
 /// The bounds of the number of threads, which is otherwise that of the cores.
 const THREADS: (usize, usize) = (2, 8);
-/// The steps of a wait.
+/// A caller that waits for a disk checks this often whether the disk is hung.
 const WAIT_STEP: Duration = Duration::from_millis(20);
 /// A wait lasts at least this many steps: a thread that only waits for the processor is not stuck.
 const WAIT_STEPS_MIN: usize = 12;

@@ -14,7 +14,7 @@ use crate::storage::disks::Disk;
 
 /// The most bytes of a step. Each step ends with a sync, and a cancellation waits for it.
 const STEP_BYTES_MAX: u64 = 8 << 20;
-/// Under a limit, the bytes of a second take this many steps.
+/// Under a rate limit, one step copies the bytes of a second divided by this number.
 const STEPS_PER_SECOND: u64 = 10;
 const PAUSE: Duration = Duration::from_millis(1000 / STEPS_PER_SECOND);
 
@@ -66,7 +66,7 @@ impl DirMoves {
             }
             let rate = host.move_bytes_per_second();
             let is_exhausted = rate.is_some_and(|rate| throttle.is_exhausted(rate, Instant::now()));
-            // Without bytes, a step still finds that the replica is gone.
+            // A step runs even if it may copy nothing, so that it notices a replica that is gone.
             let bytes_max = match rate {
                 _ if is_exhausted => 0,
                 Some(rate) => (rate / STEPS_PER_SECOND).clamp(1, STEP_BYTES_MAX),
@@ -78,7 +78,7 @@ impl DirMoves {
             let stepped = run_blocking(move || moves.step(host.as_ref(), &moving, bytes_max)).await;
             let (bytes, next) = match stepped.map_err(tokio::task::JoinError::try_into_panic) {
                 Ok(stepped) => stepped,
-                // It is unknown which directory has the log.
+                // The panic is passed on, because it is unknown afterwards which directory has the log.
                 Err(Ok(panic)) => std::panic::resume_unwind(panic),
                 Err(Err(_)) => return Next::OtherMoves,
             };

@@ -17,7 +17,8 @@ use crate::blocking::run_blocking;
 use crate::deletion_log;
 use crate::partition::PartitionHandle;
 
-/// The pause after a round that has found gaps. Each question makes another broker send a mebibyte.
+/// The pause after a round that has found gaps. A round is costly: each check of another replica reads up to
+/// a mebibyte of its batches.
 const PAUSE: Duration = Duration::from_secs(2);
 
 /// Runs until the broker stops.

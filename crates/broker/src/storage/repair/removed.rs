@@ -2,7 +2,8 @@
 //!
 //! After a reassignment, the replica manager keeps the log that this broker no longer hosts. This task asks
 //! the in-sync replicas about their logs every second, and deletes the kept log when one of them is sound.
-//! They may have left its records to the object store, so this broker looks there too (`dropped-is-seen`).
+//! Those replicas may have trimmed the kept log's records, so this broker first checks that the object store
+//! has them (the invariant `dropped-is-seen`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -49,7 +50,8 @@ enum Look {
     Failed,
 }
 
-/// Calls the store only if it `responds`, so that an outage costs one call in each round.
+/// Checks that the store has the tiered records of `log`. `responds` is false once a call has failed in this
+/// round. The store is not called then, so that an outage costs one call in each round.
 async fn look_in_store(
     shared: &Shared,
     (topic, number): (TopicId, PartitionId),

@@ -189,7 +189,8 @@ impl Attempt<'_> {
         let dropped = if agreement == Agreement::Agrees { own_end..own_end } else { own_start..own_end };
         let dropped_bytes = if dropped.is_empty() { 0 } else { self.partition.log().size_bytes() };
         if stored.is_some() && !dropped.is_empty() {
-            // A copy is downloaded in place of the log, so all of it must be there.
+            // The records that the log drops must be in the store. The store's copy of a compacted log is
+            // downloaded in place of the log, so all of that copy must be there.
             let needed =
                 if is_copied { tiered.start..tiered.end } else { own_start..own_end.min(tiered.end) };
             self.remote()?.confirm(remote_key(self.partition), &tiered, needed).boxed().await?;

@@ -63,7 +63,7 @@ impl Marks {
         let store = self.tier.store();
         store.put(&mark.key(), Bytes::new()).await?;
         if let Some(replaced) = previous.replace(mark).filter(|replaced| replaced.offset < mark.offset) {
-            // If this fails, the mark goes with the outdated backups.
+            // If this fails, the old mark is deleted later, together with the outdated backups.
             let _ = store.delete(&[replaced.key()]).await;
         }
         Ok(())

@@ -1,4 +1,6 @@
-//! Makes the calls that a [`Survey`] needs, and writes the claims and objections that follow from it.
+//! Lists the bucket for a [`Survey`], which decides who owns it, and writes the claims and objections that
+//! follow. An *objection* is a mark that shows another history of the cluster that this one also uses the
+//! bucket.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,7 +30,8 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) enum Contest {
     /// Another history has written the object with this key.
     OtherHistory(String),
-    /// No broker runs where one of the owner has run.
+    /// No broker has a place that the bucket's owner has recorded, so this cluster may be a copy of the
+    /// owner.
     OtherPlace,
 }
 
@@ -51,7 +54,7 @@ pub(super) struct Surveyor {
     controller: ControllerClient,
     clock: Clock,
     ownership: Ownership,
-    /// The result of the last survey that has had one.
+    /// The verdict of the last survey that has reached one.
     verdict: Option<Verdict>,
     /// The claim under which this broker has found another history, and has left a mark if one was due.
     disputed: Option<Owner>,
@@ -85,7 +88,8 @@ impl Surveyor {
         }
     }
 
-    /// What the alarm says. A broker that has moved alone raises none, since the others confirm it in time.
+    /// The reason for the alarm, if there is one. An unconfirmed place counts only after a backup interval:
+    /// if only this broker has moved, the others confirm it within that time.
     pub(super) fn contest(&self) -> Option<Contest> {
         let patience_ms = self.tier.limits().backup_interval_ms;
         let has_waited = |since: &Timestamp| self.clock.now().millis_since(*since) >= patience_ms;

@@ -1,5 +1,6 @@
-//! Leaves the traces by which a later start knows its store, and the store its cluster: this broker's
-//! [place](PlaceMark) in the store, and the store's location in the metadata.
+//! Records this broker's [place](PlaceMark) in the store, and the store's location in the metadata. After a
+//! restart, these show whether the cluster is a copy of the store's owner, and whether it has used a store
+//! before.
 
 use std::time::Duration;
 
@@ -32,8 +33,8 @@ pub(super) async fn confirm_place(
     Ok(verdict != PlaceVerdict::Unconfirmed)
 }
 
-/// Whether the cluster has claimed a store at any location. An empty one is then a broker's mistake, or a move
-/// that an operator must confirm.
+/// Whether the cluster has claimed a store at any location. If so, an empty store means that a broker has a
+/// wrong setting, or that the store has moved, which an operator must confirm.
 pub(super) fn has_used_any_store(image: &MetadataImage) -> bool {
     let marks = image.configs.resource(&ConfigResource::Planner);
     marks.is_some_and(|marks| marks.iter().any(|(key, value)| is_used_store_mark(key, value)))

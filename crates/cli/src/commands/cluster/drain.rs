@@ -26,7 +26,8 @@ pub struct DrainArgs {
 pub(super) fn run(args: &DrainArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
     let broker = BrokerId(args.broker);
     let args = &args.options;
-    // Only a planner that can store goals accepts the assumption.
+    // This previews a harmless change of the goals, which succeeds only if the cluster has a planner that can
+    // store goals.
     let assumed = [("balance".to_owned(), None)];
     let has_planner = async {
         Ok::<_, Failure>(PlannerAdmin::new(args.connect.admin().await?).plan(&assumed, 0).await?.is_some())
@@ -87,7 +88,7 @@ async fn plan(admin: &Admin, drained: BrokerId) -> Result<(Vec<Move>, Vec<TopicP
         Placement::new(candidates, partitions().flat_map(|(_, partition)| &partition.replicas));
     let (mut moves, mut stuck) = (Vec::new(), Vec::new());
     for (name, partition) in partitions().filter(|(_, partition)| partition.replicas.contains(&drained)) {
-        // A broker names no topic that none can have.
+        // Brokers return only valid topic names.
         let Ok(name) = TopicName::new(name) else { continue };
         let at = TopicPartition::new(name, PartitionId(partition.partition.0));
         match placement.replace(&partition.replicas, drained) {

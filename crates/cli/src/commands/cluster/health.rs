@@ -94,7 +94,7 @@ impl Seen {
         let topics = admin.list_topics().await?;
         let (log_dirs, alarms) =
             tokio::join!(admin.describe_log_dirs(&active, None), BrokerAlarm::of_brokers(admin, &active));
-        // Without them, replicas that are being added count as missing.
+        // The reassignments are needed so that replicas that are being added do not count as missing.
         let is_lacking =
             topics.iter().flat_map(|topic| &topic.view.partitions).any(|view| view.is_under_replicated());
         let reassignments = if is_lacking && quorum.leader.is_some() {
@@ -159,7 +159,8 @@ impl Seen {
         let mut problems = Vec::new();
         for (broker, alarms) in &self.alarms {
             match alarms {
-                // A rolling change of the brokers' files waits for health while their defaults differ.
+                // `defaults-differ` is left out. A rolling change of the brokers' files waits for health
+                // after each broker, and the defaults differ until it ends.
                 Ok(alarms) => problems.extend(
                     alarms
                         .iter()

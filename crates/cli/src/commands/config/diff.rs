@@ -74,7 +74,8 @@ pub(super) async fn run(args: &DiffArgs, stdout: &mut impl Write) -> Result<Exit
         args.format.format(),
         found,
         (head, |row: &DiffRow| {
-            // Defaults from a synonym in another unit are not reported.
+            // A default shows as `?` if the broker does not report it, as when it comes from a synonym in
+            // another unit.
             [
                 row.name.clone(),
                 shown(row.value.as_deref(), false),

@@ -55,7 +55,8 @@ impl ResourceArg {
     }
 }
 
-/// Like [`Admin::describe_configs`], which would wait for an unknown topic to appear.
+/// Like [`Admin::describe_configs`], but fails at once for an unknown topic instead of waiting for it to
+/// appear.
 pub(crate) async fn describe_at_once(
     admin: &Admin,
     resource: &ConfigResource,

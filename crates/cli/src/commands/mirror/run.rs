@@ -42,7 +42,7 @@ pub struct RunArgs {
     format: FormatArgs,
 }
 
-/// A thing of the source, in JSON.
+/// An item of the source cluster, such as a topic, and whether it would be copied, in JSON.
 #[derive(Serialize)]
 struct PreviewRow {
     kind: &'static str,

@@ -33,7 +33,7 @@ pub struct CancelArgs {
 #[derive(Serialize)]
 struct CancelRow {
     node: i32,
-    /// The name in JSON is released.
+    /// The JSON field is called `wish`, because released field names must not change.
     #[serde(rename = "wish")]
     goal: Option<String>,
     moves: usize,

@@ -110,7 +110,7 @@ pub(super) fn run(args: &LeaveArgs, leave: Leave, stdout: &mut impl Write) -> Re
     carry_out(&args.options, &nodes, leave, None, stdout)
 }
 
-/// `voter` is added before the nodes leave.
+/// Shows the moves, and drains or removes `nodes`. `voter` is added to the quorum before they leave.
 pub(in crate::commands) fn carry_out(
     args: &LeaveOptions,
     nodes: &[BrokerId],

@@ -37,7 +37,7 @@ struct StatusRow<'a> {
     bytes_per_second: u64,
     balancing_waits_for: Option<&'a str>,
     partitions_blocked: u64,
-    /// The first hundred.
+    /// The blocked partitions. The controller lists at most a hundred.
     blocked: Vec<BlockedRow<'a>>,
 }
 

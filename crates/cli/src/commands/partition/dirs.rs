@@ -82,7 +82,8 @@ pub(super) async fn relocate(args: &MoveDirArgs, stdout: &mut impl Write) -> Res
             hint: "give one of them with --to",
         });
     }
-    // The broker would remember the directory for a later replica, although the command fails.
+    // Missing replicas are rejected here. Otherwise the broker would remember the directory for a later
+    // replica, although the command fails.
     let found = rows_of(&dirs);
     let is_found = |at: &TopicPartition| {
         found.iter().any(|row| row.topic == at.topic.as_str() && row.partition == at.partition.0)

@@ -57,7 +57,8 @@ pub(super) fn run(args: &ElectArgs, stdout: &mut impl Write) -> Result<Exit, Fai
     block_on(elect(args, &needy, stdout))
 }
 
-/// The partitions that need an election: of an unclean one, those without a leader.
+/// The partitions that need an election: those without a leader and, unless `--unclean` is given, those that
+/// their preferred replica does not lead.
 async fn needy(args: &ElectArgs) -> Result<Vec<TopicPartition>, Failure> {
     let admin = args.connect.admin().await?;
     for PartitionArg(at) in &args.partitions {

@@ -14,7 +14,7 @@ use crate::output::rows;
 use crate::reassignment::moves::{Copy, copies};
 use crate::session::{ConnectArgs, FormatArgs};
 
-/// Between two looks.
+/// The time between two requests for the progress.
 const INTERVAL: Duration = Duration::from_secs(2);
 
 /// How to look.

@@ -121,7 +121,7 @@ fn format_of(path: &Path, text: &str) -> Option<SchemaFormat> {
             }
         }
         Ok(_) => Some(SchemaFormat::Json),
-        // Either format gives the position of the syntax error.
+        // The text is broken JSON. The parser of either format reports the position of the syntax error.
         Err(_) if text.trim_start().starts_with(['{', '[', '"']) || extension == "json" => {
             Some(if text.contains("\"fields\"") { SchemaFormat::Avro } else { SchemaFormat::Json })
         }

@@ -67,12 +67,12 @@ pub(super) async fn run(args: &GetArgs, stdout: &mut impl Write) -> Result<Exit,
     Ok(Exit::Done)
 }
 
-/// Indented; as it is stored if it or a reference cannot be read.
+/// The schema with indentation, or its stored text if it or one of its references cannot be read.
 pub(super) async fn readable(registry: &RegistryClient, stored: &StoredSchema) -> String {
     registry.parsed(stored).await.map_or_else(|_| stored.schema.clone(), |schema| schema.pretty())
 }
 
-/// As the option of `klamm schema register` has it.
+/// The reference as the option `--reference` of `klamm schema register`.
 pub(super) fn reference_text(reference: &Reference) -> String {
     format!("--reference {}={}:{}", reference.name, reference.subject, reference.version)
 }

@@ -100,7 +100,7 @@ async fn verify(
         row.intact_bytes += part.bytes;
         for (offsets, reason) in part.damage {
             match row.damage.last_mut() {
-                // Each chunk of a lost object reports it.
+                // Each chunk of a lost object reports the same damage, so adjacent ranges are merged.
                 Some(last) if last.end_offset == offsets.start.0 && last.reason == reason => {
                     last.end_offset = offsets.end.0;
                 }

@@ -93,7 +93,8 @@ impl ConsumeArgs {
         if self.committed { Isolation::ReadCommitted } else { Isolation::ReadUncommitted }
     }
 
-    /// Why the read is empty, if the arguments alone show it. Two times often have the same offset.
+    /// Why the read is empty, if the arguments alone show it. Times are compared before they are resolved,
+    /// since two times often resolve to the same offset.
     fn empty_range(&self) -> Option<&'static str> {
         const REVERSED: &str = "--from is after --until, so nothing is read; swap the two";
         match (self.from?, self.until) {

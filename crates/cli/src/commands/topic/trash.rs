@@ -21,7 +21,7 @@ struct DeletedRow<'a> {
     topic_id: String,
     partitions: usize,
     replication_factor: usize,
-    /// Unknown while the cluster's clock is in doubt, like the next.
+    /// This and `expires_at_ms` are unknown while the cluster's clock is in doubt.
     deleted_at_ms: Option<i64>,
     expires_at_ms: Option<i64>,
     remote_bytes: u64,

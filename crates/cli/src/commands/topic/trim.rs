@@ -99,7 +99,7 @@ async fn cut(
                 done: !args.dry_run,
             }),
             Err(ClientError::Api(mut error)) if error.code == ErrorCode::PolicyViolation => {
-                // The protocol has no message for this request.
+                // A DeleteRecords response has no error message, so the possible reasons are added here.
                 let reason = "the topic is only compacted, or it is a mirror, whose start follows its source";
                 error.message = Some(reason.to_owned());
                 exit = exit.max(complain(&Failure::Partition { partition: at, error: error.into() }));

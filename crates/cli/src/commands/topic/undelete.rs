@@ -73,7 +73,8 @@ pub(super) async fn run(args: &UndeleteArgs, stdout: &mut impl Write) -> Result<
         ));
     }
     let mut waited = admin.wait_for_leaders(new_name.as_str()).await;
-    // An election waits for a complete replica that is down about as long as one operation may take.
+    // If a complete replica is down, the election waits for it about as long as one operation may take. So
+    // the command waits a second time.
     if waited.is_err() {
         say("still waiting for the leaders of its partitions");
         waited = admin.wait_for_leaders(new_name.as_str()).await;

@@ -27,7 +27,7 @@ const BEHIND_MS: u64 = 60_000;
 /// How many partitions are searched for a transaction, and how many members or partitions are named.
 const LOOKED_AT_MAX: usize = 5;
 
-/// `false` also if the brokers do not say it in time.
+/// Whether the group exists. Also returns false if the brokers do not respond in time.
 pub(super) async fn exists(admin: &Admin, name: &str) -> bool {
     let listed = timeout(PATIENCE, admin.list_groups()).await;
     matches!(listed, Ok(Ok(groups)) if groups.iter().any(|summary| summary.group == name))
@@ -82,7 +82,8 @@ pub(super) async fn findings(
     Ok(findings)
 }
 
-/// A broker raises an alarm only once the group has given up a record.
+/// Checks the dead-letter topic of a share group. A broker raises an alarm about it only once the group has
+/// given up a record.
 async fn unusable_dead_letter_topic(admin: &Admin, group: &GroupDescription) -> Option<Finding> {
     if !group.is_share() {
         return None;
@@ -204,7 +205,8 @@ fn unknown_lag(lags: &[PartitionLag]) -> Option<Finding> {
     Some(Finding::unseen("the lag of the group", format!("no leader of {} has responded", lag.partition)))
 }
 
-/// A consumer that hangs on its first record looks like one that keeps its offsets elsewhere.
+/// Reports a group that has never committed an offset although its partitions have records. Its progress is
+/// unknown: a consumer that hangs on its first record looks like one that keeps its offsets elsewhere.
 fn without_commits(group: &GroupDescription, lags: &[PartitionLag]) -> Option<Finding> {
     let has_records = lags.iter().any(|lag| lag.log_end > lag.log_start);
     (has_records && lags.iter().all(|lag| lag.committed.is_none())).then(|| {

@@ -49,7 +49,8 @@ pub(super) async fn of_topic(
     Ok(with_transaction(findings?, transaction))
 }
 
-/// That the transactions could not be seen is left out if another finding explains it.
+/// Adds `transaction` to `findings`. If it only says that the transactions could not be seen, it is left out
+/// when there are other findings, which explain that.
 fn with_transaction(mut findings: Vec<Finding>, transaction: Option<Finding>) -> Vec<Finding> {
     let is_explained = !findings.is_empty();
     findings.extend(transaction.filter(|finding| !is_explained || finding.code != "unseen"));
@@ -72,7 +73,8 @@ async fn held_back(admin: &Admin, partitions: &[TopicPartition]) -> Vec<TopicPar
     suspects.into_iter().take(SEARCHED_MAX).cloned().collect()
 }
 
-/// The transaction that holds back the readers of `at`, or that this is unknown.
+/// A finding for the transaction that holds back the readers of `at`, or one that says that the lookup has
+/// failed.
 pub(super) async fn transaction(admin: &Admin, at: &TopicPartition) -> Option<Finding> {
     match timeout(PATIENCE, holding_transaction(&Admin::new(admin.cluster().apart()), at)).await {
         Ok(Ok(finding)) => finding,

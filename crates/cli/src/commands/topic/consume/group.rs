@@ -135,7 +135,8 @@ impl Reading<'_> {
         Ok(())
     }
 
-    /// Without this line, a script that gets only a share would seem to have read everything.
+    /// Says if other members have some of the partitions. Otherwise a script would seem to have read
+    /// everything.
     fn report_unread_partitions(&self) {
         let all = self.partitions.len();
         let read = self.partitions.iter().filter(|at| self.ends.contains_key(**at)).count();
