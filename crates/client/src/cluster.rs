@@ -117,8 +117,8 @@ impl Cluster {
 
     /// Sends a request to one broker after another until one responds. Tries each broker once.
     ///
-    /// TLS and a login take several round trips, which may never fit into `limit`. So while no broker responds, they
-    /// take turns: in each call, one gets the whole connect timeout for a new connection.
+    /// TLS and a login take several round trips, which may never fit into `limit`. So after a call in which
+    /// no broker responded, one broker gets the whole connect timeout, a different one each time.
     ///
     /// # Errors
     /// [`ClientError::NoBroker`] if no broker responds within `limit`. Errors other than connection errors are

@@ -254,7 +254,7 @@ impl Shared {
 
     /// Logs in by SASL.
     async fn log_in(&self, login: &Login, timeout: Duration) -> Result<(), ClientError> {
-        /// The first version with SaslAuthenticate requests after it.
+        /// The first version of SaslHandshake that is followed by SaslAuthenticate requests.
         const VERSION: i16 = 1;
         let failed = |error: SaslError| {
             let message = Some(format!("the login of {} failed: {error}", login.user));

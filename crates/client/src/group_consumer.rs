@@ -249,7 +249,8 @@ impl GroupConsumer {
         Ok(())
     }
 
-    /// Commits name their topics, so the offset of a deleted topic would apply to a new one of the same name.
+    /// Looks up the topics, and then commits. A commit names its topics, so without the look-up the offset of
+    /// a deleted topic would apply to a new one of the same name.
     async fn refresh_and_commit(&mut self) -> Result<(), ClientError> {
         if !self.owned.is_empty() && self.subscription.member.commit_interval.is_some() {
             // The commit retries if no broker responds, and reports the error.

@@ -163,7 +163,8 @@ impl Replay {
         })
     }
 
-    /// The start offsets of a group leave out the topics that the user may not see.
+    /// Finds out why the group has no start offset in a partition of `topic`. Either it does not read the
+    /// partition, or the response has left the topic out because the user may not see it.
     async fn why_unread(&mut self, topic: &TopicName) -> Result<Outcome, ClientError> {
         if let Some(outcome) = self.unread.get(topic) {
             return Ok(outcome.clone());

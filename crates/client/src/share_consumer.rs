@@ -151,7 +151,7 @@ impl ShareConsumer {
         self.membership.leave().await
     }
 
-    /// Has a session for each leader of assigned partitions, and replaces those whose partitions have changed.
+    /// Keeps a session for each leader of assigned partitions, and replaces those whose partitions changed.
     async fn update_sessions(&mut self) -> Result<(), ClientError> {
         self.stalls.retain(|at, _| self.membership.assigned.contains_key(at));
         let mut wanted: BTreeMap<BrokerId, Session> = BTreeMap::new();
@@ -257,7 +257,7 @@ impl Session {
         Ok(response)
     }
 
-    /// If this fails, the leader ends the session with its connection.
+    /// Closes the session. If this fails, the leader ends the session when the connection closes.
     async fn close(self, membership: &Membership) {
         if self.epoch != OPEN_EPOCH {
             let _ = self.connection.call(&acknowledge_request(membership, CLOSE_EPOCH, Vec::new())).await;

@@ -8,15 +8,15 @@ pub enum DynamicError {
     /// The name is unknown.
     #[error("there is no setting {name}")]
     Unknown {
-        /// The name, cut.
+        /// The name, cut to `ValueError::TEXT_LEN_MAX` characters.
         name: String,
         /// The known name that looks most like it.
         nearest: Option<&'static str>,
     },
-    /// The setting of a listener's store has capital letters in the listener's name.
+    /// The setting of a listener's key store or trust store has capital letters in the listener's name.
     #[error("{name} is a setting only in small letters")]
     CapitalLetters {
-        /// The name, cut.
+        /// The name, cut to `ValueError::TEXT_LEN_MAX` characters.
         name: String,
     },
     /// The value is invalid.

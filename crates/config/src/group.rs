@@ -1,8 +1,8 @@
 //! The settings of a group (resource type GROUP), and the brokers' limits for them.
 //!
-//! Brokers have a default for each, called `group.` and its name, and for some a minimum and a maximum. New values
-//! outside these limits are rejected. A value that was set under other limits is clamped when it is used, as in
-//! Kafka.
+//! Brokers have a default for each, named with the prefix `group.`, and for some a minimum and a maximum. New
+//! values outside these limits are rejected. A value that was set under other limits is clamped when it is
+//! used, as in Kafka.
 
 use std::collections::BTreeMap;
 

@@ -269,7 +269,8 @@ fn setting_of_listener(name: &str) -> Option<&'static Setting> {
     Table::Server.find(rest).or_else(with_mechanism)
 }
 
-/// Single underscores in a variable become dots, also where the name of a mechanism has hyphens.
+/// Returns help for a SCRAM setting of a listener that has dots in place of hyphens or underscores. That
+/// happens with environment variables, in which every single underscore becomes a dot.
 fn misspelled_scram(name: &str) -> Option<Elsewhere> {
     let meant = name
         .replace(".scram.sha.", ".scram-sha-")

@@ -104,7 +104,7 @@ impl App {
         Self { shared: Arc::clone(&self.shared), token: Token::random(), peer: None }
     }
 
-    /// The same for two sessions only if they share their data.
+    /// Returns a number that is the same for two sessions only if they share their connections and caches.
     pub(crate) fn identity(&self) -> usize {
         Arc::as_ptr(&self.shared).addr()
     }

@@ -104,7 +104,7 @@ impl Schemas {
         self.location.lock().as_ref()?.0.as_ref().ok()?.clone()
     }
 
-    /// Decodes what names a schema.
+    /// Decodes the key and the value of a record, as far as they name a schema.
     pub(crate) async fn of(&self, record: &ConsumedRecord) -> Decodings {
         Decodings {
             key: self.decode(record, RecordPart::Key).await,

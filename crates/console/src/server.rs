@@ -263,7 +263,7 @@ fn access_and_changes() -> Router<Site> {
 fn asset(kind: &'static str, text: &'static str) -> Response {
     let headers = [
         (header::CONTENT_TYPE, HeaderValue::from_static(kind)),
-        // The next version of the program may have another.
+        // The asset is cached only briefly, since it may differ in the next version of the program.
         (header::CACHE_CONTROL, HeaderValue::from_static("max-age=60")),
     ];
     (headers, text).into_response()

@@ -331,8 +331,8 @@ pub(crate) fn apply(draft: &mut Draft, resource: &ConfigResource, values: NewVal
     let may_stay = |broker| is_unfenced(&before, broker);
     let eligibility = LeaderEligibility { may_lead: &may_lead, may_stay: &may_stay };
     let control = ReplicationControl::new(&before, config);
-    // Each new schema changes a setting of the planner, which must not cost a visit to every partition.
-    // Nor must each of the thousands of topics that one `klamm mirror stop` changes.
+    // The partitions are visited only if a minimum may have changed. Other changes are frequent: each new
+    // schema changes a setting of the planner, and `klamm mirror stop` changes thousands of topics.
     let may_change_minimum = match resource {
         ConfigResource::Planner => before.lowest_min_isr() != after.image().lowest_min_isr(),
         ConfigResource::Topic(name) => {

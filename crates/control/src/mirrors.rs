@@ -50,8 +50,8 @@ pub(crate) fn check_new(
             format!("a mirror needs a source of 1 to {SOURCE_BYTES_MAX} bytes"),
         );
     }
-    // A broker of 0.3.0 would let producers write. None is in a cluster with this feature, which cannot be
-    // lowered.
+    // A broker of release 0.3.0 would let producers write to a mirror. This feature keeps such brokers out of
+    // the cluster, and cannot be lowered.
     if image.features.level(DELETION_VERSION) == 0 {
         let reason =
             format!("it needs the feature {DELETION_VERSION}; raise it with `klamm cluster upgrade`");

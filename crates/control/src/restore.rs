@@ -172,15 +172,16 @@ impl<'a> RestoreControl<'a> {
             let Some(theirs) = offered.topics.partition(located.topic.id, located.partition) else {
                 continue;
             };
-            // Records are committed only by an ISR of running brokers that has the minimum size. After that,
-            // these three sets contain only brokers that have run.
+            // Records are committed only by an ISR of running brokers that has the minimum size. So if
+            // records were committed in this history, the ISR, ELR and last known ELR contain only brokers
+            // that ran.
             let members = [&ours.isr[..], &ours.elr[..], &ours.last_known_elr[..]].concat();
             let Some(leader) = ours.leader.or(members.first().copied()) else { continue };
             let may_have_committed =
                 members.len() >= ours.effective_min_isr(located.min_isr) && members.iter().all(has_run);
-            // A candidate that is no member here could be elected after the adoption, without the records
-            // that were committed here. The broker that offers the image is one wherever it has a replica,
-            // since it may have become in sync after it had stored that image.
+            // A candidate of the offered image that is not among `members` could be elected after the
+            // adoption, without the records that were committed here. The offering broker is a candidate
+            // wherever it has a replica, since it may have become in sync after it had stored that image.
             let own = theirs.replicas.iter().filter(|replica| **replica == offerer);
             let mut candidates =
                 theirs.isr.iter().chain(&theirs.elr).chain(&theirs.last_known_elr).chain(own);

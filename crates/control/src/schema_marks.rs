@@ -22,7 +22,8 @@ pub(crate) fn check(image: &MetadataImage, mark: SchemaMark<'_>) -> Result<(), C
         SchemaMark::Topic { name, id } => {
             let topic = image.topics.topic(id).filter(|topic| topic.name.as_str() == name);
             let topic = topic.ok_or(ConfigError::UnknownTopic)?;
-            // The store has only a copy of a topic with schemas, and tiered records cannot turn into one.
+            // The object store keeps only a backup copy of a topic with schemas. Tiered records, which the
+            // replicas may have deleted, cannot become such a copy.
             let is_tiered = image.tiers.of_topic(id).any(|(_, known)| !known.is_empty() && !known.is_copy);
             if topic.partition_count() != 1 || is_tiered {
                 return refuse("a topic with schemas has one partition, and no records in remote storage");

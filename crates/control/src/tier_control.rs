@@ -231,7 +231,7 @@ pub(crate) fn check_settings(
 
 /// Empties the pointers of a topic that is tiered in `before` and no longer in `draft`. The new pointers have
 /// a higher sequence, which fences uploads that are under way, even if tiering is turned on again at once. A
-/// topic that is always copied starts a new copy.
+/// topic that is backed up whatever its settings say, such as `__consumer_offsets`, starts a new copy.
 pub(crate) fn empty_if_turned_off(draft: &mut Draft, before: &MetadataImage, topic: &TopicName) {
     if !is_tiered(before, topic) || is_tiered(draft.image(), topic) {
         return;

@@ -1,8 +1,9 @@
 //! Decides what enters and leaves the [trash](klamm_metadata::TrashImage), in which deleted topics wait for
 //! `klamm.trash.retention.ms`. `undelete` brings them back.
 //!
-//! `trash-keeps-its-grace`: a topic leaves before that time only on request, for newer deletions beyond the
-//! limits, or when it has no objects and all its brokers have given up their logs.
+//! `trash-keeps-its-grace`: a topic leaves before that time only on request, to make room for newer deletions
+//! when the trash is full, or when it has no objects in the store and all its brokers have deleted their
+//! logs.
 
 mod undelete;
 

@@ -31,7 +31,7 @@ struct Start {
     configured: Vec<NodeAddress>,
     /// The address of this node, if the settings give it as that of a voter.
     own: Option<NodeAddress>,
-    /// Whether the last start has left its addresses. Release 0.3.0 does not.
+    /// Whether the last start has stored its addresses in `FILE`. Release 0.3.0 did not write that file.
     has_previous: bool,
     /// The controllers that this node would call.
     stored: BTreeMap<u64, NodeAddress>,
@@ -41,7 +41,8 @@ struct Start {
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Decision {
     Start,
-    /// The log names no other node, so there is no cluster to join by mistake. It gets this address.
+    /// The log names no other node, so there is no cluster to join by mistake. This node's address in the log
+    /// is replaced by the given one.
     Move(NodeAddress),
     Refuse,
 }
@@ -49,7 +50,8 @@ enum Decision {
 impl Start {
     fn decide(&self) -> Decision {
         let is_named = self.stored.values().any(|address| self.configured.contains(address));
-        // Bootstrap servers may be aliases, or voters that have all been replaced since.
+        // Without the file or an own address, a mismatch proves nothing: bootstrap servers may be aliases, or
+        // voters that have all been replaced since.
         let may_be_outdated = !self.has_previous && self.own.is_none();
         if self.stored.is_empty() || is_named || may_be_outdated {
             return Decision::Start;
@@ -96,7 +98,7 @@ async fn compare_with_log(
     store: &mut LogStore,
     snapshots: &SnapshotStore,
 ) -> Result<(), StartError> {
-    // Raft stops at the same entry, and says why.
+    // If the log cannot be replayed, Raft fails at the same entry and reports the reason.
     let Ok((image, membership)) = replay(store, snapshots).await else { return Ok(()) };
     let this = raft_id(options.node_id.0);
     let configured = options.bootstrap_servers.addresses.clone();

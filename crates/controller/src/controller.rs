@@ -46,7 +46,7 @@ const FOREIGN_INTERVAL: Duration = Duration::from_secs(30);
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often it checks meanwhile that the successor still runs.
 const SUCCESSOR_INTERVAL: Duration = Duration::from_millis(50);
-/// How long a leader that shuts down waits until the last broker has its release.
+/// How long a leader that shuts down waits until the last broker has learned that it may exit.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long Raft may take to say why it has stopped.
 const REASON_TIMEOUT: Duration = Duration::from_secs(1);
@@ -167,7 +167,7 @@ impl Controller {
         let may_be_early = released.is_none() || voters < 3;
         let committed = self.metrics.committed.clone();
         LastBrokers { committed, status: self.status(), released, may_be_early }.wait(deadline).await;
-        // The last broker closes its session when it has received its release.
+        // The last broker closes its session stream once it has learned that it may exit.
         if have_all_stopped(&self.metrics.committed.borrow()) {
             let patience = Deadline::after(RELEASE_TIMEOUT).min(deadline);
             let _ = tokio::time::timeout_at(patience.instant(), self.handle.sessions_closed()).await;

@@ -135,7 +135,7 @@ impl ElectionCounter {
         if change.last_unclean_epoch.is_some() || change.recovery == Some(LeaderRecovery::Recovering) {
             self.unclean.fetch_add(1, Ordering::Relaxed);
             let Some(topic) = before.topics.topic(change.topic) else { return };
-            // A restore has a line of its own for each partition.
+            // An election after a restore is logged elsewhere.
             if known.is_none_or(|known| !known.is_restored_without_leader()) {
                 let partition = format_args!("{}-{}", topic.name, change.partition);
                 tracing::warn!(%partition, %leader, "unclean election: the leader may lack acknowledged records");

@@ -61,9 +61,9 @@ pub(crate) struct ServiceDependencies {
     /// Cancelled when the controller shuts down.
     pub(crate) shutdown: CancellationToken,
     pub(crate) dead_leader: Arc<DeadLeader>,
-    /// The leader's appends.
+    /// When the leader's last append or snapshot arrived.
     pub(crate) contact: Arc<LastContact>,
-    /// The leader's responses to the calls of this node.
+    /// When the leader last responded to a call of this node.
     pub(crate) responses: Arc<LastContact>,
     /// Which votes this node may give after it may have lost state.
     pub(crate) recovery_state: VoterRecoveryWatch,

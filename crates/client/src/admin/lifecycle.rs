@@ -22,7 +22,7 @@ pub struct FeatureDescription {
     pub supported: RangeInclusive<i16>,
 }
 
-/// The requests that follow a change of the nodes: a new program, or a broker that has left.
+/// The requests that upgrade features after a rolling upgrade, and unregister a broker that has left.
 #[derive(Clone, Debug)]
 pub struct LifecycleAdmin(Admin);
 

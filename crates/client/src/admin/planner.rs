@@ -1,4 +1,5 @@
-//! Klamm's planner: its goals, its plan, and the voters. Apache Kafka has only the last.
+//! Reads the plan of Klamm's planner, changes its goals, and changes the voters of the quorum. Apache Kafka
+//! supports only the changes of voters.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;

@@ -49,7 +49,8 @@ pub struct QuorumNode {
 }
 
 impl QuorumDescription {
-    /// Whether `voter` has not responded for some time: to the leader, or without one to the broker.
+    /// Whether `voter` has not responded to the leader for some time. If there is no leader, it is whether
+    /// the broker that describes the quorum got no response from it.
     pub fn is_down(&self, voter: &QuorumReplica) -> bool {
         let leader = self.voters.iter().find(|known| Some(known.id) == self.leader);
         match (leader.map(|leader| leader.last_fetch), voter.last_fetch) {

@@ -69,7 +69,7 @@ pub struct TierStatus {
 pub struct VerifiedPart {
     /// Where the next part begins, which is above the start of this one.
     pub next: Offset,
-    /// Of intact batches.
+    /// The size of the intact batches in this part.
     pub bytes: u64,
     /// Offsets that cannot be read, and why.
     pub damage: Vec<(Range<Offset>, String)>,
@@ -205,7 +205,8 @@ fn claim_preview(response: &DescribeConfigsResponse) -> Result<Option<ClaimPrevi
 }
 
 fn partitions(response: DescribeConfigsResponse) -> Result<Vec<(TopicPartition, PartitionTiers)>, ApiError> {
-    // A broker that does not know the resource type, and a topic that has just been deleted.
+    // These errors come from a broker that does not know the resource type, and for a topic that has just
+    // been deleted. Both mean that there is nothing to report.
     let is_absent = |code| {
         [ErrorCode::InvalidRequest, ErrorCode::UnknownTopicOrPartition].map(ErrorCode::code).contains(&code)
     };
@@ -235,7 +236,7 @@ fn verified(response: &DescribeConfigsResponse, start: Offset) -> Result<Verifie
     ApiError::check(result.error_code, result.error_message.as_deref())?;
     let checked = result.configs.iter().find(|entry| entry.name == "checked").ok_or_else(malformed)?;
     let next = Offset(field(checked, "next")?);
-    // The broker's metadata is older than the leader's, which passes, or tiering has been turned off.
+    // Either this broker's metadata is briefly behind the leader's, or tiering has been turned off.
     if next <= start {
         let message = Some(format!("the broker knows of no remote records from offset {start} on"));
         return Err(ApiError { code: ErrorCode::OffsetNotAvailable, message });

@@ -39,7 +39,8 @@ pub struct DeletedTopic {
     pub incomplete_partitions: usize,
     /// The size of its records in the object store.
     pub remote_bytes: u64,
-    /// The brokers with complete replicas. For each, the fewest complete replicas of any of its partitions.
+    /// The brokers with complete replicas. Each comes with the lowest number of complete replicas among the
+    /// partitions of which it has one.
     pub fewest_copies: Vec<(BrokerId, usize)>,
 }
 
@@ -120,7 +121,7 @@ fn decode(response: &DescribeConfigsResponse) -> Result<Result<Trash, String>, A
     if let Err(error) = ApiError::check(result.error_code, result.error_message.as_deref()) {
         return match error.code {
             ErrorCode::UnsupportedVersion => Ok(Err(error.message.unwrap_or_default())),
-            // A broker that knows the resource type denies it to no client.
+            // Both errors come only from a broker that does not know the resource type.
             ErrorCode::InvalidRequest | ErrorCode::ClusterAuthorizationFailed => {
                 Ok(Err("the cluster has no trash, which needs Klamm 0.4.0 or later".to_owned()))
             }

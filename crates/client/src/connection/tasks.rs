@@ -120,7 +120,7 @@ async fn send(stream: &mut (impl AsyncWrite + Unpin), pieces: Vec<Payload>) -> i
             left.pop_front();
         }
     }
-    // TLS may keep the end of it.
+    // TLS may still buffer the last bytes.
     stream.flush().await
 }
 

@@ -92,7 +92,8 @@ impl Facts {
         Self { starts, ends, unexpired: unexpired.await, local_starts, bytes: bytes(admin, affected).await }
     }
 
-    /// Each cause deletes the oldest records or may delete any, so the largest count covers the others.
+    /// Returns how many records a partition loses. Each cause deletes the oldest records or counts as
+    /// deleting all, so the largest count covers the others.
     fn lost_records(&self, Affected { at, causes, .. }: &Affected<'_>) -> Option<u64> {
         let log = LogRange { start: (*self.starts.get(at)?)?, end: (*self.ends.get(at)?)? };
         let all = log.start.distance_to(log.end);

@@ -17,11 +17,11 @@ const GRACE: &str = "klamm.trash.retention.ms";
 /// The settings of a topic whose change can delete records.
 pub(super) const SETTINGS: [&str; 4] = [CLEANUP_POLICY, RETENTION_MS, RETENTION_BYTES, REMOTE_STORAGE];
 
-/// Brokers apply retention every five minutes by default, so the first pass may also delete the records that
-/// expire until then.
+/// Brokers apply retention every five minutes by default, so the first retention check after a change may
+/// also delete the records that expire until then.
 const FIRST_PASS_MS: i64 = 300_000;
 
-/// The time before which the first pass finds everything expired. It is not negative, since such times have
+/// The time before which records have expired at that first check. It is not negative, since such times have
 /// other meanings in ListOffsets.
 pub(super) fn expired_before(now: Timestamp, retention_ms: u64) -> Timestamp {
     Timestamp(now.plus_millis(FIRST_PASS_MS).0.saturating_sub_unsigned(retention_ms).max(0))

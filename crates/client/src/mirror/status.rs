@@ -173,7 +173,8 @@ fn describe(resource_type: i8) -> DescribeConfigsRequest {
 
 fn entries(response: DescribeConfigsResponse) -> Result<Vec<Entry>, ApiError> {
     let result = response.results.into_iter().next().ok_or_else(malformed)?;
-    // A broker that knows the resource type gives neither error. One of 0.3.0 first asks for a right on the cluster.
+    // Both errors mean that the broker does not know the resource type. A broker of release 0.3.0 checks the
+    // permission on the cluster before it looks at the type.
     if [ErrorCode::InvalidRequest, ErrorCode::ClusterAuthorizationFailed]
         .map(ErrorCode::code)
         .contains(&result.error_code)

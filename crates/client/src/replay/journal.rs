@@ -25,7 +25,7 @@ use crate::producer::{OwnedRecord, Producer, ProducerOptions};
 use crate::view::TopicView;
 
 const TOPIC_SUFFIX: &str = ".replays";
-/// A record would be sent again if its claim were deleted before its letter.
+/// The journal is kept for ever: a record would be sent again if its claim were deleted before its letter.
 const TOPIC_SETTINGS: [(&str, &str); 3] =
     [("cleanup.policy", "delete"), ("retention.ms", "-1"), ("retention.bytes", "-1")];
 
@@ -116,7 +116,8 @@ pub(super) struct Ledger {
 }
 
 impl Ledger {
-    /// A later letter in a topic with another id is about another record, although its address is the same.
+    /// Returns how far the replay of `record` has come. If the topic was created again since the claim, a
+    /// newer letter is about another record at the same address, which is still free.
     pub(super) fn progress(
         &self,
         record: &RecordAddress,
@@ -167,7 +168,7 @@ impl Ledger {
 pub(super) struct Journal {
     admin: Admin,
     partition: TopicPartition,
-    /// That of the dead-letter topic.
+    /// The replication factor of the dead-letter topic, which the journal gets too.
     replication_factor: Option<i16>,
     group: Bytes,
     producer: Producer,

@@ -17,7 +17,7 @@ const ACCEPT: i8 = 1;
 pub(super) struct Acquired {
     pub(super) partition: TopicPartition,
     pub(super) topic_id: Uuid,
-    /// Ascending.
+    /// The offset ranges that the member has acquired, in ascending order.
     ranges: Vec<AcquiredRecords>,
     /// The offsets in `ranges` that have a record, ascending. The others are markers or were compacted.
     pub(super) offsets: Vec<i64>,
@@ -48,7 +48,8 @@ impl Acquired {
         Ok(Self { partition, topic_id, ranges, offsets })
     }
 
-    /// Accepts the first `count` records, and reports the gaps before the first of the others.
+    /// Returns the acknowledgements that accept the first `count` records. Acquired offsets without a record
+    /// are acknowledged as gaps, up to the first record that is not accepted.
     pub(super) fn accept(&self, count: usize) -> Vec<AcknowledgementBatch> {
         let mut batches: Vec<AcknowledgementBatch> = Vec::new();
         let mut add = |first_offset: i64, last_offset: i64, kind: i8| match batches.last_mut() {

@@ -4,7 +4,7 @@
 const FREE_PART_MIN: u64 = 10;
 /// A disk counts as full below this many thousandths of free space, to leave time to react.
 const FREE_PER_MILLE_MIN: u64 = 20;
-/// The space that nodes leave free on a disk, in bytes, or as a fraction of a smaller disk.
+/// Nodes leave this many bytes free on a disk, or its size divided by `RESERVE_PART` if that is less.
 const RESERVE: u64 = 64 << 20;
 const RESERVE_PART: u64 = 20;
 
@@ -19,7 +19,8 @@ pub enum DiskSpace {
 
 impl DiskSpace {
     pub fn new(total_bytes: u64, free_bytes: u64) -> Self {
-        // Nodes reject records while this much is still free, which is more than the limit on a small disk.
+        // Nodes reject records when only the reserve is free. On a small disk, that happens before the free
+        // space falls below `FREE_PER_MILLE_MIN`.
         let reserve = RESERVE.min(total_bytes / RESERVE_PART);
         let free_per_mille = free_bytes / (total_bytes / 1_000).max(1);
         if free_per_mille < FREE_PER_MILLE_MIN || free_bytes <= reserve + reserve / 4 {

@@ -82,7 +82,7 @@ pub struct PartitionCounts {
 }
 
 impl PartitionCounts {
-    /// A replica that one of `reassignments` adds is not missing.
+    /// Counts the partitions of `topics`. A replica that one of `reassignments` adds is not missing.
     pub fn new<'a>(topics: impl IntoIterator<Item = &'a TopicView>, reassignments: &[Reassignment]) -> Self {
         let adding: HashMap<_, _> = reassignments
             .iter()

@@ -28,7 +28,7 @@ pub(super) fn find(facts: &Facts) -> Vec<Finding> {
     let store_fault = alarms.find(|alarm| advice::is_about_store(&alarm.code));
     let mut of_brokers: Vec<_> =
         brokers().flat_map(|(id, broker)| of_broker(id, broker, store_fault)).collect();
-    // A store that is away fills the disks, so it comes before them.
+    // The disks fill up while the object store is unreachable, so its findings come before theirs.
     if of_brokers.iter().any(|finding| finding.code == "disk-full") {
         of_brokers.sort_by_key(|finding| !advice::is_about_store(&finding.code));
     }

@@ -23,7 +23,8 @@ const PARTITION_ALARMS: [&str; 9] = [
     "replica-offline",
     "tiered-gap",
 ];
-/// With these words, an alarm also stands for objects that it does not name. The second are those of 0.3.0.
+/// An alarm with one of these phrases also concerns partitions or groups that it does not name. The second
+/// phrase is the wording of release 0.3.0.
 const UNNAMED_OTHERS: [&str; 2] = [" nor any other ", " more writes of dead letters are failing"];
 
 impl Facts {

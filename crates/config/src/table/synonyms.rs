@@ -1,11 +1,12 @@
 //! Other names under which a setting can be given.
 
-/// Another name for a setting, and what its unit is in the setting's.
+/// Another name for a setting, perhaps in another unit, as `log.retention.hours` is for `log.retention.ms`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Synonym {
     /// The other name: a setting of [`crate::Table::Server`].
     pub name: &'static str,
-    /// A value of the other setting times this is one of the setting: 1, or the milliseconds of a minute or an hour.
+    /// The factor that converts its value to the setting's unit: 1, or the milliseconds of a minute or an
+    /// hour.
     pub factor: i64,
 }
 

@@ -1,4 +1,5 @@
-//! Numbers that were written with a unit, where a setting has its own.
+//! Recognises a number that was written with a unit, which settings do not accept, and suggests the right
+//! value.
 
 /// The unit given by the last word of a setting's name, and its size in the smallest unit.
 const OF_TIME: [(&str, &str, u64); 6] = [
@@ -31,8 +32,8 @@ const SIZES: [(&str, u64); 5] = [
     ("t tb tib", 1 << 40),
 ];
 
-/// If `text` is a number with a unit: which unit the setting `name` counts in, and the number in it. As the end of the
-/// sentence "it must be at least 1, ...".
+/// If `text` is a number with a unit, returns the end of the error message "it must be at least 1, ...". That
+/// names the unit of the setting `name`, and gives the number in this unit.
 pub(crate) fn without_unit(name: &str, text: &str) -> Option<String> {
     let text = text.trim();
     let (number, unit) = text.split_at_checked(text.find(|c: char| !c.is_ascii_digit())?)?;

@@ -1,8 +1,10 @@
 //! The checks that run before every request handler.
 //!
-//! The console acts with its owner's rights, and other pages in the same browser can send requests to it. A change must
-//! therefore come from a page of ours: by its `Origin`, and by a token that only our pages contain. Without a login `Host`
-//! must also name this machine, since a foreign name may point here (DNS rebinding). With one, a foreign name has no cookie.
+//! The console acts with its owner's rights, and other pages in the same browser can send requests to it. A
+//! change must therefore come from one of our pages, as shown by its `Origin` and by a token that only our
+//! pages contain. If the console has no login, `Host` must also name this machine, since a foreign name may
+//! point here (DNS rebinding). With a login this is not needed, because the browser sends no session cookie
+//! to a foreign name.
 
 use std::collections::hash_map::DefaultHasher;
 use std::hash::{Hash as _, Hasher as _};

@@ -61,7 +61,7 @@ pub(crate) async fn enter(
     let user = form.user.trim();
     match site.log_in(user, &form.password).await {
         Ok(session) => {
-            // Behind a proxy with TLS, the browser must not send the session without it.
+            // If the browser uses TLS, as through a proxy, it must never send the session cookie without TLS.
             let has_tls =
                 headers.get(header::ORIGIN).is_some_and(|origin| origin.as_bytes().starts_with(b"https:"));
             let secure = if has_tls { "; Secure" } else { "" };

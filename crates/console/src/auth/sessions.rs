@@ -100,7 +100,7 @@ impl Site {
             let app = App::new(&self.connecting, security, Some(user.to_owned()));
             match app.cluster().metadata(Some(&[])).await {
                 Ok(_) => {
-                    // The menu of the first page depends on it.
+                    // The menu of the first page depends on whether there is a schema registry.
                     drop(app.schemas().locate().await);
                     return Ok(self.begin(app));
                 }

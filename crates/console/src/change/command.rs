@@ -36,7 +36,7 @@ impl Command {
 
     pub(crate) fn option(mut self, name: &'static str, value: impl ToString) -> Self {
         let value = value.to_string();
-        // Apart from its option, such a value would be taken for another option.
+        // A value that begins with a hyphen is joined by `=`, or it would be taken for another option.
         let separator = if value.starts_with('-') && name.starts_with("--") { '=' } else { ' ' };
         self.options.push(format!("{name}{separator}{}", word(&value)));
         self

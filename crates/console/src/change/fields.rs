@@ -2,7 +2,7 @@
 
 use axum::extract::RawPathParams;
 
-/// The field in which a confirmation returns what its preview has pinned.
+/// The field in which the confirmation sends back the values of `Preview::pinned`.
 pub(super) const PINNED: &str = "pinned";
 
 /// The values in the body of a request, its query and its path, in this order of precedence.
@@ -36,7 +36,7 @@ impl Fields {
         self.query.iter().map(|(name, value)| (name.as_str(), value.as_str()))
     }
 
-    /// The values that a form of ours has sent. Any other page can make a browser send a query.
+    /// The values in the body, which only our own forms can send. Any page can make a browser send a query.
     pub(crate) fn body(&self) -> impl Iterator<Item = (&str, &str)> {
         self.body.iter().map(|(name, value)| (name.as_str(), value.as_str()))
     }

@@ -140,7 +140,7 @@ impl Field {
         Self { problem, ..self }
     }
 
-    /// For a change that works out the value of the field itself.
+    /// Keeps the field's value whatever the request has, for a change that works it out itself.
     pub(crate) fn fixed(self) -> Self {
         Self { is_fixed: true, ..self }
     }

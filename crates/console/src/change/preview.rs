@@ -13,10 +13,11 @@ const ROWS_MAX: usize = 50;
 
 #[derive(Default)]
 pub(crate) struct Preview {
-    /// Whole sentences.
+    /// What the change will do, in whole sentences.
     pub(crate) effects: Vec<String>,
     pub(crate) table: Option<Table>,
-    /// Whole sentences. Their figures may move before the confirmation, but a new warning needs a new one.
+    /// Warnings in whole sentences. Their figures may change before the confirmation, but if the number of
+    /// warnings changes, the user must confirm again.
     pub(crate) warnings: Vec<String>,
     pub(crate) commands: Vec<Command>,
     /// The text of the button that confirms. Without one, there is nothing to change.
@@ -30,8 +31,8 @@ pub(crate) struct Preview {
     pub(crate) typed_name: Option<String>,
     /// The state of the cluster on which the effect depends, such as the id of a topic or an old value.
     pub(crate) basis: String,
-    /// Values that move all the time, such as end offsets. The preview at the confirmation gets them back,
-    /// and must pin the same.
+    /// Values that change all the time, such as end offsets. The confirmation sends them back, and the
+    /// preview that is made then must use them again, so that the change applies what was shown.
     pub(crate) pinned: String,
 }
 
@@ -44,7 +45,7 @@ impl Preview {
         format!("{:016x}", hasher.finish())
     }
 
-    /// The same for two previews only if they describe the same change.
+    /// Returns a hash that is the same for two previews only if they describe the same change.
     pub(super) fn seal(&self) -> String {
         let Self { commands, basis, pinned, blocked, button, warnings, .. } = self;
         Self::basis_of(&(commands, basis, pinned, blocked, button, warnings.len()))

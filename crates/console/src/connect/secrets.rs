@@ -21,7 +21,7 @@ const PLUGINS_MAX: usize = 24;
 /// The characters of a worker's message that a page shows.
 const MESSAGE_CHARS_MAX: usize = 2_000;
 
-/// A longer secret does not occur in a word by chance.
+/// A longer secret is masked even inside a word, since it does not occur there by chance.
 const WORD_BYTES_MAX: usize = 10;
 
 /// Settings of Connect itself, which are no secrets whatever the plug-in is.
@@ -171,8 +171,8 @@ impl Secrets {
     }
 }
 
-/// Puts NUL in place of a secret: with one character, the text cannot grow with each secret. A short secret stays
-/// where it is only a part of a word or of a Java name, since a mask there would give it away.
+/// Replaces a secret by NUL, a single character, so that the text cannot grow with each secret. A short
+/// secret is left where it is only a part of a word or of a Java name, since a mask there would give it away.
 fn without(text: &str, secret: &str) -> String {
     let mut result = String::new();
     let mut copied = 0;

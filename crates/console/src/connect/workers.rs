@@ -117,7 +117,8 @@ impl ConnectError {
         let has_no_api = status == 404 && problem.is_none();
         let message =
             problem.and_then(|problem| problem.message).unwrap_or_else(|| format!("HTTP status {status}"));
-        // A conflict is also the response to a name that is taken. A timeout names the stage of the worker.
+        // Status 409 means a rebalance, unless the name is taken. Status 500 means one if the worker has
+        // timed out while it was joining its cluster.
         let is_rebalancing = (status == 409 && !message.contains("already exists"))
             || (status == 500 && message.contains("ensuring membership in the cluster"))
             || status == 503;

@@ -146,7 +146,8 @@ fn set_rates(
     zeros(if is_first { figures } else { &[] })
 }
 
-/// In the first round and after a pause, all subjects may be new. The sums of `rates` are unknown then.
+/// Records the cluster's sample. In the first round and after a pause, all subjects may be new, so the sums
+/// of `rates` are recorded as unknown.
 fn record_cluster(store: &mut Store, mut sample: Sample, rates: &[Figure], now: u64) {
     let Some(mut recorder) = store.recorder(Subject::Cluster, now) else { return };
     if recorder.rates(0, Some(Counters { origin: 0, values: Vec::new() })).is_none() {
@@ -155,8 +156,8 @@ fn record_cluster(store: &mut Store, mut sample: Sample, rates: &[Figure], now: 
     recorder.record(sample);
 }
 
-/// Sets the mean, and the lowest bound of a bucket that 99 % of the requests have kept. Without requests there
-/// is no latency.
+/// Sets the mean latency and the p99, which is the upper bound of the bucket that contains it. Without
+/// requests there is no latency.
 fn set_latencies(sample: &mut Sample, rates: &[f64], bounds: &[f64]) {
     let Some((micros, buckets)) = rates.split_first() else { return };
     let requests: f64 = buckets.iter().sum();

@@ -24,10 +24,11 @@ use crate::state::loader::{Loader, Pace, SLICE_PARTITIONS};
 use crate::state::readers::{AllReaders, Reader};
 use crate::state::topic_list::list_topics;
 
-/// A round that has requested many partitions is repeated later, so that the load on the brokers does not grow
-/// with the cluster.
+/// The time between rounds grows by this much for each requested partition, so that the load on the brokers
+/// does not grow with the cluster.
 const INTERVAL_PER_PARTITION: Duration = Duration::from_micros(300);
-/// The time of a slower reading is too uncertain for a rate. One broker that does not respond fits in.
+/// A reading that takes longer is dropped, since its time is too uncertain for a rate. The limit leaves time
+/// to wait for one broker that does not respond.
 const READING_MAX: Duration = RESPONSE_TIMEOUT.saturating_add(Duration::from_secs(1));
 /// The memory for the busy series of all users, once for traffic and once for lag.
 const BYTES_MAX: usize = 32 << 20;
@@ -86,7 +87,7 @@ pub(crate) async fn sample(
         for history in histories.drain(histories.len().min(USERS_MAX)..) {
             *history.store(kind).lock() = Store::default();
         }
-        // Rounds take different times, above all beside the loads of pages.
+        // The limit has some slack, since rounds take different times, above all while pages load data too.
         let elapsed_max = millis(interval * 3 / 2 + RESPONSE_TIMEOUT);
         let limits = Limits { bytes: BYTES_MAX / histories.len().max(1), elapsed_max };
         let pace = loader.pace();
@@ -216,7 +217,7 @@ impl History {
         round.end(&mut store, now);
     }
 
-    /// The middle of a reading, and its results, of which a slow one has none.
+    /// Runs a reading, and returns the time of its middle and its results. A slow reading has no results.
     async fn timed<T>(&self, reading: impl Future<Output = Vec<T>>) -> (u64, Vec<T>) {
         let start = self.now();
         let results = reading.await;
@@ -261,7 +262,8 @@ impl CommitSum {
     }
 
     fn add(&mut self, topic: &str, reader: &Reader) {
-        // The first commit in a partition would otherwise count all records before it as read.
+        // A new origin restarts the rate when the number of committed partitions changes. The first commit in
+        // a partition would otherwise count all records before it as read.
         let mut hasher = DefaultHasher::new();
         (topic, &reader.group.group, reader.lag.partitions).hash(&mut hasher);
         self.origin = self.origin.wrapping_add(hasher.finish());

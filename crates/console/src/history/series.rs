@@ -5,7 +5,8 @@
 /// The ranges of the charts, each of [`SLOTS`] values.
 pub(crate) const RANGES_MS: [u64; 4] = [900_000, 3_600_000, 21_600_000, 86_400_000];
 pub(crate) const SLOTS: usize = 90;
-/// With this many runs, a series has a value for each slot of each range.
+/// The most runs of a series, each a stretch of time with one sample. They suffice for a value in each slot
+/// of each range.
 pub(super) const RUNS_MAX: usize = 448;
 /// A series may always have this many runs.
 pub(super) const RUNS_MIN: usize = 4;

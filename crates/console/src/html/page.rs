@@ -112,7 +112,8 @@ pub(crate) fn respond(status: StatusCode, template: &impl Template) -> Response 
     }
 }
 
-/// An error for a page. As a response it is only an extension: the guard renders it, with the visitor's menu.
+/// An error for a page. Its response only carries it as an extension, and `auth/guard.rs` renders it with the
+/// visitor's menu.
 #[derive(Clone, Debug)]
 pub(crate) struct Problem {
     pub(crate) status: StatusCode,

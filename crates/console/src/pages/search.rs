@@ -22,7 +22,8 @@ pub(crate) struct SearchQuery {
 /// The matches of one kind.
 struct Matches {
     title: &'static str,
-    /// Addresses that end with the name of one match, and with the text for the list of all.
+    /// The beginnings of two addresses: `page` is followed by the name of one match, and `list` by the search
+    /// text, for the list of all matches.
     page: &'static str,
     list: &'static str,
     names: Vec<String>,

@@ -37,7 +37,7 @@ impl ChangeSetting {
         id.parse().map(BrokerId).map_err(|_| Failure::NotFound { what: format!("broker {id}") })
     }
 
-    /// The field `name`. A topic's path has a part with the same key.
+    /// The name of the setting, from the field `name`. In a topic's path, `name` means the topic instead.
     fn setting(&self) -> &str {
         self.0.all("name").first().map_or("", |name| name.trim())
     }

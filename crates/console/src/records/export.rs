@@ -10,8 +10,9 @@ use crate::html::text::time;
 use crate::records::decode::{as_text, fixed_pattern, is_json, one_line, unescaped};
 use crate::schemas::{Decoding, Decodings};
 
-/// The start of a formula where a spreadsheet may begin a cell. One that expects semicolons or tabs between
-/// cells ignores our quotes, so it also begins a cell after these and after a line end.
+/// Finds the start of a formula at each place where a spreadsheet may begin a cell. A spreadsheet that
+/// expects semicolons or tabs between cells ignores our quotes, so it also begins a cell after these and
+/// after a line end.
 static FORMULA: LazyLock<Regex> =
     LazyLock::new(|| fixed_pattern(r#"(^|[;\t\r\n])([\s"&&[^\t\r\n]]*[-+=@－＋＝＠])"#));
 static NUMBER: LazyLock<Regex> = LazyLock::new(|| fixed_pattern(r"^-?[0-9]+(\.[0-9]+)?$"));

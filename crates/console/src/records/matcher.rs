@@ -37,7 +37,7 @@ enum Test {
     Anything,
     Is(Vec<u8>),
     Matches(Regex),
-    /// Holds if the order of a text and `wanted` is `accepted`.
+    /// Holds if `accepted` is true for the result of comparing a text with `wanted`.
     Compares {
         wanted: String,
         accepted: fn(Ordering) -> bool,
@@ -92,7 +92,8 @@ impl Matcher {
     /// Tests a key, a value or a header in each of its displayed forms. Null matches nothing.
     pub(crate) fn finds(&self, bytes: Option<&[u8]>, decoding: Option<&Decoding>) -> bool {
         let Some(bytes) = bytes else { return false };
-        // The view "text" shows the bytes as they are, but they have no meaningful order.
+        // The view "text" shows the raw bytes, so they are tested too. Comparisons skip this test, since raw
+        // bytes have no meaningful order.
         if !self.is_comparison() && self.holds(bytes) {
             return true;
         }
@@ -166,7 +167,7 @@ fn order(text: &str, wanted: &str) -> Option<Ordering> {
 
 fn matching(pattern: &str) -> Result<Test, Failure> {
     RegexBuilder::new(pattern).size_limit(REGEX_BYTES_MAX).build().map(Test::Matches).map_err(|error| {
-        // The other lines show the place in a text of fixed width.
+        // Only the last line has the reason. The others point at the place, which needs a fixed-width font.
         let message = error.to_string();
         let reason = message.lines().last().unwrap_or_default().trim_start_matches("error: ");
         Failure::form("Pattern", format!("it is no regular expression: {reason}"))

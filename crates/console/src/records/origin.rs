@@ -76,7 +76,8 @@ pub(crate) struct Origin {
 }
 
 impl Origin {
-    /// A letter that has failed again keeps its old headers and gets new ones behind them, so the last count.
+    /// Reads the headers of a dead letter. A letter that has failed again gets new headers behind its old
+    /// ones, so the last ones apply.
     pub(crate) fn of(headers: &[Header]) -> Option<Self> {
         let convention = headers.iter().rev().find_map(|(name, _)| {
             let prefix = name.strip_suffix(b"topic")?;

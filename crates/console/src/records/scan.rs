@@ -1,8 +1,9 @@
 //! Reading a topic by time over all its partitions, in either direction, until enough records are found.
 //!
-//! Each partition is a [`PartitionRange`]: a range of offsets that is still unread, and the records found at its border. A range
-//! without records gets the next piece of its range; then the newest (or oldest) record of all ranges is taken. What is
-//! unread after that is what "go on" begins with, so that no record is shown twice or left out.
+//! Each partition has a [`PartitionRange`]: the offsets that are still unread, and the matching records that
+//! were read but not returned yet. A range without such records reads its next *piece*, a run of offsets.
+//! Then the newest (or oldest) record of all ranges is taken. The page's link "Go on" begins with what is
+//! left, so that no record is shown twice or left out.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

@@ -11,7 +11,8 @@ use crate::state::bounds::partitions_of;
 use crate::state::cached::Load;
 use crate::state::topic_list::Topics;
 
-/// Partitions in one DescribeLogDirs request. Apache Kafka visits all its logs for each, so they are not smaller.
+/// Partitions in one DescribeLogDirs request. Apache Kafka visits all its logs for each request, so smaller
+/// requests would cost more.
 const PARTITIONS_PER_REQUEST: usize = 1_000;
 
 /// The log directories of the brokers that responded. The first part of a load has no sizes of logs.
@@ -78,7 +79,8 @@ impl Disks {
         let mut largest: HashMap<(String, PartitionId), u64> = HashMap::new();
         for (broker, dirs) in admin.describe_log_dirs(&brokers, Some(partitions)).await {
             let (Ok(dirs), Some(disks)) = (dirs, self.by_broker.get_mut(&broker)) else {
-                // Its sums would be too small, and each further request might wait for its timeout.
+                // A broker that fails is left out. Its sums would be too small, and each further request to
+                // it might wait for the timeout.
                 self.by_broker.remove(&broker);
                 continue;
             };

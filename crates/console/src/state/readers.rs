@@ -28,7 +28,7 @@ pub(crate) struct Reader {
     pub(crate) lag: LagSum,
     /// The sum of its committed offsets in the topic.
     pub(crate) offsets: u64,
-    /// From the request for them to the response.
+    /// The time from the request for its offsets to the response.
     pub(crate) read: Range<Instant>,
 }
 

@@ -18,7 +18,8 @@ use crate::failure::Failure;
 use crate::state::cached::Load;
 use crate::state::loader::Pace;
 
-/// Partitions in one DescribeTopicPartitions response. A broker visits all topics for each, so they are not smaller.
+/// Partitions in one DescribeTopicPartitions response. A broker visits all topics for each response, so
+/// smaller ones would cost more.
 const PARTITIONS_PER_RESPONSE: usize = 1_000;
 /// Topics in one DescribeConfigs request.
 const TOPICS_PER_REQUEST: usize = 100;
@@ -62,7 +63,7 @@ impl Topics {
     }
 }
 
-/// Learns the brokers, and loads the metadata of all topics past every cache.
+/// Requests the list of brokers and then the metadata of all topics, without using any cache.
 pub(crate) async fn list_topics(admin: &Admin, pace: &Pace) -> Result<Vec<Arc<TopicView>>, Failure> {
     admin.cluster().metadata(Some(&[])).await?;
     load_all(admin, pace, &BTreeSet::new(), &|_| {}).await

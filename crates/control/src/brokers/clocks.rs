@@ -1,5 +1,5 @@
 //! Compares the clocks of a cluster's nodes. The active controller sends the verdict to each broker, whose
-//! [`AgreedClock`](klamm_metadata::AgreedClock) carries it forward.
+//! [`AgreedClock`](klamm_metadata::AgreedClock) derives the agreed time from it.
 
 use std::collections::BTreeMap;
 

@@ -249,7 +249,8 @@ impl<'a> ClusterControl<'a> {
         } else if want_fence {
             self.fence_into(&mut draft, liveness, broker);
         } else if registration.heard_in != self.image.history.current_start() {
-            // If this controller's disk is an older copy, the log must show which brokers have served it.
+            // This empty change records that the broker has run in the current timeline. If this controller's
+            // disk is an older copy, a later restore must know which brokers have served it.
             draft.push(MetadataRecord::BrokerChanged(BrokerChanged::of(registration)));
         }
         let fenced = draft.image().cluster.broker(broker).is_none_or(|broker| broker.fenced);

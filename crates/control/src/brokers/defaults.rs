@@ -1,5 +1,6 @@
-//! Stores the [defaults that delete](DeletionDefaults) of each broker, and ends those of removed brokers and of
-//! a restored cluster once they make no difference.
+//! Stores the [defaults](DeletionDefaults) in each broker's properties file that decide when data is deleted,
+//! such as `log.retention.ms`. The values that keep the most hold for the whole cluster. Those of a removed
+//! broker or of a restored backup are dropped once they make no difference.
 
 use klamm_metadata::{
     ConfigResource, DefaultsOwner, DeletionDefaults, LOWEST_MIN_ISR, MetadataImage, MetadataRecord,
@@ -21,7 +22,7 @@ impl<'a> DefaultsControl<'a> {
         Self { image }
     }
 
-    /// Stores the values of a broker's file, unless the report is from an earlier registration.
+    /// Stores the values of a broker's properties file, unless the report is from an earlier registration.
     pub fn report(&self, broker: BrokerId, epoch: BrokerEpoch, file: DeletionDefaults) -> ControlResult<()> {
         let is_current = self.image.cluster.broker(broker).is_some_and(|known| known.epoch == epoch);
         let is_stored = self.image.stored_defaults_of(broker).map(DeletionDefaults::parse) == Some(file);
@@ -32,8 +33,8 @@ impl<'a> DefaultsControl<'a> {
         )
     }
 
-    /// Removes each value of an owner that is gone, if the registered brokers keep as much without it. So
-    /// neither the removal of a broker nor a restore shortens a retention.
+    /// Removes each value of a removed broker or of a restored backup, if the registered brokers keep as much
+    /// data without it. So neither the removal of a broker nor a restore shortens a retention.
     pub fn release_matched(&self) -> ControlResult<()> {
         let image = self.image;
         let is_registered =
@@ -49,7 +50,8 @@ impl<'a> DefaultsControl<'a> {
         ControlResult::stepwise(gone.into_iter().filter_map(changed).collect(), ())
     }
 
-    /// Makes elections follow the brokers' files, where these differ from the controller's `config`.
+    /// Stores what the brokers' properties files say about `min.insync.replicas` and unclean elections, so
+    /// that elections follow them where they differ from the controller's `config`.
     pub fn follow_files(&self, config: &ControlConfig) -> ControlResult<()> {
         let image = self.image;
         let lowest = self.lowest_min_isr(config);

@@ -181,7 +181,7 @@ impl Liveness {
         if gap > interval {
             session.note_pause(now, gap);
         }
-        // A single late heartbeat is no sign of a cut.
+        // A single late heartbeat does not show that the broker was cut off.
         if overdue.is_some_and(|overdue| gap >= overdue + interval) {
             session.cut_off_at = Some(now);
         }
@@ -270,9 +270,9 @@ impl Liveness {
         self.classify(image, broker, now)
     }
 
-    /// Two witnesses must agree: an unfenced broker gets no response, and this controller gets no heartbeat.
-    /// The process may still run, so its session goes on and keeps other processes from registering with its
-    /// id.
+    /// Handles the report that `broker` does not respond to `reporter`. The broker counts as dead only if the
+    /// reporter is unfenced and this controller misses the broker's heartbeats too. The process may still
+    /// run, so its session goes on and keeps other processes from registering with its id.
     fn on_unresponsive(
         &mut self,
         image: &MetadataImage,
@@ -286,8 +286,8 @@ impl Liveness {
         if !self.is_witness(image, reporter, overdue, now) {
             return Suspicion::None;
         }
-        // A broker that receives nothing reports all others. Its word must not count against one that has
-        // merely not found this controller yet.
+        // A reporter that receives nothing reports all other brokers. So a broker that has merely not found
+        // this controller yet counts as missed at once only if the reporter's heartbeats arrive.
         let is_reporter_heard = self.sessions.get(&reporter).is_some_and(|reporter| reporter.is_heard);
         let is_missed =
             (!session.is_heard && is_reporter_heard) || now.millis_since(session.last_heartbeat) >= overdue;
@@ -297,9 +297,9 @@ impl Liveness {
         if is_confirmed && self.may_fence(image, broker, now) { Suspicion::Dead } else { Suspicion::None }
     }
 
-    /// Whether the reports of `reporter` are about the present. One that is or was just cut off has missed
-    /// all others, and after a cut their connections come back one by one. Of two brokers, each is cut off
-    /// from all others if one fails.
+    /// Whether the reports of `reporter` can be trusted. A broker that is or was just cut off reports all
+    /// others, since its connections come back one by one. With only two active brokers a recent cut is
+    /// ignored, because the failure of one cuts the other off from all brokers.
     fn is_witness(&self, image: &MetadataImage, reporter: BrokerId, overdue: i64, now: Timestamp) -> bool {
         let Some(session) = self.sessions.get(&reporter) else { return false };
         let has_third = image.cluster.brokers().filter(|broker| broker.is_active()).count() > 2;

@@ -7,9 +7,10 @@ use klamm_types::{BrokerEpoch, BrokerId, Timestamp};
 
 use crate::{ControlResult, ReplicationControl};
 
-/// For how long a node counts as waiting after it has asked, in milliseconds. It asks several times a second.
+/// For how long a node counts as waiting after it has asked to stop. It asks several times a second.
 const WAITING_MS: i64 = 1_000;
-/// For how long a voter counts as gone after it was allowed to stop. By then its silence shows that it is.
+/// For how long a voter counts as gone after it was allowed to stop. After that time, a voter that has
+/// stopped is missing from `Voters::up_to_date` anyway.
 const LEAVING_MS: i64 = 5_000;
 
 /// The voters of the metadata quorum.
@@ -123,8 +124,8 @@ impl StopRequests {
         checks
     }
 
-    /// `voters` without those that are about to stop. The death of a broker shows sooner than the silence of
-    /// its vote.
+    /// Returns `voters`, in which those that are about to stop do not count as up to date. A voter that is
+    /// also a broker is judged by its registration, which shows its death sooner than Raft does.
     fn staying(&self, control: ReplicationControl<'_>, voters: &Voters, now: Timestamp) -> Voters {
         let is_leaving = |voter: BrokerId| match control.image.cluster.broker(voter) {
             Some(broker) => !broker.is_active(),
@@ -134,9 +135,10 @@ impl StopRequests {
         Voters { all: voters.all.clone(), up_to_date }
     }
 
-    /// Returns why `node` should wait. If nothing, it counts as gone from now on, so that two stops cannot
-    /// race. If all nodes wait, they all count as gone: each controller then sees in the metadata that the
-    /// other brokers still need its vote.
+    /// Handles the request of `node` to stop, and returns the reasons why it should wait. If there are none,
+    /// its broker is marked as shutting down at once, so that two stops cannot race. If all nodes wait to
+    /// stop, all are marked together: each controller then sees in the metadata that the other brokers still
+    /// need its vote.
     pub fn request(
         &mut self,
         control: ReplicationControl<'_>,
@@ -153,7 +155,7 @@ impl StopRequests {
         let brokers = cluster.brokers().filter(|broker| broker.is_active() && cluster.broker(node).is_some());
         let peers =
             self.staying(control, voters, now).up_to_date.into_iter().filter(|_| voters.all.contains(&node));
-        // All brokers, or all controllers, are being stopped: none would come back for the others.
+        // If all brokers or all controllers wait to stop, waiting cannot help, so they may all stop.
         let all: BTreeSet<_> = brokers.map(|broker| broker.id).chain(peers).chain([node]).collect();
         let all_wait = all.iter().all(|other| self.waiting.contains_key(other));
         let obstacles = self

@@ -73,8 +73,8 @@ impl LeaderBalancer {
     }
 }
 
-/// Returns leaderships to the `settled` brokers that are preferred. If none can return, relieves the brokers
-/// that lead too many.
+/// Returns leaderships to their preferred leaders among the `settled` brokers, which have been in sync for
+/// `rebalance_settle_ms`. If none can return, moves leaderships away from the brokers that lead too many.
 fn decide(
     control: ReplicationControl<'_>,
     settled: &BTreeSet<BrokerId>,

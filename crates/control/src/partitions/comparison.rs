@@ -83,7 +83,8 @@ impl ReplicationControl<'_> {
         let (eligible, others): (Vec<_>, Vec<_>) =
             reported.partition(|(broker, _)| partition.elr.contains(broker));
         let is_missing = |broker: &BrokerId| log_of(broker).is_none() && self.is_awaited(*broker, located);
-        // An empty log may have lost its files, so it is no witness while a running replica has yet to report.
+        // A replica with an empty log may have lost its files. So it does not count towards the majority
+        // while an eligible replica on an active broker has yet to report.
         let is_running = |broker: &BrokerId| is_missing(broker) && self.is_active_replica(*broker, located);
         let expects_more = partition.elr.iter().any(is_running);
         let witnesses =
@@ -107,8 +108,8 @@ impl ReplicationControl<'_> {
         Some((ControlResult::atomic(vec![record], leader), kind))
     }
 
-    /// Whether the report of `broker` is worth waiting for. One that was stopped in order and is not eligible
-    /// had left the ISR before the crash.
+    /// Whether the report of `broker` is worth waiting for. It is not if the broker had a controlled shutdown
+    /// and is not in the ELR, since it had then left the ISR before the others crashed.
     fn is_awaited(&self, broker: BrokerId, located: Located<'_>) -> bool {
         let was_stopped = self.image.cluster.broker(broker).is_some_and(|known| known.shutting_down);
         self.is_registered_replica(broker, located)

@@ -23,7 +23,9 @@ pub(crate) struct LeaderShares {
 }
 
 impl LeaderShares {
-    /// Shares the leaderships among the brokers that have some, and the `settled` ones that have replicas.
+    /// Computes each broker's limit. The leaderships are divided among the brokers that lead some, and the
+    /// `settled` ones that have replicas. A broker is *settled* once it has been active and in the ISR of all
+    /// its partitions for `rebalance_settle_ms`.
     pub(crate) fn new(image: &MetadataImage, settled: &BTreeSet<BrokerId>) -> Self {
         let loads = image.cluster.brokers().map(|broker| (broker.id, image.topics.load(broker.id)));
         let loads: Vec<_> = loads
@@ -54,8 +56,9 @@ impl LeaderShares {
     /// Moves leaderships from the brokers above their limit to `settled` ones. It starts no chain of
     /// handovers after `moves_max` moves.
     ///
-    /// Each chain lowers the sum of the squared excesses above zero, and no return to a broker with room
-    /// raises that sum. So leaderships never go back and forth.
+    /// Each chain lowers the sum of the squares of the positive excesses. The balancer also returns
+    /// leaderships to preferred leaders that have room, which never raises that sum. So leaderships never go
+    /// back and forth.
     pub(crate) fn level(
         mut self,
         control: ReplicationControl<'_>,
@@ -121,14 +124,15 @@ struct Handovers<'a> {
 
 impl<'a> Handovers<'a> {
     fn new(control: ReplicationControl<'a>, settled: &BTreeSet<BrokerId>) -> Self {
-        // Below the minimum a new leader could not raise its high watermark to that of the old one.
+        // While the ISR is below `min.insync.replicas`, a new leader could not raise its high watermark to
+        // that of the old one.
         let may_move = |located: &Located<'_>| {
             let known = located.registration;
             !located.keeps_replica_order() && known.isr.len() >= known.effective_min_isr(located.min_isr)
         };
         let mut partitions: Vec<_> = control.partitions().filter(may_move).collect();
-        // A partition that has left its preferred leader must move again anyway. The order by number takes
-        // the others from all topics alike.
+        // A partition that is not on its preferred leader is taken first, since it must move again anyway.
+        // Within both kinds, the order by partition number spreads the moves evenly over the topics.
         partitions.sort_by_cached_key(|located| {
             let known = located.registration;
             Reverse((known.leader == known.preferred_leader(), located.partition))
@@ -136,6 +140,7 @@ impl<'a> Handovers<'a> {
         let mut by_leader: BTreeMap<_, BTreeMap<_, Vec<_>>> = BTreeMap::new();
         for (index, located) in partitions.iter().enumerate() {
             let Some(leader) = located.registration.leader else { continue };
+            // A broker that cannot read the object store must not take over a tiered partition.
             let without_store = control.without_store(*located);
             let may_take =
                 |id: &&BrokerId| **id != leader && settled.contains(id) && !without_store.contains(id);

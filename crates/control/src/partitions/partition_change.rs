@@ -272,8 +272,8 @@ impl PartitionChangeBuilder<'_> {
     }
 }
 
-/// The epoch after `old`. A leader whose ISR is below its minimum, `alone`, gets one that is reserved for its
-/// broker id.
+/// Returns the leader epoch after `old`. `alone` is the leader if its ISR is below `min.insync.replicas`.
+/// Such a leader gets an epoch that is reserved for its broker id.
 ///
 /// A controller that runs from an older copy of its disk may elect such a leader, which then takes `acks=1`
 /// writes. If another broker had led in the same epoch in the lost history, replication could not tell their

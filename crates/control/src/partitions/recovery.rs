@@ -184,7 +184,7 @@ impl ReplicationControl<'_> {
             true => (RecoveryKind::Restored, MEMBERS_WAIT_MS),
             false => (RecoveryKind::Lost, OTHER_REPLICAS_WAIT_MS),
         };
-        // A restore begins with empty disks on purpose.
+        // Missing logs are not awaited after a restore, which begins with empty disks on purpose.
         if kind == RecoveryKind::Lost
             && received.awaits_missing_logs(located.registration)
             && !mutant!("empty-log-elected")

@@ -99,8 +99,8 @@ impl<'a> ReplicationControl<'a> {
     {
         let Located { topic, partition, registration, min_isr } = located;
         let is_offline = |broker: &BrokerId| self.image.offline.contains(*broker, topic.id, partition);
-        // After a restore no replica is lost, so the first one that returns must not replace the complete
-        // ones.
+        // No unclean election is held after a restore of the metadata. The complete replicas still exist
+        // then, and the first broker that returns must not overrule them.
         let unclean = unclean_election_enabled(self.image, self.config, &topic.name)
             && !registration.is_restored_without_leader();
         PartitionChangeBuilder {
@@ -136,8 +136,8 @@ impl<'a> ReplicationControl<'a> {
     ) {
         let image = draft.image().clone();
         let control = ReplicationControl::new(&image, config);
-        // Many records take several entries. Until its record, a partition that the broker leads serves no
-        // client at all.
+        // The partitions that the broker leads come first. They serve no client until their records are
+        // committed, and a large decision takes several log entries.
         let is_led = |located: &Located<'_>| located.registration.leader == Some(broker);
         let others = control.partitions().filter(|located| !is_led(located));
         for located in control.partitions().filter(is_led).chain(others) {

@@ -17,13 +17,14 @@ pub struct StoreReport {
     pub broker: BrokerId,
     pub epoch: BrokerEpoch,
     pub reads: bool,
-    /// The broker has failed for so long that the others would have reported a common outage.
+    /// Whether the broker asks to give up its leaderships. It does so once its reads have failed for so long
+    /// that the other brokers would have reported an outage of the whole store.
     pub hands_over: bool,
 }
 
 impl ReplicationControl<'_> {
-    /// Sets or removes the broker's mark, and moves its leaderships if it asks for that. `newcomers` are elected
-    /// last. Returns how many leaderships have moved.
+    /// Records in the metadata whether the broker can read the store, and moves its leaderships if it asks
+    /// for that. `newcomers` are elected last. Returns how many leaderships have moved.
     pub fn store_reported(
         &self,
         report: &StoreReport,

@@ -28,8 +28,8 @@ impl RestoreControl<'_> {
     /// The result has none of the backup's timelines, so the quorum accepts no broker with a disk of the lost
     /// cluster. It lists no broker until one registers. Partitions have no leader, and their epochs and the
     /// producer ids jump far ahead. If `brokers` is empty, replicas keep their broker ids. Otherwise they are
-    /// spread over `brokers`, with at most one replica of a partition on each. The lost brokers' defaults
-    /// that delete keep holding.
+    /// spread over `brokers`, with at most one replica of a partition on each. The lost brokers' defaults for
+    /// retention and cleanup still apply.
     pub fn found_from_backup(
         &self,
         quorum: QuorumId,

@@ -211,11 +211,13 @@ impl<'a> Merge<'a> {
         }
     }
 
-    /// Returns the broker that has offered the image, since it may have become in sync after it had stored it.
-    /// If the other replicas were rolled back with the quorum, only its log has the newest records.
+    /// Returns the broker that has offered the image, if its log is to be compared in the election too. It
+    /// may have become in sync after it had stored the image. If the other replicas were rolled back with the
+    /// quorum, only its log has the newest records.
     ///
-    /// With fewer complete replicas than the minimum, the election relies on every member being complete.
-    /// Otherwise it waits for enough logs to include a complete one, so a further member does no harm.
+    /// With fewer complete replicas than `min.insync.replicas` this returns `None`, because the election then
+    /// relies on every compared log being complete. Otherwise the election waits for enough logs to include a
+    /// complete one, so a further log does no harm.
     fn further_member(&self, topic: TopicId, partition: &PartitionRegistration) -> Option<BrokerId> {
         let (broker, config) = self.offerer?;
         let min_isr = min_insync_replicas(self.theirs, config, &self.theirs.topics.topic(topic)?.name);

@@ -63,8 +63,8 @@ impl ReplicationControl<'_> {
         Ok(ControlResult::atomic(draft.records, ()))
     }
 
-    /// A complete replica must also be active. If the topic allows unclean elections, an outdated one would
-    /// lead otherwise.
+    /// Fails unless each partition has a complete replica on an active broker. If that broker were down and
+    /// the topic allowed unclean elections, an outdated replica would lead.
     fn check_complete(&self, trashed: &TrashedTopic) -> Result<(), TrashError> {
         if let Some(first) = trashed.incomplete_partitions().next() {
             return Err(TrashError::Incomplete { first, count: trashed.incomplete_partitions().count() });
@@ -81,8 +81,9 @@ impl ReplicationControl<'_> {
     }
 }
 
-/// Whether the topic `id` of `image` must not get `name`. Coordinators trust the records of their topics, and
-/// tiered records cannot turn into a copy.
+/// Whether the topic `id` of `image` must not get `name`. Internal names are reserved, because coordinators
+/// trust the records of their topics. A topic with tiered records cannot take the name of one that the store
+/// keeps only as a backup copy, such as a topic with schemas.
 fn is_reserved(image: &MetadataImage, id: TopicId, name: &TopicName) -> bool {
     let is_tiered = image.tiers.of_topic(id).any(|(_, pointer)| !pointer.is_empty() && !pointer.is_copy);
     name.as_str().starts_with("__") || (is_tiered && is_always_copied(image, name))
@@ -135,7 +136,8 @@ fn make_lost(image: &MetadataImage, partition: &mut PartitionRegistration) {
     }
     let is_active = |broker: &BrokerId| image.cluster.is_active(*broker);
     let replicas = || partition.replicas.iter().copied();
-    // The election waits for these without a limit, so they are the best that can be expected to report.
+    // The election waits for the last known ELR without a limit. So that is the set of replicas most likely
+    // to report: the active ones, or else the registered ones, or else all.
     let choices: [Vec<_>; 3] = [
         replicas().filter(is_active).collect(),
         replicas().filter(is_registered).collect(),

@@ -28,7 +28,7 @@ impl ClusterClock {
         Self { node, poll: ClockPoll::default(), clock: AgreedClock::default(), is_off: false }
     }
 
-    /// Takes the clock `reported` of a registered broker.
+    /// Records the wall-clock time that a registered broker has `reported`, and compares all clocks again.
     pub(crate) fn on_heartbeat(
         &mut self,
         image: &MetadataImage,
@@ -60,7 +60,7 @@ impl ClusterClock {
         self.clock.agreed(uptime(), wall_clock())
     }
 
-    /// The time for stamps: this node's clock, unless the brokers' outvote it.
+    /// The time for timestamps: this node's clock, unless the brokers' clocks outvote it.
     pub(crate) fn wall(&self) -> Timestamp {
         self.clock.stamp(uptime(), wall_clock())
     }

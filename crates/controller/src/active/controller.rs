@@ -46,7 +46,7 @@ impl ActiveController {
         let mut committed = self.committed.clone();
         let mut next_tick = Instant::now();
         loop {
-            // A change of the leadership wakes a follower.
+            // Only a leader needs the timer. A follower sleeps until the leadership changes.
             let ticks = self.leading.is_some() || led_term(&leadership.borrow_watched()).is_some();
             tokio::select! {
                 biased;

@@ -39,9 +39,9 @@ pub(crate) struct DecisionContext<'a> {
     pub(crate) next_offset: Offset,
     /// Monotonic.
     pub(crate) now: Timestamp,
-    /// The time for deletions; `None` if nothing may be deleted by time.
+    /// The cluster's agreed time, by which topics are deleted; `None` if nothing may be deleted by time.
     pub(crate) agreed_time: Option<Timestamp>,
-    /// The time for stamps.
+    /// The time for timestamps: this node's clock, unless the brokers' clocks outvote it.
     pub(crate) wall: Timestamp,
     pub(crate) clocks: &'a mut ClusterClock,
 }

@@ -31,7 +31,7 @@ pub(crate) struct Leadership {
     pub(crate) liveness: Liveness,
     pub(crate) heard: LastHeard,
     clocks: ClusterClock,
-    /// The last offset of an image whose stored defaults were compared.
+    /// The last offset of the image on which `release_defaults` last ran.
     defaults_offset: Option<Offset>,
     log_reports: LogReports,
     pub(crate) caught_up: CaughtUp,
@@ -114,7 +114,7 @@ impl Leadership {
         self.clocks.agreed()
     }
 
-    /// The time for stamps.
+    /// The time for timestamps: this node's clock, unless the brokers' clocks outvote it.
     pub(crate) fn wall(&self) -> Timestamp {
         self.clocks.wall()
     }
@@ -236,8 +236,8 @@ impl Leadership {
         ClusterControl::new(appender.latest(), control, appender.next_offset(), now)
     }
 
-    /// Removes the defaults of removed brokers and of a restored backup that make no difference, and follows
-    /// the files of the remaining brokers in elections.
+    /// Drops the retention defaults of removed brokers and of a restored backup once they make no difference.
+    /// Also stores what the remaining brokers' properties files say about elections.
     async fn release_defaults(&mut self, control: &ControlConfig) -> Result<(), StaleImage> {
         let offset = self.appender.last_offset();
         if self.defaults_offset.replace(offset) != Some(offset) {
@@ -307,8 +307,9 @@ impl Leadership {
 
     /// Runs one step of the planner. Returns the voter that is to be removed.
     ///
-    /// A voter that has just died still looks up to date, and a removal that counts on it ends the quorum. So
-    /// the next step has to want the removal too, knowing only the voters that have responded in between.
+    /// A voter that has just died still looks up to date, and removing another one could then cost the
+    /// majority. So a voter is returned only if two steps in a row want a removal. The second step counts
+    /// only the voters that have responded since the first.
     pub(crate) async fn plan(
         &mut self,
         control: &ControlConfig,

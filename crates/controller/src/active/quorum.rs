@@ -76,8 +76,7 @@ impl QuorumView {
         Voters { all: self.voters.iter().filter_map(id).collect(), up_to_date }
     }
 
-    /// The voters as any controller knows them, with the progress of its own log alone. `leader` is that
-    /// controller.
+    /// The quorum as this controller sees it, even if it does not lead. Only its own progress is known.
     pub(crate) fn of_this_node(metrics: &Metrics) -> Self {
         let mut view = view(metrics, &CaughtUp::default(), crate::clock::wall_clock());
         view.observers.clear();

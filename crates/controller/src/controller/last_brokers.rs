@@ -16,7 +16,7 @@ use crate::status::ControllerStatus;
 
 /// How often the wait looks at the clock and at the leader.
 const TICK: Duration = Duration::from_millis(50);
-/// How much later than this node a broker may get its signal.
+/// How much later than this node a broker may get its signal to stop.
 const GRACE: Duration = Duration::from_millis(500);
 /// If the metadata does not change for this long, the quorum is gone or a broker hangs.
 const STANDSTILL: Duration = Duration::from_secs(3);
@@ -25,10 +25,11 @@ const STANDSTILL: Duration = Duration::from_secs(3);
 pub(super) struct LastBrokers {
     pub(super) committed: watch::Receiver<MetadataImage>,
     pub(super) status: watch::Receiver<ControllerStatus>,
-    /// The epoch in which this node's broker was released, if the node has one.
+    /// The epoch of this node's broker, which has finished its controlled shutdown; `None` without one.
     pub(super) released: Option<BrokerEpoch>,
-    /// Whether the stop can end the quorum before the brokers have asked to stop. Otherwise the active
-    /// controller lets the last voters of a majority go only together with all brokers.
+    /// Whether this controller's stop may end the quorum before the brokers have begun to shut down, so that
+    /// it must wait `GRACE` for them. This is false on a node with a broker among three or more voters: the
+    /// active controller lets such a node end the majority only together with all brokers.
     pub(super) may_be_early: bool,
 }
 
@@ -44,7 +45,7 @@ impl LastBrokers {
             if running.peek().is_none() {
                 return;
             }
-            // While its own broker is not fenced, this controller's metadata is behind.
+            // This node's broker has ended. If the metadata shows it as unfenced, the metadata is behind.
             if running.any(|broker| broker.shutting_down || Some(broker.epoch) == self.released) {
                 needed_at = Instant::now();
             } else if !self.may_be_early || needed_at.elapsed() >= GRACE {

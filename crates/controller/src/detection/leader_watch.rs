@@ -170,8 +170,8 @@ impl LeaderWatch {
         }
     }
 
-    /// Waits for any outcome of a call to the leader. An error is no silence, and ends the watch stream as
-    /// well.
+    /// Waits for any outcome of a call to the leader. An error counts as a response here, since a failed
+    /// connection also ends the watch stream, which detects it.
     async fn call(&self, leader: &Leader) {
         let connection = self.transport.connection(leader.id, &leader.node, TrafficClass::Raft);
         let recall = |channel| {

@@ -215,8 +215,8 @@ impl LogStore {
         Ok(())
     }
 
-    /// Writes to the page cache. That blocks if the disk hangs, and the other tasks of this thread must go
-    /// on: they keep the session of the node's broker, and have its disk demoted.
+    /// Writes to the page cache. That blocks if the disk hangs, so the other tasks move off this thread
+    /// first. They keep the session of the node's broker alive, and demote the hung disk.
     fn write(&self, batches: &[u8]) -> Result<(), LogStoreError> {
         let write = || self.shared.log.append_as_follower(batches, NO_TIME);
         match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {

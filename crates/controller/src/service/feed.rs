@@ -31,8 +31,8 @@ const EVENTS_AHEAD: usize = 4;
 const EVENT_BYTES_DEFAULT: usize = 1 << 20;
 /// The time without events after which a keep-alive is sent.
 const IDLE: Duration = Duration::from_millis(500);
-/// The time after which a controller without contact to the quorum ends a stream. Its follower may be fenced,
-/// and holds up its clients until another controller tells it so.
+/// The time after which a controller without contact to the quorum ends a stream. The broker that reads the
+/// stream may have been fenced, and its clients wait until it learns that from another controller.
 const IDLE_WITHOUT_CONTACT: Duration = Duration::from_millis(100);
 
 type Event = pb::follow_event::Event;
@@ -111,8 +111,8 @@ impl QuorumContact {
         let metrics = self.raft.metrics();
         let acked = metrics.borrow_watched().last_quorum_acked;
         let acked = acked.is_some_and(|acked| acked.elapsed() <= self.lease);
-        // A leader that has lost its link to this node goes on with the others, and fences the broker beside
-        // it.
+        // Only an append that arrived after this node last suspected the leader counts. A leader that has
+        // lost its link to this node goes on with the other voters, and fences this node's broker.
         acked || (self.contact.is_within(self.lease) && self.contact.is_after(&self.dead_leader.suspected))
     }
 }

@@ -246,7 +246,8 @@ impl Session {
         let failure = loop {
             let heartbeat = tokio::select! {
                 heartbeat = heartbeats.message() => heartbeat,
-                // Otherwise the broker would learn of it only with its next heartbeat.
+                // End the stream when this controller steps down, or the broker would learn of that only with
+                // its next heartbeat.
                 _ = status.wait_for(|status| !status.is_active), if self.opened.is_some() => {
                     break Some(not_active(&self.dependencies));
                 }

@@ -59,7 +59,8 @@ impl Planning for PlanningService {
             };
             let control = ReplicationControl::new(context.image, context.config);
             let rate = context.planner.on_load(control, &report, context.now);
-            // Only a heartbeat may be the cause of a broker's first change in a timeline.
+            // A broker's first change in a timeline must come from a heartbeat, because a restore takes it as
+            // proof that the broker has run in that timeline. Until then the report changes nothing.
             let may_change = registration.heard_in == context.image.history.current_start();
             let change = BrokerChanged { cordoned: Some(is_cordoned), ..BrokerChanged::of(registration) };
             let record = (may_change && registration.cordoned != is_cordoned)

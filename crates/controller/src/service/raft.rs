@@ -60,6 +60,7 @@ impl RaftService {
             let node = |id| metrics.membership_config.membership().get_node(&id).cloned();
             id.and_then(node)
         };
+        // The leader watch calls the leader every third of `silence`, so two thirds mean a missed response.
         let is_silent = |silence: Duration| !self.dependencies.responses.is_within(silence * 2 / 3);
         match leader {
             Some(_) if self.dependencies.leader_silence.is_some_and(is_silent) => true,
@@ -80,8 +81,8 @@ impl RaftService {
         Ok(VoteResponse::new(vote, last_log_id, false))
     }
 
-    /// Whether this node would grant the vote if the lease of a dead leader did not count. Changes nothing in
-    /// Raft.
+    /// Handles a pre-vote after the leader's death: whether this node would grant the vote if that leader's
+    /// lease did not count. Changes nothing in Raft.
     async fn would_grant(
         &self,
         request: &VoteRequest<TypeConfig>,
@@ -94,6 +95,8 @@ impl RaftService {
         let (vote, last_log_id) = state.map_err(stopped)?;
         let granted = request.vote.leader_id.term > vote.leader_id.term && request.last_log_id >= last_log_id;
         let this = self.dependencies.raft.server_metrics().borrow_watched().id;
+        // This breaks a tie: after granting a pre-vote to a lower id, this node delays its own candidacy
+        // once, so that the two do not split the vote.
         if granted && request.vote.leader_id.voted_for < this {
             self.dependencies.dead_leader.granted_to_lower_id.note();
         }
@@ -126,6 +129,7 @@ impl RaftRpc for RaftService {
             (true, true) => self.would_grant(&vote).await?,
             (true, false) => raft.pre_vote(vote).await.map_err(stopped)?,
             (false, dead) => {
+                // With this flag, openraft grants the vote although the dead leader's lease has not expired.
                 vote.leadership_transfer |= dead;
                 raft.vote(vote).await.map_err(stopped)?
             }
@@ -209,6 +213,8 @@ impl RaftRpc for RaftService {
         Ok(Response::new(pb::TransferLeaderResponse { vote: Some(wire::vote_to_pb(&vote)) }))
     }
 
+    /// Klamm's own call: returns this node's vote, newest entry and voters to a controller that may have lost
+    /// its state. It changes nothing, so followers also use it to check that the leader responds.
     async fn recall(
         &self,
         request: Request<pb::RecallRequest>,
@@ -226,6 +232,8 @@ impl RaftRpc for RaftService {
 
     type WatchStream = Pin<Box<dyn Stream<Item = Result<pb::WatchResponse, Status>> + Send>>;
 
+    /// Klamm's own call: the stream sends one message, and then stays open and silent until this controller
+    /// stops. Its end tells a follower at once that the leader's process may have ended.
     async fn watch(&self, request: Request<pb::WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {
         let (peer, message) = LinkPeer::split(request);
         self.admit(peer, message.header.as_ref())?;

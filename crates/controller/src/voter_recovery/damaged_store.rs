@@ -28,7 +28,8 @@ pub(crate) async fn open_or_set_aside(
     let opened = on_blocking_thread(options, open_and_check).await;
     let is_lost = match &opened {
         Err(error) => is_damage(error),
-        // It has founded the quorum alone, and others may have been added since.
+        // The log is empty although the node belongs to a quorum, so it was lost. Even if the settings name
+        // only this node, other voters may have been added since.
         Ok((store, _)) => store.is_new() && options.quorum.get().is_some() && !options.voters.is_empty(),
     };
     let has_others =
@@ -77,8 +78,8 @@ fn open_and_check(log_dir: Arc<LogDir>, segment_bytes: u32) -> Result<Opened, St
     Ok((store, snapshots))
 }
 
-/// Opening a log reads only its end. Damage before that would stop the quorum of this node later, at every
-/// start.
+/// Checks every entry, since opening a log reads only its end. Damage before the end would otherwise stop
+/// Raft later, again at every start.
 fn check_entries(store: &LogStore, snapshots: &SnapshotStore) -> Result<(), LogStoreError> {
     let log = store.log();
     if snapshots.current().is_none() && log.log_start_offset() > Offset::ZERO {
@@ -99,7 +100,8 @@ fn check_entries(store: &LogStore, snapshots: &SnapshotStore) -> Result<(), LogS
     }
 }
 
-/// Not for files of a newer version, which that version can still use, nor for a disk that fails.
+/// Whether `error` means damaged files, which are set aside. Files of a newer version do not count, since
+/// that version can still use them, and neither does a disk that fails.
 fn is_damage(error: &StartError) -> bool {
     use {LogStoreError as Log, SnapshotStoreError as Snapshot};
     match error {

@@ -139,7 +139,8 @@ impl VoterRecovery {
             let quorum = self.transport.identity.quorum().get();
             others.extend(self.ask_all(&silent).await);
             if quorum.is_some() && quorum != self.transport.identity.quorum().get() {
-                // The other voters may have responded before they changed over, too.
+                // This node has switched to a quorum that replaces its own. The responses so far may be from
+                // before the other voters switched, so they are requested again.
                 others.clear();
             }
             self.settle(&others);
@@ -232,7 +233,7 @@ impl VoterRecovery {
         }
     }
 
-    /// Changes over if the quorum of the controller that responded has replaced this node's.
+    /// Switches this node to the quorum of the controller that responded, if that has replaced its own.
     fn follow_successor(&self, answer: &pb::RecallResponse) -> Result<(), WireError> {
         let known = self.transport.identity.quorum();
         for replaced in &answer.replaced_quorum_ids {

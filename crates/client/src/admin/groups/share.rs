@@ -24,7 +24,7 @@ use super::{Admin, CommittedOffset, GroupDescription, GroupMember, PerPartition,
 use crate::admin::partitions::by_topic;
 use crate::error::{ApiError, ClientError};
 
-/// The resource type of DescribeConfigs under which Klamm's brokers count the records of share partitions.
+/// Klamm's own resource type in DescribeConfigs, under which a broker counts the records of share partitions.
 const SHARE_RECORDS_RESOURCE: i8 = 108;
 
 #[derive(Clone, Copy, Debug)]
@@ -33,15 +33,15 @@ pub struct ShareGroup<'a> {
     pub(super) id: &'a str,
 }
 
-/// The unfinished records of a partition by their state. A number is `None` if it is unknown; a leader counts the last
-/// two only while it serves the group.
+/// The numbers of unfinished records of a partition, by state. A number is `None` if it is unknown. A leader
+/// knows `delayed` and `pending_dead_letters` only while it has loaded the share partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ShareRecords {
-    /// Held by members.
+    /// Records that members have acquired.
     pub in_flight: Option<u64>,
-    /// Not due yet.
+    /// Records whose delivery is delayed.
     pub delayed: Option<u64>,
-    /// Given up, and their dead letters are not written yet.
+    /// Records that the group has given up, and whose dead letters are not written yet.
     pub pending_dead_letters: Option<u64>,
 }
 
@@ -140,8 +140,9 @@ impl<'a> ShareGroup<'a> {
         self.admin.ask_coordinator(self.id, i16::MAX, |_| request.clone(), decode).await
     }
 
-    /// Asks the leaders of `partitions`, once. Partitions are left out if their leader does not respond, is Apache
-    /// Kafka's, or does not let the user describe the cluster.
+    /// Requests the numbers of unfinished records from the leaders of `partitions`, without retries. A
+    /// partition is left out if its leader does not respond, is Apache Kafka's, or does not let the user
+    /// describe the cluster.
     pub async fn records(self, partitions: &[TopicPartition]) -> BTreeMap<TopicPartition, ShareRecords> {
         let names = partitions.iter().map(|at| at.topic.clone()).collect();
         let topics = self.admin.cluster.topics(&names).await;

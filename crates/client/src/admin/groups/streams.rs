@@ -71,7 +71,8 @@ fn description(group: DescribedGroup) -> GroupDescription {
     }
 }
 
-/// Klamm's brokers list statuses in the error message of a successful response. Two more follow from the epochs.
+/// Returns the statuses of a group. Klamm's brokers list them in the error message of a successful response.
+/// `STALE_TOPOLOGY` and `ASSIGNMENT_DELAYED` are derived here from the epochs.
 fn statuses(group: &DescribedGroup) -> Vec<StreamsStatus> {
     let status =
         |name: &str, detail: &str| StreamsStatus { name: name.to_owned(), detail: detail.to_owned() };

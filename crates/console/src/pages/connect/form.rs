@@ -11,7 +11,7 @@ use crate::connect::secrets::{Secrets, cut};
 use crate::failure::Failure;
 use crate::html::setting;
 
-/// The settings that the address and the field Name give.
+/// The settings that get no generated field: the name has its own field, and the class is in the address.
 const FIXED: [&str; 2] = ["name", CLASS];
 /// How many settings without a value get a field, and how many values a field suggests.
 const UNSET_FIELDS_MAX: usize = 500;
@@ -63,7 +63,8 @@ pub(super) fn read<'a>(
     Ok(())
 }
 
-/// Browsers change the ends of lines, so a value that differs only in white space at such places stays as it is.
+/// Sets or removes a setting. Browsers change line ends, so a stored value stays as it is if the typed one
+/// differs only in line ends or in surrounding white space.
 fn set(config: &mut Config, name: &str, typed: &str) {
     let plain = |value: &str| value.trim().replace("\r\n", "\n").replace('\r', "\n");
     let typed = plain(typed);

@@ -121,7 +121,7 @@ impl Change for ResetOffsets {
                 "Left out: {} with no commit to shift from.",
                 counted(uncommitted, "partition")
             ));
-            // The command would refuse such partitions.
+            // The equivalent command would refuse partitions without a commit, so it names only the others.
             let numbers = Vec::from_iter(offsets.keys().map(|at| at.partition.to_string()));
             selection = Some(format!("{}:{}", self.0.trimmed("topic"), numbers.join(",")));
         }

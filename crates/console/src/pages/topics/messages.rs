@@ -200,7 +200,7 @@ fn unread(
     bounds.failed.keys().filter_map(|at| Some((at.partition, place(at)?))).collect()
 }
 
-/// What an earlier page left.
+/// Returns the ranges that are still unread, given the offsets `places` at which an earlier page stopped.
 fn resume(
     bounds: &Bounds,
     direction: Direction,

@@ -70,7 +70,7 @@ struct RecordPage {
 }
 
 impl RecordPage {
-    /// Its own, to which links add how to show it.
+    /// The address of this page, to which links add how to show the record.
     fn address(&self) -> String {
         format!("/topics/{}/record?p={}&o={}", self.head.name, self.query.p, self.query.o)
     }
@@ -86,7 +86,7 @@ impl RecordQuery {
         }
     }
 
-    /// The form for a link: a known word or nothing.
+    /// The value of the parameter `as` for a link: `json`, `text`, `hex` or nothing.
     fn as_name(&self) -> &'static str {
         match self.form() {
             Some(Form::Json) => "json",

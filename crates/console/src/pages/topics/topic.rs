@@ -71,8 +71,8 @@ impl Head {
     }
 }
 
-/// Waits until the broker shows a change that the controller has accepted, so that the next page shows it too. A
-/// deleted topic has no count.
+/// Waits until the broker shows the topic with `count` partitions, so that the next page shows the change
+/// too. With `None`, waits until the topic is gone.
 pub(super) async fn wait_for_partition_count(app: &App, name: &str, count: Option<usize>) {
     let deadline = Instant::now() + app.cluster().options().operation_timeout;
     while let Ok(topic) = Topic::describe(app.cluster(), name).await {

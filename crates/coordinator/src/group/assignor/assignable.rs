@@ -7,7 +7,7 @@ use crate::group::PartitionsByTopic;
 /// The input of an assignor.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(in crate::group) struct Assignable<'a> {
-    /// Subscribed topics by id, each with its number of partitions.
+    /// The subscribed topics, each with its number of partitions. They must be sorted by id.
     pub(in crate::group) topics: Vec<(TopicId, usize)>,
     /// The distinct, non-empty topic sets that members subscribe to, as sorted indexes into `topics`.
     pub(in crate::group) subscriptions: Vec<Vec<usize>>,
@@ -22,7 +22,7 @@ pub(in crate::group) struct AssignableMember<'a> {
     pub(in crate::group) instance: Option<&'a str>,
     /// An index into [`Assignable::subscriptions`].
     pub(in crate::group) subscription: usize,
-    /// The member's previous target assignment.
+    /// The member's current target assignment, which the assignor's result replaces.
     pub(in crate::group) current: Option<&'a PartitionsByTopic>,
 }
 
