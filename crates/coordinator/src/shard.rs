@@ -115,7 +115,8 @@ pub trait Shard: Clone + Send + Sync + 'static {
     /// Applies or drops the records of a producer's transaction, which ended at `offset`.
     fn replay_end_transaction(&mut self, offset: Offset, producer: ProducerId, committed: bool);
 
-    /// What `record` deletes if a timer wrote it, for the log of the broker.
+    /// Describes what `record` deletes, as text for the broker's log message about expired state. The runtime
+    /// calls this for the records that timers write. `None` means that the record deletes nothing of note.
     fn expired_by(_record: &Self::Record) -> Option<&'static str> {
         None
     }

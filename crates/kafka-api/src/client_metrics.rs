@@ -28,7 +28,7 @@ use self::subscriptions::{Client, Subscription, Subscriptions};
 use crate::dispatch::context::RequestContext;
 use crate::server::blocking::spawn_for_client;
 
-/// The most pushes that are decoded at a time. In the worst case, each two bytes of one take 32 in a list.
+/// The most pushes that are decoded at a time. Decoding may need 32 bytes of memory for every two of a push.
 const DECODERS_MAX: usize = 2;
 /// The most client instances, as in Kafka.
 const INSTANCES_MAX: usize = 16_384;
@@ -147,7 +147,7 @@ impl ClientMetrics {
         })
     }
 
-    /// Also arranges for the end of the connection to be reported.
+    /// Identifies the sender of a request, and arranges for the end of its connection to be reported.
     fn caller(self: &Arc<Self>, context: &RequestContext, id: Uuid, subscription: &Subscription) -> Caller {
         let connection = context.connection;
         if self.instances.lock().add_connection(connection) {
@@ -169,7 +169,7 @@ impl ClientMetrics {
     }
 }
 
-/// The labels that name a client. Its pushes do not.
+/// The labels that identify a client. They come from its connection, since its pushes do not name it.
 fn client_labels(context: &RequestContext, key: &InstanceKey) -> Box<str> {
     let instance_id = Uuid(key.id).to_string();
     let values = [

@@ -18,8 +18,8 @@ use crate::server::memory::MemoryPermit;
 
 /// The most bytes that decoding may allocate for a request that keeps its frame, whatever its length.
 const KEPT_DECODE_BYTES_MAX: usize = 1 << 20;
-/// The partitions of a mirror's request often have no records, and then take up to four times their length.
-/// This much more covers the hundred partitions that such a request has at most.
+/// Extra bytes for decoding the Produce request of a mirror's copier. It has at most a hundred partitions,
+/// often without records, and those take up to four times their encoded length in memory.
 const RECORDLESS_BYTES_MAX: usize = 16 << 10;
 
 /// The API of a request, before it is decoded.

@@ -109,7 +109,7 @@ pub enum CloseCause {
     /// TLS could not begin.
     #[error(transparent)]
     Handshake(#[from] HandshakeError),
-    /// The error was sent before.
+    /// A login has failed. The client has already been sent the error, if its protocol has a response for it.
     #[error("authentication failed")]
     LoginFailed,
     #[error("connection_creation_rate or max.connection.creation.rate is exceeded")]

@@ -26,7 +26,8 @@ use crate::handlers::cluster::controller_request::ApiError;
 pub use throttle_time::ThrottleTime;
 
 const CONNECTION_RATE: Key<i64> = keys::MAX_CONNECTION_CREATION_RATE;
-/// Clients give up after about this time. A longer queue would spend the whole rate on connections that are gone.
+/// The longest delay of a new connection by the connection rate; beyond it, connections are closed. Clients
+/// give up after about this time, so a longer queue would spend the rate on connections that are gone.
 const CONNECTION_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// The usage of all clients of this broker.

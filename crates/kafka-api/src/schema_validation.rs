@@ -17,8 +17,8 @@ use tokio::sync::Semaphore;
 
 use crate::dispatch::table::BoxFuture;
 
-/// This broker's copy of the registry's schemas. Its look-ups read only memory, and fail with
-/// [`LookupError::NotReady`] where they would block without `may_block`.
+/// This broker's copy of the registry's schemas. Its look-ups read only memory. One that would have to block
+/// fails with [`LookupError::NotReady`], unless `may_block` is set.
 pub trait SchemaSource: Send + Sync + fmt::Debug {
     /// Checks that `id` is registered under `subject`.
     fn check(&self, id: SchemaId, subject: &str, may_block: bool) -> Result<(), LookupError>;

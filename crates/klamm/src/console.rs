@@ -113,8 +113,8 @@ pub(crate) fn start_on_free_port(
     found.map_or_else(|| on(0), Ok)
 }
 
-/// Serves the console of a node, if `klamm.console.listener` says where. The node
-/// itself reports all other wrong settings at once. With `check` only the setting is validated.
+/// Serves the console of a node, if `klamm.console.listener` is set. With `check`, it only validates that
+/// setting. If other settings are invalid it does nothing, since the node reports those.
 ///
 /// # Errors
 /// What is wrong with the setting, or with its address.

@@ -121,7 +121,7 @@ impl DevCluster {
         !matches!(self.stop.recv_timeout(patience), Err(RecvTimeoutError::Timeout))
     }
 
-    /// `false` if it was stopped before.
+    /// Waits until all nodes are ready. Returns `false` if the user stops the cluster first.
     fn wait_until_ready(&mut self, started: Instant) -> Result<bool, DevError> {
         let mut next_word = started + PATIENCE;
         loop {

@@ -37,7 +37,8 @@ const EXIT_CONFIGURATION: u8 = 2;
 const EXIT_UNREACHABLE: u8 = 3;
 
 fn main() -> ExitCode {
-    // Also for loads and the console, which may open more connections than the 256 that macOS allows at first.
+    // Not only nodes need this: `klamm perf` and the console may open more connections than the 256 that
+    // macOS allows by default.
     klamm_os::raise_open_files_limit();
     memory::return_regularly();
     if let Some(exit) = by_name() {

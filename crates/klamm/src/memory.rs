@@ -4,7 +4,8 @@ use std::hint::black_box;
 use std::thread;
 use std::time::Duration;
 
-/// Batches and network buffers are large and short-lived, and are freed on other threads than they were made on.
+/// mimalloc suits batches and network buffers, which are large and short-lived, and are freed on other
+/// threads than those that allocated them.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -13,8 +14,9 @@ const RETURN_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Lets an idle process return what it has freed after a burst.
 ///
-/// mimalloc has no timer: it returns memory only when a thread frees further pages, or ends (`mi_theap_collect_ex` in
-/// its `theap.c`). So a thread that has used it ends regularly. Calling `mi_collect` instead would need `unsafe`.
+/// mimalloc has no timer: it returns memory only when a thread frees further pages, or ends
+/// (`mi_theap_collect_ex` in its `theap.c`). So this regularly starts a thread that allocates one byte and
+/// ends. Calling `mi_collect` instead would need `unsafe`.
 pub(crate) fn return_regularly() {
     let returning = || {
         loop {

@@ -12,7 +12,7 @@ const ANSWER_BYTES_MAX: u64 = 16 << 10;
 /// The readiness that a node reports.
 pub(crate) struct Readiness {
     pub(crate) is_ready: bool,
-    /// Why not, on one line.
+    /// Why the node is not ready, on one line.
     pub(crate) text: String,
 }
 

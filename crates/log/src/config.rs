@@ -244,7 +244,7 @@ impl LogConfig {
                     Ok(())
                 }
                 None if name == MIRROR_STATE => {
-                    // In this state no writer is accepted, which is safe whatever an unknown one means.
+                    // An unknown state counts as `Stopping`, which is safe because it accepts no writes.
                     config.mirror.state = Some(value.parse().unwrap_or(MirrorState::Stopping));
                     Ok(())
                 }

@@ -174,7 +174,8 @@ impl TransactionShard {
             partitions: if is_open { value.partitions.clone() } else { BTreeSet::new() },
             update_time: context.wall.0,
             start_time: if is_open { value.start_time } else { value.next_start_time(context.wall) },
-            // Partitions check the markers by how the transaction ends, whichever request opened it.
+            // The markers say whether this end bumps the epoch, whatever the request that opened the
+            // transaction said. Partitions check the markers accordingly.
             bumps_epoch: epoch > value.producer.epoch,
             ..TransactionValue::clone(&value)
         };

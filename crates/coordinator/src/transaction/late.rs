@@ -28,7 +28,8 @@ impl TransactionShard {
         self.set_connections(id, Connections { adds, ..known });
     }
 
-    /// Whether an EndTxn may be a delayed copy of one for an earlier transaction. A repetition is not.
+    /// Whether an EndTxn on `connection` may be a delayed copy of one for an earlier transaction. If so, the
+    /// connection is remembered, and a retry on it is accepted.
     pub(super) fn may_be_late(&mut self, id: &TransactionalId, connection: Option<ClientConnection>) -> bool {
         let known = self.connections(id);
         if connection.is_none()

@@ -27,7 +27,8 @@ impl TransactionShard {
         if partitions.iter().any(|at| value.holds_back_writes(&context.image, at)) {
             return ErrorCode::ConcurrentTransactions;
         }
-        // A mirror would refuse the marker too, and the transaction could not end.
+        // A mirror topic that refuses this producer's records would also refuse its marker, and the
+        // transaction could never end.
         match partitions.iter().try_for_each(|at| context.image.admit_to_mirror(&at.topic, producer.id)) {
             Err(MirrorRefusal::Stopping) => return ErrorCode::ConcurrentTransactions,
             Err(refusal) => return refusal.error_code(),
@@ -35,7 +36,8 @@ impl TransactionShard {
         }
         let is_open = value.state == TransactionState::Ongoing;
         if is_open && partitions.is_subset(&value.partitions) {
-            // A leader's repeated request for a partition reveals nothing about the client's connections.
+            // Without a connection, a partition leader has sent the request for the client. Its repetition
+            // reveals nothing about the client's connections.
             if connection.is_some() {
                 self.note_add(id, connection, false);
             }

@@ -50,7 +50,8 @@ impl TransactionShard {
         }
         let stored = self.value(&init.id);
         let action = stored.as_ref().map_or(InitAction::Fresh, |value| validate_init(value, init.expected));
-        // Mirrors refuse the ids from before the first of them, so a producer that restarts gets another one.
+        // A mirror topic refuses producer ids that the source cluster may have used too. Once this cluster
+        // allocates ids above those, a producer that restarts with an old id gets a new one.
         let replaces_old_id = init.expected.is_none() && !may_be_foreign(context.image.producer_ids.end());
         let action = match (action, &stored) {
             (InitAction::Next { .. }, Some(value))

@@ -65,7 +65,7 @@ pub enum TransactionRequest {
         started: i64,
         /// As in the [`PendingMarkers`](super::PendingMarkers) for which the markers were sent.
         load_id: u128,
-        /// As in these [`PendingMarkers`](super::PendingMarkers) too.
+        /// The topic for which the markers were postponed; `None` for those of a prepared transaction.
         postponed_for: Option<TopicId>,
         partitions: BTreeSet<TopicPartition>,
     },

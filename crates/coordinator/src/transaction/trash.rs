@@ -30,7 +30,8 @@ fn is_displaced(image: &MetadataImage, (name, id): &(TopicName, TopicId)) -> boo
 }
 
 impl PostponedMarkers {
-    /// The partitions under the name that their topic has. There are none while it is in the trash.
+    /// The partitions that need these markers, under their topic's current name. There are none while the
+    /// topic is in the trash.
     pub(super) fn due(&self, image: &MetadataImage) -> BTreeSet<TopicPartition> {
         let Some(topic) = image.topics.topic(self.topic) else { return BTreeSet::new() };
         self.partitions.iter().map(|number| TopicPartition::new(topic.name.clone(), *number)).collect()
@@ -38,7 +39,7 @@ impl PostponedMarkers {
 }
 
 impl TransactionValue {
-    /// Stores the ids that the names of the transaction's topics have.
+    /// Stores the current id of each topic that the transaction names.
     pub(super) fn note_topics(&mut self, image: &MetadataImage) {
         let new: Vec<_> = self.new_topics(image).collect();
         self.topics.extend(new);
@@ -106,8 +107,8 @@ impl TransactionValue {
 }
 
 impl TransactionShard {
-    /// Finds the ids that a change of the topics concerns. Timers change them, so that no step has too many
-    /// records.
+    /// Finds the transactional ids that must be updated because topics have changed. Each gets a timer for
+    /// its update, so that no step writes too many records.
     pub(super) fn check_topics(&mut self, context: &Context) {
         for (id, _) in self.values.iter().filter(|(_, value)| value.lags_behind(&context.image)) {
             self.timers.set(TimerKey::Topics(id.clone()), context.now);
@@ -155,7 +156,8 @@ impl TransactionShard {
         }
     }
 
-    /// Writes a value with the same state. The markers that a prepared transaction has are not sent again.
+    /// Writes a value whose transaction state is unchanged. Markers that are already written for a prepared
+    /// transaction are not sent again.
     fn rewrite(
         &mut self,
         context: &Context,

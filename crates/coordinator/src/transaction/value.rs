@@ -120,7 +120,8 @@ pub struct TransactionValue {
     pub client: Option<Arc<ProducerClient>>,
     /// The topics that the names in `partitions` have stood for while the transaction was open.
     pub topics: BTreeSet<(TopicName, TopicId)>,
-    /// These outlast their transactions, and keep the id from expiring.
+    /// The markers that wait for deleted topics. They outlast their transactions, and keep the id from
+    /// expiring.
     pub postponed: Vec<PostponedMarkers>,
 }
 

@@ -78,20 +78,22 @@ fn is_allowed(access: &AccessCheck, operation: Operation, kind: i8, name: &str) 
         {
             access.cluster(Operation::Describe)
         }
-        // It tells little more than ListOffsets.
+        // The status of the tiers reveals little more than ListOffsets, so it needs the same permission.
         tiers::STATUS_RESOURCE_TYPE if operation == Operation::DescribeConfigs => {
             access.topic(Operation::Describe, name)
         }
-        // It reads from the object store, past all quotas.
+        // A verification reads from the object store, and no quota limits that.
         tiers::VERIFY_RESOURCE_TYPE => access.cluster(Operation::Alter),
-        // A claim lets the cluster delete what another one has written, and its preview lists the store.
+        // A claim lets this cluster delete objects that another one has written, and describing it lists the
+        // store.
         store_claim::RESOURCE_TYPE => access.cluster(Operation::Alter),
         // The same permission as for reassignments and for changes of the voters.
         plan::RESOURCE_TYPE => access.cluster(Operation::Alter),
         schema_marks::RESOURCE_TYPE if operation == Operation::DescribeConfigs => {
             name.is_empty() || access.topic(Operation::Describe, name)
         }
-        // Backups wait for the copy of a marked topic, so its writers alone cannot make it one.
+        // Backups wait until a topic that is marked as holding schemas is copied. So marking a new topic
+        // needs a permission on the cluster, besides the permission to write to the topic.
         schema_marks::RESOURCE_TYPE => {
             let is_known = schema_marks::topics(&access.cluster, &access.image).contains(name);
             access.topic(Operation::Write, name) && (is_known || access.cluster(operation))

@@ -155,7 +155,7 @@ impl Authorize for DescribeGroupsRequest {
     }
 }
 
-/// A group of this kind, without its members.
+/// The entry of a response for a group that is not described: it has only the id and the error.
 fn undescribed(group_id: String, error_code: i16) -> consumer_group_describe_response::DescribedGroup {
     let error_message = message(error_code);
     consumer_group_describe_response::DescribedGroup {

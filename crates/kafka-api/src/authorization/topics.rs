@@ -37,7 +37,8 @@ impl Authorize for ProduceRequest {
     fn authorize(&mut self, access: &Arc<AccessCheck>) -> Decision<ProduceResponse> {
         let is_mirrored = !self.mirrors.is_empty();
         let is_allowed = match self.transactional_id.as_deref() {
-            // A copier writes markers, and the batches of any producer.
+            // A mirror's copier writes markers and the batches of any producer, so it needs a cluster
+            // permission.
             _ if is_mirrored => access.cluster(Operation::Alter),
             Some(id) => access.transaction(Operation::Write, id),
             // Leaving out the id must not evade its ACL (CVE-2018-17196).

@@ -25,7 +25,8 @@ pub(super) struct Limits {
     pub(super) series_max: usize,
 }
 
-/// Includes the principal, so that a user who learns the id of an instance cannot change its series or throttle it.
+/// Identifies a client instance. The key includes the principal, so that a user who learns the id of an
+/// instance cannot change its series or throttle it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct InstanceKey {
     pub(super) id: [u8; 16],
@@ -83,7 +84,8 @@ struct Instance {
     series: Arc<InstanceSeries>,
 }
 
-/// Begins again with a new connection or subscription.
+/// The state that decides whether an instance's next request is throttled. It is reset by a new connection or
+/// subscription.
 #[derive(Default)]
 struct Pace {
     /// The time of the last request that was not throttled.
@@ -277,7 +279,8 @@ impl Instances {
 }
 
 impl InstanceSeries {
-    /// The sum of the earlier deltas of a series. One that is not finite begins again, or it would stay so.
+    /// The sum of the earlier deltas of a series. An infinite or NaN sum restarts at 0, or it would never
+    /// recover.
     fn sum(&self, series: &Series) -> f64 {
         let position = self.series.binary_search_by(|known| known.key().cmp(&series.key())).ok();
         let known = position.and_then(|position| self.series.get(position));

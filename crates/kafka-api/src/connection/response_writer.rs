@@ -309,7 +309,8 @@ impl ResponseWriter {
         let (mut filled, mut count) = (0, 0);
         for (source, piece) in sources.iter_mut().zip(&self.pieces) {
             if let Piece::File(range) = piece {
-                // The socket holds these pieces back for the file's bytes, so those must not wait for the disk.
+                // If the next piece will be sent without a copy, the kernel holds the gathered ones back to
+                // share a packet with it. So its first bytes must be in the page cache.
                 if count > 0 && zero_copy_socket(range, socket).is_some() && range.cached_front(1).is_some() {
                     return Ok(Gathered { count, is_before_file: true });
                 }

@@ -1,7 +1,7 @@
 //! The bytes of a connection, in plain text or by TLS.
 //!
-//! TLS runs within the connection's task, without a copy of its own state machine for reading and writing: the connection
-//! waits for the socket, and this moves bytes through the session.
+//! TLS has no task of its own. The connection waits for the socket as it does without TLS, and this module
+//! moves the bytes through the TLS session.
 
 use std::cell::RefCell;
 use std::io::{self, BufRead as _, IoSlice, Write as _};
@@ -253,8 +253,9 @@ impl Transport {
         self.socket().readable().await
     }
 
-    /// Lets the connection end with a reset when it is dropped, which all clients retry. franz-go takes an orderly end before the first
-    /// response for a wrong TLS or SASL setting, and fails its records (`ErrFirstReadEOF`).
+    /// Makes the connection end with a TCP reset when it is dropped, after which all clients retry. If it is
+    /// closed normally before the first response, franz-go assumes a wrong TLS or SASL setting, and fails its
+    /// records (`ErrFirstReadEOF`).
     pub(crate) fn reset(&self) {
         // This fails only if the connection is gone already.
         drop(self.socket().set_zero_linger());

@@ -48,7 +48,8 @@ impl HandshakeError {
         matches!(self, Self::Tls(error) if error.kind() != io::ErrorKind::InvalidData)
     }
 
-    /// Each kind has its own limit in the log, so that a health check does not hide a mistake.
+    /// The kind of failure. Logging is limited for each kind separately, so that the disconnects of health
+    /// checks do not hide a misconfigured client.
     pub(crate) fn kind(&self) -> &'static str {
         match self {
             Self::Tls(_) if self.is_disconnect() => "disconnect",

@@ -59,7 +59,8 @@ pub(crate) struct LoginTracker {
     address: IpAddr,
     is_admitted: bool,
     has_failed: bool,
-    /// Anonymous clients have none: they are unrelated, so one must not lock out the others.
+    /// The connection's slot under the limit of its principal. Anonymous clients have none: they are
+    /// unrelated, so one must not lock out the others.
     slot: Option<ConnectionSlot<Principal>>,
 }
 

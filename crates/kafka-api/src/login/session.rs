@@ -95,9 +95,9 @@ struct Login {
     mechanism: Option<SaslMechanism>,
     /// When the client must have logged in again.
     ends: Option<Instant>,
-    /// When it last began to.
+    /// When the client last began to log in again.
     renewed: Option<Instant>,
-    /// With the time at which it was last known to be valid.
+    /// The credential of the login, and the time at which it was last known to be valid.
     credential: Option<(Credential, Instant)>,
     exchange: Option<SaslExchange>,
     /// The messages of the mechanism come without a frame of their own.

@@ -38,8 +38,8 @@ pub struct SocketServerConfig {
     /// connections. When it is used up, sockets are not read. Kafka has no limit by default (-1), which is not safe
     /// on a public port: 536,870,912 by default, at least [`Self::queued_request_bytes_min`].
     pub queued_request_bytes_max: u64,
-    /// `socket.listen.backlog.size`: how many established connections the kernel queues before they are accepted.
-    /// From 1; 50 by default.
+    /// `socket.listen.backlog.size`: how many established connections the kernel queues before they are
+    /// accepted. From 1; 4,096 by default, where Kafka has 50.
     pub listen_backlog: u32,
     /// Ours: how many requests of one connection are handled at a time. Further ones stay in the socket. From 1 to
     /// 1,000; 64 by default.

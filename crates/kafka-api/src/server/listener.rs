@@ -427,7 +427,8 @@ async fn serve(server: Arc<SocketServer>, served: Served, shutdown: Cancellation
     };
     let stopping = async {
         shutdown.cancelled().await;
-        // An isolation lets a handshake finish, so that the connection can be reset.
+        // If the cause is the broker's isolation, the handshake may finish, so that the connection can then
+        // be ended with a TCP reset.
         if server.rejects_all() {
             std::future::pending::<()>().await;
         }

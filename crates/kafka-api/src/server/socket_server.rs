@@ -47,7 +47,7 @@ pub struct SocketServer {
     per_ip: OpenConnections<IpAddr>,
     address_limits: RwLock<AddressLimits>,
     pub(crate) logins: LoginLimits,
-    /// Whether the broker's isolation is recent.
+    /// Whether the broker was recently cut off from the cluster, and so closes all client connections.
     pub(crate) rejects_all: watch::Sender<bool>,
     is_isolated: AtomicBool,
     next_connection: AtomicU64,

@@ -119,7 +119,8 @@ pub(super) fn failed_in_tmpdir(verb: &'static str, path: &Path) -> impl FnOnce(i
     move |source| LayoutError::File { verb, path: path.to_owned(), chosen_by: "TMPDIR", source }
 }
 
-/// The settings that `klamm dev` adds are valid, so each error is one of `--set`, wherever the node has read it.
+/// Reports the errors in a node's settings as errors of `--set`. The settings that `klamm dev` adds are
+/// valid, so only the user's can be wrong.
 pub(super) fn wrong_settings(error: &NodeError) -> LayoutError {
     let problem = match error {
         NodeError::Config(ConfigErrors(errors)) => {
@@ -141,7 +142,7 @@ fn wrong_setting(error: &ConfigError) -> String {
         }
         _ => error.to_string(),
     };
-    // To let unknown names pass helps with a file of Kafka, but not with a typing error.
+    // Remove the advice to allow unknown settings: it suits a file from Kafka, but not a typing error.
     match text.split_once("; klamm.unknown.settings=") {
         Some((cause, _)) if cause.ends_with('?') => cause.to_owned(),
         Some((cause, _)) => format!("{cause}; look up its name in docs/reference/settings.md"),

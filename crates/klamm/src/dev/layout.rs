@@ -291,12 +291,13 @@ pub(super) fn check_more_settings(more_settings: &[String]) -> Result<(), Layout
     own.map_or(Ok(()), |text| Err(LayoutError::OwnSetting { name: text.clone() }))
 }
 
-/// With other protocols than the default, the registry would need a login of its own, so there is none.
+/// Whether the cluster gets a schema registry. It gets none if the user sets the security protocols, since
+/// the registry would then need a login of its own.
 pub(super) fn wants_registry(more_settings: &[String]) -> bool {
     !more_settings.iter().any(|text| name_of(text) == "listener.security.protocol.map")
 }
 
-/// There is an object store, unless the user's settings decide on tiered storage.
+/// Whether `klamm dev` sets up an object store. It does, unless the user's settings configure tiered storage.
 pub(super) fn wants_store(more_settings: &[String]) -> bool {
     !more_settings.iter().any(|text| STORE_SETTINGS.contains(&name_of(text)))
 }

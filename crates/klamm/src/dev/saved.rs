@@ -94,7 +94,7 @@ impl Saved {
     fn with_admin_ports(mut self, first_port: u16, ports: &mut Ports) -> Result<Self, LayoutError> {
         let mut from = first_port.saturating_add(ADMIN_PORTS_ABOVE);
         let known = std::mem::take(&mut self.admin_ports);
-        // First those that stay, so that none is given to another node.
+        // Reserve the saved ports that are still free first, so that none is given to another node.
         let mut kept: Vec<Option<u16>> =
             known.into_iter().map(|port| ports.take(port).then_some(port)).collect();
         kept.resize(self.controller_ports.len(), None);

@@ -6,7 +6,7 @@ use klamm_cli::{Columns, shown_size, shown_time};
 use klamm_node::{DatedBackup, LiftedLimit, RestorePlan, RestoredPartition, TopicChange};
 
 const OFFSETS_TOPIC: &str = "__consumer_offsets";
-/// The last lines of a plan say in words what is lost with these.
+/// The internal topics whose loss the last lines of a plan explain in words.
 const STATE_TOPICS: [&str; 3] = [OFFSETS_TOPIC, "__share_group_state", "__transaction_state"];
 
 pub(super) fn print(out: &mut impl Write, plan: &RestorePlan) -> io::Result<()> {

@@ -10,13 +10,13 @@ use crate::config::LogConfig;
 /// The two times that periodic work on a log needs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DeletionTime {
-    /// The time for stamps and intervals. It is never much too early.
+    /// The wall-clock time, for timestamps and intervals. It may jump, so no deletion for age relies on it.
     pub wall: Timestamp,
-    /// The time for deletions, which is never too late. Without it, nothing is deleted for its age.
+    /// The time on which the nodes agree, for deletions. While it is `None`, nothing is deleted for its age.
     pub agreed: Option<Timestamp>,
 }
 
-/// A time that is beyond doubt.
+/// Uses one trusted time as both the wall-clock time and the agreed time.
 impl From<Timestamp> for DeletionTime {
     fn from(now: Timestamp) -> Self {
         Self { wall: now, agreed: Some(now) }

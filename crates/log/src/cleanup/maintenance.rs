@@ -51,7 +51,7 @@ impl Log {
             }
             Err(error) => return Err(self.dir.log_dir().fail(error).into()),
         };
-        // Recovery reads all batches of such a log, and a snapshot would tell it nothing else.
+        // Recovery reads a single segment without index entries in full: only producers need a snapshot.
         let is_small = is_unindexed && active.base_offset() == Offset::ZERO;
         let before = writer.state.stray_snapshot;
         let needs_no_snapshot = is_small && before.is_none() && writer.state.producers.is_empty();

@@ -137,7 +137,8 @@ impl LogWriter<'_> {
     fn expired(&self, keeps_all: bool, agreed: Option<Timestamp>) -> Result<Vec<Removal>, LogError> {
         let segments = self.segments();
         let mut retention = LocalRetention::new(self.log_start_offset()..self.high_watermark());
-        // The oldest records go first, and the leader decides about those in the object store.
+        // The limits do not apply here while the object store has records of this log: those are the oldest,
+        // so they must be deleted first, and the leader decides that.
         if !keeps_all && self.remote_offsets().is_none() {
             retention = retention.with_limits(&self.config(), self.size_bytes(), agreed);
         }
@@ -148,7 +149,8 @@ impl LogWriter<'_> {
             let mut facts =
                 SegmentFacts { offsets, bytes: segment.size(), is_active: next.is_none(), newest: None };
             if retention.needs_age(&facts) {
-                // The age of lost records is unknown, but those after them are younger.
+                // A damaged or empty segment has no known age. It is dated by the next segment, which is
+                // younger.
                 let is_damaged = segment.size() == 0 || self.is_damaged_in(segment.base_offset(), end);
                 let dated_by = if is_damaged { next } else { Some(segment) };
                 if let Some(dated_by) = dated_by.filter(|dated_by| dated_by.size() > 0) {

@@ -254,7 +254,7 @@ fn throttled_replicas(text: &str) -> Result<ThrottledReplicas, ValueError> {
         let (partition, broker) = part.split_once(':')?;
         Some((PartitionId(number(partition)?), BrokerId(number(broker)?)))
     };
-    // Commas with nothing between them are Kafka's, too.
+    // Empty items between commas are ignored, as in Kafka.
     let parts: Vec<&str> = text.split(',').map(str::trim).filter(|part| !part.is_empty()).collect();
     match parts.as_slice() {
         [] => Ok(ThrottledReplicas::None),
@@ -343,7 +343,8 @@ pub fn definitions() -> &'static [TopicConfigDef] {
     DEFINITIONS
 }
 
-/// Name, default, broker properties; type, bounds and place; meaning.
+/// Each entry has the name and the default, the broker properties after `<-`, the `Slot` (type, bounds and
+/// field of `LogConfig`), and the description.
 static DEFINITIONS: &[TopicConfigDef] = table! {
     "cleanup.policy" "delete" <- "log.cleanup.policy"; Slot::Cleanup;
     "How old records are removed: delete removes segments that exceed the retention limits, compact keeps the newest \

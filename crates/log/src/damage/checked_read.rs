@@ -67,8 +67,9 @@ impl LogReader {
         }
     }
 
-    /// Fails if it is damage that the sealed `segment` has no batch from `offset` on, although the next
-    /// segment starts at `next_base`. Only Kafka's compaction leaves such a gap.
+    /// Checks a gap at the end of the sealed `segment`: it has no batch from `offset` on, and the next
+    /// segment starts at `next_base`. That is damage, unless Kafka's compaction may have left the gap, or the
+    /// offsets are too far apart for one segment.
     pub(crate) fn check_gap(
         &self,
         segment: &Segment,
@@ -87,9 +88,9 @@ impl LogReader {
 }
 
 impl Segment {
-    /// Fails if a read has overlooked a batch in `offsets`, which end at the read's bound. Only a gap in a
-    /// follower's compacted log has no batch. If damage hid the bound, the reader would wait for records that
-    /// exist.
+    /// Checks `offsets`, in which a read has found no batch up to its upper bound, and fails if a batch is
+    /// there. Only a gap in a follower's compacted log has no batch. If damage hid the batch, the reader
+    /// would wait for records that exist.
     pub(crate) fn check_nothing_in(&self, offsets: Range<Offset>) -> Result<(), ReadError> {
         self.condition.suspect();
         match self.locate(offsets.start, self.size())? {

@@ -235,7 +235,8 @@ impl<'a> Copier<'a> {
             };
             lacking_end = lacking_end.min(until);
             if replica == Replica::Own {
-                // A peer may have accepted the loss of records that this log still has.
+                // Take from peers only the offsets that this log lacks: a peer may have accepted the loss of
+                // later records that this log still has.
                 wanted.end = wanted.end.min(until);
             }
         }
@@ -306,8 +307,9 @@ impl<'a> Copier<'a> {
         Some(Piece::Batches { bytes: bytes.slice(taken), end })
     }
 
-    /// Logs with the same leader epoch at an offset have the same batch there (`log-matching`). If the own
-    /// epochs are what is damaged, the committed batches of an in-sync replica decide.
+    /// Whether a batch of `replica` belongs to this log's history. Logs with the same leader epoch at an
+    /// offset have the same batch there (`log-matching`). This log's epochs may be damaged themselves, so a
+    /// committed batch of an in-sync replica is accepted even if it contradicts them.
     fn is_of_own_history(&mut self, replica: Replica, header: &BatchHeader) -> bool {
         let Replica::Peer(peer) = replica else { return true };
         let offset = header.base_offset().max(self.log.local_start_offset());
@@ -316,8 +318,8 @@ impl<'a> Copier<'a> {
             return true;
         }
         let high_watermark = self.log.high_watermark();
-        // Batches in place of a lost end continue committed ones, and no own batch follows that could
-        // contradict them.
+        // If the damage reaches from committed offsets to the log end, batches above the high watermark are
+        // accepted too: they continue committed ones, and this log has no later batch to contradict them.
         let is_lost_end = |range: &DamagedRange| {
             range.start <= high_watermark.min(offset) && range.end >= self.log.log_end_offset()
         };

@@ -196,7 +196,8 @@ fn scan(
     let file = segment.log().open_existing()?;
     let len = file.as_ref().map_or(Ok(0), |file| file.len()).describe("stat", &path)?;
     let mut walk = Walk::new(segment, epochs)?;
-    // The index of the active segment may grow between its checksum and its entries.
+    // Only the index of a sealed segment is compared with its checksum, since that of the active one may
+    // grow.
     if extent.is_sealed && segment.gap_checksum().is_some() {
         walk.findings.needs_rewrite |= !segment.confirm_gap_index()?;
     }
@@ -219,8 +220,8 @@ fn scan(
                         false => walk.on_batch(&batch, extent),
                     }
                 }
-                // Of two batches that contradict each other, the scanner may have blamed the one that is in
-                // place.
+                // Two neighbouring batches have contradicting offsets, and the scanner may have blamed the
+                // intact one. So the blamed batch is compared with the offset index too.
                 Sound::Damage { position, reason: BatchError::OffsetRange { .. } } => {
                     let mut blamed = BatchScanner::new(&file, position, len, BatchScanner::LOOKUP_BUFFER);
                     if let Ok(Some(batch)) = blamed.next() {

@@ -24,8 +24,8 @@ impl LogReader {
     /// This log's offsets for [`Log::check_markers`] on another replica; `None` if damage may hide a
     /// transaction.
     pub fn stable_offsets(&self) -> Option<StableOffsets> {
-        // The order of the reads matters: each offset only grows, and a later value of the other two claims
-        // less.
+        // Read the last stable offset first. All three only grow, and the promise of `StableOffsets` stays
+        // true with a later high watermark or log start, but not with a later last stable offset.
         let last_stable_offset = self.last_stable_offset();
         let high_watermark = self.high_watermark();
         let log_start_offset = self.log_start_offset();
@@ -51,7 +51,7 @@ impl Log {
     pub fn check_markers(&self, peer: StableOffsets) -> Option<Offset> {
         let mut writer = self.writer();
         let high_watermark = self.high_watermark();
-        // The high watermark is published before the transactions that it ends.
+        // The high watermark is published before the producer state is updated for it, so update that first.
         if writer.state.producers.on_high_watermark(high_watermark) {
             writer.publish_first_unstable();
         }

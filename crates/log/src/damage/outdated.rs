@@ -16,8 +16,8 @@ use crate::read::reader::LogReader;
 
 impl LogReader {
     /// Finds out, when the log is opened, whether its files are older than the cleaner's last pass. They are
-    /// older if the cleaner has passed both damaged offsets and `listed_end`, the end of the sealed segments
-    /// in the segment list.
+    /// older if the cleaner's checkpoint is beyond some damaged offset, and also beyond `listed_end`, the end
+    /// of the sealed segments in the segment list.
     pub(crate) fn compare_with_cleaner(&self, listed_end: Offset) {
         let cleaned = self.dir.log_dir().offset_in(OffsetKind::Cleaned, self.partition());
         if listed_end < cleaned && self.is_damaged_in(Offset::ZERO, cleaned) {

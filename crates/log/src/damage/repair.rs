@@ -58,7 +58,7 @@ impl From<StorageError> for RepairError {
 struct Job<'a> {
     log: &'a Log,
     truncations: u64,
-    /// The segments up to the one after the last to replace.
+    /// The log's segments. `replaced` indexes them, and is followed by at least one more segment.
     segments: &'a [Arc<Segment>],
     replaced: Range<usize>,
     /// The whole log is copied from a peer.
@@ -69,11 +69,12 @@ struct Job<'a> {
 }
 
 impl Log {
-    /// Repairs what [`needs_repair`](crate::LogReader::needs_repair), and adds the results to `done`. Appends
-    /// and reads continue meanwhile.
+    /// Does the work that [`needs_repair`](crate::LogReader::needs_repair) reports, and adds the results to
+    /// `done`. Appends and reads continue meanwhile.
     ///
     /// A compacted log is copied whole from one peer, except where that one is damaged too. Replicas compact
-    /// independently, so a mix could have a value from one of them and lack its tombstone like the other.
+    /// independently, so a mix could take a value from one replica, and the later offsets from another that
+    /// has already removed the value's tombstone.
     ///
     /// # Errors
     /// The error of the first segment that stays damaged. The other segments are repaired nevertheless.
@@ -112,7 +113,7 @@ impl Log {
             let probed = self.probe(&mut Copier::new(self, source, false, now), offsets, *stuck_at);
             let mut repaired = probed.and_then(|()| job.run(source, done));
             // No checksum covers a base offset, and next to other damage a wrong one may go unnoticed. The
-            // peers' batches then do not fit between those of this log.
+            // peers' batches then do not fit between those of this log, so try again and prefer the peers.
             if let Err(RepairError::NoSoundCopy(range)) = &repaired
                 && !is_whole
                 && (0..source.peers())
@@ -243,7 +244,7 @@ impl Job<'_> {
         let log = self.log;
         let offsets = self.offsets();
         if self.is_whole {
-            // The peer may have compacted less, or more.
+            // The peer may have compacted more or less than this log, so the cleaner must start over.
             let lower = |cleaned: Option<Offset>| (cleaned? > offsets.start).then_some(offsets.start);
             log.dir.log_dir().update_offset(OffsetKind::Cleaned, log.partition(), lower)?;
             log.remove_snapshots(|snapshot| offsets.start < snapshot && snapshot < offsets.end)?;
@@ -272,8 +273,7 @@ impl Job<'_> {
         Ok(())
     }
 
-    /// Inserts `new` after `old`. It has later offsets that counted as those of `old`, because their segment
-    /// was lost.
+    /// Inserts `new` after `old`. `new` replaces a lost segment, whose offsets have counted as part of `old`.
     fn insert_after(&self, old: &Arc<Segment>, new: &Arc<Segment>) -> Result<(), CleaningError> {
         let log = self.log;
         let writer = log.writer();

@@ -67,7 +67,7 @@ impl Log {
             return Ok(None);
         };
         let next = Some(segment.base_offset().next());
-        // The time of a lost file is unknown.
+        // Skip empty and recently written segments. A lost file has no modification time, and is examined.
         if segment.size() == 0 || segment.modified().is_ok_and(|modified| modified > Some(written_before)) {
             return Ok(next);
         }
@@ -102,7 +102,7 @@ impl Evicting<'_> {
     /// Drops the first `len` bytes of the file from the page cache, or all.
     fn evict(&self, len: Option<NonZeroU64>) {
         if let Some(file) = self.file.and_then(LogFile::as_std_file) {
-            // If this has no effect, the cache is checked in place of the disk.
+            // If the system ignores this, the scrub checks the cached bytes instead of those on the disk.
             klamm_os::evict(file, 0, len);
         }
     }

@@ -28,7 +28,7 @@ pub(crate) struct CachedFile {
 #[derive(Debug, Default)]
 struct FileState {
     handle: Option<Arc<dyn LogFile>>,
-    /// Used since the last visit of the clock hand.
+    /// Whether the file was used since the file cache last considered closing it.
     used: bool,
     /// Written since the last sync began.
     dirty: bool,
@@ -211,7 +211,8 @@ impl CachedFile {
         state.dirty = false;
         let path = self.path_in(&state);
         let removed = self.dir.fs().remove_file(&path);
-        // A deleted segment may have the base offset of one in the log.
+        // Report only changes to files of the log: a deleted segment may have the same base offset as a live
+        // one.
         if state.ending == Ending::None {
             self.note_changed();
         }

@@ -18,7 +18,8 @@ use crate::group::{
 
 /// The members, epochs and assignments of a consumer group.
 ///
-/// `modern` and `regexes` have the data of the records. The next three fields are derived from them.
+/// `modern` and `regexes` have the data of the records. `instances`, `owners` and `subscriptions` are derived
+/// from them.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ConsumerGroup {
     modern: ModernGroup<ConsumerMemberValue, PartitionsByTopic, CurrentAssignmentValue, 0>,

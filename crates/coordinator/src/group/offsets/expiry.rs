@@ -6,7 +6,8 @@
 //! | all members left | the last member left, or a later commit |
 //! | never had members | the commit |
 //!
-//! The longest value of all brokers holds, and nothing expires without an agreed time.
+//! If brokers have different values of the setting, the longest one applies. Nothing expires while the nodes
+//! do not agree on the time.
 
 use std::sync::Arc;
 

@@ -36,7 +36,8 @@ impl ShareStep<'_, '_> {
         self.update(|group| group.topics_checked_at = checked_at);
     }
 
-    /// The hash also covers the breadth, so that a change of it raises the epoch, even across a failover.
+    /// Hashes the subscribed topics and the `Breadth` of the assignment. A change of either thus raises the
+    /// group epoch, even across a failover.
     fn metadata_hash(&mut self, group: &ShareGroup) -> i64 {
         let names = group.members.values().flat_map(|member| &member.topics);
         let names: BTreeSet<&str> = names.map(String::as_str).collect();
@@ -44,7 +45,8 @@ impl ShareStep<'_, '_> {
         hash ^ i64::from(self.breadth() == Breadth::Wide)
     }
 
-    /// A group that limits the locks of its members wants all of them to work, whichever partition has records.
+    /// Chooses how many members each partition gets. A group that limits the locks of each member gets a wide
+    /// assignment, so that all members can work whichever partition has records.
     fn breadth(&self) -> Breadth {
         let resource = ConfigResource::Group(self.id.to_string());
         let settings = self.step.context.image.configs.resource(&resource);

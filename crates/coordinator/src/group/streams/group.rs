@@ -18,7 +18,8 @@ use crate::group::{ConsumerGroupValue, GroupId, GroupRecord, MemberId};
 
 /// The topology, members, epochs and assignments of a Streams group.
 ///
-/// The first three fields have the data of the records. `instances` and `holders` are derived from them.
+/// `value`, `topology` and `modern` have the data of the records. `instances` and `holders` are derived from
+/// them.
 #[derive(Clone, Debug, Default)]
 pub struct StreamsGroup {
     pub(super) value: Option<Arc<StreamsGroupMetadataValue>>,

@@ -121,7 +121,8 @@ impl StreamsStep<'_, '_> {
             self.write(StreamsRecord::Group(Some(Arc::new(new))));
         }
         let group = self.group();
-        // The interval must not keep tasks whose topics are gone (`tasks-need-their-topics`).
+        // A change of the topics does not wait for the assignment interval, or members would keep tasks whose
+        // topics are gone (`tasks-need-their-topics`).
         let is_early = !topics_changed
             && group.is_target_too_recent(self.step.context.wall, self.settings.assignment_interval_ms);
         if group.needs_target() && !is_early && !self.is_in_initial_delay() {

@@ -12,8 +12,9 @@ pub struct PartitionConfig {
     pub lock_duration_ms: i64,
     /// `share.delivery.count.limit`
     pub delivery_count_limit: i16,
-    /// `share.partition.max.record.locks`. It limits the length of the window. If a delay is set, it limits
-    /// the number of held records instead.
+    /// `share.partition.max.record.locks`. It limits the length of the window, which reaches from the start
+    /// offset to the highest acquired offset. If a delay is set, it limits the number of held records
+    /// instead.
     pub record_locks_max: u64,
     /// `klamm.share.member.max.record.locks`: the most records that one member may hold. The limit is exact,
     /// so it splits batches.

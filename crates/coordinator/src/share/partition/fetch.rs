@@ -104,8 +104,8 @@ impl Fetch {
         }
     }
 
-    /// Says whether the response has records of another partition. The pass then leaves those that have failed
-    /// often to a later response.
+    /// Says whether the response has records of another partition. The pass then leaves records whose
+    /// deliveries have failed often to a later response.
     #[must_use]
     pub fn following_others(self, follows_others: bool) -> Self {
         Self { follows_others, ..self }
@@ -312,7 +312,8 @@ impl SharePartition {
                 continue;
             }
             let locks = self.room(first, count);
-            // A redelivery needs no room in the window, so it must not take new records with it.
+            // Whether to acquire the rest of a begun batch even beyond the limits. A batch that began with
+            // redeliveries may be completed with new records only if the lock limit has room for some.
             let completes_batch = is_batch_begun && (count > 0 || has_new_records || locks > 0);
             let room = locks.min(fetch.records_max.saturating_sub(fetch.records));
             let room = match fetch.mode {
@@ -333,8 +334,8 @@ impl SharePartition {
         }
     }
 
-    /// Keeps records that have failed often apart from others. If the response has none yet, the pass ends
-    /// after some of these records. Otherwise it ends before them.
+    /// Keeps records whose deliveries have failed often apart from others. If the response has no records
+    /// yet, the pass ends after some of these records. Otherwise it ends before them.
     fn throttle(&self, fetch: &mut Fetch, range: &PendingRange) {
         let first = range.offsets.start;
         let is_continued = fetch.ahead.end < Offset(i64::MAX)

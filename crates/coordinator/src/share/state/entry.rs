@@ -26,7 +26,7 @@ pub(super) struct Entry {
     snapshot_offset: Offset,
     /// The offset of the newest complete snapshot. Replay needs the log from here on.
     pub(super) needed_from: Offset,
-    /// How many updates follow that snapshot.
+    /// How many updates follow the newest complete snapshot.
     pub(super) updates: usize,
 }
 

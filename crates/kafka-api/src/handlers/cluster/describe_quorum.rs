@@ -68,7 +68,8 @@ impl Handler for DescribeQuorumHandler {
         PendingResponse::later(async move {
             let response = match cluster.controller.describe_quorum(TIMEOUT).await {
                 Ok(quorum) => describe(&quorum, &listener),
-                // Kafka's clients stop at the error. Ours also show which voters are down.
+                // The response still lists the voters. Kafka's clients read only the error, but Klamm's also
+                // show which voters are down.
                 Err(error) => {
                     let ApiError { code, message } = error.into();
                     let voters = describe(&survey(&cluster).await, &listener);

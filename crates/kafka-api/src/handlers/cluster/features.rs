@@ -40,7 +40,8 @@ impl ClusterFeatures {
             level_max: shown_level(&range.name, range.level_max),
             name: range.name,
         });
-        // The range is Kafka's. It also hides them from clients that cannot read a range from 0.
+        // Kafka advertises these features with the range 0 to 1. Clients that cannot read a range from 0 do
+        // not get them.
         let fixed = FixedFeature::ALL.map(|feature| SupportedFeature {
             name: feature.name.to_owned(),
             level_min: 0,

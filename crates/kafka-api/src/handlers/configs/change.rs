@@ -205,7 +205,8 @@ impl ConfigChanges {
         trash::apply(&self.cluster, decoded, TIMEOUT).await
     }
 
-    /// Kafka accepts a dead-letter topic that cannot work yet, and its response has no room for a warning.
+    /// Logs a warning if a group is given a dead-letter topic that cannot take dead letters yet. The change
+    /// is accepted as in Kafka, and the response has no field for a warning.
     fn warn_of_dead_letter_topic(&self, change: &ResourceChange) {
         let set =
             change.operations.iter().find(|one| one.kind == SET && one.key == dead_letters::GROUP_TOPIC);
@@ -217,7 +218,8 @@ impl ConfigChanges {
         }
     }
 
-    /// Only a broker knows its own directories, so a change for another one passes.
+    /// Checks that the directories to cordon are log directories of this broker. A change for another broker
+    /// is not checked, since only that broker knows its directories.
     fn check_cordon(&self, change: &ResourceChange) -> Result<(), ApiError> {
         let is_own = broker_of(&change.name)? == self.cluster.broker;
         let added = change.operations.iter().find(|operation| {

@@ -47,8 +47,8 @@ pub(crate) fn entries(
     if topic.is_empty() {
         return topics(cluster, image).iter().map(|name| entry(name, None)).collect();
     }
-    // Records do not name their registry's topic, so a registry that is given another topic must not start
-    // over.
+    // Return the highest ids of all topics. A record's schema id does not name the registry's topic, so a
+    // registry that moves to another topic must not use the same ids again.
     let mut highest = BTreeMap::from([(FLOOR, image.schema_id_floor())]);
     for mark in image.schema_marks() {
         if let SchemaMark::HighestId { context, id, .. } = mark {

@@ -38,7 +38,8 @@ pub(crate) fn status(plane: &DataPlane, topic: &str) -> Result<Entries, ApiError
     let topic = DataPlane::topic(&plane.image(), &TopicKey::Name(topic.into())).map_err(ApiError::plain)?;
     let described = (0..topic.partition_count() as i32).filter_map(|number| {
         let partition = plane.partition(&topic, number).ok()?;
-        // One that waits for its objects is the one to check.
+        // An elected replica that waits for records from the object store does not serve yet. It is listed
+        // anyway, since its objects are the ones that need a check.
         if !partition.role().awaits_tiered_records {
             partition.check_serving(None, ReadFrom::Leader).ok()?;
         }
@@ -101,7 +102,7 @@ async fn verify_step(plane: &DataPlane, topic: &str, keys: &[String]) -> Result<
         || plane.image().tiers.pointer(key.topic, key.partition).copied().unwrap_or(TierPointer::EMPTY);
     let mut pointer = current();
     let mut verified = Box::pin(remote.verify(key, &pointer, start)).await;
-    // What retention has deleted meanwhile is no damage.
+    // Retention may have deleted objects during the check, so check again with the new pointer.
     if verified.as_ref().is_ok_and(|verified| !verified.damage.is_empty()) && current() != pointer {
         pointer = current();
         verified = Box::pin(remote.verify(key, &pointer, start)).await;

@@ -20,8 +20,8 @@ use crate::handlers::cluster::Cluster;
 /// The protocol's number for `DYNAMIC_BROKER_LOGGER_CONFIG`.
 const BROKER_LOGGER_SOURCE: i8 = 6;
 
-/// The name of the synonym that has another broker's value. Tools can thus tell it from this broker's own values,
-/// which hold again once it is gone.
+/// The name of the synonym that shows another broker's default, which applies because it keeps data longer.
+/// Tools can thus tell it from this broker's own values, which apply again once it is gone.
 const LONGEST_DEFAULT: &str = "klamm.longest.default";
 
 /// The type of the resource whose settings are described.
@@ -61,7 +61,8 @@ pub(crate) struct ConfigView {
     image: Arc<MetadataImage>,
     settings: Arc<ServerSettings>,
     broker: BrokerId,
-    /// The defaults that hold instead of this broker's, because they keep more.
+    /// The cluster's defaults for deletion that apply instead of this broker's, because they keep data
+    /// longer.
     longer: DeletionDefaults,
 }
 

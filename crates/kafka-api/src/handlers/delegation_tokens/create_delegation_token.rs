@@ -13,7 +13,7 @@ use crate::dispatch::table::{Handler, PendingResponse, Response};
 use crate::handlers::cluster::Cluster;
 use crate::handlers::delegation_tokens::{TokenRequest, requester_of};
 
-/// Every user may create tokens, and every node keeps them in memory.
+/// The most tokens of one requester. Every user may create tokens, and every node keeps them in memory.
 const TOKENS_PER_REQUESTER_MAX: usize = 1_000;
 const RENEWERS_MAX: usize = 32;
 const NAME_BYTES_MAX: usize = 512;

@@ -1,4 +1,5 @@
-//! ConsumerGroupDescribe (69): the state, members and assignments of consumer groups (KIP-848).
+//! ConsumerGroupDescribe (69): the state, members and assignments of consumer groups (KIP-848). The ACLs are
+//! checked in `authorization/groups.rs`.
 
 use std::sync::Arc;
 

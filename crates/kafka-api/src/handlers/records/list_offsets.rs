@@ -119,7 +119,8 @@ struct Lookup {
 }
 
 impl Lookup {
-    /// The response has an error for each search that is returned with it.
+    /// Searches the local logs. Returns the response, and the searches that must continue in the object
+    /// store. Their partitions have an error in the response until `search_remotely` replaces it.
     fn answer(&self, request: ListOffsetsRequest) -> (ListOffsetsResponse, Vec<Search>) {
         let image = self.plane.image();
         let duplicates = duplicates(&request);
@@ -129,7 +130,7 @@ impl Lookup {
                 1 => Ok(ReadIsolation::ReadCommitted),
                 _ => Err(ErrorCode::InvalidRequest),
             },
-            // Brokers use another interface among themselves.
+            // A request with a replica id is rejected: Klamm's brokers do not send ListOffsets to each other.
             is_broker: request.replica_id >= 0,
         };
         let mut topics = Vec::with_capacity(request.topics.len());
@@ -247,7 +248,7 @@ impl Lookup {
     }
 }
 
-/// Applies to all partitions of a request.
+/// The parameters that apply to all partitions of a request.
 #[derive(Clone, Copy)]
 struct Terms {
     isolation: Result<ReadIsolation, ErrorCode>,

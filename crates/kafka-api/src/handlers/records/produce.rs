@@ -300,7 +300,8 @@ impl Job {
         PendingResponse::staged(accepted, done)
     }
 
-    /// Writes all batches, and lets the connection read on. If a batch is held, it returns the guard instead.
+    /// Writes all batches, and drops `writing` so that the connection reads its next request. If a batch
+    /// waits for the check of its schemas, `writing` is returned instead.
     fn append_staged(
         self,
         acks: Acks,

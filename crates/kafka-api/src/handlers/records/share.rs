@@ -1,7 +1,8 @@
 //! What ShareFetch (78) and ShareAcknowledge (79) have in common: share sessions, and the results of partitions.
 //!
-//! Both requests step their session and apply their acknowledgements on arrival, so that these take effect in request
-//! order. The leader does not check that the member is in the group or is assigned the partition.
+//! Both requests advance the epoch of their session and apply their acknowledgements on arrival, so that
+//! these take effect in request order. The leader does not check that the member is in the group or is
+//! assigned the partition.
 
 mod sessions;
 mod share_acknowledge;
@@ -64,7 +65,7 @@ impl Shares {
         Arc::new(Self { cluster, sessions, fetch_bytes_max: plane.config.fetch_bytes_max })
     }
 
-    /// Takes the ids out of a request.
+    /// Validates the group id and the member id of a request. Fails if share groups are disabled.
     fn session_key(&self, group: Option<String>, member: Option<String>) -> Result<SessionKey, ApiError> {
         if self.cluster.metadata.image().features.level(klamm_metadata::SHARE_VERSION) == 0 {
             return Err(ApiError::plain(ErrorCode::UnsupportedVersion));
@@ -148,7 +149,8 @@ fn api_error(error: ShareError) -> ApiError {
     ApiError::new(error.code(), error.to_string())
 }
 
-/// The leader for a partition with this error, if clients look for one. Both numbers are -1 if it is unknown.
+/// The leader to name in the response for a partition with the error `code`; `None` if that error has no
+/// leader hint. The leader's id and epoch are -1 if it is unknown.
 fn hinted_leader(
     hints: &mut LeaderHints<'_>,
     (topic_id, partition): TopicIdPartition,

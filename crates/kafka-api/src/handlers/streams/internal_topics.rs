@@ -71,7 +71,8 @@ impl InternalTopics {
         response
     }
 
-    /// Returns why this attempt failed, or one within the last `backoff`.
+    /// Creates `topics`, unless the group has an attempt in progress or one that failed within the last
+    /// `backoff`. Returns the reason for a failure, either of this attempt or of that earlier one.
     async fn attempt(
         &self,
         context: &RequestContext,

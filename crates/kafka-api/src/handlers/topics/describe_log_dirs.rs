@@ -55,7 +55,7 @@ type Contents = BTreeMap<String, BTreeMap<i32, DescribeLogDirsPartition>>;
 fn describe(plane: &DataPlane, request: DescribeLogDirsRequest) -> DescribeLogDirsResponse {
     let handles = match request.topics {
         None => plane.replicas.partitions(),
-        // Looks them up, so that a request for a few partitions is cheap on a broker with many.
+        // Look up each partition, so that a request for a few of them is cheap on a broker with many.
         Some(wanted) => {
             let (image, mut handles) = (plane.image(), Vec::new());
             for wanted in wanted {
@@ -71,7 +71,8 @@ fn describe(plane: &DataPlane, request: DescribeLogDirsRequest) -> DescribeLogDi
     let mut contents: HashMap<PathBuf, Contents> = HashMap::new();
     for handle in handles {
         let (topic, partition) = (handle.partition().topic.as_str(), handle.partition().partition.0);
-        // The copy first: after a switch in between, the replica's entry replaces it.
+        // Read the future replica of a move between directories first. If the move completes in between, the
+        // entry of the current replica then replaces it.
         if let Some(future) = plane.replicas.dir_moves().future_of(&handle) {
             let entry = DescribeLogDirsPartition {
                 partition_index: partition,

@@ -117,7 +117,8 @@ fn shortened(name: &str) -> String {
     name.chars().take(NAME_CHARS_MAX).collect()
 }
 
-/// The coordinator knows only the newest instance of a producer, so the log has the earlier ones.
+/// Logs the start of a transactional producer. The coordinator keeps only the newest instance, so an operator
+/// finds earlier ones only in the broker's log messages.
 fn log_instance(client: &ProducerClient, id: &str, producer: ProducerId) {
     tracing::info!(
         transactional_id = ?shortened(id), producer_id = producer.0,

@@ -115,7 +115,8 @@ async fn commit(
     let partition = offsets_partition(dependencies, &request.group_id).await?;
     let adds = context.version >= ADDS_SINCE;
     let producer = producer(request.producer_id, request.producer_epoch);
-    // For newer clients the marker's epoch does the same.
+    // The guard detects a marker that ends the transaction between its verification and the commit of the
+    // offsets. Newer clients need none, because the marker's higher epoch fences their commit.
     let guard = (!adds).then(|| dependencies.groups.verifications().begin(partition.partition, producer.id));
     let enrolment = Enrolment {
         id: request.transactional_id.as_str().into(),
@@ -139,7 +140,8 @@ async fn commit(
     let commit = GroupRequest::CommitTransactionalOffsets(caller(context), request);
     let queue = || Asked::new(&dependencies.groups, &group, commit);
     let asked = match guard {
-        // The marker may be a late copy of an earlier one, so the client is to try again.
+        // If a marker has arrived meanwhile, the client must retry: it may have been a late copy of an
+        // earlier transaction's marker.
         Some(guard) => guard.unless_ended(queue).ok_or(ErrorCode::CoordinatorLoadInProgress)?,
         None => queue(),
     };

@@ -59,7 +59,8 @@ struct Pass<'l> {
     start: Offset,
     end: Offset,
     now: Timestamp,
-    /// The time for deletions; [`Timestamp::NONE`], at which nothing has expired, if there is none.
+    /// The agreed time, by which tombstones and markers expire. While the nodes agree on no time it is
+    /// [`Timestamp::NONE`], at which nothing has expired.
     agreed: Timestamp,
 }
 
@@ -280,8 +281,8 @@ struct Rewrite<'a, 'l, 'r> {
 }
 
 impl<'l> Rewrite<'_, 'l, '_> {
-    /// The segment that replaces `old`; `None` if that is a single segment without changes, whose index has
-    /// all its gaps.
+    /// Writes the segment that replaces `old`. Returns `None` if `old` is a single segment that needs no
+    /// rewrite: no batch changes, and its offset index has an entry for every gap in its offsets.
     fn run(
         &mut self,
         old: &[Arc<Segment>],

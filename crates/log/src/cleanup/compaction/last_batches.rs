@@ -31,8 +31,8 @@ impl LastBatch {
     }
 }
 
-/// Adds to `active` the last batch in `segments` of each producer that has none there yet. Reads the segments
-/// from the newest on, until each has a batch with a sequence.
+/// Finds the last batch in `segments` of each producer in `active.without_batch`, and adds it to `active`.
+/// Reads the segments from the newest on, until each such producer has a batch with a sequence.
 pub(super) fn add_last_batches(
     active: &mut ActiveProducers,
     segments: &[Arc<Segment>],

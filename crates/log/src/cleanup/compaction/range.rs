@@ -81,8 +81,8 @@ impl Log {
             high_watermark = self.log_end_offset();
             last_stable_offset = high_watermark;
         }
-        // Read the exports after the bounds: an export that begins later includes everything below the
-        // bounds.
+        // An export is the read of a range for an upload to the object store. Read the exports after the
+        // bounds: an export that begins later includes everything below the bounds.
         let export_end = self.tiered.first_export_end();
         let segments = self.segments();
         let first_dirty_offset = self.first_dirty_offset();
@@ -106,7 +106,8 @@ impl Log {
             if end > high_watermark || config.min_compaction_lag_ms > 0 && is_newer(segment, too_young)? {
                 break;
             }
-            // A record that the export lacks must not replace one that it has yet to read.
+            // A record after the end of an export must not supersede one that the export has yet to read, or
+            // the upload would have neither.
             if export_end.is_some_and(|export_end| end > export_end) {
                 break;
             }
@@ -147,9 +148,9 @@ impl Log {
         }
     }
 
-    /// Makes the log start durable. A pass does not read the keys before it, and later ones take those
-    /// records for clean. If a crash lowered the log start, they would be visible again, and a value would
-    /// outlive its tombstone.
+    /// Makes the log start durable. A pass does not read the keys before the log start, and later passes
+    /// assume that those records are compacted. If a crash lowered the log start, the records would be
+    /// visible again, and a value would outlive its tombstone.
     pub(super) fn store_log_start(&self) -> Result<(), LogError> {
         self.dir.log_dir().update_offset(OffsetKind::LogStart, self.partition(), |stored| {
             // Read it under the checkpoint's lock, since a truncation may lower it.
@@ -158,8 +159,9 @@ impl Log {
         })
     }
 
-    /// Durably resets a checkpoint past the log end, as a crash in a restart of the log leaves it. Otherwise
-    /// it would count again once the log has grown, and the records before it would be taken for clean.
+    /// Durably resets the cleaner's checkpoint if it is past the log end, which a crash can cause while the
+    /// log is emptied to begin at another offset. Otherwise the checkpoint would be valid again once the log
+    /// has grown, and the records before it would count as compacted.
     pub(crate) fn reset_cleaned_offset_past_end(&self) -> Result<(), LogError> {
         let (start, end) = (self.log_start_offset(), self.log_end_offset());
         self.dir

@@ -62,7 +62,8 @@ pub(super) struct CleaningRules<'a> {
     /// Expired tombstones and markers may be removed below this offset.
     pub(super) removable_end: Offset,
     pub(super) now: Timestamp,
-    /// Tombstones stamped in this pass may be removed from this time on.
+    /// The delete horizon that this pass writes into batches with tombstones: they may be removed from this
+    /// time on.
     pub(super) horizon: Timestamp,
     pub(super) aborted: AbortedTransactions,
     pub(super) remaining: RemainingTransactions,

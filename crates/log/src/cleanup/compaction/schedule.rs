@@ -29,7 +29,7 @@ pub struct Uncleanable {
 
 /// The schedule that the cleaner threads share. Each thread gets its next log here, and reports the result.
 ///
-/// A log is due if its dirty ratio reaches `min.cleanable.dirty.ratio`, if it has an uncompacted record older
+/// A log is due if its dirty ratio exceeds `min.cleanable.dirty.ratio`, if it has an uncompacted record older
 /// than `max.compaction.lag.ms`, or if all tombstones that this process's last pass kept have expired or no
 /// longer wait for another replica. Without the last rule an idle log would keep its tombstones.
 #[derive(Debug, Default)]
@@ -152,7 +152,8 @@ impl LogState {
         self.dirty_bytes = with_held.dirty_bytes;
     }
 
-    /// How much a log needs a pass; `None` if it needs none, or cannot have one.
+    /// How much a log needs a pass: whether it exceeds `max.compaction.lag.ms`, and then its dirty ratio.
+    /// `None` if it needs none, is being compacted, or waits for its retry.
     fn urgency(&self, candidate: &Candidate<'_>, now: Timestamp) -> Option<(bool, f64)> {
         let Candidate { found, config, .. } = candidate;
         if self.is_under_way || self.failure.as_ref().is_some_and(|failure| failure.retry_at > now) {
@@ -164,7 +165,7 @@ impl LogState {
         let has_expired =
             is_past(self.horizon, 0) || self.first_retained.is_some_and(|first| first < found.removable_end);
         let is_dirty = is_overdue || ratio > config.min_cleanable_dirty_ratio;
-        // Only a pass shows that a failure is over.
+        // A log whose last pass failed is always due, because only a successful pass clears the failure.
         let is_due = is_dirty || has_expired || self.failure.is_some();
         is_due.then_some((is_overdue, ratio))
     }

@@ -51,7 +51,8 @@ impl SegmentFiles<'_> {
         {
             foreign.insert(last);
         }
-        // Nothing is stored about later segments, so among files of another log they cannot be trusted.
+        // Nothing is stored about segments from the recovery point on, so they cannot be checked. Once any
+        // file of another log is found, they count as foreign too.
         if !foreign.is_empty() && self.recovery_point > Offset::ZERO {
             let later = self.lengths.range(self.recovery_point..).filter(|(_, length)| **length > 0);
             foreign.extend(later.map(|(base, _)| *base));

@@ -52,7 +52,8 @@ impl LogFlusher<'_> {
         }
         let path = self.dir.file(SEGMENT_LIST_FILE);
         let mut stored = self.flush.segment_list.lock();
-        // The owner may be the only trace of the topic of a log that has lost its `partition.metadata`.
+        // Keep the listed owner, a checksum of the topic id and partition. If `partition.metadata` is lost,
+        // nothing else may show which topic the log belongs to.
         let listed_owner = stored.content.as_ref().and_then(|listed| listed.owner);
         let list = self.current_list(flushed_end).map(|list| SegmentList {
             owner: list.owner.or(listed_owner),
@@ -70,7 +71,8 @@ impl LogFlusher<'_> {
                 stored.content = Some(Box::new(list));
                 self.expect_list(&mut stored)?;
             }
-            // Retention must work on a full disk, and the old list would report its deletions as losses.
+            // Retention must work on a full disk. The old list would report the deleted segments as lost, so
+            // it is removed.
             Err(error) if error.is_full() => {
                 self.expect_no_list(&mut stored)?;
                 match self.dir.fs().remove_file(&path) {

@@ -18,7 +18,7 @@ pub trait KeyStores: Send + Sync + 'static {
     fn check(&self, listener: &str, dynamic: &BTreeMap<String, String>) -> Result<(), String>;
 }
 
-/// Passes every change that names no store.
+/// Checks that the key stores and trust stores which `change` sets can be loaded. Other changes always pass.
 pub(super) async fn check(
     stores: &Arc<dyn KeyStores>,
     cluster: &Cluster,

@@ -123,7 +123,7 @@ impl Look {
 }
 
 impl Found {
-    /// How much longer a request waits for more, which has `waited` of its `max_wait`. `None` if it is answered now.
+    /// How much longer a request waits for more records after it has `waited`. `None` if it is answered now.
     pub(super) fn wait_left(&self, max_wait: Duration, waited: Duration) -> Option<Duration> {
         let is_enough = self.bytes >= self.bytes_min;
         let limit = match self.store_wait {
@@ -132,7 +132,8 @@ impl Found {
             None => max_wait,
             Some(StoreWait { limit, has_failed: true }) if self.bytes > 0 => limit.min(max_wait),
             Some(_) if self.bytes > 0 => max_wait,
-            // Even a consumer that does not want to wait does, or it would ask again and again while the store is slow.
+            // A response without records waits for the store even beyond `max_wait`. Otherwise the consumer
+            // would ask again and again while the store is slow.
             Some(StoreWait { limit, has_failed: true }) => limit,
             Some(StoreWait { limit, has_failed: false }) => limit.max(max_wait),
         };

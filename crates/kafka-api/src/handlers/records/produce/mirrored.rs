@@ -66,7 +66,7 @@ fn append_all(plane: &DataPlane, request: ProduceRequest) -> Vec<TopicAppends> {
         if acks != -1 {
             return Err(ErrorCode::InvalidRequiredAcks);
         }
-        // A partition that is named twice finds no field the second time.
+        // The entry is removed, so that a partition that is named twice is rejected the second time.
         let (source, field) = fields.remove(&(id, data.index)).ok_or(ErrorCode::InvalidRequest)?;
         let partition = plane.partition(&*DataPlane::topic(&image, &TopicKey::Id(id))?, data.index)?;
         let MirrorPartitionData { expected_end, source_start, source_end, failure, .. } = field;

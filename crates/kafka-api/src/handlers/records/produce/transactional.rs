@@ -67,7 +67,8 @@ impl Job {
                         let producer = Producer { id: header.producer_id(), epoch };
                         by_producer.entry(producer).or_default().push(Question { key, at, guard });
                     }
-                    // The append refuses the batch again, and then says why.
+                    // The batch is admitted only so that the append refuses it, with a message for the
+                    // client.
                     Err(AppendFailure::Refused(MirrorRefusal::ForeignProducerId(_))) => {
                         self.admissions.0.insert(key, Ok(AppendOrigin::Transaction(None)));
                     }

@@ -28,7 +28,7 @@ pub(super) struct Unchecked {
     pub(super) sequenced: Option<Sequenced>,
 }
 
-/// Whether a batch is held, and what it needs. A need for a thread comes first.
+/// What the held batches need; `None` if no batch is held. If their needs differ, `Need::Thread` is returned.
 pub(super) fn need_of(written: &[TopicAppends]) -> Option<Need> {
     let appends = written.iter().flat_map(|topic| &topic.partitions);
     let needs = appends.filter_map(|(_, append)| match append {
@@ -41,7 +41,8 @@ pub(super) fn need_of(written: &[TopicAppends]) -> Option<Need> {
 impl Job {
     /// Appends, rejects or holds a batch, without blocking.
     pub(super) fn append_validated(&self, batch: Unchecked) -> PartitionAppend {
-        // A follower does not look at the records. It must not try to append them, since it may lead by then.
+        // A follower rejects the batch here, without validating it. If it left that to the append, it might
+        // have become the leader by then, and would append unchecked records.
         if !batch.admitted.partition.role().is_leader {
             return PartitionAppend::Rejected(ErrorCode::NotLeaderOrFollower.into());
         }

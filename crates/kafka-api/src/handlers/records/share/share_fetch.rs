@@ -4,9 +4,9 @@
 //! the new records do not occupy the window during the write. The wait for records ends with the session, or with its
 //! next request.
 //!
-//! A response has the partitions that its request names, and those of the session that have records or an error. Its
-//! records are not copied: they are slices of the log files. Only with a delay or a limit on a member's locks,
-//! the few acquired records of a batch are.
+//! A response has the partitions that its request names, and those of the session that have records or an
+//! error. Its records are not copied: they are slices of the log files. Only if the group has a delay or a
+//! limit on a member's locks may the few acquired records of a batch be copied.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
