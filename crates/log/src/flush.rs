@@ -138,7 +138,7 @@ impl LogFlusher<'_> {
         };
         self.dir.log_dir().check()?;
         self.flush.lock().sealed.splice(..0, postponed);
-        // After a roll or for a checkpoint.
+        // Update the segment list only after a roll or for a checkpoint.
         if !work.sealed.is_empty() || !work.snapshots.is_empty() {
             self.put_segment_list(end, Offset::ZERO)?;
         }
@@ -159,7 +159,7 @@ impl LogFlusher<'_> {
         let limits = *self.flush.journal.read().as_ref()?.limits();
         let unflushed = self.flush.lock();
         let active = self.active_segment();
-        // Read the size while no roll can be recorded, so that it covers no batch that needs one.
+        // Read the size under the lock that a roll takes, so that a concurrent roll cannot be missed.
         let size = active.size();
         // The name of the segment's file is durable once one of its records is.
         let has_durable_name = self.flushed_end_offset() > active.base_offset();

@@ -54,7 +54,7 @@ pub struct Log {
     pub(crate) flush: FlushState,
     /// After a move, the queues of the new directory. Other flushers pass the log on to them.
     pub(crate) moved_queues: Mutex<Option<Arc<Queues<Self>>>>,
-    /// Segments are removed only if they are below the log start.
+    /// Whether retention is off. Segments are then removed only if they are below the log start.
     keeps_all: AtomicBool,
     /// Compaction and repair hold this lock, because they write files of the same names. Its value is the
     /// offset for which the last repair found no copy.

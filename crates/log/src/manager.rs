@@ -43,7 +43,8 @@ pub use housekeeping::Deleted;
 use housekeeping::Schedule;
 use strays::Strays;
 
-/// In a directory with more logs, the files that only Kafka needs would delay the shutdown.
+/// A shutdown writes the files that only Kafka needs if the directory has at most this many logs. With more
+/// logs, that would take too long.
 const COMPLETED_LOGS_MAX: usize = 10_000;
 
 /// The settings of a [`LogManager`].
@@ -112,7 +113,7 @@ pub struct LogManager {
     deleted: Mutex<Vec<DeletedDir>>,
     strays: Mutex<Strays>,
     trash: Mutex<trash::TrashedLogs>,
-    /// The moves that the start has found, until they are taken.
+    /// The interrupted moves that were found at the start, until `take_interrupted_moves` takes them.
     interrupted: Mutex<Vec<LogMove>>,
 }
 
@@ -136,8 +137,8 @@ struct ManagedDir {
     /// Partitions that are being switched to or from this directory, or come back from the trash. Their
     /// checkpoint entries are kept, since a crash may leave their logs here.
     switching: Mutex<BTreeSet<TopicPartition>>,
-    /// The recovery points are lost, and at least one log could not be given a new one. None is written, so
-    /// that the next start finds them lost, too.
+    /// The file of recovery points is lost, and at least one log could not be given a new point. The file is
+    /// then not written, so that the next start finds the points lost, too.
     points_lost: bool,
     /// Held as long as the manager exists.
     _lock: Lock,
@@ -287,8 +288,8 @@ impl LogManager {
             let path = managed.dir.path().join(partition.to_string());
             let is_occupied = match managed.dir.check() {
                 _ if managed.unopened.contains(partition) => true,
-                // The call may hang. As in a failed directory, only the remains of an interrupted creation
-                // are missed.
+                // Listing a hung or slow disk may block, so it is skipped like a failed one. That misses only
+                // the remains of an interrupted creation.
                 Ok(()) if managed.dir.is_avoided() && self.dirs.len() > 1 => false,
                 Ok(()) => match self.fs.list(&path) {
                     Err(e) if e.kind() == io::ErrorKind::NotFound => false,
@@ -347,7 +348,7 @@ impl LogManager {
         for log in &logs {
             let released = log.release();
             if released.is_ok() && logs.len() <= COMPLETED_LOGS_MAX {
-                // The next start does without them, and removes a torn snapshot.
+                // An error is ignored: the next start does not need these files, and removes a torn snapshot.
                 _ = maintenance::write_optional_files(log);
             }
             result = result.and(released);
@@ -376,7 +377,7 @@ impl LogManager {
         let mut result = Ok(());
         for managed in &self.dirs {
             let mut known = managed.siblings();
-            // The identity of a single directory is the broker's.
+            // A single directory needs no list: if it is replaced, the broker registers with another id.
             let is_alone = self.options.dirs.len() == 1 && known.0.is_empty();
             if is_alone || *known == all {
                 continue;

@@ -252,7 +252,8 @@ impl Producers {
             let (epoch, current) = (marker.coordinator_epoch.0, entry.coordinator_epoch.0);
             return Err(ProducerError::CoordinatorFenced { epoch, current });
         }
-        // The marker of the transaction before this one, sent again.
+        // If each transaction has a new epoch, a marker with the epoch of the open transaction is that of the
+        // previous transaction, sent again.
         let is_open = entry.txn_first_offset.is_some();
         if bumps_epoch && batch.producer_epoch() == entry.epoch && is_open {
             let epoch = batch.producer_epoch();
@@ -335,7 +336,7 @@ impl Producers {
     pub(crate) fn expire(&mut self, time: DeletionTime, expiration_ms: i64) -> ForgottenProducers {
         let evicted = std::mem::take(&mut self.evicted);
         let before = self.entries.len();
-        // Without an agreed time, the wall time may be too early as well.
+        // Without an agreed time no producer expires or is marked as idle: this node's clock may be behind.
         let Some(agreed) = time.agreed else { return ForgottenProducers { expired: 0, evicted } };
         self.entries.retain(|_, entry| {
             let mut idle_since = *entry.idle_since.get_or_insert(time.wall.max(agreed));
@@ -396,7 +397,8 @@ impl Producers {
         self.entries.insert(producer_id, Box::new(entry));
     }
 
-    /// An empty state to take the place of this one, in which its guards are invalid.
+    /// An empty state to replace this one. The `TransactionGuard`s that this one has issued are invalid in
+    /// it.
     pub(crate) fn cleared(&self) -> Self {
         let mut verifications = self.verifications.clone();
         verifications.clear();

@@ -16,8 +16,9 @@
 //! it are not opened.
 //!
 //! **Torn tail or damage?** After a power cut, unflushed bytes may have any content. Such a *torn tail* is
-//! truncated, since it was never acknowledged. Damage below the flush point affects acknowledged records. It
-//! is reported as a [`DamagedRange`], nothing is truncated, and the offsets are never reused.
+//! truncated, since it was never acknowledged. Damage below the *flush point*, the stored recovery point,
+//! affects acknowledged records. It is reported as a [`DamagedRange`], nothing is truncated, and the offsets
+//! are never reused.
 
 use std::sync::Arc;
 
@@ -177,7 +178,8 @@ impl Log {
         if !start.is_recorded_in(&listing.local_starts) {
             log.rewrite_local_start()?;
         }
-        // A last batch that is newer than the stored epochs was reported as damage.
+        // The stored epochs may be wrong, and not the batch that contradicts them. A last batch with a newer
+        // epoch than the stored ones was reported as damage, so the last damaged range is checked too.
         if let Some(offset) = tail.foreign_batch.or(report.damage.last().map(|range| range.start)) {
             log.check_stored_epochs(offset)?;
         }
@@ -236,7 +238,7 @@ fn list_files(
 ) -> Result<(Listing, FoundList, FoundStart), LogError> {
     let mut listing = names::pass(dir, report)?;
     let mut list = match listing.has_segment_list.then(|| SegmentList::read(dir.fs(), &dir.path())) {
-        // It is written again from the files.
+        // A missing or damaged list is written again from the segments.
         None | Some(Err(LogError::Damaged { .. })) => None,
         Some(read) => read?,
     };

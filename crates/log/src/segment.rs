@@ -452,16 +452,16 @@ impl Segment {
         self.txns.spill()
     }
 
-    /// The same for the active segment, which needs no index files before its first entries: recovery reads
-    /// it anyway.
+    /// Like `spill_indexes`, but creates no file for an offset or time index without entries. The active
+    /// segment needs none, since recovery reads it anyway.
     pub(crate) fn spill_used_indexes(&self) -> Result<(), StorageError> {
         self.offsets.spill_if_used()?;
         self.times.spill_if_used()?;
         self.txns.spill()
     }
 
-    /// The same, and creates the offset index, which costs no sync: Kafka reports a segment without one as
-    /// damaged. Returns the number of its entries.
+    /// Like `spill_used_indexes`, but always creates the offset index, because Kafka reports a segment
+    /// without one as damaged. That costs no sync. Returns the number of entries in the offset index.
     pub(crate) fn spill_for_checkpoint(&self) -> Result<u32, StorageError> {
         self.offsets.spill()?;
         self.times.spill_if_used()?;

@@ -1,7 +1,8 @@
 //! The time by which a node deletes (`deletes-by-agreed-time`).
 //!
 //! Brokers report their clocks in heartbeats, and the active controller responds with a [`ClockVerdict`].
-//! Each node carries the last verdict forward on its uptime, so a jump of its own clock changes nothing.
+//! Each node adds the uptime since the last verdict to that verdict's time, so a jump of its own clock
+//! changes nothing.
 //!
 //! | verdict | deletions use | records are stamped with |
 //! | --- | --- | --- |
@@ -29,7 +30,8 @@ const CURRENT_MS: i64 = 60_000;
 /// The result of comparing the clocks of a cluster's nodes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ClockVerdict {
-    /// Most clocks, at least two, and those of most registered brokers agree. This is the earliest of them.
+    /// A majority of the clocks agrees. It has at least two clocks, and includes those of most registered
+    /// brokers. The time is that of the earliest of them.
     Agreed(Timestamp),
     /// The cluster has no other clock than this one.
     Alone(Timestamp),
@@ -87,7 +89,8 @@ pub struct AgreedClock {
     last_write: Option<Timestamp>,
 }
 
-/// The wall times at an uptime of zero. They differ only while a jump is held.
+/// The agreed time minus the node's uptime: `latest` from the last verdict, and `settled` from the last one
+/// that counts. They differ only while a jump has not lasted for `JUMP_HOLD_MS`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Origins {
     settled: Timestamp,

@@ -25,7 +25,7 @@ use crate::{
 /// The most bytes that one encoded batch may have, 16 MiB: some 100,000 changes of partitions.
 pub const BATCH_BYTES_MAX: usize = 16 << 20;
 
-/// The first version of every type, and of most the only one.
+/// The first version of every record type. Most types have no other.
 const VERSION_1: u32 = 1;
 
 /// For partitions with the epoch of an unclean election. Written only in that case, which `control` allows

@@ -14,7 +14,8 @@ use crate::{
     PartitionRegistration, ReplayError, ReplicasOffline,
 };
 
-/// An image, the records applied to it, and what they changed.
+/// One *step* from an image to a later one: the base image, the result of applying records to it, and what
+/// they changed.
 ///
 /// The new image is updated with each record, so that a decision with several steps sees the result of the
 /// previous ones. A rejected record leaves the delta unchanged.

@@ -47,8 +47,9 @@ pub struct PlannerMarks {
 /// - a leader is in the ISR, and a partition without ISR has no leader;
 /// - epochs are not negative.
 ///
-/// The second half of `valid-replica-sets` (no ELR beside a full ISR) and `last-known-elr-kept` need
-/// `min.insync.replicas`: `control` asserts them.
+/// Two more rules depend on `min.insync.replicas`, so `control` asserts them: the ELR and the last known ELR
+/// are empty while the ISR has its minimum size (`valid-replica-sets`), and a partition without ISR and ELR
+/// has a last known ELR (`last-known-elr-kept`).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PartitionRegistration {
     /// All replicas; the first is the preferred leader.
@@ -187,6 +188,8 @@ impl PartitionRegistration {
         for (set, members) in sets {
             self.check_set(set, members)?;
         }
+        // These pairs of `sets` must be disjoint: any two of ISR, ELR and last known ELR, and adding and
+        // removing.
         for (first, second) in [(1, 2), (1, 3), (2, 3), (4, 5)] {
             let ((first, a), (second, b)) = (sets[first], sets[second]);
             if let Some(&broker) = a.iter().find(|broker| b.contains(broker)) {

@@ -128,7 +128,8 @@ impl<K: Ord + Clone, V: Clone> PersistentMap<K, V> {
             Err(gap) => {
                 chunk.insert(gap, (key, value));
                 if chunk.len() > CHUNK_ENTRIES_MAX {
-                    // Keys that arrive in order leave full chunks behind.
+                    // Split after a full chunk if the new key is the last, so that ascending keys fill
+                    // chunks.
                     let split =
                         if gap + 1 == chunk.len() { CHUNK_ENTRIES_MAX } else { CHUNK_ENTRIES_MAX / 2 };
                     let upper = chunk.split_off(split);

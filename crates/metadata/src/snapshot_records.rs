@@ -8,7 +8,7 @@ pub fn snapshot_records(image: &MetadataImage) -> impl Iterator<Item = MetadataR
     let features =
         features.map(|(name, level)| MetadataRecord::FeatureLevelSet { name: name.to_owned(), level });
     let brokers = image.cluster.brokers().map(|b| MetadataRecord::BrokerRegistered(b.as_ref().clone()));
-    // The trash comes first, since its topics need their names for a moment.
+    // The trash comes first: its topics are created and then deleted, while no live topic has their names.
     let trash = image.trash.topics().flat_map(|trashed| trashed.records());
     let topics = trash.chain(image.topics.topics().flat_map(|topic| topic_records(topic)));
     let configs = image.configs.resources().flat_map(|(resource, settings)| {

@@ -5,8 +5,8 @@ use klamm_types::{TopicId, mutant};
 
 use crate::{HistoryImage, HistoryPosition, MetadataDelta, MetadataImage};
 
-/// The logs in the trash give way while less than this many thousandths of their disk are free. The alert
-/// about a filling disk begins at 100.
+/// Logs in the trash are deleted while less than this many thousandths of their disk are free. The alert
+/// about a filling disk begins at 100 thousandths.
 const FREE_PER_MILLE_MIN: u64 = 150;
 
 /// What becomes of a broker's logs of a deleted topic.
@@ -62,7 +62,7 @@ fn descends_from(history: &HistoryImage, position: HistoryPosition) -> bool {
         && later.all(|timeline| timeline.restored_at.is_none())
 }
 
-/// How many of the `trash_bytes` on a disk must go, so that the disk keeps its distance from its alarm.
+/// How many of the `trash_bytes` on a disk must be deleted, so that `FREE_PER_MILLE_MIN` of it are free.
 ///
 /// A remainder that is tiny beside the disk and its free space stays. Deleting it would not help, and a disk
 /// that other programs have filled would have no trash at all.

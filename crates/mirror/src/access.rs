@@ -32,8 +32,9 @@ impl AccessCopier {
         Self { source_cluster, acls: Acls::new(), quotas: Quotas::new() }
     }
 
-    /// Returns the catalog if the source is still the cluster to follow. It is read after the source's rules,
-    /// since a source may return empty, and an earlier catalog would not show that, nor a failover meanwhile.
+    /// Returns the catalog if the source is still the cluster to follow. Call this after reading the source's
+    /// ACLs or quotas: an earlier catalog would not show that the source has lost all its data meanwhile, or
+    /// that the mirror has been stopped.
     async fn followed(&self, mirror: &Mirror) -> Result<Option<Catalog>, MirrorError> {
         let catalog = Catalog::read(mirror).await?;
         let is_same = catalog.source_cluster == self.source_cluster;
@@ -46,8 +47,8 @@ impl AccessCopier {
             return Ok(());
         }
         let Some(catalog) = self.followed(mirror).await? else { return Ok(()) };
-        // Operators take the producers' rights at the source once they have moved. Such a change waits,
-        // in case the stop was a rehearsal.
+        // The ACLs of topics whose mirror is stopped are left as they are. Operators revoke the producers'
+        // rights at the source once those have moved, and that must not be copied.
         let stopped = catalog.pairs.iter().filter(|pair| pair.copy.is_some() && !pair.is_live());
         let stopped: Vec<&str> = stopped.map(|pair| pair.name.as_str()).collect();
         acls.retain(|acl, ()| !covers_any(acl, &stopped));

@@ -23,7 +23,7 @@ pub(crate) struct SourceTopic {
     pub(crate) replica_count: usize,
     /// `delete.retention.ms` of a compacted topic.
     pub(crate) tombstones_kept: Option<Duration>,
-    /// The id of the cluster that it mirrors itself, unless that mirror is stopped.
+    /// The id of the cluster from which the source in turn mirrors this topic, unless that mirror is stopped.
     pub(crate) mirrored_cluster: Option<String>,
 }
 
@@ -70,15 +70,16 @@ impl<'a> Origin<'a> {
         }
     }
 
-    /// A source gives its topics ids when it is upgraded, so a copy without one accepts any.
+    /// Whether the copy was made of the source's topic with this id. A copy that has recorded no id accepts
+    /// any, because an old source gives its topics ids when it is upgraded.
     fn is_topic(&self, id: Uuid) -> bool {
         self.topic_id == id.to_string() || self.topic_id == Uuid::ZERO.to_string()
     }
 }
 
 impl Pair {
-    /// `clusters` has the ids of the source and of this cluster. Returns `None` for the copy of another
-    /// source.
+    /// The first parameter has the ids of the source and of this cluster. Returns `None` if the source lacks
+    /// the topic and this cluster has no copy of it from that source.
     pub(crate) fn new(
         (source_cluster, target_cluster): (&str, &str),
         name: TopicName,
@@ -110,7 +111,7 @@ impl Pair {
         let source = source.filter(|_| problem.is_none());
         let problem = match (copy.state, problem) {
             (MirrorState::Stopped, Some(Problem::Recreated)) => Some(Problem::OtherTopic),
-            // That is how a move ends.
+            // Deleting the source's topic after the stop is the normal end of a migration.
             (MirrorState::Stopped, _) => None,
             (_, problem) => problem,
         };

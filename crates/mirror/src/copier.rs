@@ -1,8 +1,9 @@
 //! The state machine that copies records: it decides what to survey, fetch and append next. It has no I/O and
-//! no clock.
+//! no clock. A *survey* compares a partition of the source with its copy, to find where copying continues.
 //!
-//! Each broker of the source has one fetch pending. The next fetch leaves while the appends of the last
-//! response are still in flight; each append names the end that it expects, so none can follow a failed one.
+//! Each broker of the source has a *lane*: a fetch session with one fetch pending. The next fetch leaves
+//! while the appends of the last response are still in flight; each append names the end that it expects, so
+//! none can follow a failed one.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -33,12 +34,12 @@ const RESPONSE_BYTES: std::ops::RangeInclusive<usize> = 1 << 20..=4 << 20;
 const RESPONSE_BYTES_OF_ALL_LANES: usize = 16 << 20;
 const PARTITIONS_PER_SURVEY: usize = 4_000;
 const SURVEYS_MAX: usize = 4;
-/// A new member of a lane waits at most this long for the pending fetch.
+/// The longest wait of a fetch. A partition that joins a lane waits this long for the pending fetch to end.
 const FETCH_WAIT_MS: i32 = 500;
 /// The pause of a partition whose mirror is being stopped. The stop may still be taken back.
 const STOPPING_PAUSE_MS: i64 = 1_000;
 
-/// Work for the service, which returns each result to the method of the same name.
+/// Work for the caller. It passes the results to `on_surveyed`, `on_fetched` and `on_appended`.
 #[derive(Debug)]
 pub(crate) enum Job {
     Survey(Survey),
@@ -68,7 +69,7 @@ pub(crate) struct Fetch {
 pub(crate) struct Append {
     pub(crate) leader: BrokerId,
     pub(crate) appends: Vec<MirrorAppend>,
-    /// The attempt and the number of records of each.
+    /// For each of `appends`: the number of its partition's last survey, and its number of records.
     details: Vec<(u64, u64)>,
     /// The lane whose memory the records take.
     lane: Option<BrokerId>,
@@ -194,7 +195,8 @@ impl Copier {
         let response = match response {
             Ok(response) => response,
             Err(error) => {
-                // Even a lost session means that the broker may have been restarted with other records.
+                // Even after a mere loss of the session, all partitions of the lane are surveyed again: the
+                // broker may have been restarted with other records.
                 lane.on_error();
                 for at in lane.members().clone() {
                     self.retry(now, &at, Some(MirrorError::Source(error.clone())));
@@ -388,8 +390,8 @@ impl Copier {
         }
     }
 
-    /// Surveys a partition again after a pause. Its first error is no news, since leaders change all the
-    /// time.
+    /// Surveys a partition again after a pause. Only a repeated error causes a warning, since leaders change
+    /// all the time.
     fn retry(&mut self, now: Timestamp, at: &TopicPartition, error: Option<MirrorError>) {
         const PAUSE_OF_LASTING_ERROR_MS: i64 = 1_500;
         let Some(partition) = self.partitions.get_mut(at) else { return };

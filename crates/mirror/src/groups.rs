@@ -27,8 +27,8 @@ pub struct GroupOffset {
 }
 
 impl GroupOffset {
-    /// Says what to do if the group is ahead of the source. Nothing tells a rehearsal here or a rewind there
-    /// from a group that has moved and pauses.
+    /// Says what to do if the group is ahead of the source. It is only a warning: a trial run here or a reset
+    /// at the source looks the same as a group that has moved here and is pausing.
     pub fn warning(&self) -> Option<String> {
         let Self { group, partition, source_offset, .. } = self;
         let offset = self.offset.filter(|offset| offset > source_offset && !self.has_members)?;
@@ -206,7 +206,8 @@ fn to_commit(source: Offsets, here: &Offsets, ends: &BTreeMap<TopicPartition, Of
     commits.collect()
 }
 
-/// A topic of `ends` that the group's members read. While they have no assignment, its offsets tell that.
+/// A topic of `ends` that the group's members read. While they have no stable assignment, the group's
+/// committed `offsets` stand in for it.
 fn topic_in_use(
     group: &GroupDescription,
     offsets: &Offsets,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-/// The rate and the time left are those of this last period.
+/// The rate and the time left are computed from the totals of this recent period.
 const PACE_WINDOW: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

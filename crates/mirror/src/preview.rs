@@ -32,7 +32,8 @@ impl Items {
         self.0.push(PreviewItem { kind, name: name.to_string(), obstacle });
     }
 
-    /// Adds a list whose items share their fate, or one item that says why it is unknown.
+    /// Adds an item with the same `obstacle` for each of `names`, or one item that says why they cannot be
+    /// listed.
     fn add_all(
         &mut self,
         kind: &'static str,

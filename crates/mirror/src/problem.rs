@@ -4,7 +4,8 @@ use std::fmt;
 
 use klamm_types::Offset;
 
-/// A copy may be the only place that has some records, so no advice deletes it without this.
+/// The advice for replacing a copy. It begins with saving records, because the copy may be the only place
+/// that has them.
 pub(crate) const REPLACE: &str =
     "save the records that only this cluster has, and then delete the topic here";
 const KEEP: &str = "keep the copy with `klamm mirror stop --force`";
@@ -41,7 +42,8 @@ pub enum Problem {
         from: Offset,
         /// The first offset of the transactions that were open at `from`, and that this cluster has aborted.
         aborted_from: Option<Offset>,
-        /// Whether the source has an open transaction, behind which a reader of committed records gets none.
+        /// Whether the source has an open transaction, which hides later records from `read_committed`
+        /// consumers.
         is_open: bool,
     },
     /// The copy is stopped, and has lost the records by which it could be compared with the source.

@@ -120,8 +120,8 @@ fn on_event(copier: &mut Copier, now: Timestamp, event: Event, notes: &Notes<'_>
         Event::Surveyed(job, results) => copier.on_surveyed(now, job, results),
         Event::Fetched(broker, response) => copier.on_fetched(now, broker, response),
         Event::Appended(job, outcomes) => copier.on_appended(now, job, outcomes),
-        // A stopped copy differs from the source by right. So a failure is shown only after the leader has
-        // named its state.
+        // A stopped copy may differ from its source. So a failure is shown only once the leader has responded
+        // with a state in which the mirror is still copied.
         Event::Reported(reports) => {
             for (sent, outcome) in reports {
                 let (code, reason) =
@@ -152,13 +152,14 @@ impl Pipes {
     }
 }
 
-/// A broker may come back at another address.
+/// Returns `result`. After a failed connection it first refreshes the metadata, since the broker may have
+/// come back at another address.
 async fn refreshed_after_error<T>(
     cluster: &Cluster,
     result: Result<T, ClientError>,
 ) -> Result<T, ClientError> {
     if matches!(result, Err(ClientError::Connect { .. })) {
-        // The next error leads here again.
+        // If the refresh fails, the next failed connection repeats it.
         let _ = cluster.metadata(Some(&[])).await;
     }
     result

@@ -3,10 +3,11 @@
 use klamm_client::{AclBinding, QuotaEntity};
 use regex_lite::Regex;
 
-/// These depend on the brokers of a cluster, and not on what a topic holds.
+/// The settings that are excluded by default. They depend on a cluster's brokers, not on a topic's records.
 const SETTINGS_OF_THE_SOURCE: &str =
     "min.insync.replicas,unclean.leader.election.enable,.*.throttled.replicas";
-/// The fields of a rule for ACLs, and whether their case matters.
+/// Whether case matters in each field of a rule for ACLs: resource type, name, operation, permission and
+/// principal.
 const ACL_FIELDS: [bool; 5] = [false, true, false, false, true];
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -119,7 +120,8 @@ impl Filter {
 }
 
 impl Rules {
-    /// Commas separate rules, and semicolons the fields of a rule.
+    /// Commas separate rules, and semicolons the fields of a rule. `fields` says for each field whether its
+    /// case matters.
     fn parse(key: &str, text: &str, fields: &[bool]) -> Result<Self, PatternError> {
         let field = |(pattern, has_case): (&str, &bool)| {
             let pattern = pattern.trim();

@@ -37,10 +37,10 @@ pub struct StopOptions<'a> {
     pub quiet_period: Duration,
     /// How long to wait for obstacles to go.
     pub limit: Duration,
-    /// Gets the obstacle after each look.
+    /// Is called with the obstacle after each check of the clusters that finds one.
     pub on_wait: &'a dyn Fn(&Obstacle),
     pub say: &'a dyn Fn(&str),
-    /// With this it ends before the first change of a state. It still copies offsets, as `run` does.
+    /// Whether to return before the first change of a mirror's state. Offsets are still copied, as by `run`.
     pub is_dry_run: bool,
 }
 
@@ -71,7 +71,8 @@ impl Mirror {
             }
             let switched = self.switch(&names, options).await;
             if switched.is_err() && !options.is_dry_run {
-                // Topics that are ahead refuse this. If it fails, the next stop goes on from `stopping`.
+                // Resume mirroring. Topics that are past `stopping` refuse this. If it fails, the next stop
+                // goes on from `stopping`.
                 let _ = self.copies().set_state(&names, MirrorState::Mirroring).await;
             }
             self.compare_stopped(&switched?).await.map_err(StopError::Unchecked)

@@ -124,8 +124,8 @@ async fn compare_kept(
     results
 }
 
-/// A log has a batch just below its end, unless compaction has removed it. So a missing one is still being
-/// loaded.
+/// Fails with a retriable error if the copy's or the source's header is missing. Without compaction a log has
+/// a batch just below its end, so a missing one is still being loaded.
 fn complete((copied, original): Headers, is_compacted: bool) -> Result<Headers, MirrorError> {
     let missing = || api_error(ErrorCode::OffsetNotAvailable, "the last copied batch cannot be read yet");
     match (copied, original) {
@@ -164,7 +164,7 @@ pub(crate) async fn bounds(cluster: &Cluster, partitions: &[TopicPartition]) -> 
     let mut leaders = peek::leaders(cluster, partitions).await;
     let led: Vec<_> = leaders.iter().filter(|(_, leader)| leader.is_ok()).map(|(at, _)| at.clone()).collect();
     let mut starts = peek::offsets(cluster, &led, OffsetSpec::Earliest, Isolation::ReadUncommitted).await;
-    // A leader that does not respond shall delay the others only once.
+    // Skip the partitions that have failed, so that a leader that does not respond causes only one timeout.
     let led: Vec<_> = starts.iter().filter(|(_, start)| start.is_ok()).map(|(at, _)| at.clone()).collect();
     let mut ends = peek::ends(cluster, &led).await;
     let mut found = |at: &TopicPartition| -> Result<_, ClientError> {

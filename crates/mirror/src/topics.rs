@@ -13,7 +13,7 @@ use crate::mirror::{Mirror, MirrorError, now};
 use crate::notes::Notes;
 use crate::settings::{self, Settings};
 
-/// A request creates at most this many topics, and ends with the topic that reaches this many partitions.
+/// The most topics in one request. A request also ends with the topic that reaches `CREATED_PARTITIONS_MAX`.
 const CREATED_TOPICS_MAX: usize = 100;
 const CREATED_PARTITIONS_MAX: usize = 1_000;
 /// The controller refuses a request for 10,000 partitions, so a larger copy grows by this many in each round.

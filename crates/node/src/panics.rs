@@ -6,10 +6,10 @@ use klamm_broker::supervision::report_panic;
 pub(crate) const CONTROL_THREAD: &str = "klamm-control";
 pub(crate) const DATA_THREAD: &str = "klamm-data";
 
-/// The starts of the names of the threads that outlive a panic. On those of the runtimes it ends one task,
-/// see [`essential`](klamm_broker::supervision::essential). A flush takes its log directory out of service,
-/// and a write its partition. The cleaner marks its log as uncleanable. In the schema registry it fails one
-/// request, and in the object store one call.
+/// The name prefixes of the threads on which a panic does not stop the node. On a runtime's thread, a panic
+/// ends one task, see [`essential`](klamm_broker::supervision::essential). In a flush it takes the log
+/// directory out of service, and in a write the partition. In the cleaner it marks the log as uncleanable. In
+/// the schema registry it fails one request, and in the object store one call.
 const SURVIVORS: [&str; 7] = [
     CONTROL_THREAD,
     DATA_THREAD,

@@ -455,7 +455,7 @@ impl Node {
         }
     }
 
-    /// A node that does not serve has nothing to wait for.
+    /// Waits until the controller allows this node to stop. A node that does not serve returns at once.
     async fn wait_until_may_stop(
         &self,
         broker: Option<&BrokerRole>,
@@ -506,7 +506,7 @@ impl Node {
             let time =
                 if controlled { deadline.remaining().saturating_sub(AFTER_HANDOVER) } else { Duration::ZERO };
             let handover = Deadline::after(time);
-            // On the runtime of its parts: what they spawn while they end must outlive this call.
+            // Shut down on the data runtime, because the tasks that the broker spawns must outlive this call.
             let stopping = tasks::spawn_on(&self.runtimes.data, Box::pin(broker.shut_down(handover)));
             if let Err(error) = stopping.await {
                 tracing::error!(

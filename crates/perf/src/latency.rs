@@ -22,7 +22,7 @@ use crate::sender::{Sender, acks};
 const UNREAD_MAX: usize = 1 << 16;
 /// How long the last records may take to be read, after all are acknowledged.
 const LAST_WAIT: Duration = Duration::from_secs(10);
-/// The least value: a record carries its number.
+/// The smallest size of a value in bytes, since it holds the number of its batch.
 const VALUE_MIN: usize = 8;
 /// The number in records that are not the first of their batch.
 const UNNUMBERED: u64 = u64::MAX;
@@ -135,7 +135,7 @@ fn numbered(index: u64, size: usize, batch_size: usize, now: Timestamp) -> Resul
 /// Reads what is being written.
 struct Tail {
     consumer: Consumer,
-    /// How many records come with each number.
+    /// How many records each numbered batch has.
     batch_records: u64,
     due: mpsc::Receiver<Due>,
     /// The due times of records that have not been read yet.

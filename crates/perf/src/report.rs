@@ -11,7 +11,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 /// Longer times are counted as this one.
 const MICROS_MAX: u64 = 3_600_000_000;
 
-/// Latencies in microseconds, with three digits.
+/// Latencies in microseconds, with three significant digits.
 #[derive(Clone)]
 pub(crate) struct Latencies(Histogram<u64>);
 

@@ -19,7 +19,7 @@ pub enum DecodeError {
         /// Where the value begins.
         at: usize,
         needed: usize,
-        /// What there is.
+        /// How many bytes are left.
         remaining: usize,
     },
     /// A length below -1; -1 alone means null.
@@ -44,7 +44,7 @@ pub enum DecodeError {
         count: usize,
         /// The least length of one element in this version; 0 for a structure without fields.
         len_min: usize,
-        /// What there is.
+        /// How many bytes are left.
         remaining: usize,
     },
     /// The message would need more memory, or more array elements, than its budget allows.
@@ -80,7 +80,7 @@ pub enum DecodeError {
     /// Too many tagged fields that this build does not know.
     #[error("more than {max} unknown tagged fields at {at}")]
     TooManyTaggedFields {
-        /// Where the first superfluous one stands.
+        /// Where the first field beyond the limit begins.
         at: usize,
         /// How many are skipped at most.
         max: usize,

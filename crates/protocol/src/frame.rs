@@ -3,9 +3,9 @@
 use bytes::{Bytes, BytesMut};
 
 const PREFIX_LEN: usize = 4;
-/// A correlation id: no response is shorter.
+/// The shortest body of a response: its correlation id.
 const BODY_LEN_MIN: usize = 4;
-/// What a waiting connection is granted before anything has arrived.
+/// The least free room in the buffer for a read, in bytes.
 const GRANT_LEN_MIN: usize = 4 << 10;
 
 /// A length prefix that no frame can have. The stream cannot be read any further.
@@ -41,8 +41,8 @@ pub struct FrameLimits {
     pub len_max: usize,
     /// The shortest body, in bytes: 8 for requests (key, version, correlation id), 4 for responses.
     pub len_min: usize,
-    /// How far ahead of the bytes that have arrived memory is granted, in bytes, at least 4 KiB. A declared
-    /// length alone never gets more than this.
+    /// The most room, in bytes, that is allocated ahead of the bytes that have arrived; at least 4 KiB. A
+    /// declared length alone never allocates more than this.
     pub grant: usize,
 }
 
@@ -64,8 +64,8 @@ impl FrameLimits {
 pub struct FrameDecoder {
     buffer: BytesMut,
     limits: FrameLimits,
-    /// What the next read is granted at least: more after each read that filled its room, as a client does that
-    /// sends many requests at once; less again when reads come in small.
+    /// The least room that the next read gets. It doubles after a read that filled its room, as when a client
+    /// sends many requests at once, and halves after other reads.
     grant: usize,
     /// Whether the room granted last was found full.
     was_full: bool,
@@ -77,8 +77,8 @@ impl FrameDecoder {
         Self { buffer: BytesMut::new(), limits, grant: GRANT_LEN_MIN, was_full: false }
     }
 
-    /// Where the next bytes of the stream go: append them. It has room for some, for as many as the frame under
-    /// way still needs if that is no more than the limits grant.
+    /// The buffer to which the caller appends the next bytes of the stream. It has room for the rest of the
+    /// current frame, up to `FrameLimits::grant`.
     pub fn buffer(&mut self) -> &mut BytesMut {
         let grant_max = self.limits.grant.max(GRANT_LEN_MIN);
         let wanted = if self.was_full { self.grant.saturating_mul(2) } else { self.grant / 2 };

@@ -50,7 +50,7 @@ impl Budget {
 pub struct Reader<'a> {
     /// What is left of the message, or of the tagged field that is being read.
     rest: &'a [u8],
-    /// What follows `rest`: the part of the message behind the tagged field that is being read.
+    /// How many bytes of the message follow `rest`, while a tagged field is being read.
     behind: usize,
     total: usize,
     frame: Option<&'a Bytes>,
@@ -70,7 +70,7 @@ impl<'a> Reader<'a> {
         Self { frame: Some(frame), ..Self::new(frame, budget) }
     }
 
-    /// Lets up to `bytes` bytes be left behind the message: for senders that are known to err.
+    /// Allows up to `bytes` unread bytes after the message, for clients that are known to send them.
     #[must_use]
     pub fn ignoring_behind(self, bytes: usize) -> Self {
         Self { ignored_max: bytes, ..self }
@@ -290,7 +290,7 @@ impl<'a> Reader<'a> {
         Ok(self.optional_shared_bytes(flexible)?.map(Records::from))
     }
 
-    /// A structure behind a byte that is negative for null.
+    /// A structure that is preceded by one byte, which is negative for null.
     pub fn optional_struct<T>(
         &mut self,
         read: impl FnOnce(&mut Self) -> Result<T, DecodeError>,
@@ -298,7 +298,7 @@ impl<'a> Reader<'a> {
         if self.int8()? < 0 { Ok(None) } else { read(self).map(Some) }
     }
 
-    /// A structure in a tagged section, behind a number that is 0 for null.
+    /// A structure in a tagged section. It is preceded by a varint, which is 0 for null.
     pub fn optional_tagged_struct<T>(
         &mut self,
         read: impl FnOnce(&mut Self) -> Result<T, DecodeError>,

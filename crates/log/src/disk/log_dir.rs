@@ -40,8 +40,8 @@ pub struct LogDir {
     listener: OnceLock<FailureListener>,
     is_avoided: AtomicBool,
     is_cordoned: AtomicBool,
-    /// Syncs of its names are numbered from 1: the last one that has begun, and the highest that has
-    /// succeeded.
+    /// The syncs of this directory are numbered from 1. This is the number of the last one that has begun,
+    /// and `last_done_sync` is the highest number of one that has succeeded.
     last_begun_sync: AtomicU64,
     last_done_sync: AtomicU64,
     recovery_points: Mutex<Stored>,
@@ -101,14 +101,14 @@ impl LogDir {
         }
     }
 
-    /// The free space may have changed.
+    /// Makes the next append check the free space again, since it may have changed.
     pub(crate) fn doubt_room(&self) {
         if let Some(room) = &self.room {
             room.doubt();
         }
     }
 
-    /// Takes room for records.
+    /// Reserves `bytes` for records. Fails like a full disk if too little free space would remain.
     pub(crate) fn take_room(&self, bytes: u64) -> Result<(), StorageError> {
         self.room.as_ref().map_or(Ok(()), |room| room.take(self.fs.as_ref(), &self.path, bytes))
     }

@@ -62,7 +62,8 @@ pub(crate) enum Ending {
     Cleaned,
     /// `.swap`: compaction has finished it and is putting it in place.
     Swap,
-    /// `.deleted`: it waits for its removal. With a number if another one waits there.
+    /// `.deleted`: it waits for its removal. A number other than 0 becomes part of the name, which keeps it
+    /// apart from an earlier deleted file of the same base offset.
     Deleted(u32),
 }
 

@@ -27,7 +27,7 @@ pub(crate) struct PartitionDir {
     /// Changes when the partition is moved or deleted.
     path: RwLock<Arc<Path>>,
     deleted: AtomicBool,
-    /// One for each move that copies the files.
+    /// Each move that is copying the partition's files has a set here, which collects the changed ones.
     watches: Mutex<Vec<Weak<ChangedFiles>>>,
 }
 
@@ -140,8 +140,8 @@ impl PartitionDir {
         self.watches.lock().iter().any(|watch| watch.strong_count() > 0)
     }
 
-    /// Must be called after each change of a file, except for an append to a segment: a copy of it is
-    /// outdated.
+    /// Tells the moves in progress that their copy of this file is outdated. Must be called after each change
+    /// of a file, except for an append to a segment.
     pub(crate) fn note_changed(&self, offset: Offset, kind: FileKind) {
         for watch in self.watches.lock().iter().filter_map(Weak::upgrade) {
             watch.lock().insert((offset, kind));

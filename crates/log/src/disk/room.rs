@@ -11,7 +11,7 @@ use crate::error::{Describe as _, StorageError};
 
 /// The space to leave free, in bytes, on large enough disks.
 const RESERVE: u64 = 64 << 20;
-/// A smaller disk leaves this part of itself free.
+/// The reserve is at most the disk's size divided by this number.
 const RESERVE_PART: u64 = 20;
 /// Blocks are allocated ahead of writes only while this many bytes are free, so that they never take the
 /// reserve.

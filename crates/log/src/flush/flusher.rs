@@ -1,10 +1,10 @@
 //! Group commit: a few threads that flush logs on request, and do other background work that waits for the
 //! disk.
 //!
-//! Three effects save syncs. Appends that arrive while their log is being flushed share its next flush. Small
-//! flushes of different logs share one sync of the directory's journal, on a thread of their own. And the
-//! other logs are synced in parallel, so that the file system commits them together: with 64 written files,
-//! 16 threads are 15 to 30 times faster than one.
+//! Three things save syncs. Appends that arrive while their log is being flushed share its next flush. Small
+//! flushes of different logs, those within the `JournalLimits`, share one sync of the directory's journal, on
+//! a thread of their own. And the other logs are synced in parallel, so that the file system commits them
+//! together: with 64 written files, 16 threads are 15 to 30 times faster than one.
 
 use std::collections::HashSet;
 use std::io;
@@ -22,9 +22,9 @@ use crate::flush::journal::Journal;
 use crate::flush::queues::{Queues, State, Task};
 use crate::log::Log;
 
-/// How long a deferred flush waits for more appends. Without the pause, flushes of single small batches took
-/// a quarter of the CPU time. Only appends that do not wait for the disk are deferred, so consumers see them
-/// this much later.
+/// How long a deferred flush (see `request_soon`) waits for more appends. Without the pause, flushes of
+/// single small batches took a quarter of the CPU time. Only appends that do not wait for the disk are
+/// deferred, so consumers see them this much later.
 const SOON: Duration = Duration::from_millis(2);
 
 /// The threads that flush the logs of one directory.
@@ -32,6 +32,7 @@ const SOON: Duration = Duration::from_millis(2);
 pub struct Flusher {
     queue: FlushQueue,
     threads: Vec<JoinHandle<()>>,
+    /// The thread that requests the deferred flushes after their pause. It runs `pass_on`.
     pacer: Option<JoinHandle<()>>,
     journal_thread: Option<JoinHandle<()>>,
 }
@@ -79,7 +80,7 @@ impl Flusher {
 impl Drop for Flusher {
     /// Flushes what is waiting, then ends the threads.
     fn drop(&mut self) {
-        // Stop this thread first, so that the others still handle the deferred flushes.
+        // Stop the pacer first, so that the other threads still handle the deferred flushes.
         self.queue.lock().pacer_stopping = true;
         self.queue.0.pace.notify_all();
         let pacer = self.pacer.take();
@@ -107,8 +108,8 @@ impl FlushQueue {
         }
     }
 
-    /// Takes the flushes of `log`, which has moved to this queue's directory, also those requested from other
-    /// queues.
+    /// Makes this queue get all later flushes of `log`, which has moved to this queue's directory, even if
+    /// they are requested from another queue.
     pub(crate) fn adopt(&self, log: &Log) {
         *log.moved_queues.lock() = Some(Arc::clone(&self.0));
     }
@@ -129,7 +130,8 @@ impl FlushQueue {
         }
     }
 
-    /// Ends a requested flush on a thread that waits for `own` when it is idle.
+    /// Marks the flush of `log` as done, and queues the log again if another flush was requested meanwhile.
+    /// `own` is the condition variable on which the calling thread waits for work.
     fn finish(&self, log: Arc<Log>, own: &Condvar) {
         if log.flush.finish_requested() {
             let moved = log.moved_queues.lock().clone().map(Self);
@@ -154,7 +156,8 @@ impl FlushQueue {
         }
     }
 
-    /// Passes on deferred flushes after the pause.
+    /// The loop of the pacer thread: waits for a deferred flush, pauses for `SOON`, and then requests all
+    /// deferred flushes as ordinary ones.
     fn pass_on(&self) {
         let mut state = self.lock();
         loop {
@@ -176,7 +179,8 @@ impl FlushQueue {
         }
     }
 
-    /// Flushes all waiting small flushes together, again and again.
+    /// The loop of the journal's thread: takes all waiting flushes that are small enough for the journal, and
+    /// flushes them together.
     fn run_journal(&self, journal: &Arc<Journal>) {
         let mut group = GroupFlush::new(Arc::clone(journal));
         while let Some(mut logs) = self.next_small_flushes() {

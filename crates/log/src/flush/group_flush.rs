@@ -12,7 +12,8 @@ use crate::flush::state::FlushedTail;
 use crate::log::Log;
 use crate::segment::Segment;
 
-/// A frame takes logs until it has this part of the journal's size.
+/// A frame, which is one write to the journal, takes further logs until its length reaches the journal's size
+/// divided by this number.
 const FRAME_PART: u64 = 8;
 
 /// Flushes logs through a journal.

@@ -79,7 +79,7 @@ pub struct Journal {
 struct State {
     /// `None` until the first write.
     file: Option<OpenFile>,
-    /// The segment files with bytes in the journal, by address.
+    /// The segment files with bytes in the journal, by their address in memory.
     segments: HashMap<usize, Arc<CachedFile>, foldhash::fast::FixedState>,
 }
 
@@ -190,7 +190,7 @@ impl Journal {
     /// Durably extends `file` to at least `needed` bytes, and records the new length, which it returns.
     fn extend(&self, file: &dyn LogFile, needed: u64) -> Result<u64, StorageError> {
         let len = (needed * GROWTH_FACTOR).max(FIRST_LEN).min(self.limits.file_bytes_max);
-        // An attempt that found the disk full may have gone further.
+        // An earlier attempt that failed on a full disk may have left the file longer than that.
         let len = len.max(file.len().describe("stat", &self.path)?);
         file.set_len(len).describe("extend", &self.path)?;
         self.sync(file)?;

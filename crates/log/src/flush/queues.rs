@@ -1,7 +1,7 @@
 //! The logs that wait for the threads of a [`Flusher`](crate::Flusher).
 //!
-//! This is plain data for any type of log `L`, because a log that has moved refers to the queues of its new
-//! directory.
+//! The queues take the type of a log as the parameter `L` and do not depend on `Log`, because a log that has
+//! moved refers to the queues of its new directory.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

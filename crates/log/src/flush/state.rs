@@ -29,10 +29,11 @@ pub(crate) struct Unflushed {
     pub(crate) created: Option<Creation>,
 }
 
-/// How a new log came into being.
+/// What the first flush of a new log needs to know about its creation.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Creation {
-    /// How many syncs of the log directory had begun when it had the partition's name.
+    /// How many syncs of the log directory had begun when the partition's directory was created. Any later
+    /// sync makes that directory's name durable.
     pub(crate) parent_syncs: u64,
     /// This process has written `partition.metadata`, so no version of it is durable that a rewrite could
     /// tear.
@@ -40,7 +41,7 @@ pub(crate) struct Creation {
 }
 
 impl Unflushed {
-    /// Adds a snapshot to be written, in place of one of the same offset that could not be.
+    /// Adds a snapshot to be written. It replaces an unwritten one of the same offset.
     pub(crate) fn add_snapshot(&mut self, offset: Offset, bytes: Arc<[u8]>) {
         self.snapshots.retain(|(known, _)| *known != offset);
         self.snapshots.push((offset, bytes));
@@ -82,11 +83,12 @@ pub(crate) struct FlushState {
     pub(crate) flushed: Condvar,
     /// `None` from the start or a truncation until the next flush. Changes only under `running`.
     pub(crate) tail: Mutex<Option<FlushedTail>>,
-    /// That of the log's directory. A move changes it under `running`.
+    /// The journal of the log's directory. A move changes it under `running`.
     pub(crate) journal: RwLock<Option<Arc<Journal>>>,
     /// The file `segment-list`. Changes only under `running`.
     pub(crate) segment_list: Mutex<StoredList>,
-    /// The newest leader epoch in the file; -1 if there is none. Changes only under `running`.
+    /// The newest leader epoch in `leader-epoch-checkpoint`; -1 if there is none. Changes only under
+    /// `running`.
     stored_epoch: AtomicI32,
     /// [`REQUESTED`] and [`IN_FLUSHER`].
     request: AtomicU8,

@@ -11,7 +11,7 @@ use crate::disk::fs::{LogFile, LogFs, read_up_to_at};
 use crate::error::{Describe as _, StorageError};
 use crate::segment::index::{AbortedTxn, IndexEntry, OffsetEntry, TimeEntry};
 
-/// Bytes read at once: whole entries of every kind fit in many times.
+/// How many bytes of an index are read at once.
 const BLOCK_BYTES: usize = 64 << 10;
 
 /// A value of one of the three indexes.
@@ -121,7 +121,8 @@ impl Slots {
     }
 }
 
-/// The entries of an index, one ahead, for a walk over the batches beside them.
+/// Reads the entries of an index with a look-ahead of one, so that they can be compared with the segment's
+/// batches during a walk.
 #[derive(Debug)]
 pub(super) struct Entries<E> {
     slots: Slots,
@@ -152,7 +153,7 @@ impl<E: IndexEntry> Entries<E> {
         self.slots.len() % E::LEN as u64
     }
 
-    /// The next entry, which stays.
+    /// Returns the next entry without advancing.
     pub(super) fn peek(&self) -> Option<Slot<E>> {
         self.ahead
     }

@@ -35,7 +35,7 @@ pub(super) struct Checkpointed {
     pub(super) recovery_point: Option<Offset>,
     pub(super) high_watermark: Option<Offset>,
     pub(super) log_start_offset: Option<Offset>,
-    /// That of its last segment.
+    /// The fingerprint of the partition's last segment, packed into an offset.
     pub(super) fingerprint: Option<Offset>,
     /// The directory was closed cleanly.
     pub(super) clean_shutdown: bool,
@@ -113,7 +113,7 @@ pub(super) fn check(fs: &dyn LogFs, dir: &Path, checkpointed: &Checkpointed, rep
     check_offsets(dir, checkpointed, log_end_offset, report);
 }
 
-/// The end of the segments that were left to the object store. Reports a damaged record of it.
+/// The end of the segments that were left to the object store. Reports damaged `.local-start` files.
 fn trimmed_end(
     fs: &dyn LogFs,
     dir: &Path,
@@ -123,7 +123,7 @@ fn trimmed_end(
 ) -> Offset {
     for (offset, len) in &files.local_starts {
         let path = dir.join(LocalStart::file_name(*offset));
-        // A full disk leaves an empty one.
+        // An empty file is no damage: a trim on a full disk leaves one.
         if *len > 0 && matches!(report.watch(&path, LocalStart::read(fs, dir, *offset)), Some(None)) {
             let reason = "its checksum or its offset is wrong".to_owned();
             report.unreadable(&path, InspectError::Damaged(LogError::Damaged { path: path.clone(), reason }));
@@ -135,7 +135,7 @@ fn trimmed_end(
 
 /// The segments that a partition should have, and the lengths of those that it has.
 struct ExpectedSegments<'a> {
-    /// `None` if it is lost.
+    /// The partition's `segment-list`; `None` if it is lost.
     list: Option<&'a SegmentList>,
     lengths: &'a BTreeMap<Offset, u64>,
 }

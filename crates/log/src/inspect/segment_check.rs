@@ -28,7 +28,7 @@ pub(super) struct SegmentToCheck {
     pub(super) indexes: [Option<PathBuf>; 3],
 }
 
-/// The checks beside the walk.
+/// The checks of the segment's indexes, which advance with the walk through its batches.
 struct Indexes {
     offsets: Option<OffsetCheck>,
     times: Option<TimeCheck>,

@@ -20,7 +20,8 @@ impl Settled {
         }
     }
 
-    /// The state of a segment's unsynced files: nothing is guaranteed, unless everything is settled.
+    /// How far files that are not synced, such as indexes and producer snapshots, are settled: not at all,
+    /// unless the whole log is.
     pub(super) fn of_unsynced(self) -> Self {
         match self {
             Self::All => Self::All,

@@ -70,7 +70,7 @@ impl Transactions {
             return None;
         }
         if header.record_count() == 0 {
-            // Compaction has emptied it: there is nothing to skip.
+            // Compaction has emptied the batch, so consumers have no aborted records to skip in it.
             self.has_gaps = true;
             return None;
         }
@@ -116,8 +116,8 @@ impl Abort {
         wrong.then_some(Problem::AbortStableOffsetWrong { entry: entry.last_stable_offset, found })
     }
 
-    /// Whether an entry cannot have an offset, where `found` is in the log. It may be earlier if what was
-    /// there is not in the log any more.
+    /// Whether `offset` from an index entry contradicts `found`, which the batches give. An earlier `offset`
+    /// is possible if the batches there were deleted, compacted or damaged.
     fn cannot_be(&self, offset: Offset, found: Offset) -> bool {
         offset > found || (offset < found && offset >= self.log_first && !self.may_begin_before)
     }

@@ -104,7 +104,7 @@ impl LogManager {
             if retention {
                 result = result.and(managed.journal.erase_old_frames().map_err(LogError::from));
             }
-            // A new stray is a finding, which must not wait for the next checkpoint.
+            // A new stray must be listed at once, and not only at the next checkpoint.
             if high_watermarks || !dir.new_strays.lock().is_empty() {
                 self.update_strays(dir);
             }

@@ -310,7 +310,7 @@ impl LogMove {
         for position in range.clone().step_by(BUFFER_BYTES as usize) {
             let part = &mut buffer[..(range.end - position).min(BUFFER_BYTES) as usize];
             read_exact_at(source, part, position).describe("read", from).inspect_err(|error| {
-                // A bad sector is repaired from another replica, and the next move then succeeds.
+                // Have the segment examined. A repair from another replica then lets the next move succeed.
                 if let Some((base_offset, _)) = FileKind::parse_path(from).filter(|_| !is_gone(error)) {
                     self.log.suspect(base_offset);
                 }

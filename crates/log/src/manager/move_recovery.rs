@@ -80,7 +80,7 @@ pub(super) fn resume(manager: &LogManager, remains: MoveRemains, now: Timestamp)
             Some(log) if !Arc::ptr_eq(log.log_dir(), &target.dir) && !moves.contains_key(partition) => {
                 moves.insert(partition, LogMove::new(&log, &target.dir, path.clone()));
             }
-            // A failure of the disk has ended the directory's service, and the next start tries again.
+            // Errors are ignored: a failed disk is out of service then, and the next start tries again.
             None if has_records(manager.fs.as_ref(), path) => {
                 _ = set_aside(manager, &target.dir, partition, path);
             }
@@ -118,7 +118,8 @@ fn set_aside(
 }
 
 impl MoveRemains {
-    /// Adds those in `dir`, and its logs to `partitions`.
+    /// Collects the `-future` and `-moved` directories in `dir`, and adds the partitions that have an
+    /// ordinary directory there to `partitions`.
     fn add(
         &mut self,
         fs: &dyn LogFs,

@@ -155,11 +155,11 @@ impl LogManager {
         let clean_shutdown = CleanShutdown::take(fs, path)?;
         let dir = LogDir::for_partitions(Arc::clone(&self.fs), path, Arc::clone(&self.files));
         if clean_shutdown.is_some() {
-            // Only a version without journals leaves one here, and that version may have changed the
-            // segments.
+            // A clean shutdown removes the journal. If one is left, a version without journals has run since
+            // the crash and may have changed the segments, so the journal must not be replayed.
             Journal::discard(&dir)?;
         }
-        // The loss must outlast a crash before the registration.
+        // A damaged journal is recorded as a loss, which must survive a crash before the broker registers.
         let journal = Journal::open_noting_loss(&dir, self.options.journal, || siblings.note_loss(fs, path))?;
         let mut strays = Vec::new();
         let mut partitions: BTreeSet<_> = remains.unsettled_in(path).collect();

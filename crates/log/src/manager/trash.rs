@@ -95,7 +95,8 @@ impl LogManager {
     ) -> Result<TrashedLog, ManagerError> {
         let log = self.get(partition).ok_or_else(|| ManagerError::Unknown(partition.clone()))?;
         let has_records = log.log_end_offset() > Offset::ZERO;
-        // A full disk must not prevent the move, since the trash is what can give way. A failed one does.
+        // Errors are ignored here: a full disk must not prevent the move. A failed disk makes the rename
+        // fail.
         _ = log.release();
         let note = Note::of(&log, evidence);
         _ = note.write(self.fs.as_ref(), &log.dir.path(), has_records);

@@ -68,8 +68,8 @@ impl ProducerEntry {
         self.batches().last().map_or(-1, |batch| batch.last_sequence)
     }
 
-    /// The newest of the remembered batches, and those before it that it continues. A client may send each of
-    /// them again; a coordinator's have no order, and only the newest counts.
+    /// The newest remembered batches whose sequences follow each other without a gap. A client may send each
+    /// of them again. A coordinator's batches have no such order, so only its newest one is returned.
     pub(super) fn continued_batches(&self) -> &[BatchMetadata] {
         let batches = self.batches();
         let continues = |pair: &[BatchMetadata]| {

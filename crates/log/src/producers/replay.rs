@@ -43,8 +43,8 @@ pub(crate) struct ReplayStart {
 /// Where a replay began, and what it had to skip.
 pub(crate) struct Replayed {
     pub(crate) from: Offset,
-    /// Each is within one segment. At the end of the last segment, its end is unknown and therefore the
-    /// largest offset.
+    /// The skipped ranges, each within one segment. If damage reaches the end of the last segment, the range
+    /// ends at the largest possible offset, since its real end is unknown.
     pub(crate) damage: Vec<DamagedRange>,
 }
 

@@ -29,7 +29,7 @@ const IDLE_TIMES: [u8; 4] = *b"KLM2";
 /// In the count of a producer's older batches: no batch is missing from sequence 0 on.
 const IS_WHOLE: u8 = 0x80;
 
-/// A million producers take some 150 MB.
+/// The largest snapshot that is read. A million producers take some 150 MB.
 const FILE_LEN_MAX: u64 = 1 << 30;
 
 /// Replaces the state by that of `path`.

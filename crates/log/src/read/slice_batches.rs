@@ -8,7 +8,7 @@ use super::LogSlice;
 use crate::error::{Describe as _, ReadError};
 use crate::segment::scan::{BatchScanner, ScanError};
 
-/// Has the headers of many small batches, and copies little of a large one.
+/// The size of the buffer for reading headers. It holds many small batches, and little of a large one.
 const HEADERS_BUFFER: usize = 4 << 10;
 
 impl LogSlice {

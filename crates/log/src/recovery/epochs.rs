@@ -33,7 +33,8 @@ pub(super) fn pass(
     for EpochEntry { epoch, start_offset } in all {
         epochs.assign(epoch, start_offset);
     }
-    // No batch has the epochs of remote offsets, and only this file has a checksum.
+    // The epochs of remote offsets come from the `.local-start` file: no local batch has them, and
+    // `leader-epoch-checkpoint` has no checksum.
     if let Some(local_start) = local_start {
         epochs = local_start.continued_by(&epochs);
     }

@@ -83,14 +83,14 @@ fn settle_swaps(dir: &PartitionDir, report: &mut RecoveryReport) -> Result<(), L
                 remove(dir, name, report)?;
             }
         }
-        // The log file last: while it has its swap name, all this is done again.
+        // Rename the log file last: as long as it has its swap name, the next start repeats all this.
         for kind in FileKind::OF_SEGMENT.into_iter().rev() {
             let name = segment_file_name(base, kind);
             let from = dir.file(&format!("{name}{SWAP}"));
             if dir.fs().stat(&from).describe("stat", &from)?.is_some() {
                 dir.fs().rename(&from, &dir.file(&name)).describe("rename", &from)?;
             } else if kind == FileKind::TxnIndex && all.contains(&name) {
-                // The index of the old segment. The new one has no records of aborted transactions.
+                // This index belongs to the old segment. The new one has no records of aborted transactions.
                 remove(dir, &name, report)?;
             }
         }

@@ -1,4 +1,5 @@
-//! Finds the log start and the local start, and completes a restart that a crash has interrupted.
+//! Finds the log start and the local start. It also completes `restart_with_state`, which empties a log and
+//! continues it after the remote records, if a crash has interrupted that.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -36,13 +37,13 @@ pub(super) struct Start {
     pub(super) log_start: Offset,
     /// The base offset of the first segment if older ones were left to the object store; otherwise 0.
     pub(super) trimmed_end: Offset,
-    /// The state at or before that offset.
+    /// The content of the `.local-start` file: the epochs and producers at or before `trimmed_end`.
     pub(super) stored: Option<LocalStart>,
 }
 
 impl Start {
-    /// `local` are the offsets of the segments. Those that a crash has kept from being trimmed stay in the
-    /// log.
+    /// Decides where the log starts. `local` are the offsets of its segments. Segments that a crash has kept
+    /// from being trimmed stay in the log.
     pub(super) fn settle(
         options: &OpenOptions,
         found: FoundStart,

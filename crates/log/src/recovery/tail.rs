@@ -1,4 +1,5 @@
-//! The second pass: where the log ends.
+//! The second pass: finds the end of the log by reading the batches after the *flush point*, which is the
+//! stored recovery point.
 
 use std::io;
 use std::sync::Arc;
@@ -76,8 +77,8 @@ pub(super) fn pass(
     let segments: Vec<_> =
         listing.segments.iter().map(|listed| Segment::load(dir, listed.base_offset, listed.size)).collect();
     let flush_point = options.flush_point.offset();
-    // A segment that ends right at the flush point may have been sealed since: its indexes' last entries are
-    // younger.
+    // Include a segment that ends right at the flush point: it may have been sealed after that flush, so its
+    // last index entries may not be durable.
     let floor = segments.partition_point(|segment| segment.base_offset() < flush_point).saturating_sub(1);
     let stored_epochs = stored(dir)?;
     let mut walk = Walk {

@@ -58,7 +58,7 @@ impl Fingerprint {
     }
 }
 
-/// Other checks report bytes that are missing or unreadable.
+/// Treats missing or unreadable bytes as having no fingerprint. Other checks report them.
 fn none_if_unreadable(error: io::Error) -> io::Result<Option<Fingerprint>> {
     match klamm_os::is_corruption(&error) || error.kind() == io::ErrorKind::UnexpectedEof {
         true => Ok(None),

@@ -55,7 +55,8 @@ impl<E: IndexEntry> Index<E> {
     const TAIL_MAX: usize = 512;
     /// Entries that a scan reads at once.
     const BLOCK: u32 = 256;
-    /// A search reads all entries that are left once they have 16 KiB. That is as fast as reading one more.
+    /// Once a binary search has narrowed to this many entries (16 KiB), it reads them all at once. That takes
+    /// no longer than reading a single entry.
     const SEARCHED_BLOCK: u32 = (16 << 10) / E::LEN as u32;
 
     /// The index of a new segment. A file that already exists under its name is emptied at the first write.

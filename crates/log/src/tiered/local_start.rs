@@ -27,7 +27,7 @@ use crate::segment::Segment;
 
 const SUFFIX: &str = ".local-start";
 const HEADER_LEN: usize = 16;
-/// As for a producer snapshot.
+/// The largest file that is read. It is the limit of a producer snapshot, since the file contains one.
 const FILE_LEN_MAX: u64 = 1 << 30;
 
 /// The content of the file.
@@ -176,7 +176,8 @@ pub(crate) struct FoundStart {
 }
 
 impl FoundStart {
-    /// Reads the newest of the files for `named`. `listed` is the offset in `segment-list`.
+    /// Reads the newest sound `.local-start` file. `named` has the offsets in the names of these files, and
+    /// `listed` is the end of trimming according to `segment-list`.
     pub(crate) fn read(
         fs: &dyn LogFs,
         dir: &Path,
@@ -200,8 +201,8 @@ impl FoundStart {
         Ok(found)
     }
 
-    /// Whether a crash interrupted a restart after its file was written. `segments` are base offsets and
-    /// sizes.
+    /// Whether a crash interrupted `restart_with_state` after it had written the `.local-start` file.
+    /// `segments` are base offsets and sizes.
     pub(crate) fn is_restart_pending(&self, mut segments: impl Iterator<Item = (Offset, u64)>) -> bool {
         self.stored.as_ref().is_some_and(|stored| stored.state.offset() == self.trimmed_end)
             && segments.all(|(base_offset, size)| base_offset < self.trimmed_end && size == 0)

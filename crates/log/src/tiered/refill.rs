@@ -34,7 +34,7 @@ impl Log {
         writer.publish_segments(with_first(Segment::create(&self.dir, first)));
         _ = self.tiered.clear_trimmed_end();
         self.forget_bound_position();
-        // The list comes before the file: recovery would take an empty segment that no list names for sound.
+        // Write the list before the file: recovery would take an empty segment that no list names for sound.
         let listed = self.flusher().sync_segment_list(Offset::ZERO);
         let created = listed.and_then(|()| Segment::create_file(&self.dir, first));
         let lost = created.map_err(|error| self.dir.log_dir().fail(error))?;

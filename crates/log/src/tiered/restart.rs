@@ -11,9 +11,10 @@ use crate::segment::{Segment, floor_segment};
 use crate::write::writer::LogWriter;
 
 impl Log {
-    /// Returns the offsets at which a follower that asks for `offset` may restart with this log's state, the
-    /// better one first. The first is the last roll that the store has reached, if `tiered` is given
-    /// (KIP-1023). The second is the local start, if `offset` is remote. The disk is not read.
+    /// Returns the offsets at which a follower that asks for `offset` may empty its log and continue with
+    /// this log's state, the better one first. The first is the base offset of the first segment that the
+    /// store does not have completely, if `tiered` is given (KIP-1023). The second is the local start, if
+    /// `offset` is remote. The disk is not read.
     pub fn follower_starts(&self, offset: Offset, tiered: Option<&TierPointer>) -> [Option<Offset>; 2] {
         let local_start = self.remote_offsets().map(|remote| remote.end);
         let last_roll = tiered.filter(|_| self.config().trims_locally()).map(|tiered| {

@@ -87,8 +87,8 @@ impl Log {
     /// otherwise: a segment is uploaded only when all its transactions have ended. Appends all markers or
     /// none; returns their number.
     ///
-    /// A mirror that may go on gets none, since a marker would take an offset of its source. The copier brings
-    /// the real ones.
+    /// A mirror that may still be copied to gets no markers, since they would take offsets that its source
+    /// uses. The copier brings the source's markers.
     pub fn end_tiered_transactions(
         &self,
         tiered: &TierPointer,

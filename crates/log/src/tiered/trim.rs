@@ -192,7 +192,7 @@ impl Log {
         let mut end = None;
         for pair in self.segments().windows(2).take_while(|pair| pair[1].base_offset() <= bound) {
             let [segment, next] = pair else { break };
-            // The age of lost records is unknown, but those after them are younger.
+            // The age of lost records is unknown, so the next segment, which is younger, decides.
             let is_damaged =
                 segment.size() == 0 || self.is_damaged_in(segment.base_offset(), next.base_offset());
             let dated_by = if is_damaged { next } else { segment };
@@ -233,7 +233,7 @@ impl Log {
     }
 }
 
-/// Without an agreed time no segment has expired, as at the beginning of time.
+/// The agreed time, or else the earliest possible time, at which no segment has expired.
 fn agreed_or_earliest(time: DeletionTime) -> Timestamp {
     time.agreed.unwrap_or(Timestamp(i64::MIN))
 }

@@ -38,8 +38,8 @@ impl Log {
         // Followers learn the start of an epoch from its first batch. If that came after a gap, they would
         // accept a former leader's uncommitted batches in the gap.
         let hides_epoch_start = first.base_offset() > end && epoch > LeaderEpoch(0) && begins_epoch;
-        // An empty segment would be replaced. After a crash the log would then start at these batches, and
-        // count all before them as committed.
+        // A roll across so wide a gap would replace an empty active segment. After a crash the log would then
+        // start at these batches, and count all before them as committed.
         let replaces_segment = self.active_segment().size() == 0 && is_out_of_reach(end, first.base_offset());
         if hides_epoch_start || replaces_segment {
             writer.write_empty(end, epoch, now)?;
@@ -50,7 +50,7 @@ impl Log {
         batches.iter().try_for_each(|batch| writer.write_far(batch, epoch, now))
     }
 
-    /// Whether the log has more than batches without records. One that cannot be read counts as having records.
+    /// Whether any batch of the log has records. A batch that cannot be read counts as having some.
     pub fn has_records(&self) -> bool {
         let mut offset = self.log_start_offset();
         while offset < self.log_end_offset() {

@@ -11,7 +11,7 @@ use std::ops::Range;
 const STEP_MIN: u64 = 1 << 20;
 /// The longest step: as much as ext4 sets aside for a growing file by itself (`ext4_mb_normalize_request`).
 const STEP_MAX: u64 = 8 << 20;
-/// A step is at most this part of the file's size.
+/// A step is at most the file's size divided by this number.
 const STEP_PART: u64 = 16;
 
 /// The range to allocate before `len` bytes are appended to a file of `size` bytes; `None` if the step that

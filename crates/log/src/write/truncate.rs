@@ -172,7 +172,8 @@ impl<'a> LogWriter<'a> {
         self.flusher().sync_segment_list(segments[0].base_offset())?;
         self.drop_segments(&segments, now)?;
         self.remove_snapshots(|_| true)?;
-        // Remove the file only now: without it, the old segments would raise the log start after a crash.
+        // Remove `.local-start` only now: without it, the old segments would raise the log start after a
+        // crash.
         if was_trimmed {
             LocalStart::remove_all(&self.dir)?;
         }

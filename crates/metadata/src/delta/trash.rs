@@ -67,8 +67,8 @@ impl MetadataDelta {
         Ok(())
     }
 
-    /// Whether a record of this step says that the topic has left the trash and is to be erased, also if a
-    /// snapshot stands for that record.
+    /// Whether the topic has left the trash in this step and is to be erased: either a record of the step
+    /// says so, or the step leads to a snapshot that must include such a record.
     pub fn has_purged(&self, topic: TopicId) -> bool {
         self.purged_topics.contains(&topic)
             || (self.skips_records && self.image.has_erased(topic, &self.base))

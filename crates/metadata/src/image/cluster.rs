@@ -54,7 +54,7 @@ impl ClusterImage {
             registration.fenced = change.fenced.unwrap_or(registration.fenced);
             registration.shutting_down = change.shutting_down.unwrap_or(registration.shutting_down);
             registration.cordoned = change.cordoned.unwrap_or(registration.cordoned);
-            // Only fencing happens without a heartbeat.
+            // Every change but fencing follows a heartbeat, which shows that the broker ran in this timeline.
             if change.fenced != Some(true) {
                 registration.heard_in = timeline;
             }

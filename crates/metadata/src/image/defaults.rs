@@ -281,7 +281,8 @@ impl MetadataImage {
         }
     }
 
-    /// The longest value of each setting. It has none until a broker has reported or a dynamic one is set.
+    /// For each setting, the value among all owners that keeps the most data. A setting has no value until a
+    /// broker has reported its defaults or a dynamic setting gives one.
     pub fn cluster_defaults(&self) -> DeletionDefaults {
         let all = self.stored_defaults().map(|(owner, values)| self.with_dynamic(owner, values));
         let dynamic = || self.with_dynamic(DefaultsOwner::Restored, DeletionDefaults::default());
@@ -311,7 +312,8 @@ impl MetadataImage {
         self.configs.value(&ConfigResource::Planner, LOWEST_MIN_ISR)?.parse().ok()
     }
 
-    /// The controller stores this, so that brokers can show it and an election need not compare all files.
+    /// What the nodes' files say about unclean elections; `None` if none allows them. The controller stores
+    /// this, so that brokers can show it and an election need not compare all files.
     pub fn unclean_default(&self) -> Option<UncleanDefault> {
         let stored = self.configs.value(&ConfigResource::Planner, UNCLEAN_DEFAULT)?;
         let all =

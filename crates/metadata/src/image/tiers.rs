@@ -44,8 +44,8 @@ impl TiersImage {
         self.tombstones.contains_key(&topic)
     }
 
-    /// Replaces a partition's pointer. It refuses one whose sequence does not rise or whose start falls,
-    /// which is the part of the invariant TIER-2 that pointers can show.
+    /// Replaces a partition's pointer. It refuses one that is invalid, whose sequence does not rise, or whose
+    /// start falls (the invariant TIER-2).
     pub(crate) fn set(
         &mut self,
         topic: TopicId,

@@ -120,7 +120,8 @@ impl TrashImage {
 }
 
 impl MetadataImage {
-    /// Whether the cluster's features allow the trash. An undelete needs the comparison of logs.
+    /// Whether the cluster's features allow the trash. It needs the unverified ELR too, because replicas
+    /// compare their logs after an undelete.
     pub fn has_trash(&self) -> bool {
         self.features.level(DELETION_VERSION) >= 1
             && self.features.level(METADATA_VERSION) >= UNVERIFIED_ELR_LEVEL

@@ -40,7 +40,8 @@ pub(super) struct Piece {
 pub(super) struct Cursor {
     pub(super) source_leader: Leader,
     pub(super) copy_leader: BrokerId,
-    /// Whether a fetch has asked for this cursor. An earlier response belongs to its predecessor.
+    /// Whether a fetch was sent for this cursor. A response before that belongs to the partition's last
+    /// cursor.
     pub(super) is_requested: bool,
     pub(super) source: Bounds,
     /// The end up to which the copy is committed.
@@ -81,8 +82,8 @@ impl Cursor {
         }
     }
 
-    /// Only an empty copy may skip what the source has deleted. Any other fetches out of range, and then
-    /// fails.
+    /// The offset to fetch next. Only an empty copy skips what the source has deleted. For any other copy the
+    /// fetch is then out of range, and the partition fails.
     fn fetch_offset(&self) -> Offset {
         if self.is_copy_empty { self.sent_end.max(self.source.start) } else { self.sent_end }
     }
@@ -153,8 +154,8 @@ impl Cursor {
             self.complete_at = now;
         }
         let mut piece = self.send(now);
-        // The leader then moves the copy's end there. A source with records must not cause that, since its
-        // start may be inside a batch.
+        // If both logs are empty, send the source's start, to which the leader moves the copy's end. That
+        // must not happen for a source with records, since its start may be inside a batch.
         if self.is_copy_empty && self.source.is_empty() {
             piece.source_start = self.source.start;
         }

@@ -1,5 +1,5 @@
-//! The fetches from one broker of the source: its fetch session (KIP-227), and the appends that its responses
-//! have caused.
+//! A *lane* has the fetches from one broker of the source: its fetch session (KIP-227), and the appends that
+//! its responses have caused. Its *members* are the partitions that are fetched from that broker.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

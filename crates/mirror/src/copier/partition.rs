@@ -1,4 +1,5 @@
-//! The phases of one partition: it waits, is surveyed and is copied, and an error makes it wait again.
+//! The phases of one partition: it waits, is surveyed (compared with its source) and is copied, and an error
+//! makes it wait again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -88,8 +89,8 @@ impl Partition {
         }
     }
 
-    /// A request that changes nothing in the log. Above all, the start of a failed copy must not follow the
-    /// source's.
+    /// A request that tells the copy's leader about `problem` and changes nothing in the log. In particular
+    /// it has no log start, because a failed copy must not delete what its source deletes.
     pub(super) fn report(&self, at: &TopicPartition, problem: Option<&Problem>) -> MirrorAppend {
         let probe = MirrorAppend::probe(at.clone(), self.pair.copy_id(), Arc::clone(&self.origin));
         MirrorAppend { failure: problem.map(Problem::report), ..probe }

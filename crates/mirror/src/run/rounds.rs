@@ -21,7 +21,8 @@ use crate::problem::Problem;
 use crate::survey::{bounds, tails};
 use crate::topics::{self, SettingsCopier};
 
-/// Settings are long, so their rounds get one more interval for each such number of topics.
+/// The pause between two rounds of settings grows by one refresh interval for each this many topics, because
+/// the responses are large.
 const TOPICS_PER_INTERVAL: usize = 1_000;
 
 #[derive(Clone, Debug)]
@@ -102,7 +103,7 @@ impl Rounds<'_> {
         let expected = self.catalog().source_cluster.clone();
         let found = std::mem::replace(&mut catalog.source_cluster, expected.clone());
         if found != expected {
-            // No round may take anything from that cluster.
+            // The source's address leads to another cluster, from which nothing may be copied.
             catalog.pairs.clear();
         }
         let catalog = Rc::new(catalog);

@@ -81,7 +81,7 @@ impl ForcedStop {
         let names: Vec<_> = behind.map(|topic| topic.name.clone()).collect();
         let results = if names.is_empty() { Ok(Vec::new()) } else { copies.set_state(&names, state).await };
         let refusal = results.map_err(StopError::here)?.into_iter().find_map(Result::err);
-        // The controller also refuses if another stop is ahead, which the leaders then confirm.
+        // The controller also refuses if another stop has gone further, so the leaders' states decide.
         match copies.confirm(&self.topics, state).await {
             Ok(_) => Ok(()),
             Err(error) => Err(refusal.map_or_else(|| StopError::here(error), StopError::here)),
@@ -112,7 +112,8 @@ impl ForcedStop {
                     if is_open { self.target.describe_producers(&partition).await } else { Ok(Vec::new()) };
                 let mut open = producers.map_err(StopError::here)?;
                 open.retain(|it| it.open_since.is_some());
-                // The source may commit these transactions. Markers hide both offsets from a later run.
+                // The source may still commit the open transactions, so records may be missing from the first
+                // of them on. Once abort markers are written, neither that offset nor the old end is known.
                 let first = open.iter().filter_map(|it| it.open_since).min().or(end);
                 Ok(StoppedPartition {
                     partition,

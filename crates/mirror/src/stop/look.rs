@@ -1,5 +1,5 @@
-//! One look of a planned stop at both clusters. It finds the first obstacle, and copies the groups' offsets
-//! on the way.
+//! A *look* is one check of both clusters by a planned stop. It finds the first obstacle to the stop, and
+//! copies the groups' offsets on the way.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -105,7 +105,8 @@ impl<'a> Look<'a> {
         self.last_written.clone().filter(|_| is_recent).map(Obstacle::Written)
     }
 
-    /// A copier may have seen a failure that a survey cannot find.
+    /// Fails if a copier has reported a failure to a leader, since comparing the logs cannot find all
+    /// failures.
     async fn check_reports(&self) -> Result<(), Obstacle> {
         let mut views = leader_views(&self.mirror.target).await?.into_iter();
         let failed = views.find_map(|(at, (_, view))| {

@@ -12,8 +12,9 @@ pub struct StoppedPartition {
     pub partition: TopicPartition,
     /// `None` if the partition has no copy, or its leader does not respond.
     pub end: Option<Offset>,
-    /// The offset from which the source has records that are not here. After a forced stop it may have them,
-    /// and it is the first offset of the aborted transactions, if there are any.
+    /// The offset from which the source has records that are not here. After a forced stop the source only
+    /// may have such records: this is then the first offset of the aborted transactions, or else the copy's
+    /// end.
     pub missing_from: Option<Offset>,
     /// What a comparison with the source has found. A forced stop makes none.
     pub problem: Option<Problem>,

@@ -42,15 +42,15 @@ pub(super) enum Step {
     GiveUp,
 }
 
-/// `states` has the states of the topics that are not stopped, as they were before the look. If all were
-/// `stopping`, every leader had confirmed that.
+/// `states` has the states of the topics that are not stopped, as they were before the check that has found
+/// `obstacle`. If all were `stopping`, every leader had confirmed that.
 pub(super) fn next_step(states: &[MirrorState], obstacle: Option<&Obstacle>) -> Step {
     let is_stopping = |state: &MirrorState| *state == MirrorState::Stopping;
     match obstacle {
         None if states.iter().all(is_stopping) => Step::Finish,
         None => Step::Fence,
         Some(Obstacle::Failed(..) | Obstacle::Aborting(_)) => Step::GiveUp,
-        // Going back would undo the work of another stop, which has watched for longer.
+        // Do not reopen: that would undo the work of another stop, which has watched the source for longer.
         Some(Obstacle::Watching | Obstacle::Unavailable(_)) => Step::Wait,
         Some(_) if states.iter().any(is_stopping) => Step::Reopen,
         Some(_) => Step::Wait,

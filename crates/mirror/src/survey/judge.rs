@@ -77,7 +77,7 @@ impl Logs {
     }
 }
 
-/// Takes the first batch of a log from `offset` on.
+/// Whether `batch`, the first one of a log from `offset` on, covers that offset and has records.
 pub(crate) fn has_records_at(offset: Offset, batch: &BatchHeader) -> bool {
     batch.base_offset() <= offset && batch.record_count() > 0
 }
@@ -124,7 +124,7 @@ impl KeptSearch {
         (self.low < self.high).then(|| Offset(self.low.0.midpoint(self.high.0)))
     }
 
-    /// Takes the source's first batch from `offset` on.
+    /// Narrows the search with `batch`, the source's first one from `offset` on.
     pub(crate) fn on_read(&mut self, offset: Offset, batch: Option<BatchHeader>) {
         match batch.filter(|it| it.base_offset() < self.high && it.record_count() > 0) {
             Some(batch) => {

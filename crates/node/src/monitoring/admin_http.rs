@@ -137,7 +137,7 @@ async fn answer(request: &Request<Incoming>, view: Arc<dyn NodeView>) -> Respons
         response(status, TEXT, text)
     };
     match request.uri().path() {
-        // Some of them wait for tasks of the broker.
+        // Some metrics wait for tasks of the broker, so they are collected on a thread that may block.
         "/metrics" => match tokio::task::spawn_blocking(move || view.metrics()).await {
             Ok(metrics) => response(StatusCode::OK, OPEN_METRICS, metrics),
             Err(_) => response(StatusCode::INTERNAL_SERVER_ERROR, TEXT, "the node is stopping\n".to_owned()),

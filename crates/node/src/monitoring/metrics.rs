@@ -154,7 +154,7 @@ impl NodeView for Observed {
     fn readiness(&self) -> (bool, String) {
         let mut parts = self.parts.lock();
         let mut lines = Vec::new();
-        // Only once: a node that falls behind later still serves its clients.
+        // Replicas are checked only until they first are in sync: a node that falls behind later stays ready.
         if parts.is_serving && !parts.has_caught_up {
             let behind = parts.broker.as_ref().map_or(0, |view| view.broker.replicas().catching_up());
             lines.extend((behind > 0).then(|| format!("broker: {behind} replicas are not in sync yet")));

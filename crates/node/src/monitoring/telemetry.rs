@@ -65,7 +65,7 @@ pub enum LevelError {
         /// The given text, shortened.
         text: String,
     },
-    /// There are levels enough.
+    /// `LEVELS_MAX` loggers have a level of their own already.
     #[error("there are {LEVELS_MAX} levels already")]
     TooMany,
 }

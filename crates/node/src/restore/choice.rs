@@ -68,8 +68,9 @@ impl Choice {
     }
 }
 
-/// Splits off the detours of a history. If a cluster has claimed its store back from a restored one, the
-/// backups of the restored one lie between its own, and it continues none of them. The main line comes first.
+/// Splits a history into *lines*, in which each backup continues the one before it. If a cluster has claimed
+/// its store back from a restored cluster, the backups of the restored one lie between its own. They form a
+/// detour, which its later backups do not continue. The main line comes first.
 fn lines(history: &[DatedBackup]) -> Vec<Vec<DatedBackup>> {
     let mut main: Vec<DatedBackup> = Vec::new();
     let mut detours = Vec::new();

@@ -13,8 +13,8 @@ pub(super) fn pieces(key: PartitionKey, segment: SegmentRef) -> Vec<PieceRange> 
 }
 
 /// Returns `pointer` without the records whose objects the cluster has deleted. `newest` is the partition's
-/// pointer in the newest backup. An object that this one needs too was lost and not deleted, so it does not
-/// count here.
+/// pointer in the newest backup. A missing object that `newest` needs too was lost and not deleted, so it
+/// does not count here.
 pub(super) async fn remaining(
     key: PartitionKey,
     pointer: TierPointer,
@@ -38,7 +38,7 @@ pub(super) async fn remaining(
     if start == pointer.start {
         return Ok(pointer);
     }
-    // The rest of a compacted log would lack the keys that were written only before it.
+    // A copy of a compacted log is useless without its start, which may have the only record of a key.
     if pointer.is_copy {
         return Ok(emptied);
     }

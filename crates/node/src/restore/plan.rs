@@ -165,7 +165,7 @@ impl RestorePlan {
             None => (partition.erased > 0).then_some((partition.key, partition.pointer)),
         };
         let image = with_pointers(self.image.clone(), self.partitions.iter().filter_map(changed))?;
-        // The objects of a topic go as soon as it has left the trash.
+        // A topic that has left the trash since this backup has no objects left, so it is purged here too.
         let trashed = self.image.trash.topics().map(|trashed| trashed.topic.id);
         let is_erased = |id: &TopicId| {
             self.newest.as_ref().is_some_and(|newest| newest.live_or_trashed_topic(*id).is_none())

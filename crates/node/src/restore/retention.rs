@@ -12,7 +12,7 @@ use klamm_types::{TierPointer, Timestamp, TopicName};
 /// A limit is also lifted if it is reached within this time, since the nodes have yet to start.
 const MARGIN_MS: i64 = 3_600_000;
 
-/// A limit of a topic that the restored cluster does not have.
+/// A retention limit of a topic that the restore removes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LiftedLimit {
     pub topic: TopicName,
@@ -20,12 +20,13 @@ pub struct LiftedLimit {
     pub name: &'static str,
     /// The value that would have applied.
     pub value: i64,
-    /// The limit for the disks, which must not follow the lifted one, or the disks would fill.
+    /// The value for `local.retention.*`. It keeps the local limit as it was, or the disks would fill.
     local: i64,
 }
 
 impl LiftedLimit {
-    /// Whether the limit comes from the new node's file alone. A backup of 0.3.0 has no defaults of files.
+    /// Whether the limit comes from the new node's settings alone, because the backup has no value for it. A
+    /// backup of 0.3.0 lacks the defaults from the brokers' files.
     pub(super) fn is_guessed(&self, backup: &MetadataImage) -> bool {
         backup.configs.value(&ConfigResource::Topic(self.topic.clone()), self.name).is_none()
             && backup.cluster_defaults().get(&format!("log.{}", self.name)).is_none()
@@ -78,14 +79,14 @@ fn of_config(
     if !config.has_retention() {
         return Vec::new();
     }
-    // The pointer of a copy does not show how old its first records are.
+    // For the copy of a compacted log, the pointer does not show the age of the first records.
     let expires = |ms: &i64| {
         let kept_from = now.plus_millis(MARGIN_MS).plus_millis(-ms);
         pointers.iter().any(|pointer| pointer.is_copy || pointer.oldest_timestamp < kept_from)
     };
     let overflows = |bytes: &u64| pointers.iter().any(|pointer| pointer.bytes > *bytes);
     let limit = |name, value, local: Option<i64>| {
-        // Without uploads, the local limit must be the total one.
+        // Without uploads, the local limit must equal the total one, which -2 means.
         let local = local.filter(|_| !config.remote.copy_disable).unwrap_or(-2);
         LiftedLimit { topic: topic.clone(), name, value, local }
     };

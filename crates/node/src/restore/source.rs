@@ -39,7 +39,7 @@ pub(super) fn open(
     own: &ServerSettings,
     sources: &Sources,
 ) -> Result<TierConfig, RestoreError> {
-    // The node's variables are left out, but those that a provider of secrets may read stay.
+    // The node's `KAFKA_` variables must not override the file. Others stay, for providers of secrets.
     let variables = sources.variables.iter().filter(|(name, _)| !name.starts_with("KAFKA_")).cloned();
     let of_file =
         Sources { file: file.map(Path::to_owned), variables: variables.collect(), ..Sources::default() };

@@ -207,12 +207,12 @@ impl BrokerRole {
             tracing::warn!("there is no SCRAM user yet; set klamm.bootstrap.scram to create the first");
         }
         if let Some(bound) = self.bound.take() {
-            // The metadata may name other stores than the settings do.
+            // The metadata may name other key stores and trust stores than the settings do.
             tokio::task::block_in_place(|| self.renewal.start())?;
             keep_fresh(&self.renewal, Renewal::refresh);
             self.limits_task = Some(self.limits.clone().start().await);
             let routes = self.coordinators.add_routes(self.broker.replica_routes());
-            // On the control runtime, which still runs then.
+            // This runs on the control runtime, since a hung disk may block all threads of the data runtime.
             tokio::spawn(disconnect_when_blocked(self.broker.is_blocked(), Arc::clone(&self.socket_server)));
             let _on_data = self.data.enter();
             self.data.spawn(forward_isolation(self.broker.isolation(), Arc::clone(&self.socket_server)));
@@ -282,14 +282,15 @@ impl BrokerRole {
     }
 }
 
-/// Ends with the broker.
+/// Tells the socket server whether the broker is cut off from all others, until the broker ends.
 async fn forward_isolation(mut isolation: watch::Receiver<Isolation>, socket_server: Arc<SocketServer>) {
     while isolation.changed().await.is_ok() {
         socket_server.set_isolation(*isolation.borrow_and_update());
     }
 }
 
-/// Ends with the broker.
+/// Closes all client connections whenever a hung disk blocks the threads that serve them, until the broker
+/// ends.
 async fn disconnect_when_blocked(mut is_blocked: watch::Receiver<bool>, socket_server: Arc<SocketServer>) {
     while is_blocked.changed().await.is_ok() {
         if *is_blocked.borrow_and_update() {
@@ -298,7 +299,7 @@ async fn disconnect_when_blocked(mut is_blocked: watch::Receiver<bool>, socket_s
     }
 }
 
-/// As many threads may decode records as serve clients.
+/// Sets up schema validation. It may decode records on as many threads as serve clients.
 fn schema_validation(config: &NodeConfig, data: &Handle) -> (Arc<BrokerSchemas>, Arc<SchemaValidation>) {
     let schemas = Arc::new(BrokerSchemas::new(config.clone()));
     let validation = SchemaValidation::new(schemas.clone(), data.metrics().num_workers());

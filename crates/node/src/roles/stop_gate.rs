@@ -10,8 +10,8 @@ use tokio::time::Instant;
 
 /// The time between two requests.
 const INTERVAL: Duration = Duration::from_millis(100);
-/// If all nodes are stopped at once, the others ask within this time. So the first requests follow each other
-/// sooner, and their obstacles are not worth a warning.
+/// If all nodes are stopped at once, they all ask the controller within this time. So during it, requests are
+/// repeated after `FIRST_INTERVAL`, and the reasons to wait are not logged.
 const AT_ONCE: Duration = Duration::from_millis(500);
 const FIRST_INTERVAL: Duration = Duration::from_millis(20);
 /// How long to look for an active controller. An election takes less time. Without a quorum, the node stops

@@ -22,7 +22,7 @@ use crate::settings::node_config::NodeConfig;
 
 const SETTING: Key<Option<String>> = keys::KLAMM_BOOTSTRAP_SCRAM;
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// Kafka's number for credentials without one.
+/// Kafka's default number of SCRAM iterations.
 const ITERATIONS: NonZeroU32 = NonZeroU32::new(4_096).unwrap();
 
 /// A user that does not exist yet.

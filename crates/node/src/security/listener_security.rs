@@ -26,13 +26,14 @@ pub(crate) use renewal::Renewal;
 /// The only callback handler class that is accepted, because what it does is built in.
 const CALLBACK_HANDLER: &str = "OAuthBearerValidatorCallbackHandler";
 
-/// How many real users the decoys of unknown users are modelled on.
+/// An unknown user gets a *decoy*, a made-up credential, so that a login does not reveal which users exist.
+/// Decoys are modelled on at most this many real users.
 const DECOY_SAMPLES: usize = 8;
 
 /// Users in the metadata, as this broker has applied it.
 struct MetadataUsers<M> {
     metadata: M,
-    /// Its id seeds the decoys: it is random, the same on all brokers, and no client can read it.
+    /// The quorum's id seeds the decoys: it is random, the same on all brokers, and no client can read it.
     quorum: KnownQuorum,
 }
 

@@ -68,7 +68,7 @@ pub(crate) struct NodeLinks {
     /// A listener that is missing here serves only links with the secret.
     listeners: BTreeMap<String, ListenerLinks>,
     stores: BTreeMap<String, Arc<Stores>>,
-    /// A new cause is logged at once, and known ones now and then.
+    /// The causes of rejected connections that were logged. A new one is logged at once, others now and then.
     causes: LoggedRejections,
     rejections: LogLimiter,
 }
@@ -93,8 +93,8 @@ enum LinkError {
 }
 
 impl LinkError {
-    /// Wrong credentials end the handshake with an error of TLS. A connection that only ends says nothing
-    /// about them.
+    /// Classifies the error of a handshake. Wrong credentials cause a TLS error, which is passed to
+    /// `refused`. A connection that just ends or times out says nothing about the credentials.
     fn from_handshake(error: io::Error, refused: fn(io::Error) -> Self) -> Self {
         match error.kind() {
             io::ErrorKind::ConnectionReset

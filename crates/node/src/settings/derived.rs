@@ -175,7 +175,7 @@ fn socket_server(settings: &ServerSettings) -> SocketServerConfig {
     let given = settings.get(keys::QUEUED_MAX_REQUEST_BYTES);
     socket_server.queued_request_bytes_max = match u64::try_from(given) {
         Ok(bytes) if bytes > 0 => bytes,
-        // Kafka's "no limit".
+        // Kafka takes -1 and 0 for no limit, but here a default limit applies.
         Ok(_) | Err(_) => QUEUED_BYTES_DEFAULT.max(socket_server.queued_request_bytes_min()),
     };
     socket_server
@@ -362,10 +362,11 @@ fn control(settings: &ServerSettings) -> ControlConfig {
     }
 }
 
-/// A shorter silence timeout would leave no room between two pings.
+/// The lowest silence timeout. A shorter one would leave no room between two pings.
 const SILENCE_TIMEOUT_LEAST_MS: u32 = 500;
 
-/// An operator who has set the session timeout has chosen how long a silent broker is tolerated.
+/// The time after which a silent broker counts as dead, or `None` if that is turned off. It is also off if
+/// only the session timeout is set, since the operator has then chosen how long silence is tolerated.
 fn silence_timeout_ms(settings: &ServerSettings) -> Option<u32> {
     const SILENCE: Key<i64> = keys::KLAMM_BROKER_SILENCE_TIMEOUT_MS;
     if settings.given(SILENCE).is_none() && settings.given(keys::BROKER_SESSION_TIMEOUT_MS).is_some() {
@@ -375,7 +376,7 @@ fn silence_timeout_ms(settings: &ServerSettings) -> Option<u32> {
     (millis > 0).then(|| millis.max(SILENCE_TIMEOUT_LEAST_MS))
 }
 
-/// Disks are sampled twelve times in the hang timeout.
+/// The lowest hang timeout. Disks are sampled twelve times within that timeout.
 const HANG_TIMEOUT_LEAST_MS: u32 = 120;
 
 /// The settings of the broker of a node.

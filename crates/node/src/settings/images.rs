@@ -14,7 +14,8 @@ const PASSWORDS: &str = "KAFKA_CLIENT_PASSWORDS";
 const PROTOCOLS: &str = "listener.security.protocol.map";
 const MECHANISMS: &str = "sasl.enabled.mechanisms";
 const CONTROLLER_NAMES: &str = "controller.listener.names";
-/// For a single node whose settings have no listener for its controller. Clients often have port 9093 there.
+/// The controller listener of a single node whose settings have none. It avoids port 9093, which such
+/// settings often use for clients.
 const CONTROLLER_LISTENER: &str = "CONTROLLER://127.0.0.1:9199";
 
 /// What other settings and variables imply.

@@ -36,7 +36,7 @@ pub struct Quorum {
     pub voters: Vec<Voter>,
     /// Addresses of controllers; at least one.
     pub addresses: Vec<NodeAddress>,
-    /// Whether this node has no voters, and may create a quorum with the controllers at the addresses.
+    /// Whether the settings name no voters, so that this node may create a quorum with those at `addresses`.
     pub may_found: bool,
 }
 
@@ -261,8 +261,8 @@ fn quorum(
     if !roles.controller {
         return Ok(Quorum { voters: Vec::new(), addresses, may_found: false });
     }
-    // A single voter must be this node, unless the node may join that one. Several controllers ask each other
-    // for their ids.
+    // A single address with this node's port is taken for this node, which is then the only voter, unless it
+    // may join another quorum. Otherwise the controllers ask each other for their ids.
     let may_join = loaded.settings.get(keys::CONTROLLER_QUORUM_AUTO_JOIN_ENABLE);
     match (addresses.as_slice(), listeners.controller.first()) {
         ([NodeAddress { host, port }], Some(own)) if *port == own.port && !may_join => {

@@ -23,7 +23,8 @@ pub struct TableSchema {
 }
 
 impl TableSchema {
-    /// The table, with the settings that this controller was started with as the defaults of lists.
+    /// `started_with` are the settings of this controller. They stand in for those of the brokers as
+    /// defaults.
     pub fn new(started_with: Arc<ServerSettings>) -> Self {
         Self { started_with }
     }
@@ -269,7 +270,8 @@ fn bad_value(error: ValueError) -> ConfigValueError {
     ConfigValueError::BadValue { key: name.to_owned(), value, allowed: format!("it must be {allowed}") }
 }
 
-/// The log must accept the value as well, or the setting would have no effect.
+/// Converts the error with which the log's configuration has rejected a value. The log must accept a value as
+/// well as the table, or the setting would have no effect.
 fn by_log(key: &str, value: &str, error: ConfigError) -> ConfigValueError {
     let (value, allowed) = match error {
         ConfigError::InvalidValue { value, allowed, .. } => (value, format!("it must be {allowed}")),

@@ -13,7 +13,8 @@ use crate::settings::error::ConfigError;
 use crate::settings::images::Container;
 use crate::settings::origin::Origin;
 
-/// Variables of the image: each gives the first of its settings a value, if no other source gives any of them one.
+/// Variables of the container image, each with the names of one setting. The variable gives the first name a
+/// value, unless another source has set any of the names.
 const DEFAULTS: [(&str, &[&str]); 2] =
     [("KLAMM_DATA_DIR", &["log.dirs", "log.dir"]), ("KLAMM_OPEN_LISTENERS", &["klamm.open.listeners"])];
 
@@ -85,7 +86,8 @@ impl Sources {
         let variables = self.variables.iter();
         let mut variables: Vec<_> =
             variables.filter(|(name, value)| !value.is_empty() || name == HOST_VERIFICATION).collect();
-        // As in Bitnami's image, KAFKA_X takes precedence over KAFKA_CFG_X. CLUSTER_ID does over its other name.
+        // As in Bitnami's image, KAFKA_X takes precedence over KAFKA_CFG_X, and CLUSTER_ID over
+        // KAFKA_KRAFT_CLUSTER_ID.
         let is_of_bitnami = |name: &str| name.starts_with("KAFKA_CFG_") || name == "KAFKA_KRAFT_CLUSTER_ID";
         variables.sort_unstable_by_key(|(name, _)| (!is_of_bitnami(name), name));
         let file =
@@ -266,7 +268,7 @@ impl LoadedSettings {
                 Ok(None) => {}
                 Ok(Some(notice)) if is_known(&name) => self.notices.push((origin.clone(), notice)),
                 Ok(Some(notice)) => self.unknown.push((origin.clone(), notice)),
-                // A shell has variables for many programs.
+                // An unknown variable that resembles no setting may be meant for another program.
                 Err(SettingError::Unknown { nearest, .. })
                     if lets_unknown_pass || (is_variable && nearest.is_none()) =>
                 {

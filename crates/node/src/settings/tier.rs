@@ -16,7 +16,8 @@ use crate::settings::error::ConfigError;
 use crate::settings::node_config::Roles;
 use crate::settings::sources::LoadedSettings;
 
-/// A store turns on Kafka's switch, by which the controller and Kafka's tools know of tiered storage.
+/// Turns on `remote.log.storage.system.enable` if a store is configured and the setting is not given. The
+/// controller and Kafka's tools know of tiered storage by it.
 pub(crate) fn imply_switch(settings: &mut ServerSettings) {
     let switch = keys::REMOTE_LOG_STORAGE_SYSTEM_ENABLE;
     if url(settings).is_some() && settings.given(switch).is_none() {
@@ -65,7 +66,7 @@ pub(crate) fn open_at(location: &Location, settings: &ServerSettings) -> Result<
     })
 }
 
-/// Runs beside the start, which does not wait for the store.
+/// Logs whether the store works. This runs beside the node's start, which does not wait for the store.
 pub(crate) async fn log_probe(store: Store) {
     match store.probe().await {
         Ok(()) => tracing::info!(%store, "the object store works"),

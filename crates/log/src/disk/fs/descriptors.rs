@@ -26,15 +26,16 @@ pub(crate) fn is_among_last(file: impl AsFd) -> bool {
     is_within(file, |reserve| reserve / 2)
 }
 
-/// Whether the descriptor is in a part of the reserve, counted from the limit.
+/// Whether the descriptor's number is among the highest ones below the limit. `part` gets the size of the
+/// reserve, and returns how many numbers count as the highest.
 fn is_within(descriptor: impl AsFd, part: impl FnOnce(u64) -> u64) -> bool {
     let number = u64::from(descriptor.as_fd().as_raw_fd().unsigned_abs());
     let limit = getrlimit(Resource::Nofile).current;
     limit.is_some_and(|limit| number >= limit - part(RESERVE_MAX.min(limit / 4)))
 }
 
-/// Repeats `open` while the process or the system has no descriptor left. For calls whose failure would be
-/// final.
+/// Repeats `open` while the process or the system has no descriptor left. This is for calls such as a sync,
+/// whose failure would take the log directory out of service.
 pub(super) fn wait_for_descriptor<T>(mut open: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     loop {
         match open() {

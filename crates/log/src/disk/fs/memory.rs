@@ -143,7 +143,7 @@ impl MemoryFs {
         Ok(())
     }
 
-    /// How many changes and barriers there were so far.
+    /// How many changes and syncs there were so far.
     pub fn journal_position(&self) -> u64 {
         self.state().disk.position()
     }

@@ -31,7 +31,7 @@ pub(crate) enum OffsetKind {
     LogStart,
     /// The end of the compacted part.
     Cleaned,
-    /// No offset, but a number that identifies the last segment.
+    /// The fingerprint of the last segment. It is stored like an offset, but is none.
     Fingerprint,
 }
 
@@ -77,7 +77,7 @@ impl LogDir {
         self.sync()?;
         let mut stored = self.lock_offsets(kind);
         let read = OffsetCheckpoint::read(self.fs.as_ref(), &self.path.join(kind.file()))?;
-        // An empty one may as well be no file.
+        // A missing file also reads as empty, so an empty result does not prove that the file exists.
         *stored = Stored { offsets: read.clone(), is_sound: !read.0.is_empty() };
         Ok(read)
     }
@@ -114,7 +114,7 @@ impl LogDir {
         let mut stored = self.lock_offsets(OffsetKind::LogStart);
         let path = self.path.join(LOG_START_FILE);
         let mut starts = match OffsetCheckpoint::read(self.fs.as_ref(), &path) {
-            // The next start cannot read it either.
+            // The next start cannot read a damaged checkpoint either, so its offset does no harm.
             Err(LogError::Damaged { .. }) => return Ok(()),
             read => read?,
         };
@@ -238,7 +238,8 @@ impl LogDir {
         offsets: OffsetCheckpoint,
     ) -> Result<(), LogError> {
         let path = self.path.join(kind.file());
-        // In the directory of the metadata log, older versions would keep a checksum and change the offsets.
+        // Only directories of partitions have `room`, and only they get a checksum. In the directory of the
+        // metadata log, older versions would keep the checksum while they change the offsets.
         self.fail_on_disk_error(match self.room {
             Some(_) => offsets.write_checked(self.fs.as_ref(), &path),
             None => offsets.write(self.fs.as_ref(), &path),

@@ -31,7 +31,8 @@ type Writes<'a> = Vec<(u64, &'a [u8])>;
 pub(super) fn replay(fs: &dyn LogFs, dir: &Path) -> Result<JournalReplay, LogError> {
     let path = dir.join(JOURNAL_FILE);
     let file = read_or_empty(fs, &path)?;
-    // An earlier version records no length, and an unreadable record costs no bytes of the journal.
+    // An earlier version writes no length file. A missing or unreadable length does not mean that the journal
+    // has lost bytes, so it is no damage.
     let recorded = String::from_utf8(read_or_empty(fs, &dir.join(LENGTH_FILE))?).unwrap_or_default();
     let is_short = recorded.trim_end().parse().is_ok_and(|len: usize| file.len() < len);
     let salt = match parse_header(&file) {
@@ -50,7 +51,7 @@ pub(super) fn replay(fs: &dyn LogFs, dir: &Path) -> Result<JournalReplay, LogErr
     let mut is_damaged = is_short;
     let frame_at = |position| Some((position, parse_frame(&file, position, salt)?));
     while let Some((start, frame)) = salt.positions_in(&file, position).find_map(frame_at) {
-        // Only the last frame can be torn.
+        // Only the last frame can be torn, so invalid bytes before a valid frame are damage.
         is_damaged |= start != position;
         position = frame.end;
         for (entry, bytes) in frame.entries {
@@ -76,7 +77,7 @@ fn read_or_empty(fs: &dyn LogFs, path: &Path) -> Result<Vec<u8>, StorageError> {
 
 fn restore_segment(fs: &dyn LogFs, path: &Path, writes: &Writes<'_>) -> Result<(), StorageError> {
     let file = match fs.open(path, OpenMode::Write) {
-        // An operator has removed it.
+        // An operator has removed the segment.
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         opened => opened.describe("open", path)?,
     };

@@ -33,7 +33,8 @@ impl Note {
         entries.find(|(other, _)| *other == kind).map_or(Offset::ZERO, |(_, offset)| offset)
     }
 
-    /// Writes the note into the directory of its log. That of an empty log is not worth a sync.
+    /// Writes the note into the directory of its log. It is synced only with `is_durable`, since the note of
+    /// an empty log is not worth a sync.
     pub(super) fn write(&self, fs: &dyn LogFs, log_path: &Path, is_durable: bool) -> io::Result<()> {
         let path = log_path.join(FILE);
         let text = self.render();

@@ -36,8 +36,8 @@ impl Fit {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Promise {
     Everything,
-    /// Those of offsets below this one.
+    /// The batches below this offset.
     Below(Offset),
-    /// Those followed by complete batches.
+    /// Only the bytes that complete batches follow.
     IfFollowed,
 }

@@ -263,7 +263,8 @@ impl<'f> BatchSearch<'f> {
         }
     }
 
-    /// Whether a gap before the batch is plausible: it is below the flush point, but not after it.
+    /// Whether the batch is plausibly close to the expected offset. A gap that begins among the flushed
+    /// offsets must not reach past their end, and any other gap must fit into 32 bits.
     fn is_near(&self, fit: &Fit, header: &BatchHeader) -> bool {
         match self.promise {
             Promise::Below(promised) if fit.expected < promised => header.base_offset() <= promised,

@@ -20,7 +20,7 @@ use crate::disk::fs::LogFile;
 /// An item found by a [`SoundScanner`].
 #[derive(Debug)]
 pub(crate) enum Sound {
-    /// A batch to believe.
+    /// A batch that is accepted as valid.
     Batch(Scanned),
     /// Damage to flushed bytes. The next item is the batch after it, more damage, or the end.
     Damage { position: u64, reason: BatchError },
@@ -55,9 +55,9 @@ pub(crate) struct SoundScanner<'f> {
     held: Option<Scanned>,
     ready: VecDeque<Sound>,
     is_done: bool,
-    /// The first batch is known to be where it should, though nothing is known of what comes before it.
+    /// Whether the base offset of the first batch can be trusted, although the batch before it is unknown.
     is_start_known: bool,
-    /// No batch after the flush point was flushed with a gap before it.
+    /// Whether the log is known to have no gaps after its flushed offsets; see `dense`.
     is_dense: bool,
     search: BatchSearch<'f>,
 }
@@ -196,8 +196,10 @@ impl<'f> SoundScanner<'f> {
         self.ready.push_back(Sound::Damage { position: batch.position, reason });
     }
 
-    /// Whether the last batch contradicts the flush point (with one bit less it would end right there) or the
-    /// stored leader epochs, which are durable before any batch below the flush point.
+    /// Whether the last batch has a wrong base offset or leader epoch. The offset is wrong if it differs in
+    /// one bit from the expected one, with which the batch would end right at the flush point (the end of the
+    /// flushed offsets). The epoch is wrong if the stored epochs, which are durable up to there, contradict
+    /// it.
     fn is_displaced(&self, header: &BatchHeader) -> bool {
         let Promise::Below(promised) = self.promise else { return false };
         let (base, expected) = (header.base_offset(), self.fit.expected);

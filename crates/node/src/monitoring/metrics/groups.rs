@@ -11,7 +11,7 @@ use tokio::runtime::Handle;
 
 use super::samples::Samples;
 
-/// How many partitions of groups are named at most.
+/// The most pairs of a group and a partition that get their own samples.
 const LAGS_MAX: usize = 1_000;
 
 /// How long the coordinator may take to describe its groups; later ones are left out.

@@ -10,7 +10,7 @@ use prometheus_client::metrics::gauge::ConstGauge;
 
 use super::samples::{Samples, as_gauge};
 
-/// How many share partitions are named at most.
+/// The most share partitions that get their own samples.
 const LISTED_MAX: usize = 1_000;
 
 pub(super) fn write_share_partitions(
@@ -49,6 +49,8 @@ pub(super) fn write_share_partitions(
         "Share partitions that wait for their state",
         as_gauge(overview.loading),
     )?;
+    // Records are counted by state: `acquired` by a member, `waiting` because their delivery is delayed, or
+    // `archiving`, which means given up while their dead letter is not written yet.
     let help = "Records that are acquired, not due yet, or without their dead letter, for up to 1000 share partitions";
     let mut family = samples.encoder.encode_descriptor("share_records", help, None, MetricType::Gauge)?;
     for SharePartitionView { group, partition, stats } in &overview.listed {

@@ -1,5 +1,5 @@
-//! A logger is named by its module. Levels that operators have set for a module of a release follow it when
-//! it moves.
+//! A logger is named by its module. If a module has moved since a release, a level that an operator has set
+//! for its former name applies to its present name.
 
 /// Modules that log: their path in a release, and their present one. A row includes the modules below it.
 const MOVED: &[(&str, &str)] = &[
@@ -48,7 +48,8 @@ const MOVED: &[(&str, &str)] = &[
     ("klamm_rpc::rejection_log", "klamm_rpc::server::rejection_log"),
 ];
 
-/// The present names of the moved modules that `name` has covered and does not cover by itself.
+/// The present names of the moved modules that the logger `name` covered before they moved. Modules whose
+/// present name begins with `name` are left out, since it still covers them.
 pub(super) fn present_names(name: &str) -> impl Iterator<Item = String> {
     MOVED.iter().filter(move |(_, present)| !present.starts_with(name)).filter_map(
         move |(former, present)| {

@@ -59,8 +59,9 @@ impl Renewal {
 
     /// Loads the stores that the metadata names, before clients are served. Blocks.
     ///
-    /// Fails if a listener would keep the trust store of the settings: the newer one may have revoked a
-    /// client. It may keep their key store, as when the newer certificate has expired.
+    /// Fails if the trust store that the metadata names is unusable, because the older one of the settings
+    /// may accept a revoked client. If only the key store is unusable, for example because its certificate
+    /// has expired, the listener keeps that of the settings.
     pub(crate) fn start(&self) -> Result<(), NodeError> {
         let dynamic = self.dynamic();
         let mut trust_stores = Dynamic::clone(&dynamic);
@@ -95,7 +96,7 @@ impl Renewal {
     }
 
     fn load(&self, listener: &str, dynamic: &Dynamic) {
-        // `check` has seen these settings, and a node does not start with its own if they name no key store.
+        // An error needs no report: `check` has validated dynamic settings, and the start the node's own.
         let Ok(settings) = self.settings(listener, dynamic) else { return };
         match self.servers.get(listener).map(|server| server.reload(&settings)) {
             None | Some(Ok(false)) => {}
@@ -114,8 +115,8 @@ impl Renewal {
         self.about_certificates(expiry_warning)
     }
 
-    /// A certificate that is still valid raises no alarm: the rolling restart that replaces it waits for
-    /// health.
+    /// The alarm about expired certificates. One that only expires soon raises none, because the rolling
+    /// restart that replaces it waits until the cluster is healthy.
     pub(crate) fn expiry_alarm(&self) -> Option<Alarm> {
         let message = self.about_certificates(expiry_error).join("; ");
         (!message.is_empty()).then_some(Alarm { code: AlarmCode::CertificateExpired, message })
@@ -149,10 +150,11 @@ impl Renewal {
         self.servers.contains_key(listener) || self.links.stores(listener).is_some()
     }
 
-    /// The settings that the node was started with, below the dynamic ones.
+    /// The TLS settings of a listener: those that the node was started with, overridden by the `dynamic`
+    /// ones.
     fn settings(&self, listener: &str, dynamic: &BTreeMap<String, String>) -> Result<TlsSettings, String> {
         let own: BTreeMap<_, _> = values_of(listener, dynamic).collect();
-        // A file takes precedence over PEM in a setting, but not over a newer value.
+        // A store's file normally takes precedence over PEM in a setting, so dynamic PEM clears the file.
         let hidden_files = [
             ("ssl.keystore.certificate.chain", "ssl.keystore.location"),
             ("ssl.truststore.certificates", "ssl.truststore.location"),

@@ -87,7 +87,7 @@ pub(super) fn of_password(
     Ok(LinkTls { kind: LinkKind::Listener, credentials: Arc::new(credentials) })
 }
 
-/// Such a node may be a whole cluster, with no other brokers.
+/// Whether this node is the only voter. It may then be the whole cluster, and need no links to other brokers.
 pub(super) fn is_only_controller(config: &NodeConfig) -> bool {
     config.roles.controller && config.quorum.voters.len() == 1
 }
@@ -177,9 +177,10 @@ struct Demands {
     node: BrokerId,
     requires_id: bool,
     verifies_host: bool,
-    /// The sides of a link on which this node is sure to be.
+    /// The TLS roles, client or server, in which this node is sure to use its certificate.
     sides: Vec<Usage>,
-    /// Brokers call each other, so they have the same authorities. A broker and a controller need not.
+    /// Whether this is the inter-broker listener. Brokers call each other, so they have the same certificate
+    /// authorities. A broker and a controller need not.
     is_inter_broker: bool,
 }
 
@@ -242,7 +243,8 @@ impl LinkCredentials for Stores {
         None
     }
 
-    /// Clients have certificates of the same authority, so trust alone does not make a node.
+    /// Returns the node id that a trusted certificate names, if any. Clients have certificates of the same
+    /// authority, so with an authorizer the subject must also be this node's own or that of a super user.
     fn node_of(&self, certificate: &CertificateDer<'_>) -> io::Result<Option<BrokerId>> {
         let node = named_node(certificate).map_err(io::Error::other)?;
         if node.is_none() && self.demands.requires_id {

@@ -31,7 +31,7 @@ pub struct CrashPlan {
 }
 
 impl CrashPlan {
-    /// Only what a barrier covers survives.
+    /// Only the changes that a sync covers survive.
     pub fn nothing_pending() -> Self {
         Self { fates: Vec::new(), rest: Fate::Lost }
     }
@@ -73,7 +73,7 @@ impl CrashPlan {
     }
 }
 
-/// A change that no barrier covers yet.
+/// A change that no sync covers yet.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PendingOperation {
     /// Its place in the journal, from 0.

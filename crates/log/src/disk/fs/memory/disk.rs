@@ -13,7 +13,7 @@ pub(super) const ROOT: InodeId = 0;
 
 pub(super) type Names = BTreeMap<Arc<str>, InodeId>;
 
-/// One entry of the journal: a change, or a barrier.
+/// One entry of the journal: a change, or a sync.
 #[derive(Clone)]
 pub(super) enum Change {
     Name(Arc<NameChange>),
@@ -26,11 +26,11 @@ pub(super) enum Change {
 pub(super) struct NameChange {
     /// The path that is created, renamed or removed.
     pub(super) path: Arc<str>,
-    /// The name that is removed.
+    /// The name that is removed, after its directory.
     pub(super) removed: Option<(InodeId, Arc<str>)>,
-    /// The name that is added, and its file.
+    /// The name that is added, between its directory and the file or directory that it names.
     pub(super) added: Option<(InodeId, Arc<str>, InodeId)>,
-    /// Whether what appears is new, and a directory.
+    /// The kind of the new file or directory, if the change creates one.
     pub(super) created: Option<NodeKind>,
 }
 

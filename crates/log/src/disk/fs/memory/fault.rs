@@ -5,7 +5,7 @@ use std::path::Path;
 
 use rustix::io::Errno;
 
-/// The calls of the port, for counting them and for making them fail.
+/// The calls of `LogFs` and `LogFile`, for counting them and for making them fail.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Operation {
     /// [`LogFs::open`](crate::disk::fs::LogFs::open).
