@@ -146,7 +146,8 @@ impl BatchFilter {
         let mut bytes = Vec::new();
         bytes.extend_from_slice(batch.bytes().get(..HEADER_LEN).unwrap_or_default());
         let copy = RecordCopy {
-            // Append times are not counted from the base timestamp.
+            // A delete horizon replaces the base timestamp, so the records' deltas must be recomputed. With
+            // `LogAppendTime` the deltas are not used.
             rebase: delete_horizon
                 .filter(|_| batch.attributes().timestamp_type() == TimestampType::CreateTime)
                 .map(|horizon| (batch.base_timestamp(), horizon)),
@@ -156,7 +157,7 @@ impl BatchFilter {
         match batch.attributes().compression()? {
             Codec::None => copy.run(&mut batch.payload(), &mut bytes, |_| Ok(()))?,
             codec => {
-                // An earlier pass has already checked the limit.
+                // `select` has already checked the limit on the decompressed size.
                 let mut records = stream(&mut self.memory, codec, batch, u64::MAX)?;
                 let mut compressor = Compressor::new(Compression::from(codec), bytes)?;
                 let mut piece = Vec::new();
@@ -201,7 +202,7 @@ fn stream<'a>(
 /// Copies the records that stay.
 struct RecordCopy<'k> {
     kept: &'k [u64],
-    /// How many there are.
+    /// How many of the records that stay are still to be copied.
     left: i32,
     /// The old and the new base timestamp for the timestamp deltas.
     rebase: Option<(Timestamp, Timestamp)>,

@@ -332,7 +332,8 @@ fn walk_stream(
     Walk::over(records, batch, options)
 }
 
-/// A record never starts with a zero byte, since that would be its length.
+/// Whether decompressed `records` begin with a batch header. A record never starts with a zero byte, since
+/// that would be its length.
 fn starts_with_batch(records: &[u8]) -> bool {
     records.first() == Some(&0) && records.get(MAGIC_AT).is_some_and(|magic| *magic <= 2)
 }
@@ -340,7 +341,7 @@ fn starts_with_batch(records: &[u8]) -> bool {
 /// The requirements for the records, and the state after those read so far.
 struct Walk {
     key_required: bool,
-    /// The records that lack one.
+    /// The positions of the records that lack a required key.
     keyless: Vec<u32>,
     record_len_max: usize,
     base_timestamp: Timestamp,

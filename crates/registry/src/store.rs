@@ -197,7 +197,8 @@ impl Store {
                 sleep(RETRY_PAUSE).await;
                 return reader.catch_up(deadline).await.map(|()| false);
             };
-            // Nothing tells a planned stop from a forced one, after which the source may have later ids.
+            // The source of a former mirror may have assigned ids that were not copied, if the mirror was
+            // stopped by force. A planned stop looks the same here, so ids are skipped after both.
             let skip = if was_mirror { self.read().skip_ids_of_source(leader.topic_id) } else { None };
             if let Some(record) = skip {
                 return self.append(end, &[record], deadline).await.map(|_| false);
@@ -226,8 +227,8 @@ impl Store {
             sleep(RETRY_PAUSE).await;
             return reader.catch_up(deadline).await.map(|()| false);
         };
-        // A node that has lost an id decides again at once. After a pause, a busy node would have taken the
-        // next one too.
+        // If another node has claimed the id first, the caller decides again without a pause. During a pause,
+        // a busy node would take the next id too.
         if is_granted {
             *claimed = ids;
         }

@@ -12,9 +12,9 @@ use crate::event::{AppendId, DeletionId};
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 struct PendingAppend {
     base_offset: Offset,
-    /// When waiting for followers ends.
+    /// The request's deadline, which applies once this replica has the records itself.
     deadline: Timestamp,
-    /// When waiting for this replica's own flush ends.
+    /// The later deadline that applies while this replica's own flush is outstanding.
     own_deadline: Timestamp,
 }
 
@@ -58,8 +58,8 @@ impl PendingAcks {
         if end_offset <= self.held_end { pending.deadline } else { pending.own_deadline }
     }
 
-    /// Records that this replica has its log up to `end`. Appends up to there now expire at their own
-    /// deadline.
+    /// Records that the local log is durable enough up to `end`. For the appends up to there, `deadline`
+    /// replaces the later `own_deadline`.
     pub(crate) fn on_held(&mut self, end: Offset) {
         let before = self.held_end;
         if !self.held_end.advance_to(end) {

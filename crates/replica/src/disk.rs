@@ -16,14 +16,16 @@ use std::fmt;
 
 pub use fetch_gate::FetchGate;
 
-/// A disk is hung after this many samples: the hang timeout. The durations below are for its default of 3 s.
+/// The number of samples in one hang timeout. The constants below count samples too; the durations in their
+/// comments are for the default timeout of 3 s.
 const HANG: u64 = 12;
-/// Probes begin when a call is this old (0.5 s). They show whether the whole disk stands still, or the call
-/// is only large.
+/// When a write or sync is this old (0.5 s), the caller begins to *probe* the disk by syncing a small file.
+/// That shows whether the whole disk stands still, or the write is only large.
 const DOUBT: u64 = 2;
 /// A demoted disk is probed at this interval (1 s).
 const PROBE: u64 = 4;
-/// Syncs count for this long (10 s). Slow ones must span half of that time.
+/// The median covers the syncs of this period (10 s). A disk counts as slow only if its slow syncs span half
+/// of the period.
 const WINDOW: u64 = 40;
 /// A call of this age (15 s) counts as hung even if other syncs end.
 const SINGLE_HANG: u64 = 5 * HANG;
@@ -31,11 +33,11 @@ const SINGLE_HANG: u64 = 5 * HANG;
 const DEAD: u64 = 10 * HANG;
 /// The length of the first probation (1 min).
 const PROBATION: u64 = 20 * HANG;
-/// A demotion within this time after a return (10 min) is a relapse.
+/// A demotion within this time (10 min) after the end of a probation is a relapse.
 const RELAPSE: u64 = 10 * PROBATION;
 /// The probation doubles at most this often.
 const RELAPSES_MAX: u32 = 5;
-/// How many times as fast the disks of other brokers must be.
+/// Another broker's disk counts as faster only if it is this many times as fast.
 const PEER_FACTOR: u64 = 10;
 
 /// What a disk did since the previous sample.
@@ -91,7 +93,7 @@ impl DiskHealth {
     }
 
     /// Whether a follower on this disk must not catch up with an in-sync set of this size, which it has left.
-    /// It may if the set is too small without it.
+    /// It may catch up if the set is below its `minimum` and the disk is not hung.
     pub fn should_stay_out(self, in_sync: usize, minimum: usize) -> bool {
         self.is_demoted() && (self.is_hung() || in_sync >= minimum)
     }
@@ -143,7 +145,8 @@ impl DiskMonitor {
         while self.syncs.front().is_some_and(|(at, _)| self.now - at > WINDOW) {
             self.syncs.pop_front();
         }
-        // Without a sync there is no evidence that the disk works. Slowness counts only in a comparison.
+        // The probation restarts while the disk is hung, and while no sync shows that it works. Slowness
+        // restarts it only in `on_peer_latencies`.
         if self.is_hung() || self.syncs.is_empty() {
             self.symptom_at = self.now;
         }

@@ -131,7 +131,8 @@ pub enum FetchError {
         /// The leader's high watermark, to show the lag; the follower must not apply it (KAFKA-14704).
         high_watermark: Offset,
     },
-    /// This replica's log is out of service. Kafka: KAFKA_STORAGE_ERROR.
+    /// This replica cannot read the records: its log is out of service, or only the requested range is
+    /// damaged or unavailable. Kafka: KAFKA_STORAGE_ERROR.
     #[error("the log is out of service")]
     LogFailed,
 }

@@ -123,11 +123,12 @@ impl Follower {
         if let FetchState::BackingOff { .. } = self.fetch {
             self.fetch = FetchState::Ready;
         }
-        // New settings may count records that are written but not flushed.
+        // With new settings (`write.caching`), records that are written but not flushed may count as held.
         self.maybe_fetch(partition, step);
     }
 
-    /// Replaces the outstanding fetch, which on an idle partition would never end.
+    /// Cancels the outstanding fetch and sends a new one, so that the leader learns of a change at once. On
+    /// an idle partition the old fetch would never end.
     pub(crate) fn fetch_again(&mut self, partition: &mut Partition, step: &mut Step<'_>) {
         if let FetchState::Outstanding(outstanding) = self.fetch {
             step.push(Effect::CancelFetch(outstanding.id));
@@ -192,8 +193,9 @@ impl Follower {
     /// Whether to fetch although records wait for their flush, so that the next flush can begin when this one
     /// ends.
     ///
-    /// A follower never does so if its leader sends no log end, since such a leader would take the fetched
-    /// offset as acknowledged. A leader epoch belongs to one process, so this cannot change under a fetch.
+    /// A follower never does so if its leader sends no log end, since such a leader (of an older version)
+    /// would take the fetched offset as acknowledged. One process leads for a whole leader epoch, so the
+    /// leader's version cannot change during a fetch.
     fn may_fetch_ahead(&self) -> bool {
         self.leader_end_offset.is_some() && self.appends_since_flush < APPENDS_PER_FLUSH_MAX
     }

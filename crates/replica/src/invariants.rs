@@ -10,8 +10,8 @@ use crate::registration::Durability;
 use crate::replica::{Replica, Role};
 
 impl Replica {
-    /// Checks the state after a step that began with `old_high_watermark`, or that discards the log down to
-    /// there.
+    /// Checks the state after a step. `old_high_watermark` is the high watermark before the step, or a lower
+    /// offset if the step has replaced the log.
     ///
     /// # Panics
     /// If an invariant is broken.

@@ -126,7 +126,8 @@ impl Leader {
             "append {records:?} leaves the log end {log_end_offset}"
         );
         if partition.log.log_end_offset.advance_to(records.end) {
-            // An unreachable follower gets no new time, or each idle partition would wait for it in turn.
+            // A follower that had everything counts as caught up at this append. An unreachable one does not,
+            // or each idle partition would wait the whole lag time for it at its next append.
             let reachable =
                 self.followers.iter_mut().filter(|(broker, _)| !partition.unreachable.contains(broker));
             for (_, progress) in reachable {

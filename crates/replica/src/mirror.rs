@@ -1,4 +1,5 @@
-//! What the leader of a mirrored partition does with a request of a copier.
+//! Decides what the leader of a mirrored partition does with a request of a *copier*: the client that
+//! `klamm mirror` runs to copy batches from a topic of another cluster, the *source*.
 //!
 //! Copiers keep no state, and several may run. Each request names the log end that its batches continue, and
 //! the leader compares that under the partition's lock. So a late or repeated request changes nothing.
@@ -68,7 +69,8 @@ impl MirrorRequest {
             return Err(MirrorError::NotAtEnd { end });
         }
         let ahead = self.source_start.filter(|start| *start > end);
-        // Readers of the copy would skip the deleted records without an error.
+        // The source has deleted records that the copy lacks. If the copy skipped them, its consumers would
+        // miss them without an error.
         if let Some(source_start) = ahead.filter(|_| copy_has_records()) {
             return Err(MirrorError::SourceStartPassed { source_start, end });
         }

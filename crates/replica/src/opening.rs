@@ -22,7 +22,7 @@ pub enum Opening {
     Adopt,
     /// Keep it under another name, for this reason.
     SetAside(&'static str),
-    /// A record has moved its replica away, and its topic was deleted since.
+    /// Delete it: it was kept after a reassignment, and belongs to an earlier topic with the same name.
     Delete,
 }
 
@@ -31,11 +31,13 @@ impl FoundLog {
         match self.is_of_topic {
             Some(false) if self.was_removed => Opening::Delete,
             Some(false) => Opening::SetAside("the log belongs to another topic with the same name"),
-            // Compaction did not wait for it while it was not assigned, so it may have missed tombstones.
+            // Compaction did not wait for this replica while it was not assigned, so its log may have missed
+            // tombstones.
             _ if self.was_removed => Opening::SetAside("the replica was removed and has been added again"),
             Some(true) if self.has_id => Opening::Use,
             Some(true) => Opening::Adopt,
-            // The broker has served this topic, so it has put a log of an earlier one out of the way.
+            // The broker has served this topic, and would have set aside the log of an earlier topic with the
+            // same name then. So this log belongs to the current topic.
             None if self.is_counted_on && !mutant!("empty-log-stands-in") => Opening::Adopt,
             None => Opening::SetAside("the log names no topic, and other replicas have the partition"),
         }

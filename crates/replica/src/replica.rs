@@ -139,8 +139,8 @@ impl Replica {
         self.check_invariants(high_watermark_min);
     }
 
-    /// How far the high watermark may fall in a step without an unclean election: only if the log is
-    /// replaced.
+    /// The lowest high watermark that is allowed after this step without an unclean election. It is below the
+    /// current one only if the step replaces the log.
     fn high_watermark_min(&self, event: &Event) -> Offset {
         let high_watermark = self.partition.log.high_watermark;
         match (&self.partition.operation, event) {
@@ -178,8 +178,8 @@ impl Replica {
         if matches!(self.role, Role::Failed) {
             return;
         }
-        // Images arrive in order, so the brokers are always newer, even if a response of the controller was
-        // ahead of the rest.
+        // Images arrive in order, so `brokers` is always current. `registration` may be older than the known
+        // one, which a response of the controller can have advanced.
         self.partition.brokers = brokers.into();
         let known = self.partition.registration.as_ref();
         let (mut epoch_is_new, mut is_new) = (true, true);

@@ -32,7 +32,8 @@ pub struct CompactedLog {
     /// the same ones.
     pub local_start_offset: Offset,
     pub log_end_offset: Offset,
-    /// Below this offset, the log has no record that awaits a removed tombstone or marker.
+    /// The end of the last tombstone or marker that compaction has removed, here or on a leader that this log
+    /// has followed. The log has not missed any below this offset.
     pub removed_end: Offset,
 }
 

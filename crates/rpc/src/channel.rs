@@ -76,9 +76,10 @@ impl ChannelPool {
         Ok(channel)
     }
 
-    /// Makes a call that changes nothing, and repeats it on a new connection after each `interval` without a result. A
-    /// connection that has lost packets stands still for ever longer times, and one that a firewall has forgotten never responds;
-    /// neither says anything about the node. The first result counts, and the connection of a response stays in the pool.
+    /// Makes a call that changes nothing, and repeats it on a new connection after each `interval` without a
+    /// result. A single connection may stall although the node is fine: TCP pauses ever longer after lost
+    /// packets, and a firewall may have forgotten the connection. The first result counts, and the connection
+    /// that brought a response stays in the pool.
     pub async fn call_hedged<T, F>(
         &self,
         address: &NodeAddress,
@@ -94,7 +95,8 @@ impl ChannelPool {
         let mut attempts = FuturesUnordered::new();
         let mut channel = self.channel(address, traffic_class).map_err(invalid)?;
         loop {
-            // The other attempts go on after the first result: the node would log a handshake that is broken off.
+            // Each attempt is a task, so that it continues after the first result. Otherwise the other node
+            // would log an aborted handshake.
             let attempt = tokio::spawn(Deadline::after(HEDGED_ATTEMPT_TIMEOUT).run(call(channel.clone())));
             let new = (!attempts.is_empty()).then_some(channel);
             attempts.push(attempt.map(|result| (result, new)));

@@ -25,7 +25,7 @@ struct Lineage {
     replaced: Vec<QuorumId>,
     /// Whether this node's controller has a log of the quorum.
     has_log: bool,
-    /// The newest metadata that this node's broker has ever applied.
+    /// The position of the newest metadata that this node's broker has ever applied.
     position: Option<HistoryPosition>,
 }
 
@@ -35,7 +35,7 @@ struct Lineage {
 pub struct ForeignQuorum {
     /// The quorum of the metadata.
     pub found: QuorumId,
-    /// This node's.
+    /// The quorum that this node belongs to.
     pub known: QuorumId,
 }
 
@@ -69,8 +69,9 @@ impl KnownQuorum {
         }
     }
 
-    /// Like [`settle`](Self::settle), but a node of one of the quorums that `quorum` has `replaced` changes over. A
-    /// node whose controller has a log does not: with the new id, two such controllers could elect each other.
+    /// Like [`settle`](Self::settle), but a node of one of the `replaced` quorums switches to `quorum`. A
+    /// node whose controller has a log of the old quorum does not: with the new id, two such controllers
+    /// could elect each other.
     pub fn follow(&self, quorum: QuorumId, replaced: &[QuorumId]) -> Result<(), ForeignQuorum> {
         let lineage = self.1.lock();
         if !lineage.has_log {

@@ -133,7 +133,8 @@ impl LinkTls {
     }
 }
 
-/// The comparison need not take constant time: each expected value is compared once.
+/// Reads the other node's proof that it knows the password, and checks it. The comparison need not take
+/// constant time, since each expected value is compared only once.
 async fn expect_proof(stream: &mut (impl AsyncRead + Unpin), expected: &[u8]) -> io::Result<()> {
     let mut proof = vec![0; expected.len()];
     stream.read_exact(&mut proof).await?;

@@ -36,9 +36,11 @@ pub struct TrafficLimits {
 }
 
 const MIB: u32 = 1 << 20;
-/// The keep-alive interval of connections that clients wait for. Only sent bytes reveal that a connection is dead.
+/// The keep-alive interval of `Bulk` connections. It is short because clients wait for their calls, and only
+/// sent bytes reveal that a connection is dead.
 const PROBE_INTERVAL: Duration = Duration::from_millis(400);
-/// Just above the default interval of heartbeats, which then replace the pings.
+/// The keep-alive interval of `Control` connections. It is just above the default interval of heartbeats, so
+/// that these normally make pings unnecessary.
 const CONTROL_INTERVAL: Duration = Duration::from_millis(550);
 /// The keep-alive interval of connections whose users send something themselves. It is just below the
 /// server's interval, so that only one side pings.

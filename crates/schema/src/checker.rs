@@ -33,8 +33,8 @@ pub enum LookupError {
     Unparsable { reason: String },
 }
 
-/// The type of a key or value, by which serializers can name its subject. The default has no name, and covers
-/// all data.
+/// The type of a key or value, by which serializers can name its subject. The default value has no name, and
+/// `covers` is true for any data.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RecordType {
     /// The full name. There is none if the type has no name or does not exist, and there are two if

@@ -187,7 +187,8 @@ fn login_of<'a>(given: impl Fn(&str) -> Option<&'a str>, jaas_file: Option<&Path
     Ok(Login { mechanism, user: option("username")?, password: Secret::new(option("password")?) })
 }
 
-/// The login modules of `sasl.jaas.config`, or else of the file, after the name of their place.
+/// Returns where the login modules come from, for error messages, and the modules: those of
+/// `sasl.jaas.config`, or else those of the file.
 fn login_modules(property: Option<&str>, file: Option<&Path>) -> Result<(String, Vec<JaasModule>), String> {
     match (property, file) {
         (Some(text), _) => {

@@ -129,7 +129,7 @@ impl TokenIssuer {
         )
     }
 
-    /// Takes milliseconds, since it salts the password.
+    /// Derives the SCRAM credential of a token. This takes milliseconds, since it salts the password.
     pub(crate) fn credential(&self, mechanism: ScramMechanism, id: &str) -> ScramCredential {
         let password = STANDARD.encode(self.hmac(id).expose());
         ScramCredential::of_password(mechanism, &password, &salt(id), ITERATIONS)

@@ -78,7 +78,8 @@ impl TokenValidator {
     }
 
     fn verified_claims(&self, token: &str) -> Result<Map<String, Value>, TokenError> {
-        /// The header is parsed before its signature is checked, into many times its size.
+        /// The largest token. Its header is parsed before the signature is checked, and takes many times its
+        /// size in memory.
         const TOKEN_BYTES_MAX: usize = 64 << 10;
         if token.len() > TOKEN_BYTES_MAX {
             return Err(TokenError::Malformed);

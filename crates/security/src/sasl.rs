@@ -63,8 +63,8 @@ impl SaslConfig {
         }
     }
 
-    /// Makes one decoy and parses one stored credential for every user, so that the time does not show which
-    /// exist.
+    /// Returns the user's credential, or a decoy if there is no such user. Both cases make one decoy and
+    /// parse one stored credential, so that the duration does not show which users exist.
     fn credential_or_decoy(&self, mechanism: ScramMechanism, user: &str) -> ScramCredential {
         let decoy = self.scram.decoy(mechanism, user);
         let stored = std::hint::black_box(decoy.to_stored());
@@ -127,8 +127,8 @@ impl SaslExchange {
                 if !*by_token.get_or_insert_with(|| is_token_login(message)) {
                     return exchange.step(message, |user| config.credential_or_decoy(*mechanism, user));
                 }
-                // Derived for the last message only: the delay of a failed login hides the time that it
-                // takes.
+                // The token's real credential is slow to derive, so that is done only for the last message.
+                // There, the delay of a failed login hides from the client whether the token exists.
                 exchange.maybe_replace_credential(|id| {
                     let issuer = config.valid_token(id, now).and(config.tokens.as_ref())?;
                     Some(issuer.credential(*mechanism, id))

@@ -74,9 +74,11 @@ pub(crate) struct CacheLimits {
 pub(crate) struct Cache<L: Load> {
     limits: CacheLimits,
     entries: BTreeMap<L::Key, Entry<L>>,
-    /// The queued entries by ticket, which is the order in which they were asked for.
+    /// The queued entries by *ticket*, an increasing number that gives the order in which they were asked
+    /// for.
     queue: BTreeMap<u64, L::Key>,
-    /// The entries that may be evicted by ticket, so that the least recently used one is first.
+    /// The entries that may be evicted. Each use gives an entry a new ticket, so the least recently used one
+    /// is first.
     idle: BTreeMap<u64, L::Key>,
     deadlines: BTreeSet<(Instant, L::Key)>,
     next_ticket: u64,

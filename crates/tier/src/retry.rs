@@ -7,7 +7,8 @@ use klamm_types::Backoff;
 use crate::RemoteError;
 
 const ATTEMPTS: usize = 6;
-/// These pauses are longer than the cache's own, during which it repeats a failure without calling the store.
+/// The pauses between attempts. They are longer than the cache's backoff, during which the cache would return
+/// the same failure without calling the store.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(5));
 
 /// Repeats `call` for about six seconds while the store fails. A missing or altered object is an error at

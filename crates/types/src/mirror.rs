@@ -11,8 +11,9 @@ pub const MIRROR_SOURCE: &str = "klamm.mirror.source";
 /// The topic setting that holds the [`MirrorState`].
 pub const MIRROR_STATE: &str = "klamm.mirror.state";
 
-/// The producer ids among which a cluster continues at a random place once it has a mirror. Kafka counts from
-/// 0 and never gets here, and JavaScript's numbers are exact up to twice the end.
+/// Once a cluster has a mirror, it gives out producer ids from a random place in this range, so that they
+/// differ from the ids in mirrored records. Kafka counts from 0 and never gets here, and all these ids are
+/// exact as JavaScript numbers.
 pub const MIRROR_PRODUCER_IDS: std::ops::Range<i64> = 1 << 48..1 << 52;
 
 /// Whether another cluster may have given out the same id, so that mirrored records may have it.
@@ -23,7 +24,7 @@ pub fn may_be_foreign(producer: ProducerId) -> bool {
 /// How far a mirror is on its way to an ordinary topic.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum MirrorState {
-    /// Only the copier writes.
+    /// Only the *copier* writes: the client that `klamm mirror` runs to copy the source's batches.
     Mirroring,
     /// The log does not change, so the topic can still go back to mirroring.
     Stopping,
@@ -63,7 +64,8 @@ impl fmt::Display for MirrorRefusal {
 impl std::error::Error for MirrorRefusal {}
 
 impl MirrorRefusal {
-    /// The error code for a client. Producers wait out a stop, because they retry after its code.
+    /// The error code for a client. While the mirror is being stopped the code is retriable, so producers
+    /// wait until the topic is writable.
     pub fn error_code(self) -> ErrorCode {
         match self {
             Self::Mirroring | Self::ForeignProducerId(_) => ErrorCode::PolicyViolation,
@@ -97,7 +99,8 @@ impl MirrorState {
 
     /// Checks a writer other than the copier. `producer` is [`ProducerId::NONE`] if no sequence is checked.
     ///
-    /// The log would take the first batches of a producer for duplicates if the source had one with its id.
+    /// A producer whose id may also occur in mirrored records is refused, since the log could take its first
+    /// batches for duplicates.
     pub fn admit(self, producer: ProducerId) -> Result<(), MirrorRefusal> {
         match self {
             Self::Mirroring => Err(MirrorRefusal::Mirroring),

@@ -5,11 +5,11 @@ use crate::{LeaderEpoch, Offset, Timestamp};
 /// The name of a remote segment within its partition. No two uploads have the same.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct SegmentName {
-    /// That of the pointer which commits the segment.
+    /// The sequence of the pointer that commits the segment.
     pub sequence: u64,
-    /// That of the leader which uploaded it.
+    /// The epoch of the leader that uploaded the segment.
     pub leader_epoch: LeaderEpoch,
-    /// Random: a leader's upload that timed out may still arrive after its next one.
+    /// A random number, since a leader's upload that timed out may still arrive after its next one.
     pub nonce: u64,
 }
 
@@ -42,7 +42,8 @@ pub struct TierPointer {
     pub max_timestamp: Timestamp,
     /// Whether the store only has a copy of a compacted log, for a restore. Replicas then keep all their records.
     pub is_copy: bool,
-    /// The highest end at which tiering was turned off. Replicas may lack records below it that the store lacks too.
+    /// The highest `end` that the pointer had when tiering was turned off, which discards the store's
+    /// records. Records below it may be missing both from the store and from a replica's disk.
     pub discarded_end: Offset,
 }
 

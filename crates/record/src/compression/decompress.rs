@@ -43,7 +43,7 @@ pub struct Decompressor<'a> {
     produced: u64,
     piece: Piece<'a>,
     buffer: Vec<u8>,
-    /// Kept for others while another codec is at work.
+    /// An unused zstd context, which is kept for later decompressions while this one uses another codec.
     zstd: Option<zstd::Context>,
 }
 

@@ -24,7 +24,7 @@ impl PatchedHeader {
     /// The header of `batch`, not changed yet.
     pub fn of(batch: &RecordBatch<'_>) -> Self {
         let bytes = batch.bytes();
-        // A batch has all of its header.
+        // A parsed batch always has a whole header, so the default is never used.
         let bytes = std::array::from_fn(|i| bytes.get(i).copied().unwrap_or_default());
         Self { header: *batch.header(), bytes }
     }

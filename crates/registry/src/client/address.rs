@@ -76,8 +76,8 @@ impl RegistryAddress {
         had_login
     }
 
-    /// Adds the login of a Kafka client. It is left out if this address would send a secret over a network in
-    /// plain text which TLS or SCRAM protects on its way to the brokers.
+    /// Adds the login of a Kafka client. It is left out if TLS or SCRAM protects it on its way to the
+    /// brokers, but this address would send it over a network in plain text.
     pub(super) fn with_login_of(self, security: &ClientSecurity) -> Self {
         let is_sent_as_is =
             |mechanism| matches!(mechanism, SaslMechanism::Plain | SaslMechanism::OAuthBearer);

@@ -1,4 +1,4 @@
-//! The deletion of a subject or of one version, and what it would concern.
+//! Deletes a subject or one version, and lists beforehand what the deletion would affect.
 
 use super::messages::Usage;
 use super::transport::{RegistryClient, RequestError};
@@ -8,7 +8,7 @@ pub struct Deletion {
     pub subject: String,
     /// All versions if `None`.
     pub version: Option<u32>,
-    /// Whether the ids go too, unless other subjects have them.
+    /// Whether this is a hard deletion, which also removes the ids unless other subjects have them.
     pub is_permanent: bool,
 }
 
@@ -21,7 +21,8 @@ impl Deletion {
         }
     }
 
-    /// The live versions that prevent the deletion, each after the version that it refers to.
+    /// The live versions that prevent the deletion, each paired with the number of the version that it refers
+    /// to.
     pub async fn referrers(&self, registry: &RegistryClient) -> Result<Vec<(u32, Usage)>, RequestError> {
         let mut found = Vec::new();
         for version in self.versions(registry).await? {
@@ -37,7 +38,7 @@ impl Deletion {
     /// Deletes the versions, and returns their numbers.
     pub async fn apply(&self, registry: &RegistryClient) -> Result<Vec<u32>, RequestError> {
         let soft = registry.delete(&self.subject, self.version, false).await;
-        // What is not found may be soft-deleted already.
+        // A hard deletion needs a soft one first. "Not found" may mean that this has already happened.
         if self.is_permanent && soft.as_ref().err().is_none_or(RequestError::is_not_found) {
             return registry.delete(&self.subject, self.version, true).await;
         }

@@ -1,5 +1,6 @@
-//! Asks the brokers what their cluster remembers about registries: which topics hold schemas, and the highest
-//! ids. This is Klamm's own use of DescribeConfigs, which `kafka-api` describes in `schema_marks.rs`.
+//! Asks the brokers for the *marks* that their cluster keeps about registries: which topics hold schemas, and
+//! the highest ids. This is Klamm's own use of DescribeConfigs, which `kafka-api` describes in
+//! `schema_marks.rs`.
 
 use std::collections::BTreeSet;
 
@@ -17,8 +18,8 @@ pub(crate) const DEFAULT_TOPIC: &str = "_schemas";
 pub const SCHEMA_TOPIC_WARNING: &str =
     "is the only copy of the schemas: without it, records that have a schema cannot be decoded";
 
-/// Returns the names of the topics that hold schemas, as far as the user may see them. Of Apache Kafka, only
-/// the default name is known.
+/// Returns the names of the topics that hold schemas, as far as the user may see them. With Apache Kafka, the
+/// result has only the default name.
 ///
 /// # Errors
 /// If no broker responds.
@@ -49,7 +50,8 @@ pub(crate) fn entries(
     }
 }
 
-/// Whether the cluster has no marks for this user. Brokers that do not know the resource type may deny it.
+/// Whether `error` means that the cluster shows this user no marks. Brokers that do not know the resource
+/// type may also deny the request.
 pub(crate) fn is_unavailable(error: &ClientError) -> bool {
     let is_unknown = |code| matches!(code, ErrorCode::InvalidRequest | ErrorCode::UnsupportedVersion);
     error.is_denied() || matches!(error, ClientError::Api(error) if is_unknown(error.code))

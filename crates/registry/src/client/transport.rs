@@ -69,7 +69,8 @@ impl RegistryClient {
     /// Creates a client whose requests may each take `timeout`.
     pub fn new(mut address: RegistryAddress, timeout: Duration) -> Self {
         let others = std::mem::take(&mut address.others);
-        // A proxy would read a login that has no TLS, even one for a registry on this machine.
+        // No proxy is used if the cluster's login is sent without TLS. A proxy could read the login, even if
+        // the registry is on this machine.
         let is_readable =
             |node: &RegistryAddress| node.login_source == LoginSource::Cluster && !node.has_tls();
         let has_readable_login = others.iter().chain([&address]).any(is_readable);

@@ -70,7 +70,8 @@ impl Candidate<'_> {
         let number = version.number;
         let old = match self.state.parse(&version.subject, &version.content) {
             Ok(old) => old,
-            // Another registry has accepted this version. A refusal would also keep out its correction.
+            // A stored version that does not parse here was accepted by another registry. It counts as
+            // compatible, or no corrected version could be registered.
             Err(_) if version.content.format == self.format => return Vec::new(),
             Err(error) => return vec![format!("version {number} cannot be compared: {error}")],
         };

@@ -1,5 +1,5 @@
-//! The ids that must not be given again although the topic may have lost their schemas. The store learns them
-//! from the cluster (`store/id_claims.rs`), and from its own earlier copies of the topic.
+//! Tracks the schema ids that must not be assigned again although the topic may have lost their schemas. The
+//! store learns them from the cluster (`store/id_claims.rs`), and from its own earlier copies of the topic.
 
 use std::collections::BTreeMap;
 
@@ -8,10 +8,11 @@ use klamm_protocol::Uuid;
 use super::record::{Key, SmallValue};
 use super::{Record, State};
 
-/// So many ids at least are left to the source of a former mirror.
+/// The least number of ids that are skipped if the topic was a mirror, since the registry of its source may
+/// have assigned ids that were not copied.
 const MIRROR_GAP_MIN: u32 = 100_000;
 
-/// An id for each of some contexts, by the context's name.
+/// A schema id for each context that has one, by the context's name.
 pub(crate) type ContextIds = BTreeMap<String, u32>;
 
 /// Upper bounds for the ids that may have been given.
@@ -53,8 +54,9 @@ impl State {
         }
     }
 
-    /// Returns the record that makes a former mirror skip the ids that its source may have given, unless the
-    /// topic has it. The gap depends on the topic's id, since the source may have skipped from the same place.
+    /// Returns the record that makes a former mirror skip the ids that its source may have assigned, unless
+    /// the topic has that record. The gap depends on the topic's id, since the source may be a former mirror
+    /// too, and have skipped from the same id.
     pub(crate) fn skip_ids_of_source(&self, topic_id: Uuid) -> Option<Record> {
         let in_topic = self.contexts.values().map(|context| context.highest_id);
         let highest = in_topic.chain(self.given.highest.values().copied()).fold(self.given.floor, u32::max);

@@ -267,7 +267,8 @@ impl<'a> Candidate<'a> {
     }
 
     /// Finds the newest of `versions` that has this schema, with the submitted attributes or else with the
-    /// inherited ones. `versions` must be in ascending order. The text must be valid only if none is found.
+    /// inherited ones. `versions` must be in ascending order. An invalid text is an error only if no version
+    /// is found.
     pub(super) fn find_among<'v>(
         &self,
         versions: &[&'v Version],

@@ -41,7 +41,8 @@ impl State {
         result
     }
 
-    /// Whether the state holds what the key names. Keys that name an event count as held.
+    /// Whether the state holds what the key names. Keys of deletions, highest ids and NOOPs always count as
+    /// held.
     pub(super) fn has(&self, key: &Key) -> bool {
         match key {
             Key::Schema(subject, number) => self.stored(subject, *number).is_some(),

@@ -51,14 +51,15 @@ impl IdClaims {
             let copy = self.local.read();
             return Ok(ids.iter().all(|(context, id)| *id > copy.state.last_given_id(context)));
         }
-        // The controller compares a claim only with those of the same topic, and this one may be new.
+        // Learn the highest ids before the first claim. The controller compares a claim only with those for
+        // the same topic id, and the topic may have been created again.
         if !self.has_learned.load(Ordering::Acquire) {
             self.learn(leader).await?;
             return Ok(false);
         }
         let mut result = self.send(&leader.address, leader.topic_id, ids).await;
-        // The leader may lack the setting that names the topic. A registry in a node begins with a broker
-        // that has it.
+        // The leader may deny the claim because it lacks the setting that names the registry's topic. For a
+        // registry inside a node, the first bootstrap broker has that setting.
         if let Some(first) = self.partition.first_bootstrap()
             && result.as_ref().is_err_and(ClientError::is_denied)
         {

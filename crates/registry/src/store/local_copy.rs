@@ -63,7 +63,8 @@ impl LocalCopy {
         self.contents.read()
     }
 
-    /// For short reads that must not block. They pass a waiting writer, which may wait for a long decision.
+    /// Takes the read lock without blocking, for short reads. It overtakes a waiting writer, since that
+    /// writer may be waiting for a long decision which holds the read lock.
     pub(super) fn try_read(&self) -> Option<RwLockReadGuard<'_, Contents>> {
         self.contents.try_read_recursive()
     }

@@ -14,8 +14,9 @@ use crate::registration::LeaderRecovery;
 const UNREACHABLE_LAG_MAX_MS: i64 = 500;
 
 impl Leader {
-    /// How long the follower may go without catching up. Waiting for an unreachable one only stalls
-    /// producers, unless the set is too small without it: then its removal would help no producer.
+    /// How long the follower may go without catching up. An unreachable follower gets less time, since
+    /// waiting for it only stalls producers. It keeps the full time if the set would be too small without it,
+    /// since its removal would then help no producer.
     pub(super) fn lag_max_ms(&self, broker: BrokerId, partition: &Partition) -> i64 {
         let configured = partition.config.replica_lag_time_max_ms;
         let reachable = || self.isr.committed().difference(&partition.unreachable).count();
@@ -27,7 +28,8 @@ impl Leader {
     }
 
     /// Whether the follower may be in the set: its fetches come from the registered broker epoch, and it is
-    /// neither fenced nor shutting down. One that lacks records may be only if the set is too small otherwise.
+    /// neither fenced nor shutting down. A follower that cannot serve some old records may join only while
+    /// the set is below its minimum.
     pub(super) fn may_join(
         &self,
         broker: BrokerId,
@@ -64,8 +66,8 @@ impl Leader {
         if !mutant!("join-before-epoch-start") {
             needed = needed.max(self.epoch_start_offset);
         }
-        // With too few replicas in sync the high watermark does not move. A follower that has exceeded the
-        // lag limit since would still reach it, and would join and leave repeatedly.
+        // With too few replicas in sync, the high watermark does not move, so even a lagging follower reaches
+        // it. Without the check of `has_to_leave`, that follower would join and leave repeatedly.
         self.may_join(broker, progress, partition)
             && progress.fetched().is_some_and(|fetched| fetched.end_offset >= needed)
             && !self.has_to_leave(broker, partition, now)
@@ -178,8 +180,8 @@ impl Leader {
                 min_in_sync_replicas,
             } => {
                 let known = partition.registration.as_ref().map(|known| known.partition_epoch);
-                // A withdrawal works only by making a change. If it made none, the old proposal may still be
-                // applied.
+                // A withdrawal invalidates the old proposal only by raising the partition epoch. If the epoch
+                // has not risen, the old proposal may still be applied.
                 let proves = pending.change != IsrChange::Withdraw
                     || partition_epoch > pending.proposal.partition_epoch;
                 if !proves {

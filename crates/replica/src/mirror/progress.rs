@@ -1,5 +1,6 @@
-//! How far a mirrored partition is behind its source. The leader learns this from the copiers' requests, so
-//! metrics and tools need no connection to the source.
+//! Tracks how far a mirrored partition (the *copy*) is behind its source. The leader learns this from the
+//! requests of the *copiers*, the clients that `klamm mirror` runs. So metrics and tools need no connection
+//! to the source.
 
 use klamm_types::{Offset, Timestamp};
 
@@ -22,7 +23,8 @@ pub struct MirrorProgress {
     last: SourceReport,
     /// The copy has all that the source had before this time.
     behind_since: Timestamp,
-    /// An end that the source had at this time. When the copy reaches it, `behind_since` moves there.
+    /// An end offset of the source, and when it was reported. Once the copy reaches the offset,
+    /// `behind_since` becomes that time.
     awaited: (Offset, Timestamp),
 }
 

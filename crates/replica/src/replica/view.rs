@@ -52,7 +52,8 @@ impl Replica {
     }
 
     /// Whether a truncation at `offset` may drop records that were committed before an unclean election. The
-    /// records above the high watermark count too, since a follower's lags and a stored one may be seconds old.
+    /// records above the high watermark count too: a follower's high watermark lags behind the leader's, and
+    /// a checkpointed one may be seconds old.
     pub fn loses_committed_from(&self, offset: Offset) -> bool {
         offset < self.partition.log.log_end_offset && self.partition.may_lose_committed()
     }

@@ -1,5 +1,5 @@
 //! Decides from a broker's periodic reads of the object store whether the store is down, or only this broker
-//! lacks it. Only in the second case does it help to move leaderships.
+//! cannot read it. Only in the second case does it help to move leaderships.
 
 /// A broker fails alone after this many failed probes during which another broker has reported no failure.
 /// All brokers probe at the same interval, so the others have noticed a common outage by then.
@@ -9,9 +9,11 @@ const ALONE_AFTER_PROBES: u32 = 3;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Access {
     Reads,
-    /// The broker is elected last for tiered partitions, and keeps those that it leads.
+    /// The broker cannot read the store, and the others may fail too. It is elected last for tiered
+    /// partitions, but keeps those that it leads.
     Fails,
-    /// The broker also hands over its tiered partitions, and cannot serve their remote records.
+    /// The broker cannot read the store although another broker can. It hands over the leadership of its
+    /// tiered partitions, and cannot serve their remote records.
     FailsAlone,
 }
 

@@ -6,8 +6,8 @@ use klamm_types::{LeaderEpoch, Offset, TierPointer};
 
 use super::{TierLog, TierSegment, TierView, Upload};
 
-/// Changes whenever records may have left a compacted log. A copy that began at another revision may still
-/// have them.
+/// A value that changes whenever records may have been removed from a compacted log. If the store's copy of
+/// the log began at another revision, it may still have these records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Revision {
     log_start_offset: Offset,
@@ -71,7 +71,8 @@ fn cut_copy(
 ) -> Option<Range<Offset>> {
     let log = &view.log;
     let whole = log.log_start_offset..log.last_stable_offset;
-    // A new leader cannot tell what the copy has, so it replaces the copy once.
+    // With `max.compaction.lag.ms`, removed records must leave the store's copy too, so a new revision
+    // replaces the copy. A new leader does not know the copy's revision, and replaces it once.
     let may_have_erased = view.settings.has_compaction_deadline && copied != Some(Revision::of(log));
     if may_have_erased || pointer.bytes / 2 > log.size() {
         return Some(whole);

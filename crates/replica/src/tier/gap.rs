@@ -1,9 +1,10 @@
-//! Decides what a replica does about offsets that it has trimmed, and that turning tiering off has then
-//! discarded from the store.
+//! Decides what a replica does about a *gap*: offsets that it has removed from its disk because the object
+//! store had them, and that the store has then discarded because tiering was turned off.
 //!
-//! The operator has agreed to lose what the leader of that moment lacks, and that leader raises the log start
-//! by itself. Replicas trim independently, so another one may lack more. It copies these offsets back, and
-//! never deletes what some other replica may still have (`gap-is-not-deleted`).
+//! By turning tiering off, the operator has agreed to lose what the leader of that moment lacks, and that
+//! leader raises the log start by itself. Replicas trim independently, so another replica may lack more. That
+//! replica copies the offsets back, and never deletes what some other replica may still have
+//! (`gap-is-not-deleted`).
 
 use std::ops::Range;
 
@@ -14,7 +15,8 @@ use klamm_types::{Offset, TierPointer, mutant};
 pub struct DiscardedGap {
     /// From the log start to the local start.
     pub offsets: Range<Offset>,
-    /// Whether the store has none of them. It may have the first ones if tiering was turned on again.
+    /// Whether the store has none of these offsets. It may have the first ones if tiering was turned on
+    /// again.
     is_whole: bool,
 }
 

@@ -1,15 +1,17 @@
 //! Decides when a leader lists its partition and deletes dead objects.
 //!
-//! An object that is dead for one pointer is dead for all later ones. So a round picks a pointer, waits until
-//! a backup has it and running reads have ended, and then deletes what that pointer does not need. If the
-//! backup at the start of the grace has an earlier pointer, the round takes that one. The store keeps that
-//! backup, so the grace outlasts restarts and changes of the leader.
+//! An object that is dead for one pointer is dead for all later ones. So a *round* picks a pointer, waits
+//! until a backup of the metadata has it and running reads have ended, and then deletes what that pointer
+//! does not need. Deletions must also wait for the grace: if the newest backup that is older than the grace
+//! has an earlier pointer, the round uses that pointer. The store keeps that backup, so restarts and changes
+//! of the leader do not begin the grace again.
 
 use klamm_types::{Offset, TierPointer, Timestamp, mutant};
 
 use super::{QUIET_INTERVALS, TierEffect, TierView};
 
-/// The maximum number of sequences that one round skips to make stray objects dead. Each skip takes a commit.
+/// The most by which the leader raises the pointer's sequence after one round, only to make stray objects
+/// dead. Each increase by one takes a commit in the metadata.
 const SKIPS_MAX: u64 = 64;
 
 /// A pointer, with the metadata offset and the time at which this replica first saw it.
@@ -26,7 +28,8 @@ pub(super) struct Garbage {
     listed_at: Timestamp,
     /// Whether objects may have died since the last round began.
     is_suspected: bool,
-    /// The sequence from which on the suspected objects are dead. Rounds go on until one has reached it.
+    /// The sequence of the first pointer for which the suspected objects are dead. Rounds continue until one
+    /// has used this pointer or a later one.
     suspected_sequence: u64,
     /// The sequence of the pointer of the last round that has listed the partition.
     collected_sequence: u64,
@@ -34,7 +37,7 @@ pub(super) struct Garbage {
     /// The highest sequence of stray objects, which were uploaded but never committed. They are dead only
     /// once the pointer's sequence has reached theirs.
     stray_sequence: u64,
-    /// The highest sequence in the last listing, which may be more than one round skips.
+    /// The highest sequence in the last listing. It may be more than `SKIPS_MAX` above the pointer's.
     highest_sequence: u64,
 }
 

@@ -9,8 +9,8 @@ use super::garbage::{Garbage, Seen};
 use super::pending::Pending;
 use super::{PointerProposal, TierEffect, TierMode, TierOutcome, TierSettings, TierTask, TierView, cut};
 
-/// How long trimming waits for the broker to store the image. The wait must end, because a full disk cannot
-/// store the image and needs the trimming.
+/// How long trimming waits for the broker to write the metadata image to its disk. The wait must end, because
+/// a full disk cannot store the image and needs the trimming.
 const STORE_WAIT_MS: i64 = 10_000;
 
 /// Tiered storage for one replica. Every replica trims its log. The leader also does the first of these that
@@ -43,11 +43,12 @@ struct Leadership {
     /// The proposed pointer. It is kept until the image has its sequence, or the controller rejects it.
     proposal: Option<PointerProposal>,
     is_accepted: bool,
-    /// Whether tiering was turned off during this leadership.
+    /// Whether tiering was turned off during this leadership, which discards the records in the store.
     has_seen_discard: bool,
-    /// The sequence and the excess for which retention has found nothing to drop.
+    /// The pointer's sequence and the bytes above `retention.bytes` with which retention last found nothing
+    /// to drop. The same excess does not start retention again for the same pointer.
     fruitless: Option<(u64, u64)>,
-    /// The revision of the log at which this leader has last uploaded all of it, or has begun to.
+    /// The revision of a compacted log when this leader last began to upload all of it.
     copied: Option<Revision>,
     garbage: Garbage,
     proposing: Retry,
@@ -178,11 +179,11 @@ impl Tiering {
             // Turning tiering off deletes the records that the leader of that moment lacks.
             offset = missing.end;
         } else if !missing.is_empty() {
-            // Skipping the gap would delete records that the store or another replica may have. It closes as
-            // `gap.rs` decides, or by an operator if the metadata has lost commits.
+            // Skipping the gap would delete records that the store or another replica may have. `gap.rs`
+            // decides how it is closed; if the metadata has lost commits, an operator must close it.
             self.status.gap = Some(missing);
         }
-        // A new leader's high watermark may still be lower.
+        // The log start must not pass the high watermark, which on a new leader may still be below `offset`.
         let reachable = offset.min(view.log.high_watermark);
         if reachable > view.log.log_start_offset {
             effects.push(TierEffect::AdvanceLogStart { leader_epoch, offset: reachable });
@@ -258,7 +259,8 @@ impl Leadership {
         {
             return Some(TierTask::Collect { pointer });
         }
-        // After a rejected proposal the same upload would be rejected again.
+        // Uploads also wait for the backoff of proposals: after a rejection, the same upload would be
+        // rejected again.
         let may_upload = self.uploading.is_over(view.now) && self.proposing.is_over(view.now);
         if may_upload
             && view.settings.uploads()
@@ -285,7 +287,8 @@ impl Leadership {
             // always leaves a tombstone.
             None => view.settings.uploads(),
             Some(pointer) if pointer.is_empty() => mode != TierMode::Off && pointer.is_copy != is_copy,
-            // A copy has records that compaction has removed here, and they must not return as tiered ones.
+            // The store's copy of a compacted log may have records that compaction has since removed. If the
+            // topic becomes tiered, the copy is dropped so that readers do not get these records.
             Some(pointer) => {
                 pointer.end <= view.log.log_start_offset || (pointer.is_copy && mode == TierMode::Tiered)
             }
@@ -298,7 +301,8 @@ impl Leadership {
 
     fn retention(&self, view: &TierView<'_>, pointer: TierPointer) -> Option<TierTask> {
         let log_start = view.log.log_start_offset;
-        // The limits of a compacted log apply to the log alone, and its copy follows the log start.
+        // The retention limits of a compacted topic apply only to the local log. Its copy in the store
+        // follows the log start.
         let settings =
             Some(&view.settings).filter(|settings| settings.mode != TierMode::Off && !pointer.is_copy);
         let expired_before = settings.and_then(|settings| settings.retention_ms);
@@ -385,7 +389,8 @@ impl Retry {
 /// How long the settings let a record wait for its upload; `None` if they set no bound.
 fn longest_wait_ms(view: &TierView<'_>) -> Option<i64> {
     let TierSettings { mode, copy_lag_ms, copy_lag_bytes, upload_interval_ms, .. } = view.settings;
-    // A lag counts from the newest record of a segment, which may still be growing.
+    // A copy lag counts from the newest record of a segment, which may still be growing. So with such a lag,
+    // the wait of an older record has no bound.
     let has_no_lag = matches!((copy_lag_ms, copy_lag_bytes), (None, None) | (Some(0), _) | (_, Some(0)));
     (has_no_lag || mode == TierMode::Copy).then_some(upload_interval_ms)
 }

@@ -7,6 +7,7 @@ use klamm_types::{Offset, Timestamp};
 
 use super::TierView;
 
+/// The most entries in `Pending::marks`. At this number, neighbours are merged and keep the earlier time.
 const MARKS_MAX: usize = 16;
 
 #[derive(Clone, Debug, Default)]

@@ -8,7 +8,7 @@ use std::ops::Range;
 
 use klamm_types::{Offset, TierPointer, Timestamp, mutant};
 
-/// A sighting counts for this long.
+/// How long a `Sighting` counts as evidence.
 const VALID_MS: i64 = 60_000;
 
 /// What a replica has found in the store with its own calls: the newest manifest of `pointer`, and every
@@ -30,7 +30,8 @@ pub struct Evidence<'a> {
     pub sighting: Option<&'a Sighting>,
 }
 
-/// A leader's response that a follower is to empty its log, and continue after remote records.
+/// A leader's response that tells a follower to empty its log and continue at `offset`, because the records
+/// before that are in the object store.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Restart {
     /// The offsets that the follower has on its disk, and that the leader has not deleted.
@@ -42,7 +43,8 @@ pub struct Restart {
 }
 
 impl Evidence<'_> {
-    /// The first part of `expired` that may leave the disk. The replica must look for the rest.
+    /// Returns the first part of `expired` that the replica has seen in the store, and so may remove from its
+    /// disk. `expired` are the offsets that local retention would remove.
     pub fn trimmable(&self, expired: &Range<Offset>) -> Range<Offset> {
         if mutant!("trimmed-without-looking") {
             return expired.clone();
@@ -51,8 +53,10 @@ impl Evidence<'_> {
         expired.start..seen.map_or(expired.start, |seen| seen.offsets.end.min(expired.end).max(expired.start))
     }
 
-    /// Whether a follower may restart. It must not join the in-sync set with remote records that it cannot
-    /// read, so an empty one has to see the store too, unless producers wait for it.
+    /// Whether a follower may empty its log and continue at `restart.offset`. It must have seen that the
+    /// store reaches that offset and has all of its local records. Even a follower without local records must
+    /// see the store, or it would join the in-sync set with remote records that it cannot read. Only such an
+    /// empty follower is exempt while producers wait for it.
     pub fn allows(&self, restart: &Restart) -> bool {
         let reaches = self.valid().is_some_and(|seen| seen.pointer.end >= restart.offset);
         match restart.local.is_empty() {
@@ -61,7 +65,8 @@ impl Evidence<'_> {
         }
     }
 
-    /// Whether a look at the store can allow `restart`. Otherwise the replica needs a later pointer.
+    /// Whether it is worth looking at the store for `restart`: a new sighting could satisfy `allows`.
+    /// Otherwise the replica must wait for a later pointer.
     pub fn may_allow(&self, restart: &Restart) -> bool {
         has_records(&self.pointer) && self.pointer.end >= restart.offset
     }
@@ -78,6 +83,8 @@ impl Evidence<'_> {
     }
 }
 
+/// Whether the store has records that replicas may drop from their disks. The store's copy of a compacted log
+/// does not count: only a restore reads it, and replicas keep all of that log's records.
 fn has_records(pointer: &TierPointer) -> bool {
     !pointer.is_empty() && !pointer.is_copy
 }

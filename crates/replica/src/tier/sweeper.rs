@@ -103,8 +103,8 @@ impl TopicSweeper {
         tombstone.empty_since = match outcome {
             SweepOutcome::FoundNone => tombstone.empty_since.or(Some(now)),
             SweepOutcome::Deleted => None,
-            // A failure does not restart the series. An object that has arrived meanwhile is found by a later
-            // sweep, unless this one has deleted it.
+            // A failed sweep does not reset `empty_since`. If an object has arrived meanwhile, either the
+            // failed sweep has deleted it or a later sweep finds it.
             SweepOutcome::Failed => tombstone.empty_since,
         };
     }

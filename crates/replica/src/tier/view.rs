@@ -23,7 +23,8 @@ pub struct TierSettings {
     pub retention_ms: Option<i64>,
     /// `retention.bytes`, if the cleanup policy deletes.
     pub retention_bytes: Option<u64>,
-    /// Records are uploaded once they have reached either lag, and at once if there is none.
+    /// A segment is uploaded once its newest record is this old, or `copy_lag_bytes` of later segments follow
+    /// it. If neither is set, uploads have no such delay.
     pub copy_lag_ms: Option<i64>,
     pub copy_lag_bytes: Option<u64>,
     /// After this time records are uploaded although their segment is not rolled.
@@ -124,11 +125,11 @@ pub struct TierView<'a> {
     pub metadata_offset: Offset,
     /// The last offset of the image on this broker's disk.
     pub stored_metadata_offset: Offset,
-    /// The offset of a backup that was the newest while this history alone used the bucket; `None` if none
-    /// is known.
+    /// The metadata offset of the newest backup, as found at a time when no other cluster or copy of this one
+    /// used the bucket; `None` if none is known.
     pub backup_offset: Option<Offset>,
-    /// The partition's pointer in a backup that is at least the grace old; `None` until it has been looked
-    /// up. It is empty if there is no such backup, and the current pointer if the grace is off.
+    /// The partition's pointer in a backup that is older than the grace; `None` until it has been looked up.
+    /// It is the empty pointer if there is no such backup, and the current pointer if the grace is off.
     pub aged_pointer: Option<TierPointer>,
 }
 

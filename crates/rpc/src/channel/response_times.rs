@@ -5,7 +5,7 @@ use std::time::Duration;
 
 /// How many responses are kept.
 const SAMPLES_MAX: usize = 128;
-/// So many slow responses are ignored: a single pause says nothing about the link.
+/// The number of slowest responses that are ignored, since a single pause says nothing about the link.
 const OUTLIERS: usize = 2;
 /// The least time after which Linux sends a lost packet again (`TCP_RTO_MIN`).
 const RETRANSMISSION: Duration = Duration::from_millis(200);
@@ -18,7 +18,8 @@ pub struct ResponseTimes {
     samples: VecDeque<Duration>,
     /// The round trip of the link.
     shortest: Duration,
-    /// The shorter of the last two times. It shows a longer route long before the shortest of all does.
+    /// The shorter of the last two times. If the route gets longer, this shows it much sooner than
+    /// `shortest`.
     recent: Duration,
     /// The longest time apart from the outliers.
     long: Duration,
@@ -37,7 +38,8 @@ impl ResponseTimes {
         self.long = sorted.iter().rev().nth(OUTLIERS).copied().unwrap_or_default();
     }
 
-    /// After this time a packet of the call was probably lost, or its connection is dead.
+    /// How long to wait before a call is repeated on a new connection. After this time a packet of the call
+    /// was probably lost, or its connection is dead.
     pub fn hedge_interval(&self) -> Duration {
         RETRANSMISSION + self.shortest * 2
     }

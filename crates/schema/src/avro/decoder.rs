@@ -167,7 +167,8 @@ impl JsonText<'_> {
         }
     }
 
-    /// Writes the value of a union. If the encoder would take a date for a string, the branch is named.
+    /// Writes the value of a union. A date in a union that also has `string` or `bytes` is written as
+    /// `{"type": value}`, since the encoder would otherwise read it back as a string.
     fn branch(&mut self, value: &Value, of: &Type, branches: &[Type]) {
         let is_text = |of: &Type| matches!(of, Type::Primitive(Primitive::String | Primitive::Bytes, _));
         if branches.iter().any(is_text) && self.iso_text(value, of).is_some() {

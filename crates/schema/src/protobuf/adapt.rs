@@ -16,7 +16,7 @@ use super::text::{Declarations, Visibility};
 use super::{json_name, qualified, scopes};
 use crate::limits::PROTOBUF_PASSED_ON_IMPORTS_MAX;
 
-/// What a file says, where the pool holds something else.
+/// The parts of a file's descriptor that were changed or left out for the pool, as the file declares them.
 #[derive(Debug)]
 pub(super) struct Original {
     pub(super) declarations: Declarations,
@@ -26,8 +26,9 @@ pub(super) struct Original {
     pub(super) json_names: BTreeMap<Vec<i32>, String>,
 }
 
-/// The extension numbers that the files of a schema use, with the full names of the extended messages. The
-/// pool accepts a number twice, and then panics when it takes one extension for the other.
+/// The extension numbers that the files of a schema use, with the full names of the extended messages.
+/// Duplicates must be refused here: the pool accepts them, and then panics when it confuses the two
+/// extensions.
 pub(super) type ExtensionNumbers = BTreeSet<(String, i32)>;
 
 /// New values for a descriptor, each with the path of its element and the name of its field.
@@ -141,8 +142,9 @@ impl Edits {
     }
 }
 
-/// Returns the full name that `name` stands for in `scope`. Unlike `protoc`, the search goes on past a scope
-/// that has only the first part of the name, as the package `io.confluent` has for `confluent.field_meta`.
+/// Returns the full name that `name` stands for in `scope`, searching outwards. `protoc` stops at the first
+/// scope that has the first part of the name, but this search goes on. So `confluent.field_meta` is found
+/// from the package `io.confluent`, where `protoc` would try only `io.confluent.field_meta`.
 pub(super) fn resolve(scope: &str, name: &str, exists: impl Fn(&str) -> bool) -> Option<String> {
     match name.strip_prefix('.') {
         Some(full_name) => exists(full_name).then(|| full_name.to_owned()),
@@ -203,6 +205,7 @@ impl Original {
         }
         let mut encoded = whole.encode_to_vec();
         match dialect {
+            // 1000 and 1001 are `EDITION_2023` and `EDITION_2024` of the enum `Edition`.
             Dialect::Edition2023 => encoding::int32::encode(tag::FILE_EDITION, &1000, &mut encoded),
             Dialect::Edition2024 => encoding::int32::encode(tag::FILE_EDITION, &1001, &mut encoded),
             Dialect::Proto2 | Dialect::Proto3 => {}

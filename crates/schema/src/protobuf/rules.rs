@@ -1,5 +1,6 @@
-//! Checks the rules of `protoc` that depend on a file's dialect. The pool cannot check them, since it takes
-//! some files for proto2 that are not, and gets unique JSON names from `adapt`.
+//! Checks the rules of `protoc` that depend on a file's dialect (proto2, proto3 or an edition). The
+//! descriptor pool of `prost-reflect` cannot check them, since some files are rewritten as proto2 for it, and
+//! `adapt` makes their JSON names unique.
 
 use std::collections::BTreeMap;
 

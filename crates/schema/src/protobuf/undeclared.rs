@@ -90,7 +90,7 @@ fn spelled_out(
             part.name_part = format!(".{full_name}");
         }
     }
-    // The word stays too, since an enum may have a constant of this name.
+    // The identifier is kept beside the number, since an enum may have a constant called `inf` or `nan`.
     match option.identifier_value() {
         "inf" => option.double_value = Some(f64::INFINITY),
         "nan" => option.double_value = Some(f64::NAN),

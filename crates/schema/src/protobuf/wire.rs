@@ -1,8 +1,9 @@
 //! Makes the descriptors by which Protobuf data is read, written and compared.
 //!
-//! The pool takes some files for proto2 that are not, and ignores features. Here the fields of such files get
-//! the label, type and options with which proto2 has the same bytes on the wire. Proto2 cannot express
-//! implicit presence, so that is marked by `proto3_optional = false`, which a parser never writes.
+//! The descriptor pool of `prost-reflect` gets some files of proto3 or an edition as proto2, and ignores
+//! features. Here the fields of such files get the label, type and options with which proto2 has the same
+//! bytes on the wire. Proto2 cannot express implicit presence, so that is marked by
+//! `proto3_optional = false`, which a parser never writes.
 
 use std::collections::BTreeMap;
 

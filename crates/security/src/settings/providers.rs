@@ -14,8 +14,8 @@ const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
 const ALLOWED_PATHS: &str = "allowed.paths";
 const ALLOWLIST: &str = "allowlist.pattern";
 
-/// The end of a sentence that starts with the name of a setting. It has no part of a value that a provider
-/// has read.
+/// Why a provider or a reference cannot be used. Each text ends a sentence that starts with the name of a
+/// setting, and contains no part of a value that a provider has read.
 #[derive(Debug, thiserror::Error)]
 pub enum ProviderError {
     #[error(

@@ -72,7 +72,8 @@ pub fn client_config(
     }))
 }
 
-/// Versions before 1.2 are skipped beside a newer one, as Java does: many examples list them.
+/// Parses the names of TLS versions. Those before 1.2 are skipped if a newer one is listed too, as in Java,
+/// since many example configurations list them.
 fn versions(names: &[String]) -> Result<Vec<&'static SupportedProtocolVersion>, TlsError> {
     let has_newer = names.iter().any(|name| name == "TLSv1.2" || name == "TLSv1.3");
     let version = |name: &String| match name.as_str() {

@@ -42,11 +42,12 @@ pub fn provider() -> Arc<CryptoProvider> {
     PROVIDER.clone()
 }
 
-/// Leaks its lists, which rustls needs as statics; it is called once.
+/// Adds P-521 and ECDSA with SHA-512 to the algorithms of `ring`. The lists are leaked, because rustls needs
+/// them as statics; this function is called only once.
 fn with_more_ecdsa(ring: WebPkiSupportedAlgorithms) -> WebPkiSupportedAlgorithms {
     let more: [Algorithm; 5] = [&P256_SHA512, &P384_SHA512, &P521_SHA256, &P521_SHA384, &P521_SHA512];
-    // In TLS 1.2 a scheme names only the hash. TLS 1.3 takes the first algorithm of its list, whose curve it
-    // names too.
+    // In TLS 1.2 a scheme names only the hash, so its list may have any curve. In TLS 1.3 it names the curve
+    // too, and rustls uses only the first algorithm of the list, so that one must stay first.
     let mut mapping = ring.mapping.to_vec();
     for (scheme, algorithms) in &mut mapping {
         let added: Algorithm = match scheme {

@@ -105,9 +105,9 @@ impl NodeTls {
 
     /// Checks that a node with the same stores would accept this one on that `side` of a link.
     ///
-    /// The other end may trust another authority than this node does, unless both are `alike`. It may also
-    /// have this node's self-signed certificate. A certificate that is not valid yet passes, since waiting
-    /// mends that.
+    /// `alike` says that the other end is expected to have the same trust store. Otherwise an unknown issuer
+    /// passes. A self-signed certificate passes unless it has expired, since the other end may trust it
+    /// directly. A certificate that is not valid yet passes too, since it becomes valid by itself.
     pub fn check_own(settings: &TlsSettings, side: Usage, alike: bool) -> Result<(), TlsError> {
         let trusted = settings.trust_store.as_ref().ok_or(TlsError::NoTrustStore)?;
         let chain = read_key(settings, side)?.chain;
@@ -140,8 +140,9 @@ impl NodeTls {
     }
 }
 
-/// Kafka's brokers show no certificate to a listener that asks for none, so theirs may be for servers only,
-/// as those of public authorities are. Here a caller always shows it.
+/// The usages of which a calling node's certificate must allow one. Kafka's brokers show no certificate to a
+/// listener that asks for none, so theirs may allow only `serverAuth`, as those of public authorities do. A
+/// Klamm node always shows its certificate, so that usage is accepted on such a listener.
 fn usages_of_caller(settings: &TlsSettings) -> &'static [Usage] {
     match settings.client_auth {
         ClientAuth::None => &[Usage::Client, Usage::Server],

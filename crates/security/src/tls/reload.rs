@@ -115,7 +115,8 @@ impl ServerTls {
         {
             return Err(TlsError::HostRemoved { host: host.clone() });
         }
-        // A change of the trust store alone must still pass.
+        // Only a changed certificate is refused for its flaw, so that the trust store alone can still be
+        // changed.
         if let Some(flaw) = &new.flaw
             && current.flaw.is_none()
             && new.chain != current.chain
@@ -139,7 +140,8 @@ impl Loaded {
     }
 }
 
-/// One that is not valid yet has no flaw, since waiting mends that.
+/// Why clients would refuse the certificate. One that is not valid yet passes, since it becomes valid by
+/// itself.
 fn flaw_of(certificate: &X509Certificate<'_>) -> Option<String> {
     if matches!(check_dates(certificate, UnixTime::now()), Err(CertificateError::ExpiredContext { .. })) {
         return Some("has expired".to_owned());

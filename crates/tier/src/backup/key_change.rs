@@ -1,8 +1,8 @@
-//! Decides which backups go when the newest one has another key than they have, or they have none.
+//! Decides when to delete the backups that are encrypted with another key than the newest one, or not at all.
 //!
 //! A key that only one broker has may be a mistake, and its backups may be of no use to the operator. So the
-//! backups from before a change of the key stay until a second broker can open the newest one. Then the plain
-//! ones go at once, since they show credentials, and the others when they are outdated.
+//! backups from before a change of the key stay until a second broker can decrypt the newest one. Then the
+//! unencrypted ones are deleted at once, since they show credentials, and the others when they are outdated.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,8 +33,9 @@ impl KeyChange {
         Self { key, headers: BTreeMap::new() }
     }
 
-    /// Corrects the keys of the `outdated` objects, given the sorted `listed` backups. A *witness* is a broker
-    /// that has not made the last of them, or the only broker of its cluster.
+    /// Returns the objects to delete: those named in `outdated`, with backups added or held back by the rule
+    /// above. `listed` has all backups, sorted. `is_witness` says that this broker can act as the second
+    /// broker: it has not made the newest backup, or it is the only broker of its cluster.
     pub async fn review(
         &mut self,
         store: &Store,

@@ -140,8 +140,8 @@ impl Location {
         Self::parse(url, &mut given)
     }
 
-    /// Whether the names show that one store is the other or lies within it. Endpoints count only between equal
-    /// prefixes, because one server may have several.
+    /// Whether the URLs show that one store is the other or lies within it. Endpoints are compared only if
+    /// the URLs are equal, because one server may have several endpoints.
     pub fn overlaps(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Directory(one), Self::Directory(other)) => {

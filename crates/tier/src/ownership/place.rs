@@ -1,9 +1,10 @@
 //! Decides whether a cluster runs where the owner of the bucket has run (`deletes-where-it-ran`). There is no
 //! I/O here.
 //!
-//! A copy of the very newest disks has all metadata that the bucket knows of, and an original that is stopped
-//! cannot object to it. But its files are new, or its controllers have other addresses. So each broker records
-//! its *place* in the bucket, once in each timeline of the metadata.
+//! A *copy* is a cluster that was started from copies of another cluster's disks. If these were the very
+//! newest, the copy has all metadata that the bucket knows of, and a stopped original cannot object to it.
+//! But the copy's files are new, or its controllers have other addresses. So each broker records its *place*
+//! in the bucket, once in each timeline of the metadata.
 //!
 //! One broker at a recorded place confirms the whole cluster: its mark shows the others that their timeline is
 //! the owner's. So brokers can be moved or replaced, but not all at once.
@@ -16,11 +17,11 @@ use klamm_types::{BrokerId, NodeAddress};
 
 use crate::backup::{Mark, Owner};
 
-/// How many fingerprints of one kind a place has at most, so that its key fits into the name of a file.
+/// The most hashes in each field of a `Place`, so that its key fits into the name of a file.
 const FINGERPRINTS_MAX: usize = 7;
 const FINGERPRINT_DIGITS: usize = 8;
 
-/// Where a broker runs, as far as a copy of its disks would differ.
+/// The properties of a broker's location that would differ for a copy of its disks.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Place {
     /// When the store was created, if it is a directory. A copy that has its own copy of the store harms no
@@ -76,7 +77,7 @@ impl Fingerprints {
         Self(hashes)
     }
 
-    /// Some file systems give the time 0 for all files.
+    /// Hashes creation times. It leaves out the time 0, which some file systems give for all files.
     fn of_times(times: impl IntoIterator<Item = SystemTime>) -> Self {
         let ages = times.into_iter().filter_map(|time| time.duration_since(UNIX_EPOCH).ok());
         Self::of(ages.filter(|age| !age.is_zero()).map(|age| age.as_nanos().to_string()))
@@ -87,7 +88,7 @@ impl Fingerprints {
         text.as_bytes().chunks(FINGERPRINT_DIGITS).map(hash).collect::<Option<_>>().map(Self)
     }
 
-    /// Whether not everything has changed.
+    /// Whether the two lists share a hash. An empty list is unknown, and matches any other.
     fn may_match(&self, other: &Self) -> bool {
         self.0.is_empty() || other.0.is_empty() || self.0.iter().any(|hash| other.0.contains(hash))
     }
@@ -119,8 +120,9 @@ impl PlaceMark {
         (parsed.key() == key).then_some(parsed)
     }
 
-    /// Judges the mark that a broker would write, by those in the bucket. The broker's metadata must have its
-    /// registration. Before that, a copy is still in the last timeline of its original.
+    /// Decides whether the place in `self`, the mark that a broker would write, is confirmed by the
+    /// `recorded` marks in the bucket. The broker's metadata must already have its registration. Before that,
+    /// a copy is still in the last timeline of its original.
     pub fn judge(&self, recorded: &[Self]) -> PlaceVerdict {
         let is_comparable = |other: &&Self| {
             other.mark.owner == self.mark.owner && other.place.store.may_match(&self.place.store)

@@ -2,9 +2,10 @@
 //! which backups it must keep. There is no I/O here.
 //!
 //! A cluster that starts from copies of disks, or from an old backup of its metadata, continues another
-//! *history* of the same quorum. Each backup and mark names the position of its history. A cluster that lacks
-//! such a position does not know which objects are needed, and deletes nothing (TIER-8). That also keeps the
-//! evidence in the bucket, until an operator's claim begins the next generation.
+//! *history* of the same quorum. Each backup and mark names the *position* (timeline and progress) that its
+//! history had reached. A cluster whose metadata lacks such a position does not know which objects are
+//! needed, and deletes nothing (TIER-8). That also keeps the evidence in the bucket, until an operator's
+//! claim begins the next generation.
 
 use std::collections::BTreeMap;
 
@@ -16,11 +17,12 @@ use crate::backup::{BackupName, Mark, Owner};
 
 /// How many backups are kept whatever their age, in case the newest is damaged.
 const BACKUPS_MIN: usize = 3;
-/// Beyond this number the backups of the grace are thinned out. A day has 288 with the default interval.
+/// If more backups than this lie within the grace, some are deleted. A day has 288 with the default interval.
 const BACKUPS_MAX: usize = 500;
-/// How many backups one round thins out, since each takes a pass over all of them.
+/// The most backups that one call of `thin_out` chooses, since each choice takes a pass over all backups.
 const THINNED_MAX: usize = 1_000;
-/// How many backup intervals another history gets to object. It surveys the bucket once in each.
+/// How many backup intervals a broker waits before it deletes, so that another history can object by writing
+/// a mark. That history lists the bucket once in each interval.
 const NOTICE_INTERVALS: i64 = 3;
 
 /// What a listing has found in the bucket, apart from records.
@@ -170,7 +172,7 @@ impl Survey {
 }
 
 impl Grace {
-    /// The newest of the `own` backups that is at least the grace old. An object may be deleted only if it is
+    /// The newest of the `own` backups that is older than the grace. An object may be deleted only if it is
     /// dead in this backup, so all later backups find their objects (TIER-9).
     pub fn horizon(self, own: &[BackupName]) -> Option<BackupName> {
         let is_aged = |name: &&BackupName| {
@@ -181,7 +183,8 @@ impl Grace {
     }
 }
 
-/// Returns the backups beyond [`BACKUPS_MAX`], each time the one that leaves the shortest gap in time.
+/// Chooses backups to delete until [`BACKUPS_MAX`] remain. Each choice is the backup whose removal leaves the
+/// shortest gap in time.
 fn thin_out(mut kept: Vec<BackupName>) -> Vec<BackupName> {
     let mut thinned = Vec::new();
     while kept.len() > BACKUPS_MAX && thinned.len() < THINNED_MAX {
@@ -205,7 +208,8 @@ fn thin_out(mut kept: Vec<BackupName>) -> Vec<BackupName> {
 /// that the copy lacks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Notice {
-    /// The offset at which the broker's run began, and when a listing first had a backup from that run.
+    /// The metadata offset at which the broker's current run began (its registration, or a later restore),
+    /// and when a listing first showed a backup from that run.
     given: Option<(Offset, Timestamp)>,
 }
 
@@ -215,7 +219,7 @@ impl Notice {
         self.given = self.given.filter(|(start, _)| *start == run_start).or(Some((run_start, now)));
     }
 
-    /// Begins the notice anew after a listing has failed. The store may have been away for the original too,
+    /// Restarts the wait after a listing has failed. The store may have been unavailable to the original too,
     /// which then has not seen the backup.
     pub const fn interrupt(&mut self) {
         self.given = None;

@@ -1,7 +1,7 @@
 //! Checks that the store has the objects of some offsets, before a replica drops its own copy of them.
 //!
-//! The cache is not used: it has what this broker has uploaded or read earlier, wherever that was stored. A
-//! store writes an object completely or not at all, so the last byte of each shows that it is there.
+//! The cache is not used: it has what this broker has uploaded or read earlier, perhaps in another bucket. A
+//! store writes an object completely or not at all, so reading its last byte shows that it is there.
 
 use std::ops::Range;
 
@@ -34,13 +34,15 @@ impl Remote {
                 Some(page) => Some(self.stored_manifest(partition, page.segment).await?),
                 None => None,
             };
+            // A page is the `recent` list of an older manifest, so `recent_for` searches either.
             let listed = page.as_ref().unwrap_or(&manifest);
             listed.recent_for(next).ok_or_else(|| lacks(next))?;
             let mut pieces = Vec::new();
             while let Some(entry) = listed.recent_for(next).filter(|_| next < offsets.end) {
                 pieces.extend(pieces_of(partition, entry.segment));
                 if entry.segment == newest {
-                    // The manifest was read from this piece.
+                    // The newest segment's last piece needs no check, since the manifest was just read from
+                    // it.
                     pieces.pop();
                 }
                 next = entry.end;

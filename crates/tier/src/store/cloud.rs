@@ -113,7 +113,8 @@ impl CloudBackend {
                 PaginatedListOptions { page_token: token.clone(), ..PaginatedListOptions::default() };
             self.objects.list_paginated(Some(prefix).filter(|prefix| !prefix.is_empty()), options)
         };
-        // Without a response to the first page, the store is probably out of reach and nothing is lost.
+        // A missing response is retried only after the first page. Before that, the store is probably out of
+        // reach, and giving up loses no work.
         let may_pass = |failure: &Failure| {
             failure.is_transient_refusal() || token.is_some() && matches!(failure, Failure::NoResponse { .. })
         };
@@ -261,7 +262,8 @@ fn unusable(error: object_store::Error) -> SettingProblem {
     SettingProblem::new(URL, format!("cannot be used: {error}"))
 }
 
-/// The library exports its keys for encryption only by their names.
+/// Sets the server-side encryption. The options are parsed from their names, since the library does not
+/// export them as constants.
 fn with_encryption(
     builder: AmazonS3Builder,
     encryption: &Encryption,

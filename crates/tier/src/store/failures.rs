@@ -48,7 +48,8 @@ impl Failures {
     pub(super) fn on_read(&self, key: &str, range: Option<Range<u64>>, error: Option<&StoreError>) {
         match error {
             None => self.forget(|known| known.is(Call::Get, key, range.as_ref())),
-            // A store may say that an object is missing although it denies reads of all others.
+            // A missing object does not show that reads work: a store may report it although it denies reads
+            // of all existing objects.
             Some(StoreError::Missing { .. }) => {}
             Some(error) => self.add(Call::Get, key, range, error),
         }
@@ -88,9 +89,10 @@ impl Store {
 
     /// Tries the failed calls again, and forgets those that work. It makes no call if none has failed.
     ///
-    /// It deletes only probes, since the reason to delete another object may have ended. A failed deletion
-    /// that its caller has not repeated for `abandoned_after` is replaced by that of a probe. So is a call
-    /// whose object is gone.
+    /// It deletes only *probes*, small objects that it writes for this test, since the reason to delete
+    /// another object may have ended. A failed deletion that its caller has not repeated for
+    /// `abandoned_after` is forgotten once a probe can be deleted. A failed call whose object is gone is
+    /// likewise forgotten once the same kind of call works on a probe.
     pub async fn recheck(&self, abandoned_after: Duration) {
         let failed = self.0.failures.0.lock().clone();
         if failed.is_empty() {
@@ -124,8 +126,8 @@ impl Store {
         known.last_at.elapsed() >= abandoned_after || is_missing(Some(0..1)).await
     }
 
-    /// Returns the kinds of calls that work on a new object. Its key is always the same, so a store that
-    /// denies deletions keeps only one.
+    /// Writes, reads and deletes a probe, and returns which of the last two calls have worked. The probe's
+    /// key is always the same, so a store that denies deletions keeps only one probe.
     async fn probe_reads_and_deletions(&self) -> Vec<Call> {
         let key = &self.0.probe_key;
         if self.put(key, key.clone().into()).await.is_err() {

@@ -124,8 +124,8 @@ impl<'a> Comparison<'a> {
             let mut comparable = None;
             for node in self.nodes_of(writer) {
                 let Some(other) = node.one(Slot::Contains) else { continue };
-                // The reader must count at least the writer's items for a minimum, and at most those for a
-                // maximum.
+                // The bounds are comparable for a minimum if the reader's `contains` matches every item that
+                // the writer's does, and for a maximum if the reverse holds.
                 let is_comparable = match bound {
                     Bound::MinContains => self.reads_exactly(contains, other),
                     _ => self.is_read_back(contains, other),

@@ -31,8 +31,8 @@ fn restore_types(messages: &mut [DescriptorProto], enums: &mut [EnumDescriptorPr
     }
 }
 
-/// Names the oneofs that stand for proto3's label `optional`. `protox` calls that of `id` always `_id`, even
-/// if a field has this name.
+/// Names the oneofs that stand for proto3's label `optional` as `protoc` does. `protox` always calls the
+/// oneof of a field `id` `_id`, even if another field has that name.
 fn name_synthetic_oneofs(message: &mut DescriptorProto) {
     let optional: Vec<_> = message.field.iter().filter(|field| field.proto3_optional()).collect();
     if optional.is_empty() {
@@ -44,7 +44,8 @@ fn name_synthetic_oneofs(message: &mut DescriptorProto) {
     let mut taken: BTreeSet<_> = message.field.iter().map(|field| field.name().to_owned()).collect();
     taken.extend(declared.iter().map(|oneof| oneof.name().to_owned()));
     let mut seen = BTreeSet::new();
-    // The pool refuses a field's name the second time, and each repetition would lengthen the search.
+    // Fields with a repeated name are skipped: the pool refuses them anyway, and each would lengthen the
+    // search for a free name.
     for (field, oneof) in optional.iter().zip(synthetic).filter(|(field, _)| seen.insert(field.name())) {
         let mut name = format!("_{}", field.name().strip_prefix('_').unwrap_or(field.name()));
         while !taken.insert(name.clone()) {

@@ -82,7 +82,7 @@ impl<'a> Statements<'a> {
         self.rest(opened)
     }
 
-    /// Passes the end of a statement. `opened` is the block that it opens, if it ends with a brace.
+    /// Advances past the end of a statement. `opened` is the block that it opens, if it ends with a brace.
     fn rest(&mut self, opened: Block<'a>) -> Result<(), Refusal> {
         loop {
             match self.tokens.advance() {
@@ -130,7 +130,8 @@ impl<'a> Statements<'a> {
                 _ => None,
             });
             let name = outer.chain([self.tokens.ahead(2)]).collect::<Vec<_>>().join(".");
-            // The file is refused later if a name is too long, and until then its copies would fill memory.
+            // A name that is too long is not stored. The file is refused for it later, and until then its
+            // copies would fill memory.
             if name.len() <= PROTOBUF_NAME_BYTES_MAX {
                 self.declarations.visibility.insert(name, visibility);
             }

@@ -12,7 +12,7 @@ pub(in crate::protobuf) const EMPTY_LIST: &str = "[ ]";
 /// The most bytes that a text may grow to. Each element of a list gets a copy of its option's name.
 const REWRITTEN_BYTES_MAX: usize = 4 * SCHEMA_BYTES_MAX;
 
-/// Passes `NAME = VALUE`. `separator` is the text between two options in this place.
+/// Advances over `NAME = VALUE`. `separator` is the text between two options in this place.
 pub(super) fn option(tokens: &mut Tokens<'_>, separator: &str) -> Result<(), Refusal> {
     let mut name = String::new();
     while tokens.is_at_word() || matches!(tokens.current(), "." | "(" | ")") {
@@ -21,7 +21,8 @@ pub(super) fn option(tokens: &mut Tokens<'_>, separator: &str) -> Result<(), Ref
     if !tokens.accept("=") {
         return Ok(());
     }
-    // Only custom options take lists. A second `default`, for one, would be no error of the parser.
+    // Only the list of a custom option is expanded. The parser would accept a standard option such as
+    // `default` twice, and so miss the error.
     if tokens.current() == "[" && name.starts_with('(') {
         return assignments(tokens, &format!("{separator}{name} = "));
     }
@@ -56,8 +57,8 @@ fn assignments(tokens: &mut Tokens<'_>, between: &str) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Passes a scalar or a message. Each level of the recursion is inside a bracket, and `scan` has limited
-/// those.
+/// Advances over a scalar or a message. Each level of the recursion is inside a bracket, and `scan` has
+/// limited their nesting.
 fn value(tokens: &mut Tokens<'_>) {
     if tokens.accept("{") || tokens.accept("<") {
         while member(tokens) {}
@@ -73,7 +74,7 @@ fn value(tokens: &mut Tokens<'_>) {
     }
 }
 
-/// Passes a field of a message in the text format. Returns false if none begins here.
+/// Advances over a field of a message in the text format. Returns false if none begins here.
 fn member(tokens: &mut Tokens<'_>) -> bool {
     if tokens.is_at_word() {
         tokens.advance();

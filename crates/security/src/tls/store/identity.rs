@@ -6,12 +6,13 @@ use crate::tls::content::KeyEntry;
 use crate::tls::crypto::provider;
 use crate::tls::trust::{Usage, check_dates, check_usage, is_authority, parse};
 
-/// A store that `keytool` has also issued certificates from has the authority's key beside the server's. Of
-/// keys that fit equally well, the first is taken.
+/// Chooses the key that best fits `usage`. A store may have several: one from which `keytool` has issued
+/// certificates has the authority's key beside the server's. Of keys that fit equally well, the first is
+/// taken.
 pub(super) fn best_key(mut entries: Vec<KeyEntry>, usage: Usage) -> Option<KeyEntry> {
     let now = UnixTime::now();
     let leaves: Vec<_> = entries.iter().map(|entry| parse(entry.chain.first()?).ok()).collect();
-    // The worst comes first.
+    // The drawbacks are compared in order, so the most serious one comes first.
     let drawbacks = |at: &usize| {
         let Some(Some(own)) = leaves.get(*at) else { return [true; 5] };
         let subject = own.subject().as_raw();
@@ -32,8 +33,8 @@ pub(super) fn best_key(mut entries: Vec<KeyEntry>, usage: Usage) -> Option<KeyEn
     Some(entries.swap_remove(best))
 }
 
-/// For formats that do not say which certificate a key has. Certificates that start with it stay as they are,
-/// and so do those of which none fits, for the error that follows.
+/// Finds the certificate chain of `key`, for formats that do not link the two. `all` is returned unchanged if
+/// it starts with the key's certificate, or if no certificate fits the key, which a later check reports.
 pub(super) fn chain_of_key(
     key: &PrivateKeyDer<'_>,
     all: &[CertificateDer<'static>],

@@ -22,7 +22,7 @@ const CHAIN_LEN_MAX: usize = 10;
 
 #[derive(Debug)]
 pub(super) struct Trust {
-    /// A peer may show any of these as its own.
+    /// The trusted certificates. A peer may show any of them as its own.
     certificates: Vec<CertificateDer<'static>>,
     /// Those of them that may sign others.
     authorities: Vec<TrustAnchor<'static>>,
@@ -32,9 +32,9 @@ pub(super) struct Trust {
     pub(super) algorithms: WebPkiSupportedAlgorithms,
 }
 
-/// The lists count for being in the trust store, also when they are overdue. The library cannot check them,
-/// since it does not read lists of version 1, which `openssl ca` writes, and takes every trusted certificate
-/// as valid.
+/// The certificates that the revocation lists in the trust store name. A list is trusted because it is in
+/// that store, even if its next update is overdue. `webpki` cannot check the lists, since it does not read
+/// version 1, which `openssl ca` writes, and takes every trusted certificate as valid.
 #[derive(Debug, Default)]
 struct Revocations {
     /// Issuer and serial number.
@@ -150,7 +150,8 @@ impl Trust {
             .filter_map(|(der, _)| parse(der).ok())
     }
 
-    /// The leaf and those of `others` that may be on its path, and why the first of the rest may not.
+    /// Returns stand-ins (see `stand_in.rs`) for the leaf and for those of `others` that may be on its path.
+    /// Also returns the reason why the first unusable certificate was left out.
     fn stand_ins<'a>(
         &self,
         leaf: &'a CertificateDer<'_>,
@@ -216,7 +217,7 @@ impl Trust {
         if self.issuers_of(top).any(is_named) { Ok(()) } else { Err(Flaw::AuthorityId.in_certificate(top)) }
     }
 
-    /// Names a trusted certificate that has issued one of `chain`, and may not.
+    /// Returns an error if a certificate of `chain` was issued by a trusted certificate that is no authority.
     fn signing_leaf(&self, chain: &[StandIn<'_>]) -> Option<CertificateError> {
         let mut issuers = chain.iter().flat_map(|issued| self.issuers_of(&issued.original));
         let signer = issuers.find(|own| !rules::is_authority(own) && !rules::is_old_root(own))?;

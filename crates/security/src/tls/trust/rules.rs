@@ -49,15 +49,16 @@ pub(in crate::tls) fn is_authority(certificate: &X509Certificate<'_>) -> bool {
     certificate.version() == X509Version::V3 && certificate.is_ca() && may_sign
 }
 
-/// Version 1 has no mark for authorities. `PKIXValidator.verifyTrustAnchor` lets every trusted one sign. Here
-/// it must have signed itself, since one that another has issued is a client's or a server's.
+/// Whether this is a self-signed certificate of X.509 version 1, which counts as an authority. That version
+/// cannot mark authorities, and Java's `PKIXValidator.verifyTrustAnchor` lets every trusted one sign. Here it
+/// must be self-signed, since otherwise it is a client's or a server's.
 pub(super) fn is_old_root(certificate: &X509Certificate<'_>) -> bool {
     certificate.version() == X509Version::V1
         && certificate.subject().as_raw() == certificate.issuer().as_raw()
         && certificate.verify_signature(None) != Err(X509Error::SignatureVerificationError)
 }
 
-/// `EndEntityChecker`.
+/// Checks that the extensions of `leaf` allow `usage`, as Java's `EndEntityChecker` does.
 pub(in crate::tls) fn check_usage(leaf: &X509Certificate<'_>, usage: Usage) -> Result<(), Flaw> {
     if leaf
         .key_usage()
@@ -83,14 +84,14 @@ pub(in crate::tls) fn check_usage(leaf: &X509Certificate<'_>, usage: Usage) -> R
     if extensions(leaf).any(forbids) { Err(Flaw::NetscapeType) } else { Ok(()) }
 }
 
-/// For each certificate of a path below the trusted one.
+/// Checks the extensions of a certificate. This applies to each certificate of a path except the trusted one.
 pub(super) fn check_extensions(certificate: &X509Certificate<'_>) -> Result<(), Flaw> {
     let all = certificate.extensions();
     if certificate.extensions_map().is_err() || (certificate.version() != X509Version::V3 && !all.is_empty())
     {
         return Err(Flaw::MalformedExtensions);
     }
-    // `X509CertInfo.verifyCert`.
+    // An empty subject needs critical alternative names (`X509CertInfo.verifyCert`).
     let has_critical_names =
         certificate.subject_alternative_name().is_ok_and(|names| names.is_some_and(|names| names.critical));
     if certificate.subject().iter().next().is_none() && !has_critical_names {

@@ -28,7 +28,8 @@ const MAIL_ADDRESS: u8 = 0x81;
 const DNS_NAME: u8 = 0x82;
 const IP_ADDRESS: u8 = 0x87;
 
-/// The library would check 100 signatures for a client that has not proven anything yet.
+/// The most signatures that are checked for one chain. The library alone would check up to 100 for a client
+/// that has not proven anything yet.
 const SIGNATURES_MAX: usize = 24;
 
 /// Which parts of the subject a stand-in has as alternative names. The library reads no names from the

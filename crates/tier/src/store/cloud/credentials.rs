@@ -235,7 +235,7 @@ pub(super) fn from_service<T: Send + Sync + 'static>(service: Provider<T>) -> Cr
 }
 
 struct FromService<T> {
-    /// It calls the service only if its own token is due for renewal.
+    /// The library's provider, which calls the token service only if its token is due for renewal.
     service: Provider<T>,
     token: Renewed<Arc<T>>,
 }

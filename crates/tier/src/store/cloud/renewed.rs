@@ -97,7 +97,7 @@ impl<T: Clone + Send + Sync + 'static> Renewed<T> {
 
     async fn renew(self, fetch: impl Future<Output = Result<T, String>> + Send + 'static) {
         let start = Instant::now();
-        // The second task contains a panic, which `object_store` has on some malformed responses.
+        // The second task catches a panic, which `object_store` has on some malformed responses.
         let result = match tokio::spawn(timeout(RENEWAL_TIMEOUT, fetch)).await {
             Ok(Ok(result)) => result,
             Ok(Err(_)) => Err(format!("no response within {} s", RENEWAL_TIMEOUT.as_secs())),
