@@ -40,7 +40,8 @@ struct Session {
     epoch: i32,
 }
 
-/// It must be polled regularly, or the coordinator removes it until the next poll.
+/// A consumer in a share group. It sends heartbeats only while it is polled. After a long pause the
+/// coordinator removes it, and it joins again when it is polled.
 #[derive(Debug)]
 pub struct ShareConsumer {
     cluster: Cluster,
@@ -99,7 +100,8 @@ impl ShareConsumer {
                 if !records.is_empty() {
                     return Ok(records);
                 }
-                // If the report of gaps fails, the leader delivers them again.
+                // The fetch may have acquired offsets without a record, which are acknowledged as gaps here.
+                // If that fails, the leader delivers them again.
                 let _ = self.accept(0).await;
             }
         }

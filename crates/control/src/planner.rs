@@ -83,8 +83,8 @@ impl Planner {
         self.loads.disk(broker).is_some()
     }
 
-    /// Cancels unwanted moves. If there are none, starts the moves that have a free slot and removes the
-    /// goals that are reached. `now` is monotonic.
+    /// Cancels unwanted moves. If there are none, starts the moves that fit within the limits on concurrent
+    /// moves, and removes the goals that are reached. `now` is monotonic.
     pub fn step(
         &mut self,
         control: ReplicationControl<'_>,
@@ -138,7 +138,8 @@ fn cancel_unwanted(draft: &mut Draft, situation: &Situation<'_>, layout: &Layout
     draft.records.len()
 }
 
-/// Removes as many pins as fit into one log entry. When none is left, the goal "unpin and balance" becomes
+/// Removes as many pins as fit into one log entry. A partition is *pinned* if an operator has chosen its
+/// replicas, and balancing then leaves it alone. When none is left, the goal "unpin and balance" becomes
 /// "balance".
 fn unpin(draft: &mut Draft, control: ReplicationControl<'_>) {
     if !draft.records.is_empty() {

@@ -1,5 +1,6 @@
-//! Connects the group coordinator with the share coordinator: carries out the changes of state that a share
-//! group has begun, and reads the offsets of a share group.
+//! Connects the group coordinator with the share coordinator: initializes, resets or deletes the stored state
+//! of a share group's partitions, and reads the group's offsets. The group's state machine (the *shard*)
+//! cannot make calls, so it only begins such a change and returns it as a `StateChange`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -84,6 +85,8 @@ impl GroupCoordinator {
                 GroupRequest::Share(_, ShareRequest::Heartbeat(caller, heartbeat)),
                 ShareResponse::Heartbeat(mut response, Some(change)),
             ) => {
+                // If partitions are initialized in time, the heartbeat is repeated, so that its response
+                // already assigns them.
                 let changed = PendingReply::spawn(self.clone().change_state(Arc::clone(&group), change));
                 if let Ok(Ok(Ok(codes))) = tokio::time::timeout(INITIALIZATION_WAIT, changed.done()).await
                     && codes.values().any(|code| *code == ErrorCode::None)

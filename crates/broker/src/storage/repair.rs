@@ -12,7 +12,8 @@
 //!    `Log::examine_suspects` reads them completely, and records the unreadable offsets as *damaged ranges*.
 //! 3. **Containment.** The replica keeps its role (ADR 19). Reads of a damaged range get a retriable error,
 //!    and the broker shows the alarm `log-damaged`. Other offsets are served, unless the damage may hide a
-//!    transaction marker from a `read_committed` consumer, or a tombstone from the reader of an old copy.
+//!    transaction marker from a `read_committed` consumer, or a tombstone from any reader of a compacted log
+//!    whose directory was replaced by an older copy.
 //! 4. **Choice of sources.** `peers.rs` lists the brokers that may have the batch: replicas in sync, other
 //!    replicas, and brokers that still keep a removed replica (`removed.rs`). `store.rs` adds the object
 //!    store.
@@ -26,7 +27,8 @@
 //!
 //! Each log directory has its own tasks for repairs and scrubs, so that a hung disk delays no other.
 //! `takeover.rs` handles a related case: an elected replica lacks records that the object store has.
-//! `gaps.rs` hands the repair records that a replica has trimmed and the store has discarded.
+//! `gaps.rs` marks offsets for repair if this replica has removed them by local retention, and the store has
+//! then discarded them because tiering was turned off.
 
 mod gaps;
 mod peers;

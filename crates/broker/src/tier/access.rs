@@ -12,10 +12,11 @@ use crate::alarms::{Alarm, AlarmCode};
 
 /// The longest pause between two attempts while it is not known whether a failure lasts.
 const EARLY_PAUSE_MS_MAX: i64 = 5_000;
-/// For how many of these pauses a call must keep failing before an alarm is raised.
+/// For how many pauses of `early_pause` a call must keep failing before an alarm is raised.
 const FAILING_PAUSES: u32 = 2;
-/// A failed deletion counts as abandoned if its caller has not repeated it for this many of the longest
-/// pauses between retries or backups. The deletion of a probe object is then tried in its place.
+/// A failed deletion counts as abandoned if its caller has not repeated it for this many pauses. A pause is
+/// the longest time between two retries, or between two backups of the metadata if that is longer. The
+/// store's client then tests whether deletions work by deleting a probe object.
 const ABANDONED_PAUSES: i64 = 3;
 
 /// Never returns.

@@ -2,9 +2,14 @@
 //!
 //! A *history* is one branch of the metadata log; a start from copied disks or a restore begins another.
 //! Uploads need the ownership, so that two clusters never write to one bucket. Deletions also need a
-//! *permit*: no other history uses the bucket, and a backup says what a restore needs.
-//! [`klamm_tier::ownership`] decides. `survey.rs` makes the calls for that, `marks.rs` writes marks, and
-//! `traces.rs` records where the cluster and its bucket are.
+//! *permit*: no other history uses the bucket, and a backup of the metadata says which objects a restore
+//! needs. Objects and backups stay for the *grace* (`klamm.trash.retention.ms`) after the metadata has
+//! stopped needing them. A partition's *pointer* is its record in the metadata that says which offsets the
+//! object store has.
+//!
+//! [`klamm_tier::ownership`] decides, and `survey.rs` makes the calls for that. `marks.rs` writes *marks*,
+//! empty objects that show how far a history has come. `traces.rs` records each broker's *place*, which
+//! identifies its disks and its controllers and so tells a cluster from its copy.
 
 mod marks;
 pub(crate) mod reading;
@@ -34,7 +39,8 @@ use crate::metadata::MetadataCache;
 
 /// A permit lasts for two backup intervals and this time, so that the rounds of backups renew it.
 const PERMIT_SLACK_MS: i64 = 60_000;
-/// The backup at the start of the grace is read at most this many times in a garbage interval.
+/// The backup at the start of the grace, which is the newest one that is older than the grace, is read at
+/// most this many times between two searches for unused objects (`garbage_interval_ms`).
 const READS_PER_GARBAGE_INTERVAL: i64 = 4;
 
 /// One history of the metadata log: the quorum's id, and the offset of its last restore. Metadata offsets are
@@ -238,6 +244,7 @@ impl Bucket {
         self.permit(&image).is_some()
     }
 
+    /// Requests a survey in the background, which renews the permit with the newest backup.
     pub(super) fn find_backup(&self) {
         self.backup_wanted.notify_one();
     }
@@ -273,8 +280,9 @@ impl Bucket {
         tokio::join!(self.mark_uploads(), self.find_backups(), self.survey_new_timelines());
     }
 
-    /// Requests a survey, which records this broker's place, as soon as a timeline begins. A broker that has
-    /// moved may delete only after another one has recorded its place in the same timeline.
+    /// Requests a survey, which records this broker's place, as soon as a timeline (the metadata records of
+    /// one active controller) begins. A broker that has moved may delete only after another one has recorded
+    /// its place in the same timeline.
     async fn survey_new_timelines(&self) {
         let mut known = None;
         loop {

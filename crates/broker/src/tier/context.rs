@@ -1,4 +1,5 @@
-//! What the tasks of a broker's replicas share with the task that sweeps deleted topics.
+//! The state that the tiering tasks of a broker share: the task of each tiered replica, and the task that
+//! deletes the objects of deleted topics.
 
 use std::sync::Arc;
 
@@ -25,7 +26,7 @@ pub(super) struct TierContext {
     pub(super) proposer: PointerProposer,
     pub(super) uploader: Uploader,
     pub(super) disk_work: DiskWork,
-    /// Limits how many listings and reads of manifests run at once.
+    /// Limits how many listings and reads of manifests (lists of remote segments) run at once.
     pub(super) housekeeping: Semaphore,
     pub(super) reports: Reports,
     pub(super) failure_log: LogLimiter,

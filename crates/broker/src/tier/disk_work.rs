@@ -1,4 +1,5 @@
-//! Runs the parts of tiering that read or change logs on blocking threads.
+//! Runs the parts of tiering that read or change logs on blocking threads. Such a piece of work is a *poll*:
+//! one run of a replica's tiering state machine, with its effects on the log (`view.rs`).
 
 use std::collections::HashMap;
 use std::path::PathBuf;

@@ -1,5 +1,10 @@
 //! The task of one tiered replica. It polls the replica's [`Tiering`] machine, runs the upload, retention,
 //! proposal or collection that the machine starts, and reports failures.
+//!
+//! A partition's *pointer* is its record in the metadata that says which offsets the object store has. An
+//! upload or retention yields a new pointer, a *proposal* asks the controller to commit it, and a
+//! *collection* deletes the objects that are no longer needed. A *look* checks that the store has the records
+//! that the replica is about to drop (`lookout.rs`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -208,7 +213,9 @@ async fn collect(
     let highest_sequence = sequences.max().unwrap_or(0);
     let is_replaced = partition.tier_pointer().is_some_and(|current| current.sequence > pointer.sequence);
     let dead = match context.tier.remote().dead_keys(key, pointer, keys).await {
-        // A leader with a shorter grace has deleted this manifest. A later round has a later pointer.
+        // `pointer` may be as old as `klamm.trash.retention.ms`. A leader with a lower value of that setting
+        // has deleted the pointer's list of segments, so this round deletes nothing. A later round has a
+        // later pointer.
         Err(error) if error.is_damage() && is_replaced => Vec::new(),
         result => result?,
     };

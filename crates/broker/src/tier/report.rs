@@ -26,7 +26,8 @@ pub struct TierGauges {
     pub pending_bytes: u64,
     /// How long the oldest record that is not uploaded has waited.
     pub pending_ms: i64,
-    /// The longest wait beyond the upload interval. Topics with a copy lag do not count.
+    /// The longest wait beyond the upload interval. Topics whose settings delay uploads on purpose (a copy
+    /// lag) do not count.
     pub overdue_ms: i64,
     /// The number of replicas, including followers, whose last task failed.
     pub failing_replicas: usize,
@@ -165,8 +166,9 @@ impl Reports {
         gauges
     }
 
-    /// Returns an alarm for each gap, and one each for failures and for late uploads. These two name only the
-    /// worst replica, since a store that is down affects them all.
+    /// Returns an alarm for each gap (offsets that neither the leader nor the store has), and one each for
+    /// failures and for late uploads. These two name only the worst replica, since a store that is down
+    /// affects them all.
     pub(super) fn alarms(&self, now: Timestamp, limits: &TierLimits) -> Vec<Alarm> {
         let by_replica = self.by_replica.lock();
         let failing_ms_max = limits.task_interval_ms.saturating_mul(FAILING_INTERVALS);

@@ -27,7 +27,7 @@ use crate::metadata::{ImageStore, MetadataCache};
 
 /// The longest time until a replica that becomes tiered has its task.
 const DISCOVERY_MS_MAX: i64 = 5_000;
-/// How many listings and reads of manifests may run at once.
+/// How many listings and reads of manifests (lists of remote segments) may run at once.
 const HOUSEKEEPING_MAX: usize = 4;
 /// The minimum time between two log lines about failed tasks.
 const FAILURE_LOG_INTERVAL: Duration = Duration::from_secs(30);

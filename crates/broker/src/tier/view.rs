@@ -1,5 +1,10 @@
 //! Builds the [`TierView`] of a replica, polls the state machine with it, and carries out the effects on the
 //! log. `replica_task.rs` runs this on a blocking thread.
+//!
+//! A partition's *pointer* is its record in the metadata that says which offsets the object store has. To
+//! *trim* is to apply local retention. A replica trims only records that it has *seen* in the store with its
+//! own calls (`lookout.rs`). In `TierMode::Copy` the store only has a backup of a compacted topic, and
+//! nothing is trimmed.
 
 use std::ops::Range;
 
@@ -138,12 +143,14 @@ fn trim(
     Ok((seen.end < expired.end).then(|| log.local_start_offset()..expired.end))
 }
 
+/// Builds the view and polls `machine` with it once. Returns the backlog if the replica leads.
 fn show(
     context: &TierContext,
     partition: &PartitionHandle,
     machine: &mut Tiering,
     effects: &mut Vec<TierEffect>,
 ) -> Result<Option<Backlog>, LogError> {
+    // The agreed time is that of most nodes' clocks. While it is unknown, no record expires by age.
     let agreed = context.clock.agreed();
     let wall = agreed.unwrap_or_else(|| context.clock.wall());
     let mut settings = settings(context, partition);

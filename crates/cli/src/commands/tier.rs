@@ -1,4 +1,4 @@
-//! `klamm tier`.
+//! `klamm tier`: the commands about tiered storage, and their common selection of partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;

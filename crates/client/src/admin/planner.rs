@@ -1,5 +1,9 @@
 //! Reads the plan of Klamm's planner, changes its goals, and changes the voters of the quorum. Apache Kafka
 //! supports only the changes of voters.
+//!
+//! The planner is the part of the controller that moves replicas. A *goal* is what an operator asks of it,
+//! such as draining a broker. Plans and goals travel in DescribeConfigs and IncrementalAlterConfigs, under a
+//! resource type of their own.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -68,7 +72,8 @@ impl PlannerAdmin {
             .await
     }
 
-    /// Makes the controller at `address` a voter, unless it is one. Like the founders of a quorum, it gets no directory id.
+    /// Makes the controller at `address` a voter, unless it is one. Like the initial voters of a quorum, it
+    /// gets no directory id.
     pub async fn add_voter(&self, id: BrokerId, address: &NodeAddress) -> Result<(), ClientError> {
         let quorum = self.0.describe_quorum().await?;
         if quorum.voters.iter().any(|voter| voter.id == id) {

@@ -1,5 +1,6 @@
-//! The tiers of partitions, the check of their remote objects, and the claim to the object store. This is Klamm's
-//! own use of DescribeConfigs and IncrementalAlterConfigs.
+//! Admin requests about tiered storage: they show which offsets are on the disks and in the object store,
+//! verify remote objects, and *claim* the store, which makes this cluster its only owner. This is Klamm's own
+//! use of DescribeConfigs and IncrementalAlterConfigs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -80,10 +81,13 @@ pub struct VerifiedPart {
 pub struct ClaimPreview {
     /// Why the cluster may not delete in the store.
     pub reason: String,
-    /// The number of backups that other histories have made under the newest claim.
+    /// The number of backups of the metadata that other histories have made under the newest claim. A
+    /// *history* is one branch of a cluster's metadata; a start from copied disks or a restore begins
+    /// another.
     pub other_backups: u64,
     /// The key of the newest of them; empty if there is none.
     pub newest_other_backup: String,
+    /// How long unneeded objects stay before they are deleted: `klamm.trash.retention.ms`.
     pub grace_ms: i64,
     pub topics: Vec<ClaimedTopic>,
 }

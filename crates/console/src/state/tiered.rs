@@ -11,7 +11,7 @@ use crate::failure::Failure;
 use crate::state::loader::{Pace, SLICE_PARTITIONS};
 use crate::state::topic_list::Topics;
 
-/// Leaders describe their tiers from memory.
+/// How long a leader may take to report its sizes. This is short, because it responds from memory.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// For each tiered topic, the number of partitions that their leaders have reported, and the sum of their sizes.

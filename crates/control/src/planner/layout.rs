@@ -84,9 +84,9 @@ pub(super) struct Partition {
     pub(super) lagging: Vec<usize>,
     bytes: Option<u64>,
     pub(super) condition: Condition,
-    /// Whether balancing leaves the partition alone, because it is pinned or has fewer replicas than
-    /// `min.insync.replicas`. In the second case an added replica would raise the effective minimum, so
-    /// `acks=all` would fail during the copy.
+    /// Whether balancing leaves the partition alone, because it is pinned (an operator has chosen its
+    /// replicas) or has fewer replicas than `min.insync.replicas`. In the second case an added replica would
+    /// raise the effective minimum, so `acks=all` would fail during the copy.
     pub(super) is_fixed: bool,
     /// Whether the partition was recently moved because of its size.
     pub(super) is_cooling: bool,

@@ -66,7 +66,8 @@ pub(super) struct Situation<'a> {
     pub(super) now: Timestamp,
     pub(super) is_automatic: bool,
     is_balance_requested: bool,
-    /// Whether the operator has asked to balance pinned partitions too.
+    /// Whether the operator has asked to balance pinned partitions too: those whose replicas an operator has
+    /// chosen.
     pub(super) unpins: bool,
     /// The replication factors that goals ask for.
     pub(super) factors: BTreeMap<TopicId, usize>,

@@ -1,4 +1,5 @@
-//! The state shared by the store, its readers and its thread: the log and the content of the state file.
+//! The state that openraft's log store shares with its readers and with the thread that writes to the disk:
+//! the metadata log, and the content of the quorum's state file.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -26,8 +27,8 @@ pub(super) struct Shared {
     pub(super) state_file: StateFile,
     /// As on disk, except that `committed` may be newer here.
     state: Mutex<QuorumState>,
-    /// Shared by readers, exclusive while entries are removed, so that a read sees the log either before or
-    /// after.
+    /// Readers hold this lock shared, and it is held exclusively while entries are removed. So a read sees
+    /// the log either before or after a removal.
     pub(super) cut: RwLock<()>,
 }
 

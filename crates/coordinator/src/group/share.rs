@@ -1,6 +1,7 @@
 //! Share groups (KIP-932): members share partitions, so a member takes its target assignment in one step.
 //!
-//! Only partitions with state in the share coordinator are assigned. The shard cannot call that coordinator.
+//! Only partitions with state in the share coordinator are assigned. The shard, which is the group
+//! coordinator's state machine for one partition of `__consumer_offsets`, cannot call the share coordinator.
 //! It stores its intent, and responds with a [`StateChange`]. The broker carries the change out and reports a
 //! [`StateOutcome`]:
 //!

@@ -1,6 +1,10 @@
 //! Acquires records of one share partition for a member's fetch. A *pass* alternates between two steps: under
 //! the partition's lock it acquires from the cached batches, and without the lock it reads more batches into
 //! the cache.
+//!
+//! A `Run` is the result of one read, and a record's *due time* is the earliest time at which it may be
+//! delivered (`batches.rs`). A member acquires nothing until the *ticket* of its `Lease` is confirmed, which
+//! proves that the loaded state is still valid (`served.rs`).
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -22,8 +26,8 @@ const READ_BYTES_MAX: usize = 16 << 20;
 const READ_CALL_BYTES: usize = 8 << 10;
 /// A partition with this many bytes satisfies any `MinBytes`.
 const ENOUGH_BYTES: usize = 1 << 20;
-/// If the group has a delay, a pass counts as scattered once it has read at this many separate places of the
-/// log. The next pass then resumes where this one ends.
+/// If the group delays deliveries or retries, a pass counts as scattered once it has read at this many
+/// separate places of the log. The next pass then resumes where this one ends.
 const SCATTERED_FROM: usize = 3;
 
 /// The records and bytes that one attempt of a fetch may still take from all its partitions.
@@ -84,7 +88,8 @@ enum Loaded {
     DueTimes(DueTimes),
 }
 
-/// Adjacent batches with acquired records, or a single [sparse](is_sparse) one.
+/// Adjacent batches with acquired records, or a single [sparse](is_sparse) one, of which so few records were
+/// acquired that they are copied out.
 struct Part {
     run: Arc<Run>,
     bytes: Range<usize>,

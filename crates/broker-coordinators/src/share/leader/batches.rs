@@ -16,8 +16,8 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 
 use super::served::ServedPartition;
 
-/// The bounds of the read-ahead. A read at a new place takes one batch, and each read that continues the
-/// previous one takes more.
+/// The bounds of the read-ahead, both inclusive. A read at a new place takes one batch, and each read that
+/// continues the previous one takes more.
 const READ_AHEAD_BYTES: Range<usize> = 16 << 10..256 << 10;
 /// How long unused batches are kept, in milliseconds. Cached batches keep their file open even if it is
 /// deleted, or keep their room in the cache of the object store.
@@ -169,6 +169,7 @@ fn read_either_tier(
             return Ok((read, slice));
         }
     };
+    // `true` asks for at least one batch, even if it exceeds the size limit.
     let read = remote.try_read(&served.replica, request, true);
     if matches!(read, Err(ReadFailure::Loading | ReadFailure::Store(_)))
         && !served.readiness.awaits_store.swap(true, Ordering::AcqRel)

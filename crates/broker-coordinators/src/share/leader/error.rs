@@ -24,8 +24,8 @@ pub enum ShareError {
     NotInitialized,
     #[error("the state of the group for the partition has been reset or deleted")]
     Reset,
-    /// Only acknowledgements get this error. Java's consumer throws an exception from `poll` if a fetch gets
-    /// this code.
+    /// Only acknowledgements get this error, because Java's consumer throws an exception from `poll` if a
+    /// fetch gets its code.
     #[error("the share coordinator has not confirmed the acknowledgement yet; it may still take effect")]
     Unconfirmed,
     #[error(transparent)]

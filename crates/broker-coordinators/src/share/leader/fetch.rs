@@ -1,4 +1,8 @@
 //! A fetch of one member from several share partitions, and its wait for records.
+//!
+//! Each *source* of a fetch is a partition with the member's `Lease`, which keeps the share partition loaded.
+//! The lease yields records only once its *ticket* is confirmed, which proves that the loaded state is still
+//! valid (`served.rs`).
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -16,7 +20,8 @@ use super::acquire::{Budget, acquire, available_bytes};
 use super::served::Lease;
 use super::{ShareError, ShareMember, TopicIdPartition};
 
-/// The longest wait of a fetch while this broker is taking over a partition.
+/// The longest wait of a fetch just after this broker has become the leader of a partition. A consumer can
+/// add that partition only after its waiting fetch returns.
 const TAKEOVER_WAIT: Duration = Duration::from_millis(50);
 /// The shortest and the longest wait of a member that holds as many record locks as it may, in milliseconds.
 const AT_LIMIT_WAIT_MS: RangeInclusive<i64> = 5..=500;
@@ -165,10 +170,10 @@ impl ShareFetch {
         self.locks_max.map_or(u64::MAX, |max| max.saturating_sub(self.member.locks()))
     }
 
-    /// Returns how long this fetch may wait if the group limits each member's locks. A member then has
-    /// partitions on many leaders. Some clients ask those in turn, and would wait at each idle one before
-    /// they get their next record. So the wait is zero after a pause of `AWAY_MS`, and doubles with each
-    /// fetch.
+    /// Returns how long this fetch may wait if the group limits each member's locks. The members of such a
+    /// group are assigned many partitions, on many leaders. Some clients ask those in turn, and would wait at
+    /// each idle one before they get their next record. So the wait is zero after a pause of `AWAY_MS`, and
+    /// doubles with each fetch.
     fn take_wait(&self) -> Duration {
         let ShareMember { service, fetched_at, next_wait_ms, .. } = &*self.member;
         let away_ms = service.clock.now().millis_since(Timestamp(fetched_at.load(Ordering::Relaxed)));

@@ -53,7 +53,8 @@ pub(super) struct Active {
     pub(super) machine: SharePartition,
     pub(super) cache: BatchCache,
     pub(super) waiting: WaitingBatches,
-    /// The offsets with due records that the last pass did not reach. The next pass resumes there.
+    /// The offsets with due records that the last pass did not reach. The next pass resumes there. A *pass*
+    /// is one walk of a fetch over the share partition (`acquire.rs`).
     pub(super) unvisited: Option<Range<Offset>>,
     /// The acknowledgements that wait for a write, in the order of the writes.
     pub(super) unconfirmed: VecDeque<(WriteId, oneshot::Sender<Result<(), ShareError>>)>,
@@ -277,7 +278,8 @@ impl ServedPartition {
     pub(super) fn check_leads(&self) -> Result<(), ShareError> {
         match self.replica.check_leads(self.leader_epoch) {
             Ok(()) => Ok(()),
-            // The broker may get its session back, and members then still hold their records.
+            // The broker may get its session with the controller back, and members then still hold their
+            // records.
             Err(NotServing::LeaseExpired) => Err(ShareError::NotLeader),
             Err(error) => {
                 self.unload(error.into());

@@ -1,4 +1,8 @@
 //! The task of a share partition: loads it, runs its timer, and sends its writes and dead letters.
+//!
+//! Each member that begins to fetch takes a *ticket*, a rising number. A read or write that the share
+//! coordinator accepts *confirms* the tickets taken before it began, and only then do those members get
+//! records. `Lease::ticket` in `served.rs` has the reason.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -266,6 +270,7 @@ impl<'a> Task<'a> {
         let _ = served.check_leads();
         let now = served.service.now();
         if self.dead_letters.is_some() && now.monotonic.millis_since(self.written_at) > RECHECK_MS {
+            // The ticket causes a write, which the coordinator fences if the state was reset or deleted.
             served.take_ticket();
         }
         if let Ok(Some(active)) = served.lock().active() {

@@ -1,7 +1,9 @@
-//! Closes the gaps that turning tiering off leaves in replicas that had trimmed more than their leader.
+//! Closes the gaps that turning tiering off leaves. A *gap* is a range of offsets that a replica has removed
+//! by local retention because the object store had them, and that the store has then discarded. Each replica
+//! applies local retention by itself, so another one may still have these offsets.
 //!
-//! This task asks the other replicas what they have, and [`DiscardedGap`] decides. The repair then copies the
-//! records back.
+//! This task asks the other replicas what they have, and [`DiscardedGap`] decides. Either the repair task
+//! copies the records back (`Refill`), or the leader moves the log start past them (`Skip`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,6 +26,7 @@ const PAUSE: Duration = Duration::from_secs(2);
 /// Runs until the broker stops.
 pub(super) async fn run(shared: Arc<Shared>) {
     while shared.tick().await {
+        // No gap can exist unless the store has discarded records of some partition.
         if shared.replicas.image().tiers.pointers().all(|(.., pointer)| pointer.discarded_end.0 == 0) {
             continue;
         }
@@ -63,6 +66,7 @@ async fn remedy(shared: &Shared, partition: &PartitionHandle, gap: &DiscardedGap
     }
 }
 
+/// Asks `broker` which part of the gap it has, by reading the gap's last offset and then its first.
 async fn holding(
     shared: &Shared,
     broker: BrokerId,

@@ -23,7 +23,8 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// This timeout is shorter, because a broker responds to `CheckLogs` from memory.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A partition to check, and the leader epoch since which its log must have been scrubbed, if any.
+/// A partition to check, and the leader epoch since which its log must have been scrubbed (read completely in
+/// search of damage), if any.
 pub(super) type Question = ((TopicId, PartitionId), Option<LeaderEpoch>);
 
 /// Makes the calls to other brokers. Repairs run on blocking threads, and wait for these calls there.

@@ -1,9 +1,13 @@
 //! Deletes the log of a removed replica once the remaining replicas do not need it for a repair.
 //!
 //! After a reassignment, the replica manager keeps the log that this broker no longer hosts. This task asks
-//! the in-sync replicas about their logs every second, and deletes the kept log when one of them is sound.
-//! Those replicas may have trimmed the kept log's records, so this broker first checks that the object store
-//! has them (the invariant `dropped-is-seen`).
+//! the in-sync replicas about their logs every second, and deletes the kept log when one of them reports no
+//! damage. Those replicas may have removed the kept log's records by local retention, so this broker first
+//! checks that the object store has them (the invariant `dropped-is-seen`).
+//!
+//! A partition's *pointer* is its record in the metadata that says which offsets the object store has. If it
+//! has `is_copy`, the store only holds a backup and the replicas keep all records, so the store is not
+//! checked.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

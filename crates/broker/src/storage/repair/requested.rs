@@ -1,4 +1,5 @@
-//! Scrubs a log at the request of a broker that is about to delete its own copy (`repair/removed.rs`).
+//! Scrubs a log, that is, reads all of it in search of damage, at the request of a broker that is about to
+//! delete its own copy (`repair/removed.rs`).
 //!
 //! If a reassignment adds a replica, that replica checks every batch as it copies the log. If it only removes
 //! replicas, no such check happens, and damage that no read has found yet would lose its records as soon as

@@ -1,4 +1,5 @@
-//! The settings of the scrub, and the losses that an operator has accepted.
+//! The settings of the scrub, which reads all logs in the background to find damage, and the damaged offsets
+//! whose loss an operator has accepted.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,6 @@
 //! Adds the object store to the sources of a repair. It comes last, after all other brokers.
+//!
+//! A `TierPointer` is the partition's record in the metadata that says which offsets the store has.
 
 use klamm_log::{DamagedRange, RangeRead, RepairSource};
 use klamm_tier::Remote;
@@ -38,7 +40,8 @@ impl<'a> Sources<'a> {
     }
 
     /// Returns the range that this log has lost at its start, if the store has it and no other replica does.
-    /// The others have trimmed these offsets, so this replica can do the same and need not download them.
+    /// The others have removed these offsets by local retention, so this replica can do the same and need not
+    /// download them.
     pub(super) fn trimmed_elsewhere(&mut self) -> Option<(DamagedRange, TierPointer)> {
         let (_, tiered) = self.store?;
         let lost = self.partition.log().lost_tiered_start(&tiered)?;

@@ -1,8 +1,9 @@
-//! Writes a [mark](Mark) after this broker has committed uploads.
+//! Writes a [mark](Mark) after this broker has committed uploads. A mark is an empty object in the store
+//! whose key says how far this cluster's metadata log has come.
 //!
-//! A committed upload looks exactly like an abandoned one to a cluster that starts from older disks. The next
-//! backup would tell that cluster that it lacks the commit, but this one may stop before then. A mark tells
-//! it at once.
+//! A committed upload looks exactly like an abandoned one to a cluster that starts from older disks. That
+//! cluster would delete it. The next backup of the metadata would tell that cluster that it lacks the commit,
+//! but this cluster may stop before then. A mark tells it at once.
 
 use std::sync::Arc;
 

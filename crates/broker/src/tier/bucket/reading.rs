@@ -1,4 +1,8 @@
 //! Reads the metadata in backups, and tells the histories that have written them apart.
+//!
+//! A *history* is one branch of the metadata log; a start from copied disks or a restore begins another. A
+//! backup's *position* says where its history ended when it was made. Each backup is written under a *claim*
+//! (its `owner`), the object that says which quorum may use the bucket.
 
 use std::io;
 
@@ -37,9 +41,9 @@ pub(super) async fn history_in(
     }
 }
 
-/// Returns the backups of each history that has written under the newest claim, oldest first and with its
-/// predecessors under earlier claims. The original history comes before those that were copied from it. `listed` must be
-/// sorted.
+/// Returns a list of backups for each history that has written under the newest claim. Each list is oldest
+/// first, and includes the backups under earlier claims from which the history descends. The original history
+/// comes before those that were copied from it. `listed` must be sorted.
 ///
 /// A backup that cannot be opened counts as the successor of all earlier ones.
 pub async fn histories(tier: &TierConfig, listed: &[BackupName]) -> Result<Vec<Vec<BackupName>>, StoreError> {

@@ -1,6 +1,11 @@
 //! Lists the bucket for a [`Survey`], which decides who owns it, and writes the claims and objections that
-//! follow. An *objection* is a mark that shows another history of the cluster that this one also uses the
-//! bucket.
+//! follow.
+//!
+//! A *claim* is an object that says which quorum may use the bucket. A *history* is one branch of the
+//! metadata log; a start from copied disks or a restore begins another. A *mark* is an empty object that
+//! shows how far a history has come, and an *objection* is a mark that tells another history that this one
+//! also uses the bucket. A broker's *place* identifies its disks and its controllers, and so tells a cluster
+//! from its copy (`traces.rs`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -61,7 +66,8 @@ pub(super) struct Surveyor {
     notice: Notice,
     /// Since when no broker has confirmed the place of the cluster.
     unconfirmed_since: Option<Timestamp>,
-    /// The positions in backups of release 0.3.0, so that each is read once.
+    /// The end of the history in each backup of release 0.3.0. The names of those backups lack it, so it is
+    /// read from each of them once.
     read_positions: BTreeMap<BackupName, Option<HistoryPosition>>,
 }
 
@@ -267,6 +273,8 @@ impl Surveyor {
         self.verdict = Some(verdict.clone());
     }
 
+    /// Whether a backup from this broker's current run has been in the bucket for long enough. If this
+    /// cluster is a copy, a running original has then had time to find that backup and object.
     fn has_given_notice(&mut self, image: &MetadataImage, own: &[BackupName], listed_at: Timestamp) -> bool {
         // A broker's epoch is the offset of its registration.
         let epoch = self.host.broker_epoch();

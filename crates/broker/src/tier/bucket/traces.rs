@@ -1,6 +1,10 @@
 //! Records this broker's [place](PlaceMark) in the store, and the store's location in the metadata. After a
 //! restart, these show whether the cluster is a copy of the store's owner, and whether it has used a store
 //! before.
+//!
+//! A *place* is what a copy of a broker does not keep: the creation times of its disks, and its controller
+//! addresses. The *owner* is the cluster that has claimed the store. A `Mark` says how far this cluster's
+//! metadata log has come.
 
 use std::time::Duration;
 

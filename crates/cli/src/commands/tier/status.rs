@@ -1,4 +1,5 @@
-//! `klamm tier status`.
+//! `klamm tier status`: shows which offsets of each tiered partition are on the disks and in the object
+//! store.
 
 use std::io::Write;
 

@@ -4,8 +4,8 @@
 //! partitions differ by at most one. Members keep their partitions as far as that allows. If subscriptions
 //! differ, this holds for each topic.
 //!
-//! A [wide](Breadth::Wide) assignment gives each partition more members, so that they share the work wherever
-//! it lies.
+//! A [wide](Breadth::Wide) assignment gives each partition more members, so that all of them can work
+//! whichever partition has records. A group gets one if it limits the record locks of each member.
 
 use std::collections::BTreeSet;
 

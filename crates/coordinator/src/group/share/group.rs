@@ -12,7 +12,9 @@ use crate::group::modern::{ModernGroup, put};
 
 /// The members, epochs, assignments and topics of a share group.
 ///
-/// `modern` and `topics` have the data of the records. The other fields are not stored.
+/// `modern` and `topics` have the data of the records, and the other fields are not stored. `modern` is the
+/// part that other kinds of groups with a target assignment have too; its `0` is the assignment epoch before
+/// the first target.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ShareGroup {
     modern: ModernGroup<ShareMemberValue, PartitionsByTopic, ShareAssignmentValue, 0>,
@@ -22,7 +24,7 @@ pub struct ShareGroup {
     pub(super) pending: Option<PendingChange>,
 }
 
-/// A change whose outcome the group waits for.
+/// A change of the group's state in the share coordinator, whose outcome the group waits for.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct PendingChange {
     pub(super) change: Arc<StateChange>,

@@ -59,10 +59,10 @@ pub struct StateChange {
     pub id: u128,
     /// The state epoch with which partitions are initialized. It is the group epoch.
     pub state_epoch: i32,
-    /// The wall time at which the change began. By this time the share coordinator recognizes late operations
-    /// of earlier changes.
+    /// The wall time at which the change began. The share coordinator compares these times to recognize late
+    /// operations of earlier changes.
     pub issued_at: Timestamp,
-    /// After this time, the group no longer waits for the outcome.
+    /// How long the group waits for the outcome.
     pub timeout_ms: i32,
     pub delete: PartitionsByTopic,
     /// A topic that is also in `delete` is initialized only after its deletion has succeeded.

@@ -1,4 +1,5 @@
-//! `klamm topic consume --share`.
+//! `klamm topic consume --share`: reads as a member of a share group, and accepts each record once it is
+//! printed.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -18,7 +19,8 @@ use crate::records::stalls::StallWarnings;
 
 /// The most records that are held at a time.
 const RECORDS_MAX: i32 = 500;
-/// How long to wait for the rest of the lag, which may be delayed or belong to other members.
+/// Without `--follow`, the read ends after this long without a record, even if the group still has a lag. The
+/// remaining records may be delayed, or held by other members.
 const IDLE_MAX: Duration = Duration::from_secs(3);
 /// How long the search for records that a new group skips may delay the read.
 const NOTE_PATIENCE: Duration = Duration::from_secs(5);
