@@ -37,39 +37,40 @@ pub struct LogConfig {
     pub lz4_level: i32,
     /// `compression.zstd.level`: -131072..=22.
     pub zstd_level: i32,
-    /// `delete.retention.ms`: how long a compacted topic keeps a tombstone, from 0.
+    /// `delete.retention.ms`: how long a compacted topic keeps a tombstone, at least 0.
     pub delete_retention_ms: i64,
-    /// `file.delete.delay.ms`: how long a file that was taken out of a log stays on the disk, from 0.
+    /// `file.delete.delay.ms`: how long a file that was taken out of a log stays on the disk, at least 0.
     pub file_delete_delay_ms: i64,
-    /// `flush.messages`: unflushed records of a partition that force a flush, from 1.
+    /// `flush.messages`: unflushed records of a partition that force a flush, at least 1.
     pub flush_messages: u64,
-    /// `flush.ms`: age of the oldest unflushed record that forces a flush, from 0.
+    /// `flush.ms`: age of the oldest unflushed record that forces a flush, at least 0.
     pub flush_ms: i64,
     /// `follower.replication.throttled.replicas`: where fetching by followers is throttled.
     pub follower_throttled_replicas: ThrottledReplicas,
-    /// `index.interval.bytes`: bytes of the log between two index entries, from 0.
+    /// `index.interval.bytes`: bytes of the log between two index entries, at least 0.
     pub index_interval_bytes: u32,
     /// `leader.replication.throttled.replicas`: where serving followers is throttled.
     pub leader_throttled_replicas: ThrottledReplicas,
-    /// `max.compaction.lag.ms`: age at which a record must have been considered for compaction, from 1.
+    /// `max.compaction.lag.ms`: age at which a record must have been considered for compaction, at least 1.
     pub max_compaction_lag_ms: i64,
-    /// `max.decompressed.message.bytes`: the largest record in a compressed batch after decompression, from
-    /// 1.
+    /// `max.decompressed.message.bytes`: the largest record in a compressed batch after decompression, at
+    /// least 1.
     pub max_decompressed_message_bytes: u32,
     /// `max.message.bytes`: largest batch, its header included, that a producer may append.
     pub max_message_bytes: u32,
-    /// `message.timestamp.after.max.ms`: how far past the broker's clock a record's time may be, from 0.
+    /// `message.timestamp.after.max.ms`: how far past the broker's clock a record's time may be, at least 0.
     pub message_timestamp_after_max_ms: i64,
-    /// `message.timestamp.before.max.ms`: how far before the broker's clock a record's time may be, from 0.
+    /// `message.timestamp.before.max.ms`: how far before the broker's clock a record's time may be, at least
+    /// 0.
     pub message_timestamp_before_max_ms: i64,
     /// `message.timestamp.type`: producer time or broker time.
     pub message_timestamp_type: TimestampType,
     /// `min.cleanable.dirty.ratio`: part of the log that must be uncompacted before compaction starts, 0 to
     /// 1.
     pub min_cleanable_dirty_ratio: f64,
-    /// `min.compaction.lag.ms`: age below which a record is not compacted, from 0.
+    /// `min.compaction.lag.ms`: age below which a record is not compacted, at least 0.
     pub min_compaction_lag_ms: i64,
-    /// `min.insync.replicas`: replicas that must have a record before `acks=all` is answered, from 1.
+    /// `min.insync.replicas`: replicas that must have a record before `acks=all` is answered, at least 1.
     pub min_insync_replicas: u32,
     /// `klamm.mirror.*`: whether the topic mirrors another cluster.
     pub mirror: MirrorConfig,
@@ -81,17 +82,17 @@ pub struct LogConfig {
     pub remote: RemoteConfig,
     /// `retention.bytes`: size above which the oldest segments of a partition go; `None` for no limit.
     pub retention_bytes: Option<u64>,
-    /// `retention.ms`: age at which segments go, from 0; `None` for no limit.
+    /// `retention.ms`: age at which segments go, at least 0; `None` for no limit.
     pub retention_ms: Option<i64>,
     /// `confluent.*` and `klamm.value.schema.decoding`: schema validation.
     pub schemas: SchemaChecks,
-    /// `segment.bytes`: size at which a segment is rolled, from 1 MiB if it comes from a setting.
+    /// `segment.bytes`: size at which a segment is rolled, at least 1 MiB if it comes from a setting.
     pub segment_bytes: u32,
-    /// `segment.index.bytes`: largest size of an index file, from 4.
+    /// `segment.index.bytes`: largest size of an index file, at least 4.
     pub segment_index_bytes: u32,
-    /// `segment.jitter.ms`: the maximum random time by which a segment is rolled early, from 0.
+    /// `segment.jitter.ms`: the maximum random time by which a segment is rolled early, at least 0.
     pub segment_jitter_ms: i64,
-    /// `segment.ms`: age at which a segment is rolled, from 1.
+    /// `segment.ms`: age at which a segment is rolled, at least 1.
     pub segment_ms: i64,
     /// `unclean.leader.election.enable`: whether a replica that lacks acknowledged records may lead.
     pub unclean_leader_election: bool,
@@ -323,8 +324,8 @@ impl LogConfig {
         Ok(())
     }
 
-    /// After how many milliseconds a segment is sealed: in a compacted topic no later than its records have
-    /// to be looked at, as the active segment is not compacted.
+    /// The age in milliseconds at which a segment is rolled. In a compacted topic it is at most
+    /// `max.compaction.lag.ms`, because the active segment is not compacted.
     pub fn segment_ms_max(&self) -> i64 {
         match self.cleanup_policy.compact {
             true => self.segment_ms.min(self.max_compaction_lag_ms),

@@ -6,6 +6,9 @@
 //!   the scrub reaches the segment ─┘
 //! ```
 //!
+//! The *list* is the partition's file `segment-list`, which names the segments that the log must have. The
+//! *scrub* is a background task that reads all segments. An *export* reads a range for the object store.
+//!
 //! # The way of a damaged batch
 //! 1. **A check fails.** A read in a sealed segment or below the recovery point verifies the batches that it
 //!    serves ([`checked_read`]). It ends before an invalid batch, or fails if that batch is its first, and it

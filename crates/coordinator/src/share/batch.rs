@@ -26,7 +26,8 @@ impl DeliveryState {
         self as i8
     }
 
-    /// Whether the start offset may move over the record.
+    /// Whether the record needs no further delivery or dead letter, so that the share partition's start
+    /// offset may move over it.
     pub fn is_final(self) -> bool {
         matches!(self, Self::Acknowledged | Self::Archived)
     }

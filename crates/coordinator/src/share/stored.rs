@@ -61,7 +61,7 @@ pub struct StateWrite {
     pub leader_epoch: LeaderEpoch,
     /// The start offset after the change. The stored start offset never falls.
     pub start_offset: Offset,
-    /// How many records from the start offset on are final.
+    /// How many records from the start offset on are acknowledged or archived.
     pub complete_count: i32,
     /// The ranges that have changed.
     pub batches: Vec<StateBatch>,
@@ -75,7 +75,7 @@ pub struct StateSummary {
     pub leader_epoch: LeaderEpoch,
     /// The start offset is `None` until the first leader has chosen one.
     pub start_offset: Option<Offset>,
-    /// How many records from the start offset on are final; -1 if that is unknown.
+    /// How many records from the start offset on are acknowledged or archived; -1 if that is unknown.
     pub complete_count: i32,
 }
 

@@ -1,4 +1,4 @@
-//! Requests for the members and the offsets of share groups.
+//! Checks the ACLs of requests for the members and the offsets of share groups.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -8,8 +8,9 @@
 //! # What never changes (`compaction-keeps-state`)
 //! - the newest record of a key, and the offsets, order, sequences and leader epochs of all remaining
 //!   records;
-//! - the state of the producers that the log remembers: their last batches stay, if necessary without
-//!   records, and so does the last one of each before the end of the pass ([`last_batches`]);
+//! - the state of the producers that the log remembers: their last batches stay, emptied if necessary. Each
+//!   producer's last batch below the offset where the pass ends stays too, since a truncation may remove its
+//!   later ones ([`last_batches`]);
 //! - the result of a transaction: its marker stays as long as any of its batches;
 //! - the log end offset, and the last record.
 //!
@@ -17,7 +18,8 @@
 //! - records of aborted transactions: at once;
 //! - a tombstone: `delete.retention.ms` after the pass that removed the records that it replaces. That time
 //!   is stored in the batch;
-//! - a marker: the same time after the pass that removed the last batch of its transaction;
+//! - a transaction marker: `delete.retention.ms` after the pass that removed the last batch of its
+//!   transaction;
 //! - records without a key.
 //!
 //! Tombstones and markers also wait until all other replicas have compacted their logs past them
@@ -53,7 +55,7 @@ use crate::error::{LogError, ReadError, StorageError};
 /// The maximum decompressed size of a batch. Larger ones were never accepted.
 const DECOMPRESSED_BYTES_MAX: u64 = 1 << 31;
 
-/// Limits the speed of a compaction or a scrub, and may abort it.
+/// Limits the speed of a compaction or a scrub (the background search for damage), and may abort it.
 pub trait Throttle {
     /// Accounts for bytes that are about to be read, or were just written.
     ///

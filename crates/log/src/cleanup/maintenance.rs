@@ -1,5 +1,8 @@
 //! The work on one log between its appends: checkpoints, closing the files of an idle log, and the last steps
 //! before a shutdown or a deletion. The [manager](crate::LogManager) decides when each is due.
+//!
+//! A *checkpoint* flushes the log and advances its recovery point. It may write a producer snapshot at the
+//! log end. That snapshot is *stray*, because no segment starts there, and the next checkpoint removes it.
 
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
@@ -65,7 +68,7 @@ impl Log {
         drop(writer);
         self.flush()?;
         if needs_no_snapshot {
-            // A flush updates the list only together with a snapshot or a roll.
+            // A flush updates the file `segment-list` only together with a snapshot or a roll.
             self.store_segment_list()?;
         }
         if !self.flush.lock().sealed.is_empty() {

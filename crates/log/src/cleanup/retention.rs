@@ -107,6 +107,7 @@ impl LogWriter<'_> {
         count = count.min(segments.len() - 1);
         let (gone, kept) = segments.split_at(count);
         self.raise_log_start(kept[0].base_offset());
+        // A log is *trimmed* if it has removed local segments that the object store has.
         let was_trimmed = self.tiered.clear_trimmed_end();
         self.publish_segments(kept.to_vec());
         self.forget_bound_position();
@@ -119,8 +120,8 @@ impl LogWriter<'_> {
         Ok(removals)
     }
 
-    /// Stores the segment list, and renames the files of `gone` to `.deleted`. The oldest go first, so that a
-    /// crash leaves a log without a hole.
+    /// Stores the list of the segments that the log must have, and renames the files of `gone` to `.deleted`.
+    /// The oldest go first, so that a crash leaves a log without a hole.
     pub(crate) fn retire(&mut self, gone: &[Arc<Segment>], now: Timestamp) -> Result<(), LogError> {
         let running = self.flush.exclude();
         self.flusher().sync_segment_list(Offset::ZERO)?;
@@ -133,7 +134,8 @@ impl LogWriter<'_> {
         Ok(self.dir.sync()?)
     }
 
-    /// The segments, from the oldest, that need not be kept.
+    /// The segments, from the oldest, that need not be kept. With `keeps_all`, as on a follower, these are
+    /// only the segments below the log start.
     fn expired(&self, keeps_all: bool, agreed: Option<Timestamp>) -> Result<Vec<Removal>, LogError> {
         let segments = self.segments();
         let mut retention = LocalRetention::new(self.log_start_offset()..self.high_watermark());

@@ -1,4 +1,4 @@
-//! The table of topic settings.
+//! The table of topic settings, with the code that parses, checks and prints their values.
 
 use klamm_record::{Codec, TimestampType};
 use klamm_types::{BrokerId, PartitionId};

@@ -2,9 +2,9 @@
 
 use super::LogConfig;
 
-/// A local retention that equals the total one.
+/// The value of `local.retention.*` that stands for the value of `retention.*`.
 const AS_TOTAL: i64 = -2;
-/// A lag that equals the local retention.
+/// The value of `remote.copy.lag.*` that stands for the local retention.
 const AS_LOCAL: i64 = -1;
 
 /// The settings as given. The methods of [`LogConfig`] resolve the negative values.

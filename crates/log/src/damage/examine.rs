@@ -1,5 +1,8 @@
 //! Reads a whole segment to find out which of its offsets are damaged, and whether its indexes are right.
 //! This runs for suspect segments, when a log is opened, and in the scrub.
+//!
+//! A segment is *suspect* once a check of it has failed. The *scrub* is the background task that reads
+//! segments without such a reason.
 
 use std::io;
 use std::iter::Peekable;
@@ -202,6 +205,7 @@ fn scan(
         walk.findings.needs_rewrite |= !segment.confirm_gap_index()?;
     }
     if let Some(file) = file {
+        // If the first batch is not the one that the log remembers, the file belongs to another log.
         if segment.compare_fingerprint(file.as_ref())?.is_some() {
             walk.is_in_damage = true;
             return Ok(walk.finish(extent));

@@ -1,6 +1,6 @@
 //! Keeps the [fingerprint](crate::segment::fingerprint) of a log's last flushed segment in a checkpoint of
-//! the log directory. When the log is opened, [`foreign_files`] uses it to recognise the files of another
-//! log.
+//! the log directory. A fingerprint is the checksum of a segment's first batch. When the log is opened,
+//! [`foreign_files`] uses it to recognise the files of another log.
 
 mod foreign_files;
 

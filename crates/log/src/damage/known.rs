@@ -10,7 +10,8 @@ use parking_lot::{Mutex, RwLock};
 use crate::error::ReadError;
 use crate::read::offsets::DamagedRange;
 
-/// The damage of one log, and its consequences. `segment-list` stores all of it but the last flag.
+/// The damage of one log, and its consequences. The partition's file `segment-list` stores all of it but
+/// `has_rebuilt_epochs`.
 ///
 /// # Invariants
 /// - The ranges are sorted by their start. A range stays until its segment is examined again or replaced, or
@@ -23,10 +24,12 @@ pub(crate) struct KnownDamage {
     ranges: RwLock<Vec<DamagedRange>>,
     /// The producer state and the transaction indexes after this offset were replayed across damage.
     incomplete_from: Mutex<Option<Offset>>,
-    /// If the files are an old copy, the offset up to which the lost ones were compacted; otherwise 0.
+    /// If the log's files were replaced by older ones, as from a backup, this is the offset up to which the
+    /// cleaner had compacted the newer ones. Otherwise it is 0.
     outdated_end: AtomicI64,
-    /// Only segments that begin below this offset were appended to with gaps. In later ones, recovery takes a
-    /// last batch after a gap for a torn write.
+    /// Only segments that begin below this offset were appended to with gaps in their offsets, as when a
+    /// follower copies a compacted log. In later ones, recovery takes a last batch after a gap for a torn
+    /// write.
     sparse_end: AtomicI64,
     /// The leader epochs were rebuilt, and the replica has not taken the new ones over yet.
     has_rebuilt_epochs: AtomicBool,

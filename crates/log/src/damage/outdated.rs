@@ -1,7 +1,9 @@
-//! Keeps the deleted values in an old copy of a compacted log from readers.
+//! Keeps readers from seeing deleted values in an *old copy* of a compacted log: files that show an earlier
+//! state of the replica, as after a restore from a backup.
 //!
 //! Compaction removes a tombstone or a marker once every assigned replica has compacted its log past it. An
-//! old copy has the deleted value or the open transaction, and no leader sends it what is missing.
+//! old copy may still have the deleted value or the open transaction, and no leader can send it the tombstone
+//! or marker any more.
 //!
 //! - If the log ends where the copy did, its replica finds out from the leader's [`LogReader::removed_end`].
 //! - If only the partition's directory is old, the log ends at its recovery point, and what it lacks is

@@ -1,4 +1,5 @@
-//! Reads segments that no client reads, so that damage is found while other replicas still have a sound copy.
+//! The *scrub* reads segments that no client reads, so that damage is found while other replicas still have a
+//! sound copy. A *round* of it goes once through all logs of a log directory.
 
 use std::num::NonZeroU64;
 

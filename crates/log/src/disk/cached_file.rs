@@ -114,12 +114,13 @@ impl CachedFile {
         }
     }
 
-    /// See [`PartitionDir::note_changed`].
+    /// Tells a move of the log to another directory that its copy of this file is outdated. See
+    /// [`PartitionDir::note_changed`].
     pub(crate) fn note_changed(&self) {
         self.dir.note_changed(self.base_offset, self.kind);
     }
 
-    /// Closes the file after a move, which has made a durable copy of it.
+    /// Closes the file after a move of its log to another log directory. The move has made a durable copy.
     pub(crate) fn on_moved(&self) {
         let mut state = self.lock();
         state.handle = None;
@@ -173,7 +174,7 @@ impl CachedFile {
         self.lock().handle = None;
     }
 
-    /// Gives a file that does not exist yet this ending.
+    /// Gives the name of a file that does not exist yet this suffix, such as `.cleaned`.
     pub(crate) fn set_ending(&self, ending: Ending) {
         self.lock().ending = ending;
     }

@@ -5,6 +5,8 @@
 //! | `recovery-point-offset-checkpoint` | log directory | per partition, the offset below which all is durable |
 //! | `replication-offset-checkpoint` | log directory | per partition, the high watermark |
 //! | `log-start-offset-checkpoint` | log directory | per partition, the log start, where it is past the first segment |
+//! | `cleaner-offset-checkpoint` | log directory | per partition, the end of the compacted part |
+//! | `segment-fingerprint-checkpoint` | log directory | per partition, a checksum that identifies its last segment; not in Kafka |
 //! | `meta.properties` | log directory | the cluster, node and id of the directory |
 //! | `.kafka_cleanshutdown` | log directory | written by a clean shutdown |
 //! | `directory-siblings` | log directory | the ids of all log directories of the broker; not in Kafka |

@@ -1,4 +1,5 @@
-//! A step that changes one share group: access to the group, its settings, timers and records.
+//! Dispatches the requests and timers of a share group. A *step* is the handling of one of them, and gives
+//! the handler access to the group, its settings, timers and records.
 
 use std::sync::Arc;
 
@@ -123,7 +124,7 @@ impl GroupShard {
         self.group(id).is_some_and(|group| matches!(group.membership, Membership::Share(_)))
     }
 
-    /// Applies a record of type 10 to 15.
+    /// Applies a share group's record of `__consumer_offsets` (key types 10 to 15).
     pub(in crate::group) fn replay_share_group(&mut self, id: &GroupId, record: &ShareRecord) {
         self.replay_modern_group(id, record.is_tombstone(), |group: &mut ShareGroup| group.replay(record));
     }

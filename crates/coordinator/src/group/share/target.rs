@@ -36,8 +36,8 @@ impl ShareStep<'_, '_> {
         self.update(|group| group.topics_checked_at = checked_at);
     }
 
-    /// Hashes the subscribed topics and the `Breadth` of the assignment. A change of either thus raises the
-    /// group epoch, even across a failover.
+    /// Hashes the subscribed topics and the `Breadth` of the assignment, which is how many members a
+    /// partition gets. A change of either thus raises the group epoch, even across a failover.
     fn metadata_hash(&mut self, group: &ShareGroup) -> i64 {
         let names = group.members.values().flat_map(|member| &member.topics);
         let names: BTreeSet<&str> = names.map(String::as_str).collect();

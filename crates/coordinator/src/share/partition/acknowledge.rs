@@ -1,4 +1,8 @@
 //! The ways in which a lock ends: an acknowledgement, its expiry, and the end of the member's session.
+//!
+//! A record whose lock ends is finished, or becomes *pending* (a fetch can acquire it, now or at its due
+//! time), or stays *held* until its release is stored or its dead letter is written. A *write* stores such
+//! changes at the share coordinator. The parent module has the diagram of these states.
 
 use std::ops::Range;
 

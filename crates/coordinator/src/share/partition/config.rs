@@ -1,4 +1,8 @@
-//! The settings of a group that its share partitions apply.
+//! The settings of a share group that its share partitions apply.
+//!
+//! A record's *due time* is the earliest time at which it may be delivered. *Pending* records are available,
+//! or wait for that time. *Held* records are locked by a member, or wait until their release is stored or
+//! their dead letter is written.
 
 use klamm_types::Timestamp;
 

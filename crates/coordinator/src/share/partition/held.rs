@@ -1,4 +1,5 @@
-//! The records of a share partition that are neither final nor free to acquire.
+//! The *held* records of a share partition: those that a member has locked, or that wait until the share
+//! coordinator has stored their release, or until their dead letter is written.
 //! `share.partition.max.record.locks` bounds their number.
 
 use std::collections::BTreeMap;
@@ -15,9 +16,11 @@ use crate::share::{DeadLetterCause, DeadLetterRange};
 pub(super) enum Hold {
     /// A member has locked the record until `expires_at` on the monotonic clock.
     Acquired { member: Arc<str>, expires_at: Timestamp },
-    /// A member has released the record, which becomes pending once `write` is committed.
+    /// A member has released the record, which can be acquired again, from `due` on, once the share
+    /// coordinator has committed `write`.
     Releasing { write: WriteId, due: Option<Timestamp> },
-    /// The record needs a dead letter. The service takes that task once `write` is committed.
+    /// The record needs a dead letter. Once `write` is committed, the broker takes that task with
+    /// `take_dead_letters`, which sets `is_taken`.
     Archiving { cause: DeadLetterCause, write: WriteId, is_taken: bool },
 }
 
@@ -51,7 +54,7 @@ pub(super) struct Held {
     locks: BTreeMap<Arc<str>, u64>,
     /// No lock expires before this time. The lock with this deadline may have ended already.
     next_expiry: Option<Timestamp>,
-    /// False if the service has taken all dead letters. This saves a search after each event.
+    /// False if the broker has taken all dead letters. This saves a search after each event.
     may_have_dead_letters: bool,
 }
 

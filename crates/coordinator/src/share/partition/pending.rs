@@ -1,5 +1,5 @@
 //! The records of a share partition that a fetch can acquire now or later. There may be millions, each with
-//! its own due time.
+//! its own due time, before which it is not delivered.
 //!
 //! A range takes 24 bytes. Ranges are sorted by offset and kept in chunks, and each chunk knows its earliest
 //! due time. So a search for due records skips whole chunks, and needs no second index.

@@ -127,7 +127,8 @@ impl SharePartition {
     }
 
     /// Handles the commit of the write that was taken last. The records that it releases become pending
-    /// again, and pending records below the log start are archived.
+    /// again, so that a fetch can acquire them once they are due. Pending records below the log start are
+    /// archived.
     pub fn on_written(&mut self) {
         let committed = self.writes.taken;
         self.writes.committed = committed;

@@ -1,5 +1,8 @@
 //! The state of one share partition at its coordinator: how the records of the log change it, and which
 //! records store it as a snapshot.
+//!
+//! A *batch* is a range of offsets with one delivery state and count. A snapshot has all batches, and each
+//! later update has those that have changed.
 
 use klamm_types::{Offset, Timestamp};
 

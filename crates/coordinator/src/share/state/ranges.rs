@@ -1,5 +1,6 @@
-//! The batches that the share coordinator stores for one share partition. They are packed into chunks, and a
-//! write unpacks only the chunks that it touches.
+//! The batches that the share coordinator stores for one share partition, each a range of offsets with one
+//! delivery state and count. They are packed into chunks, and a write unpacks only the chunks that it
+//! touches.
 
 use std::sync::Arc;
 
@@ -12,8 +13,9 @@ use crate::share::{DeliveryState, StateBatch, merge};
 const CHUNK_LEN_MAX: usize = 48;
 /// A chunk with fewer batches is joined with the next one.
 const CHUNK_LEN_MIN: usize = 12;
-/// From this many batches on, adjacent final ones are joined even if their states or counts differ. Otherwise
-/// the state would grow with every record while a single waiting record holds the start offset back.
+/// From this many batches on, adjacent final (acknowledged or archived) ones are joined even if their states
+/// or counts differ. Otherwise the state would grow with every record while a single waiting record holds the
+/// start offset back.
 const JOIN_FINAL_FROM: usize = 1_000;
 const NO_BOUND: Offset = Offset(i64::MAX);
 

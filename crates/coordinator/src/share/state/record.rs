@@ -62,8 +62,8 @@ impl Progress {
         Self { leader_epoch: LeaderEpoch(leader_epoch), start_offset, complete_count }
     }
 
-    /// Keeps the higher value of each field. The complete count is counted from the start offset, so these
-    /// two are compared as a pair.
+    /// Keeps the higher value of each field. The complete count is the number of acknowledged or archived
+    /// records from the start offset on, so these two are compared as a pair.
     pub(super) fn merged(self, other: Self) -> Self {
         let (start_offset, complete_count) =
             (self.start_offset, self.complete_count).max((other.start_offset, other.complete_count));
@@ -140,6 +140,7 @@ pub(super) fn encode(record: &StateRecord) -> (Bytes, Option<Bytes>) {
     stored.encode(VALUE_VERSION).expect("the shard has checked the length of the group id")
 }
 
+/// Returns `Ok(None)` for a type of record that this version does not know.
 pub(super) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<StateRecord>, MalformedRecord> {
     let key_type = key.first_chunk().map_or(-1, |number| i16::from_be_bytes(*number));
     let value = value.map(Bytes::copy_from_slice);
@@ -154,6 +155,7 @@ pub(super) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<StateRec
             (key.group_id, key.topic_id, key.partition, value.as_ref().map(update))
         }
     };
+    // The outer `None` is a record without a value, and the inner one a value with an invalid batch.
     let value = value.unwrap_or(Some(StateValue::Tombstone));
     let value =
         value.ok_or_else(|| MalformedRecord { key_type, reason: "an invalid state batch".to_owned() })?;

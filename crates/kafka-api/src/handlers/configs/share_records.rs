@@ -1,6 +1,8 @@
-//! The records of the share partitions that a broker leads, as entries of a DescribeConfigs response.
+//! Reports the numbers of unfinished records in the share partitions that a broker leads, as entries of a
+//! DescribeConfigs response.
 //!
-//! Kafka has no request that tells how many records are in flight. This works like the [alarms](super::alarms).
+//! Kafka has no request that tells how many records are in flight. So Klamm has a resource type of its own
+//! for this, as it has for [alarms](super::alarms).
 
 use std::collections::HashSet;
 
@@ -10,8 +12,9 @@ use klamm_protocol::messages::describe_configs_response::DescribeConfigsResource
 /// The resource type, with a broker's id as the name and the ids of groups as the keys.
 pub(crate) const RESOURCE_TYPE: i8 = 108;
 
-/// One entry for each loaded share partition of `groups`, named after its group. The value has the partition and the
-/// numbers of acquired, waiting and archiving records, separated by spaces.
+/// One entry for each loaded share partition of `groups`, named after its group. The value has the partition
+/// and the numbers of acquired, waiting and archiving records, separated by spaces. Waiting records are not
+/// due yet, and archiving ones wait for their dead letters.
 pub(crate) fn entries(partitions: &SharePartitions, groups: &[String]) -> Vec<DescribeConfigsResourceResult> {
     let groups: HashSet<&str> = groups.iter().map(String::as_str).collect();
     let views = partitions.overview(usize::MAX).listed.into_iter();

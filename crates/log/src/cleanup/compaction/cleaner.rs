@@ -1,4 +1,7 @@
 //! Runs one pass of compaction over a log. Each cleaner thread of the broker has a [`Cleaner`].
+//!
+//! A *pass* first maps each key of the dirty part, which no pass has read yet, to its newest offset. It then
+//! rewrites the segments up to there without the superseded records.
 
 use std::sync::Arc;
 
@@ -59,8 +62,8 @@ struct Pass<'l> {
     start: Offset,
     end: Offset,
     now: Timestamp,
-    /// The agreed time, by which tombstones and markers expire. While the nodes agree on no time it is
-    /// [`Timestamp::NONE`], at which nothing has expired.
+    /// The time of most nodes' clocks, by which tombstones and markers expire. While the nodes agree on no
+    /// time it is [`Timestamp::NONE`], at which nothing has expired.
     agreed: Timestamp,
 }
 

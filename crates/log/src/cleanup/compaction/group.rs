@@ -1,4 +1,4 @@
-//! Groups neighbouring segments that are merged into one.
+//! Chooses the neighbouring segments that compaction merges into one, so that small segments do not pile up.
 
 use std::ops::Range;
 

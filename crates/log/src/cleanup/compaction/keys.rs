@@ -1,4 +1,5 @@
-//! The first step of a pass: finds the newest offset of every key in the part that is not compacted yet.
+//! The first step of a compaction: finds the newest offset of every key in the part that is not compacted
+//! yet.
 
 use klamm_record::{BatchFilter, RecordBatch, RecordOutline, RecordVisitor};
 use klamm_types::{Offset, mutant};

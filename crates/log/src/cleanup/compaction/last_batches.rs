@@ -1,8 +1,9 @@
-//! Finds the batches that a pass must keep for the state of producers.
+//! Finds the batches that a pass (one run of compaction over a log) must keep, so that the state of producers
+//! can be rebuilt from the log.
 //!
-//! The batches that the log remembers of a producer may all be after the end of the pass, where a truncation
-//! can still remove them. The producer's state then rests on its last batch before that end, so that one
-//! stays as well.
+//! The batches that the log remembers of a producer may all lie above the offset where the pass ends, where a
+//! truncation can still remove them. The producer's state then rests on its last batch below that offset, so
+//! that one stays as well.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;

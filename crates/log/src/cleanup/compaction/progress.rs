@@ -10,7 +10,8 @@ use klamm_types::Offset;
 /// # Invariants
 /// - No tombstone or marker is removed from `cleaned_by_others` on.
 /// - `removed_end` is raised before the segment that lacks the tombstone or marker becomes part of the log.
-///   It falls only in a truncation. `segment-list` stores it; the other two offsets are 0 after a start.
+///   It falls only in a truncation. The partition's file `segment-list` stores it; the other two offsets are
+///   0 after a start.
 #[derive(Debug, Default)]
 pub(crate) struct CompactionProgress {
     /// The first dirty offset as the cleaner has last seen it. This is a copy, because the cleaner's
@@ -21,7 +22,7 @@ pub(crate) struct CompactionProgress {
     cleaned_by_others: AtomicI64,
     /// The end of the last tombstone or marker that compaction has removed, here or on a leader.
     removed_end: AtomicI64,
-    /// How many passes have been completed since the log was opened.
+    /// How many runs the cleaner has completed over this log since it was opened.
     passes: AtomicU64,
 }
 

@@ -1,4 +1,7 @@
-//! Determines which part of a log can be cleaned now, and whether that is worthwhile.
+//! Determines which part of a log can be compacted now, and how much of it is dirty.
+//!
+//! A *pass* is one run of the cleaner over a log. An *export* is the read of a range for an upload to the
+//! object store; a pass must not remove what an export still needs.
 
 use std::sync::Arc;
 
@@ -81,8 +84,8 @@ impl Log {
             high_watermark = self.log_end_offset();
             last_stable_offset = high_watermark;
         }
-        // An export is the read of a range for an upload to the object store. Read the exports after the
-        // bounds: an export that begins later includes everything below the bounds.
+        // Read the exports after the bounds: an export that begins later includes everything below the
+        // bounds.
         let export_end = self.tiered.first_export_end();
         let segments = self.segments();
         let first_dirty_offset = self.first_dirty_offset();

@@ -29,7 +29,8 @@ pub(super) struct BatchReader<'a> {
     /// The next batch does not start below this offset.
     expected: Offset,
     gaps: GapCheck<'a>,
-    /// The file was compared with the segment's fingerprint.
+    /// Whether the file was compared with the segment's fingerprint: the stored checksum of its first batch,
+    /// which reveals a file of another log.
     is_identified: bool,
 }
 
@@ -91,7 +92,7 @@ impl<'a> BatchReader<'a> {
     }
 
     /// Skips batches by their headers, but never the last one of the segment. Their checksums are not
-    /// checked, so `skips` may only accept batches that the same pass has read before.
+    /// checked, so `skips` may only accept batches that the same run of the cleaner has read before.
     pub(super) fn skip_while(
         &mut self,
         skips: impl Fn(&BatchHeader) -> bool,

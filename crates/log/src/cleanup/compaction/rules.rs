@@ -1,4 +1,5 @@
-//! The second step of a pass: decides what to keep of each batch.
+//! Decides what compaction keeps of each batch. This is the second step of a *pass*, one run of the cleaner
+//! over a log; the first has mapped each key to its newest offset.
 
 use std::collections::HashSet;
 
@@ -54,6 +55,7 @@ pub(super) enum BatchOutcome {
 pub(super) struct CleaningRules<'a> {
     /// The newest offset of each key.
     pub(super) map: &'a OffsetMap,
+    /// The offsets that may hold the newest record of a key.
     pub(super) survivors: Survivors,
     /// The map covers offsets up to here.
     pub(super) end: Offset,

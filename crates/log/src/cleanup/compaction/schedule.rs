@@ -1,4 +1,5 @@
-//! Chooses the next log to compact, and when to retry one that failed.
+//! Chooses the next log to compact, and when to retry one that failed. A *pass* is one run of the cleaner
+//! over a log.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! Tracks which records belong to aborted transactions, and which markers are still needed.
+//! Tracks during a compaction which records belong to aborted transactions, and which transaction markers are
+//! still needed.
 
 use std::collections::{HashMap, HashSet};
 

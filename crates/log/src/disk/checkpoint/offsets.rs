@@ -1,4 +1,5 @@
-//! An offset per partition.
+//! Reads and writes the checkpoints of a log directory that have one offset for each partition, such as
+//! `recovery-point-offset-checkpoint`.
 
 use std::collections::BTreeMap;
 use std::path::Path;

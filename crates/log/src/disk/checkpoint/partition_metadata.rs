@@ -1,5 +1,5 @@
 //! `partition.metadata`: the topic id of a partition's directory, the partition's index, and whether it has a
-//! segment list.
+//! segment list. That list names the segments that the log must have, and the note here reveals its loss.
 
 use std::path::Path;
 

@@ -84,6 +84,8 @@ impl ShareAcknowledgeHandler {
             .map(|key| (key, PartitionData { partition_index: key.1.0, ..PartitionData::default() }));
         let mut results: BTreeMap<_, _> = results.collect();
         drop(topics);
+        // A request gives its share of the request memory back while it waits, unless it names so many
+        // partitions that their results are large too.
         if results.len() <= DEFERRED_FREELY_MAX {
             context.memory.release();
         }

@@ -1,8 +1,8 @@
 //! ShareFetch (78): acknowledges records, and acquires further ones for a member of a share group.
 //!
-//! A request with acknowledgements acquires only after they are stored. Its response must wait for that anyway, and so
-//! the new records do not occupy the window during the write. The wait for records ends with the session, or with its
-//! next request.
+//! A request with acknowledgements acquires only after they are stored. Its response must wait for that
+//! anyway, and so the new records do not count against `share.partition.max.record.locks` during the write.
+//! The wait for records ends with the session, or with its next request.
 //!
 //! A response has the partitions that its request names, and those of the session that have records or an
 //! error. Its records are not copied: they are slices of the log files. Only if the group has a delay or a
@@ -86,6 +86,8 @@ impl Handler for ShareFetchHandler {
         {
             return PendingResponse::ready(responder.respond(Vec::new(), fetched));
         }
+        // A request gives its share of the request memory back while it waits, unless it names so many
+        // partitions that their results are large too.
         if responder.results.len() <= DEFERRED_FREELY_MAX {
             context.memory.release();
         }

@@ -1,4 +1,5 @@
-//! The instants at which the power may fail, and the disk that the next start finds.
+//! The instants at which the power may fail, and the disk that the next start finds. The *journal* is the
+//! in-memory disk's list of all changes and syncs, and a change is *pending* until a sync covers it.
 
 use super::MemoryFs;
 use super::crash_plan::{CrashPlan, PendingOperation};

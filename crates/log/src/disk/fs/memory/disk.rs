@@ -1,4 +1,6 @@
 //! A disk with a page cache: the state that a process sees, the durable state, and the changes in between.
+//!
+//! This is the model behind `MemoryFs`. Its *journal* is the numbered sequence of all changes and syncs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,9 +28,9 @@ pub(super) enum Change {
 pub(super) struct NameChange {
     /// The path that is created, renamed or removed.
     pub(super) path: Arc<str>,
-    /// The name that is removed, after its directory.
+    /// The directory and the name that is removed from it.
     pub(super) removed: Option<(InodeId, Arc<str>)>,
-    /// The name that is added, between its directory and the file or directory that it names.
+    /// The directory, the name that is added to it, and the file or directory that gets this name.
     pub(super) added: Option<(InodeId, Arc<str>, InodeId)>,
     /// The kind of the new file or directory, if the change creates one.
     pub(super) created: Option<NodeKind>,
