@@ -1,10 +1,12 @@
 //! Making appended records durable.
 //!
 //! Appending and flushing are separate. A flush reads the log end, syncs every file with bytes below it, and
-//! then publishes that end as the *flushed end offset*. Before that it also syncs the names of new files, the
-//! leader epochs, and the producer snapshots at segment starts. Small flushes may use the journal instead
-//! ([`group_flush`](crate::flush::group_flush)) if they have no such work, or only leader epochs, which they
-//! leave to a later flush.
+//! then publishes that end as the *flushed end offset*. Before that it also writes the leader epochs and the
+//! producer snapshots at segment starts, and syncs the names of new files.
+//!
+//! The *journal* is one file in each log directory that makes small appends to many logs durable with one
+//! sync. Small flushes may use it instead ([`group_flush`](crate::flush::group_flush)) if they have no such
+//! other work, or only leader epochs, which they leave to a later flush.
 
 pub(crate) mod flusher;
 pub(crate) mod group_flush;

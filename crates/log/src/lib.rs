@@ -10,6 +10,7 @@
 //! `klamm-types`, `klamm-record`, and the disk through [`fs::LogFs`] alone.
 //!
 //! Start at [`Log`]; its picture names the offsets. [`LogManager`] manages many logs in several directories.
+//! The *flush point* of a log is its recovery point as stored on the disk.
 //!
 //! # Invariants
 //! - `offsets-in-order`: log start <= high watermark <= log end; flushed end <= log end; recovery point <=

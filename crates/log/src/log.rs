@@ -52,7 +52,8 @@ use crate::write::writer::{LogWriter, WriterState};
 pub struct Log {
     reader: Arc<LogReader>,
     pub(crate) flush: FlushState,
-    /// After a move, the queues of the new directory. Other flushers pass the log on to them.
+    /// After a move to another log directory, the flush queues of that directory. Other flushers pass the log
+    /// on to them.
     pub(crate) moved_queues: Mutex<Option<Arc<Queues<Self>>>>,
     /// Whether retention is off. Segments are then removed only if they are below the log start.
     keeps_all: AtomicBool,

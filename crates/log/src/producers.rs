@@ -7,7 +7,8 @@
 //! Producers expire by the broker's time, because a backfill has old timestamps and must still be recognised
 //! when it retries (`producers-expire-by-broker-time`). A write only clears the producer's
 //! [`idle_since`](ProducerEntry::idle_since), and the next search for expired producers sets it. So appends,
-//! replication and replays need no clock.
+//! replication and replays need no clock. The expiry uses the *agreed time*, on which the nodes' clocks agree
+//! (`DeletionTime::agreed`).
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -57,7 +58,7 @@ pub(crate) enum SequenceCheck {
     New,
     /// The batch is in the log already, here.
     Duplicate(BatchMetadata),
-    /// The batch is in the log already, somewhere before this offset.
+    /// The batch is older than the remembered ones, and is in the log already, somewhere before this offset.
     Forgotten(Offset),
 }
 

@@ -1,4 +1,9 @@
-//! Reading by offset. No reader ever takes the writer's lock.
+//! Reads a log by offset. No reader ever takes the writer's lock.
+//!
+//! Batches are checked for damage before they are served, except in the *tail*: the active segment from the
+//! recovery point on. A failed check marks the segment as *suspect*, so that it is examined later. An
+//! *outdated* log is an old copy of a compacted log, which may still have deleted values (see
+//! `damage::outdated`).
 
 mod empty_batches;
 pub(crate) mod offsets;
@@ -183,8 +188,8 @@ impl LogReader {
         offset < active_base.max(self.recovery_point())
     }
 
-    /// Like [`read`](Self::read) up to the log end, but the tail is checked too. For repairs, which use an
-    /// old copy where there is no other.
+    /// Like [`read`](Self::read) up to the log end, but the tail is checked too. It serves repairs, and reads
+    /// an outdated log too, since there may be no other copy.
     pub(crate) fn read_checked(
         &self,
         offset: Offset,

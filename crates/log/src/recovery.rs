@@ -13,7 +13,7 @@
 //! 6. compare the files with the [segment list](crate::damage::segment_list), and examine those that differ.
 //!
 //! The cost depends on the size of the tail after the recovery point, not on that of the log: segments below
-//! it are not opened.
+//! it are not opened. The segment list is a file that names the segments which the log must have.
 //!
 //! **Torn tail or damage?** After a power cut, unflushed bytes may have any content. Such a *torn tail* is
 //! truncated, since it was never acknowledged. Damage below the *flush point*, the stored recovery point,

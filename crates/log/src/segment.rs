@@ -35,8 +35,9 @@ pub(crate) fn floor_segment(segments: &[Arc<Segment>], offset: Offset) -> usize 
     segments.partition_point(|segment| segment.base_offset() <= offset).saturating_sub(1)
 }
 
-/// Whether a segment at `base` cannot contain the offset before `next_base`, so that there is a gap between
-/// the two segments. Such a segment is created only after everything before it is durable.
+/// Whether `next_base` is too far from `base` for the 31-bit relative offsets of an index, so that there must
+/// be a gap between the segments that begin there. The later segment is then created only after everything
+/// before it is durable.
 pub(crate) fn is_out_of_reach(base: Offset, next_base: Offset) -> bool {
     base.distance_to(next_base) > u64::from(i32::MAX.unsigned_abs()) + 1
 }

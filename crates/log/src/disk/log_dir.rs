@@ -49,7 +49,8 @@ pub struct LogDir {
     log_starts: Mutex<Stored>,
     cleaned: Mutex<Stored>,
     fingerprints: Mutex<Stored>,
-    /// The stray directories that logs have made, until the manager has noted them.
+    /// The `-stray` directories in which logs have set files aside, until the manager has added them to its
+    /// list.
     pub(crate) new_strays: Mutex<Vec<PathBuf>>,
     /// Keeps some space free of records, if set.
     room: Option<Room>,

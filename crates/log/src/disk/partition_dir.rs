@@ -1,4 +1,5 @@
-//! The directory of one partition.
+//! The directory of one partition. Its path can change while the log is open: a deletion renames it, and a
+//! *move* copies the log to another log directory and continues there.
 
 use std::collections::BTreeSet;
 use std::io;

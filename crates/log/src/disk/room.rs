@@ -1,4 +1,5 @@
-//! Keeps some disk space free of records.
+//! Keeps some disk space, the *reserve*, free of records, so that checkpoints and the metadata log can still
+//! be written when partitions have filled the disk.
 
 use std::io;
 use std::path::Path;

@@ -1,4 +1,5 @@
-//! Flushes several logs with one sync of their directory's [`Journal`].
+//! Flushes several logs with one sync of their directory's [`Journal`]. The journal is a file that takes a
+//! copy of each log's new bytes, so that the segments themselves can be synced later.
 
 use std::sync::Arc;
 

@@ -2,7 +2,7 @@
 //!
 //! A small flush copies the new bytes of its segment into the journal, and syncs only the journal. The
 //! segment is synced later. After a crash, [`replay`] writes the bytes to their segments again, before any
-//! log is opened.
+//! log is opened. Each write to the journal is one *frame*, which may have bytes of many logs.
 //!
 //! A *reset* syncs all segments with bytes in the journal and then empties it. That happens when it is full,
 //! and before such a segment is truncated, replaced or deleted, because a replay would undo that change

@@ -23,14 +23,16 @@ pub(crate) struct Queues<L> {
 pub(super) struct State<L> {
     /// Flushes that a client waits for, in the order of requests; each log at most once.
     pub(super) flushes: VecDeque<Arc<L>>,
-    /// Such flushes that are small enough for the journal.
+    /// Requested flushes that are small enough for the journal, the file through which many logs share one
+    /// sync.
     pub(super) small_flushes: Vec<Arc<L>>,
     /// False without a journal, during its reset, and after its thread has ended.
     pub(super) uses_journal: bool,
     pub(super) journal_stopping: bool,
     /// Background work, done when there are no such flushes; each log at most once.
     pub(super) chores: VecDeque<(Arc<L>, Task)>,
-    /// Deferred flushes; each log at most once.
+    /// Flushes that no client waits for. The pacer thread requests them after a short pause; each log is here
+    /// at most once.
     pub(super) soon: Vec<Arc<L>>,
     pub(super) pacer_stopping: bool,
     pub(super) stopping: bool,

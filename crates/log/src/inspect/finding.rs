@@ -138,7 +138,8 @@ pub enum Problem {
     /// A segment is missing or too short, according to the partition's `segment-list`.
     #[error("offsets {start}..{end} are missing: a segment was lost or shortened")]
     OffsetsLost { start: Offset, end: Offset },
-    /// A segment begins with a sound batch, but not with the one that was written there.
+    /// A segment begins with a valid batch, but not with the one that was written there, so the file comes
+    /// from another log.
     #[error("the segment is of another log")]
     ForeignSegment,
     /// `partition.metadata` says that there is a `segment-list`.

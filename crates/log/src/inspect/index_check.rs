@@ -1,4 +1,7 @@
-//! The entries of a segment's offset and time index, checked against its batches.
+//! Checks the entries of a segment's offset and time index against its batches, for `log verify`.
+//!
+//! `Settled` says which part of the log must be intact: a problem there is an error, and elsewhere only a
+//! note, since a crash may have caused it.
 
 use klamm_types::Offset;
 

@@ -1,11 +1,12 @@
-//! State that is carried from one segment of a log to the next.
+//! The state that `log verify` carries from one segment to the next while it walks through a log.
 
 use klamm_types::{LeaderEpoch, LeaderEpochCache, Offset};
 
 use super::settled::Settled;
 use super::transactions::Transactions;
 
-/// The state of a log at one place of the walk.
+/// The state of a log at one place of the walk. `settled` is the part of the log that must be intact, even
+/// after a crash.
 #[derive(Debug)]
 pub(super) struct LogState {
     pub(super) settled: Settled,

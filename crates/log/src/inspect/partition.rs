@@ -1,4 +1,10 @@
-//! One partition's directory: what files there are, and whether they agree.
+//! Checks one partition's directory for `log verify`: which files there are, and whether they agree.
+//!
+//! Two kinds of file are not Kafka's. `segment-list` names the segments that the log must have, and a
+//! `.local-start` file says that the segments below its offset were *trimmed*: left to the object store.
+//!
+//! `Settled` says which part of the log must be intact: a problem there is an error, and elsewhere only a
+//! note, since a crash may have caused it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -35,7 +41,8 @@ pub(super) struct Checkpointed {
     pub(super) recovery_point: Option<Offset>,
     pub(super) high_watermark: Option<Offset>,
     pub(super) log_start_offset: Option<Offset>,
-    /// The fingerprint of the partition's last segment, packed into an offset.
+    /// The fingerprint of the partition's last segment, packed into an offset. It identifies the segment's
+    /// first batch, and so reveals a file of another log.
     pub(super) fingerprint: Option<Offset>,
     /// The directory was closed cleanly.
     pub(super) clean_shutdown: bool,

@@ -1,4 +1,7 @@
-//! One segment: its batches, and its indexes beside them.
+//! Checks the batches of one segment for `log verify`, and compares its indexes with them in the same walk.
+//!
+//! `Settled` says which part of the log must be intact: a problem there is an error, and elsewhere only a
+//! note, since a crash may have caused it.
 
 use std::path::{Path, PathBuf};
 

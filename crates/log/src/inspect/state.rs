@@ -1,4 +1,5 @@
-//! The small files: checkpoints, identities, producer snapshots.
+//! Reads the small files of a log or log directory for the inspection tools: checkpoints, ids and producer
+//! snapshots.
 
 use std::path::Path;
 

@@ -1,4 +1,5 @@
-//! A directory: of one partition, or of many.
+//! The entry point of `log verify`: tells a partition's directory from a log directory, reads the
+//! checkpoints, and checks each partition.
 
 use std::path::{Path, PathBuf};
 

@@ -28,7 +28,8 @@ pub(super) struct Schedule {
     checkpoints: Timestamp,
     high_watermarks: Timestamp,
     retention: Timestamp,
-    /// The last run of retention had no agreed time, so the next one is due as soon as there is one.
+    /// The last run of retention had no time on which the nodes agree (`DeletionTime::agreed`), and so
+    /// deleted nothing for its age. The next run is due as soon as there is such a time.
     was_undated: bool,
 }
 
@@ -104,7 +105,7 @@ impl LogManager {
             if retention {
                 result = result.and(managed.journal.erase_old_frames().map_err(LogError::from));
             }
-            // A new stray must be listed at once, and not only at the next checkpoint.
+            // Files that a log has set aside must be listed at once, not only at the next checkpoint.
             if high_watermarks || !dir.new_strays.lock().is_empty() {
                 self.update_strays(dir);
             }

@@ -1,5 +1,5 @@
-//! Settles the moves that a crash has interrupted, before any log is opened. See
-//! [`move_switch`](super::move_switch).
+//! Settles the moves of logs between log directories that a crash has interrupted, before any log is opened.
+//! See [`move_switch`](super::move_switch) for the steps of a move and the names that they leave.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

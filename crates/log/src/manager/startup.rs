@@ -1,4 +1,5 @@
-//! Bringing the directories into service.
+//! Brings the log directories into service at a node's start: locks each one, checks whose it is, replays its
+//! journal (`flush::journal`), reads its checkpoints and opens its logs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -91,8 +92,8 @@ impl LogManager {
     /// not known here.
     ///
     /// # Errors
-    /// [`ManagerError::NoDirectory`] if none can be; the report is lost then, but each reason is logged by
-    /// the caller's `on_failure`.
+    /// If no directory can be brought into service, the error of the first one; [`ManagerError::NoDirectory`]
+    /// if the options name none.
     pub fn open(
         fs: Arc<dyn LogFs>,
         options: ManagerOptions,

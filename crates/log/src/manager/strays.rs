@@ -1,5 +1,6 @@
-//! Keeps track of the logs that are set aside, and brings logs back into service: a stray one that is needed
-//! after all, and one that has lost its `partition.metadata`.
+//! Keeps track of *strays*: logs that belong to no replica, and were set aside under a name that ends with
+//! `-stray` instead of being deleted. It also brings logs back into service: a stray that is needed after
+//! all, and a log that has lost its `partition.metadata`.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

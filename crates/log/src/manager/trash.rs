@@ -35,7 +35,7 @@ pub struct TrashedLog {
     /// The size of its batches.
     pub bytes: u64,
     dir: Arc<LogDir>,
-    /// `None` if the note is missing or damaged.
+    /// The log's checkpoint entries, from a file in its directory; `None` if that is missing or damaged.
     note: Option<Note>,
 }
 
@@ -86,7 +86,8 @@ impl TrashedLog {
 
 impl LogManager {
     /// Flushes and closes the log of a partition of the topic `topic_id`, and durably moves it to the trash.
-    /// `evidence` is one line that is stored with it.
+    /// `evidence` is one line that is stored with it. The broker passes its position in the metadata, by
+    /// which it later decides whether the log may be erased.
     pub fn move_to_trash(
         &self,
         partition: &TopicPartition,

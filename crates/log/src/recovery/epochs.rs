@@ -1,4 +1,5 @@
-//! The third pass: recovers the leader epochs.
+//! The third pass of recovery: rebuilds the leader epochs from `leader-epoch-checkpoint` and from the batches
+//! that the second pass has read, its `Tail`.
 //!
 //! The file may lack epochs (those of batches after the recovery point), have epochs whose batches were lost,
 //! or contradict the batches (after a truncation followed by other epochs). The batches take precedence; the

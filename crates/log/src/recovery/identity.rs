@@ -1,4 +1,5 @@
-//! Before the passes: the partition's directory and its `partition.metadata`.
+//! The first step of opening a log: creates the partition's directory, and reads or writes the topic id in
+//! its `partition.metadata`.
 
 use klamm_types::TopicId;
 
@@ -18,7 +19,8 @@ pub(super) struct Identity {
     pub(super) is_list_expected: bool,
 }
 
-/// Makes sure that the directory exists and belongs to the topic.
+/// Makes sure that the directory exists and belongs to the topic `wanted`. `is_new` means that the log has no
+/// recovery point, so that none of its files is known to be durable.
 pub(super) fn identify(
     dir: &PartitionDir,
     wanted: Option<TopicId>,

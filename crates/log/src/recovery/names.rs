@@ -1,4 +1,5 @@
-//! The first pass: which files there are, and which a crash has left over.
+//! The first pass of recovery: lists a partition's files, removes those that a crash has left over, and
+//! completes the interrupted swaps of compaction.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +23,8 @@ pub(super) struct Listing {
     /// The offsets of the producer snapshots, in order.
     pub(super) snapshots: Vec<Offset>,
     pub(super) has_segment_list: bool,
-    /// The offsets of the `.local-start` files, in order.
+    /// The offsets of the `.local-start` files, in order. Such a file says that the segments below its offset
+    /// were left to the object store.
     pub(super) local_starts: Vec<Offset>,
     /// Everything below was flushed, according to the recovery point or the segment list.
     pub(super) flushed_end: Offset,

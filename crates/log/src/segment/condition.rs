@@ -20,9 +20,11 @@ pub(crate) struct Condition {
     needs_rewrite: AtomicBool,
     /// The checksum of the transaction index as it was written; `None` if it is unknown.
     pub(super) txn_digest: Mutex<Option<TxnDigest>>,
-    /// The checksum of the offset index; `None` if the index may lack an entry after a gap.
+    /// The checksum of an offset index that has an entry after every gap in the offsets (see
+    /// `segment::gaps`); `None` if the index may lack such an entry.
     pub(super) gap_index: Mutex<Option<GapIndex>>,
-    /// The fingerprint of the first batch as it was written; `None` if it is unknown or the batch has none.
+    /// The offset and checksum of the first batch as it was written; `None` if they are unknown, or
+    /// compaction may have changed the batch.
     pub(super) fingerprint: Mutex<Option<Fingerprint>>,
 }
 

@@ -9,8 +9,9 @@ use crate::segment::index::{OffsetEntry, TimeEntry};
 use crate::segment::{MaxTimestamp, Segment};
 use crate::write::active_segment::ActiveSegment;
 
-/// Adds index entries for a batch at `position` if they are due, and updates the segment's statistics. Also
-/// used by recovery.
+/// Adds index entries for a batch at `position` after every `interval` bytes, and after a gap in the offsets
+/// (see `segment::gaps`). It also updates the segment's statistics, and remembers the checksum of its first
+/// batch as its fingerprint. Appends, compaction and recovery use it.
 pub(crate) fn index_batch(
     segment: &Segment,
     active: &mut ActiveSegment,

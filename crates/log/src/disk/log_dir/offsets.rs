@@ -31,7 +31,8 @@ pub(crate) enum OffsetKind {
     LogStart,
     /// The end of the compacted part.
     Cleaned,
-    /// The fingerprint of the last segment. It is stored like an offset, but is none.
+    /// The fingerprint of the last segment, which identifies its first batch (see `segment::fingerprint`). It
+    /// is stored like an offset, but is none.
     Fingerprint,
 }
 

@@ -1,4 +1,5 @@
-//! Writes the bytes of a journal to their segments after a crash. It may be interrupted and run again.
+//! Writes the bytes of a journal to their segments after a crash. The journal holds copies of small appends
+//! that were acknowledged before their segments were synced. A replay may be interrupted and run again.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -1,5 +1,8 @@
-//! `trash-note`: the file in which a log in the trash keeps its entries of the log directory's checkpoints.
-//! The checkpoints are keyed by name, and that name may belong to a new partition.
+//! `trash-note`: the file in which a log in the trash (that of a deleted topic that can still come back)
+//! keeps its entries of the log directory's checkpoints. The checkpoints are keyed by name, and that name may
+//! belong to a new partition.
+//!
+//! The file also has the *evidence*, a line that the broker passes to `LogManager::move_to_trash`.
 
 use std::io;
 use std::path::Path;

@@ -38,6 +38,6 @@ pub(crate) enum Promise {
     Everything,
     /// The batches below this offset.
     Below(Offset),
-    /// Only the bytes that complete batches follow.
+    /// The recovery point is lost, so bytes count as flushed only if complete batches follow them.
     IfFollowed,
 }

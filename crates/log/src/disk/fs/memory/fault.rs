@@ -1,4 +1,4 @@
-//! Injects errors into calls.
+//! Makes chosen calls of the in-memory file system fail, so that tests can reach the handling of disk errors.
 
 use std::io;
 use std::path::Path;
