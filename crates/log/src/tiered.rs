@@ -7,9 +7,9 @@
 //!     only in the store    in both              only here
 //! ```
 //!
-//! A log [exports](export) ranges of offsets, [trims](trim) segments that the store has, and can
-//! [restart](restart) after records that it never had, or [get them back](refill). Its leader epochs always
-//! reach down to the log start.
+//! A log [exports](export) ranges of offsets for their upload, [trims](trim) (deletes from its disk) segments
+//! that the store has, and can [restart](restart) after records that it never had, or [get them
+//! back](refill). Its leader epochs always reach down to the log start.
 //!
 //! # Invariants
 //! - `trim-keeps-log-start`: trimming never raises the log start, also not after a crash.

@@ -1,4 +1,5 @@
-//! Copies ACLs and quotas.
+//! Copies ACLs and quotas from a mirror's source to this cluster, in *rounds* that repeat while the mirror
+//! runs.
 //!
 //! The first round adds what this cluster lacks, and each later round repeats the source's changes. So this
 //! cluster may have rules of its own, and two mirrors in opposite directions do not restore what the other
@@ -32,9 +33,9 @@ impl AccessCopier {
         Self { source_cluster, acls: Acls::new(), quotas: Quotas::new() }
     }
 
-    /// Returns the catalog if the source is still the cluster to follow. Call this after reading the source's
-    /// ACLs or quotas: an earlier catalog would not show that the source has lost all its data meanwhile, or
-    /// that the mirror has been stopped.
+    /// Returns the catalog (the source's topics, paired with their copies) if the source is still the cluster
+    /// to follow. Call this after reading the source's ACLs or quotas: an earlier catalog would not show that
+    /// the source has lost all its data meanwhile, or that the mirror has been stopped.
     async fn followed(&self, mirror: &Mirror) -> Result<Option<Catalog>, MirrorError> {
         let catalog = Catalog::read(mirror).await?;
         let is_same = catalog.source_cluster == self.source_cluster;
@@ -138,7 +139,7 @@ fn by_key(quotas: BTreeMap<QuotaEntity, BTreeMap<String, f64>>) -> Quotas {
     rows.collect()
 }
 
-/// The new values for this cluster. `None` removes one.
+/// The source's changes since the `earlier` round that this cluster (`here`) lacks. `None` removes a value.
 fn changes<K: Ord + Clone, V: PartialEq + Copy>(
     earlier: &BTreeMap<K, V>,
     source: &BTreeMap<K, V>,

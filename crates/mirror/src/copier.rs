@@ -368,7 +368,7 @@ impl Copier {
         rate.map_or(bytes, |rate| bytes.min(rate / 4 / lanes).max(1 << 10))
     }
 
-    /// Groups pieces into requests to the leaders of their copies.
+    /// Groups pieces (what each partition has to append next) into requests to the leaders of their copies.
     fn send(&mut self, pieces: Vec<(TopicPartition, Piece)>, lane: Option<BrokerId>) {
         let mut by_leader: BTreeMap<BrokerId, Vec<Append>> = BTreeMap::new();
         for (at, piece) in pieces {

@@ -1,4 +1,6 @@
-//! Copies the committed offsets of groups, and the start offsets of share groups.
+//! Copies the committed offsets of groups, and the start offsets of share groups, from a mirror's source to
+//! this cluster ("here"). Records keep their offsets in a mirror, so a group can continue here where it
+//! stopped.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -58,8 +60,8 @@ struct Group {
     has_members_here: bool,
 }
 
-/// Copies the offsets for the partitions of `ends`, up to these ends. With `is_final` it waits for offsets
-/// that are part of an open transaction, and looks for members at the source.
+/// Copies the offsets for the partitions of `ends`, up to these ends. With `is_final`, which `mirror stop`
+/// sets, it waits for offsets that are part of an open transaction, and looks for members at the source.
 pub(crate) async fn copy(
     mirror: &Mirror,
     ends: &BTreeMap<TopicPartition, Offset>,

@@ -1,4 +1,5 @@
-//! The numbers of a running copier, for its progress line, its metrics and its readiness.
+//! The numbers of a running copier (`klamm mirror run`), for its progress line, its metrics and its
+//! readiness.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -14,7 +15,8 @@ pub struct Totals {
     /// The partitions whose copies are not stopped.
     pub partitions: u64,
     pub failed_partitions: u64,
-    /// The partitions that have not been surveyed yet, or wait for another attempt after an error.
+    /// The partitions that have not been compared with their source yet, or wait for another attempt after an
+    /// error.
     pub waiting_partitions: u64,
     pub lag_records: u64,
     /// The records and bytes that this process has appended.

@@ -1,4 +1,6 @@
-//! The reasons why a partition is not copied, each with its fix.
+//! The reasons why a mirror does not copy a partition, each with its fix. The *source* is the cluster that is
+//! read, the *copy* is the topic in this cluster, and the *copier* is `klamm mirror run`. A *stopped* copy
+//! belongs to this cluster's producers.
 
 use std::fmt;
 
@@ -58,6 +60,7 @@ pub enum Problem {
     Interrupted {
         is_forced: bool,
     },
+    /// The copy's leader has had no request from a copier for a minute.
     Stalled,
     /// A request has failed with this error.
     Unavailable(String),

@@ -95,8 +95,9 @@ impl Settings {
         self.0.keys().filter(|name| !INHERITED.contains(&name.as_str())).cloned().collect()
     }
 
-    /// The changes that give `copy` these settings. `earlier` has the [names](Self::names) of the last round:
-    /// only those are removed, so that the copy may have settings of its own.
+    /// The changes that give `copy` these settings. `earlier` has the [names](Self::names) that the source
+    /// had when its settings were last copied: only those are removed, so that the copy may have settings of
+    /// its own.
     pub(crate) fn changes(
         &self,
         copy: &Self,

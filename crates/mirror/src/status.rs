@@ -1,5 +1,5 @@
-//! `mirror status`: compares both clusters partition by partition, and adds what the copiers have told the
-//! leaders.
+//! `mirror status`: compares both clusters partition by partition, and adds what the copiers (the processes
+//! of `mirror run`) have reported to the leaders of the copies.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::mirror::{Mirror, MirrorError, now};
 use crate::problem::Problem;
 use crate::survey::{Surveyed, peek, survey, tails};
 
-/// A partition is surveyed this often before an error counts, since a leader may be changing.
+/// A partition is compared with its copy this often before an error counts, since a leader may be changing.
 const ATTEMPTS: usize = 4;
 const ATTEMPT_PAUSE: Duration = Duration::from_millis(250);
 

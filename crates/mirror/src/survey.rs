@@ -1,5 +1,9 @@
 //! Compares partitions of the source with their copies. It only reads, so `run`, `status` and `stop` all rely
 //! on it.
+//!
+//! A *survey* compares a copy that is still mirrored with its source, by their bounds and the last copied
+//! batch. A *tail* is the end of the source's log that a stopped copy lacks. A *subject* is a partition
+//! together with what `catalog` knows of its topic in both clusters.
 
 use std::collections::BTreeMap;
 
@@ -188,7 +192,7 @@ async fn headers_of_both(
     wanted.iter().map(|(at, _)| (at.clone(), found(at))).collect()
 }
 
-/// A partition whose mirror is stopped.
+/// What the copy of a partition lacks after its mirror was stopped.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Tail {
     /// The copy's end. It is `None` if the source has got the partition since the stop.
@@ -201,6 +205,7 @@ pub(crate) struct Tail {
     is_open: bool,
     /// Whether the copy has a batch of its own where the missing records begin.
     has_own: bool,
+    /// Whether records below `missing` may be missing too, which the remaining batches cannot show.
     is_in_doubt: bool,
 }
 

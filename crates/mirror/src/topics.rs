@@ -16,7 +16,8 @@ use crate::settings::{self, Settings};
 /// The most topics in one request. A request also ends with the topic that reaches `CREATED_PARTITIONS_MAX`.
 const CREATED_TOPICS_MAX: usize = 100;
 const CREATED_PARTITIONS_MAX: usize = 1_000;
-/// The controller refuses a request for 10,000 partitions, so a larger copy grows by this many in each round.
+/// The controller refuses a request for 10,000 partitions, so a larger copy grows by this many in each call
+/// of `extend`.
 const GROWTH_MAX: usize = 5_000;
 
 /// What has become of a topic that this cluster lacked.
@@ -134,7 +135,8 @@ pub(crate) async fn extend(
     Ok(has_changed)
 }
 
-/// Copies the settings of topics, round after round.
+/// Copies the settings of topics. It remembers the last *round* (call of `copy`) for each topic, to notice
+/// the settings that the source has removed.
 #[derive(Debug, Default)]
 pub(crate) struct SettingsCopier(BTreeMap<String, LastRound>);
 

@@ -1,6 +1,7 @@
 //! Gives a broker the schemas with which it validates records.
 //!
-//! Every look-up reads the store's state, so a miss is never remembered. Only parsed schemas are cached.
+//! Every look-up reads the `Store`, this node's copy of the registry's topic, so a miss is never remembered.
+//! Only parsed schemas are cached.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,7 +16,7 @@ use crate::store::Store;
 
 /// The most text of all cached schemas and their references.
 const CACHED_BYTES_MAX: usize = 16 << 20;
-/// What a cached schema counts besides its text, which limits the number of small ones.
+/// Each cached schema counts this many bytes on top of its text, which limits the number of small ones.
 const ENTRY_BYTES: usize = 2 << 10;
 
 /// A read-only view of a registry's topic.

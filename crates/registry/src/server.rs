@@ -85,6 +85,8 @@ impl RegistryServer {
         let client =
             ClientOptions { client_id: crate::CLIENT_ID.to_owned(), security, ..ClientOptions::default() };
         let store = Store::open(bootstrap, client, topic);
+        // Record the topic's schema ids with the controller, so that none is reused if the topic loses
+        // records.
         store.start_claiming();
         let monitor = Monitor::new(store);
         let service = Arc::new(Service::new(monitor.clone(), Logins::new(users, audit)));
@@ -101,7 +103,7 @@ impl RegistryServer {
         self.monitor.clone()
     }
 
-    /// Returns a catalog that shares this registry's copy of the topic.
+    /// Returns a catalog, in which a broker looks up schemas. It shares this registry's copy of the topic.
     pub fn catalog(&self) -> Catalog {
         Catalog::new(self.monitor.store().clone())
     }

@@ -1,4 +1,5 @@
-//! Judges the entries of a segment's time index by its batches, for the node's examination and `log verify`.
+//! Checks the entries of a segment's time index against the timestamps of its batches. A node does this when
+//! it examines a segment for damage, and so does `klamm log verify`.
 
 use klamm_record::BatchHeader;
 use klamm_types::{Offset, Timestamp};

@@ -1,4 +1,5 @@
-//! Guards the transaction index of a segment with a checksum, which `segment-list` stores.
+//! Guards the transaction index of a segment with a checksum, its *digest*. The digest is stored in
+//! `segment-list`, the file that lists the segments of a log.
 //!
 //! Unlike the other indexes, this one decides what a consumer sees: without its entry, an aborted transaction
 //! counts as committed. So every reader of the index goes through [`Segment::aborted_txns`].

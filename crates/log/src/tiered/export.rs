@@ -30,7 +30,8 @@ pub enum ExportError {
     Log(#[from] LogError),
 }
 
-/// The batches of a range of offsets, read in pieces. It holds no lock, and every call may wait for the disk.
+/// The batches of a range of offsets, read a few at a time. It holds no lock, and every call may wait for the
+/// disk.
 ///
 /// Until it is dropped, compaction does not pass its end, and removes no tombstone or marker from its start
 /// on.
@@ -71,7 +72,7 @@ impl Drop for CompactionHold {
 pub struct Exported {
     /// Every aborted transaction that overlaps the range, by first offset. Its marker may be after the range.
     pub aborted: Vec<AbortedTxn>,
-    /// The state at the end of the range.
+    /// The leader epochs and producers at the end of the range.
     pub state: CutState,
 }
 

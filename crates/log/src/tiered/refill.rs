@@ -1,4 +1,5 @@
-//! Undoes trimming, for offsets that the object store has discarded and other replicas still have.
+//! Gets back records that this log has *trimmed* (left to the object store), after the store has discarded
+//! them. Other replicas may still have them on their disks.
 //!
 //! The offsets become those of a lost first segment, which the [repair](crate::Log::repair) copies back like
 //! any other. The log keeps all its records meanwhile.
@@ -16,8 +17,9 @@ use crate::read::reader::LogReader;
 use crate::segment::Segment;
 
 impl Log {
-    /// Declares the remote offsets lost, if they are still `remote`, and returns whether they were. `first` is
-    /// the base offset of the batch with the log start. A crash leaves the offsets remote or lost.
+    /// Declares the trimmed offsets lost, so that the repair copies them. Returns `false` and does nothing if
+    /// they differ from `remote`, or if `first` is above their start. `first` is the base offset of the batch
+    /// with the log start. A crash leaves the offsets remote or lost.
     pub fn begin_refill(&self, remote: &Range<Offset>, first: Offset) -> Result<bool, LogError> {
         self.check_present()?;
         // The segment list names only flushed segments, and must name the lost one.

@@ -1,4 +1,6 @@
-//! Continues a log after records that only the object store has.
+//! Empties a log and continues it after records that the object store has, so that a replica need not copy
+//! them. The leader epochs and producers of the skipped records come from a `CutState`. *Remote* offsets are
+//! only in the store, and the *local start* is the first offset on the disk.
 
 use klamm_types::{Offset, TierPointer, Timestamp};
 
@@ -53,7 +55,8 @@ impl Log {
         if let Err(error) = written {
             return Err(if error.is_full() { error } else { self.dir.log_dir().fail(error) }.into());
         }
-        // The next start would complete the restart, so this log must not go on without it.
+        // With the `.local-start` file on disk, recovery would move the log to the new offset. So if the move
+        // fails here, the log must not go on at the old one.
         if let Err(LogError::Storage(error)) = writer.continue_at(log_start, state) {
             return Err(self.dir.log_dir().fail(error).into());
         }

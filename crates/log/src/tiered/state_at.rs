@@ -1,5 +1,6 @@
-//! Computes the [`CutState`] of a log at one of its offsets: for an export, for a trim, and for a follower
-//! that skips the remote records.
+//! Computes the leader epochs and producers that a log had at one of its offsets, its [`CutState`]. They are
+//! needed wherever the earlier batches will be absent: in an uploaded segment, after local retention, and on
+//! a follower that skips the records in the object store.
 
 use std::io;
 use std::sync::Arc;
@@ -46,8 +47,8 @@ impl Log {
                 }
             }
         }
-        // Replicas differ in which markers they knew to be committed; a cut is made only below the high
-        // watermark.
+        // Replicas differ in which markers they knew to be committed; the state is only taken at committed
+        // offsets, so all markers before `offset` count as committed.
         producers.on_high_watermark(offset);
         match self.truncations() == truncations {
             true => Ok(CutState::new(offset, epochs, &producers)),

@@ -1,5 +1,8 @@
-//! Local retention: removes old segments that the object store has. The broker calls it periodically on every
-//! replica.
+//! Local retention, or *trimming*: removes old segments that the object store has. The broker calls it
+//! periodically on every replica.
+//!
+//! The partition's `TierPointer` in the metadata says which offsets the store has. The *local start* is the
+//! first offset left on the disk, and a file records it (see `local_start`).
 
 use std::ops::Range;
 
@@ -102,7 +105,8 @@ impl Log {
         Ok(count)
     }
 
-    /// Whether the leader epochs of remote offsets are lost: both files that have them were damaged.
+    /// Whether the leader epochs of remote offsets are lost: the epoch checkpoint and the `.local-start` file
+    /// were both damaged.
     pub fn lacks_remote_epochs(&self) -> bool {
         self.remote_offsets().is_some_and(|remote| self.epochs.read().epoch_at(remote.start).is_none())
     }
@@ -233,7 +237,8 @@ impl Log {
     }
 }
 
-/// The agreed time, or else the earliest possible time, at which no segment has expired.
+/// The time on which most nodes' clocks agree. Without one it returns the earliest possible time, so that no
+/// segment expires.
 fn agreed_or_earliest(time: DeletionTime) -> Timestamp {
     time.agreed.unwrap_or(Timestamp(i64::MIN))
 }

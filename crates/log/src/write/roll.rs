@@ -1,4 +1,7 @@
 //! Rolling: sealing the active segment and starting the next one.
+//!
+//! A segment's indexes store offsets in 32 bits, relative to its base offset. An offset that is too high for
+//! that is *out of reach* of the segment, which can happen after a gap in a compacted or mirrored log.
 
 use klamm_types::{Offset, Timestamp};
 
@@ -65,7 +68,8 @@ impl LogWriter<'_> {
     pub(crate) fn roll_at(&mut self, base: Offset, now: Timestamp) -> Result<(), AppendError> {
         let sealed = self.active_segment();
         if is_out_of_reach(sealed.base_offset(), base) {
-            // Recovery treats such a gap as legal, not as lost data.
+            // Recovery treats so wide a gap as legal, not as lost data, so all records before it must be
+            // durable first.
             self.flush_before_gap()?;
         }
         self.seal_indexes(&sealed)?;
@@ -81,7 +85,7 @@ impl LogWriter<'_> {
         Ok(())
     }
 
-    /// Flushes the whole log. The next flush calls the listener.
+    /// Flushes the whole log, but leaves it to the next flush to call the log's flush listener.
     fn flush_before_gap(&self) -> Result<(), AppendError> {
         match self.flusher().flush() {
             Ok(_) => Ok(()),

@@ -1,4 +1,7 @@
 //! The position of one partition that is being copied: what has been fetched, sent and acknowledged.
+//!
+//! The copier fetches batches from the *source* cluster and appends them to the *copy* in this one. A cursor
+//! starts from a *survey*, which compares the two logs, and is dropped after an error.
 
 use std::time::Duration;
 
@@ -46,7 +49,8 @@ pub(super) struct Cursor {
     pub(super) source: Bounds,
     /// The end up to which the copy is committed.
     pub(super) acked_end: Offset,
-    /// The source's records up to this time have been fetched.
+    /// The source's records up to this time have been fetched. If that is longer ago than
+    /// `delete.retention.ms`, compaction may have removed tombstones that were not copied.
     pub(super) complete_at: Timestamp,
     /// The copy's end after all appends that are in flight.
     sent_end: Offset,

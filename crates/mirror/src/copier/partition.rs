@@ -1,5 +1,5 @@
-//! The phases of one partition: it waits, is surveyed (compared with its source) and is copied, and an error
-//! makes it wait again.
+//! The phases of one partition that a mirror copies: it waits, is surveyed (compared with its source) and is
+//! copied, and an error makes it wait again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ pub(super) enum Phase {
     Waiting(Timestamp),
     Surveying,
     Copying(Box<Cursor>),
-    /// Nothing is copied until one of the two topics is replaced.
+    /// Nothing is copied until the source's topic or its copy is replaced.
     Halted,
 }
 
@@ -31,7 +31,7 @@ pub(super) struct Partition {
     pub(super) problem: Option<Problem>,
     /// Whether the last attempt has ended with an error.
     pub(super) is_troubled: bool,
-    /// When the leader last got the problem.
+    /// When `problem` was last reported to the copy's leader.
     pub(super) reported_at: Option<Timestamp>,
     /// The copy's end and its lag when the last cursor was dropped.
     pub(super) last_position: Option<(Offset, u64)>,

@@ -1,4 +1,6 @@
-//! The rounds of a running copier. Each kind has its own loop, so that a slow one does not delay the others.
+//! The *rounds* of `mirror run`: periodic work that copies topics, settings, ACLs, quotas and groups' offsets
+//! from the source, and watches the sources of stopped copies. Each kind has its own loop, so that a slow one
+//! does not delay the others.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -157,6 +159,7 @@ impl Rounds<'_> {
 
     /// Reports producers that still write to the source of a stopped copy.
     async fn watch_stopped(&self) -> Infallible {
+        // The source's end at each partition's last comparison, which is repeated only if that end moves.
         let mut compared: BTreeMap<TopicPartition, Offset> = BTreeMap::new();
         loop {
             sleep(self.options.refresh_interval).await;

@@ -1,6 +1,8 @@
 //! `mirror stop --force`: makes copies writable without asking the source, and says what may be missing.
 //!
-//! The states are `stopping`, `aborting` and `stopped`. Each run goes on from the state that it finds.
+//! A copy goes through the states `stopping` (its log cannot change), `aborting` (its leaders abort the
+//! transactions that the source has left open) and `stopped` (producers may write). Each run goes on from the
+//! state that it finds.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,6 @@
-//! A *look* is one check of both clusters by a planned stop. It finds the first obstacle to the stop, and
-//! copies the groups' offsets on the way.
+//! A *look* is one check of both clusters by `mirror stop`, which makes the copies of topics writable once
+//! they have all of the source's records. It finds the first obstacle to the stop, and copies the groups'
+//! offsets on the way.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! What both kinds of stop return.
+//! The results and errors of `mirror stop`, which makes the copies of topics writable. A planned stop waits
+//! until they have all of the source's records, and a forced one does not ask the source.
 
 use klamm_client::ClientError;
 use klamm_types::{Offset, TopicName, TopicPartition};

@@ -1,4 +1,6 @@
-//! Decides the next step of a planned stop from what the last look at both clusters has shown.
+//! Decides the next step of `mirror stop` from the last check of both clusters. The copies of topics go from
+//! `mirroring` through `stopping`, in which their logs cannot change, to `stopped`, in which producers may
+//! write.
 //!
 //! No step depends on an earlier one of the same process. So a stop may be interrupted anywhere and repeated,
 //! and two may run at once.
@@ -16,7 +18,8 @@ pub enum Obstacle {
     Failed(TopicPartition, Problem),
     /// A forced stop has begun to abort transactions.
     Aborting(TopicName),
-    /// The source has grown within the quiet period.
+    /// The source has grown within the *quiet period*, the time for which it must get no records before a
+    /// stop.
     Written(TopicPartition),
     Lag(TopicPartition, u64),
     MissingPartitions(TopicName),

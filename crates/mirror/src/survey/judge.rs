@@ -1,4 +1,7 @@
 //! Decides from the bounds of two logs and the headers of their batches whether one is a copy of the other.
+//!
+//! A mirror copies a partition of the *source* cluster with the same offsets. Once the mirror is *stopped*,
+//! producers may write to the copy too. The *tail* is the end of the source's log that such a copy lacks.
 
 use klamm_record::BatchHeader;
 use klamm_types::{LeaderEpoch, Offset, Timestamp};
@@ -25,7 +28,7 @@ pub(crate) struct Logs {
     pub(crate) copy: Bounds,
     /// The copy's last batch.
     pub(crate) copied: Option<BatchHeader>,
-    /// The source's first batch from that offset on.
+    /// The source's first batch at or after the copy's last offset.
     pub(crate) original: Option<BatchHeader>,
 }
 
@@ -187,8 +190,9 @@ impl TailSearch {
         Bounds { start: self.high, end: self.source.end }
     }
 
-    /// Whether the source has records below the tail that may be missing too. The offset of the stop is not
-    /// stored, so only an equal batch shows that the copy has not written these offsets itself.
+    /// Whether the source has records below the tail that may be missing too. After mirroring stopped,
+    /// producers may have written to the copy, and the offset where it stopped is not stored. Only a batch
+    /// that is the same in both logs proves that mirroring got that far.
     pub(crate) fn is_in_doubt(&self) -> bool {
         !self.is_proven && self.source.start < self.high && self.high < self.copy_end
     }

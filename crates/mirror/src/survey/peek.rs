@@ -1,4 +1,5 @@
-//! Reads the bounds of many partitions, and the header of one batch in each, with few requests.
+//! Reads the start and end offsets of many partitions, and the header of one batch in each, with few
+//! requests. A mirror compares its copies with their source by these.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -26,7 +26,7 @@ pub(crate) fn imply_switch(settings: &mut ServerSettings) {
     }
 }
 
-/// The checks that need no file and no call.
+/// Checks the settings of tiered storage, without reading a file or calling the object store.
 pub(crate) fn check(loaded: &LoadedSettings, roles: Roles) -> Result<(), ConfigError> {
     let settings = &loaded.settings;
     let properties = properties(settings);
@@ -49,7 +49,7 @@ pub(crate) fn check(loaded: &LoadedSettings, roles: Roles) -> Result<(), ConfigE
     }
 }
 
-/// Opens the store and reads the files that its settings name. Makes no call.
+/// Opens the store and reads the files that its settings name. It sends no request to the store.
 pub(crate) fn open(settings: &ServerSettings) -> Result<Option<TierConfig>, SettingProblem> {
     let location = Location::from_properties(&properties(settings))?;
     location.map(|location| open_at(&location, settings)).transpose()

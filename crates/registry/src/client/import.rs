@@ -2,6 +2,9 @@
 //!
 //! Both registries are read and compared before the first change, so a conflict leaves the target as it was.
 //! What the target already has is skipped, so an import can be repeated.
+//!
+//! The *source* is read and the *target* ("here") is changed. A registry accepts given ids and version
+//! numbers only for a subject in the mode `IMPORT`. A *context* is a namespace of subjects with its own ids.
 
 use std::collections::{BTreeMap, BTreeSet};
 

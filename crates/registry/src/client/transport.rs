@@ -14,8 +14,7 @@ use ureq::http::{Method, Request};
 
 use super::address::{LoginSource, RegistryAddress};
 
-/// The pause before a request is repeated that the registry could not serve, as during a change of its
-/// writer.
+/// The pause before a request is repeated after a server error, which may be temporary.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// The largest response that is read.
 const RESPONSE_BYTES_MAX: u64 = 256 << 20;

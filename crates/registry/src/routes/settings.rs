@@ -1,4 +1,8 @@
 //! Handles `/config`, `/mode` and `/contexts`.
+//!
+//! A *config* has the compatibility level and other rules for new schemas. A *mode* says whether changes or
+//! imports are allowed. Each is set for a subject, a *context* (a namespace of subjects) or the whole
+//! registry.
 
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;

@@ -1,12 +1,16 @@
 //! Decides on soft and hard deletions of versions, subjects and contexts, and completes the hard deletions
 //! that another registry has left unfinished in the topic.
+//!
+//! A *soft* deletion hides a version but keeps serving its id, and a *hard* one removes it with tombstones.
+//! Registries have written the same key as different JSON, and each such *spelling* needs its own tombstone.
 
 use std::collections::BTreeSet;
 
 use super::record::Key;
 use super::{Decision, Deleted, Name, Record, RegistryError, Selector, State, Version};
 
-/// The most repair records in one change, which keeps its batch small. Later changes carry the rest.
+/// The most records that one change adds to finish another registry's hard deletions, which keeps its batch
+/// small. Later changes carry the rest.
 const REPAIRS_MAX: usize = 1_000;
 const HOW_TO_DELETE: &str = "Set permanent=true to delete permanently";
 const NOT_SOFT_DELETED: &str = "was not deleted first before being permanently deleted";
@@ -165,8 +169,8 @@ impl State {
         (ids.recorded_highest_id < ids.highest_id).then(|| Record::highest_id(context, ids.highest_id))
     }
 
-    /// Returns the tombstones for the records that end with a subject's last version: its deletion mark,
-    /// config and mode.
+    /// Returns the tombstones for the records that end with a subject's last version: the record of its soft
+    /// deletion, its config and its mode.
     fn subject_tombstones(&self, subject: &Name) -> Vec<Record> {
         let keys = [Key::DeleteSubject, Key::Config, Key::Mode].map(|key| key(subject.clone()));
         keys.iter().flat_map(|key| self.tombstones(key)).collect()

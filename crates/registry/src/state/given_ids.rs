@@ -1,5 +1,9 @@
 //! Tracks the schema ids that must not be assigned again although the topic may have lost their schemas. The
 //! store learns them from the cluster (`store/id_claims.rs`), and from its own earlier copies of the topic.
+//!
+//! Each *context* (a namespace of subjects) has its own ids. To *claim* an id is to record it with the
+//! cluster's controller. A *mirror* is a topic that `klamm mirror` has copied from another cluster, its
+//! source.
 
 use std::collections::BTreeMap;
 

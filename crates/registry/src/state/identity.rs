@@ -20,7 +20,7 @@ use super::{
     Config, Content, Deleted, Metadata, Name, Reference, RegistryError, RuleSet, Selector, State, Version,
 };
 
-/// The most schemas with an equal fingerprint that one registration parses.
+/// The most schemas with an equal fingerprint (a hash of the words in the text) that one registration parses.
 const SIMILAR_SCHEMAS_MAX: usize = 64;
 
 /// The body of a request that registers, looks up or checks a schema.

@@ -5,6 +5,10 @@
 //! therefore accepted only once its successor is consistent with it; if two neighbours contradict each other,
 //! the following ones decide. After invalid bytes, a [`BatchSearch`] finds the batch at which reading
 //! continues.
+//!
+//! Invalid bytes are *damage* if they had been flushed, and otherwise a *torn tail*: a write that a crash has
+//! interrupted. A `Promise` says which bytes had been flushed, and a `Fit` which offsets and leader epochs
+//! the next batch may have.
 
 use std::collections::VecDeque;
 use std::io;
@@ -24,7 +28,8 @@ pub(crate) enum Sound {
     Batch(Scanned),
     /// Damage to flushed bytes. The next item is the batch after it, more damage, or the end.
     Damage { position: u64, reason: BatchError },
-    /// The flushed bytes end here, and the rest is a torn tail. This is the last item.
+    /// The flushed bytes end here, and the rest is a torn tail. This is the last item. `followed` says
+    /// whether a complete batch comes after the invalid bytes.
     Torn { position: u64, followed: bool },
 }
 
@@ -113,8 +118,9 @@ impl<'f> SoundScanner<'f> {
         self
     }
 
-    /// Takes a last batch after the flush point for a torn one if it follows a gap. No neighbour confirms its
-    /// base offset, and with a wrong one this would be the longest log of its partition.
+    /// Declares that the log has no gaps after its flushed offsets. An unflushed last batch that follows a
+    /// gap then counts as torn: no neighbour confirms its base offset, and a wrong one could make this log
+    /// look like the longest of its partition.
     pub(crate) fn dense(mut self, is_dense: bool) -> Self {
         self.is_dense = is_dense;
         self

@@ -1,4 +1,5 @@
-//! Metrics of the share coordinator and of dead letters.
+//! Metrics of the share coordinator and of dead letters: the records that a share group has given up, and
+//! that are copied to another topic.
 
 use std::fmt;
 
