@@ -1,6 +1,9 @@
 //! Keeps the registry's state on one node: reads the topic into a local copy, and appends changes to the
 //! topic.
 //!
+//! Before a new schema id is written, it is *claimed*: the cluster's controller records it, so that it is not
+//! assigned again even if the topic loses records (`id_claims`).
+//!
 //! Every node may write. A node decides on its local copy, and appends on the condition that the topic still
 //! ends where the copy does (`batch`). If another node was first, it reads that node's records and decides
 //! again. See `docs/internals/decisions/0022-every-registry-writes.md`.
@@ -47,7 +50,8 @@ struct Shared {
     local: Arc<LocalCopy>,
     reader: Reader,
     claims: Arc<IdClaims>,
-    /// The lock that is held during a change. It guards the id of the topic whose settings have been checked.
+    /// The lock that is held during a change. Its value is the id of the topic whose settings have been
+    /// checked.
     writing: tokio::sync::Mutex<Option<klamm_protocol::Uuid>>,
     conflicts: AtomicU64,
 }
@@ -75,8 +79,8 @@ impl Store {
         Self(Arc::new(Shared { partition, local, reader, claims, writing, conflicts: AtomicU64::new(0) }))
     }
 
-    /// Starts to claim the ids that the topic has got without a claim. A store that only reads must not do
-    /// that, since its user may lack the right.
+    /// Starts a task that claims the schema ids which other registries have written to the topic without a
+    /// claim. A store that only reads must not do that, since its user may lack the permission.
     pub(crate) fn start_claiming(&self) {
         tasks::spawn(Box::pin(Arc::clone(&self.0.claims).review()));
     }
@@ -258,8 +262,8 @@ impl Store {
                 );
                 return Err(RegistryError::new(STORE_FAILED, "Another kind of registry writes to the topic"));
             }
-            // The response does not say whose batch is in the log, since all writers use the same producer
-            // id. So read the records back and compare them.
+            // The response does not say whose batch is in the log, since all writers use the same producer id
+            // for one offset. So read the records back and compare them.
             reader.catch_up(deadline).await?;
             let now = local.read().end.clone();
             if let Some(current) = now.leader.clone().filter(|_| now.is_at(end)) {

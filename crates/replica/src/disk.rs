@@ -7,7 +7,9 @@
 //!           ◀─────────────────────────────────────────────────────────────────────────
 //!            a probation in which it is neither, twice as long after each relapse
 //! ```
-//! Time is counted in samples, so a process that was paused does not mistake its disk for a hung one.
+//! The *probation* is the time for which a demoted disk must work well before it counts as healthy again. The
+//! caller samples the disk at regular intervals. Time is counted in these samples, so a process that was
+//! paused does not mistake its disk for a hung one.
 
 mod fetch_gate;
 

@@ -1,4 +1,5 @@
-//! The effects that a replica asks its caller to carry out.
+//! The effects that a replica asks its caller to carry out. A replica is a state machine without I/O, so its
+//! caller writes the log and sends the messages, and reports the results as events (see `event`).
 
 use klamm_types::{BrokerEpoch, BrokerId, EpochEntry, LeaderEpoch, Offset, PartitionEpoch};
 
@@ -91,13 +92,14 @@ pub enum Effect {
         /// The new log start and end.
         offset: Offset,
     },
-    /// Drop everything, and continue with the epochs and producers of this fetch response. Report
-    /// `Truncated`: at the offset of the response, or at the log start if a full disk has left the log empty
-    /// there. If the log is unchanged, report `FollowerAppendDropped`.
+    /// Skip the records that are in the object store: drop the whole log, and continue with the leader epochs
+    /// and producer state of this fetch response. Then report `Truncated` with the offset of the response, or
+    /// with the log start if a full disk has left the log empty there. If the log is unchanged, report
+    /// `FollowerAppendDropped`.
     RestartWithState {
         /// The fetch that returned the state.
         fetch: FetchId,
-        /// The new log start. The offsets from here to the state's are remote.
+        /// The new log start. The records from here to the offset of the response are in the object store.
         log_start_offset: Offset,
     },
     /// Record in the log's epoch history that an epoch began, although it has no records yet (KAFKA-7415).

@@ -1,4 +1,6 @@
-//! The events that a replica handles.
+//! The events that a replica handles. A replica is a state machine without I/O: its *caller*, the broker or a
+//! simulation, passes in these events and carries out the resulting effects (see `effect`). A *proposal* is a
+//! leader's request to the controller to change the in-sync set, like Kafka's AlterPartition.
 
 use std::collections::BTreeSet;
 use std::hash::{Hash, Hasher};
@@ -131,8 +133,8 @@ pub struct FetchedRecords {
     pub high_watermark: Offset,
     /// The leader's first offset.
     pub log_start_offset: Offset,
-    /// The leader's log end. `None` from a leader of format version 1, which takes the offset of a fetch as
-    /// acknowledged.
+    /// The leader's log end. It is `None` from a leader of an older version (message format 1), which takes
+    /// the offset of a fetch as acknowledged, and not its flushed offset.
     pub leader_end_offset: Option<Offset>,
 }
 
@@ -170,8 +172,8 @@ impl Hash for TieredStart {
 pub enum FetchResponse {
     /// Records; none if there were none in time.
     Records(FetchedRecords),
-    /// The leader's records cannot continue this log: see
-    /// [`CompactedLog::check`](crate::CompactedLog::check).
+    /// The leader's compaction has removed a tombstone or marker that this log has missed, so the log must be
+    /// copied again: see [`CompactedLog::check`](crate::CompactedLog::check).
     Outdated {
         /// The leader's first offset.
         log_start_offset: Offset,

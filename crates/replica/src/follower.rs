@@ -1,5 +1,9 @@
 //! The follower role: fetches and appends records, and truncates its log where it diverges from the leader's.
 //!
+//! Unlike in Kafka, a fetch acknowledges only its *flushed offset*, so a follower may fetch on while it
+//! flushes. In the diagram, *outdated* means that the log has missed a tombstone or marker that compaction
+//! has removed, and *tiered* that the requested records are in the object store.
+//!
 //! ```text
 //!   Ready ──Fetch──▶ Outstanding ──Records──▶ (append, start a flush) ──▶ Ready
 //!     ▲                  │ Diverging, out of range, outdated, tiered ──▶ (truncate) ──▶ Ready
@@ -71,7 +75,8 @@ pub(crate) struct Follower {
     leader_high_watermark: Offset,
     /// The leader's log end in its last response, if it sends one.
     leader_end_offset: Option<Offset>,
-    /// The number of responses appended since a flush last completed, while records count only once flushed.
+    /// The number of responses appended since a flush last completed. Appends with `write.caching=true` are
+    /// not counted.
     appends_since_flush: u8,
 }
 
@@ -123,7 +128,7 @@ impl Follower {
         if let FetchState::BackingOff { .. } = self.fetch {
             self.fetch = FetchState::Ready;
         }
-        // With new settings (`write.caching`), records that are written but not flushed may count as held.
+        // If `write.caching` was turned on, records that are written but not flushed can be acknowledged.
         self.maybe_fetch(partition, step);
     }
 

@@ -1,5 +1,6 @@
-//! Invariants, asserted after every step, also in release builds. `docs/internals/invariants.md` lists the
-//! ids.
+//! Asserts a replica's invariants after every step, also in release builds. Most messages begin with the id
+//! of their invariant, which `docs/internals/invariants.md` lists. The *maximal* in-sync set is the committed
+//! one plus the members of a pending proposal (see `isr`).
 
 use klamm_types::Offset;
 
@@ -60,8 +61,8 @@ impl Replica {
         assert!(entries.windows(2).all(ordered), "epoch-history-in-order: epochs out of order: {entries:?}");
         let past_end = entries.last().is_some_and(|latest| latest.start_offset > log.log_end_offset);
         assert!(!past_end, "epoch-history-in-order: an epoch starts past the log end: {log:?}");
-        // Without an unclean election, the high watermark only falls by a truncation that the registration
-        // explains, and then equals the log end.
+        // The high watermark may fall only by a truncation after an unclean election, which the registration
+        // shows. It then equals the log end.
         let fell = log.high_watermark < old_high_watermark;
         let explained = || partition.registration.as_ref().is_some_and(|r| r.last_unclean_epoch.is_some());
         assert!(

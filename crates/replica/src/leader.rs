@@ -39,7 +39,8 @@ impl Leader {
         partition: &mut Partition,
         step: &mut Step<'_>,
     ) -> Self {
-        // A replica that has waited for tiered records may have written markers in this epoch.
+        // The epoch may have begun already: a replica that first had to bring its log in line with the object
+        // store may have written markers in it (see `replica::tiered`).
         let begun = partition.log.epochs.latest().filter(|latest| latest.epoch == registration.leader_epoch);
         let epoch_start_offset = begun.map_or(partition.log.log_end_offset, |begun| begun.start_offset);
         let entry = EpochEntry { epoch: registration.leader_epoch, start_offset: epoch_start_offset };
@@ -58,7 +59,8 @@ impl Leader {
         leader
     }
 
-    /// Applies a newer metadata image of the same leader epoch.
+    /// Applies a newer metadata image of the same leader epoch. `is_new` says that its partition epoch is
+    /// higher than the known one.
     pub(crate) fn on_registration_changed(
         &mut self,
         registration: &Registration,
@@ -207,7 +209,7 @@ impl Leader {
         self.maybe_advance_high_watermark(partition, step);
     }
 
-    /// When the next change due to time alone happens.
+    /// When the next change due to time alone happens. `ticked_at` is the time of the last tick.
     pub(crate) fn next_wakeup(&self, partition: &Partition, ticked_at: Timestamp) -> Option<Timestamp> {
         let retry = self.isr.pending().and_then(|pending| match pending.delivery {
             Delivery::RetryAt(at) => Some(at),

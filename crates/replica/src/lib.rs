@@ -22,8 +22,8 @@
 //!
 //! # Invariants
 //! Those of one replica are asserted after each step, in `invariants.rs`. Those that span several replicas,
-//! such as `log-matching` and `no-acknowledged-loss`, are checked by the world and the search in `tests/`.
-//! `docs/internals/protocols/replication.md` explains the rules.
+//! such as `log-matching` and `no-acknowledged-loss`, are checked in `tests/`, by a simulated cluster and an
+//! exhaustive search of its states. `docs/internals/protocols/replication.md` explains the rules.
 
 mod acks;
 mod broker_map;

@@ -88,7 +88,8 @@ impl MirrorRequest {
 }
 
 /// The offsets to report in [`Event::Appended`](crate::Event::Appended) for a request that has moved the log
-/// end from `before` to `after`. A request that wrote nothing waits like a duplicate of the last record.
+/// end from `before` to `after`. A request that wrote nothing is reported as a retry of the last record, so
+/// that its response waits until that record is committed.
 pub fn awaited_offsets(before: Offset, after: Offset) -> Range<Offset> {
     before.min(Offset(after.0 - 1))..after
 }

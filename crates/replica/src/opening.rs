@@ -1,4 +1,6 @@
-//! Decides what a broker does with the log that it finds for a new replica (`missing-log-not-recreated`).
+//! Decides what a broker does when it opens a replica and finds a log with that partition's name on its disk.
+//! The log may belong to an earlier topic with the same name, or be outdated. But an empty log must not
+//! replace one with which the replica may be elected (the invariant `missing-log-not-recreated`).
 
 use klamm_types::mutant;
 

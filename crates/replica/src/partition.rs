@@ -39,8 +39,10 @@ pub(crate) enum LogOperation {
     Append(AppendRequest),
     AppendAsFollower(FetchedRecords),
     Truncate(Offset),
+    /// The log is emptied, and starts again at this offset.
     Restart(Offset),
-    /// A restart that drops an outdated log, with its committed records.
+    /// A restart that drops the log with its committed records, because it has missed a tombstone or marker
+    /// that compaction has removed.
     Discard(Offset),
     /// A restart after records that are in the object store.
     RestartWithState(TieredStart),
@@ -66,7 +68,8 @@ pub(crate) struct Partition {
     /// The brokers that this one cannot reach.
     pub(crate) unreachable: BTreeSet<BrokerId>,
     pub(crate) operation: Option<LogOperation>,
-    /// The `min.insync.replicas` of an accepted proposal, until the metadata of its partition epoch arrives.
+    /// The `min.insync.replicas` under which the controller has accepted a proposed in-sync set. It applies
+    /// until the metadata of that partition epoch arrives.
     pub(crate) accepted_minimum: Option<(PartitionEpoch, usize)>,
     /// Whether the log continues the records in the object store.
     pub(crate) continues_tiered: bool,

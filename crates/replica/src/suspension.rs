@@ -1,9 +1,9 @@
 //! Suspends a replica while one of its steps is stuck on a hung disk, and resumes it afterwards.
 //!
-//! A step holds the partition's lock while it writes to the log, and other callers do not wait for a hung
-//! disk. When one of them gives up, the replica can no longer learn that it has lost its leadership, so it
-//! must stop serving. [`Suspension`] keeps the inputs that arrive meanwhile. The broker's `partition/lock.rs`
-//! and the simulation run it.
+//! A *step* is the handling of one event by the replica's state machine. It holds the partition's lock while
+//! it writes to the log, and other callers do not wait for a hung disk. When one of them gives up, the
+//! replica can no longer learn that it has lost its leadership, so it must stop serving. [`Suspension`] keeps
+//! the inputs that arrive meanwhile. The broker's `partition/lock.rs` and the simulation run it.
 
 use std::collections::{BTreeSet, VecDeque};
 

@@ -4,7 +4,10 @@
 //! topics. `docs/internals/protocols/tiering.md` explains the rules.
 //!
 //! A partition's *pointer*, which is in the metadata, says which of its records the store has. Each change of
-//! the pointer increases its *sequence*. An object is *dead* once no current or later pointer needs it.
+//! the pointer increases its *sequence*. An object is *dead* once no current or later pointer needs it. To
+//! *trim* is to remove local segments that the store has. Dead objects are deleted (*collected*) only when a
+//! backup of the metadata has the pointer, and after the *grace*: the time for which a deletion can be
+//! undone, `klamm.trash.retention.ms`.
 //!
 //! # Contract
 //! The caller polls a machine with a view of the current state: at every task interval, after every outcome,
@@ -41,7 +44,7 @@ pub use sighting::{Evidence, Restart, Sighting};
 pub use sweeper::{SweepEffect, SweepOutcome, SweepView, TopicSweeper};
 pub use view::{TierLog, TierMode, TierSegment, TierSettings, TierView};
 
-/// After this many garbage intervals, a partition is listed even if no garbage is expected. The prefix of a
-/// deleted topic must stay empty for as long. Both rules find objects whose upload timed out but took effect
-/// later.
+/// After this many times `garbage_interval_ms`, a partition's objects are listed even if no dead ones are
+/// expected. The prefix of a deleted topic must stay empty for as long before the topic is forgotten. Both
+/// rules find objects whose upload timed out but took effect later.
 const QUIET_INTERVALS: i64 = 24;

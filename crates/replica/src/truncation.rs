@@ -1,5 +1,5 @@
 //! Finds what a follower must drop: the end of its log where that diverges from its leader's, or all of it if
-//! it has missed a tombstone or a marker.
+//! the leader's compaction has removed a tombstone or a transaction marker that it has missed.
 
 use klamm_types::{EpochEndOffset, LeaderEpochCache, Offset};
 
@@ -51,7 +51,8 @@ impl CompactedLog {
     ///
     /// Compaction waits for the replicas that it knows of. A log that was restored from an old copy, or was
     /// not assigned for a while, may end before such a tombstone and have the value that it has deleted. A
-    /// new copy ends before it too, but has taken over the leader's `removed_end` with its first records.
+    /// log that is being copied from scratch ends before it too, but is sound: it has taken over the leader's
+    /// `removed_end` with its first records. `high_watermark` is the leader's.
     pub fn check(self, removed_end: Offset, high_watermark: Offset) -> RemovalCheck {
         let is_empty = self.local_start_offset == self.log_end_offset;
         if is_empty || removed_end <= self.log_end_offset.max(self.removed_end) {

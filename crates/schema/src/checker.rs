@@ -45,7 +45,7 @@ pub struct RecordType {
 }
 
 impl RecordType {
-    /// Whether `framed`, which must have the same schema, has this type too.
+    /// Whether the key or value `framed`, which must have the same schema, has this type too.
     #[inline]
     pub fn covers(&self, framed: &Framed<'_>) -> bool {
         self.indexes.is_empty() || framed.indexes.starts_with(&self.indexes)
@@ -75,8 +75,8 @@ impl Checker {
         RecordType { names: name.into_iter().map(str::to_owned).collect(), indexes: Vec::new() }
     }
 
-    /// Returns why the data does not fit the schema, or `None` if it does. It must pass [`crate::Decoder`].
-    /// JSON must also be valid for its schema, since any JSON can be decoded.
+    /// Returns why the data does not fit the schema, or `None` if it does. To fit, the data must be readable
+    /// by [`crate::Decoder`]. JSON must also be valid for its schema, since any JSON can be decoded.
     pub fn problem(&self, framed: &Framed<'_>) -> Option<String> {
         let data = framed.data.unwrap_or(framed.indexes);
         match &self.0 {

@@ -1,4 +1,8 @@
 //! The schema ids of one context, with indexes that find an id by GUID or by fingerprint.
+//!
+//! A *context* is a namespace of subjects with its own ids. A GUID is the hash by which records may name a
+//! schema. A *fingerprint* is a looser hash that ignores layout, and finds the stored schemas that may equal
+//! a submitted one (see `content`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};

@@ -81,7 +81,7 @@ impl Record {
     }
 }
 
-/// What a record is about. Different bytes can spell the same key.
+/// What a record is about. Registries write the same key as different JSON; each form is a *spelling*.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Key {
     Schema(Name, u32),
@@ -93,7 +93,9 @@ pub(super) enum Key {
     /// A record that preserves the highest id of a context after compaction has removed its schema. It is
     /// written as a NOOP with an extra field, so that other registries ignore it.
     HighestId(Box<str>),
-    /// The id above which all contexts continue, since the topic with this id was a mirror. It is a NOOP too.
+    /// A record with the *floor*: the schema id above which all contexts continue. It is written once in a
+    /// topic that was a mirror, to skip the ids that the source may have assigned. The key holds that topic's
+    /// id, and is a NOOP too.
     IdFloor(Box<str>),
     Noop,
 }

@@ -1,5 +1,8 @@
 //! Decides on a registration: gives a schema its version and its id, or imports it with the ones that it
 //! brings.
+//!
+//! Nothing is changed here: a `Decision` holds the records that the store then appends. `Candidate`, the
+//! submitted schema, is defined in `identity`.
 
 use std::sync::Arc;
 

@@ -31,8 +31,8 @@ impl State {
             self.remove(&key);
             Ok(())
         };
-        // Registries write the same key as different JSON, and a deletion needs a tombstone for each
-        // spelling.
+        // Registries write the same key as different JSON, and a deletion needs a tombstone for each of these
+        // forms, which `spellings` tracks.
         let is_deletable =
             !matches!(key, Key::Noop | Key::HighestId(_) | Key::IdFloor(_) | Key::ClearSubject(_));
         if is_deletable && !matches!(result, Err(Skipped::Unreadable(_))) {

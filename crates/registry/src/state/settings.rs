@@ -1,5 +1,5 @@
 //! Looks up and changes configs and modes. A subject uses its own settings, or else those of its context, or
-//! else those of `:.__GLOBAL:`.
+//! else those of `:.__GLOBAL:`. A *scope* is the subject or context for which a setting is made.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -115,7 +115,9 @@ impl IdClaims {
         Some((copy.end.leader.clone().filter(|_| is_used)?, copy.state.highest_ids()))
     }
 
-    /// Returns whether the cluster now knows all of `ids`.
+    /// Claims those of `ids` that the cluster lacks, and returns whether it then knows all of them.
+    /// `is_marked` says that an earlier review has marked the topic as one with schemas. Otherwise even an
+    /// empty claim is sent, to set that mark.
     async fn claim_missing(
         &self,
         leader: &Leader,
@@ -131,6 +133,7 @@ impl IdClaims {
         Ok(self.claim(leader, &missing).await? && missing.len() < CONTEXTS_MAX && !self.is_paused())
     }
 
+    /// Whether the cluster has refused claims so recently that it is not asked again yet.
     fn is_paused(&self) -> bool {
         self.refused_at.lock().is_some_and(|since| since.elapsed() < REFUSAL_PAUSE)
     }
@@ -148,6 +151,8 @@ impl IdClaims {
         Ok(given)
     }
 
+    /// Sends a claim. It travels as an IncrementalAlterConfigs request for a resource type of Klamm's own,
+    /// with one entry for each context (see `client::marks`).
     async fn send(&self, broker: &NodeAddress, topic_id: Uuid, ids: &ContextIds) -> Result<(), ClientError> {
         let set = |name: &str, value: String| AlterableConfig {
             name: name.to_owned(),

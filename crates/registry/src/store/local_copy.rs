@@ -86,6 +86,8 @@ impl LocalCopy {
         *self.watched.lock() = Watched::default();
     }
 
+    /// Tells the state the highest schema ids that the cluster remembers, so that it assigns only higher
+    /// ones.
     pub(super) fn note_given(&self, given: GivenIds) {
         self.contents.write().state.note_given(given);
     }

@@ -41,8 +41,9 @@ pub(super) async fn create(partition: &Partition) -> Result<(), StoreError> {
 }
 
 /// Refuses a topic whose old records are deleted, such as one that a client has created by asking for it.
-/// Also refuses a mirror, so that a change claims no id that its source may still give. Returns whether the
-/// topic was a mirror.
+/// Also refuses a topic that is still being mirrored from another cluster, so that a change reserves no
+/// schema id that the registry there may still assign. Returns whether the topic is a mirror that has been
+/// stopped.
 pub(super) async fn check(partition: &Partition, leader: &Leader) -> Result<bool, StoreError> {
     let admin = Admin::new(partition.cluster(Some(&leader.address)));
     let entries = match admin.describe_configs(&ConfigResource::Topic(partition.topic().to_owned())).await {

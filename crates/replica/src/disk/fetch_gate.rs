@@ -1,11 +1,13 @@
-//! Keeps a follower on a demoted disk out of the in-sync set, which it could only join by fetching.
+//! Keeps a follower on a demoted disk out of the in-sync set, which it could only join by fetching. A disk is
+//! *demoted* when it has been found hung or slow (see `disk`). The gate is closed while the follower must
+//! stay out.
 
 use crate::effect::Effect;
 
 /// Holds back what a follower sends to its leader.
 #[derive(Clone, Debug, Default)]
 pub struct FetchGate {
-    /// The held effects: at most one fetch, and one report after it.
+    /// The held effects: at most one fetch, and one report of its flushed offset after it.
     held: Vec<Effect>,
 }
 

@@ -1,4 +1,7 @@
 //! How a leader maintains the in-sync set: which replicas may join, which must leave, and what to propose.
+//!
+//! A *proposal* asks the controller to change the set, like Kafka's AlterPartition. The module `isr`
+//! describes its states, and how a *withdrawal* invalidates a proposal that may still arrive.
 
 use klamm_types::{BrokerEpoch, BrokerId, Timestamp, mutant};
 
@@ -91,7 +94,8 @@ impl Leader {
             return;
         };
         if recovery == LeaderRecovery::Recovering {
-            // Until the recovery is confirmed, the leader must be the only member.
+            // After an unclean election, the leader must be the only member until it has confirmed its log
+            // (KIP-704).
             self.propose(IsrChange::ConfirmRecovery, vec![partition.broker], partition, step);
             return;
         }

@@ -1,10 +1,11 @@
 //! Lets a leader without a controller session prove that it has not been replaced. The followers that must
 //! confirm this are its *witnesses*.
 //!
-//! While the committed in-sync set is at its minimum, the controller can elect only members of the maximal
-//! set (`maximal-isr-has-candidates`), and the set grows only by a leader's proposals. So the first replica
-//! that takes over is one of them, and it knows a newer leader epoch from then on. If all of them confirm the
-//! leader's epoch, none has taken over (`confirmed-leader-is-current`).
+//! While the committed in-sync set has at least `min.insync.replicas` members, the controller can elect only
+//! members of the *maximal* set, which adds those of a pending proposal (`maximal-isr-has-candidates`). The
+//! set grows only by a leader's proposals. So the first replica that takes over is one of them, and it knows
+//! a newer leader epoch from then on. If all of them confirm the leader's epoch, none has taken over
+//! (`confirmed-leader-is-current`).
 
 use klamm_types::{BrokerEpoch, BrokerId, LeaderEpoch, Timestamp};
 

@@ -1,8 +1,8 @@
 //! Handles the events that say how a replica's log relates to the object store.
 //!
-//! An elected replica waits until its log continues the records in the store. These records are final, so no
-//! leader may write others at their offsets. Until then it is a follower without a leader, so it neither
-//! serves nor fetches, and the caller may change its log.
+//! The records in the store are final, so no leader may write others at their offsets. An elected replica
+//! therefore waits until its log *continues* them: it agrees with them and reaches their end. While it waits,
+//! it is a follower without a leader, so it neither serves nor fetches, and the caller may change its log.
 
 use klamm_types::Offset;
 
@@ -21,7 +21,8 @@ impl Replica {
         self.partition.continues_tiered
     }
 
-    /// The value of the last [`Event::LackChanged`](crate::Event::LackChanged).
+    /// The offset below which this replica cannot serve records, from the last
+    /// [`Event::LackChanged`](crate::Event::LackChanged).
     pub fn lacks_until(&self) -> Offset {
         self.partition.lacks_until
     }

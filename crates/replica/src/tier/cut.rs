@@ -1,4 +1,8 @@
 //! Chooses the range of offsets for a leader's next upload. Such a range is called a cut.
+//!
+//! The *pointer* is the partition's record in the metadata that says which offsets the object store has. A
+//! tiered topic is uploaded segment by segment. Of a compacted topic the store has only a *copy* for
+//! restores, which an upload extends or replaces.
 
 use std::ops::Range;
 
@@ -23,7 +27,8 @@ impl Revision {
 }
 
 /// Returns the upload that is due after `pointer`, if any. The oldest pending record has waited for
-/// `waited_ms`. `copied` is the revision at which the copy of a compacted log began, if this leader knows it.
+/// `waited_ms`. `copied` is the `Revision` at which the copy of a compacted log began, if this leader knows
+/// it.
 pub(super) fn next_upload(
     view: &TierView<'_>,
     pointer: &TierPointer,
@@ -52,6 +57,7 @@ fn cut_tiered(view: &TierView<'_>, waited_ms: i64) -> Option<Range<Offset>> {
     (is_due && has_reached_lag(view, segment, waited_ms)).then_some(start..end)
 }
 
+/// Whether the segment is old enough, or followed by enough bytes, for the topic's delay of uploads.
 fn has_reached_lag(view: &TierView<'_>, segment: &TierSegment, waited_ms: i64) -> bool {
     // A missing timestamp, or one in the future, must not hold back this segment and all later ones.
     let is_dated = (0..=view.wall.0).contains(&segment.max_timestamp.0);

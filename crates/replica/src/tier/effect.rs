@@ -1,5 +1,10 @@
 //! The effects and tasks that [`Tiering`](super::Tiering) asks its caller for, and the outcomes of these
 //! tasks.
+//!
+//! The *pointer* is the partition's record in the metadata that says which offsets the object store has, and
+//! its *sequence* rises with each change. It names the newest remote segment, which ends with the *manifest*:
+//! the list of the partition's remote segments. An object is *dead* once no current or later pointer needs
+//! it.
 
 use std::ops::Range;
 
@@ -12,8 +17,8 @@ pub enum TierEffect {
     /// Apply local retention to the segments that this pointer covers, as far as the replica
     /// [has seen](super::Evidence::trimmable) their records in the store.
     Trim(TierPointer),
-    /// Look up the newest backup and then the owner of the bucket, for the `backup_offset` and the
-    /// `aged_pointer` of later views.
+    /// Look up the newest backup of the metadata, and then check that the bucket belongs to this cluster. The
+    /// caller passes the results to later polls, as `backup_offset` and `aged_pointer` of `TierView`.
     FindBackup,
     /// Start a task. At most one runs at a time.
     Start(TierTask),
@@ -43,8 +48,8 @@ pub struct Upload {
     /// The range to upload. In a compacted log, the upload may continue past its end.
     pub offsets: Range<Offset>,
     /// The pointer whose manifest the segment continues; `None` if the segment begins a new manifest. If this
-    /// pointer is a copy, the upload must fail when compaction has removed a tombstone or a marker above its
-    /// end.
+    /// pointer describes the copy of a compacted log, the upload must fail when compaction has removed a
+    /// tombstone or a marker above its end.
     pub previous: Option<TierPointer>,
 }
 

@@ -1,4 +1,8 @@
 //! The state machine that decides, for one replica of a tiered partition, what to upload, trim and delete.
+//!
+//! The parent module defines *pointer*, *sequence*, *trim* and *dead*. A *proposal* asks the controller to
+//! commit a new pointer, and a *manifest* is the list of remote segments that a pointer leads to. `garbage`
+//! explains *rounds* and *stray* objects, and `cut` the *copy* of a compacted log and its *revision*.
 
 use std::ops::Range;
 
@@ -62,8 +66,8 @@ struct Leadership {
 pub struct TierStatus {
     /// When the oldest committed record that the store lacks was first seen.
     pub pending_since: Option<Timestamp>,
-    /// When that record should be uploaded at the latest; `None` if there is none, or if the topic has a copy
-    /// lag.
+    /// When that record should be uploaded at the latest; `None` if there is none, or if the topic delays its
+    /// uploads (`copy_lag_ms`, `copy_lag_bytes`).
     pub due_at: Option<Timestamp>,
     /// The offsets that neither this replica nor the store has. Until the log start passes them, nothing is
     /// uploaded or deleted.
@@ -226,6 +230,7 @@ impl Leadership {
         }
     }
 
+    /// Notes a new pointer. Objects may have died, unless it is this leader's own upload at the old end.
     fn on_pointer(&mut self, old: Option<&TierPointer>, new: &TierPointer) {
         let is_own = self.proposal.is_some_and(|proposal| proposal.pointer == *new);
         let continues = self.proposal.and_then(|proposal| proposal.uploaded_from) == old.map(|old| old.end);
@@ -284,7 +289,7 @@ impl Leadership {
         let is_copy = mode == TierMode::Copy;
         let is_needed = match view.pointer {
             // The first pointer is committed before the first upload, so that a deleted topic with objects
-            // always leaves a tombstone.
+            // always leaves a tombstone in the metadata, for `sweeper`.
             None => view.settings.uploads(),
             Some(pointer) if pointer.is_empty() => mode != TierMode::Off && pointer.is_copy != is_copy,
             // The store's copy of a compacted log may have records that compaction has since removed. If the

@@ -1,8 +1,9 @@
 //! Decides whether a replica has seen enough of the object store to drop local records (`dropped-is-seen`).
 //!
-//! A pointer only says that some leader has written objects somewhere. That leader may have had another
-//! directory or bucket, and objects may have been lost since. So each replica looks for the objects itself,
-//! right before it drops their records.
+//! The partition's *pointer*, its record in the metadata of what the store has, only says that some leader
+//! has written objects somewhere. That leader may have had another directory or bucket, and objects may have
+//! been lost since. So each replica looks for the objects itself, right before it drops their records. What
+//! it finds is a *sighting*.
 
 use std::ops::Range;
 
@@ -11,8 +12,8 @@ use klamm_types::{Offset, TierPointer, Timestamp, mutant};
 /// How long a `Sighting` counts as evidence.
 const VALID_MS: i64 = 60_000;
 
-/// What a replica has found in the store with its own calls: the newest manifest of `pointer`, and every
-/// object with records in `offsets`.
+/// What a replica has found in the store with its own calls: the newest manifest (the list of remote
+/// segments) of `pointer`, and every object with records in `offsets`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Sighting {
     pub pointer: TierPointer,

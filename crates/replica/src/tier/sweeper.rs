@@ -1,7 +1,9 @@
 //! Decides when a broker deletes the objects of deleted topics.
 //!
-//! A deleted topic with a pointer leaves a tombstone in the metadata. One broker sweeps the topic's prefix
-//! until it has stayed empty for long enough, and then has the tombstone removed.
+//! A deleted topic that may have objects in the store leaves a *tombstone* in the metadata. Once a backup of
+//! the metadata has the tombstone, one broker *sweeps*: it lists the topic's prefix and deletes what it
+//! finds. It repeats that until the prefix has stayed empty for long enough, and then has the tombstone
+//! removed.
 
 use std::collections::BTreeMap;
 

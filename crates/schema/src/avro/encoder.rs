@@ -249,8 +249,9 @@ impl Encoder<'_> {
         Ok(())
     }
 
-    /// Reads a string as a date only if no branch takes the value without that. So `"2026-01-31"` is a string
-    /// wherever the union allows one, in whichever order its branches are.
+    /// Encodes the value of a union. A string is read as an ISO date only if no branch accepts the value
+    /// otherwise. So `"2026-01-31"` is a string wherever the union allows one, in whichever order its
+    /// branches are.
     fn union(&mut self, of: &Type, branches: &[Type], json: &Json) -> Result<(), Fault> {
         let reads_iso = std::mem::replace(&mut self.reads_iso, false);
         let result = self.first_branch(of, branches, json);

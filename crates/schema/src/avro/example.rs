@@ -13,7 +13,8 @@ pub(super) fn example(model: &Model) -> Option<Json> {
 struct Generator<'a> {
     model: &'a Model,
     budget: Budget,
-    /// The records that are being generated. One of them inside itself would never end.
+    /// The records that are being generated. None is generated again inside itself, since that would never
+    /// end.
     open: Vec<usize>,
 }
 

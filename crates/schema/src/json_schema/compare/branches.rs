@@ -1,5 +1,9 @@
 //! Compares the keywords of JSON Schema whose subschemas apply to the same value as their parent: `$ref`,
 //! `allOf`, `anyOf`, `oneOf`, `not` and `if`.
+//!
+//! The *reader* must accept every value that the *writer* allows. A `Node` is a subschema and a `Slot` is a
+//! keyword that leads to one (see `graph`); a `Writer` holds the nodes that all apply to one value. Its
+//! *choices* are the `anyOf` and `oneOf` from which no branch has been taken yet.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -45,6 +49,7 @@ impl<'a> Comparison<'a> {
         }
     }
 
+    /// Adds Confluent's name for the difference if the reader's `allOf` has more schemas than the writer's.
     fn add_longer_all_of(&self, reader: &Node, writer: &Writer, problems: &mut Problems) {
         let read = reader.all(Slot::AllOf).len();
         let written = self.nodes_of(writer).map(|node| node.all(Slot::AllOf).len()).max().unwrap_or(0);

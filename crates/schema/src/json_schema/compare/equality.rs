@@ -8,7 +8,8 @@ use crate::json_schema::constant::Constant;
 use crate::json_schema::graph::{Node, NodeId};
 
 impl Comparison<'_> {
-    /// Whether the nodes have the same rules, and equal subschemas.
+    /// Whether two subschemas (nodes of `graph`) have the same keywords, and their own subschemas are equal
+    /// too. The results are cached in the order of `graphs`, also while reader and writer have swapped roles.
     pub(super) fn are_equal(&mut self, reader: NodeId, writer: NodeId) -> bool {
         let start = if self.mode == Mode::Swapped { [writer, reader] } else { [reader, writer] };
         let mut parents = BTreeMap::new();
@@ -32,6 +33,8 @@ impl Comparison<'_> {
         true
     }
 
+    /// Whether two nodes are equal apart from the contents of their subschemas. Returns `false` once the
+    /// limit on work is reached.
     fn look_alike(&mut self, first: &Node, second: &Node) -> bool {
         if !self.work.spend(4) || first.edges.len() != second.edges.len() {
             return false;

@@ -1,5 +1,9 @@
 //! Compares what two JSON schemas say about objects: properties, `required`, dependencies and
 //! `propertyNames`.
+//!
+//! The *reader* must accept every value that the *writer* allows. A `Node` is a subschema and a `Slot` is a
+//! keyword that leads to one (see `graph`); a `Writer` holds the nodes that all apply to one value. An object
+//! is *open* if it allows properties that it does not name, and a *rest* is the schema of these.
 
 use std::collections::BTreeSet;
 

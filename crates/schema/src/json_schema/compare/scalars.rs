@@ -1,5 +1,8 @@
 //! Compares the keywords of JSON Schema that have no subschemas: types, listed values, bounds, multiples and
 //! patterns.
+//!
+//! The *reader* must accept every value that the *writer* allows. A `Node` is a subschema (see `graph`), and
+//! a `Writer` holds the nodes that all apply to one value.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +18,8 @@ static NULL_AND_BOOLEANS: [Constant; 3] = [Constant::Null, Constant::Bool(false)
 
 impl<'a> Comparison<'a> {
     /// If the writer has only a finite list of values, validates each of them against the reader. Returns
-    /// `None` if there is no such list, or if a pattern cannot be run.
+    /// `None` if there is no such list, or if the result depends on a `pattern` that cannot be run as a
+    /// regular expression.
     pub(super) fn compare_values(&mut self, reader: NodeId, writer: &Writer) -> Option<Problems> {
         let listed = self.nodes_of(writer).find_map(|node| node.rules.values.as_ref());
         let mut values: Vec<_> = match listed {

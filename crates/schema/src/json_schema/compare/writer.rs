@@ -1,5 +1,6 @@
 //! Describes the values that the writer's JSON schema allows at one place. The comparison narrows this
-//! description as it descends into subschemas and branches.
+//! description as it descends into subschemas and branches. A *node* is a subschema, and a `Slot` is a
+//! keyword that leads to one (see `graph`).
 
 use std::collections::BTreeSet;
 
