@@ -1,5 +1,5 @@
-//! Decides what is loaded from the store, and what is evicted to make room for it. The cache does no I/O and
-//! has no clock; `remote/parts.rs` runs it.
+//! Decides what is loaded from the object store, and what is evicted to make room for it. The cache does no
+//! I/O and has no clock; `remote/parts.rs` runs it.
 //!
 //! ```text
 //! Queued --room, a slot, the quota--> Loading --> Ready --neither pinned nor lent--> evicted, oldest first
@@ -9,7 +9,9 @@
 //!
 //! Room is reserved before a load starts. A loaded value stays pinned until its reader is done with it, and
 //! other readers queue meanwhile. If the cache is too small for all readers, they therefore take turns, and
-//! no value is evicted before it was read.
+//! no value is evicted before it was read. A pin ends at a deadline, whereas a *lent* value stays until it is
+//! returned. A *slot* is one of the `LOADS_MAX` loads that may run at once, and the *quota* limits the bytes
+//! loaded per second.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

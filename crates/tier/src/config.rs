@@ -19,7 +19,8 @@ pub struct TierConfig {
     pub limits: TierLimits,
     /// The key that encrypts the backups of the metadata.
     pub backup_key: Option<BackupKey>,
-    /// Where the broker runs. The default matches every place.
+    /// Identifies the broker's disks and controller addresses, so that a copy of the cluster does not delete
+    /// the original's objects. The default matches every place.
     pub place: Place,
 }
 
@@ -33,7 +34,8 @@ impl TierConfig {
 /// Sizes, intervals, waits and quotas. Those marked as dynamic may change while the broker runs.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TierLimits {
-    /// `klamm.remote.cache.bytes`: the memory for remote records and trailers.
+    /// `klamm.remote.cache.bytes`: the memory for remote records, and for the indexes and segment lists that
+    /// locate them.
     pub cache_bytes: u64,
     /// `klamm.remote.upload.interval.ms`: after how long records are uploaded although their segment is not
     /// rolled.
@@ -41,9 +43,9 @@ pub struct TierLimits {
     /// `klamm.remote.backup.interval.ms`: the time between two backups of the metadata, and between two
     /// copies of an internal topic.
     pub backup_interval_ms: i64,
-    /// `klamm.remote.garbage.interval.ms`: the minimum time between two listings of a partition. A partition
-    /// in which no garbage is expected is listed after 24 intervals. The prefix of a deleted topic must stay
-    /// empty for as long.
+    /// `klamm.remote.garbage.interval.ms`: the minimum time between two listings of a partition's objects in
+    /// search of *garbage*, the objects that are not needed. A partition in which no garbage is expected is
+    /// listed after 24 intervals. The prefix of a deleted topic must stay empty for as long.
     pub garbage_interval_ms: i64,
     /// `remote.log.manager.task.interval.ms`: how often a leader looks for work.
     pub task_interval_ms: i64,

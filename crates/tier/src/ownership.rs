@@ -1,8 +1,9 @@
 //! Reads and writes the claims to a bucket, which say which cluster may write to it and delete from it.
 //!
-//! Each claim is an immutable object, and the greatest wins. A restore claims the bucket and *then* reads the
-//! newest backup. A broker lists the backups and *then* the claims, and deletes only what such a backup does
-//! not need. So a replaced cluster that still runs deletes nothing that the new one needs.
+//! Each claim is an immutable object that names a generation number and a quorum, and the greatest wins. A
+//! restore claims the bucket and *then* reads the newest backup of the metadata. A broker lists the backups
+//! and *then* the claims, and deletes only what such a backup does not need. So a replaced cluster that still
+//! runs deletes nothing that the new one needs.
 //!
 //! Copies of a cluster's disks share its claim. `survey.rs` tells them apart, and decides what may be
 //! deleted. `place.rs` notices a copy of the newest disks whose original is stopped.
@@ -66,7 +67,8 @@ impl Ownership {
         Ok(claims)
     }
 
-    /// Lists the backups and marks, and then the claims.
+    /// Lists the backups and the marks (empty objects that show how far the metadata has come), and then the
+    /// claims.
     pub async fn survey(&self) -> Result<Survey, StoreError> {
         let objects = self.store.list(backup::PREFIX).await?;
         let keys = objects.iter().map(|object| object.key.as_str());

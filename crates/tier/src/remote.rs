@@ -4,6 +4,9 @@
 //! manifest, a page, an index and a chunk (see [`segment`](crate::segment) for these terms). Everything is
 //! checked against its checksum when it arrives. A missing or altered object is an error for the offsets in
 //! it, and never makes a reader skip them.
+//!
+//! A read starts from the *pointer*, the partition's record in the metadata that names its newest remote
+//! segment and the offsets in the store.
 
 mod load;
 mod parts;

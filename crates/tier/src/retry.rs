@@ -1,4 +1,5 @@
-//! Repeats the calls of a long task, which would seldom complete if one failed call made it start over.
+//! Repeats a long task's calls to the object store, since the task would seldom complete if one failed call
+//! made it start over.
 
 use std::time::Duration;
 

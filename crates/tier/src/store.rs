@@ -1,5 +1,5 @@
-//! One interface to all object stores: it has immutable objects by key, limits on concurrent calls, and an end
-//! for calls that make no progress.
+//! One interface to all object stores: it stores immutable objects by key, limits the concurrent calls, and
+//! ends those that make no progress.
 //!
 //! A key is a path of ASCII letters, digits, `-`, `_` and `.`, with `/` between its parts. No key may be a
 //! directory of another. Callers retry a failed call, with a backoff. A call that fails may still take

@@ -1,4 +1,4 @@
-//! Generates a value of a JSON schema.
+//! Generates an example value of a JSON schema, which a person can edit into a record.
 //!
 //! It follows types, choices, bounds and the schema's own samples. It does not solve a `pattern`, a `not` or
 //! an `if`, so a schema with these may refuse the value.

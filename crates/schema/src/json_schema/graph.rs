@@ -1,5 +1,6 @@
 //! The form into which JSON schemas of all drafts are parsed: a graph with a node for each subschema. A node
-//! holds the keywords without subschemas as [`Rules`], and has an [`Edge`] to each of its subschemas.
+//! holds the keywords without subschemas as [`Rules`], and has an [`Edge`] to each of its subschemas. The
+//! edge's *slot* is the keyword under which the subschema stands.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -233,6 +234,8 @@ impl Bound {
         self.row().1
     }
 
+    /// The kind of incompatibility to report for this bound of a reader: tightened if the writer has the
+    /// bound too, and otherwise added.
     pub(super) fn kind(self, has_writer_bound: bool) -> &'static str {
         self.row().2[usize::from(has_writer_bound)]
     }

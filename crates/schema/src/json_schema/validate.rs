@@ -1,5 +1,5 @@
-//! Validates a value against a JSON schema, and names the field that is wrong. Encoding uses it, and so does
-//! the comparison when a writer lists its values.
+//! Validates a value against a JSON schema, and names the field that is wrong. Encoding uses it. So does the
+//! compatibility check, which validates each value of a writer's `enum` against the reader's schema.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -10,6 +10,7 @@ use super::graph::{Graph, Node, NodeId, Slot};
 use super::shorten;
 use super::work::Work;
 
+/// The steps of `Work`, the budget of a validation, that formatting one error message costs.
 const STEPS_PER_MESSAGE: usize = 12;
 
 /// Why a value is invalid.
@@ -37,7 +38,8 @@ fn inside(mut outcome: Outcome, step: fmt::Arguments<'_>) -> Outcome {
 
 impl Fault {
     /// Ranks how likely the value was meant for the branch that has this fault: a wrong type ranks lowest,
-    /// then a wrong tag, and then faults deeper inside.
+    /// then a value or direct member that its `enum` or `const` does not allow, and then faults deeper
+    /// inside.
     fn closeness(&self) -> usize {
         match (self.kind, self.steps.len()) {
             ("TYPE_CHANGED", 0) => 0,

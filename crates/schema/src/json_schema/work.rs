@@ -54,7 +54,8 @@ impl Work {
         self.depth -= 1;
     }
 
-    /// Returns `starts`, and all nodes that can be reached from them over wanted edges that apply in place.
+    /// Returns `starts`, and all nodes that can be reached from them over wanted edges that apply in place,
+    /// which means to the same value and not to a property or an item.
     pub(super) fn closure(
         &mut self,
         graph: &Graph,

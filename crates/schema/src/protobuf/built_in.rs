@@ -1,4 +1,5 @@
-//! The Protobuf files that a schema may import without a reference, as in Confluent's registry.
+//! The Protobuf files that a schema may import without a reference, as in Confluent's registry. Most files
+//! under `google/protobuf/` come from the library `prost-reflect`, and the others are written out here.
 
 use std::sync::LazyLock;
 

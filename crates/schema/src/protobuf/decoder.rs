@@ -1,4 +1,7 @@
 //! Decodes Protobuf messages and prints them as JSON text.
+//!
+//! A schema may define many message types. So Confluent's serializers write a *path* after the schema id: the
+//! index of the record's type among the messages of the file, and then among the nested ones.
 
 mod json;
 

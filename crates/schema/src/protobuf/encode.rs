@@ -66,8 +66,8 @@ fn indexes(message: &MessageDescriptor) -> Vec<u8> {
     bytes
 }
 
-/// Returns the path to the part of `json` that does not fit. The library's errors name no field, so this
-/// tries the members one by one.
+/// Returns the path to the part of `json` that does not fit. The errors of `prost-reflect` name no field, so
+/// this tries the members one by one.
 fn path_to_fault(message: &MessageDescriptor, json: &Json) -> Option<String> {
     // The JSON of these types has a form of its own.
     if message.package_name() == "google.protobuf" {

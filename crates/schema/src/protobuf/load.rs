@@ -1,5 +1,6 @@
-//! Loads a Protobuf schema and its imports into a pool of descriptors. Each file may be a `.proto` text or a
-//! descriptor in base64. `shape` checks it and `adapt` changes it before the pool sees it.
+//! Loads a Protobuf schema and its imports into the *pool*, a `DescriptorPool` of `prost-reflect`, which
+//! resolves their names. Each file may be a `.proto` text or a descriptor in base64. `shape` checks it and
+//! `adapt` changes it before the pool sees it.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,7 +1,7 @@
 //! Handles the Protobuf options that neither `descriptor.proto` nor a visible `extend` declares.
 //!
-//! Confluent's registry does not look up options, so its schemas may have these. The pool refuses them. They
-//! are taken out of the descriptor and kept for the printer.
+//! Confluent's registry does not look up options, so its schemas may have these. The descriptor pool of
+//! `prost-reflect` refuses them, so they are taken out of the descriptor and kept for the printer.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! The bytes of a backup: a header, the image, and a CRC-32C of both.
+//! The format of a metadata backup in the object store: a header, the metadata image, and a CRC-32C of both.
 //!
 //! The header has a line that names the format, then the time, and then a byte that says whether the image is
 //! encrypted. If it is, the id of the key and a random salt follow. Each backup has its own AES-256-GCM key,

@@ -1,4 +1,5 @@
-//! Decides when to delete the backups that are encrypted with another key than the newest one, or not at all.
+//! Decides when to delete the metadata backups that are encrypted with another key than the newest backup, or
+//! not at all.
 //!
 //! A key that only one broker has may be a mistake, and its backups may be of no use to the operator. So the
 //! backups from before a change of the key stay until a second broker can decrypt the newest one. Then the

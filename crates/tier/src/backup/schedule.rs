@@ -1,8 +1,8 @@
 //! Decides when a broker makes a backup of the metadata, without I/O.
 //!
-//! In each round every broker compares its metadata with the newest backup. The first active broker makes a
-//! new one if the backup is behind. If no newer backup appears, the other brokers step in one after the
-//! other, since the first may lack access to the store.
+//! In periodic *rounds*, every broker compares its metadata with the newest backup. The first active broker
+//! makes a new one if the backup is behind. If no newer backup appears, the other brokers step in one after
+//! the other, since the first may lack access to the store.
 
 use klamm_types::{Offset, Timestamp};
 

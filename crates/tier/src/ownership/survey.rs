@@ -1,11 +1,13 @@
 //! Decides, from a listing of the bucket's claims, backups and marks, whether a cluster may delete there, and
-//! which backups it must keep. There is no I/O here.
+//! which backups it must keep. There is no I/O here. A *claim* names the quorum that owns the bucket, a
+//! *backup* holds its metadata, and a *mark* is an empty object that shows how far that metadata has come.
 //!
 //! A cluster that starts from copies of disks, or from an old backup of its metadata, continues another
-//! *history* of the same quorum. Each backup and mark names the *position* (timeline and progress) that its
-//! history had reached. A cluster whose metadata lacks such a position does not know which objects are
-//! needed, and deletes nothing (TIER-8). That also keeps the evidence in the bucket, until an operator's
-//! claim begins the next generation.
+//! *history* of the same quorum. Each backup and mark names the *position* that its history had reached: a
+//! *timeline* (the records of one active controller, under a random id) and a count of its records. A cluster
+//! whose metadata lacks such a position does not know which objects are needed, and deletes nothing
+//! (invariant TIER-8). That also keeps the evidence in the bucket, until an operator's claim begins the next
+//! generation.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +19,8 @@ use crate::backup::{BackupName, Mark, Owner};
 
 /// How many backups are kept whatever their age, in case the newest is damaged.
 const BACKUPS_MIN: usize = 3;
-/// If more backups than this lie within the grace, some are deleted. A day has 288 with the default interval.
+/// If more backups than this lie within the `Grace`, some are deleted. A day has 288 with the default
+/// interval.
 const BACKUPS_MAX: usize = 500;
 /// The most backups that one call of `thin_out` chooses, since each choice takes a pass over all backups.
 const THINNED_MAX: usize = 1_000;
@@ -73,7 +76,7 @@ pub enum Verdict {
 pub struct Grace {
     /// `klamm.trash.retention.ms`
     pub retention_ms: i64,
-    /// The cluster's agreed time; `None` while it is in doubt.
+    /// The time of most nodes' clocks; `None` while it is in doubt.
     pub now: Option<Timestamp>,
 }
 
@@ -172,8 +175,8 @@ impl Survey {
 }
 
 impl Grace {
-    /// The newest of the `own` backups that is older than the grace. An object may be deleted only if it is
-    /// dead in this backup, so all later backups find their objects (TIER-9).
+    /// The newest of the `own` backups that is older than the grace. An object may be deleted only if this
+    /// backup's metadata has stopped needing it, so all later backups find their objects (TIER-9).
     pub fn horizon(self, own: &[BackupName]) -> Option<BackupName> {
         let is_aged = |name: &&BackupName| {
             let age_ms = self.now.zip(name.made_at).map(|(now, made_at)| now.millis_since(made_at));

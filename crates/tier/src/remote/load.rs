@@ -1,4 +1,8 @@
-//! Fetches one part of a segment from the store, and checks it. A part is a manifest, an index or a chunk.
+//! Fetches one part of a remote segment from the object store for the cache, and checks it.
+//!
+//! A *part* is a chunk (a run of batches), the index of the chunks, or the manifest (the list of all the
+//! partition's remote segments). The index and the manifest are in the *trailer*, which follows the batches.
+//! `crate::segment` has the layout.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -12,8 +16,9 @@ use crate::cache::Load;
 use crate::segment::{Chunk, FormatError, Manifest, PartitionKey, SegmentEntry, SegmentIndex, Trailer};
 use crate::store::{Store, StoreError};
 
-/// How many of a trailer's last bytes are fetched to get its manifest. This is enough for 50,000 segments; a
-/// larger manifest takes a second call.
+/// How many of a trailer's last bytes are fetched to get its manifest. A manifest has one entry for each 256
+/// older segments, so this is enough for a partition with 50,000 segments. A larger manifest takes a second
+/// call.
 const TAIL_BYTES: u64 = 32 << 10;
 
 /// Identifies a part of a segment in the cache.
@@ -146,7 +151,7 @@ pub(super) async fn fetch_trailer(
     decoded.map_err(|source| RemoteError::damaged(partition, segment.name, segment.batches_len, source))
 }
 
-/// Fetches a range of a segment's bytes, from all pieces that it spans at once.
+/// Fetches a range of a segment's bytes, at once from all objects (*pieces*) that hold some of it.
 async fn fetch(
     store: &Store,
     partition: PartitionKey,

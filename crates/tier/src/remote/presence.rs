@@ -2,6 +2,10 @@
 //!
 //! The cache is not used: it has what this broker has uploaded or read earlier, perhaps in another bucket. A
 //! store writes an object completely or not at all, so reading its last byte shows that it is there.
+//!
+//! The check starts from the *pointer*, the partition's record in the metadata that names its newest remote
+//! segment and the offsets in the store. That segment's *manifest* lists the others, the older ones through
+//! *pages*. Each segment is stored as one or more objects, its *pieces* (see `crate::segment`).
 
 use std::ops::Range;
 
@@ -53,8 +57,8 @@ impl Remote {
         Ok(())
     }
 
-    /// Reads the suspected chunks that may have records in `offsets`. An object that is known to be altered is
-    /// as bad as a missing one.
+    /// Reads again where an earlier read has found damage (see `suspects.rs`), and fails if there still is
+    /// damage in `offsets`. An object that is known to be altered is as bad as a missing one.
     async fn check_suspects(
         &self,
         partition: PartitionKey,

@@ -1,4 +1,5 @@
-//! Refers to the remote records of a response that its client has not read yet.
+//! Refers to the remote records of a response that its client has not read yet. They lie in a *chunk*, the
+//! run of batches that is fetched from the object store and cached as one unit.
 
 use std::fmt;
 use std::ops::Range;

@@ -1,4 +1,9 @@
 //! Reads remote records by offset, and prefetches chunks for readers that continue where they stopped.
+//!
+//! A read starts from the *pointer*, the partition's record in the metadata that names its newest remote
+//! segment and the offsets in the store. That segment's *manifest*, or an older *page* of it, gives the
+//! segment with the offset. Its index then gives the *chunk*, the run of batches that is fetched and cached
+//! as one unit (see `crate::segment`).
 
 use std::collections::HashMap;
 use std::mem;
@@ -182,7 +187,7 @@ impl Walk<'_> {
         self.noting_damage(offset, self.find_segment(offset, waiter))
     }
 
-    /// Makes `offset` a suspect if `result` shows damage.
+    /// Notes `offset` for a later check (see `suspects.rs`) if `result` shows damage.
     fn noting_damage<T>(
         &self,
         offset: Offset,

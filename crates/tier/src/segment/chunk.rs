@@ -1,4 +1,5 @@
-//! A checked chunk, and the search for batches and records in it.
+//! Checks a *chunk*, and finds batches and records in it. A chunk is a run of whole batches in a remote
+//! segment, which is fetched from the object store and cached as one unit.
 
 use std::ops::Range;
 
@@ -10,7 +11,8 @@ use klamm_types::{Offset, Timestamp};
 use super::index::overlapping;
 use super::{FormatError, SegmentIndex};
 
-/// The number of bytes between two marks. A search starts at a mark, so it need not parse the whole chunk.
+/// The number of bytes between two *marks*, the batches whose positions are remembered. A search starts at a
+/// mark, so it need not parse the whole chunk.
 const MARK_INTERVAL: usize = 16 << 10;
 /// The maximum decompressed size of a batch whose timestamps are read, as in the local log.
 const DECOMPRESSED_BYTES_MAX: u64 = 1 << 31;

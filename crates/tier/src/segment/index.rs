@@ -1,4 +1,5 @@
-//! The index of a segment: its chunks, and the aborted transactions that overlap it.
+//! The index of a remote segment: its *chunks* (runs of batches that are fetched as one unit), and the
+//! aborted transactions that overlap it.
 
 use std::ops::Range;
 

@@ -1,4 +1,5 @@
-//! The trailer of a segment: the index, the state and the manifest, which follow its batches.
+//! The *trailer* of a remote segment, which follows its batches. It has the index of those batches, the log's
+//! state at their end, and the *manifest*, which lists the partition's remote segments.
 
 use std::ops::Range;
 

@@ -154,7 +154,8 @@ impl Files {
     }
 
     fn put(&self, key: &str, bytes: &[u8]) -> io::Result<()> {
-        // A probe creates no identity, since a node also probes its settings while the store is not mounted.
+        // A probe, the object with which a node tests the store, creates no identity, since a node may write
+        // one while the store is not mounted.
         if self.identity.get().is_none() && !key.starts_with(PROBE_PREFIX) {
             self.create_identity()?;
         }

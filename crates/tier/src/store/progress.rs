@@ -7,7 +7,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
 
-/// The lowest speed that is assumed for bytes whose way cannot be observed.
+/// The lowest speed that is assumed for bytes whose transfer cannot be observed, such as those in a socket's
+/// buffer.
 const BYTES_PER_SECOND_MIN: u64 = 64 << 10;
 
 tokio::task_local! {

@@ -124,8 +124,8 @@ impl<'a> Builder<'a> {
     }
 
     pub(super) fn link(mut self) -> Result<Graph, InvalidSchema> {
-        // The list grows during this loop: a pointer into an unknown keyword adds schemas, which may have
-        // links of their own.
+        // The list grows during this loop: a JSON pointer into an unknown keyword adds schemas, which may
+        // have links of their own.
         let mut targets = Vec::new();
         while let Some(link) = self.links.get(targets.len()).copied() {
             let to = self.follow(link)?;

@@ -1,4 +1,5 @@
-//! Builds the graph of a schema and its references.
+//! Builds the `Graph` of a JSON schema and of the schemas that it references, with a node for each subschema.
+//! `rules` reads the keywords without subschemas, and `links` resolves the `$ref`s.
 //!
 //! Keywords that decide validity must have the right form. Annotations and unknown keywords may hold
 //! anything, since other registries store such schemas.
@@ -72,7 +73,7 @@ struct Builder<'a> {
     nodes: Vec<Node>,
     /// The nodes already built, by the address of their JSON.
     ids: BTreeMap<*const Json, NodeId>,
-    /// The resources. The first is the root schema.
+    /// The documents and the subschemas with an id, which a URI can name. The first is the root schema.
     resources: Vec<Resource<'a>>,
     by_uri: BTreeMap<String, usize>,
     links: Vec<Link<'a>>,

@@ -1,7 +1,7 @@
 //! Prints a Protobuf message as JSON, with the names of its fields and with 64-bit integers as numbers.
 //!
-//! The library's printer fails on an `Any` that it cannot unpack, and does not know which fields of an
-//! edition have presence. It prints only the well-known types that have a form of their own.
+//! The printer of `prost-reflect` fails on an `Any` that it cannot unpack, and does not know which fields of
+//! an edition have presence. So it is used only for the well-known types that have a form of their own.
 
 use std::collections::BTreeMap;
 

@@ -250,8 +250,8 @@ impl Printer<'_> {
         }
     }
 
-    /// Returns the options of an extension range. The pool has no accessor for them, so they are read from
-    /// the encoded file.
+    /// Returns the options of an extension range. `prost-reflect` has no accessor for them, so they are read
+    /// from the encoded file.
     fn range_options(&mut self, message: &MessageDescriptor, index: i32) -> Option<DynamicMessage> {
         if self.whole_file.is_none() {
             let descriptor = self.file.file_descriptor_proto().descriptor();

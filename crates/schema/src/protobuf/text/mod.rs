@@ -48,8 +48,8 @@ pub(super) enum Visibility {
 pub(super) struct Positions {
     original: String,
     rewritten: Rewritten,
-    /// The pool does not get these, because it would search them once for each error, and there may be any
-    /// number of errors.
+    /// The place of each element in the rewritten text. The descriptor pool of `prost-reflect` does not get
+    /// these, because it would search them once for each error, and there may be any number of errors.
     locations: Vec<Location>,
 }
 

@@ -1,5 +1,7 @@
-//! Corrects the descriptor that `protox` has made of a rewritten text, so that it has the names that `protoc`
-//! would give it.
+//! Gives a descriptor from the parser `protox` the names that `protoc` would give it.
+//!
+//! `protox` refuses some reserved names that `protoc` accepts, so `statements` encodes all of them with
+//! `disguised` before parsing. `restore` decodes them in the descriptor, and renames the synthetic oneofs.
 
 use std::collections::BTreeSet;
 
@@ -12,12 +14,14 @@ pub(super) fn disguised(name: &[u8]) -> String {
     format!("\"r{}\"", letters.collect::<String>())
 }
 
+/// Decodes a name that `disguised` has encoded.
 fn reveal(name: &mut String) {
     let halves: Vec<_> = name.bytes().skip(1).map(|letter| letter.wrapping_sub(b'a')).collect();
     let bytes: Vec<_> = halves.chunks_exact(2).map(|pair| pair[0] << 4 | pair[1]).collect();
     *name = String::from_utf8_lossy(&bytes).into_owned();
 }
 
+/// Decodes the reserved names and renames the synthetic oneofs, in all types of `file`.
 pub(super) fn restore(file: &mut FileDescriptorProto) {
     restore_types(&mut file.message_type, &mut file.enum_type);
 }

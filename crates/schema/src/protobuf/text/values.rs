@@ -1,5 +1,5 @@
-//! Rewrites the values of Protobuf options that the libraries would refuse although `protoc` or Confluent's
-//! registry accepts them.
+//! Rewrites the values of Protobuf options that `protox` or `prost-reflect` would refuse although `protoc` or
+//! Confluent's registry accepts them.
 
 use std::fmt::Write;
 

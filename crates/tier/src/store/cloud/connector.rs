@@ -24,12 +24,12 @@ use super::renewed::Renewed;
 use crate::config::location::{host_of, is_loopback};
 use crate::store::progress::Progress;
 
-/// The time limit of TCP, which hyper divides among the addresses of one family. It is shorter than the
-/// silence that ends a call, so that the last address is tried too.
+/// The time limit of TCP, which hyper divides among the addresses of one family. It is shorter than the time
+/// without progress after which the store ends a call, so that the last address is tried too.
 const TCP_TIMEOUT: Duration = Duration::from_secs(9);
 /// How many addresses of one family are tried. With more, each would get too little time on a busy link.
 const ADDRESSES_MAX: usize = 3;
-/// A handshake needs its own limit, since the pool lets it continue after its call has ended.
+/// A handshake needs its own limit, since hyper's connection pool lets it continue after its call has ended.
 const TLS_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(super) trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
