@@ -295,7 +295,6 @@ async fn the_command_line_shows_both_tiers_and_finds_a_damaged_object() {
     let known = cluster.home(1).join("data").join(REMOTE_DAMAGE_FILE);
     until("the damage is stored", async || known.exists()).await;
     kill_and_restart(&mut cluster).await;
-    Topic::open(&cluster, &store, "orders").await.until_offset(OffsetSpec::Earliest, 1).await;
     until_alarm(&cluster, "object-damaged", Some("orders-0 from offset 5 to 9")).await;
     store.objects().put(&key, intact.clone()).await.unwrap();
     until_alarm(&cluster, "object-damaged", None).await;
@@ -312,9 +311,9 @@ async fn the_command_line_shows_both_tiers_and_finds_a_damaged_object() {
     until_alarm(&cluster, "object-damaged", Some(&key)).await;
 
     store.objects().put(&key, intact).await.unwrap();
-    let offsets: Vec<_> =
-        read(&cluster, &at, Isolation::ReadUncommitted).await.iter().map(|r| r.offset.0).collect();
-    assert_eq!(offsets, (1..12).collect::<Vec<_>>());
+    Topic::open(&cluster, &store, "orders").await.until_offset(OffsetSpec::Earliest, 1).await;
+    let records = read(&cluster, &at, Isolation::ReadUncommitted).await;
+    assert_eq!(records.iter().map(|record| record.offset.0).collect::<Vec<_>>(), Vec::from_iter(1..12));
 }
 
 /// Trims `orders`, and waits until its pointer has the new start. As in Kafka, the crash of the only replica
