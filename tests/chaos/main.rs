@@ -52,6 +52,7 @@ fn partitions() -> impl Iterator<Item = TopicPartition> {
     (0..).take(PARTITIONS).map(move |partition| TopicPartition::new(topic.clone(), PartitionId(partition)))
 }
 
+#[ignore = "takes both processors for more than a minute"]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_lose_no_acknowledged_record_when_nodes_fail() {
     let test = "clients_lose_no_acknowledged_record_when_nodes_fail";

@@ -24,6 +24,7 @@ enum RackLine {
     Read(ReadLine),
 }
 
+#[ignore = "takes a minute"]
 #[tokio::test(flavor = "multi_thread")]
 async fn java_reads_from_the_replica_in_its_rack() {
     let driver = spawn_blocking(|| Client::driver(JAVA)).await.unwrap();

@@ -45,6 +45,7 @@ impl Door {
     }
 }
 
+#[ignore = "takes more than a minute"]
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_log_in_and_do_what_they_may() {
     let pom = tools::workspace().join("tests/interop/java/pom.xml");

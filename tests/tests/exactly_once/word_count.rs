@@ -21,6 +21,7 @@ const WORDS: [&str; 8] = ["a", "river", "of", "records", "flows", "to", "the", "
 /// Lines before the kill, and again after it.
 pub(crate) const LINES: usize = 300;
 
+#[ignore = "takes a minute"]
 #[tokio::test(flavor = "multi_thread")]
 async fn kafka_streams_counts_each_word_once_though_an_instance_is_killed() {
     let test = "kafka_streams_counts_each_word_once_though_an_instance_is_killed";

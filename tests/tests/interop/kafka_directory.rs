@@ -41,6 +41,7 @@ fn check_indexes<'a>(kafka: &KafkaTools, directory: &Path, partitions: impl Iter
     assert!(kinds.iter().all(|kind| made(kind)), "a kind of file without an entry: {:?}", dump.files.keys());
 }
 
+#[ignore = "starts Apache Kafka"]
 #[test]
 fn kafka_opens_our_directory_and_serves_it() {
     let test = "kafka_opens_our_directory_and_serves_it";

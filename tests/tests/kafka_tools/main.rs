@@ -36,6 +36,7 @@ use recording::Recording;
 use script::Script;
 use tool_runner::ToolRunner;
 
+#[ignore = "takes more than a minute"]
 #[tokio::test]
 async fn kafkas_tools_print_what_they_print_against_kafka() {
     let test = "kafkas_tools_print_what_they_print_against_kafka";

@@ -48,6 +48,7 @@ fn a_mirror_equals_its_source_and_loses_no_new_record() {
 
 /// The campaign stops at its first violation, so this takes few seeds.
 #[cfg(debug_assertions)]
+#[ignore = "takes a minute"]
 #[test]
 fn the_campaign_of_mistakes_catches_the_mutants_of_deletion() {
     for mutant in [

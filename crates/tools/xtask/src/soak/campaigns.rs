@@ -46,6 +46,22 @@ const fn with_nodes(programs: &'static [&'static str], names: &'static [&'static
 /// In the order in which they run: those that guard against lost records come first.
 pub(super) const CAMPAIGNS: &[Campaign] = &[
     Campaign {
+        name: "clients",
+        what: "others' clients among ten faults, with logins and in racks; Kafka Streams; Kafka's own tools",
+        minutes: 7,
+        work: with_nodes(
+            &["chaos", "clients", "exactly_once", "kafka_tools", "interop"],
+            &[
+                "clients_lose_no_acknowledged_record_when_nodes_fail",
+                "clients_log_in_and_do_what_they_may",
+                "java_reads_from_the_replica_in_its_rack",
+                "kafka_streams_counts_each_word_once_though",
+                "kafkas_tools_print_what_they_print",
+                "kafka_opens_our_directory",
+            ],
+        ),
+    },
+    Campaign {
         name: "seeds",
         what: "100,000 simulated clusters",
         minutes: 20,
@@ -68,6 +84,12 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         what: "10,000 simulated sequences of operators' mistakes",
         minutes: 2,
         work: Work::Simulation(&["--mistakes", "--seeds", "10000"]),
+    },
+    Campaign {
+        name: "mistake-mutants",
+        what: "those sequences find the known bugs that delete records",
+        minutes: 1,
+        work: tests("klamm-sim", &["seeds"], &["catches_the_mutants_of_deletion"]),
     },
     Campaign {
         name: "crashes",
