@@ -84,7 +84,8 @@ impl ReplicaPlacer {
     ///
     /// With one order, all partitions of a leader would have the same followers, and these alone would take
     /// its load when it fails. So each round, in which every active broker gets one leadership, has its own
-    /// order. A round that two topics share keeps the first order, or the topics would be uneven.
+    /// order. A topic's incomplete last round takes the order of `brokers`, in which the next topic completes
+    /// it, so that the numbers of replicas stay even.
     ///
     /// # Errors
     /// [`PlacementError`]. The load has then not changed.

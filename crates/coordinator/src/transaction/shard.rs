@@ -46,7 +46,8 @@ pub struct PendingMarkers {
     /// The markers have a higher epoch than the transaction, so partitions apply the stricter epoch check to
     /// them.
     pub bumps_epoch: bool,
-    /// The topic for which the markers were postponed; `None` for those of a prepared transaction.
+    /// The topic that was in the trash when the transaction ended, and gets its markers after an undelete.
+    /// `None` for the markers of a prepared transaction.
     pub postponed_for: Option<TopicId>,
     /// The partitions that need a marker.
     pub partitions: BTreeSet<TopicPartition>,

@@ -2,7 +2,7 @@
 //!
 //! Each member that begins to fetch takes a *ticket*, a rising number. A read or write that the share
 //! coordinator accepts *confirms* the tickets taken before it began, and only then do those members get
-//! records. `Lease::ticket` in `served.rs` has the reason.
+//! records. This proves that the offsets of the group were not reset, which no message tells a leader.
 
 use std::sync::Arc;
 use std::time::Duration;

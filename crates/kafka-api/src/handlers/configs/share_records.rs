@@ -13,8 +13,8 @@ use klamm_protocol::messages::describe_configs_response::DescribeConfigsResource
 pub(crate) const RESOURCE_TYPE: i8 = 108;
 
 /// One entry for each loaded share partition of `groups`, named after its group. The value has the partition
-/// and the numbers of acquired, waiting and archiving records, separated by spaces. Waiting records are not
-/// due yet, and archiving ones wait for their dead letters.
+/// and the numbers of acquired, waiting and archiving records, separated by spaces. Waiting records cannot
+/// be delivered until a delay has passed, and archiving ones wait for their dead letters.
 pub(crate) fn entries(partitions: &SharePartitions, groups: &[String]) -> Vec<DescribeConfigsResourceResult> {
     let groups: HashSet<&str> = groups.iter().map(String::as_str).collect();
     let views = partitions.overview(usize::MAX).listed.into_iter();

@@ -9,7 +9,8 @@ use crate::json_schema::graph::{Node, NodeId};
 
 impl Comparison<'_> {
     /// Whether two subschemas (nodes of `graph`) have the same keywords, and their own subschemas are equal
-    /// too. The results are cached in the order of `graphs`, also while reader and writer have swapped roles.
+    /// too. The cache's key is a node of `graphs[0]` and one of `graphs[1]`, so `Mode::Swapped` exchanges the
+    /// two arguments.
     pub(super) fn are_equal(&mut self, reader: NodeId, writer: NodeId) -> bool {
         let start = if self.mode == Mode::Swapped { [writer, reader] } else { [reader, writer] };
         let mut parents = BTreeMap::new();

@@ -41,8 +41,8 @@ impl Names {
         }
     }
 
-    /// Returns the shortest name that resolves to the type from `scope` and does not leave out only a part of
-    /// the package.
+    /// Returns the shortest name that resolves to the type from `scope`. The package is written whole or not
+    /// at all: `a.b.T` may become `T`, but never `b.T`.
     pub(super) fn of_type(&self, scope: &str, full_name: &str) -> String {
         let starts = scopes(scope).filter(|start| start.is_empty() || start.len() >= self.package.len());
         let mut short = starts
