@@ -11,6 +11,8 @@ use std::sync::Arc;
 use klamm_types::BrokerId;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, PKCS_ED25519};
 use ring::{hkdf, hmac, pbkdf2};
+use rustls::crypto::CryptoProvider;
+use rustls::crypto::ring::kx_group::X25519;
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 use rustls::server::{VerifierBuilderError, WebPkiClientVerifier};
 use rustls::version::TLS13;
@@ -81,7 +83,10 @@ impl NodeTls {
             .with_single_cert(chain.clone(), key.clone_key().into())?;
         // All nodes have the same server name, so a client would offer a ticket to the wrong one.
         server.send_tls13_tickets = 0;
-        let client = ClientConfig::builder_with_provider(provider())
+        // Late pings open new connections, so a costly handshake would slow a slow node further. X25519 costs
+        // a fraction of P-384, and is as strong as the Ed25519 of the certificates.
+        let cheap = CryptoProvider { kx_groups: vec![X25519], ..Arc::unwrap_or_clone(provider()) };
+        let client = ClientConfig::builder_with_provider(cheap.into())
             .with_protocol_versions(&[&TLS13])?
             .with_root_certificates(roots)
             .with_client_auth_cert(chain, key.into())?;
@@ -196,8 +201,7 @@ fn authority(secret: &[u8]) -> Result<CertifiedIssuer<'static, KeyPair>, NodeSec
 
 #[cfg(test)]
 mod tests {
-    use rustls::crypto::CryptoProvider;
-    use rustls::crypto::ring::kx_group::{SECP256R1, SECP384R1, X25519};
+    use rustls::crypto::ring::kx_group::{SECP256R1, SECP384R1};
     use rustls::{ClientConnection, Connection, HandshakeKind, ServerConnection};
 
     use super::*;
@@ -260,6 +264,13 @@ mod tests {
             assert_eq!(server.negotiated_key_exchange_group().unwrap().name(), chosen.name());
             assert_eq!(server.handshake_kind(), Some(kind));
         }
+    }
+
+    #[test]
+    fn nodes_agree_on_x25519_without_another_round_trip() {
+        let server = shake_hands(node("a", 7).client, node("a", 1).server).unwrap();
+        assert_eq!(server.negotiated_key_exchange_group().unwrap().name(), X25519.name());
+        assert_eq!(server.handshake_kind(), Some(HandshakeKind::Full));
     }
 
     #[test]
