@@ -147,6 +147,8 @@ class Templates(unittest.TestCase):
             ({"externalAccess": {"enabled": True}}, "needs either host or hosts"),
             ({"externalAccess": {"enabled": True, "hosts": ["a", "b"]}}, "a host for each of the 3 nodes"),
             ({"externalAccess": {**outside, "type": "LoadBalancer"}}, "needs a host of its own"),
+            ({"externalAccess": {**outside, "firstNodePort": 31080}}, "must be at least 3 apart"),
+            ({"listenerName": "EXTERNAL"}, "is reserved"),
         ]
         for values, complaint in cases:
             self.assertIn(complaint, helm("template", "klamm", values=values).stderr)

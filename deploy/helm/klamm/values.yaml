@@ -59,6 +59,8 @@ externalAccess:
   # The ports of node 0 with NodePort. Each further node has the next ones.
   firstNodePort: 30092
   firstRegistryNodePort: 31081
+  # With Local, a node sees the addresses of its clients, and only the machine of its pod accepts them.
+  externalTrafficPolicy: Cluster
   # Annotations of the Services; {id} stands for the id of the node.
   annotations: {}
   loadBalancerSourceRanges: []

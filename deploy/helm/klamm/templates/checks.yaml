@@ -9,6 +9,9 @@
 {{- if not (regexMatch "^[a-z]([-a-z0-9]{0,38}[a-z0-9])?$" $name) }}
 {{- fail (printf "%s is no name for Services: set fullnameOverride to at most 40 small letters, digits and -" $name) }}
 {{- end }}
+{{- if has .Values.listenerName (list "CONTROLLER" "EXTERNAL" "REGISTRY") }}
+{{- fail (printf "listenerName=%s is reserved for another listener: choose another name" .Values.listenerName) }}
+{{- end }}
 {{- if eq $count 2 }}
 {{- fail "replicaCount must be 1, or 3 and more: two controllers would not survive the loss of one" }}
 {{- end }}
@@ -49,6 +52,11 @@
 {{- end }}
 {{- if and $access.hosts (lt (len $access.hosts) $count) }}
 {{- fail (printf "externalAccess.hosts needs a host for each of the %d nodes" $count) }}
+{{- end }}
+{{- $ports := list $access.firstNodePort $access.firstRegistryNodePort }}
+{{- $distance := sub (max (first $ports) (last $ports)) (min (first $ports) (last $ports)) }}
+{{- if and (eq $access.type "NodePort") .Values.registry.enabled (lt (int $distance) $count) }}
+{{- fail (printf "externalAccess.firstNodePort and firstRegistryNodePort must be at least %d apart" $count) }}
 {{- end }}
 {{- if and (eq $access.type "LoadBalancer") (gt $count 1) }}
 {{- if or (and $access.host (not (contains "{id}" $access.host))) (ne (len $access.hosts) (len (uniq $access.hosts))) }}

@@ -15,6 +15,7 @@ metadata:
   {{- end }}
 spec:
   type: {{ $access.type }}
+  externalTrafficPolicy: {{ $access.externalTrafficPolicy }}
   # A node can lead partitions before Kubernetes has seen that it is ready.
   publishNotReadyAddresses: true
   selector: {statefulset.kubernetes.io/pod-name: {{ $name }}-{{ $id }}}
