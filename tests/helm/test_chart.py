@@ -217,13 +217,16 @@ def status(states: list[str]) -> str:
 
 
 class Jobs(unittest.TestCase):
-    def scale(self, present: int | None, wanted: int, states: list[str] | None, removal: int = 0) -> Outcome:
+    def scale(
+        self, present: int | None, wanted: int, states: list[str] | None, removal: int = 0, pods: int = 0
+    ) -> Outcome:
         """Runs the job of the new release beside the ConfigMap of the old one. Without states, no node answers."""
         answer = f"echo {status(states)}" if states else "exit 3"
         klamm = f"case $2 in status) {answer};; remove) exit {removal};; esac"
         job = release(wanted)["Job/klamm-scale"]
         self.assertEqual(job["metadata"]["annotations"]["helm.sh/hook"], "pre-install,pre-upgrade,pre-rollback")
         hosts = ["klamm"] * bool(states) + [f"klamm-{id}.klamm-nodes" for id in range(len(states or []))]
+        hosts = hosts[: 1 + pods] if pods else hosts
         network = f"[[ ' {' '.join(hosts)} ' == *\" $host \"* ]]"
         return Pod(job, release(present) if present else {}, secrets(), network=network).run(klamm)
 
@@ -249,12 +252,18 @@ class Jobs(unittest.TestCase):
         for outcome, reason in [
             (self.scale(5, 3, None), "the cluster does not answer"),
             (self.scale(5, 3, ["up"] * 5, removal=1), "the nodes 3 4 cannot leave"),
+            (self.scale(3, 3, ["up"] * 4, removal=1), "the nodes 3 cannot leave"),
             (self.scale(3, 1, None), "between one controller and three"),
             (self.scale(1, 3, ["up"]), "between one controller and three"),
             (self.scale(None, 1, ["up"] * 3), "between one controller and three"),
         ]:
             self.assertEqual(outcome.code, 1)
             self.assertIn(reason, outcome.output)
+
+    def test_a_node_that_has_no_pod_and_cannot_leave_blocks_no_upgrade(self) -> None:
+        outcome = self.scale(3, 3, ["up"] * 3 + ["down"], removal=1, pods=3)
+        self.assertEqual(outcome.code, 0, outcome.output)
+        self.assertIn("the nodes 3 have no pod", outcome.output)
 
     def test_topics_are_created_or_brought_up_to_their_values(self) -> None:
         objects = parse(everything())

@@ -9,6 +9,11 @@ listens() {
   timeout 5 bash -c ': < "/dev/tcp/$0/9092"' "$1" 2> /dev/null
 }
 
+# An upgrade that keeps all pods must pass, since it may be the one that repairs the cluster.
+takes_a_pod_away() {
+  ((present > REPLICAS)) || listens "$NAME-$REPLICAS.$NAME-nodes"
+}
+
 refuse_another_quorum() {
   if (( ($1 == 1) != (REPLICAS == 1) )); then
     refuse "a cluster cannot change between one controller and three; install another, and mirror this one into it"
@@ -26,8 +31,7 @@ if ((present > 0)) || listens "$NAME"; then
   status=$(klamm node status --json) || status=
 fi
 if [[ -z $status ]]; then
-  # An upgrade that keeps all pods must pass, since it may be the one that repairs the cluster.
-  if ((present > REPLICAS)) || listens "$NAME-$REPLICAS.$NAME-nodes"; then
+  if takes_a_pod_away; then
     refuse "the cluster does not answer, so no node can leave; change other values in an upgrade of their own"
   fi
   echo "no cluster answers, and no node has to leave"
@@ -60,7 +64,10 @@ refuse_another_quorum "$voters"
 for id in "${staying[@]}"; do
   klamm node cancel "$id"
 done
-if ((${#leaving[@]} > 0)); then
-  klamm node remove "${leaving[@]}" --yes || refuse "the nodes ${leaving[*]} cannot leave, for the reason above"
+if ((${#leaving[@]} > 0)) && ! klamm node remove "${leaving[@]}" --yes; then
+  if takes_a_pod_away; then
+    refuse "the nodes ${leaving[*]} cannot leave, for the reason above"
+  fi
+  echo "the nodes ${leaving[*]} have no pod, and cannot leave for the reason above; this upgrade changes nothing for them"
 fi
 echo "the cluster is ready for $REPLICAS pods"
