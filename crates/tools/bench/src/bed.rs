@@ -65,6 +65,7 @@ pub(crate) struct Bed {
     pub(crate) store: IfChosen<TestStore>,
     secured: Option<SecuredListener>,
     pub(crate) nodes: u16,
+    data_disks: Vec<PathBuf>,
     paused: Vec<System>,
 }
 
@@ -125,6 +126,7 @@ impl Bed {
             store: IfChosen(store),
             secured,
             nodes,
+            data_disks: spec.data_disks.to_vec(),
             paused: Vec::new(),
         })
     }
@@ -197,6 +199,11 @@ impl Bed {
     /// A directory on the file system on which the contenders keep their data.
     pub(crate) fn scratch(&self) -> &Path {
         self.klamm.path()
+    }
+
+    /// A directory on the disk that the contenders' node with this index has, counted from 0.
+    pub(crate) fn disk_of(&self, index: usize) -> &Path {
+        self.data_disks.iter().cycle().nth(index).map_or(self.scratch(), PathBuf::as_path)
     }
 }
 

@@ -25,9 +25,9 @@ use crate::report::Report;
 
 /// Enough for every benchmark. The image file is sparse.
 const SIZE: u64 = 16 << 30;
-/// By default, ext4 flushes the device before and after a commit. With these options it flushes once, so that every `fdatasync`
-/// takes the same time, whether the file has grown or not. Nothing is written in the background to a new file system.
-const EXT4_OPTIONS: &str = "loop,data=writeback,journal_async_commit,noinit_itable";
+/// The defaults of ext4, as users have them: an `fdatasync` flushes the device twice if the file has grown, and otherwise
+/// once. Only the background writes to a new file system are turned off.
+const EXT4_OPTIONS: &str = "loop,noinit_itable";
 /// The root of the FUSE mount is a regular file, and the connection is the standard input of `mount`.
 const FUSE_OPTIONS: &str = "fd=0,rootmode=100000,user_id=0,group_id=0";
 const REMOVAL_TIME_MAX: Duration = Duration::from_secs(60);

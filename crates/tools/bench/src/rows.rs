@@ -139,7 +139,6 @@ const ROWS: &[Row] = &[
         "three replicas, with and without the check of schema ids; Klamm only",
         Work::Validation,
     ),
-    replicated("replicated-synced", "three replicas, all on disk", Work::Produce(&produce::SYNCED)),
     replicated("replicated-latency", "three replicas, latency of single records", Work::Latency),
     // This row is the last of its clusters, because it leaves a broker of each dead.
     replicated("replicated-partitions", "1,000 and 10,000 partitions of three replicas", Work::Partitions),

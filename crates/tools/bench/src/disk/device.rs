@@ -42,7 +42,7 @@ pub(crate) struct Limits {
     /// Keep all data on a disk that transfers this many MB per second
     #[arg(long, value_name = "MB_PER_S", value_parser = clap::value_parser!(u32).range(1..))]
     disk_rate: Option<u32>,
-    /// Keep all data on a disk whose sync takes this many milliseconds
+    /// Keep all data on a disk that takes this many milliseconds to flush its cache
     #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u32).range(1..=1000))]
     disk_sync: Option<u32>,
 }

@@ -23,27 +23,31 @@ pub(super) const CACHED: Entry = Entry { name: "bare, no sync", topic: &[], ..SE
 /// A leader and its followers, which end with their client.
 pub(super) struct Chain {
     /// The leader is the last.
-    nodes: Vec<(String, Child)>,
-    /// Each node has a directory here, named by its port.
-    home: PathBuf,
+    nodes: Vec<Node>,
+}
+
+struct Node {
+    port: String,
+    directory: PathBuf,
+    process: Child,
 }
 
 impl Chain {
     pub(super) fn start(run: &Run<'_>, entry: &Entry, partitions: i32) -> anyhow::Result<Self> {
         let count = usize::try_from(entry.replicas)?;
-        let home = run.bed.scratch().to_owned();
-        let mut nodes: Vec<(String, Child)> = Vec::new();
+        let mut nodes: Vec<Node> = Vec::new();
         for port in ports::free(count)?.iter().map(u16::to_string) {
             let is_relay = count > 1 && nodes.len() + 1 == count;
             let mut arguments = vec![if is_relay { "relay" } else { "sink" }, &port];
-            arguments.extend(nodes.iter().filter(|_| is_relay).map(|(port, _)| port.as_str()));
+            arguments.extend(nodes.iter().filter(|_| is_relay).map(|node| node.port.as_str()));
             arguments.extend(entry.topic.iter().flat_map(|(name, value)| [*name, *value]));
-            let mut command = this_program(&arguments, Some(&home.join(&port)))?;
-            let node = command.args(["--partitions", &partitions.to_string()]).spawn()?;
+            let directory = run.bed.disk_of(nodes.len()).join(format!("bare-{port}"));
+            let mut command = this_program(&arguments, Some(&directory))?;
+            let process = command.args(["--partitions", &partitions.to_string()]).spawn()?;
             wait_listening(&port)?;
-            nodes.push((port, node));
+            nodes.push(Node { port, directory, process });
         }
-        Ok(Self { nodes, home })
+        Ok(Self { nodes })
     }
 
     /// Runs the bare client `verb` against the leader, with the size of records and its other arguments.
@@ -54,15 +58,15 @@ impl Chain {
         arguments: &[u64],
         read: impl FnOnce(&str) -> anyhow::Result<Found>,
     ) -> anyhow::Result<Sample> {
-        let (leader, _) = self.nodes.last().context("no bare node")?;
+        let leader = &self.nodes.last().context("no bare node")?.port;
         let mut command = this_program(&[verb, leader, &record_size.to_string()], None)?;
         command.args(arguments.iter().map(u64::to_string));
-        let pids: Vec<u32> = self.nodes.iter().map(|(_, node)| node.id()).collect();
+        let pids: Vec<u32> = self.nodes.iter().map(|node| node.process.id()).collect();
         let sample = measured(&mut command, &pids, record_size, read);
-        for (port, mut node) in self.nodes.into_iter().rev() {
-            let status = node.wait()?;
+        for mut node in self.nodes.into_iter().rev() {
+            let status = node.process.wait()?;
             ensure!(status.success(), "a bare node: {status}");
-            fs::remove_dir_all(self.home.join(port))?;
+            fs::remove_dir_all(node.directory)?;
         }
         sample
     }

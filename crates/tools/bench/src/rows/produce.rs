@@ -66,7 +66,7 @@ pub(super) const LARGE: [Case; 1] = [Case {
     load: MIB_BATCH,
     kafka_share: 1.0,
     partitions: 1,
-    entries: &[KLAMM, KLAMM_CACHED, KAFKA, floor::SEGMENTS, floor::CACHED, KLAMM_ALONE],
+    entries: &[KLAMM, KLAMM_CACHED, KAFKA, KAFKA_SYNCED, floor::SEGMENTS, floor::CACHED, KLAMM_ALONE],
     tools: OTHER_TOOLS,
 }];
 
@@ -75,7 +75,7 @@ pub(super) const SMALL: [Case; 1] = [Case {
     load: KIB_BATCH,
     kafka_share: 0.4,
     partitions: 1,
-    entries: &[KLAMM, KLAMM_CACHED, KAFKA, floor::SEGMENTS, floor::JOURNAL, floor::CACHED, KLAMM_ALONE],
+    entries: &[KLAMM, KLAMM_CACHED, KAFKA, KAFKA_SYNCED, floor::SEGMENTS, floor::JOURNAL, floor::CACHED, KLAMM_ALONE],
     tools: OTHER_TOOLS,
 }];
 
@@ -84,7 +84,7 @@ pub(super) const MANY: [Case; 1] = [Case {
     load: Produce { records: 300_000, ..KIB_BATCH },
     kafka_share: 0.4,
     partitions: 64,
-    entries: &[KLAMM, KLAMM_CACHED, KAFKA, floor::SEGMENTS, floor::JOURNAL, floor::ONE_FILE, floor::CACHED],
+    entries: &[KLAMM, KLAMM_CACHED, KAFKA, KAFKA_SYNCED, floor::SEGMENTS, floor::JOURNAL, floor::ONE_FILE, floor::CACHED],
     tools: OTHER_TOOLS,
 }];
 
@@ -94,7 +94,7 @@ pub(super) const SINGLE: [Case; 2] = [
         load: RECORD,
         kafka_share: 0.3,
         partitions: 1,
-        entries: &[KLAMM, KLAMM_CACHED, KAFKA, floor::SEGMENTS, floor::JOURNAL, floor::CACHED],
+        entries: &[KLAMM, KLAMM_CACHED, KAFKA, KAFKA_SYNCED, floor::SEGMENTS, floor::JOURNAL, floor::CACHED],
         tools: OTHER_TOOLS,
     },
     Case {
@@ -102,34 +102,7 @@ pub(super) const SINGLE: [Case; 2] = [
         load: Produce { records: 80_000, in_flight: 1, connections: 64, ..RECORD },
         kafka_share: 0.5,
         partitions: 1,
-        entries: &[KLAMM, KLAMM_CACHED, KAFKA],
-        tools: &[],
-    },
-];
-
-pub(super) const SYNCED: [Case; 3] = [
-    Case {
-        what: "acks=all, on disk before the acknowledgement; one partition, batches of 16 KiB, 5 in flight",
-        load: Produce { records: 60_000, ..KIB_BATCH },
-        kafka_share: 0.4,
-        partitions: 1,
-        entries: &[KLAMM, KAFKA_SYNCED, KAFKA],
-        tools: &[],
-    },
-    Case {
-        what: "the same with 64 partitions, 5 in flight to each",
-        load: Produce { records: 150_000, ..KIB_BATCH },
-        kafka_share: 0.3,
-        partitions: 64,
-        entries: &[KLAMM, KAFKA_SYNCED, KAFKA],
-        tools: &[],
-    },
-    Case {
-        what: "the same with one partition and batches of 1,000,000 bytes",
-        load: MIB_BATCH,
-        kafka_share: 0.6,
-        partitions: 1,
-        entries: &[KLAMM, KAFKA_SYNCED, KAFKA],
+        entries: &[KLAMM, KLAMM_CACHED, KAFKA, KAFKA_SYNCED],
         tools: &[],
     },
 ];
