@@ -75,7 +75,16 @@ pub(super) const SMALL: [Case; 1] = [Case {
     load: KIB_BATCH,
     kafka_share: 0.4,
     partitions: 1,
-    entries: &[KLAMM, KLAMM_CACHED, KAFKA, KAFKA_SYNCED, floor::SEGMENTS, floor::JOURNAL, floor::CACHED, KLAMM_ALONE],
+    entries: &[
+        KLAMM,
+        KLAMM_CACHED,
+        KAFKA,
+        KAFKA_SYNCED,
+        floor::SEGMENTS,
+        floor::JOURNAL,
+        floor::CACHED,
+        KLAMM_ALONE,
+    ],
     tools: OTHER_TOOLS,
 }];
 
@@ -84,7 +93,16 @@ pub(super) const MANY: [Case; 1] = [Case {
     load: Produce { records: 300_000, ..KIB_BATCH },
     kafka_share: 0.4,
     partitions: 64,
-    entries: &[KLAMM, KLAMM_CACHED, KAFKA, KAFKA_SYNCED, floor::SEGMENTS, floor::JOURNAL, floor::ONE_FILE, floor::CACHED],
+    entries: &[
+        KLAMM,
+        KLAMM_CACHED,
+        KAFKA,
+        KAFKA_SYNCED,
+        floor::SEGMENTS,
+        floor::JOURNAL,
+        floor::ONE_FILE,
+        floor::CACHED,
+    ],
     tools: OTHER_TOOLS,
 }];
 
