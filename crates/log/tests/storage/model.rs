@@ -7,7 +7,7 @@ use proptest::prelude::*;
 
 use crate::node::Node;
 use crate::oracle;
-use crate::plain_log::{PlainBatch, PlainLog, producers_of};
+use crate::plain_log::{PlainBatch, PlainLog, PlainProducer, producers_of};
 use crate::workload::{Run, Step, random_step, small_segments};
 
 const READS_PER_STEP: usize = 4;
@@ -21,30 +21,73 @@ proptest! {
 
     #[test]
     fn a_log_reads_as_the_model_does(steps in prop::collection::vec(any_step(), 1..80), seed: u64) {
-        let fs = MemoryFs::new();
-        let mut run = Run::start_empty(&fs, seed);
-        let mut random = SplitMix64::new(seed);
-        // After loading a snapshot of a later offset, a transaction whose marker is above the high watermark cannot
-        // be distinguished from a decided one, since Kafka's snapshots contain only open transactions.
-        let mut from_snapshot = false;
-        for step in steps {
-            run.step(step);
-            from_snapshot |= matches!(step, Step::Reopen | Step::Truncate { .. });
-            for _ in 0..READS_PER_STEP {
-                read_somewhere(&run, &mut random);
-            }
-            let (reported, stable) = (run.log().last_stable_offset().0, last_stable(&run));
-            prop_assert!(from_snapshot || reported <= stable, "last stable offset {reported} is past {stable}");
-        }
-        let timeline = run.timeline();
-        let expected = timeline.last_expectation().unwrap();
-        oracle::check_contents(run.log(), &expected).unwrap();
-        // The same log, opened by another process after this one was killed.
-        let killed = fs.crash_point().process_kill();
-        let node = Node::open(&killed, small_segments(), Timestamp(2_000_000)).unwrap();
-        let found = oracle::check(node.log(), node.report(), &expected).unwrap();
-        prop_assert_eq!(found.log.end, run.promise().log.end, "a killed process loses nothing");
+        compare_with_model(&steps, seed);
     }
+}
+
+/// Compaction removes a producer's second batch and keeps its first. The truncation then leaves only four newer ones.
+#[test]
+fn a_replay_may_remember_a_batch_from_before_one_that_compaction_removed() {
+    let append =
+        |records, value_len, producer| Step::Append { records, value_len, producer, transactional: false };
+    let follow = |batches, epoch_step| Step::Follow { batches, gap: 0, epoch_step };
+    let end = |commit| Step::EndTransaction { producer: 1, commit };
+    let steps = [
+        append(1, 232, Some(2)),
+        Step::Append { records: 4, value_len: 210, producer: Some(1), transactional: true },
+        follow(1, 1),
+        append(3, 219, Some(2)),
+        end(false),
+        append(4, 357, None),
+        append(3, 126, None),
+        append(4, 33, Some(2)),
+        follow(3, 1),
+        end(false),
+        end(false),
+        append(4, 176, None),
+        append(2, 224, Some(2)),
+        append(1, 366, Some(2)),
+        append(2, 252, Some(2)),
+        Step::Compact,
+        follow(4, 0),
+        end(true),
+        append(3, 301, None),
+        Step::AdvanceHighWatermark,
+        append(2, 159, Some(2)),
+        Step::Compact,
+        Step::Truncate { batches: 2, inside: false },
+    ];
+    let run = compare_with_model(&steps, 14_310_388_388_122_109_889);
+    let producers = run.log().producers();
+    let (_, entry) = producers.iter().find(|(id, _)| id.0 == 2).unwrap();
+    assert_eq!(PlainProducer::of(entry).batches, [(0, 0), (7, 20), (9, 37), (10, 38), (12, 40)]);
+}
+
+fn compare_with_model(steps: &[Step], seed: u64) -> Run {
+    let fs = MemoryFs::new();
+    let mut run = Run::start_empty(&fs, seed);
+    let mut random = SplitMix64::new(seed);
+    // After loading a snapshot of a later offset, a transaction whose marker is above the high watermark cannot
+    // be distinguished from a decided one, since Kafka's snapshots contain only open transactions.
+    let mut from_snapshot = false;
+    for &step in steps {
+        run.step(step);
+        from_snapshot |= matches!(step, Step::Reopen | Step::Truncate { .. });
+        for _ in 0..READS_PER_STEP {
+            read_somewhere(&run, &mut random);
+        }
+        let (reported, stable) = (run.log().last_stable_offset().0, last_stable(&run));
+        assert!(from_snapshot || reported <= stable, "last stable offset {reported} is past {stable}");
+    }
+    let timeline = run.timeline();
+    let expected = timeline.last_expectation().unwrap();
+    oracle::check_contents(run.log(), &expected).unwrap();
+    // The same log, opened by another process after this one was killed.
+    let killed = fs.crash_point().process_kill();
+    let node = Node::open(&killed, small_segments(), Timestamp(2_000_000)).unwrap();
+    let found = oracle::check(node.log(), node.report(), &expected).unwrap();
+    assert_eq!(found.log.end, run.promise().log.end, "a killed process loses nothing");
+    run
 }
 
 /// Reads from a random offset, with a random limit, and compares with the model.

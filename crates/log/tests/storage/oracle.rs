@@ -164,7 +164,7 @@ fn check_producers(log: &Log, plain: &PlainLog) -> Result<(), Broken> {
     let end = log.log_end_offset().0;
     let found: BTreeMap<_, _> =
         log.producers().iter().map(|(id, entry)| (id.0, PlainProducer::of(entry))).collect();
-    let whole = producers_of(plain.between(i64::MIN, end));
+    let whole = history_of_producers(plain, end, &found);
     // Records below a requested log start may be missing, even if a crash undid the request.
     let mut left = producers_of(plain.between(plain.start, end));
     for producer in left.values_mut() {
@@ -183,6 +183,27 @@ fn check_producers(log: &Log, plain: &PlainLog) -> Result<(), Broken> {
     let bound = open.unwrap_or(i64::MAX).min(log.high_watermark().0).max(log.log_start_offset().0);
     ensure!(stable <= bound, "last stable offset {stable} is past {bound}");
     Ok(())
+}
+
+/// The producers of the whole history up to `end`. Compaction may have removed an unrepeatable batch, and a replay
+/// then remembers an older one in its place. So only those unrepeatable batches count that are in `found`.
+fn history_of_producers(
+    plain: &PlainLog,
+    end: i64,
+    found: &BTreeMap<i64, PlainProducer>,
+) -> BTreeMap<i64, PlainProducer> {
+    let history = plain.between(i64::MIN, end);
+    let is_found = |last: i64| found.values().flat_map(|producer| &producer.batches).any(|b| b.1 == last);
+    let counts = |batch: &&PlainBatch| {
+        let last = batch.next - 1;
+        batch.view().attributes().is_control() || !plain.unrepeatable.contains(&last) || is_found(last)
+    };
+    let mut replayed = producers_of(&history.iter().filter(counts).cloned().collect::<Vec<_>>());
+    let mut whole = producers_of(history);
+    for (id, producer) in &mut whole {
+        producer.batches = replayed.remove(id).map(|replayed| replayed.batches).unwrap_or_default();
+    }
+    whole
 }
 
 /// Whether a producer's state is that of its batches from somewhere between the history's start and the log start on:
