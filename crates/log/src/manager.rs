@@ -62,7 +62,7 @@ pub struct ManagerOptions {
     pub cluster_id: String,
     /// How many files may be open.
     pub open_files_max: usize,
-    /// `num.recovery.threads.per.data.dir`: how many logs of a directory are opened at once.
+    /// `num.recovery.threads.per.data.dir`: how many logs of a directory are opened at once, at least.
     pub recovery_threads_per_dir: usize,
     /// How many logs of a directory are flushed at once.
     pub flush_threads_per_dir: usize,

@@ -136,9 +136,11 @@ impl LogManager {
             queue.request(log);
         }
         let bytes = log.bytes_since_checkpoint();
+        // A recovered log has no new bytes, but the next crash would recover it again.
+        let is_changed = bytes > 0 || log.recovery_point() < log.log_end_offset();
         if log.is_idle(now, self.options.idle_after_ms) {
             queue.request_chore(log, Task::Release);
-        } else if bytes >= self.options.checkpoint_bytes_max || (all && bytes > 0) {
+        } else if bytes >= self.options.checkpoint_bytes_max || (all && is_changed) {
             queue.request_chore(log, Task::Checkpoint);
         }
     }

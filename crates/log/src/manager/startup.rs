@@ -49,6 +49,10 @@ pub struct DirStart {
 /// checkpoints have one writer.
 pub const METADATA_DIR: &str = "metadata";
 
+/// A directory with many logs is opened by a thread for each so many of them, and at most by as many as flush it.
+/// Such logs are small, so their recovery mostly waits for syncs, which the file system commits together.
+const LOGS_PER_THREAD: usize = 100;
+
 /// The content of a directory.
 #[derive(Debug)]
 pub struct DirContent {
@@ -234,8 +238,9 @@ impl LogManager {
         let mut logs = BTreeMap::new();
         let mut unopened = BTreeSet::new();
         let mut starts = Vec::with_capacity(partitions.len());
-        let items = partitions.into_iter().collect();
-        for (partition, opened) in in_parallel(items, self.options.recovery_threads_per_dir, open) {
+        let threads = (partitions.len() / LOGS_PER_THREAD).min(self.options.flush_threads_per_dir);
+        let threads = threads.max(self.options.recovery_threads_per_dir);
+        for (partition, opened) in in_parallel(partitions.into_iter().collect(), threads, open) {
             let result = opened.map(|(log, report)| {
                 logs.insert(partition.clone(), log);
                 report

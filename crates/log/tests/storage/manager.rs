@@ -100,6 +100,23 @@ fn an_orderly_shutdown_leaves_its_mark_and_nothing_to_recover() {
     assert!(report.dirs.iter().all(|dir| dir.result.as_ref().unwrap().clean_shutdown.is_none()));
 }
 
+/// Only one file may be open, so the log does not count as idle, which would also give it a checkpoint.
+#[test]
+fn a_recovered_log_gets_a_checkpoint_without_a_new_append() {
+    let fs = MemoryFs::new();
+    let (manager, _) = open(&fs, &["/a"]);
+    for number in 0..300 {
+        append(&create(&manager, number)).unwrap();
+    }
+    drop(manager);
+    let options = ManagerOptions { open_files_max: 1, ..options(&["/a"]) };
+    let (manager, _) = open_with(Arc::new(fs), options).unwrap();
+    let logs = manager.logs();
+    assert_eq!(logs.iter().filter(|log| log.recovery_point() < log.log_end_offset()).count(), 300);
+    manager.tick(NOW.plus_millis(60_000)).unwrap();
+    eventually(|| logs.iter().all(|log| log.recovery_point() == Offset(1)));
+}
+
 #[test]
 fn foreign_and_locked_directories_are_refused() {
     let fs = MemoryFs::new();
