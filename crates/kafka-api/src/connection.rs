@@ -13,6 +13,7 @@
 
 pub(crate) mod deadlines;
 pub(crate) mod file_payload;
+mod full_window;
 pub(crate) mod request_reader;
 pub(crate) mod response_writer;
 pub(crate) mod transport;
@@ -31,13 +32,14 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::connection::deadlines::{ProgressWindow, Timer};
+use crate::connection::full_window::FullWindow;
 use crate::connection::request_reader::{Frame, ReadOutcome, RequestReader};
 use crate::connection::response_writer::ResponseWriter;
 use crate::connection::transport::Transport;
 use crate::dispatch::context::Peer;
 use crate::dispatch::responder::{EncodeResult, EncodedResponseFuture};
 use crate::dispatch::table::{BoxFuture, Dispatched, ServedVersion};
-use crate::dispatch::{decode_bytes_of, dispatch};
+use crate::dispatch::{decode_bytes_of, dispatch, key_of};
 use crate::errors::{CloseCause, RequestError};
 use crate::login::limits::LoginTracker;
 use crate::server::config::as_u64;
@@ -132,6 +134,7 @@ pub(crate) struct Connection {
     read_state: ReadState,
     responses: FuturesOrdered<QueuedResponse>,
     writer: ResponseWriter,
+    window: FullWindow,
     /// Bytes of responses that are ready but not sent, including those that wait for an earlier response.
     ready_bytes: Arc<AtomicUsize>,
     /// Why the connection accepts no more requests, and until when it waits for pending responses.
@@ -163,6 +166,7 @@ impl Connection {
             read_state: ReadState::Bytes,
             responses: FuturesOrdered::new(),
             writer: ResponseWriter::default(),
+            window: FullWindow::default(),
             ready_bytes: Arc::default(),
             closing: None,
             has_answered: false,
@@ -191,13 +195,14 @@ impl Connection {
             }
             let (may_write, is_read_pending) = (self.may_write(), self.is_read_pending());
             let is_open = self.closing.is_none();
+            let may_send = self.may_send();
             let stop = tokio::select! {
                 biased;
                 () = &mut cancelled, if is_open => match self.server.rejects_all() {
                     true => Err(CloseCause::Isolated),
                     false => self.close(CloseCause::Shutdown),
                 },
-                writable = self.socket.writable(), if self.writer.is_ready() || self.socket.has_unsent() => {
+                writable = self.socket.writable(), if may_send => {
                     writable.map_err(CloseCause::from).and_then(|()| self.write())
                 }
                 loaded = self.writer.loaded(), if self.writer.is_loading() => {
@@ -234,6 +239,10 @@ impl Connection {
     /// Whether ready responses may be passed to the writer: not while it holds too many unread bytes.
     fn may_write(&self) -> bool {
         !self.responses.is_empty() && self.writer.len() < self.server.config.responses_queued_bytes_max
+    }
+
+    fn may_send(&self) -> bool {
+        self.window.held_until().is_none() && (self.writer.is_ready() || self.socket.has_unsent())
     }
 
     /// Whether bytes of responses wait for the client.
@@ -322,6 +331,7 @@ impl Connection {
         if self.server.rejects(&frame.bytes) {
             return Err(CloseCause::Isolated);
         }
+        self.window.on_request(key_of(&frame.bytes), frame.bytes.len());
         let Dispatched { accepted, response, served } =
             dispatch(&self.server.table, &self.peer, frame, decoded)?;
         self.server.metrics.request_received();
@@ -393,7 +403,9 @@ impl Connection {
     /// Passes the response, and those after it that are ready, to the writer, and sends what the socket accepts.
     fn on_response(&mut self, response: (Option<Served>, EncodeResult)) -> Result<(), CloseCause> {
         let mut next = Some(response);
+        let now = Instant::now();
         while let Some((served, response)) = next {
+            self.window.on_response(now, served.as_ref().map_or(Duration::ZERO, |served| served.duration));
             if let Ok(response) = &response {
                 let errors = response.as_ref().map_or(&[][..], |response| response.encoded.errors());
                 self.server.request_counts.count(served, errors);
@@ -412,8 +424,8 @@ impl Connection {
             next = if self.may_write() { self.responses.next().now_or_never().flatten() } else { None };
         }
         self.maybe_mute();
-        self.last_active = Instant::now();
-        self.write()
+        self.last_active = now;
+        if self.window.held_until().is_some() { Ok(()) } else { self.write() }
     }
 
     fn write(&mut self) -> Result<(), CloseCause> {
@@ -471,6 +483,7 @@ impl Connection {
             self.response_window.as_ref().map(ProgressWindow::ends),
             self.closing.as_ref().map(|(_, end)| *end),
             self.muted_until,
+            self.window.held_until(),
             self.login_deadline,
             self.idle_end(),
             self.buffer_end(),
@@ -498,6 +511,9 @@ impl Connection {
         if is_over(self.muted_until) {
             self.muted_until = None;
             self.last_active = now;
+        }
+        if is_over(self.window.held_until()) {
+            self.window.release();
         }
         if is_over(self.idle_end()) {
             return Err(CloseCause::Idle);

@@ -8,6 +8,7 @@
 //! sync. Small flushes may use it instead ([`group_flush`](crate::flush::group_flush)) if they have no such
 //! other work, or only leader epochs, which they leave to a later flush.
 
+mod burst;
 pub(crate) mod flusher;
 pub(crate) mod group_flush;
 pub(crate) mod journal;
@@ -170,7 +171,7 @@ impl LogFlusher<'_> {
         }
         let tail = self.flush.tail.lock().filter(|tail| tail.base_offset == active.base_offset())?;
         let is_small = size.checked_sub(tail.flushed_bytes)? <= limits.flush_bytes_max
-            && size - tail.synced_bytes <= limits.unsynced_bytes_max;
+            && size / limits.unsynced_bytes_max == tail.synced_bytes / limits.unsynced_bytes_max;
         is_small.then_some((active, tail.flushed_bytes, FlushedTail { flushed_bytes: size, ..tail }))
     }
 

@@ -22,6 +22,22 @@ fn answers_leave_in_the_order_of_requests_whenever_they_are_ready() {
 }
 
 #[test]
+fn a_response_that_is_held_for_a_full_window_leaves_although_the_others_never_come() {
+    let test = TestServer::start(config());
+    let mut client = test.connect();
+    client.send(&["a", "b", "b", "b", "b"].map(|gate| produce(-1, Some(gate), 100)).concat());
+    eventually("all handlers were entered", || test.stage.entered().len() == 5);
+    // Only the response to a request that took this long is held.
+    std::thread::sleep(std::time::Duration::from_millis(3));
+    test.stage.open("a");
+    assert!(client.frame().is_some());
+    test.stage.open("b");
+    assert!((0..4).all(|_| client.frame().is_some()));
+    drop(client);
+    test.assert_nothing_left();
+}
+
+#[test]
 fn the_next_request_waits_until_the_order_of_the_last_is_fixed() {
     let test = TestServer::start(config());
     let mut client = test.connect();

@@ -19,6 +19,7 @@ use klamm_types::DurationCounts;
 use parking_lot::{Condvar, MutexGuard};
 
 use crate::disk::log_dir::{FailOnPanic, LogDir};
+use crate::flush::burst::{Burst, Expected};
 use crate::flush::group_flush::{GroupFlush, LeftOver};
 use crate::flush::journal::Journal;
 use crate::flush::queues::{Queues, State, Task};
@@ -28,6 +29,10 @@ use crate::log::Log;
 /// single small batches took a quarter of the CPU time. Only appends that do not wait for the disk are
 /// deferred, so consumers see them this much later.
 const SOON: Duration = Duration::from_millis(2);
+
+/// How often a flush that waits for the rest of a burst counts the batches. An append to a log that is queued already
+/// wakes no thread.
+const BURST_CHECK_INTERVAL: Duration = Duration::from_micros(30);
 
 /// The threads that flush the logs of one directory.
 #[derive(Debug)]
@@ -185,9 +190,11 @@ impl FlushQueue {
     /// flushes them together.
     fn run_journal(&self, journal: &Arc<Journal>) {
         let mut group = GroupFlush::new(Arc::clone(journal));
-        while let Some(mut logs) = self.next_small_flushes() {
-            logs.iter().for_each(|log| log.flush.start_requested());
-            let flushed = self.measured(|| succeeds(journal.dir(), || group.flush(&logs)));
+        let mut burst = Burst::default();
+        while let Some(mut logs) = self.next_small_flushes(&mut burst) {
+            let batches = logs.iter().map(|log| log.flush.start_requested()).sum();
+            let (flushed, duration) = self.measured(|| succeeds(journal.dir(), || group.flush(&logs)));
+            burst.on_flushed(batches, duration);
             let left_over = flushed.unwrap_or_else(|| {
                 // The directory's listener reports the error.
                 logs.iter().for_each(|log| log.wake_flush_waiters());
@@ -211,12 +218,27 @@ impl FlushQueue {
     }
 
     /// All waiting small flushes; `None` when there are none left and the flusher stops.
-    fn next_small_flushes(&self) -> Option<Vec<Arc<Log>>> {
+    fn next_small_flushes(&self, burst: &mut Burst) -> Option<Vec<Arc<Log>>> {
         let mut state = self.lock();
         let idle = |state: &mut State<Log>| state.small_flushes.is_empty() && !state.journal_stopping;
-        self.0.wake_journal.wait_while(&mut state, idle);
+        if idle(&mut state) {
+            self.0.wake_journal.wait_while(&mut state, idle);
+            if let Some(expected) = burst.after_idle_time() {
+                self.wait_for_burst(&mut state, expected);
+            }
+        }
         state.uses_journal = !state.small_flushes.is_empty();
         state.uses_journal.then(|| std::mem::take(&mut state.small_flushes))
+    }
+
+    #[expect(clippy::disallowed_methods, reason = "a pause of the thread")]
+    fn wait_for_burst(&self, state: &mut MutexGuard<'_, State<Log>>, expected: Expected) {
+        let end = Instant::now() + expected.within;
+        let arrived =
+            |state: &State<Log>| state.small_flushes.iter().map(|log| log.flush.new_batches()).sum::<u64>();
+        while arrived(state) < expected.batches && Instant::now() < end {
+            self.0.wake_journal.wait_for(state, BURST_CHECK_INTERVAL);
+        }
     }
 
     /// Passes flushes on to the threads that sync the logs' own files.
@@ -250,7 +272,7 @@ impl FlushQueue {
             let done = match task {
                 Task::Flush => {
                     log.flush.start_requested();
-                    self.measured(|| succeeds(dir, || log.flush()).is_some())
+                    self.measured(|| succeeds(dir, || log.flush()).is_some()).0
                 }
                 Task::Checkpoint => {
                     log.flush.clear_chore_requested();
@@ -271,11 +293,12 @@ impl FlushQueue {
     }
 
     #[expect(clippy::disallowed_methods, reason = "a metric of the disk")]
-    fn measured<T>(&self, work: impl FnOnce() -> T) -> T {
+    fn measured<T>(&self, work: impl FnOnce() -> T) -> (T, Duration) {
         let begun = Instant::now();
         let done = work();
-        self.0.durations.add(begun.elapsed());
-        done
+        let duration = begun.elapsed();
+        self.0.durations.add(duration);
+        (done, duration)
     }
 
     /// The next task; `None` when there is none left and the flusher stops.

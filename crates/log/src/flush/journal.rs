@@ -53,15 +53,16 @@ const SYNC_THREADS: usize = 8;
 pub struct JournalLimits {
     /// The size of the file.
     pub file_bytes_max: u64,
-    /// A larger flush syncs its segment.
+    /// A larger flush syncs its segment. The default has room for five of the clients' default batches.
     pub flush_bytes_max: u64,
-    /// A segment with more unsynced bytes is synced. This keeps the sync short, and a reset too.
+    /// A segment is synced whenever its size passes a multiple of this, which keeps the sync short, and a reset too.
+    /// The replicas of a partition thus sync at the same time, so that a producer waits once and not for each.
     pub unsynced_bytes_max: u64,
 }
 
 impl Default for JournalLimits {
     fn default() -> Self {
-        Self { file_bytes_max: 8 << 20, flush_bytes_max: 64 << 10, unsynced_bytes_max: 512 << 10 }
+        Self { file_bytes_max: 8 << 20, flush_bytes_max: 128 << 10, unsynced_bytes_max: 512 << 10 }
     }
 }
 

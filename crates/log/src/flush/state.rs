@@ -4,7 +4,7 @@
 //! of a directory share (see `flush::journal`).
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU8, AtomicU64, Ordering};
 
 use klamm_types::{LeaderEpoch, LeaderEpochCache, Offset};
 use parking_lot::{Condvar, Mutex, MutexGuard, RwLock};
@@ -95,6 +95,8 @@ pub(crate) struct FlushState {
     stored_epoch: AtomicI32,
     /// [`REQUESTED`] and [`IN_FLUSHER`].
     request: AtomicU8,
+    /// The batches that were appended since a requested flush last began.
+    new_batches: AtomicU64,
     /// A deferred flush was requested and has not been passed on.
     soon: AtomicBool,
     /// A background task was requested and has not started.
@@ -124,6 +126,7 @@ impl FlushState {
             segment_list: Mutex::default(),
             stored_epoch: AtomicI32::default(),
             request: AtomicU8::default(),
+            new_batches: AtomicU64::default(),
             soon: AtomicBool::default(),
             chore_requested: AtomicBool::default(),
             listener: Mutex::default(),
@@ -152,9 +155,19 @@ impl FlushState {
         self.request.fetch_or(REQUESTED | IN_FLUSHER, Ordering::AcqRel) & IN_FLUSHER == 0
     }
 
-    /// Called before a requested flush reads the log end. A later request needs another flush.
-    pub(crate) fn start_requested(&self) {
+    pub(crate) fn on_appended(&self, batches: usize) {
+        self.new_batches.fetch_add(batches as u64, Ordering::Release);
+    }
+
+    pub(crate) fn new_batches(&self) -> u64 {
+        self.new_batches.load(Ordering::Acquire)
+    }
+
+    /// Called before a requested flush reads the log end. A later request needs another flush. Returns the number of
+    /// new batches.
+    pub(crate) fn start_requested(&self) -> u64 {
         self.request.fetch_and(!REQUESTED, Ordering::AcqRel);
+        self.new_batches.swap(0, Ordering::AcqRel)
     }
 
     /// Called after a requested flush. Returns whether the caller must queue the log again, for a request

@@ -32,9 +32,9 @@ const ALARM_AFTER: Duration = Duration::from_secs(3);
 const HOLD_CHECK_INTERVAL: Duration = Duration::from_millis(5);
 /// How often to check whether the stream is still needed.
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(30);
-/// How many responses the leader may send for a partition after each acknowledgement. With two, the next
-/// flush has its records when one ends; more only make the messages smaller.
-const CREDITS: u32 = 2;
+/// How many responses the leader may send for a partition after each acknowledgement. A producer's five
+/// requests in flight may arrive one by one, and the follower should get all of them before it flushes.
+const CREDITS: u32 = 5;
 
 /// The fetches from one leader broker, shared by partitions, the task and the transport.
 #[derive(Debug)]
