@@ -65,8 +65,18 @@ pub struct BrokerActivity {
     pub latencies: Counters,
     /// The upper bound of each bucket, in seconds. The last one is infinite.
     pub latency_bounds: Vec<f64>,
+    /// One entry for each log directory. Older brokers report none.
+    pub flushes: Vec<FlushCounts>,
     /// The size of its replicas of the topics that this round has read.
     pub on_disk: u64,
+}
+
+/// The flushes of a log directory since its broker has started.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct FlushCounts {
+    pub count: u64,
+    /// The sum of their durations.
+    pub micros: u64,
 }
 
 /// Reads a cluster in rounds: [`Self::begin_round`], [`Self::topics`] for each slice of the topics, and
@@ -279,6 +289,11 @@ fn broker_activity(entry: &Entry, on_disk: u64) -> Option<BrokerActivity> {
         latency_bounds.push(bound.parse().ok()?);
         latencies.push(count.parse().ok()?);
     }
+    let flush = |text: &str| {
+        let (count, micros) = text.split_once(':')?;
+        Some(FlushCounts { count: count.parse().ok()?, micros: micros.parse().ok()? })
+    };
+    let flushes = pair_value::<String>(entry, "flushes").unwrap_or_default();
     Some(BrokerActivity {
         traffic: Counters {
             origin,
@@ -286,6 +301,7 @@ fn broker_activity(entry: &Entry, on_disk: u64) -> Option<BrokerActivity> {
         },
         latencies: Counters { origin, values: latencies },
         latency_bounds,
+        flushes: flushes.split(',').filter_map(flush).collect(),
         on_disk,
     })
 }
@@ -333,5 +349,8 @@ mod tests {
             (broker.latencies.values, broker.latency_bounds),
             (vec![900, 3, 0], vec![0.001, f64::INFINITY])
         );
+        assert_eq!(broker.flushes, []);
+        let broker = broker_activity(&entry(&format!("{value} flushes=0:0,2:700")), 0).unwrap();
+        assert_eq!(broker.flushes, [FlushCounts::default(), FlushCounts { count: 2, micros: 700 }]);
     }
 }

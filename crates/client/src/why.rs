@@ -9,12 +9,14 @@ mod effects;
 mod facts;
 mod mirrors;
 mod subject;
+mod syncs;
 
 use std::collections::BTreeSet;
 
 use klamm_types::{BrokerId, Timestamp};
 
 pub use facts::{BrokerFacts, Facts, Missing};
+pub use syncs::SyncBound;
 
 /// The page of the manual that has a section for each code.
 pub const MANUAL_PAGE: &str = "docs/operate/findings.md";

@@ -1,12 +1,13 @@
 //! `klamm why`.
 
 mod group;
+mod syncs;
 mod topic;
 
 use std::io::{self, Write};
 use std::sync::Arc;
 
-use klamm_client::why::{Facts, Finding, MANUAL_PAGE, Severity};
+use klamm_client::why::{Facts, Finding, MANUAL_PAGE, Severity, SyncBound};
 use klamm_client::{Admin, TopicView};
 use klamm_types::{BrokerId, TopicName, TopicPartition};
 use serde::Serialize;
@@ -42,6 +43,26 @@ enum Subject {
     Node(BrokerId),
 }
 
+impl Subject {
+    /// Whether it is `broker`, or has a replica there.
+    fn is_on(&self, broker: BrokerId, topics: &[Arc<TopicView>]) -> bool {
+        let find = |name: &TopicName| topics.iter().find(|topic| topic.name == name.as_str());
+        let has_topic = |name: &TopicName| {
+            find(name).is_some_and(|topic| topic.partitions.iter().any(|one| one.replicas.contains(&broker)))
+        };
+        match self {
+            Self::PartitionOrTopic(at, name) => match find(&at.topic).and_then(|t| t.partition(at.partition))
+            {
+                Some(partition) => partition.replicas.contains(&broker),
+                None => name.as_ref().is_some_and(has_topic),
+            },
+            Self::Topic(name) => has_topic(name),
+            Self::Group(_) => false,
+            Self::Node(id) => *id == broker,
+        }
+    }
+}
+
 fn subject(text: &str) -> Result<Subject, String> {
     match text.split_once('/') {
         Some(("group", name)) if !name.is_empty() => Ok(Subject::Group(name.to_owned())),
@@ -75,8 +96,10 @@ pub(super) async fn run(args: &WhyArgs, stdout: &mut impl Write) -> Result<Exit,
     let topics: Vec<_> = admin.list_topics().await?.into_iter().map(|topic| Arc::new(topic.view)).collect();
     let find = |name: &TopicName| topics.iter().find(|topic| topic.name == name.as_str());
     let (name, findings) = match &args.subject {
-        None => ("the cluster".to_owned(), Facts::collect(&admin, topics, 0, now()).await?.findings()),
-        Some(Subject::Node(id)) => (format!("node {id}"), of_node(&admin, topics, *id).await?),
+        None => {
+            ("the cluster".to_owned(), Facts::collect(&admin, topics.clone(), 0, now()).await?.findings())
+        }
+        Some(Subject::Node(id)) => (format!("node {id}"), of_node(&admin, topics.clone(), *id).await?),
         Some(Subject::PartitionOrTopic(at, _))
             if find(&at.topic).is_some_and(|topic| topic.partition(at.partition).is_some()) =>
         {
@@ -104,7 +127,12 @@ pub(super) async fn run(args: &WhyArgs, stdout: &mut impl Write) -> Result<Exit,
     };
     match args.format.format() {
         Format::Json => findings.iter().try_for_each(|finding| json::line(stdout, &row(finding)))?,
-        Format::Table if findings.is_empty() => writeln!(stdout, "nothing is wrong with {name}")?,
+        Format::Table if findings.is_empty() => {
+            writeln!(stdout, "nothing is wrong with {name}")?;
+            let mut bounds = Box::pin(SyncBound::watch(admin.cluster())).await;
+            bounds.retain(|bound| args.subject.as_ref().is_none_or(|one| one.is_on(bound.broker, &topics)));
+            syncs::print(&bounds, stdout)?;
+        }
         Format::Table => findings.iter().try_for_each(|finding| print(finding, stdout))?,
     }
     Ok(if findings.is_empty() { Exit::Done } else { Exit::Failed })

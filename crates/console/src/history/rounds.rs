@@ -244,6 +244,7 @@ mod tests {
                     traffic: counters(&[0; 3]),
                     latencies: counters(&counts),
                     latency_bounds: vec![0.25, 2.0, f64::INFINITY],
+                    flushes: Vec::new(),
                     on_disk: 0,
                 };
                 round.add_broker(store.recorder(Subject::Broker(id), second * 1000).unwrap(), Some(activity));

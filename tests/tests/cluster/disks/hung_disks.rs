@@ -274,6 +274,25 @@ async fn no_disk_is_demoted_when_all_are_slow() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn why_notes_that_slow_syncs_limit_producers() {
+    let Some(disks) = Disks::new("why_notes_that_slow_syncs_limit_producers") else { return };
+    let cluster = disks.start("", DEFAULT).await;
+    let partitions = create(&cluster.admin(), "orders", 3).await;
+    let writers = start_writers(&cluster, &partitions);
+    let frozen = disks.inject(Fault::SlowSyncs(SECOND / 50), 2);
+    let verbs = Verbs::at(&cluster, 1);
+    let noted = wait_for("the note", 60 * SECOND, async || {
+        let output = verbs.run(&["why", "orders"]).await;
+        let text = String::from_utf8_lossy(&output.stdout);
+        let is_noted = text.contains("\nnote: syncs limit") && text.contains("broker 2 syncs");
+        if is_noted && output.status.success() { Ok(()) } else { Err(format!("{output:?}")) }
+    });
+    noted.await.unwrap();
+    drop(frozen);
+    check_ledger(&cluster, &writers.stop().await).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_disk_that_comes_back_read_only_is_named_and_loses_nothing() {
     let Some(disks) = Disks::new("a_disk_that_comes_back_read_only_is_named_and_loses_nothing") else {
         return;

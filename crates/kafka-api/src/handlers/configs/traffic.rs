@@ -68,19 +68,23 @@ impl Traffic {
         DescribeConfigsResult { resource_type, resource_name, configs, ..DescribeConfigsResult::default() }
     }
 
-    /// `produce_buckets` has `BOUND:COUNT` for each bucket, with the upper bound in seconds.
+    /// `produce_buckets` has `BOUND:COUNT` for each bucket, with the upper bound in seconds. `flushes` has
+    /// `COUNT:MICROSECONDS` for each log directory.
     fn of_broker(&self) -> String {
         let metrics = self.plane.replicas.metrics();
         let durations = self.produce_durations.counts();
         let buckets: Vec<_> =
             durations.buckets.iter().map(|(bound, count)| format!("{bound}:{count}")).collect();
+        let flushes = self.plane.replicas.log_dirs().flush_durations();
+        let flushes: Vec<_> = flushes.map(|(_, one)| format!("{}:{:.0}", one.count, one.sum * 1e6)).collect();
         format!(
-            "records_in={} bytes_in={} bytes_out={} produce_micros={:.0} produce_buckets={}",
+            "records_in={} bytes_in={} bytes_out={} produce_micros={:.0} produce_buckets={} flushes={}",
             metrics.records_in.get(),
             metrics.bytes_in.get(),
             metrics.bytes_out.get(),
             durations.sum * 1e6,
             buckets.join(","),
+            flushes.join(","),
         )
     }
 
