@@ -11,6 +11,8 @@ mod mirror;
 mod partitions;
 mod produce;
 mod queues;
+mod restarts;
+mod tail;
 mod tiers;
 mod transactions;
 mod turns;
@@ -65,7 +67,9 @@ enum Work {
     Produce(&'static [produce::Case]),
     Consume,
     Latency,
+    Tail,
     Partitions,
+    Restarts,
     Footprint,
     Rebalances,
     Commits,
@@ -86,6 +90,8 @@ impl Work {
             Self::Produce(_)
                 | Self::Consume
                 | Self::Latency
+                | Self::Tail
+                | Self::Restarts
                 | Self::Delays
                 | Self::Validation
                 | Self::Tiers(_)
@@ -98,6 +104,7 @@ impl Work {
         match self {
             Self::Produce(cases) => cases.iter().any(|case| case.tools.contains(&tool)),
             Self::Consume => true,
+            Self::Tail => tool == Tool::Librdkafka,
             _ => false,
         }
     }
@@ -106,7 +113,7 @@ impl Work {
 /// A row is here because the manual publishes its figure, or because work on its speed is planned. Neighbours with the
 /// same number of nodes, TLS and store share their clusters.
 const ROWS: &[Row] = &[
-    single("consume", "reading all of a topic, from the page cache", Work::Consume),
+    single("consume", "reading all of a topic, from the page cache and from the disk", Work::Consume),
     single("rebalances", "groups of 100 members rebalance", Work::Rebalances),
     single("offset-commits", "10,000 commits of offsets a second", Work::Commits),
     single("share-consumers", "1 to 100 share consumers on 1 and 12 partitions", Work::Queues),
@@ -140,6 +147,7 @@ const ROWS: &[Row] = &[
         Work::Validation,
     ),
     replicated("replicated-latency", "three replicas, latency of single records", Work::Latency),
+    replicated("replicated-tail", "three replicas, 1 and 10 groups at the end of a partition", Work::Tail),
     // This row is the last of its clusters, because it leaves a broker of each dead.
     replicated("replicated-partitions", "1,000 and 10,000 partitions of three replicas", Work::Partitions),
     replicated(
@@ -161,6 +169,7 @@ const ROWS: &[Row] = &[
         Work::Produce(&produce::SMALL),
     )
     .with_tls(),
+    replicated("many-partitions", "a restart with 100,000 partitions; Klamm only", Work::Restarts),
 ];
 
 const fn replicated(name: &'static str, what: &'static str, work: Work) -> Row {
@@ -178,6 +187,11 @@ impl Row {
 
     fn has_store(&self) -> bool {
         matches!(self.work, Work::Tiers(_))
+    }
+
+    /// Whether its clusters may include Kafka and a baseline.
+    fn has_others(&self) -> bool {
+        !matches!(self.work, Work::Tiers(_) | Work::Restarts)
     }
 }
 
@@ -197,7 +211,12 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     let data_disks = disks.directories();
     let has_kafka = !options.without.contains(&Contender::Kafka);
     let needs = |tool| {
-        options.tools.contains(&tool) && rows.iter().any(|row| row.work.uses(tool) && tool.works(row.has_tls))
+        let is_used = |row: &&Row| row.work.uses(tool) && tool.works(row.has_tls);
+        // The groups at the tail have no other client.
+        rows.iter()
+            .copied()
+            .filter(is_used)
+            .any(|row| options.tools.contains(&tool) || matches!(row.work, Work::Tail))
     };
     let tools = Tools::find(needs(Tool::Librdkafka), has_kafka || needs(Tool::Java))?;
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
@@ -207,17 +226,17 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     ballast.fill()?;
     print_time("filling the memory", start);
     disk::measure(&options.disk, &mut report)?;
-    let clusters = |row: &Row| (row.nodes, row.has_tls, row.has_store());
+    let clusters = |row: &Row| (row.nodes, row.has_tls, row.has_store(), row.has_others());
     for rows in rows.chunk_by(|one, next| clusters(one) == clusters(next)) {
         let Some(first) = rows.first() else { continue };
         let spec = BedSpec {
             nodes: first.nodes,
             has_tls: first.has_tls,
             has_store: first.has_store(),
-            kafka: (has_kafka && !first.has_store()).then(|| &*tools.jars),
+            kafka: (has_kafka && first.has_others()).then(|| &*tools.jars),
             data_disks: &data_disks,
             // An older build may lack the settings.
-            baseline: options.baseline.as_deref().filter(|_| !first.has_tls && !first.has_store()),
+            baseline: options.baseline.as_deref().filter(|_| !first.has_tls && first.has_others()),
         };
         runtime.block_on(async {
             let start = Instant::now();
@@ -286,6 +305,8 @@ impl Run<'_> {
             Work::Produce(cases) => produce::run(self, row.name, cases).await,
             Work::Consume => consume::run(self, row.name).await,
             Work::Latency => latency::run(self, row.name).await,
+            Work::Tail => tail::run(self, row.name).await,
+            Work::Restarts => restarts::run(self, row.name).await,
             Work::Partitions => partitions::run(self, row.name).await,
             Work::Footprint => footprint::run(self).await,
             Work::Rebalances => groups::rebalances(self, row.name).await,

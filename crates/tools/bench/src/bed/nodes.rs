@@ -158,9 +158,11 @@ impl Side {
         let options = ProducerOptions { delivery_timeout: PATIENCE, ..ProducerOptions::default() };
         let producer = Producer::new(cluster, options);
         let mut deliveries = Vec::new();
+        // Retention would soon delete an older record.
+        let now = Timestamp(i64::try_from(std::time::UNIX_EPOCH.elapsed()?.as_millis())?);
         for partition in &view.partitions {
             let at = at(topic, partition.partition.0)?;
-            let record = OwnedRecord::of_value(Timestamp(0), Bytes::from_static(b"first"));
+            let record = OwnedRecord::of_value(now, Bytes::from_static(b"first"));
             deliveries.push(producer.send(&at, record).await?);
         }
         for delivery in deliveries {

@@ -15,6 +15,8 @@ use crate::load::{Consume, Produce, Sample, Tool, bare_line, measured, this_prog
 use crate::report::Figures;
 
 const LISTEN_TIME_MAX: Duration = Duration::from_secs(10);
+const CACHE: &str = "from the page cache";
+const DISK: &str = "from the disk";
 
 pub(super) async fn run(run: &mut Run<'_>, row: &'static str) -> anyhow::Result<()> {
     // All topics and the bare file stay in the page cache.
@@ -39,22 +41,33 @@ pub(super) async fn run(run: &mut Run<'_>, row: &'static str) -> anyhow::Result<
     // Nothing is written to the disk while they are read.
     rustix::fs::sync();
     let read = Consume { records: load.records, record_size: load.record_size, fetch_size: 1 << 20 };
-    for (tool, entries) in [
-        (Tool::Perf, &[KLAMM, KAFKA, BARE][..]),
-        (Tool::Librdkafka, &[KLAMM, KAFKA][..]),
-        (Tool::Java, &[KLAMM, KAFKA][..]),
+    // The reads from the disk come last, since they empty the page cache.
+    for (tool, source, entries) in [
+        (Tool::Perf, CACHE, &[KLAMM, KAFKA, BARE][..]),
+        (Tool::Librdkafka, CACHE, &[KLAMM, KAFKA][..]),
+        (Tool::Java, CACHE, &[KLAMM, KAFKA][..]),
+        (Tool::Perf, DISK, &[KLAMM, KAFKA, BARE][..]),
+        (Tool::Librdkafka, DISK, &[KLAMM, KAFKA][..]),
     ] {
-        if !run.has_tool(tool) {
+        if !run.has_tool(tool) || run.skips(source) {
             continue;
         }
         let passes = if tool == Tool::Perf { run.options.passes } else { run.options.passes.min(3) };
-        let lines = run.turns(entries, passes, async |run, entry: &Entry| match entry.system {
-            System::Bare => bare(&file, read.record_size),
-            system => read.run(tool, run.tools, &run.bed.side(system), &topic),
+        let lines = run.turns(entries, passes, async |run, entry: &Entry| {
+            if source == DISK {
+                evict(&match entry.system {
+                    System::Bare => file.clone(),
+                    system => run.bed.data(system, 1).join(format!("{topic}-0")),
+                })?;
+            }
+            match entry.system {
+                System::Bare => bare(&file, read.record_size),
+                system => read.run(tool, run.tools, &run.bed.side(system), &topic),
+            }
         });
         let lines = lines.await.with_context(|| tool.name())?;
         let what = format!(
-            "one partition, {} MiB in batches of 64 KiB, one reader, answers of 1 MiB, from the page cache",
+            "one partition, {} MiB in batches of 64 KiB, one reader, answers of 1 MiB, {source}",
             (read.records * read.record_size as u64) >> 20
         );
         run.add_table(row, what, tool, Figures::Throughput, lines)?;
@@ -64,6 +77,14 @@ pub(super) async fn run(run: &mut Run<'_>, row: &'static str) -> anyhow::Result<
         run.bed.delete(system, &topic).await?;
     }
     Ok(())
+}
+
+/// Drops a synced file, or those of a directory, from the page cache.
+fn evict(path: &std::path::Path) -> anyhow::Result<()> {
+    if path.is_dir() {
+        return fs::read_dir(path)?.try_for_each(|entry| evict(&entry?.path()));
+    }
+    Ok(rustix::fs::fadvise(File::open(path)?, 0, None, rustix::fs::Advice::DontNeed)?)
 }
 
 fn write_file(path: &std::path::Path, bytes: u64) -> anyhow::Result<()> {

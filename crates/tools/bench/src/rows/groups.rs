@@ -14,7 +14,7 @@ use klamm_tests::distribution::Distribution;
 use klamm_tests::group_load::{GroupLoad, SAMPLED_GROUPS};
 use klamm_tests::light_group::{LightGroup, Protocol, coordinator, leave_all};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, interval_at};
+use tokio::time::{Instant, interval_at, sleep};
 
 use super::{Entry, KAFKA, KLAMM, Run};
 use crate::bed::{Side, System};
@@ -26,6 +26,8 @@ const MEMBERS: usize = 100;
 const PARTITIONS: usize = 200;
 /// Short, so that the coordinator's part of the time counts, and not the members'.
 const HEARTBEAT: Duration = Duration::from_millis(20);
+/// The times of a join and of a leave are means of so many.
+const CHANGES: u32 = 10;
 /// The groups of `offset-commits`, each with a connection that commits so often.
 const COMMITTERS: usize = 100;
 const COMMIT_INTERVAL: Duration = Duration::from_millis(10);
@@ -78,14 +80,21 @@ async fn share(group: &Arc<LightGroup>) -> anyhow::Result<[Duration; 3]> {
     let mut members: Vec<_> = (0..MEMBERS).map(|number| group.join(number)).collect();
     group.shared(PARTITIONS, MEMBERS).await?;
     let formed = begun.elapsed();
-    let begun = Instant::now();
-    members.push(group.join(MEMBERS));
-    group.shared(PARTITIONS, MEMBERS + 1).await?;
-    let joined = begun.elapsed();
-    let begun = Instant::now();
-    members.swap_remove(0).leave().await;
-    group.shared(PARTITIONS, MEMBERS).await?;
-    let left = begun.elapsed();
+    let (mut joined, mut left) = (Duration::ZERO, Duration::ZERO);
+    for change in 0..CHANGES {
+        // A change takes one heartbeat or two, depending on when it begins. So each begins at another phase.
+        let phase = HEARTBEAT + HEARTBEAT * change / CHANGES;
+        sleep(phase).await;
+        let begun = Instant::now();
+        members.push(group.join(MEMBERS + change as usize));
+        group.shared(PARTITIONS, MEMBERS + 1).await?;
+        joined += begun.elapsed() / CHANGES;
+        sleep(phase).await;
+        let begun = Instant::now();
+        members.remove(0).leave().await;
+        group.shared(PARTITIONS, MEMBERS).await?;
+        left += begun.elapsed() / CHANGES;
+    }
     leave_all(members).await;
     let faults = group.view.borrow().faults.clone();
     ensure!(faults.is_empty(), "{faults:?}");
@@ -114,7 +123,7 @@ pub(super) async fn commits(run: &mut Run<'_>, row: &'static str) -> anyhow::Res
         &format!("µs of CPU per commit: {load}"),
         &values(&found, |(_, cpu_us)| *cpu_us),
     )?;
-    many_offsets(run, row).await
+    if run.skips("a million offsets") { Ok(()) } else { many_offsets(run, row).await }
 }
 
 /// The times of all commits, and the broker's CPU time for each in microseconds.

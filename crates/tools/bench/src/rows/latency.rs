@@ -1,6 +1,6 @@
 //! Latency at fixed rates with three replicas.
 
-use super::produce::{KAFKA, KLAMM, KLAMM_CACHED};
+use super::produce::{KAFKA, KAFKA_SYNCED, KLAMM, KLAMM_CACHED};
 use crate::bed::System;
 use crate::load::paced::{Paced, PacedSample};
 use crate::load::{Sample, Tool, perf_line};
@@ -15,7 +15,7 @@ const VIEWS: [(&str, View); 2] = [
     ("from when a record is due until it is acknowledged", |sample| sample.acknowledged),
     ("from when a record is due until its consumer has it", |sample| sample.read),
 ];
-const ENTRIES: [Entry; 5] = [KLAMM, KLAMM_CACHED, KAFKA, floor::JOURNAL, floor::SEGMENTS];
+const ENTRIES: [Entry; 6] = [KLAMM, KLAMM_CACHED, KAFKA, KAFKA_SYNCED, floor::JOURNAL, floor::SEGMENTS];
 
 /// Single records, also through bare programs.
 pub(super) async fn run(run: &mut Run<'_>, row: &'static str) -> anyhow::Result<()> {

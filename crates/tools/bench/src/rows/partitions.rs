@@ -15,7 +15,7 @@ use crate::rows::Run;
 
 const SYSTEMS: [System; 2] = [System::Klamm, System::Kafka];
 /// Partitions of each topic.
-const PER_TOPIC: u64 = 1_000;
+pub(super) const PER_TOPIC: u64 = 1_000;
 const IDLE: Duration = Duration::from_secs(10);
 /// How long the system may settle before it counts as idle.
 const SETTLE: Duration = Duration::from_secs(5);
@@ -83,7 +83,12 @@ async fn arrange(run: &mut Run<'_>, system: System, names: &[String], count: u64
     }
 }
 
-async fn create(run: &mut Run<'_>, system: System, name: &str, partitions: i32) -> anyhow::Result<()> {
+pub(super) async fn create(
+    run: &mut Run<'_>,
+    system: System,
+    name: &str,
+    partitions: i32,
+) -> anyhow::Result<()> {
     let config = ("min.insync.replicas".to_owned(), "2".to_owned());
     let topic = NewTopic {
         partitions: Some(partitions),

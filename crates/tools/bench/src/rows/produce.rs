@@ -15,11 +15,13 @@ pub(super) const KLAMM_CACHED: Entry = Entry {
     ..super::KLAMM_CACHED
 };
 pub(super) const KAFKA: Entry = Entry { topic: &[("min.insync.replicas", "2")], replicas: 3, ..super::KAFKA };
-const KAFKA_SYNCED: Entry = Entry {
+pub(super) const KAFKA_SYNCED: Entry = Entry {
     topic: &[("min.insync.replicas", "2"), ("flush.messages", "1")],
     replicas: 3,
     ..super::KAFKA_SYNCED
 };
+/// Each system with and without a sync before the acknowledgement.
+pub(super) const BROKERS: [Entry; 4] = [KLAMM, KLAMM_CACHED, KAFKA_SYNCED, KAFKA];
 /// The same load on the same nodes for one replica: what the other two cost.
 const KLAMM_ALONE: Entry =
     Entry { name: "Klamm, one replica", contender: Some(Contender::OneReplica), ..super::KLAMM };
@@ -120,7 +122,7 @@ pub(super) const SINGLE: [Case; 2] = [
         load: Produce { records: 80_000, in_flight: 1, connections: 64, ..RECORD },
         kafka_share: 0.5,
         partitions: 1,
-        entries: &[KLAMM, KLAMM_CACHED, KAFKA, KAFKA_SYNCED],
+        entries: &BROKERS,
         tools: &[],
     },
 ];

@@ -1,12 +1,13 @@
-//! Transactions of 100 records, one after the other.
+//! Transactions of 100 records, one after the other. The settings of a contender apply to the topic of
+//! the records, and not to that of the coordinator.
 
 use anyhow::{Context, ensure};
 use klamm_tests::tools::{self, JavaProgram};
 use serde::Deserialize;
 
-use super::{Entry, Run};
+use super::Run;
+use super::produce::BROKERS;
 
-const ENTRIES: [Entry; 2] = [Entry { replicas: 3, ..super::KLAMM }, Entry { replicas: 3, ..super::KAFKA }];
 const RECORDS: u64 = 100;
 
 /// What `TransactionRate` prints.
@@ -33,7 +34,8 @@ pub(super) async fn run(run: &mut Run<'_>, row: &'static str) -> anyhow::Result<
     let program = JavaProgram::compile(run.tools.jars.clone(), &source)?;
     let transactions = run.scaled(2_000).to_string();
     let passes = run.options.passes.min(3);
-    let found = run.take_turns(&ENTRIES, passes, async |run, entry| {
+    let entries = run.entries(&BROKERS);
+    let found = run.take_turns(&entries, passes, async |run, entry| {
         let (topic, side) = (run.topic_name(), run.bed.side(entry.system));
         side.create(&topic, 1, entry.replicas, entry.topic).await?;
         let mut command = program.command();
@@ -48,7 +50,7 @@ pub(super) async fn run(run: &mut Run<'_>, row: &'static str) -> anyhow::Result<
     });
     let found = found.await?;
     let values = |value: Figure| -> Vec<(&str, Vec<f64>)> {
-        let lines = ENTRIES.iter().zip(&found);
+        let lines = entries.iter().zip(&found);
         lines.map(|(entry, rates)| (entry.name, rates.iter().map(value).collect())).collect()
     };
     let report = &mut *run.report;
