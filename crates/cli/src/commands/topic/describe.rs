@@ -61,6 +61,8 @@ impl AilingArgs {
 /// A topic with the requested details.
 struct Described {
     topic: TopicDescription,
+    /// The number of its partitions, including those that the filters have removed from `topic`.
+    partition_count: usize,
     configs: Vec<ConfigEntry>,
     min_insync_replicas: Option<usize>,
 }
@@ -120,7 +122,7 @@ pub(super) async fn run(args: &DescribeArgs, stdout: &mut impl Write) -> Result<
     Ok(exit)
 }
 
-/// The topics with the partitions to show. Topics without any are left out, unless all partitions are shown.
+/// Returns the topics with the partitions that pass the filters. Leaves out a topic if none passes.
 async fn look_up(
     admin: &Admin,
     names: &[String],
@@ -149,10 +151,10 @@ async fn look_up(
             configs => configs?,
         };
         let min_insync_replicas = min_isr(&configs);
-        let before = topic.partitions.len();
+        let partition_count = topic.partitions.len();
         topic.partitions.retain(|partition| args.ailing.shows(partition, min_insync_replicas));
-        if before == 0 || !topic.partitions.is_empty() {
-            found.push(Described { topic, configs, min_insync_replicas });
+        if partition_count == 0 || !topic.partitions.is_empty() {
+            found.push(Described { topic, partition_count, configs, min_insync_replicas });
         }
     }
     Ok((exit, found))
@@ -227,7 +229,7 @@ fn summary(described: &Described) -> String {
     let partitions = &described.topic.partitions;
     let count = |ails: &dyn Fn(&PartitionDescription) -> bool| partitions.iter().filter(|p| ails(p)).count();
     let minimum = described.min_insync_replicas;
-    let mut parts = vec![format!("{} partitions", partitions.len())];
+    let mut parts = vec![format!("{} partitions", described.partition_count)];
     for (what, ailing) in [
         ("under-replicated", count(&|p| p.view.is_under_replicated())),
         ("under min.insync.replicas", count(&|p| is_under_min_isr(p, minimum) == Some(true))),
@@ -318,7 +320,12 @@ mod tests {
             is_internal: false,
             partitions,
         };
-        Described { topic, configs: Vec::new(), min_insync_replicas: Some(2) }
+        Described {
+            partition_count: topic.partitions.len(),
+            topic,
+            configs: Vec::new(),
+            min_insync_replicas: Some(2),
+        }
     }
 
     fn shown(
@@ -334,7 +341,7 @@ mod tests {
 
     #[test]
     fn what_ails_is_counted_and_can_be_chosen() {
-        let described = described(vec![
+        let mut described = described(vec![
             partition(0, Some(1), &[1, 2, 3]),
             partition(1, Some(1), &[1, 2]),
             partition(2, Some(3), &[3]),
@@ -346,6 +353,11 @@ mod tests {
         assert_eq!(shown(&described, true, false, false), [1, 2, 3]);
         assert_eq!(shown(&described, false, true, false), [2, 3]);
         assert_eq!(shown(&described, false, false, true), [3]);
+        described.topic.partitions.drain(..3);
+        assert!(
+            summary(&described).starts_with("4 partitions, 1 under-replicated"),
+            "the filter hides partitions"
+        );
         let sole = partition(0, Some(1), &[1]);
         assert_eq!(is_under_min_isr(&sole, None), None);
         assert_eq!(is_under_min_isr(&sole, Some(9)), Some(true));
