@@ -95,6 +95,11 @@ pub(super) async fn run(args: &WhyArgs, stdout: &mut impl Write) -> Result<Exit,
     let admin = args.connect.admin().await?;
     let topics: Vec<_> = admin.list_topics().await?.into_iter().map(|topic| Arc::new(topic.view)).collect();
     let find = |name: &TopicName| topics.iter().find(|topic| topic.name == name.as_str());
+    // The watch runs beside the search for findings, so that it does not add to the command's time limit.
+    let watch = SyncBound::watch(admin.cluster().apart());
+    let may_note =
+        matches!(args.format.format(), Format::Table) && !matches!(args.subject, Some(Subject::Group(_)));
+    let watching = may_note.then(|| tokio::spawn(watch));
     let (name, findings) = match &args.subject {
         None => {
             ("the cluster".to_owned(), Facts::collect(&admin, topics.clone(), 0, now()).await?.findings())
@@ -129,7 +134,10 @@ pub(super) async fn run(args: &WhyArgs, stdout: &mut impl Write) -> Result<Exit,
         Format::Json => findings.iter().try_for_each(|finding| json::line(stdout, &row(finding)))?,
         Format::Table if findings.is_empty() => {
             writeln!(stdout, "nothing is wrong with {name}")?;
-            let mut bounds = Box::pin(SyncBound::watch(admin.cluster())).await;
+            let mut bounds = match watching {
+                Some(watching) => watching.await.unwrap_or_default(),
+                None => Vec::new(),
+            };
             bounds.retain(|bound| args.subject.as_ref().is_none_or(|one| one.is_on(bound.broker, &topics)));
             syncs::print(&bounds, stdout)?;
         }

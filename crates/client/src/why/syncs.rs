@@ -19,6 +19,8 @@ const BUSY_SHARE_MIN: f64 = 0.6;
 const FLUSH_TIME_MIN: Duration = Duration::from_millis(1);
 /// A larger flush spends its time on the bytes, so larger batches would not help.
 const FLUSH_BYTES_MAX: u64 = 256 << 10;
+/// The usual number of disks that store each byte.
+const REPLICAS: u64 = 3;
 
 type Reading = BTreeMap<BrokerId, BrokerActivity>;
 
@@ -38,18 +40,20 @@ impl SyncBound {
     /// The name of its section in the manual.
     pub const CODE: &str = "sync-bound";
 
-    /// Watches the brokers for a moment. Leaves out those whose counters are late or denied.
-    pub async fn watch(cluster: &Cluster) -> Vec<Self> {
+    /// Watches the brokers for a moment. Returns nothing if one of them is late, or if the counters are denied.
+    pub async fn watch(cluster: Cluster) -> Vec<Self> {
         let watched = async {
-            let mut reader = ActivityReader::new(cluster.clone());
+            // The reader takes the brokers from the last metadata.
+            cluster.metadata(Some(&[])).await.ok()?;
+            let mut reader = ActivityReader::new(cluster);
             reader.begin_round();
             let before = read(&mut reader).await;
             let begun = Instant::now();
             sleep(WATCH_TIME).await;
             let after = read(&mut reader).await;
-            Self::between(&before, &after, begun.elapsed())
+            Some(Self::between(&before, &after, begun.elapsed()))
         };
-        timeout(PATIENCE, watched).await.unwrap_or_default()
+        timeout(PATIENCE, watched).await.ok().flatten().unwrap_or_default()
     }
 
     fn between(before: &Reading, after: &Reading, elapsed: Duration) -> Vec<Self> {
@@ -64,6 +68,9 @@ impl SyncBound {
         let writes = growth(|broker| broker.latencies.values.iter().skip(1).sum());
         let write_micros = growth(|broker| broker.latencies.values.first().copied().unwrap_or(0));
         let bytes = growth(|broker| broker.traffic.values.get(1).copied().unwrap_or(0));
+        // The brokers do not report the bytes of each disk, so these are taken to be spread evenly.
+        let disks = pairs.iter().map(|(_, _, after)| after.flushes.len() as u64).sum::<u64>();
+        let bytes = bytes.saturating_mul(REPLICAS) / disks.max(REPLICAS);
         let Some(write_time) = write_micros.checked_div(writes).map(Duration::from_micros) else {
             return Vec::new();
         };
@@ -119,6 +126,11 @@ mod tests {
     fn the_slow_disk_of_a_follower_is_named() {
         let leader = broker((700, 7_000), 10 << 20, (700, 300));
         assert_eq!(bound(&[leader, broker((0, 0), 0, (280, 3_400))]), [2]);
+    }
+
+    #[test]
+    fn the_bytes_of_a_large_cluster_are_not_taken_for_those_of_one_disk() {
+        assert_eq!(bound(&vec![broker((700, 7_000), 10 << 20, (280, 3_400)); 12]).len(), 12);
     }
 
     #[test]

@@ -11,7 +11,10 @@ const ADVICE: &str = "put more into each sync, with a larger batch.size and ling
 pub(super) fn print(bounds: &[SyncBound], out: &mut impl Write) -> io::Result<()> {
     let Some(first) = bounds.first() else { return Ok(()) };
     let write_ms = first.write_time.as_secs_f64() * 1000.0;
-    writeln!(out, "note: syncs limit the rate of producers with acks=all; a write takes {write_ms:.1} ms")?;
+    writeln!(
+        out,
+        "note: syncs limit how fast producers with acks=all can write; over all topics, a write takes {write_ms:.1} ms"
+    )?;
     for SyncBound { broker, busy_share, flush_time, .. } in bounds {
         let (percent, flush_ms) = (busy_share * 100.0, flush_time.as_secs_f64() * 1000.0);
         writeln!(
