@@ -4,6 +4,7 @@
 //! over time, each arrives during a sync of some replica, and so waits for two syncs. If all five are answered at once,
 //! the next five arrive at once, and each replica stores them with one sync. On a disk that syncs in milliseconds, this
 //! nearly doubles the producer's rate. It stays in that rhythm by itself, so responses are held only to get it there.
+//! The metrics of requests do not count the time for which a response is held.
 
 use std::time::Duration;
 

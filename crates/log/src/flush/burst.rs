@@ -1,9 +1,9 @@
 //! Decides how long a flush through the journal waits for the rest of a burst of appends.
 //!
-//! A producer that gets five responses at once sends five batches within a fraction of a millisecond. A flush that began
-//! with the first would make the other four wait for a second sync. So a flush after an idle time waits briefly for as
-//! many batches as were flushed between the last two idle times. A disk that is always busy never waits, and neither
-//! does a producer with one request in flight.
+//! A producer that gets five responses at once sends five batches within a fraction of a millisecond. A flush that
+//! began with the first would make the other four wait for a second sync. So if the appends between the last two idle
+//! times looked like such a burst, the next flush waits briefly for as many batches. A disk that is always busy never
+//! waits, and neither does one whose appends come one at a time.
 
 use std::time::Duration;
 
@@ -12,10 +12,13 @@ const FLUSH_PART: u32 = 3;
 /// A shorter wait is not worth the thread's sleep, so fast disks have none.
 const WAIT_MIN: Duration = Duration::from_micros(250);
 const WAIT_MAX: Duration = Duration::from_millis(2);
+/// A burst takes one flush, or two if it was cut. More flushes in a row come from independent producers.
+const BURST_FLUSHES_MAX: u64 = 2;
 
 /// The flushes since the journal's thread was last idle.
 #[derive(Debug, Default)]
 pub(super) struct Burst {
+    flushes: u64,
     batches: u64,
     last_flush: Duration,
 }
@@ -29,15 +32,17 @@ pub(super) struct Expected {
 
 impl Burst {
     pub(super) fn on_flushed(&mut self, batches: u64, duration: Duration) {
+        self.flushes += 1;
         self.batches += batches;
         self.last_flush = duration;
     }
 
     /// Begins the next burst, and returns what its first flush waits for.
     pub(super) fn after_idle_time(&mut self) -> Option<Expected> {
-        let batches = std::mem::take(&mut self.batches);
-        let within = (self.last_flush / FLUSH_PART).min(WAIT_MAX);
-        (batches > 1 && within >= WAIT_MIN).then_some(Expected { batches, within })
+        let Self { flushes, batches, last_flush } = std::mem::take(self);
+        let within = (last_flush / FLUSH_PART).min(WAIT_MAX);
+        (batches > flushes && flushes <= BURST_FLUSHES_MAX && within >= WAIT_MIN)
+            .then_some(Expected { batches, within })
     }
 }
 
@@ -63,7 +68,8 @@ mod tests {
     }
 
     #[test]
-    fn single_batches_and_fast_disks_do_not_wait() {
+    fn single_batches_steady_loads_and_fast_disks_do_not_wait() {
+        assert_eq!((after(&[(1, 3_000); 2]), after(&[(4, 3_000); 3])), (None, None));
         assert_eq!((after(&[(1, 3_000)]), after(&[(5, 300)])), (None, None));
     }
 }
