@@ -3,7 +3,7 @@
 //! | module | content |
 //! | --- | --- |
 //! | `shard`, `timer` | [`GroupShard`]: the groups of one partition, and their timers |
-//! | `request`, `caller`, `error` | requests, their senders, and responses |
+//! | `request`, `caller`, `error` | requests and responses, who sent them, and errors |
 //! | `dispatch` | passes requests, queries and timers to the modules that handle them |
 //! | `replay` | applies records |
 //! | `classic` | the protocol in which one member assigns partitions (JoinGroup, SyncGroup, Heartbeat, LeaveGroup) |

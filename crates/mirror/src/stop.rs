@@ -32,7 +32,7 @@ pub use steps::Obstacle;
 use steps::{Step, next_step};
 
 const LOOK_PAUSE: Duration = Duration::from_millis(250);
-/// The last comparison is tried this often, since a leader may be changing.
+/// The last comparison is tried at most this many times, since a leader may be changing.
 const COMPARISONS: usize = 20;
 
 #[derive(Clone, Copy)]
@@ -43,6 +43,7 @@ pub struct StopOptions<'a> {
     pub limit: Duration,
     /// Is called with the obstacle after each check of the clusters that finds one.
     pub on_wait: &'a dyn Fn(&Obstacle),
+    /// Is called with notes for the operator.
     pub say: &'a dyn Fn(&str),
     /// Whether to return before the first change of a mirror's state. Offsets are still copied, as by `run`.
     pub is_dry_run: bool,

@@ -136,7 +136,7 @@ impl TokenIssuer {
     }
 }
 
-/// Yields the challenge for a token id, which is the same whether the token exists or not.
+/// A placeholder credential for the challenge, which is the same whether the token exists or not.
 pub(crate) fn challenge_credential(mechanism: ScramMechanism, id: &str) -> ScramCredential {
     ScramCredential::without_password(mechanism, salt(id), ITERATIONS.get())
 }

@@ -231,7 +231,8 @@ impl ScramExchange {
         }
     }
 
-    /// Once the challenge is sent, lets `find` give the credential against which the proof is checked.
+    /// After the challenge, replaces the credential with the result of `find`. Deriving a token's credential is
+    /// slow, so it is done only for a client that sends its proof.
     pub(crate) fn maybe_replace_credential(&mut self, find: impl FnOnce(&str) -> Option<ScramCredential>) {
         if let State::Challenged(challenged) = &mut self.state
             && let Some(credential) = find(&challenged.user)
@@ -246,7 +247,7 @@ impl ScramExchange {
         let mut fields = without_proof.split(',');
         let binding = fields.next().and_then(|field| field.strip_prefix("c=")).ok_or(SaslError::Malformed)?;
         let sent = fields.next().and_then(|field| field.strip_prefix("r=")).ok_or(SaslError::Malformed)?;
-        // Anything else was not sent by the client that the challenge was for (CVE-2024-56128).
+        // The header and the nonce must be those of the challenge (CVE-2024-56128).
         if BASE64.decode(binding).ok().as_deref() != Some(header.as_bytes()) || sent != nonce {
             return Err(SaslError::Malformed);
         }

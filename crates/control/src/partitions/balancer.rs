@@ -28,8 +28,8 @@ impl LeaderBalancer {
         Self::default()
     }
 
-    /// Moves as many leaderships as the time since the last call allows, at most those of one second. `now`
-    /// is monotonic.
+    /// Moves as many leaderships as the time since the last call allows, at most one second's allowance.
+    /// `now` is monotonic.
     pub fn tick(
         &mut self,
         control: &ReplicationControl<'_>,
@@ -95,6 +95,7 @@ fn decide(
         }
         let leader = located.registration.leader;
         let is_full = shares.as_ref().is_some_and(|shares| !shares.has_room(preferred));
+        // A broker that leads its share gets no more, unless the partition has no leader or its order is fixed.
         if is_full && leader.is_some() && !located.keeps_replica_order() {
             continue;
         }

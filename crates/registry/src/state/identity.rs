@@ -20,7 +20,7 @@ use super::{
     Config, Content, Deleted, Metadata, Name, Reference, RegistryError, RuleSet, Selector, State, Version,
 };
 
-/// The most schemas with an equal fingerprint (a hash of the words in the text) that one registration parses.
+/// A registration parses at most this many stored schemas whose texts have the same hash of words.
 const SIMILAR_SCHEMAS_MAX: usize = 64;
 
 /// The body of a request that registers, looks up or checks a schema.
@@ -357,8 +357,8 @@ impl<'a> Candidate<'a> {
             && written_out().is_some_and(|text| text == parsed.printed)
     }
 
-    /// Whether this is the stored Protobuf schema of an edition in the form of proto2. The schemas that
-    /// serializers send have that form.
+    /// Whether the stored schema uses a Protobuf edition, and this one is its proto2 form, which serializers
+    /// send.
     fn drops_edition(&self, stored: &Content, parsed: &Parsed) -> bool {
         let as_proto2 = || {
             let texts = self.state.referenced_texts(self.subject, &stored.attributes.references).ok()?;
@@ -385,6 +385,7 @@ impl<'a> Candidate<'a> {
         if self.is_text_of(stored, self.text(own)) {
             return true;
         }
+        // The cached hashes may rule out a match without parsing the stored schema.
         if let Some(&[printed, normalized]) = stored.digests.get() {
             let wanted = digest(&own.normalized);
             if printed != wanted

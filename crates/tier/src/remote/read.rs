@@ -39,7 +39,8 @@ pub struct RemoteRead {
     /// The batches, which count against the cache until they are dropped. They are empty if the first batch
     /// is too large, or if there is none.
     pub records: Bytes,
-    /// The same bytes, for a client that may be slow to read them. `None` if there are none.
+    /// Where the batches are, so that a slow client can get them again without keeping them in the cache.
+    /// `None` if there are none.
     pub range: Option<RemoteRange>,
     /// The size of the whole chunk, which the records keep in the cache.
     pub held_bytes: usize,
@@ -47,8 +48,8 @@ pub struct RemoteRead {
     pub aborted: Vec<AbortedTxn>,
     /// The offset at which the next read begins.
     pub end: Offset,
-    /// If all batches up to `end` were hidden because they have no records, this is an offset in the last of
-    /// them.
+    /// Set if the read has skipped only batches without records, to an offset in the last of them. The
+    /// caller may serve that batch, so that the consumer's position advances.
     pub last_empty: Option<Offset>,
 }
 
@@ -145,6 +146,7 @@ impl Walk<'_> {
             };
             match chunk.select(&selection) {
                 ChunkSlice::Batches { bytes, end } => {
+                    // Keep the chunk in the cache only if the reader has more to read in it.
                     chunk.pin((end < chunk.end().min(selection.offsets.end)).then_some(pin));
                     let aborted = if bytes.is_empty() { Vec::new() } else { chunk.aborted_in(start..end) };
                     let held_bytes = if bytes.is_empty() { 0 } else { chunk.weight() };
@@ -162,7 +164,7 @@ impl Walk<'_> {
                     // again.
                     chunk.pin(Some(FIRST_READ_PIN).filter(|_| last_empty.is_some()));
                     hidden = last_empty.map(|base| base.max(start)).or(hidden);
-                    // Only the last chunk of a segment can end at or below the offset that it was chosen for.
+                    // No progress means that the segment has no more batches, so continue after it.
                     selection.offsets.start =
                         if end > start { end } else { entry.end.min(selection.offsets.end) };
                 }

@@ -91,7 +91,8 @@ impl SegmentIndex {
         });
     }
 
-    /// The number of the first chunk with a batch that ends above `offset`. `None` if compaction left none.
+    /// The position of the first chunk that ends after `offset`. `None` if compaction has removed all batches
+    /// from there on.
     pub fn chunk_for(&self, offset: Offset) -> Option<usize> {
         let number = self.chunks.partition_point(|chunk| chunk.end <= offset);
         (number < self.chunks.len()).then_some(number)

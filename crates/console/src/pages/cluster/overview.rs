@@ -24,7 +24,7 @@ use crate::state::disks::Disk;
 use crate::state::health::{self, StateText as _};
 use crate::state::topic_list::Topics;
 
-/// Partitions that one problem names.
+/// The most partitions that are listed as examples of a problem.
 const NAMED_MAX: usize = 3;
 /// How long the page waits for the quorum. Without a majority, the request is retried until its timeout.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(3);
@@ -113,7 +113,7 @@ struct ClusterPage {
     charts: Charts,
     /// Whether the findings are known.
     is_diagnosed: bool,
-    /// Whether the user may not see what the findings need.
+    /// Whether the user lacks the permission to read the data for the findings.
     is_denied: bool,
     /// Whether all topics are loaded.
     is_complete: bool,
@@ -255,7 +255,8 @@ fn replica_counts(topics: &[Arc<TopicView>]) -> BTreeMap<BrokerId, ReplicaCounts
     all
 }
 
-/// A partition that only lacks the replicas that one of `reassignments` adds is no problem.
+/// Returns a problem for each unhealthy state of partitions. Replicas that a reassignment is still adding do
+/// not count as missing.
 fn of_partitions(topics: &Topics, reassignments: &[Reassignment]) -> Vec<Problem> {
     let adding: BTreeMap<_, _> = reassignments
         .iter()

@@ -135,8 +135,8 @@ impl ShareStep<'_, '_> {
         change
     }
 
-    /// Stores what the pending change has achieved. A topic counts only if all its partitions have succeeded,
-    /// because the others would later count as new partitions of the topic, and start at offset 0.
+    /// Stores what the pending change has achieved. A topic is marked as initialized only if all its
+    /// partitions have succeeded. Otherwise the failed ones would later look newly added, and start at offset 0.
     pub(super) fn finish_change(
         &mut self,
         outcome: &StateOutcome,

@@ -26,6 +26,7 @@ impl StateRequest for InitializeShareGroupStateRequest {
                     Some(StateOperation::Initialize {
                         state_epoch: data.state_epoch,
                         start_offset,
+                        // Kafka's request has no time, so it is never rejected as late.
                         issued_at: None,
                     }),
                 )

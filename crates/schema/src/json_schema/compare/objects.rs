@@ -3,7 +3,8 @@
 //!
 //! The *reader* must accept every value that the *writer* allows. A `Node` is a subschema and a `Slot` is a
 //! keyword that leads to one (see `graph`); a `Writer` holds the nodes that all apply to one value. An object
-//! is *open* if it allows properties that it does not name, and a *rest* is the schema of these.
+//! is *open* if it allows properties that it does not name, and its *rest* is the schema for those
+//! properties.
 
 use std::collections::BTreeSet;
 
@@ -51,8 +52,8 @@ impl<'a> Comparison<'a> {
     }
 
     fn objects<'w>(&mut self, id: NodeId, writer: &'w Writer) -> Objects<'a, 'w> {
-        // For `unevaluatedProperties`, the reader can count only on what is always evaluated, and the writer
-        // must allow for all that may be.
+        // For `unevaluatedProperties`, assume the worst. For the reader, only the subschemas that always apply
+        // count as evaluating a property; for the writer, all that might apply do.
         let reader_rest = self.rest(id, true);
         let writer_rests = writer.nodes.iter().filter_map(|id| self.rest(*id, false)).collect();
         Objects { reader: &self.readers()[id], reader_rest, writer, writer_rests }

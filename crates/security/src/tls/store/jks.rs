@@ -16,7 +16,8 @@ const PHRASE: &[u8] = b"Mighty Aphrodite";
 const PRIVATE_KEY: u32 = 1;
 const TRUSTED_CERTIFICATE: u32 = 2;
 
-/// Reads fields from the remaining bytes. Lengths are checked against them, so none of them allocates.
+/// Reads fields from the remaining bytes. Each length is checked against these bytes, so a wrong one cannot
+/// cause a large allocation.
 struct Fields<'a>(&'a [u8]);
 
 impl<'a> Fields<'a> {
@@ -76,13 +77,13 @@ pub(super) fn read(
         return Err(StoreError::Password);
     }
     let mut fields = Fields(body);
-    fields.number()?;
+    let _magic = fields.number()?;
     let (version, count) = (fields.number()?, fields.number()?);
     let mut content = Content::default();
     for _ in 0..count {
         let kind = fields.number()?;
-        fields.text()?;
-        fields.bytes(8)?;
+        let _alias = fields.text()?;
+        let _created_at = fields.bytes(8)?;
         match kind {
             PRIVATE_KEY => {
                 let encrypted = fields.sized()?;

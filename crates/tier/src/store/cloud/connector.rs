@@ -24,8 +24,8 @@ use super::renewed::Renewed;
 use crate::config::location::{host_of, is_loopback};
 use crate::store::progress::Progress;
 
-/// The time limit of TCP, which hyper divides among the addresses of one family. It is shorter than the time
-/// without progress after which the store ends a call, so that the last address is tried too.
+/// The time limit of TCP, which hyper divides among the addresses of one family. It is shorter than the
+/// store's timeout for a stalled call, so that the last address is tried too.
 const TCP_TIMEOUT: Duration = Duration::from_secs(9);
 /// How many addresses of one family are tried. With more, each would get too little time on a busy link.
 const ADDRESSES_MAX: usize = 3;
@@ -101,8 +101,8 @@ impl Service<Uri> for Connector {
     }
 }
 
-/// The system's resolver, with the last addresses of each name. Only the names in the settings occur, since no
-/// redirect is followed.
+/// The system's resolver, with a cache of each name's latest addresses. The cache stays small, because only
+/// the hosts in the settings are contacted.
 #[derive(Clone, Default)]
 struct Resolver(Arc<Mutex<HashMap<Name, Renewed<Vec<SocketAddr>>>>>);
 
