@@ -251,7 +251,8 @@ fn journaled() -> Vec<Step> {
     let append = |value_len| Step::Append { records: 1, value_len, producer: None, transactional: false };
     let flushed = |value_len, times| [append(value_len), Step::Flush].repeat(times);
     let mut steps = vec![Step::StartEpoch { by: 1 }];
-    steps.extend(flushed(30, 2));
+    // These fill the journal before their segment is large enough for a sync of its own.
+    steps.extend(flushed(30, 16));
     steps.push(Step::Restart { ahead: 0 });
     steps.push(Step::StartEpoch { by: 1 });
     steps.extend(flushed(300, 4));

@@ -116,7 +116,7 @@ fn large_flushes_are_written_once() {
     let (manager, _) = open(&fs, JournalLimits::default());
     let logs = [create(&manager, 0)];
     let syncs = fs.calls(Operation::SyncData);
-    append_durably(&manager, &logs, 100_000);
+    append_durably(&manager, &logs, 200_000);
     assert_eq!((fs.calls(Operation::SyncData) - syncs, has_journal(&fs)), (1, false));
 }
 

@@ -57,13 +57,14 @@ fn a_replay_may_remember_a_batch_from_before_one_that_compaction_removed() {
         Step::Compact,
         Step::Truncate { batches: 2, inside: false },
     ];
-    let run = compare_with_model(&steps, 14_310_388_388_122_109_889);
-    let producers = run.log().producers();
+    let node = compare_with_model(&steps, 14_310_388_388_122_109_889);
+    let producers = node.log().producers();
     let (_, entry) = producers.iter().find(|(id, _)| id.0 == 2).unwrap();
     assert_eq!(PlainProducer::of(entry).batches, [(0, 0), (7, 20), (9, 37), (10, 38), (12, 40)]);
 }
 
-fn compare_with_model(steps: &[Step], seed: u64) -> Run {
+/// Returns the log as another process has opened it afterwards.
+fn compare_with_model(steps: &[Step], seed: u64) -> Node {
     let fs = MemoryFs::new();
     let mut run = Run::start_empty(&fs, seed);
     let mut random = SplitMix64::new(seed);
@@ -87,7 +88,7 @@ fn compare_with_model(steps: &[Step], seed: u64) -> Run {
     let node = Node::open(&killed, small_segments(), Timestamp(2_000_000)).unwrap();
     let found = oracle::check(node.log(), node.report(), &expected).unwrap();
     assert_eq!(found.log.end, run.promise().log.end, "a killed process loses nothing");
-    run
+    node
 }
 
 /// Reads from a random offset, with a random limit, and compares with the model.

@@ -155,7 +155,7 @@ fn a_small_flush_that_is_requested_during_a_large_one_uses_the_journal() {
         syncing.send(()).unwrap();
         let _ = gate.recv_timeout(LONG);
     });
-    append(&log, large_batch(100_000)).unwrap();
+    append(&log, large_batch(200_000)).unwrap();
     queue.request(&log);
     begun.recv_timeout(LONG).unwrap();
     for log in [&log, &other] {
@@ -182,7 +182,7 @@ fn every_request_is_followed_by_a_flush() {
             let (log, queue) = (&log, &queue);
             scope.spawn(move || {
                 for round in 0..300 {
-                    let bytes = if (writer + round) % 20 == 0 { 70_000 } else { 100 };
+                    let bytes = if (writer + round) % 20 == 0 { 140_000 } else { 100 };
                     let first = append(log, large_batch(bytes)).unwrap().first_offset;
                     queue.request(log);
                     assert!(log.wait_flushed(Offset(first.0 + 1), LONG), "offset {first} is not flushed");
@@ -195,7 +195,7 @@ fn every_request_is_followed_by_a_flush() {
 /// The thread ended, and the logs that it had taken were never flushed again, although they looked healthy.
 #[test]
 fn a_panic_in_a_flush_ends_the_service_of_its_directory() {
-    for (bytes, file) in [(100, JOURNAL_FILE), (100_000, "orders-0")] {
+    for (bytes, file) in [(100, JOURNAL_FILE), (200_000, "orders-0")] {
         let disk = Disk::new(LogConfig::default());
         let manager = disk.manage();
         let log = create(&manager, 0, &disk.config);
