@@ -189,6 +189,11 @@ fn nodes_that_have_joined_the_new_quorum_still_return_their_newer_metadata() {
         nodes.kill(&[id]);
     }
     nodes.up(&[2, 3]);
+    (1..=3).for_each(|id| nodes.wait_until_ready(id));
+    nodes.wait_for_output("klamm topic list", "later");
+    // Broker 1 may register before the others have returned the topic. It then sets its logs aside and copies them
+    // again, and the cluster is healthy only after the operator has moved them away.
+    nodes.on(1, r#"mkdir "$COPY"; find "$DATA" -maxdepth 1 -name 'later-*-stray' -exec mv {} "$COPY" \;"#);
     nodes.wait_until_healthy();
     nodes.verify();
 }
