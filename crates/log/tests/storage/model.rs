@@ -77,7 +77,8 @@ fn compare_with_model(steps: &[Step], seed: u64) -> Node {
         for _ in 0..READS_PER_STEP {
             read_somewhere(&run, &mut random);
         }
-        let (reported, stable) = (run.log().last_stable_offset().0, last_stable(&run));
+        let reported = run.log().last_stable_offset().0;
+        let stable = last_stable(&run);
         assert!(from_snapshot || reported <= stable, "last stable offset {reported} is past {stable}");
     }
     let timeline = run.timeline();

@@ -16,7 +16,8 @@ pub(super) fn print(bounds: &[SyncBound], out: &mut impl Write) -> io::Result<()
         "note: syncs limit how fast producers with acks=all can write; over all topics, a write takes {write_ms:.1} ms"
     )?;
     for SyncBound { broker, busy_share, flush_time, .. } in bounds {
-        let (percent, flush_ms) = (busy_share * 100.0, flush_time.as_secs_f64() * 1000.0);
+        let percent = busy_share * 100.0;
+        let flush_ms = flush_time.as_secs_f64() * 1000.0;
         writeln!(
             out,
             "  evidence  broker {broker} syncs {percent:.0} % of the time, {flush_ms:.1} ms for each flush"

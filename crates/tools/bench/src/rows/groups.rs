@@ -80,7 +80,8 @@ async fn share(group: &Arc<LightGroup>) -> anyhow::Result<[Duration; 3]> {
     let mut members: Vec<_> = (0..MEMBERS).map(|number| group.join(number)).collect();
     group.shared(PARTITIONS, MEMBERS).await?;
     let formed = begun.elapsed();
-    let (mut joined, mut left) = (Duration::ZERO, Duration::ZERO);
+    let mut joined = Duration::ZERO;
+    let mut left = Duration::ZERO;
     for change in 0..CHANGES {
         // A change takes one heartbeat or two, depending on when it begins. So each begins at another phase.
         let phase = HEARTBEAT + HEARTBEAT * change / CHANGES;

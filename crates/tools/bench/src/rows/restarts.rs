@@ -39,7 +39,8 @@ pub(super) async fn run(run: &mut Run<'_>, row: &'static str) -> anyhow::Result<
         until_all(&run.bed.klamm.client_at(id), &names, is_in_sync).await?;
     }
     report(run, "s to create them", vec![start.elapsed().as_secs_f64()])?;
-    let (start, side) = (Instant::now(), run.bed.side(System::Klamm));
+    let start = Instant::now();
+    let side = run.bed.side(System::Klamm);
     for name in &names {
         side.settled(name, 3).await?;
     }
@@ -50,7 +51,8 @@ pub(super) async fn run(run: &mut Run<'_>, row: &'static str) -> anyhow::Result<
     until_checkpointed(run, count).await?;
     let memory = machine::memory_kib(&run.bed.side(System::Klamm).pids, "VmRSS")? / 1024.0 / 3.0;
     report(run, "MiB resident for each node", vec![memory])?;
-    let (mut failovers, mut returns) = (Vec::new(), Vec::new());
+    let mut failovers = Vec::new();
+    let mut returns = Vec::new();
     for _ in 0..run.options.passes.min(3) {
         drop(run.bed.side(System::Klamm).admin.elect_leaders(false, None).await?);
         let is_preferred =

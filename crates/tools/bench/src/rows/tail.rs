@@ -37,7 +37,8 @@ pub(super) async fn run(run: &mut Run<'_>, row: &'static str) -> anyhow::Result<
 }
 
 async fn sample(run: &mut Run<'_>, entry: &Entry, groups: usize, load: &Paced) -> anyhow::Result<Sample> {
-    let (topic, side) = (run.topic_name(), run.bed.side(entry.system));
+    let topic = run.topic_name();
+    let side = run.bed.side(entry.system);
     side.create(&topic, 1, entry.replicas, entry.topic).await?;
     side.settled(&topic, usize::try_from(entry.replicas)?).await?;
     // The load may leave out a last batch that is not full.
