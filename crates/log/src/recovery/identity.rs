@@ -27,11 +27,14 @@ pub(super) fn identify(
     is_new: bool,
 ) -> Result<Identity, LogError> {
     let path = dir.path();
-    dir.fs().create_dir_all(&path).describe("create", &path)?;
-    let parent_syncs = dir.log_dir().syncs_begun();
-    let created = |is_id_fresh| is_new.then_some(Creation { parent_syncs, is_id_fresh });
     let metadata = path.join(PARTITION_METADATA_FILE);
     let text = unless_torn(read_text(dir.fs(), &metadata), is_new)?;
+    // Even a `mkdir` that fails locks the parent, for which all other threads of a start would wait.
+    if text.is_none() {
+        dir.fs().create_dir_all(&path).describe("create", &path)?;
+    }
+    let parent_syncs = dir.log_dir().syncs_begun();
+    let created = |is_id_fresh| is_new.then_some(Creation { parent_syncs, is_id_fresh });
     let found = unless_torn(text.as_ref().map(|text| parse_topic_id(text, &metadata)).transpose(), is_new)?;
     let text = text.unwrap_or_default();
     check_partition(&text, &metadata, dir.partition.partition)?;
