@@ -15,7 +15,7 @@ mod store_watch;
 mod tier_host;
 mod trash;
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
@@ -54,7 +54,8 @@ pub struct ReplicaManager {
     cleaner: Arc<LogCleaner>,
     tier: Option<Arc<Tier>>,
     timers: PartitionTimers,
-    hosted: RwLock<HashMap<Key, Hosted, foldhash::fast::FixedState>>,
+    /// Ordered, so that a scan visits the replicas roughly as they lie in memory.
+    hosted: RwLock<BTreeMap<Key, Hosted>>,
     pub(crate) idleness: Idleness,
     pub(crate) removed: RemovedLogs,
     moves: Arc<DirMoves>,
@@ -155,7 +156,7 @@ impl ReplicaManager {
         self.partition(id.ok_or(PartitionUnavailable::UnknownTopicOrPartition)?, partition)
     }
 
-    /// All replicas that are in service, in no order.
+    /// All replicas that are in service.
     pub fn partitions(&self) -> Vec<PartitionHandle> {
         let hosted = self.hosted.read();
         let online = hosted.values().filter_map(|hosted| match hosted {

@@ -42,7 +42,8 @@ pub(crate) fn rare_scan_pause(replicas: usize) -> Duration {
     pause_for(replicas) * RARE_FACTOR
 }
 
-fn pause_for(replicas: usize) -> Duration {
+/// The least time between two scans that would otherwise run at least every second.
+pub(crate) fn pause_for(replicas: usize) -> Duration {
     let further = u32::try_from(replicas.saturating_sub(REPLICAS_WITHOUT_PAUSE)).unwrap_or(u32::MAX);
     PAUSE_PER_REPLICA.saturating_mul(further).min(PAUSE_MAX)
 }

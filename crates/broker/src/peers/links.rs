@@ -21,6 +21,7 @@ use crate::alarms::{Alarm, AlarmCode};
 use crate::blocking::run_blocking;
 use crate::partition::{PartitionHandle, SessionLease};
 use crate::peers::BrokerPeers;
+use crate::scan_pause::pause_for;
 
 /// The time between two pings of a broker.
 const PING_INTERVAL: Duration = Duration::from_millis(500);
@@ -222,6 +223,7 @@ impl LinkMonitor {
         let Some(timeout_ms) = self.silence_timeout_ms else { return };
         let mut dead = self.brokers.links.0.subscribe();
         let mut informed = BTreeSet::new();
+        let mut repeat_at = Instant::now();
         loop {
             let now = self.clock.now();
             let renewed_at = self.lease.renewed_at();
@@ -233,9 +235,10 @@ impl LinkMonitor {
             let links = dead.borrow_and_update().clone();
             let unreachable: BTreeSet<_> =
                 links.iter().filter(|(_, link)| counts(link)).map(|(broker, _)| *broker).collect();
-            if !unreachable.is_empty() || !informed.is_empty() {
+            if unreachable != informed || !unreachable.is_empty() && Instant::now() >= repeat_at {
                 informed.clone_from(&unreachable);
                 let partitions = (self.partitions)();
+                repeat_at = Instant::now() + pause_for(partitions.len());
                 // A partition may be locked by a write that waits for its disk.
                 let inform = move || partitions.iter().for_each(|it| it.set_unreachable(&unreachable));
                 if let Err(error) = run_blocking(inform).await {

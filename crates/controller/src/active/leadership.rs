@@ -62,11 +62,12 @@ pub(crate) struct StaleImage;
 /// minority may be fenced.
 const BRAKED_MS: i64 = 1_000;
 
-/// The time between two steps of the planner: while it has work or the metadata changes, and otherwise.
+/// The time between two steps of the planner while it has work or the metadata changes.
 const PLAN_BUSY_MS: i64 = 500;
-const PLAN_IDLE_MS: i64 = 2_000;
-/// A step looks at all partitions, so a planner without work waits a millisecond for this many of them.
-const PLAN_PARTITIONS_PER_MS: usize = 5;
+/// Otherwise, that time is this many times as long.
+const PLAN_IDLE_FACTOR: i64 = 4;
+/// A step looks at all partitions, so a planner without work waits at least a millisecond for this many of them.
+const PLAN_PARTITIONS_PER_MS: usize = 20;
 
 /// The time between two searches of the trash.
 const TRASH_INTERVAL: std::time::Duration = std::time::Duration::from_secs(1);
@@ -296,13 +297,10 @@ impl Leadership {
 
     pub(crate) fn is_plan_due(&self, now: Timestamp) -> bool {
         let (at, offset, was_busy) = self.last_planned;
-        let is_busy = was_busy || offset != self.appender.last_offset();
-        let image = self.appender.latest();
-        // While a broker is down, its replicas may be due for a rebuild at any moment.
-        let are_all_active = image.cluster.brokers().all(|broker| broker.is_active());
-        let partitions = if are_all_active { image.topics.partition_count() } else { 0 };
+        let partitions = if was_busy { 0 } else { self.appender.latest().topics.partition_count() };
         let spacing_ms = i64::try_from(partitions / PLAN_PARTITIONS_PER_MS).unwrap_or(i64::MAX);
-        now.millis_since(at) >= if is_busy { PLAN_BUSY_MS } else { spacing_ms.max(PLAN_IDLE_MS) }
+        let factor = if was_busy || offset != self.appender.last_offset() { 1 } else { PLAN_IDLE_FACTOR };
+        now.millis_since(at) / factor >= spacing_ms.max(PLAN_BUSY_MS)
     }
 
     /// Runs one step of the planner. Returns the voter that is to be removed.
