@@ -13,7 +13,7 @@ FROM ${BUILD_IMAGE} AS build
 WORKDIR /src
 COPY . .
 # Symbols stay, for backtraces; with the lines of the source the program would be five times as large.
-ENV CARGO_PROFILE_RELEASE_STRIP=debuginfo
+ENV CARGO_PROFILE_SPEED_STRIP=debuginfo
 # A registry that has the crates in place of the usual one, as sparse+https://HOST/PATH/.
 ARG CRATES_MIRROR
 RUN if [ -n "$CRATES_MIRROR" ]; then \
@@ -32,8 +32,8 @@ RUN if [ -f deploy/ca.crt ]; then \
         cat deploy/ca.crt >> /etc/ssl/certs/ca-certificates.crt; \
         export CARGO_HTTP_CAINFO=/etc/ssl/certs/ca-certificates.crt; \
     fi \
-    && rm rust-toolchain.toml && cargo build --release --locked -p klamm \
-    && mkdir -p /image/data /image/bin && cp target/release/klamm /image/
+    && rm rust-toolchain.toml && cargo build --profile speed --locked -p klamm \
+    && mkdir -p /image/data /image/bin && cp target/speed/klamm /image/
 # Scripts and health checks that were written for the images of Apache, Bitnami and Confluent find the tools where those
 # have them. The modules of Testcontainers call the start scripts of those images.
 RUN cd /image && mkdir -p apache bitnami/kafka bitnami/scripts/kafka confluent path \

@@ -30,7 +30,7 @@ jobs:
       - run: rustup toolchain install
       - run: cargo xtask dist
       - name: Check that the tag is the version
-        run: test "v$(target/release/klamm --version | cut -d ' ' -f 2)" = "$GITHUB_REF_NAME"
+        run: test "v$(target/speed/klamm --version | cut -d ' ' -f 2)" = "$GITHUB_REF_NAME"
       - uses: actions/upload-artifact@v4
         with:
           name: ${{ matrix.runner }}

@@ -95,7 +95,7 @@ impl Engine {
             fs::create_dir_all(&context)?;
             fs::copy(program, context.join("klamm"))?;
             let cargo = context.join("cargo");
-            fs::write(&cargo, "#!/bin/sh\nmkdir -p target/release && cp /opt/klamm target/release/\n")?;
+            fs::write(&cargo, "#!/bin/sh\nmkdir -p target/speed && cp /opt/klamm target/speed/\n")?;
             fs::set_permissions(&cargo, fs::Permissions::from_mode(0o755))?;
             let steps = format!("FROM {WORKBENCH}\nCOPY klamm /opt/\nCOPY cargo /usr/local/bin/\n");
             fs::write(context.join("Dockerfile"), steps)

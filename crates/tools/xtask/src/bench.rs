@@ -1,4 +1,4 @@
-//! `cargo xtask bench`: builds the program and the bench that compares it with Kafka, and runs the bench.
+//! `cargo xtask bench`: builds the program as the packages do, and the bench that compares it with Kafka; runs the bench.
 
 use clap::Args;
 
@@ -15,9 +15,18 @@ pub(crate) struct Options {
 
 pub(crate) fn run(workspace: &Workspace, options: &Options) -> anyhow::Result<()> {
     let mut build = cargo(&workspace.root);
-    command::run(build.args(["build", "--release", "--locked", "-p", "klamm", "-p", "klamm-bench"]))?;
-    let release = workspace.target.join("release");
-    let mut bench = std::process::Command::new(release.join("klamm-bench"));
-    bench.current_dir(&workspace.root).env("KLAMM_BIN", release.join("klamm"));
+    command::run(build.args([
+        "build",
+        "--profile",
+        "speed",
+        "--locked",
+        "-p",
+        "klamm",
+        "-p",
+        "klamm-bench",
+    ]))?;
+    let built = workspace.target.join("speed");
+    let mut bench = std::process::Command::new(built.join("klamm-bench"));
+    bench.current_dir(&workspace.root).env("KLAMM_BIN", built.join("klamm"));
     command::run(bench.args(&options.arguments))
 }
