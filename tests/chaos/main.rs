@@ -79,7 +79,7 @@ async fn clients_leave_a_leader_that_is_cut_off_in_one_direction() {
     run_on_klamm(&tools, plan(Counts::of(&[(Kind::Mute, 1), (Kind::Deaf, 1), (Kind::Pair, 1)]))).await;
 }
 
-/// The figures of `docs/concepts/performance.md`.
+/// The figures of `docs/reference/measurements.md`.
 #[ignore = "takes half an hour"]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_lose_nothing_to_silent_nodes() {
@@ -156,7 +156,7 @@ async fn run_on_klamm(tools: &Tools, plan: Plan) {
     run(Server::Klamm(Cluster::start(&spec).await.unwrap()), tools, plan).await;
 }
 
-/// The figures of `docs/concepts/performance.md`.
+/// The figures of `docs/reference/measurements.md`.
 #[ignore = "takes half an hour"]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_lose_nothing_in_four_hundred_faults() {

@@ -92,7 +92,7 @@ async fn clients_lose_nothing_that_was_acknowledged_when_the_power_fails() {
     run(test, &[(Outage::All, 2), (Outage::Majority, 1)]).await;
 }
 
-/// The figures of `docs/concepts/performance.md`.
+/// The figures of `docs/reference/measurements.md`.
 #[ignore = "takes ten minutes"]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_lose_nothing_in_fifty_power_cuts() {

@@ -19,7 +19,7 @@ use klamm_tests::disk::{self, Disk};
 use tempfile::TempDir;
 use tokio::time::Instant;
 
-use self::device::Limits;
+use self::device::{Limits, Speed};
 use crate::load::paced::bare_sync;
 use crate::report::Report;
 
@@ -30,6 +30,8 @@ const SIZE: u64 = 16 << 30;
 const EXT4_OPTIONS: &str = "loop,noinit_itable";
 /// The root of the FUSE mount is a regular file, and the connection is the standard input of `mount`.
 const FUSE_OPTIONS: &str = "fd=0,rootmode=100000,user_id=0,group_id=0";
+/// Tells the server of a disk how long a flush takes.
+const SYNC_FILE: &str = "sync-ms";
 const REMOVAL_TIME_MAX: Duration = Duration::from_secs(60);
 const WRITE_TIME: Duration = Duration::from_secs(1);
 const MIB_PER_SYNC: usize = 16;
@@ -53,6 +55,13 @@ impl SlowDisks {
             tempfile::env::override_temp_dir(first).map_err(|_| anyhow!("there is a slow disk already"))?;
         }
         Ok(disks)
+    }
+
+    /// Makes the disks flush with `speed`, and reports how fast the first one is now.
+    pub(crate) fn set_speed(&self, speed: Speed, report: &mut Report) -> anyhow::Result<()> {
+        self.0.iter().try_for_each(|disk| disk.set_sync(speed.sync_ms.unwrap_or(0)))?;
+        report.disk = speed.to_string();
+        measure(report)
     }
 
     /// Where the disks are mounted.
@@ -95,10 +104,19 @@ impl SlowDisk {
     /// Starts the FUSE server in its own process group, so that Ctrl-C does not stop it: a process that is killed
     /// during a write cannot exit until the server has responded.
     fn serve(&mut self, limits: &Limits, fuse: File, stored: File) -> anyhow::Result<()> {
+        self.set_sync(0)?;
         let mut command = Command::new(std::env::current_exe()?);
-        command.arg("device").args(limits.arguments()).process_group(0);
+        command.arg("device").arg(self.directory.path().join(SYNC_FILE));
+        command.args(limits.rate().map(|rate| rate.to_string())).process_group(0);
         self.server = Some(command.stdin(fuse).stdout(stored).spawn()?);
         Ok(())
+    }
+
+    /// Replaces the file as a whole, since the server reads it at each flush.
+    fn set_sync(&self, ms: u32) -> std::io::Result<()> {
+        let new = self.directory.path().join("new");
+        fs::write(&new, ms.to_string())?;
+        fs::rename(new, self.directory.path().join(SYNC_FILE))
     }
 }
 
@@ -124,7 +142,7 @@ fn run(command: &mut Command) -> anyhow::Result<()> {
 }
 
 /// Reports the write rate and the sync times of the disk that has the temporary directories.
-pub(crate) fn measure(limits: &Limits, report: &mut Report) -> anyhow::Result<()> {
+fn measure(report: &mut Report) -> anyhow::Result<()> {
     let directory = TempDir::new()?;
     let file = directory.path().join("bare");
     let sync = bare_sync(&file, SYNCS, 1_000.0)?;
@@ -136,7 +154,7 @@ pub(crate) fn measure(limits: &Limits, report: &mut Report) -> anyhow::Result<()
         ("p50 ms of an append of 4 KiB with its fdatasync".to_owned(), sync.p50_ms),
         ("p99 ms of an append of 4 KiB with its fdatasync".to_owned(), sync.p99_ms),
     ] {
-        report.figure("disk", &format!("{limits}: {what}"), &[("bare", Vec::from_iter(value))])?;
+        report.figure("disk", &format!("{}: {what}", report.disk), &[("bare", Vec::from_iter(value))])?;
     }
     Ok(())
 }

@@ -9,10 +9,12 @@ use klamm_tests::tools::{self, Jars};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
+use self::java_producer::JavaProducer;
 use crate::bed::Side;
 use crate::chosen::IfChosen;
 use crate::machine;
 
+mod java_producer;
 pub(crate) mod paced;
 pub(crate) mod share;
 
@@ -46,12 +48,11 @@ impl Tool {
         !is_secured || self != Self::Librdkafka
     }
 
-    /// The fraction of the usual work for this tool: other tools are slower, and run only once.
+    /// The fraction of the usual work for this tool: other tools are slower.
     pub(crate) fn share(self) -> f64 {
         match self {
             Self::Perf => 1.0,
-            Self::Librdkafka => 0.5,
-            Self::Java => 0.25,
+            Self::Librdkafka | Self::Java => 0.5,
         }
     }
 }
@@ -61,16 +62,22 @@ pub(crate) struct Tools {
     pub(crate) klamm: PathBuf,
     pub(crate) librdkafka: IfChosen<PathBuf>,
     pub(crate) jars: IfChosen<Jars>,
+    pub(crate) java_producer: IfChosen<JavaProducer>,
 }
 
 impl Tools {
     /// Installs those that are needed and missing.
-    pub(crate) fn find(needs_librdkafka: bool, needs_jars: bool) -> anyhow::Result<Self> {
+    pub(crate) fn find(needs_librdkafka: bool, needs_java: bool, has_kafka: bool) -> anyhow::Result<Self> {
         let pom = tools::workspace().join("tests/interop/java/pom.xml");
+        let jars = IfChosen((needs_java || has_kafka).then(|| Jars::of_pom("interop", &pom)).transpose()?);
+        // Java compiles a source file that is named in place of a class.
+        let source = tools::workspace().join("tests/clients/java/ProducerRuns.java");
+        let start = || JavaProducer::start(java(&jars, &source.to_string_lossy()));
         Ok(Self {
             klamm: node_process::binary()?,
             librdkafka: IfChosen(needs_librdkafka.then(tools::rdkafka_performance).transpose()?),
-            jars: IfChosen(needs_jars.then(|| Jars::of_pom("interop", &pom)).transpose()?),
+            java_producer: IfChosen(needs_java.then(start).transpose()?),
+            jars,
         })
     }
 }
@@ -150,10 +157,21 @@ pub(crate) fn measured(
     record_size: usize,
     read: impl FnOnce(&str) -> anyhow::Result<Found>,
 ) -> anyhow::Result<Sample> {
-    let before = (machine::cpu_of(brokers)?, machine::cpu_of_ended_children()?, machine::busy()?);
-    let text = output(command)?;
-    let (broker_cpu, client_cpu) =
-        (machine::cpu_of(brokers)? - before.0, machine::cpu_of_ended_children()? - before.1);
+    measured_work(|| output(command), machine::cpu_of_ended_children, brokers, record_size, read)
+}
+
+/// Like [`measured`], for any `work` that returns the output of a generator whose CPU time is `cpu_of_client`.
+fn measured_work(
+    work: impl FnOnce() -> anyhow::Result<String>,
+    cpu_of_client: impl Fn() -> anyhow::Result<f64>,
+    brokers: &[u32],
+    record_size: usize,
+    read: impl FnOnce(&str) -> anyhow::Result<Found>,
+) -> anyhow::Result<Sample> {
+    let before = (machine::cpu_of(brokers)?, cpu_of_client()?, machine::busy()?);
+    let text = work()?;
+    let broker_cpu = machine::cpu_of(brokers)? - before.0;
+    let client_cpu = cpu_of_client()? - before.1;
     let busy = machine::busy()? - before.2;
     let found = read(&text).with_context(|| text.clone())?;
     ensure!(found.records > 0.0 && found.seconds > 0.0, "nothing was done: {text}");
@@ -183,18 +201,23 @@ fn output(command: &mut Command) -> anyhow::Result<String> {
 
 impl Produce {
     pub(crate) fn run(&self, tool: Tool, tools: &Tools, side: &Side, topic: &str) -> anyhow::Result<Sample> {
-        let mut command = match tool {
-            Tool::Perf => self.perf(tools, side, topic, PRODUCE_SECONDS_MAX),
-            Tool::Librdkafka => self.librdkafka(tools, side, topic),
-            Tool::Java => self.java(tools, side, topic),
-        };
         let start = Instant::now();
-        measured(&mut command, &side.pids, self.record_size, |text| match tool {
-            Tool::Perf => perf_line(text, 0, self.records),
-            Tool::Librdkafka => librdkafka_produced(text, self.connections),
-            Tool::Java => java_produced(text),
-        })
-        .with_context(|| format!("after {:.1} s", start.elapsed().as_secs_f64()))
+        let sample = match tool {
+            Tool::Perf => {
+                let mut command = self.perf(tools, side, topic, PRODUCE_SECONDS_MAX);
+                measured(&mut command, &side.pids, self.record_size, |text| perf_line(text, 0, self.records))
+            }
+            Tool::Librdkafka => {
+                let read = |text: &str| librdkafka_produced(text, self.connections);
+                measured(&mut self.librdkafka(tools, side, topic), &side.pids, self.record_size, read)
+            }
+            Tool::Java => {
+                let work = || tools.java_producer.run(&self.java_arguments(side, topic));
+                let cpu = || machine::cpu_of(&[tools.java_producer.pid()]);
+                measured_work(work, cpu, &side.pids, self.record_size, java_produced)
+            }
+        };
+        sample.with_context(|| format!("after {:.1} s", start.elapsed().as_secs_f64()))
     }
 
     /// Sends the records with `klamm perf`, but for at most `seconds`.
@@ -266,12 +289,14 @@ impl Produce {
         command
     }
 
-    fn java(&self, tools: &Tools, side: &Side, topic: &str) -> Command {
-        let mut command = java(tools, "org.apache.kafka.tools.ProducerPerformance");
-        command.args(["--topic", topic, "--num-records", &self.records.to_string(), "--throughput", "-1"]);
-        command.args(side.arguments());
-        command.args(["--record-size", &self.record_size.to_string(), "--command-property"]);
-        command.args([
+    fn java_arguments(&self, side: &Side, topic: &str) -> Vec<String> {
+        let mut arguments = side.arguments();
+        arguments.extend([
+            format!("--topic={topic}"),
+            format!("--num-records={}", self.records),
+            "--throughput=-1".to_owned(),
+            format!("--record-size={}", self.record_size),
+            "--command-property".to_owned(),
             format!("acks={}", self.acks_number()),
             format!("batch.size={}", self.batch_size),
             format!("compression.type={}", self.codec),
@@ -281,7 +306,7 @@ impl Produce {
             "buffer.memory=67108864".to_owned(),
             "max.request.size=2000000".to_owned(),
         ]);
-        command
+        arguments
     }
 }
 
@@ -291,8 +316,8 @@ fn perf(tools: &Tools, verb: &str, side: &Side, topic: &str) -> Command {
     command
 }
 
-fn java(tools: &Tools, class: &str) -> Command {
-    tools.jars.command_with(&["-Xmx512m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error"], class)
+fn java(jars: &Jars, class: &str) -> Command {
+    jars.command_with(&["-Xmx512m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error"], class)
 }
 
 /// Reads a topic of `records` from its beginning to its end.
@@ -320,7 +345,7 @@ impl Consume {
             }
             // Its consumer joins a group; the partition is read through the console's consumer instead.
             Tool::Java => {
-                let mut command = java(tools, "org.apache.kafka.tools.consumer.ConsoleConsumer");
+                let mut command = java(&tools.jars, "org.apache.kafka.tools.consumer.ConsoleConsumer");
                 command.args(["--topic", topic, "--partition", "0", "--offset", "earliest"]);
                 command.args(side.arguments());
                 command.args(["--max-messages", &self.records.to_string()]);

@@ -12,6 +12,7 @@
 mod ballast;
 mod bare;
 mod bed;
+mod chart;
 mod chosen;
 mod disk;
 mod load;
@@ -38,12 +39,14 @@ struct Arguments {
 enum Verb {
     /// Lists the rows
     List,
+    /// Prints the chart of the manual as SVG, from the newest samples
+    Chart,
     /// A part of the bare work
     #[command(subcommand)]
     Bare(bare::Bare),
     /// The server of a slow disk
     #[command(hide = true)]
-    Device(disk::device::Limits),
+    Device(disk::device::Options),
 }
 
 /// The rows to measure, and the number of passes.
@@ -110,7 +113,8 @@ fn main() -> ExitCode {
             Ok(())
         }
         Some(Verb::Bare(part)) => part.run(),
-        Some(Verb::Device(limits)) => disk::device::serve(limits),
+        Some(Verb::Chart) => chart::print(&klamm_tests::tools::workspace().join(&arguments.options.samples)),
+        Some(Verb::Device(options)) => disk::device::serve(options),
         None => rows::run(&arguments.options),
     };
     match done {

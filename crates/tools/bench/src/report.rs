@@ -37,10 +37,13 @@ pub(crate) struct Report {
     samples: File,
     /// A ratio to Kafka is printed only while this holds.
     pub(crate) is_kafka_warm: bool,
+    /// Describes the disk on which the rows run now.
+    pub(crate) disk: String,
 }
 
 #[derive(Serialize)]
 struct SampleLine<'a> {
+    disk: &'a str,
     row: &'a str,
     what: &'a str,
     tool: &'a str,
@@ -52,6 +55,7 @@ struct SampleLine<'a> {
 
 #[derive(Serialize)]
 struct FigureLine<'a> {
+    disk: &'a str,
     row: &'a str,
     what: &'a str,
     contender: &'a str,
@@ -65,7 +69,11 @@ impl Report {
             std::fs::create_dir_all(directory)?;
         }
         let file = OpenOptions::new().create(true).append(true).open(path);
-        Ok(Self { samples: file.with_context(|| path.display().to_string())?, is_kafka_warm: false })
+        Ok(Self {
+            samples: file.with_context(|| path.display().to_string())?,
+            is_kafka_warm: false,
+            disk: String::new(),
+        })
     }
 
     /// Prints a row and keeps its samples.
@@ -73,7 +81,15 @@ impl Report {
         for line in &table.lines {
             for (pass, sample) in line.samples.iter().enumerate() {
                 let (row, what, tool) = (table.row, &*table.what, table.tool);
-                let line = SampleLine { row, what, tool, contender: &line.contender, pass, sample };
+                let line = SampleLine {
+                    disk: &self.disk,
+                    row,
+                    what,
+                    tool,
+                    contender: &line.contender,
+                    pass,
+                    sample,
+                };
                 writeln!(self.samples, "{}", serde_json::to_string(&line)?)?;
             }
         }
@@ -114,7 +130,7 @@ impl Report {
     ) -> anyhow::Result<()> {
         let mut text = format!("| {row} | {what} |");
         for (contender, values) in values {
-            let line = FigureLine { row, what, contender, values };
+            let line = FigureLine { disk: &self.disk, row, what, contender, values };
             writeln!(self.samples, "{}", serde_json::to_string(&line)?)?;
             text += &format!(" {contender} {} |", number(median(values)));
         }
@@ -136,7 +152,7 @@ fn if_fair(ratio: Ratio, other: &str, is_kafka_warm: bool) -> String {
 }
 
 /// With three digits that count.
-fn number(value: f64) -> String {
+pub(crate) fn number(value: f64) -> String {
     match value.abs() {
         large if large >= 100.0 => format!("{value:.0}"),
         middle if middle >= 10.0 => format!("{value:.1}"),

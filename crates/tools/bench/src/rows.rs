@@ -30,7 +30,7 @@ pub(crate) use self::turns::{Contender, FirstPass};
 use crate::Options;
 use crate::ballast::Ballast;
 use crate::bed::{Bed, BedSpec, Side};
-use crate::disk::{self, SlowDisks};
+use crate::disk::SlowDisks;
 use crate::load::{Tool, Tools};
 use crate::report::{Figures, Line, Report, Table};
 
@@ -218,14 +218,13 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
             .filter(is_used)
             .any(|row| options.tools.contains(&tool) || matches!(row.work, Work::Tail))
     };
-    let tools = Tools::find(needs(Tool::Librdkafka), has_kafka || needs(Tool::Java))?;
+    let tools = Tools::find(needs(Tool::Librdkafka), needs(Tool::Java), has_kafka)?;
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
     let mut report = Report::open(&tools::workspace().join(&options.samples))?;
     let mut ballast = Ballast::new(!options.no_fill)?;
     let start = Instant::now();
     ballast.fill()?;
     print_time("filling the memory", start);
-    disk::measure(&options.disk, &mut report)?;
     let clusters = |row: &Row| (row.nodes, row.has_tls, row.has_store(), row.has_others());
     for rows in rows.chunk_by(|one, next| clusters(one) == clusters(next)) {
         let Some(first) = rows.first() else { continue };
@@ -254,7 +253,11 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
                 warmed: Vec::new(),
                 is_kafka_warm: false,
             };
-            run.rows(rows).await
+            for speed in options.disk.speeds() {
+                disks.set_speed(speed, run.report)?;
+                run.rows(rows).await?;
+            }
+            anyhow::Ok(())
         })?;
     }
     Ok(())

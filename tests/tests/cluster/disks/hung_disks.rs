@@ -225,7 +225,7 @@ async fn a_disk_with_slow_syncs_is_demoted() {
     survive(&mut cluster, &disks, Fault::SlowSyncs(SECOND / 5), hurt).await;
 }
 
-/// Prints the figures of `docs/concepts/performance.md`.
+/// Prints the figures of `docs/reference/measurements.md`.
 async fn measure_stalls(test: &str, fault: Fault) {
     for (before, is_active) in [("", false), ("", true), ("data,", false)] {
         let Some(disks) = Disks::new(test) else { return };

@@ -3,10 +3,11 @@
 //! It serves one request at a time. The data is kept in another file that is never synced, so the real disk adds nothing
 //! to the delays. The messages are those of `linux/fuse.h`, version 7.31.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
 use std::os::fd::AsFd as _;
 use std::os::unix::fs::FileExt as _;
+use std::path::PathBuf;
 use std::thread::sleep;
 use std::time::Duration;
 
@@ -37,14 +38,31 @@ const WRITE_LEN_MAX: u32 = 1 << 20;
 const CREDIT_MAX: Duration = Duration::from_millis(2);
 
 /// What makes a disk slow.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::Args)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, clap::Args)]
 pub(crate) struct Limits {
     /// Keep all data on a disk that transfers this many MB per second
     #[arg(long, value_name = "MB_PER_S", value_parser = clap::value_parser!(u32).range(1..))]
     disk_rate: Option<u32>,
-    /// Keep all data on a disk that takes this many milliseconds to flush its cache
-    #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u32).range(1..=1000))]
-    disk_sync: Option<u32>,
+    /// Keep all data on a disk that takes this many milliseconds to flush its cache. With several values, the rows are
+    /// repeated for each on the same clusters
+    #[arg(long, value_name = "MS", value_delimiter = ',', value_parser = clap::value_parser!(u32).range(1..=1000))]
+    disk_sync: Vec<u32>,
+}
+
+/// The command line of the server.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Options {
+    /// A file with the milliseconds of a flush, which may change at any time
+    sync_file: PathBuf,
+    /// MB per second
+    rate: Option<u32>,
+}
+
+/// The speed of a disk for some rows.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Speed {
+    pub(super) rate: Option<u32>,
+    pub(super) sync_ms: Option<u32>,
 }
 
 impl Limits {
@@ -52,21 +70,28 @@ impl Limits {
         *self != Self::default()
     }
 
-    pub(super) fn arguments(&self) -> impl Iterator<Item = String> {
-        let rate = self.disk_rate.map(|rate| format!("--disk-rate={rate}"));
-        rate.into_iter().chain(self.disk_sync.map(|ms| format!("--disk-sync={ms}")))
+    pub(super) fn rate(&self) -> Option<u32> {
+        self.disk_rate
     }
 
+    /// The speeds with which the rows run; at least one.
+    pub(crate) fn speeds(&self) -> Vec<Speed> {
+        let speed = |index| Speed { rate: self.disk_rate, sync_ms: self.disk_sync.get(index).copied() };
+        (0..self.disk_sync.len().max(1)).map(speed).collect()
+    }
+}
+
+impl Options {
     /// When a transfer of `len` bytes ends, which arrives `now` at a disk whose last one ended at `last_end`.
     fn transfer_end(&self, last_end: Instant, now: Instant, len: u32) -> Instant {
-        let Some(rate) = self.disk_rate else { return now };
+        let Some(rate) = self.rate else { return now };
         last_end.max(now - CREDIT_MAX) + Duration::from_nanos(u64::from(len) * 1_000 / u64::from(rate))
     }
 }
 
-impl std::fmt::Display for Limits {
+impl std::fmt::Display for Speed {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match (self.disk_rate, self.disk_sync) {
+        match (self.rate, self.sync_ms) {
             (None, None) => write!(f, "the disk as it is"),
             (Some(rate), None) => write!(f, "a disk of {rate} MB/s"),
             (None, Some(ms)) => write!(f, "a disk that syncs in {ms} ms"),
@@ -76,13 +101,13 @@ impl std::fmt::Display for Limits {
 }
 
 /// Serves the FUSE connection on the standard input with the file on the standard output, until it is unmounted.
-pub(crate) fn serve(limits: Limits) -> anyhow::Result<()> {
+pub(crate) fn serve(options: Options) -> anyhow::Result<()> {
     let mut fuse = File::from(io::stdin().as_fd().try_clone_to_owned()?);
     let stored = File::from(io::stdout().as_fd().try_clone_to_owned()?);
     // A disk waits neither for a processor nor for the writeback of others. Without the rights, it is only less exact.
     let _ = rustix::process::setpriority_process(None, -20);
     let _ = rustix::process::configure_io_flusher_behavior(true);
-    let mut device = Device { stored, limits, last_end: Instant::now() };
+    let mut device = Device { stored, options, last_end: Instant::now() };
     let (mut request, mut response) = (vec![0; (WRITE_LEN_MAX + PAGE) as usize], Vec::new());
     loop {
         let served = fuse.read(&mut request).and_then(|len| {
@@ -101,7 +126,7 @@ pub(crate) fn serve(limits: Limits) -> anyhow::Result<()> {
 
 struct Device {
     stored: File,
-    limits: Limits,
+    options: Options,
     /// When the last transfer ended.
     last_end: Instant,
 }
@@ -146,7 +171,7 @@ impl Device {
             READ | WRITE => {
                 let (offset, len) =
                     (u64::from_ne_bytes(field(body, 8)?), u32::from_ne_bytes(field(body, 16)?));
-                self.last_end = self.limits.transfer_end(self.last_end, Instant::now(), len);
+                self.last_end = self.options.transfer_end(self.last_end, Instant::now(), len);
                 if opcode == READ {
                     out.resize(OUT_HEADER + len as usize, 0);
                     self.stored.read_exact_at(out.split_at_mut(OUT_HEADER).1, offset)?;
@@ -156,7 +181,10 @@ impl Device {
                 }
                 sleep(self.last_end.saturating_duration_since(Instant::now()));
             }
-            FSYNC => sleep(Duration::from_millis(self.limits.disk_sync.map_or(0, u64::from))),
+            FSYNC => {
+                let ms = fs::read_to_string(&self.options.sync_file)?.parse().map_err(io::Error::other)?;
+                sleep(Duration::from_millis(ms));
+            }
             _ => return Err(Errno::NOSYS.into()),
         }
         Ok(())
@@ -174,13 +202,13 @@ mod tests {
 
     #[test]
     fn transfers_take_their_time_and_idle_time_is_not_saved_up() {
-        let limits = Limits { disk_rate: Some(100), disk_sync: None };
+        let limits = Options { sync_file: PathBuf::new(), rate: Some(100) };
         let (start, ms) = (Instant::now(), Duration::from_millis);
         let first = limits.transfer_end(start, start, 1_000_000);
         assert_eq!(first, start + ms(10));
         // A wake-up that is a little late does not lower the rate.
         assert_eq!(limits.transfer_end(first, first + ms(1), 1_000_000), start + ms(20));
         assert_eq!(limits.transfer_end(first, start + ms(1_000), 1_000_000), start + ms(1_010) - CREDIT_MAX);
-        assert_eq!(Limits::default().transfer_end(start, first, 1_000_000), first);
+        assert_eq!(Options { rate: None, ..limits }.transfer_end(start, first, 1_000_000), first);
     }
 }

@@ -146,7 +146,7 @@ async fn table(run: &mut Run<'_>, row: &'static str, case: &Case, tool: Tool) ->
     let entries: Vec<Entry> =
         case.entries.iter().copied().filter(|entry| is_ours || !is_only_for_ours(entry)).collect();
     let passes = if is_ours { run.options.passes } else { run.options.passes.min(3) };
-    let lines = run.turns(&entries, passes, async |run, entry| {
+    let mut measure = async |run: &mut Run<'_>, entry: &Entry| {
         let share = if entry.system == System::Kafka { case.kafka_share } else { 1.0 };
         let records = run.scaled((case.load.records as f64 * share * tool.share()) as u64);
         let load = Produce { records, ..case.load };
@@ -154,8 +154,13 @@ async fn table(run: &mut Run<'_>, row: &'static str, case: &Case, tool: Tool) ->
             System::Bare => floor::produce(run, entry, case.partitions, &load),
             _ => sample(run, entry, case.partitions, &load, tool).await,
         }
-    });
-    let lines = lines.await.with_context(|| format!("{}: {}", tool.name(), case.what))?;
+    };
+    if let Some(first) = entries.first().filter(|_| tool == Tool::Java && run.options.warm_up > 0) {
+        run.bed.pause_others(first.system).await?;
+        run.warm_with(vec![run.tools.java_producer.pid()], first, &mut measure).await?;
+    }
+    let lines = run.turns(&entries, passes, measure).await;
+    let lines = lines.with_context(|| format!("{}: {}", tool.name(), case.what))?;
     run.add_table(row, case.what.to_owned(), tool, Figures::Throughput, lines)
 }
 

@@ -1,14 +1,18 @@
 //! Transactions of 100 records, one after the other. The settings of a contender apply to the topic of
 //! the records, and not to that of the coordinator.
 
+use std::process::Command;
+
 use anyhow::{Context, ensure};
 use klamm_tests::tools::{self, JavaProgram};
 use serde::Deserialize;
 
-use super::Run;
-use super::produce::BROKERS;
+use super::produce::{BROKERS, KAFKA};
+use super::{Entry, Run};
 
 const RECORDS: u64 = 100;
+/// The length of a round of the warm-up.
+const WARM_UP_SECONDS: u64 = 40;
 
 /// What `TransactionRate` prints.
 #[derive(Deserialize)]
@@ -30,8 +34,8 @@ struct Rate {
 type Figure = fn(&Rate) -> f64;
 
 pub(super) async fn run(run: &mut Run<'_>, row: &'static str) -> anyhow::Result<()> {
-    let source = tools::workspace().join("tests/clients/java/TransactionRate.java");
-    let program = JavaProgram::compile(run.tools.jars.clone(), &source)?;
+    warm_kafka(run).await?;
+    let program = compile(run, "TransactionRate")?;
     let transactions = run.scaled(2_000).to_string();
     let passes = run.options.passes.min(3);
     let entries = run.entries(&BROKERS);
@@ -41,10 +45,7 @@ pub(super) async fn run(run: &mut Run<'_>, row: &'static str) -> anyhow::Result<
         let mut command = program.command();
         command.args([&side.bootstrap, &topic, &transactions, &RECORDS.to_string()]);
         command.args(side.pids.iter().map(u32::to_string));
-        let output = command.output().context("run TransactionRate")?;
-        let errors = String::from_utf8_lossy(&output.stderr);
-        ensure!(output.status.success(), "TransactionRate: {}: {errors}", output.status);
-        let rate: Rate = serde_json::from_slice(&output.stdout)?;
+        let rate: Rate = serde_json::from_slice(&stdout_of(&mut command)?)?;
         run.bed.delete(entry.system, &topic).await?;
         Ok(rate)
     });
@@ -74,4 +75,33 @@ pub(super) async fn run(run: &mut Run<'_>, row: &'static str) -> anyhow::Result<
         }),
     ];
     figures.into_iter().try_for_each(|(what, figure)| report.figure(row, what, &values(figure)))
+}
+
+/// The measured load alone would take more than ten minutes to warm Kafka.
+async fn warm_kafka(run: &mut Run<'_>) -> anyhow::Result<()> {
+    if run.options.warm_up == 0 {
+        return Ok(());
+    }
+    let program = compile(run, "TransactionLoad")?;
+    let partitions = i32::from(run.bed.nodes);
+    run.bed.pause_others(KAFKA.system).await?;
+    let mut round = async |run: &mut Run<'_>, entry: &Entry| {
+        run.on_new_topic(entry, partitions, |_, side, topic| {
+            stdout_of(program.command().args([&side.bootstrap, topic, &WARM_UP_SECONDS.to_string()]))
+        })
+        .await
+    };
+    let pids = run.bed.side(KAFKA.system).pids;
+    run.warm_with(pids, &KAFKA, &mut round).await.map(drop)
+}
+
+fn compile(run: &Run<'_>, name: &str) -> anyhow::Result<JavaProgram> {
+    let source = tools::workspace().join(format!("tests/clients/java/{name}.java"));
+    Ok(JavaProgram::compile(run.tools.jars.clone(), &source)?)
+}
+
+fn stdout_of(command: &mut Command) -> anyhow::Result<Vec<u8>> {
+    let output = command.output().context("run Java")?;
+    ensure!(output.status.success(), "{}: {}", output.status, String::from_utf8_lossy(&output.stderr));
+    Ok(output.stdout)
 }

@@ -113,7 +113,10 @@ impl Run<'_> {
                 self.bed.pause_others(entry.system).await?;
                 self.ballast.fill()?;
                 if pass == 0 && entry.system == System::Kafka {
-                    self.warm_with(entry, &mut measure).await.with_context(|| entry.name)?;
+                    let pids = self.bed.side(System::Kafka).pids;
+                    let is_warm =
+                        self.warm_with(pids, entry, &mut measure).await.with_context(|| entry.name)?;
+                    self.report.is_kafka_warm &= is_warm;
                     continue;
                 }
                 let sample = measure(self, entry).await.with_context(|| entry.name)?;
@@ -126,20 +129,21 @@ impl Run<'_> {
         Ok(found)
     }
 
-    /// Repeats Kafka's first pass while it compiles: each load runs some code that no other has run.
-    async fn warm_with<T>(
+    /// Repeats a pass while the JVMs `pids` compile: each load runs some code that no other has run. Returns whether
+    /// they have come to rest.
+    pub(super) async fn warm_with<T>(
         &mut self,
+        pids: Vec<u32>,
         entry: &Entry,
         measure: &mut impl AsyncFnMut(&mut Self, &Entry) -> anyhow::Result<T>,
-    ) -> anyhow::Result<()> {
+    ) -> anyhow::Result<bool> {
         let end = self.warm_up_end();
         loop {
-            let compilers = Compilers::watch(self.bed.side(System::Kafka).pids)?;
+            let compilers = Compilers::watch(pids.clone())?;
             measure(self, entry).await?;
             let is_quiet = compilers.were_quiet()?;
             if is_quiet || Instant::now() >= end {
-                self.report.is_kafka_warm &= is_quiet;
-                return Ok(());
+                return Ok(is_quiet);
             }
         }
     }

@@ -447,7 +447,7 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
     Campaign {
         name: "containers",
         what: "the files of deploy/, the packages, the dashboard, the image and Testcontainers",
-        minutes: 30,
+        minutes: 40,
         work: Work::Xtask(&["deploy-test"]),
     },
     Campaign {

@@ -11,6 +11,7 @@ use crate::bed::System;
 use crate::load::paced::Paced;
 use crate::load::{Sample, Tool};
 use crate::machine;
+use crate::report::Line;
 use crate::rows::{Entry, KLAMM, Run};
 
 const LOAD: Paced = Paced { rate: 8_192.0, record_size: RECORD_SIZE, batch_size: 16 << 10, seconds: 4 };
@@ -31,7 +32,8 @@ pub(super) async fn run(run: &mut Run<'_>, row: &'static str) -> anyhow::Result<
     let cold = Topic::remote(run, 1, COLD_MIB).await?;
     change_quota(run, ConfigOperation::Set(COLD_BYTES_PER_SECOND.to_string())).await?;
     let passes = run.options.passes;
-    let found = run.take_turns(&ENTRIES, passes, async |run, entry| pass(run, entry, &cold).await).await?;
+    let entries: Vec<_> = ENTRIES.into_iter().filter(|entry| !run.skips(entry.name)).collect();
+    let found = run.turns(&entries, passes, async |run, entry| pass(run, entry, &cold).await).await?;
     report(run, row, "p50", &found, |sample| sample.p50_ms)?;
     report(run, row, "p99", &found, |sample| sample.p99_ms)?;
     change_quota(run, ConfigOperation::Delete).await?;
@@ -72,12 +74,11 @@ fn report(
     run: &mut Run<'_>,
     row: &str,
     quantile: &str,
-    found: &[Vec<Sample>],
+    found: &[Line],
     value: fn(&Sample) -> Option<f64>,
 ) -> anyhow::Result<()> {
-    let values =
-        |(entry, samples): (&Entry, &Vec<Sample>)| (entry.name, samples.iter().filter_map(value).collect());
-    let lines: Vec<(&str, Vec<f64>)> = ENTRIES.iter().zip(found).map(values).collect();
+    let lines = found.iter().map(|line| (&*line.contender, line.samples.iter().filter_map(value).collect()));
+    let lines: Vec<(&str, Vec<f64>)> = lines.collect();
     let calm = lines.iter().find(|(name, _)| *name == CALM.name).context("no calm passes")?;
     let what = format!("ms until an acknowledgement, {quantile}: 8 MiB/s in batches of 16 KiB");
     for line in lines.iter().filter(|(name, _)| *name != CALM.name) {
