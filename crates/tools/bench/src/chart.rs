@@ -32,7 +32,7 @@ const MARGIN: usize = 16;
 const LINE: usize = 20;
 const PANEL_WIDTH: usize = 400;
 const PANEL_HEIGHT: usize = (BARS.len() + 2) * LINE;
-const LABEL_WIDTH: usize = 100;
+const LABEL_WIDTH: usize = 110;
 const BAR_WIDTH_MAX: f64 = 220.0;
 
 /// The part of a line of the samples that the chart needs.
