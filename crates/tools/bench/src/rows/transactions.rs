@@ -77,7 +77,7 @@ pub(super) async fn run(run: &mut Run<'_>, row: &'static str) -> anyhow::Result<
     figures.into_iter().try_for_each(|(what, figure)| report.figure(row, what, &values(figure)))
 }
 
-/// The measured load alone would take more than ten minutes to warm Kafka.
+/// Under the measured load alone, Kafka still compiles after seven minutes.
 async fn warm_kafka(run: &mut Run<'_>) -> anyhow::Result<()> {
     if run.options.warm_up == 0 {
         return Ok(());
