@@ -8,6 +8,7 @@ use std::path::Path;
 use anyhow::Context;
 use serde::Deserialize;
 
+use crate::disk::device::Speed;
 use crate::load::Tool;
 use crate::ratio::median;
 use crate::report::number;
@@ -38,6 +39,7 @@ const BAR_WIDTH_MAX: f64 = 220.0;
 /// The part of a line of the samples that the chart needs.
 #[derive(Deserialize)]
 struct SampleLine {
+    disk: String,
     row: String,
     tool: String,
     contender: String,
@@ -51,11 +53,12 @@ pub(crate) fn print(samples: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The rates of each row, tool and contender in its newest table.
+/// The rates of each row, tool and contender in its newest table without a slow disk.
 fn newest_rates(samples: &str) -> HashMap<[String; 3], Vec<f64>> {
     let mut rates: HashMap<_, Vec<f64>> = HashMap::new();
     // Lines with single figures have other fields.
-    for line in samples.lines().filter_map(|line| serde_json::from_str::<SampleLine>(line).ok()) {
+    let lines = samples.lines().filter_map(|line| serde_json::from_str::<SampleLine>(line).ok());
+    for line in lines.filter(|line| line.disk == Speed::default().to_string()) {
         let passes = rates.entry([line.row, line.tool, line.contender]).or_default();
         passes.truncate(line.pass);
         passes.push(line.mib_per_second);
@@ -122,6 +125,7 @@ mod tests {
                 for (pass, rate) in rates.into_iter().enumerate() {
                     let rate = if contender == "Klamm" { rate } else { 200.0 };
                     let line = serde_json::json!({
+                        "disk": "the disk as it is",
                         "row": row, "tool": tool.name(), "contender": contender, "pass": pass, "mib_per_second": rate
                     });
                     writeln!(lines, "{line}").unwrap();
@@ -132,8 +136,9 @@ mod tests {
     }
 
     #[test]
-    fn a_bar_is_the_median_of_the_newest_run() {
-        let svg = draw(&(run([1.0, 2.0, 3.0]) + &run([900.0, 400.0, 300.0]))).unwrap();
+    fn a_bar_is_the_median_of_the_newest_run_without_a_slow_disk() {
+        let slow = run([7.0; 3]).replace("the disk as it is", "a disk of 250 MB/s");
+        let svg = draw(&(run([1.0, 2.0, 3.0]) + &run([900.0, 400.0, 300.0]) + &slow)).unwrap();
         let count = |text| svg.matches(text).count();
         assert_eq!([count("width='220'"), count(">400<"), count("width='110'")], [8, 8, 24], "{svg}");
         let error = draw("").unwrap_err().to_string();

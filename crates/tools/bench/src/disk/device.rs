@@ -59,7 +59,7 @@ pub(crate) struct Options {
 }
 
 /// The speed of a disk for some rows.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Speed {
     pub(super) rate: Option<u32>,
     pub(super) sync_ms: Option<u32>,
