@@ -36,6 +36,7 @@ mod producers;
 mod read;
 mod recovery;
 mod segment;
+mod summary;
 mod tiered;
 mod write;
 
@@ -72,6 +73,7 @@ pub use read::reader::LogReader;
 pub use read::{FetchIsolation, LogSlice, ReadOutcome, TimestampedOffset};
 pub use recovery::{FlushPoint, OpenOptions, RecoveryReport};
 pub use segment::index::{AbortedTxn, OffsetEntry, TimeEntry};
+pub use summary::kept::LogSummary;
 pub use tiered::{
     Agreement, CutState, CutStateError, Export, ExportError, Exported, LocalSegment, TakeoverError,
 };

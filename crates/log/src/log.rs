@@ -18,6 +18,7 @@ use crate::producers::{ForgottenProducers, ProducerEntry, Producers};
 use crate::read::offsets::Offsets;
 use crate::read::reader::LogReader;
 use crate::segment::Segment;
+use crate::summary::kept::KeptSummary;
 use crate::tiered::TieredOffsets;
 use crate::write::active_segment::ActiveSegment;
 use crate::write::writer::{LogWriter, WriterState};
@@ -60,6 +61,7 @@ pub struct Log {
     /// Compaction and repair hold this lock, because they write files of the same names. Its value is the
     /// offset for which the last repair found no copy.
     pub(crate) rewriting: Mutex<Option<Offset>>,
+    pub(crate) summary: Mutex<Option<KeptSummary>>,
     writer: Mutex<WriterState>,
 }
 
@@ -138,6 +140,7 @@ impl Log {
             moved_queues: Mutex::default(),
             keeps_all: AtomicBool::new(false),
             rewriting: Mutex::default(),
+            summary: Mutex::default(),
             writer: Mutex::new(WriterState {
                 producers: state.producers,
                 active: state.active,

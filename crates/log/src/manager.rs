@@ -15,7 +15,7 @@ use parking_lot::{Mutex, MutexGuard, RwLock};
 
 use crate::cleanup::maintenance;
 use crate::config::LogConfig;
-use crate::disk::checkpoint::{CleanShutdown, MetaProperties, Siblings};
+use crate::disk::checkpoint::{CleanShutdown, MetaProperties, Siblings, SummariesFile};
 use crate::disk::file_cache::FileCache;
 use crate::disk::fs::LogFs;
 use crate::disk::log_dir::LogDir;
@@ -47,10 +47,6 @@ pub use housekeeping::Deleted;
 use housekeeping::Schedule;
 use strays::Strays;
 
-/// A shutdown writes the files that only Kafka needs if the directory has at most this many logs. With more
-/// logs, that would take too long.
-const COMPLETED_LOGS_MAX: usize = 10_000;
-
 /// The settings of a [`LogManager`].
 #[derive(Clone, Debug)]
 pub struct ManagerOptions {
@@ -80,6 +76,9 @@ pub struct ManagerOptions {
     pub retention_interval_ms: i64,
     /// After how long without an append a log closes its files and frees its buffers.
     pub idle_after_ms: i64,
+    /// A node with more logs is *large*: it would take too long to read all of them at a start, or to write to all
+    /// at a shutdown. So it keeps summaries of idle logs, and leaves out the files that only Kafka needs.
+    pub small_node_logs_max: usize,
 }
 
 impl ManagerOptions {
@@ -99,6 +98,7 @@ impl ManagerOptions {
             high_watermark_interval_ms: 5_000,
             retention_interval_ms: 300_000,
             idle_after_ms: 60_000,
+            small_node_logs_max: 10_000,
         }
     }
 }
@@ -131,6 +131,7 @@ struct ManagedDir {
     flusher: Flusher,
     journal: Arc<Journal>,
     schedule: Mutex<Schedule>,
+    summaries: Mutex<SummariesFile>,
     /// How many logs it has. Counting them for each new log would make the creation of many quadratic.
     log_count: AtomicUsize,
     /// Partitions that have a directory here and no open log. Their files and their checkpoint entries are
@@ -196,6 +197,10 @@ impl LogManager {
     /// The number of logs.
     pub fn count(&self) -> usize {
         self.dirs.iter().map(|managed| managed.log_count.load(Ordering::Relaxed)).sum()
+    }
+
+    fn is_large(&self) -> bool {
+        self.count() > self.options.small_node_logs_max
     }
 
     /// The queue for flushes of `log`.
@@ -347,11 +352,12 @@ impl LogManager {
 
     fn close_dir(&self, managed: &ManagedDir, broker_epoch: BrokerEpoch) -> Result<(), LogError> {
         managed.dir.check()?;
+        managed.flusher.queue().drop_chores();
         let mut result = Ok(());
         let logs = self.logs_in(&managed.dir);
         for log in &logs {
             let released = log.release();
-            if released.is_ok() && logs.len() <= COMPLETED_LOGS_MAX {
+            if released.is_ok() && !self.is_large() {
                 // An error is ignored: the next start does not need these files, and removes a torn snapshot.
                 _ = maintenance::write_optional_files(log);
             }
@@ -359,6 +365,7 @@ impl LogManager {
         }
         let written = self.write_checkpoints(managed);
         result.and(written)?;
+        managed.write_summaries(&logs)?;
         managed.journal.close()?;
         if !managed.unopened.is_empty() {
             return Ok(());

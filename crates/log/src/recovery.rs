@@ -93,6 +93,8 @@ impl FlushPoint {
 /// What recovery found and changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RecoveryReport {
+    /// The log was unchanged since its summary, and needed no recovery.
+    pub is_summarized: bool,
     /// Bytes read to look for damage.
     pub scanned_bytes: u64,
     /// Bytes of a torn tail that were cut off.

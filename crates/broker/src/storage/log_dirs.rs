@@ -269,6 +269,14 @@ fn log_report(report: &StartReport) {
                         "the journal was damaged: logs in this directory may lack their last records"
                     );
                 }
+                let logs = content.logs.iter().flat_map(|log| &log.result);
+                let unchanged = logs.filter(|report| report.is_summarized).count();
+                if unchanged > 0 {
+                    tracing::info!(
+                        dir = %dir.path.display(), unchanged, recovered = content.logs.len() - unchanged,
+                        "logs opened"
+                    );
+                }
                 for log in &content.logs {
                     if let Err(error) = &log.result {
                         tracing::error!(partition = %log.partition, %error, "cannot open log");

@@ -119,11 +119,14 @@ impl Log {
         Ok(self.dir.log_dir().fail_on_error(self.dir.remove_snapshot(offset))?)
     }
 
-    /// Whether nothing was appended for `idle_after_ms`, and the log has files or buffers to release.
+    /// Whether nothing was appended for `idle_after_ms`.
     pub(crate) fn is_idle(&self, now: Timestamp, idle_after_ms: i64) -> bool {
-        let last_append = Timestamp(self.offsets.last_append.load(Ordering::Relaxed));
-        let idle = now.millis_since(last_append) >= idle_after_ms;
-        idle && self.segments().iter().any(|segment| segment.has_open_files())
+        now.millis_since(Timestamp(self.offsets.last_append.load(Ordering::Relaxed))) >= idle_after_ms
+    }
+
+    /// Whether the log has files or buffers to release.
+    pub(crate) fn has_open_files(&self) -> bool {
+        self.segments().iter().any(|segment| segment.has_open_files())
     }
 
     /// Renames the log's directory so that it is no longer opened as a log.

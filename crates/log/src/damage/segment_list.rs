@@ -107,7 +107,7 @@ impl SegmentList {
         self.sealed.last().map_or(Offset::ZERO, |last| last.end)
     }
 
-    fn parse(text: &str) -> Option<Self> {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
         let (body, checksum) = text.rsplit_once("checksum ")?;
         let mut lines = body.lines();
         if checksum.trim_end().parse() != Ok(crc32c::crc32c(body.as_bytes())) || lines.next()? != FIRST_LINE {
@@ -151,7 +151,7 @@ impl SegmentList {
         Some(list)
     }
 
-    fn render(&self) -> String {
+    pub(crate) fn render(&self) -> String {
         let owner = self.owner.map(|owner| format!("owner {owner}\n")).unwrap_or_default();
         let mut text = format!("{FIRST_LINE}\n{owner}start {}\n", self.start);
         let mut line = |line: std::fmt::Arguments<'_>| writeln!(text, "{line}").expect("a string can grow");

@@ -132,6 +132,11 @@ impl CachedFile {
         self.lock().dirty = true;
     }
 
+    /// Whether a [`sync`](Self::sync) would have to wait for the disk.
+    pub(crate) fn is_dirty(&self) -> bool {
+        self.lock().dirty
+    }
+
     /// Notes that the file's name may not be durable.
     pub(crate) fn mark_created(&self) {
         self.lock().created = true;

@@ -7,6 +7,7 @@
 //! | `log-start-offset-checkpoint` | log directory | per partition, the log start, where it is past the first segment |
 //! | `cleaner-offset-checkpoint` | log directory | per partition, the end of the compacted part |
 //! | `segment-fingerprint-checkpoint` | log directory | per partition, a checksum that identifies its last segment; not in Kafka |
+//! | `log-summaries` | log directory | per idle partition of a large node, what recovery would find; not in Kafka |
 //! | `meta.properties` | log directory | the cluster, node and id of the directory |
 //! | `.kafka_cleanshutdown` | log directory | written by a clean shutdown |
 //! | `directory-siblings` | log directory | the ids of all log directories of the broker; not in Kafka |
@@ -22,6 +23,7 @@ mod meta_properties;
 mod offsets;
 mod partition_metadata;
 mod siblings;
+mod summaries;
 mod table;
 
 pub use clean_shutdown::CleanShutdown;
@@ -33,4 +35,6 @@ pub(crate) use partition_metadata::{
     check_partition, expects_segment_list, names_segment_list, parse_topic_id, render_topic_id,
 };
 pub(crate) use siblings::Siblings;
+pub use summaries::SUMMARIES_FILE;
+pub(crate) use summaries::SummariesFile;
 pub(crate) use table::read_text;

@@ -21,6 +21,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use klamm_types::Timestamp;
+use twox_hash::XxHash3_64;
 
 pub mod descriptors;
 mod memory;
@@ -59,6 +60,17 @@ pub struct DirEntry {
     /// The name, without its directory. Names that are not UTF-8 are not listed.
     pub name: String,
     pub stat: FileStat,
+}
+
+/// A hash of the state of all files in a directory. It changes when a file is written, added, renamed or removed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct DirStamp(pub u64);
+
+impl DirStamp {
+    /// Includes a file, whose `state` changes with its content. The order of the files does not matter.
+    fn add(&mut self, name: &[u8], state: &[u8]) {
+        self.0 = self.0.wrapping_add(XxHash3_64::oneshot_with_seed(XxHash3_64::oneshot(name), state));
+    }
 }
 
 /// The room on a disk, in bytes.
@@ -123,6 +135,11 @@ pub trait LogFs: Send + Sync + Debug {
 
     /// When the content of a file last changed; `None` if unknown.
     fn modified(&self, _path: &Path) -> io::Result<Option<Timestamp>> {
+        Ok(None)
+    }
+
+    /// The stamp of the files in `dir`; `None` if the file system cannot tell whether they have changed.
+    fn stamp(&self, _dir: &Path) -> io::Result<Option<DirStamp>> {
         Ok(None)
     }
 

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use klamm_types::{Offset, TopicPartition};
@@ -28,6 +28,8 @@ pub(crate) struct PartitionDir {
     /// Changes when the partition is moved or deleted.
     path: RwLock<Arc<Path>>,
     deleted: AtomicBool,
+    /// Counts the moves, and the changes of files other than appends.
+    changes: AtomicU64,
     /// Each move that is copying the partition's files has a set here, which collects the changed ones.
     watches: Mutex<Vec<Weak<ChangedFiles>>>,
 }
@@ -41,6 +43,7 @@ impl PartitionDir {
             partition,
             path: RwLock::new(path.into()),
             deleted: AtomicBool::new(false),
+            changes: AtomicU64::new(0),
             watches: Mutex::default(),
         })
     }
@@ -75,6 +78,7 @@ impl PartitionDir {
 
     /// Makes the names in this directory durable. A failure ends the log directory's service.
     pub(crate) fn sync(&self) -> Result<(), StorageError> {
+        self.changes.fetch_add(1, Ordering::AcqRel);
         loop {
             let log_dir = self.log_dir();
             let path = self.path();
@@ -126,6 +130,12 @@ impl PartitionDir {
         let (_, current) = self.moved_to.get_or_init(|| (all.into(), AtomicUsize::new(index)));
         current.store(index, Ordering::Release);
         *path = all[index].path().join(self.partition.to_string()).into();
+        self.changes.fetch_add(1, Ordering::AcqRel);
+    }
+
+    /// A number that grows with each move, each sync of the directory, and each call of [`note_changed`](Self::note_changed).
+    pub(crate) fn changes(&self) -> u64 {
+        self.changes.load(Ordering::Acquire)
     }
 
     /// Collects the changes of files until the result is dropped.
@@ -144,6 +154,7 @@ impl PartitionDir {
     /// Tells the moves in progress that their copy of this file is outdated. Must be called after each change
     /// of a file, except for an append to a segment.
     pub(crate) fn note_changed(&self, offset: Offset, kind: FileKind) {
+        self.changes.fetch_add(1, Ordering::AcqRel);
         for watch in self.watches.lock().iter().filter_map(Weak::upgrade) {
             watch.lock().insert((offset, kind));
         }

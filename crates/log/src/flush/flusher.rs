@@ -258,6 +258,11 @@ impl FlushQueue {
         self.0.wake.notify_one();
     }
 
+    /// Drops the background work that has not begun, because the logs are about to be closed.
+    pub(crate) fn drop_chores(&self) {
+        self.lock().chores.clear();
+    }
+
     /// How long the flushes since the start took.
     pub fn durations(&self) -> DurationCounts {
         self.0.durations.counts()
@@ -281,6 +286,10 @@ impl FlushQueue {
                 Task::Release => {
                     log.flush.clear_chore_requested();
                     succeeds(dir, || log.release()).is_some()
+                }
+                Task::Summarize => {
+                    log.flush.clear_chore_requested();
+                    succeeds(dir, || log.summarize()).is_some()
                 }
             };
             if !done {

@@ -226,6 +226,13 @@ impl Journal {
         self.reset_locked(&mut self.state.lock())
     }
 
+    /// Like [`reset`](Self::reset), unless small flushes would have to wait for the syncs of many segments.
+    pub(crate) fn reset_if_quick(&self) -> Result<(), StorageError> {
+        let mut state = self.state.lock();
+        let is_quick = state.segments.values().filter(|file| file.is_dirty()).nth(SYNC_THREADS).is_none();
+        if is_quick { self.reset_locked(&mut state) } else { Ok(()) }
+    }
+
     /// Makes sure that a replay does not write to `segment`. Durable on return.
     pub(crate) fn release(&self, segment: &Arc<CachedFile>) -> Result<(), StorageError> {
         let mut state = self.state.lock();

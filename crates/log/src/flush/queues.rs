@@ -47,6 +47,8 @@ pub(crate) enum Task {
     Checkpoint,
     /// The log is idle and should close its files.
     Release,
+    /// The log is idle and should get a summary.
+    Summarize,
 }
 
 impl<L> Default for Queues<L> {

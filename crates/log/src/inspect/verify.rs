@@ -11,7 +11,7 @@ use super::kind::{CLEAN_SHUTDOWN_FILE, ContentKind};
 use super::partition::{self, Checkpointed};
 use super::state::StateFile;
 use crate::damage::{REMOTE_DAMAGE_FILE, SCRUB_POSITION_FILE};
-use crate::disk::checkpoint::{MetaProperties, OffsetCheckpoint};
+use crate::disk::checkpoint::{MetaProperties, OffsetCheckpoint, SUMMARIES_FILE};
 use crate::disk::fs::{DirEntry, LogFs};
 use crate::disk::log_dir::{FINGERPRINT_FILE, LOG_START_FILE, RECOVERY_POINT_FILE};
 use crate::error::Describe as _;
@@ -183,7 +183,9 @@ fn note_directory(path: &Path, name: &str, report: &mut VerifyReport) {
 fn check_file(fs: &dyn LogFs, path: &Path, name: &str, report: &mut VerifyReport) {
     const READ_BEFORE: [&str; 5] =
         [FINGERPRINT_FILE, RECOVERY_POINT_FILE, HIGH_WATERMARK_FILE, LOG_START_FILE, CLEAN_SHUTDOWN_FILE];
-    if READ_BEFORE.contains(&name) || [LOCK_FILE, SCRUB_POSITION_FILE, REMOTE_DAMAGE_FILE].contains(&name) {
+    if READ_BEFORE.contains(&name)
+        || [LOCK_FILE, SCRUB_POSITION_FILE, REMOTE_DAMAGE_FILE, SUMMARIES_FILE].contains(&name)
+    {
         return;
     }
     match ContentKind::of_name(name) {

@@ -113,6 +113,9 @@ impl LogManager {
                 // This also writes the recovery points that have moved since the last time.
                 result = result.and(self.write_checkpoints(managed));
             }
+            if checkpoints {
+                result = result.and(managed.write_summaries(&logs));
+            }
         }
         result
     }
@@ -128,8 +131,8 @@ impl LogManager {
         self.remove_deleted_dirs(dir, now)
     }
 
-    /// Queues the disk work that is due for a log: the flush that its topic's settings require, and either
-    /// closing its files or a checkpoint. With `all`, every changed log gets a checkpoint; otherwise only a
+    /// Queues the disk work that is due for a log: the flush that its topic's settings require, and one of
+    /// a summary, closing its files and a checkpoint. With `all`, every changed log gets a checkpoint; otherwise only a
     /// log with much to recover does.
     fn schedule_disk_work(&self, queue: &FlushQueue, log: &Arc<Log>, all: bool, now: Timestamp) {
         if log.is_flush_due(now) {
@@ -138,7 +141,10 @@ impl LogManager {
         let bytes = log.bytes_since_checkpoint();
         // A recovered log has no new bytes, but the next crash would recover it again.
         let is_changed = bytes > 0 || log.recovery_point() < log.log_end_offset();
-        if log.is_idle(now, self.options.idle_after_ms) {
+        let is_idle = log.is_idle(now, self.options.idle_after_ms);
+        if is_idle && self.is_large() && log.is_summary_due() {
+            queue.request_chore(log, Task::Summarize);
+        } else if is_idle && log.has_open_files() {
             queue.request_chore(log, Task::Release);
         } else if bytes >= self.options.checkpoint_bytes_max || (all && is_changed) {
             queue.request_chore(log, Task::Checkpoint);
@@ -176,5 +182,20 @@ impl LogManager {
                 managed.unopened.iter().chain(&kept).filter_map(|p| Some((p.clone(), *stored.0.get(p)?)));
             OffsetCheckpoint(kept.chain(known).collect())
         })
+    }
+}
+
+impl ManagedDir {
+    /// Writes the summaries of the directory's `logs`, if they have changed.
+    pub(super) fn write_summaries(&self, logs: &[Arc<Log>]) -> Result<(), LogError> {
+        let summaries: Vec<_> =
+            logs.iter().filter_map(|log| Some((log.partition(), log.summary()?))).collect();
+        let written = self.summaries.lock().write(self.dir.fs().as_ref(), self.dir.path(), &summaries);
+        match self.dir.fail_on_disk_error(written.map_err(LogError::from)) {
+            // After a crash, a replay of the journal would change the segments, and so void their summaries.
+            Ok(true) => Ok(self.journal.reset_if_quick()?),
+            Err(LogError::Storage(error)) if error.is_full() => Ok(()),
+            written => written.map(drop),
+        }
     }
 }

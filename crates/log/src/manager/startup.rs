@@ -15,7 +15,7 @@ use super::move_recovery::{self, MoveRemains};
 use super::trash::TrashedLog;
 use super::{Lock, LogManager, LogStart, ManagedDir, ManagerError, ManagerOptions, deletion, missing_logs};
 use crate::config::LogConfig;
-use crate::disk::checkpoint::{CleanShutdown, MetaProperties, OffsetCheckpoint, Siblings};
+use crate::disk::checkpoint::{CleanShutdown, MetaProperties, OffsetCheckpoint, Siblings, SummariesFile};
 use crate::disk::file_cache::FileCache;
 use crate::disk::fs::LogFs;
 use crate::disk::log_dir::{LogDir, OffsetKind};
@@ -25,6 +25,7 @@ use crate::flush::flusher::Flusher;
 use crate::flush::journal::{Journal, JournalReplay};
 use crate::log::Log;
 use crate::recovery::{FlushPoint, OpenOptions, RecoveryReport};
+use crate::summary::kept::LogSummary;
 
 /// The result of a manager's start.
 #[derive(Debug)]
@@ -228,10 +229,17 @@ impl LogManager {
             all_missing,
         } = prepared;
         let (journal, replayed) = journal;
+        let (summaries_file, summaries) = SummariesFile::read(self.fs.as_ref(), dir.path());
         let open = |partition: &TopicPartition| {
             remains.check_settled(partition)?;
             places.check_only(partition, &dir)?;
-            let opened = self.open_log(&dir, partition, config_of(partition), points_lost, now)?;
+            let opened = self.open_log(
+                &dir,
+                (partition, summaries.get(partition)),
+                config_of(partition),
+                points_lost,
+                now,
+            )?;
             opened.0.use_journal(&journal);
             Ok::<_, LogError>(opened)
         };
@@ -265,6 +273,7 @@ impl LogManager {
             flusher,
             journal,
             schedule,
+            summaries: Mutex::new(summaries_file),
             log_count: logs.len().into(),
             unopened,
             missing: Mutex::new(all_missing),
@@ -278,7 +287,7 @@ impl LogManager {
     fn open_log(
         &self,
         dir: &Arc<LogDir>,
-        partition: &TopicPartition,
+        (partition, summary): (&TopicPartition, Option<&LogSummary>),
         config: Arc<LogConfig>,
         points_lost: bool,
         now: Timestamp,
@@ -287,7 +296,7 @@ impl LogManager {
             true => FlushPoint::Lost,
             false => FlushPoint::Known(dir.offset_in(OffsetKind::RecoveryPoint, partition)),
         };
-        let opened = Log::open(OpenOptions {
+        let options = OpenOptions {
             log_dir: Arc::clone(dir),
             partition: partition.clone(),
             topic_id: None,
@@ -297,7 +306,13 @@ impl LogManager {
             log_start_offset: dir.offset_in(OffsetKind::LogStart, partition),
             high_watermark: dir.offset_in(OffsetKind::HighWatermark, partition),
             now,
-        })?;
+        };
+        if let Some(summary) = summary
+            && let Some(log) = Log::open_summarized(&options, summary)?
+        {
+            return Ok((log, RecoveryReport { is_summarized: true, ..RecoveryReport::default() }));
+        }
+        let opened = Log::open(options)?;
         if points_lost {
             // Store the new recovery point: a log that was recovered without one must not be recovered with
             // an older one later.

@@ -238,7 +238,7 @@ impl<'a> LogWriter<'a> {
 
     /// Syncs the renames of a compaction. Otherwise a crash would restore the old segments, including the
     /// records that are about to be truncated.
-    fn settle_swap(&mut self) -> Result<(), LogError> {
+    pub(crate) fn settle_swap(&mut self) -> Result<(), LogError> {
         if self.state.has_unsynced_swap {
             self.dir.sync()?;
             self.state.has_unsynced_swap = false;

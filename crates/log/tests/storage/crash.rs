@@ -14,7 +14,7 @@ use self::plans::{Effort, fingerprint, plans};
 use crate::node::Node;
 use crate::oracle::{self, Broken};
 use crate::timeline::{Expectation, Promise};
-use crate::workload::{Run, Step, random_steps, small_segments};
+use crate::workload::{Run, Step, random_steps, small_segments, with_summaries};
 
 /// Later than anything in a workload.
 const AFTER_THE_CRASH: Timestamp = Timestamp(2_000_000);
@@ -271,8 +271,32 @@ fn journaled() -> Vec<Step> {
     steps
 }
 
-fn scripted() -> [(&'static str, Vec<Step>); 5] {
+/// Summaries that are used, and summaries that an append, a truncation or a deletion makes outdated.
+fn summarized() -> Vec<Step> {
+    let append =
+        |producer| Step::Append { records: 2, value_len: 250, producer, transactional: producer.is_some() };
+    let truncate = Step::Truncate { batches: 1, inside: false };
+    let mut steps = vec![Step::Summarize, Step::Reopen, Step::StartEpoch { by: 1 }, append(Some(1))];
+    steps.extend([Step::Summarize, append(None), Step::Flush, Step::Summarize, Step::Reopen]);
+    // The log gets the offsets and the sizes of its summary again, with other records.
+    steps.extend([truncate, Step::StartEpoch { by: 1 }, append(None), Step::Checkpoint]);
+    steps.extend([Step::EndTransaction { producer: 1, commit: false }, append(None), append(None)]);
+    // The file of leader epochs gets one without batches, and the next batch has an older epoch.
+    steps.extend([Step::StartEpoch { by: 1 }, append(None), Step::StartEpoch { by: 1 }, Step::Summarize]);
+    steps.extend([
+        Step::Reopen,
+        Step::Truncate { batches: 0, inside: false },
+        append(None),
+        Step::Checkpoint,
+    ]);
+    steps.extend([Step::AdvanceHighWatermark, Step::Summarize, Step::DeleteRecords { batches: 2 }]);
+    steps.extend([Step::Checkpoint, Step::Summarize, Step::Reopen, append(Some(1)), Step::Flush]);
+    steps
+}
+
+fn scripted() -> [(&'static str, Vec<Step>); 6] {
     [
+        ("summarized", summarized()),
         ("journaled", journaled()),
         ("leader", leader()),
         ("follower", follower()),
@@ -336,6 +360,10 @@ fn a_crash_in_the_truncation_of_sealed_segments_keeps_the_epochs_of_single_batch
 fn crash_enumeration_full() {
     let scripted = scripted().map(|(name, steps)| (name, steps, 1));
     let random = (1..=8).map(|seed| ("random", random_steps(60, &mut SplitMix64::new(seed)), seed));
+    let summarized = (9..=10).map(|seed| {
+        let random = &mut SplitMix64::new(seed);
+        ("random with summaries", with_summaries(&random_steps(40, random), random), seed)
+    });
     let enumerate = |(name, steps, seed): (&str, Vec<Step>, u64)| {
         let mut tally = Tally::default();
         Search::FULL.enumerate(name, &steps, seed, &mut tally);
@@ -345,7 +373,7 @@ fn crash_enumeration_full() {
     let mut tally = Tally::default();
     // A thread for each, so that a workload that fails does not hide the results of the others.
     std::thread::scope(|scope| {
-        let workloads = scripted.into_iter().chain(random);
+        let workloads = scripted.into_iter().chain(random).chain(summarized);
         let threads: Vec<_> = workloads.map(|workload| scope.spawn(move || enumerate(workload))).collect();
         for done in threads.into_iter().map(|thread| thread.join().unwrap()) {
             tally.states += done.states;

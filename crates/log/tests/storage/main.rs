@@ -24,6 +24,7 @@ mod races;
 mod repair;
 mod rot;
 mod small_logs;
+mod summaries;
 mod tiered;
 mod timeline;
 mod trash;

@@ -22,11 +22,14 @@ use parking_lot::Mutex;
 
 pub(crate) const NOW: Timestamp = Timestamp(1_700_000_000_000);
 
-fn options(dirs: &[&str]) -> ManagerOptions {
+pub(crate) fn options(dirs: &[&str]) -> ManagerOptions {
     ManagerOptions::new(dirs.iter().map(PathBuf::from).collect(), BrokerId(1), "cluster")
 }
 
-fn open_with(fs: Arc<dyn LogFs>, options: ManagerOptions) -> Result<(LogManager, StartReport), ManagerError> {
+pub(crate) fn open_with(
+    fs: Arc<dyn LogFs>,
+    options: ManagerOptions,
+) -> Result<(LogManager, StartReport), ManagerError> {
     let config = Arc::new(LogConfig { segment_bytes: 4096, ..LogConfig::default() });
     LogManager::open(fs, options, &|_| Arc::clone(&config), NOW)
 }
@@ -56,7 +59,7 @@ fn append_bytes(log: &Log, len: usize) -> Result<Offset, AppendError> {
 }
 
 /// Waits until `condition` holds; fails after half a minute.
-fn eventually(condition: impl Fn() -> bool) {
+pub(crate) fn eventually(condition: impl Fn() -> bool) {
     for _ in 0..30_000 {
         if condition() {
             return;

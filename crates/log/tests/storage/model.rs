@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use crate::node::Node;
 use crate::oracle;
 use crate::plain_log::{PlainBatch, PlainLog, PlainProducer, producers_of};
-use crate::workload::{Run, Step, random_step, small_segments};
+use crate::workload::{Run, Step, random_step, small_segments, with_summaries};
 
 const READS_PER_STEP: usize = 4;
 
@@ -22,6 +22,14 @@ proptest! {
     #[test]
     fn a_log_reads_as_the_model_does(steps in prop::collection::vec(any_step(), 1..80), seed: u64) {
         compare_with_model(&steps, seed);
+    }
+
+    #[test]
+    fn a_log_that_is_opened_from_summaries_reads_as_the_model_does(
+        steps in prop::collection::vec(any_step(), 1..60),
+        seed: u64,
+    ) {
+        compare_with_model(&with_summaries(&steps, &mut SplitMix64::new(seed)), seed);
     }
 }
 

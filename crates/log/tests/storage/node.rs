@@ -5,15 +5,16 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use klamm_log::checkpoint::OffsetCheckpoint;
-use klamm_log::fs::{LogFs, MemoryFs};
+use klamm_log::fs::{LogFs, MemoryFs, read_file, replace_file};
 use klamm_log::{
-    FileCache, FlushPoint, GroupFlush, Journal, JournalLimits, Log, LogConfig, LogDir, LogError, OpenOptions,
-    ProducerLimits, RecoveryReport, StorageError,
+    FileCache, FlushPoint, GroupFlush, Journal, JournalLimits, Log, LogConfig, LogDir, LogError, LogSummary,
+    OpenOptions, ProducerLimits, RecoveryReport, StorageError,
 };
 use klamm_types::{Offset, PartitionId, Timestamp, TopicId, TopicName, TopicPartition};
 
 const DIR: &str = "/data";
 const LOG_STARTS: &str = "log-start-offset-checkpoint";
+pub(crate) const SUMMARY: &str = "/data/summary";
 const TOPIC_ID: TopicId = TopicId([7; 16]);
 
 /// Fewer than a log has files, so that some are closed and opened again.
@@ -49,7 +50,7 @@ impl Node {
         dir.load_cleaned_offsets()?;
         let log_start_offset = offset(OffsetCheckpoint::read(fs, &file(LOG_STARTS))?);
         let high_watermark = offset(dir.load_high_watermarks()?);
-        let (log, report) = Log::open(OpenOptions {
+        let options = OpenOptions {
             log_dir: Arc::clone(&dir),
             partition: partition(),
             topic_id: Some(TOPIC_ID),
@@ -59,7 +60,13 @@ impl Node {
             log_start_offset,
             high_watermark,
             now,
-        })?;
+        };
+        let summary = read_file(fs, Path::new(SUMMARY), u64::MAX).map(|bytes| LogSummary(bytes.into()));
+        let (log, report) =
+            match summary.map_or(Ok(None), |summary| Log::open_summarized(&options, &summary))? {
+                Some(log) => (log, RecoveryReport { is_summarized: true, ..RecoveryReport::default() }),
+                None => Log::open(options)?,
+            };
         log.use_journal(&journal);
         // It has no other replicas.
         log.set_cleaned_by_others(Offset(i64::MAX));
@@ -91,6 +98,15 @@ impl Node {
         self.dir.store_high_watermark(&partition(), self.log.high_watermark())?;
         let starts = OffsetCheckpoint([(partition(), self.log.log_start_offset())].into());
         self.dir.fail_on_disk_error(starts.write(self.dir.fs().as_ref(), &file(LOG_STARTS)))
+    }
+
+    /// Stores the log's summary, if it gets one. It stays until the next one, whatever happens to the log.
+    pub(crate) fn summarize(&self) -> Result<(), LogError> {
+        self.checkpoint()?;
+        self.log.summarize()?;
+        let Some(summary) = self.log.summary() else { return Ok(()) };
+        let path = Path::new(SUMMARY);
+        Ok(replace_file(self.dir.fs().as_ref(), path, &summary.0).map_err(|e| storage("replace", path, e))?)
     }
 
     pub(crate) fn close(self) -> Result<(), LogError> {

@@ -433,3 +433,24 @@ fn only_segments_within_the_seen_offsets_are_trimmed() {
     assert_eq!(log.trim_seen(&tiered, &(Offset(1)..tiered.end), LATER).unwrap(), 0);
     assert_eq!(log.trim_seen(&tiered, &(Offset::ZERO..tiered.end.plus(-1)), LATER).unwrap(), 2);
 }
+
+/// A full disk loses the segment list, from which a summary takes the local start.
+#[test]
+fn a_trimmed_log_keeps_its_local_start_when_it_is_summarized() {
+    for is_full in [false, true] {
+        let (replica, _) = whole(1);
+        let (truth, _) = whole(1);
+        let log = &replica.log;
+        log.checkpoint().unwrap();
+        replica.fs.set_capacity(is_full.then_some(1));
+        let local_start = trim(log, log.local_segments().unwrap().len() - 1);
+        log.remove_deleted(LATER.plus_millis(1_000_000)).unwrap();
+        log.summarize().unwrap();
+        assert_eq!(log.summary().is_some(), !is_full);
+        replica.fs.set_capacity(None);
+        replica.tick(LATER);
+        let restarted = replica.restarted(|_| {});
+        assert_eq!(restarted.log.summary().is_some(), !is_full);
+        assert_tail_of(&restarted.log, &truth.log, local_start);
+    }
+}

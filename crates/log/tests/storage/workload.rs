@@ -62,6 +62,8 @@ pub(crate) enum Step {
     Compact,
     RemoveDeleted,
     Release,
+    /// Stores a summary, from which the log is opened until it changes.
+    Summarize,
     /// Closes in order and opens again.
     Reopen,
 }
@@ -290,6 +292,10 @@ impl Run {
                 self.log().release()?;
                 self.note_flush(self.log().flushed_end_offset());
             }
+            Step::Summarize => {
+                self.node.as_ref().unwrap().summarize()?;
+                self.note_flush(self.log().flushed_end_offset());
+            }
             Step::Reopen => {
                 self.node.take().unwrap().close()?;
                 self.note_all_durable();
@@ -466,6 +472,16 @@ impl Run {
 /// Steps at random, with a bias towards appending.
 pub(crate) fn random_steps(count: usize, random: &mut SplitMix64) -> Vec<Step> {
     (0..count).map(|_| random_step(random)).collect()
+}
+
+/// Adds a summary after some of `steps`, and a restart after half of the summaries.
+pub(crate) fn with_summaries(steps: &[Step], random: &mut SplitMix64) -> Vec<Step> {
+    let followed = |step: &Step| match random.below(6) {
+        0 => vec![*step, Step::Summarize],
+        1 => vec![*step, Step::Summarize, Step::Reopen],
+        _ => vec![*step],
+    };
+    steps.iter().flat_map(followed).collect()
 }
 
 pub(crate) fn random_step(random: &mut SplitMix64) -> Step {

@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use klamm_log::fs::{DirEntry, FileStat, LogFile, LogFs, OpenMode, Space};
+use klamm_log::fs::{DirEntry, DirStamp, FileStat, LogFile, LogFs, OpenMode, Space};
 use klamm_types::Timestamp;
 
 use super::calls::DiskCalls;
@@ -83,6 +83,10 @@ impl LogFs for TimedFs {
 
     fn modified(&self, path: &Path) -> io::Result<Option<Timestamp>> {
         self.inner.modified(path)
+    }
+
+    fn stamp(&self, dir: &Path) -> io::Result<Option<DirStamp>> {
+        self.inner.stamp(dir)
     }
 
     fn space(&self, dir: &Path) -> io::Result<Option<Space>> {

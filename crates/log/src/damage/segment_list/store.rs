@@ -86,6 +86,11 @@ impl LogFlusher<'_> {
         Ok(true)
     }
 
+    /// Whether `stored` says all that the list should. A full disk may have none.
+    pub(crate) fn is_list_current(&self, stored: &StoredList) -> Result<bool, StorageError> {
+        Ok(stored.is_current(&self.current_list(self.flushed_end_offset())?))
+    }
+
     /// Notes in `partition.metadata` that there is a list, if there is one. Returns whether that file has
     /// changed.
     fn expect_list(&self, stored: &mut StoredList) -> Result<bool, StorageError> {

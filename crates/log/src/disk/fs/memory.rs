@@ -43,7 +43,7 @@ pub use crash::{CrashPoint, CrashPoints};
 pub use crash_plan::{CrashPlan, Fate, PendingKind, PendingOperation};
 pub use fault::{FaultKind, FaultRule, Operation};
 
-use super::{DirEntry, FileStat, LogFile, LogFs, OpenMode, Space};
+use super::{DirEntry, DirStamp, FileStat, LogFile, LogFs, OpenMode, Space, read_file};
 use content::BLOCK_LEN;
 use disk::{Change, DataChange, Disk, InodeId, NameChange, NodeKind, ROOT};
 use fault::Faults;
@@ -416,6 +416,15 @@ impl LogFs for MemoryFs {
             _ => state.commit(Change::SyncDir { dir: id, failed: called.is_err() }),
         }
         called.map(|_| ())
+    }
+
+    /// Uses the content of the files, since this disk has no clock.
+    fn stamp(&self, dir: &Path) -> io::Result<Option<DirStamp>> {
+        let mut stamp = DirStamp::default();
+        for entry in self.list(dir)?.into_iter().filter(|entry| !entry.stat.is_dir) {
+            stamp.add(entry.name.as_bytes(), &read_file(self, &dir.join(&entry.name), u64::MAX)?);
+        }
+        Ok(Some(stamp))
     }
 
     fn space(&self, _dir: &Path) -> io::Result<Option<Space>> {

@@ -3,7 +3,7 @@
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, IoSlice};
 use std::ops::Range;
-use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
@@ -12,7 +12,7 @@ use klamm_types::Timestamp;
 use rustix::fs::FlockOperation;
 
 use super::descriptors::wait_for_descriptor;
-use super::{DirEntry, FileStat, LogFile, LogFs, OpenMode, Space};
+use super::{DirEntry, DirStamp, FileStat, LogFile, LogFs, OpenMode, Space};
 
 /// The most parts that Linux and macOS write in one call (`IOV_MAX`).
 const PARTS_MAX: usize = 1024;
@@ -108,6 +108,23 @@ impl LogFs for RealFs {
         let modified = fs::metadata(path)?.modified()?;
         let since_epoch = modified.duration_since(UNIX_EPOCH).unwrap_or_default();
         Ok(i64::try_from(since_epoch.as_millis()).ok().map(Timestamp))
+    }
+
+    /// Uses each file's length and the time of its last status change. Writing, truncating and creating a file set
+    /// that time, and no program can set it back, as a copy does with the modification time (inode(7)).
+    fn stamp(&self, dir: &Path) -> io::Result<Option<DirStamp>> {
+        let mut stamp = DirStamp::default();
+        for entry in fs::read_dir(dir)? {
+            let entry = entry?;
+            let metadata = entry.metadata()?;
+            // The status of a link does not change with its target.
+            if metadata.is_symlink() {
+                return Ok(None);
+            }
+            let state = [metadata.len().cast_signed(), metadata.ctime(), metadata.ctime_nsec()];
+            stamp.add(entry.file_name().as_encoded_bytes(), state.map(i64::to_be_bytes).as_flattened());
+        }
+        Ok(Some(stamp))
     }
 
     fn space(&self, dir: &Path) -> io::Result<Option<Space>> {

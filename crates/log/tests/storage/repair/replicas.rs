@@ -51,6 +51,10 @@ impl Replica {
         replica
     }
 
+    pub(crate) fn tick(&self, now: Timestamp) {
+        self.manager.tick(now).unwrap();
+    }
+
     pub(crate) fn close(&self) {
         self.manager.close(BrokerEpoch(1)).unwrap();
     }
