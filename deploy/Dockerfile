@@ -27,12 +27,15 @@ RUN mkdir -p /image/ssl && if [ -f /etc/ssl/certs/ca-certificates.crt ]; then \
     fi
 # The commit that `klamm --version` names: the build has no .git.
 ARG KLAMM_COMMIT
+# With any value, the build uses profile-guided optimisation, as releases do. That takes twice as long.
+ARG PGO
 # The toolchain of the image has the version that rust-toolchain.toml pins. deploy/ca.crt is for you to put there.
 RUN if [ -f deploy/ca.crt ]; then \
         cat deploy/ca.crt >> /etc/ssl/certs/ca-certificates.crt; \
         export CARGO_HTTP_CAINFO=/etc/ssl/certs/ca-certificates.crt; \
     fi \
-    && rm rust-toolchain.toml && cargo build --profile speed --locked -p klamm \
+    && rm rust-toolchain.toml \
+    && if [ -n "$PGO" ]; then deploy/pgo/build.sh; else cargo build --profile speed --locked -p klamm; fi \
     && mkdir -p /image/data /image/bin && cp target/speed/klamm /image/
 # Scripts and health checks that were written for the images of Apache, Bitnami and Confluent find the tools where those
 # have them. The modules of Testcontainers call the start scripts of those images.

@@ -21,14 +21,14 @@ jobs:
     runs-on: ${{ matrix.runner }}
     # A job with an empty image runs without a container.
     container: ${{ matrix.image }}
-    timeout-minutes: 60
+    timeout-minutes: 120
     env:
       # The checkout belongs to another user than the container's, so git would not name its commit.
       KLAMM_COMMIT: ${{ github.sha }}
     steps:
       - uses: actions/checkout@v4
       - run: rustup toolchain install
-      - run: cargo xtask dist
+      - run: cargo xtask dist --pgo
       - name: Check that the tag is the version
         run: test "v$(target/speed/klamm --version | cut -d ' ' -f 2)" = "$GITHUB_REF_NAME"
       - uses: actions/upload-artifact@v4
@@ -43,13 +43,13 @@ jobs:
           - { runner: ubuntu-24.04, architecture: amd64 }
           - { runner: ubuntu-24.04-arm, architecture: arm64 }
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 60
+    timeout-minutes: 120
     steps:
       - uses: actions/checkout@v4
       - name: Build the image, as a file for docker load
         run: |
           version=${GITHUB_REF_NAME#v}
-          docker build -f deploy/Dockerfile --build-arg KLAMM_COMMIT="$(git rev-parse HEAD)" -t "klamm:$version" .
+          docker build -f deploy/Dockerfile --build-arg PGO=1 --build-arg KLAMM_COMMIT="$(git rev-parse HEAD)" -t "klamm:$version" .
           # Testcontainers for Python and Node read the tag as Confluent's version, which is 8.4.0 for Kafka 4.4.
           docker tag "klamm:$version" klamm:8.4.0
           mkdir image && cd image

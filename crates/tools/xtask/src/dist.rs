@@ -12,7 +12,7 @@ use std::process::Command;
 use anyhow::Context;
 use clap::Args;
 
-use crate::command::{self, cargo, on_path, stdout_of};
+use crate::command::{self, cargo, like_cargo, on_path, stdout_of};
 use crate::workspace::Workspace;
 
 /// The command line of `dist`.
@@ -21,6 +21,9 @@ pub(crate) struct Options {
     /// The profile that the program is built with
     #[arg(long, value_name = "NAME", default_value = "speed")]
     profile: String,
+    /// Use profile-guided optimisation, as releases do. It builds the program twice
+    #[arg(long, conflicts_with = "profile")]
+    pgo: bool,
 }
 
 const IS_MACOS: bool = cfg!(target_os = "macos");
@@ -36,7 +39,8 @@ const COMPLETIONS: [(&str, &str); 3] = [
 ];
 
 pub(crate) fn run(workspace: &Workspace, options: &Options) -> anyhow::Result<()> {
-    let files = make(workspace, &build(workspace, &options.profile)?)?;
+    let program = if options.pgo { build_with_pgo(workspace) } else { build(workspace, &options.profile) };
+    let files = make(workspace, &program?)?;
     let sums = write_checksums(&workspace.target.join("dist"), &files)?;
     for file in files.iter().chain([&sums]) {
         println!("{}", file.display());
@@ -98,6 +102,12 @@ pub(crate) fn build(workspace: &Workspace, profile: &str) -> anyhow::Result<Path
     // Cargo keeps the oldest profile below an older name.
     let directory = if profile == "dev" { "debug" } else { profile };
     Ok(workspace.target.join(directory).join("klamm"))
+}
+
+fn build_with_pgo(workspace: &Workspace) -> anyhow::Result<PathBuf> {
+    let mut build = like_cargo(workspace.root.join("deploy/pgo/build.sh"), &workspace.root);
+    command::run(build.env("CARGO_TARGET_DIR", &workspace.target))?;
+    Ok(workspace.target.join("speed/klamm"))
 }
 
 /// Fills `tree`, which stands for `/usr`, with the program and what belongs to it on every system.
