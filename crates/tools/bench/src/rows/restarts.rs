@@ -1,9 +1,12 @@
 //! A hundred thousand partitions with three replicas: their creation, a failover, and the return of a killed node.
 //! Kafka cannot hold so many on one machine, since it maps two files of each into memory.
 
+use std::fs;
+use std::io::{BufRead as _, BufReader};
+use std::path::Path;
 use std::time::Duration;
 
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
 use klamm_client::Cluster as Client;
 use klamm_protocol::messages::metadata_response::MetadataResponsePartition;
 use rustix::process::Signal;
@@ -18,6 +21,12 @@ use crate::machine;
 const TOPICS: u64 = 100;
 /// The file in which a log directory keeps its recovery points.
 const RECOVERY_POINTS: &str = "recovery-point-offset-checkpoint";
+/// The file with the summaries of idle logs, whose second line is their number.
+const SUMMARIES: &str = "log-summaries";
+/// A node with at most this many logs keeps no summaries.
+const SMALL_NODE_LOGS_MAX: u64 = 10_000;
+/// The bare programs create only one in so many of the directories, because removing them takes as long again.
+const BARE_PART: u64 = 10;
 const CHECKPOINT_TIME_MAX: Duration = Duration::from_secs(900);
 
 pub(super) async fn run(run: &mut Run<'_>, row: &'static str) -> anyhow::Result<()> {
@@ -30,6 +39,12 @@ pub(super) async fn run(run: &mut Run<'_>, row: &'static str) -> anyhow::Result<
             &[(KLAMM.name, values)],
         )
     };
+    let bare =
+        (0..run.options.passes.min(3)).map(|_| create_bare(run, count)).collect::<anyhow::Result<_>>()?;
+    let what = format!(
+        "s to create a directory with one file for each replica, {count} partitions of three replicas"
+    );
+    run.report.figure(row, &what, &[("bare", bare)])?;
     let start = Instant::now();
     for name in &names {
         create(run, System::Klamm, name, i32::try_from(PER_TOPIC)?).await?;
@@ -64,7 +79,27 @@ pub(super) async fn run(run: &mut Run<'_>, row: &'static str) -> anyhow::Result<
         returns.push(returned);
     }
     report(run, "s from kill -9 of a broker that leads a third until all have leaders", failovers)?;
-    report(run, "s from its start until it is in sync, with checkpointed logs", returns)
+    report(run, "s from its start until it is in sync, with idle logs", returns)
+}
+
+/// Estimates the seconds that the file system needs for the files of `count` new partitions, with a thread for each node.
+fn create_bare(run: &Run<'_>, count: u64) -> anyhow::Result<f64> {
+    let homes = (0..3).map(|index| tempfile::tempdir_in(run.bed.disk_of(index)));
+    let homes = homes.collect::<Result<Vec<_>, _>>()?;
+    let fill = |home: &Path| {
+        (0..count / BARE_PART).try_for_each(|number| {
+            let directory = home.join(format!("bare-{number}"));
+            fs::create_dir(&directory)?;
+            fs::write(directory.join("partition.metadata"), [b'.'; 80])
+        })
+    };
+    let start = Instant::now();
+    let results = std::thread::scope(|scope| {
+        let threads: Vec<_> = homes.iter().map(|home| scope.spawn(|| fill(home.path()))).collect();
+        threads.into_iter().map(|thread| thread.join().ok()).collect::<Option<Vec<_>>>()
+    });
+    results.context("a thread has panicked")?.into_iter().collect::<Result<(), _>>()?;
+    Ok(start.elapsed().as_secs_f64() * BARE_PART as f64)
 }
 
 /// Returns the seconds from the kill until others lead, and from the start until the node is in sync.
@@ -108,14 +143,16 @@ async fn until_all(
     Ok(())
 }
 
-/// Waits until each node has stored a recovery point behind the record of each partition.
+/// Waits until each node has stored a recovery point behind the record of each partition, and a large node also
+/// the summary of each log.
 async fn until_checkpointed(run: &Run<'_>, count: u64) -> anyhow::Result<()> {
     let start = Instant::now();
     for directory in run.bed.data_directories(System::Klamm) {
         loop {
-            let points = std::fs::read_to_string(directory.join(RECOVERY_POINTS))?;
+            let points = fs::read_to_string(directory.join(RECOVERY_POINTS))?;
             let is_done = |line: &&str| line.starts_with(super::TOPIC_PREFIX) && !line.ends_with(" 0");
-            if points.lines().filter(is_done).count() as u64 >= count {
+            let has_summaries = count <= SMALL_NODE_LOGS_MAX || count_summaries(&directory) >= Some(count);
+            if has_summaries && points.lines().filter(is_done).count() as u64 >= count {
                 break;
             }
             ensure!(start.elapsed() < CHECKPOINT_TIME_MAX, "{} lacks checkpoints", directory.display());
@@ -123,4 +160,8 @@ async fn until_checkpointed(run: &Run<'_>, count: u64) -> anyhow::Result<()> {
         }
     }
     Ok(())
+}
+
+fn count_summaries(directory: &Path) -> Option<u64> {
+    BufReader::new(fs::File::open(directory.join(SUMMARIES)).ok()?).lines().nth(1)?.ok()?.parse().ok()
 }
