@@ -23,7 +23,7 @@ use crate::disk::parallel::in_parallel;
 use crate::error::{Describe as _, LogError};
 use crate::flush::flusher::Flusher;
 use crate::flush::journal::{Journal, JournalReplay};
-use crate::log::Log;
+use crate::log::{Log, ProducerLimits};
 use crate::recovery::{FlushPoint, OpenOptions, RecoveryReport};
 use crate::summary::kept::LogSummary;
 
@@ -85,6 +85,15 @@ struct PreparedDir {
     strays: Vec<String>,
     missing: Vec<TopicPartition>,
     all_missing: BTreeSet<TopicPartition>,
+}
+
+/// Opens the logs of one directory.
+struct LogOpener<'a> {
+    dir: &'a Arc<LogDir>,
+    summaries: BTreeMap<TopicPartition, LogSummary>,
+    producers: ProducerLimits,
+    points_lost: bool,
+    now: Timestamp,
 }
 
 /// The partitions that are in more than one log directory, with these directories.
@@ -230,24 +239,16 @@ impl LogManager {
         } = prepared;
         let (journal, replayed) = journal;
         let (summaries_file, summaries) = SummariesFile::read(self.fs.as_ref(), dir.path());
+        let opener = LogOpener { dir: &dir, summaries, producers: self.options.producers, points_lost, now };
         let open = |partition: &TopicPartition| {
             remains.check_settled(partition)?;
             places.check_only(partition, &dir)?;
-            let opened = self.open_log(
-                &dir,
-                (partition, summaries.get(partition)),
-                config_of(partition),
-                points_lost,
-                now,
-            )?;
-            opened.0.use_journal(&journal);
-            Ok::<_, LogError>(opened)
+            opener.open(partition, config_of(partition)).inspect(|(log, _)| log.use_journal(&journal))
         };
         let mut logs = BTreeMap::new();
         let mut unopened = BTreeSet::new();
         let mut starts = Vec::with_capacity(partitions.len());
-        let threads = (partitions.len() / LOGS_PER_THREAD).min(self.options.flush_threads_per_dir);
-        let threads = threads.max(self.options.recovery_threads_per_dir);
+        let threads = self.opening_threads(partitions.len());
         for (partition, opened) in in_parallel(partitions.into_iter().collect(), threads, open) {
             let result = opened.map(|(log, report)| {
                 logs.insert(partition.clone(), log);
@@ -260,8 +261,7 @@ impl LogManager {
         }
         let points_lost = points_lost && !restore_recovery_points(&dir, &logs, &unopened)?;
         dir.check()?;
-        let name = "klamm-flush";
-        let flusher = Flusher::start(name, self.options.flush_threads_per_dir, Some(&journal))
+        let flusher = Flusher::start("klamm-flush", self.options.flush_threads_per_dir, Some(&journal))
             .describe("start threads for", dir.path())?;
         let siblings = Mutex::new(siblings);
         let content = DirContent { clean_shutdown, journal: replayed, logs: starts, strays, missing };
@@ -284,44 +284,9 @@ impl LogManager {
         Ok((managed, logs, content))
     }
 
-    fn open_log(
-        &self,
-        dir: &Arc<LogDir>,
-        (partition, summary): (&TopicPartition, Option<&LogSummary>),
-        config: Arc<LogConfig>,
-        points_lost: bool,
-        now: Timestamp,
-    ) -> Result<(Arc<Log>, RecoveryReport), LogError> {
-        let flush_point = match points_lost {
-            true => FlushPoint::Lost,
-            false => FlushPoint::Known(dir.offset_in(OffsetKind::RecoveryPoint, partition)),
-        };
-        let options = OpenOptions {
-            log_dir: Arc::clone(dir),
-            partition: partition.clone(),
-            topic_id: None,
-            config,
-            producers: self.options.producers,
-            flush_point,
-            log_start_offset: dir.offset_in(OffsetKind::LogStart, partition),
-            high_watermark: dir.offset_in(OffsetKind::HighWatermark, partition),
-            now,
-        };
-        if let Some(summary) = summary
-            && let Some(log) = Log::open_summarized(&options, summary)?
-        {
-            return Ok((log, RecoveryReport { is_summarized: true, ..RecoveryReport::default() }));
-        }
-        let opened = Log::open(options)?;
-        if points_lost {
-            // Store the new recovery point: a log that was recovered without one must not be recovered with
-            // an older one later.
-            match opened.0.checkpoint() {
-                Err(LogError::Storage(error)) if error.is_full() => {}
-                checkpointed => _ = checkpointed?,
-            }
-        }
-        Ok(opened)
+    fn opening_threads(&self, logs: usize) -> usize {
+        let threads = (logs / LOGS_PER_THREAD).min(self.options.flush_threads_per_dir);
+        threads.max(self.options.recovery_threads_per_dir)
     }
 
     fn lock(&self, path: &Path) -> Result<Lock, LogError> {
@@ -357,6 +322,47 @@ impl LogManager {
                 Ok(made)
             }
         }
+    }
+}
+
+impl LogOpener<'_> {
+    /// Opens a log from its summary, or else recovers it.
+    fn open(
+        &self,
+        partition: &TopicPartition,
+        config: Arc<LogConfig>,
+    ) -> Result<(Arc<Log>, RecoveryReport), LogError> {
+        let dir = self.dir;
+        let flush_point = match self.points_lost {
+            true => FlushPoint::Lost,
+            false => FlushPoint::Known(dir.offset_in(OffsetKind::RecoveryPoint, partition)),
+        };
+        let options = OpenOptions {
+            log_dir: Arc::clone(dir),
+            partition: partition.clone(),
+            topic_id: None,
+            config,
+            producers: self.producers,
+            flush_point,
+            log_start_offset: dir.offset_in(OffsetKind::LogStart, partition),
+            high_watermark: dir.offset_in(OffsetKind::HighWatermark, partition),
+            now: self.now,
+        };
+        if let Some(summary) = self.summaries.get(partition)
+            && let Some(log) = Log::open_summarized(&options, summary)?
+        {
+            return Ok((log, RecoveryReport { is_summarized: true, ..RecoveryReport::default() }));
+        }
+        let opened = Log::open(options)?;
+        if self.points_lost {
+            // Store the new recovery point: a log that was recovered without one must not be recovered with
+            // an older one later.
+            match opened.0.checkpoint() {
+                Err(LogError::Storage(error)) if error.is_full() => {}
+                checkpointed => _ = checkpointed?,
+            }
+        }
+        Ok(opened)
     }
 }
 
