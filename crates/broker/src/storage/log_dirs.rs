@@ -246,6 +246,9 @@ impl LogDirs {
     }
 }
 
+/// Opening so many logs may take seconds, so the start says how many needed recovery.
+const SLOW_START_LOGS: usize = 1_000;
+
 /// Whether every log in the directory could be opened.
 fn is_opened(content: &DirContent) -> bool {
     content.logs.iter().all(|log| log.result.is_ok())
@@ -271,7 +274,7 @@ fn log_report(report: &StartReport) {
                 }
                 let logs = content.logs.iter().flat_map(|log| &log.result);
                 let unchanged = logs.filter(|report| report.is_summarized).count();
-                if unchanged > 0 {
+                if unchanged > 0 || content.logs.len() >= SLOW_START_LOGS {
                     tracing::info!(
                         dir = %dir.path.display(), unchanged, recovered = content.logs.len() - unchanged,
                         "logs opened"

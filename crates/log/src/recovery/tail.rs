@@ -370,7 +370,9 @@ impl Walk<'_> {
         let usable = |e: &&crate::segment::index::OffsetEntry| {
             i64::from(e.relative_offset) < flushed && u64::from(e.position) < segment.size()
         };
-        let mut kept = entries.iter().take_while(usable).count();
+        // The first entries of both indexes are made together. So an empty time index is lost, and only the batches
+        // show the largest timestamp, without which retention could delete them early.
+        let mut kept = if durable == 0 { 0 } else { entries.iter().take_while(usable).count() };
         // Trust the last entry if the batch that it points to exists.
         while let Some(last) = kept.checked_sub(1) {
             let position = u64::from(entries[last].position);

@@ -1,5 +1,6 @@
 //! The exclusive right to change a log.
 
+use std::io;
 use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -83,10 +84,14 @@ impl LogWriter<'_> {
         }
     }
 
-    /// A full disk fails only this append; any other write error takes the directory out of service.
+    /// A full disk fails only this append, and a file that was removed only this log. Any other write error takes
+    /// the directory out of service.
     pub(crate) fn write_error(&self, error: StorageError) -> AppendError {
         if error.verb != "truncate" && error.is_full() {
             return AppendError::Full(error);
+        }
+        if error.verb == "open" && error.source.kind() == io::ErrorKind::NotFound {
+            return AppendError::Storage(error);
         }
         AppendError::Storage(self.dir.log_dir().fail(error))
     }

@@ -945,3 +945,45 @@ fn a_young_log_counts_as_missing_by_its_high_watermark() {
     let (manager, report) = open(&fs, &["/a"]);
     assert!(report.lacks_dir && manager.is_missing(&partition(0)));
 }
+
+#[test]
+fn an_append_to_a_removed_segment_leaves_the_other_logs_in_service() {
+    let fs = MemoryFs::new();
+    let (manager, _) = open(&fs, &["/a"]);
+    let logs = [0, 1].map(|number| create(&manager, number));
+    append(&logs[0]).unwrap();
+    logs[0].release().unwrap();
+    fs.remove_file(Path::new("/a/orders-0/00000000000000000000.log")).unwrap();
+    assert!(matches!(append(&logs[0]), Err(AppendError::Storage(_))));
+    assert_eq!(append(&logs[1]).unwrap(), logs[1].flush().unwrap());
+}
+
+#[test]
+fn a_lost_time_index_of_the_active_segment_does_not_make_its_records_look_older() {
+    let config = Arc::new(LogConfig { retention_ms: Some(1_000), ..LogConfig::default() });
+    let start = |fs: &MemoryFs| {
+        let opened = LogManager::open(Arc::new(fs.clone()), options(&["/a"]), &|_| Arc::clone(&config), NOW);
+        opened.unwrap().0
+    };
+    let fs = MemoryFs::new();
+    let manager = start(&fs);
+    let log = create(&manager, 0);
+    for age_ms in [5_000, 0, 5_000, 5_000, 5_000] {
+        let mut builder = BatchBuilder::new(Compression::NONE);
+        builder.append(&NewRecord::new(NOW.plus_millis(-age_ms), None, Some(&[b'v'; 5_000]))).unwrap();
+        log.append_as_leader(&builder.build().unwrap(), LeaderEpoch(0), AppendOrigin::Client, NOW).unwrap();
+    }
+    log.advance_high_watermark(log.flush().unwrap());
+    manager.shut_down(BrokerEpoch(1)).unwrap();
+    let index = Path::new("/a/orders-0/00000000000000000000.timeindex");
+    for is_removed in [false, true] {
+        let fs = fs.crash_point().process_kill();
+        if is_removed { fs.remove_file(index) } else { write_file(&fs, index, b"") }.unwrap();
+        let manager = start(&fs);
+        let log = manager.get(&partition(0)).unwrap();
+        log.apply_retention(NOW).unwrap();
+        assert_eq!(log.log_start_offset(), Offset::ZERO);
+        log.apply_retention(NOW.plus_millis(2_000)).unwrap();
+        assert_eq!(log.log_start_offset(), Offset(5));
+    }
+}

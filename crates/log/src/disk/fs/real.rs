@@ -111,7 +111,8 @@ impl LogFs for RealFs {
     }
 
     /// Uses each file's length and the time of its last status change. Writing, truncating and creating a file set
-    /// that time, and no program can set it back, as a copy does with the modification time (inode(7)).
+    /// that time, and no program can set it back, as a copy does with the modification time (inode(7)). The inode
+    /// tells apart the files of two partitions that one request has written at the same time.
     fn stamp(&self, dir: &Path) -> io::Result<Option<DirStamp>> {
         let mut stamp = DirStamp::default();
         for entry in fs::read_dir(dir)? {
@@ -121,7 +122,12 @@ impl LogFs for RealFs {
             if metadata.is_symlink() {
                 return Ok(None);
             }
-            let state = [metadata.len().cast_signed(), metadata.ctime(), metadata.ctime_nsec()];
+            let state = [
+                metadata.ino().cast_signed(),
+                metadata.len().cast_signed(),
+                metadata.ctime(),
+                metadata.ctime_nsec(),
+            ];
             stamp.add(entry.file_name().as_encoded_bytes(), state.map(i64::to_be_bytes).as_flattened());
         }
         Ok(Some(stamp))
@@ -225,6 +231,15 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let error = RealFs.sync_dir(&dir.path().join("missing")).unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::NotFound);
+    }
+
+    /// The kernel's clock for files advances only every few milliseconds, so many of these have the same time.
+    #[test]
+    fn directories_that_were_written_alike_have_different_stamps() {
+        let dirs = [(); 20].map(|()| tempfile::tempdir().unwrap());
+        dirs.iter().for_each(|dir| drop(File::create(dir.path().join("0.log")).unwrap()));
+        let stamp = |dir: &tempfile::TempDir| RealFs.stamp(dir.path()).unwrap().unwrap().0;
+        assert_eq!(dirs.iter().map(stamp).collect::<std::collections::BTreeSet<_>>().len(), dirs.len());
     }
 
     #[test]
