@@ -297,7 +297,8 @@ impl Run<'_> {
                 print_time("warming up", start);
             }
             let start = Instant::now();
-            self.row(row).await.with_context(|| format!("row {}", row.name))?;
+            let ran = self.row(row).await.inspect_err(|_| self.bed.print_log_ends());
+            ran.with_context(|| format!("row {}", row.name))?;
             print_time(row.name, start);
         }
         Ok(())

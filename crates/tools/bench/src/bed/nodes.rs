@@ -18,6 +18,7 @@ use super::{Bed, Side, System};
 
 /// How long to wait for a cluster to reach a state: Kafka starts slowly with many partitions.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(300);
+const LOG_END_LINES: usize = 30;
 
 impl Bed {
     pub(crate) fn ids(&self) -> impl Iterator<Item = u16> + use<> {
@@ -104,6 +105,13 @@ impl Bed {
             build => self.build_mut(build).wait_ready().await?,
         }
         Ok(())
+    }
+
+    /// Shows what Klamm's nodes have logged last, since their files are removed when the run ends.
+    pub(crate) fn print_log_ends(&mut self) {
+        for id in self.ids() {
+            eprintln!("--- the end of the log of node {id}:\n{}", self.klamm.node(id).log_end(LOG_END_LINES));
+        }
     }
 
     /// The node that is the active controller.
