@@ -146,8 +146,8 @@ fn a_damaged_file_of_summaries_only_costs_a_recovery() {
 fn a_full_disk_leaves_out_the_summaries_and_stays_in_service() {
     let fs = MemoryFs::new();
     let (manager, _) = start(Arc::new(fs.clone()), Path::new("/a"));
-    fill(&manager, 3);
     fs.add_fault(FaultRule::always(Operation::Write, FaultKind::NoSpace).on_paths_with(SUMMARIES_FILE));
+    fill(&manager, 3);
     write_summaries(&manager);
     assert!(fs.list(Path::new("/a")).unwrap().iter().all(|entry| !entry.name.starts_with(SUMMARIES_FILE)));
     manager.shut_down(BrokerEpoch(1)).unwrap();
