@@ -177,6 +177,10 @@ struct Coordinators {
 
 impl Coordinators {
     async fn of(ids: &[i32], settings: &[(&str, &str)]) -> Self {
+        Self::with_timeout(ids, settings, PATIENCE).await
+    }
+
+    async fn with_timeout(ids: &[i32], settings: &[(&str, &str)], append_timeout: Duration) -> Self {
         let mut cluster = Cluster::of(&[]).await;
         // A follower that is cut off or slow stays in sync, and holds back the high watermark.
         cluster.lag_max_ms = 600_000;
@@ -184,15 +188,15 @@ impl Coordinators {
         for id in ids {
             this.cluster.disks.insert(*id, MemoryFs::new());
             this.cluster.start(*id).await;
-            this.attach(*id);
+            this.attach(*id, append_timeout);
         }
         this.cluster.create_topic(ids, settings).await;
         this
     }
 
-    fn attach(&mut self, id: i32) {
+    fn attach(&mut self, id: i32, append_timeout: Duration) {
         let node = &self.cluster.nodes[&id];
-        let config = CoordinatorConfig { append_timeout: PATIENCE, ..CoordinatorConfig::new(topic()) };
+        let config = CoordinatorConfig { append_timeout, ..CoordinatorConfig::new(topic()) };
         let runtime = CoordinatorRuntime::new(config, Pairs::default(), node.manager.clone(), node.clock);
         self.runtimes.insert(id, runtime.clone());
         self.cluster.network.observe(id, move |delta, image| runtime.on_metadata(delta, image));
@@ -275,6 +279,23 @@ async fn a_response_waits_until_everything_before_it_is_committed() {
     let (put, seen) = answers.await.unwrap();
     assert_eq!((put, seen), (Ok(some("2")), Ok(some("2"))));
     assert_eq!(all.value(1, "a").await, some("2"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_response_rests_on_an_append_that_has_timed_out() {
+    let all = Coordinators::with_timeout(&[1, 2], &[], Duration::from_millis(100)).await;
+    all.put(1, "a", "1").await;
+    all.cluster.until_isr(&[1, 2]).await;
+    all.cluster.network.cut(2);
+    all.ask(1, Request::Put("a".to_owned(), "2".to_owned())).done().await.unwrap_err();
+    // This one stores nothing, like the retry of a request whose change is in the state already.
+    let seen = || all.ask(1, Request::Await("a".to_owned())).done();
+    seen().await.unwrap_err();
+    all.cluster.network.heal(2);
+    let started = tokio::time::Instant::now();
+    while seen().await != Ok(some("2")) {
+        assert!(started.elapsed() < PATIENCE, "the append is never committed");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

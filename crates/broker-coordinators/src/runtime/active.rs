@@ -9,10 +9,11 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use klamm_broker::partition::{Acks, AppendFailure, AppendOptions, AppendOrigin, Appended};
+use klamm_broker::partition::{Acks, AppendError, AppendFailure, AppendOptions, AppendOrigin, Appended};
 use klamm_coordinator::{Context, Effects, RequestId, Shard, TopicChanges};
 use klamm_record::{EndTxnMarker, TransactionResult};
 use klamm_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp, mutant};
+use tokio::time::timeout;
 
 use super::host::{Responder, ShardHost, TransactionEnd};
 use super::outgoing::{Atomicity, OutgoingBatches};
@@ -261,7 +262,8 @@ impl<S: Shard> ActiveShard<S> {
         if batches.is_empty() {
             match self.awaited.back_mut() {
                 Some(last) => last.replies.extend(replies),
-                None => self.send(replies),
+                None if self.uncommitted.is_empty() => self.send(replies),
+                None => self.send_when_committed(replies),
             }
             return Ok(());
         }
@@ -289,6 +291,26 @@ impl<S: Shard> ActiveShard<S> {
             }
             error
         })
+    }
+
+    /// Holds `replies` back while appends that have timed out are not committed. The replies rest on their
+    /// changes, which a new leader may lack.
+    fn send_when_committed(&mut self, replies: Vec<Reply<S>>) {
+        if replies.is_empty() {
+            return;
+        }
+        let host = Arc::clone(&self.host);
+        let epoch = self.epoch;
+        let end = self.log_end_offset;
+        let outcome = Box::pin(async move {
+            let committed = timeout(host.config.append_timeout, host.partition.until_committed(end)).await;
+            committed.map_err(|_| AppendError::TimedOut)?;
+            // After a change of the leader, the high watermark may include another leader's records.
+            host.partition.check_leads(epoch).map_err(|_| AppendError::LeaseExpired)?;
+            let log_start_offset = host.partition.log().log_start_offset();
+            Ok(Appended { base_offset: end, append_time: Timestamp::NONE, log_start_offset })
+        });
+        self.awaited.push_back(AwaitedAppend { first_offset: end, end_offset: end, outcome, replies });
     }
 
     /// Appends `count` records, which changed the state from `before` to the current one. If they are

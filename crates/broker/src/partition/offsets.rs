@@ -3,7 +3,9 @@
 use klamm_log::TimestampedOffset;
 use klamm_types::{EpochEndOffset, LeaderEpoch, Offset, Timestamp};
 
-use super::{PartitionReader, ReadFailure, ReadFrom, ReadIsolation};
+use super::{
+    Interest, PartitionHandle, PartitionReader, PartitionWakeUp, ReadFailure, ReadFrom, ReadIsolation,
+};
 
 /// The requested offset, as in ListOffsets.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -38,6 +40,25 @@ impl From<TimestampedOffset> for ListedOffset {
     fn from(found: TimestampedOffset) -> Self {
         let TimestampedOffset { timestamp, offset, leader_epoch } = found;
         Self { timestamp, offset, leader_epoch }
+    }
+}
+
+impl PartitionHandle {
+    /// The log end, if nothing but this leader's own sync keeps the high watermark below it.
+    pub fn end_of_own_sync(&self) -> Option<Offset> {
+        let role = self.role.load();
+        let is_alone = role.is_leader && role.in_sync_replicas.len() == 1 && role.min_in_sync_replicas <= 1;
+        let bounds = self.bounds();
+        (is_alone && bounds.high_watermark < bounds.log_end_offset).then_some(bounds.log_end_offset)
+    }
+
+    /// Waits until the high watermark has reached `offset`, which may never happen.
+    pub async fn until_committed(&self, offset: Offset) {
+        let wake_up = PartitionWakeUp::new();
+        let _watch = self.watch(Interest::Committed, &wake_up);
+        while self.bounds().high_watermark < offset {
+            wake_up.woken().await;
+        }
     }
 }
 
