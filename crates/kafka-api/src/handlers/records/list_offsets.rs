@@ -1,6 +1,8 @@
 //! ListOffsets (2): the first and last offsets of partitions, and offsets by timestamp.
 //!
 //! A lookup by time that has to search the object store holds no thread meanwhile, and has a time limit (KIP-1075).
+//!
+//! A replica id is ignored, since Klamm's brokers do not send this request to each other.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -17,7 +19,7 @@ use klamm_protocol::messages::list_offsets_response::{
 };
 use klamm_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use klamm_protocol::{ErrorCode, VersionRange};
-use klamm_types::{LeaderEpoch, Timestamp};
+use klamm_types::{LeaderEpoch, Offset, Timestamp};
 use tokio::time::{Instant, timeout_at};
 
 use crate::dispatch::context::RequestContext;
@@ -33,6 +35,8 @@ const EPOCHS_SINCE: i16 = 4;
 const NOT_AVAILABLE_SINCE: i16 = 5;
 /// How many partitions of a request are searched in the object store at a time.
 const REMOTE_SEARCHES_MAX: usize = 32;
+/// How long a request waits for the syncs of partitions without followers in sync.
+const SYNC_WAIT_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(crate) struct ListOffsetsHandler {
@@ -64,13 +68,18 @@ impl Handler for ListOffsetsHandler {
             )
         });
         let lookup = Lookup { plane: Arc::clone(&self.plane), version };
-        if !reads_records {
+        let syncing = lookup.syncing_partitions(&request);
+        if !reads_records && syncing.is_empty() {
             return PendingResponse::ready(Response::Message(lookup.answer(request).0));
         }
         // Finding a timestamp reads records from disk and decompresses them, which must not block the connection's
         // task.
         PendingResponse::later(async move {
             let started = Instant::now();
+            for (partition, end) in syncing {
+                // After the limit the answer is the high watermark, as it is with followers.
+                _ = timeout_at(started + SYNC_WAIT_MAX, partition.until_committed(end)).await;
+            }
             let timeout_ms = request.timeout_ms;
             let local = lookup.clone();
             let Ok((mut response, searches)) = spawn_for_client(move || local.answer(request)).await else {
@@ -119,19 +128,33 @@ struct Lookup {
 }
 
 impl Lookup {
+    /// The partitions whose last records wait only for this broker's disk, with their ends. Kafka shows such
+    /// records as soon as it has acknowledged them, and applications count on that.
+    fn syncing_partitions(&self, request: &ListOffsetsRequest) -> Vec<(PartitionHandle, Offset)> {
+        let image = self.plane.image();
+        let mut syncing = Vec::new();
+        for ListOffsetsTopic { name, partitions } in &request.topics {
+            let Ok(topic) = DataPlane::topic(&image, &TopicKey::Name(name.as_str().into())) else { continue };
+            let asked = partitions
+                .iter()
+                .filter(|asked| query(self.version, asked.timestamp) != Some(OffsetQuery::Earliest));
+            let found = asked.filter_map(|asked| self.plane.partition(&topic, asked.partition_index).ok());
+            syncing.extend(
+                found.filter_map(|partition| partition.end_of_own_sync().map(|end| (partition, end))),
+            );
+        }
+        syncing
+    }
+
     /// Searches the local logs. Returns the response, and the searches that must continue in the object
     /// store. Their partitions have an error in the response until `search_remotely` replaces it.
     fn answer(&self, request: ListOffsetsRequest) -> (ListOffsetsResponse, Vec<Search>) {
         let image = self.plane.image();
         let duplicates = duplicates(&request);
-        let terms = Terms {
-            isolation: match request.isolation_level {
-                0 => Ok(ReadIsolation::ReadUncommitted),
-                1 => Ok(ReadIsolation::ReadCommitted),
-                _ => Err(ErrorCode::InvalidRequest),
-            },
-            // A request with a replica id is rejected: Klamm's brokers do not send ListOffsets to each other.
-            is_broker: request.replica_id >= 0,
+        let isolation = match request.isolation_level {
+            0 => Ok(ReadIsolation::ReadUncommitted),
+            1 => Ok(ReadIsolation::ReadCommitted),
+            _ => Err(ErrorCode::InvalidRequest),
         };
         let mut topics = Vec::with_capacity(request.topics.len());
         let mut searches = Vec::new();
@@ -141,7 +164,7 @@ impl Lookup {
                     Err(ErrorCode::InvalidRequest)
                 } else {
                     let place = Place { topic: topics.len(), partition: index };
-                    let search = self.prepare(&image, &name, asked, terms, place);
+                    let search = self.prepare(&image, &name, asked, isolation, place);
                     search.and_then(|search| self.find(search, &mut searches))
                 };
                 self.describe(asked.partition_index, found)
@@ -157,14 +180,11 @@ impl Lookup {
         image: &MetadataImage,
         name: &str,
         asked: &ListOffsetsPartition,
-        terms: Terms,
+        isolation: Result<ReadIsolation, ErrorCode>,
         place: Place,
     ) -> Result<Search, ErrorCode> {
         let query = query(self.version, asked.timestamp).ok_or(ErrorCode::UnsupportedVersion)?;
-        if terms.is_broker {
-            return Err(ErrorCode::ClusterAuthorizationFailed);
-        }
-        let isolation = terms.isolation?;
+        let isolation = isolation?;
         let topic = DataPlane::topic(image, &TopicKey::Name(name.into()))?;
         let partition = self.plane.partition(&topic, asked.partition_index)?;
         Ok(Search {
@@ -246,13 +266,6 @@ impl Lookup {
             }
         }
     }
-}
-
-/// The parameters that apply to all partitions of a request.
-#[derive(Clone, Copy)]
-struct Terms {
-    isolation: Result<ReadIsolation, ErrorCode>,
-    is_broker: bool,
 }
 
 /// Partitions that the request names more than once. They get an error, since it is unclear which entry is meant.

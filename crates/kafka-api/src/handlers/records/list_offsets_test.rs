@@ -10,8 +10,12 @@ use crate::fixtures::tiered::TieredBroker;
 const LATEST: i16 = 11;
 
 async fn append(test: &TestBroker, records: bytes::Bytes) {
+    append_with(test, Acks::All, records).await;
+}
+
+async fn append_with(test: &TestBroker, acks: Acks, records: bytes::Bytes) {
     let options = AppendOptions {
-        acks: Acks::All,
+        acks,
         timeout: std::time::Duration::from_secs(10),
         leader_epoch: None,
         origin: AppendOrigin::Client,
@@ -122,7 +126,7 @@ async fn partitions_are_refused_one_by_one() {
     let (unknown, twice) = (ErrorCode::UnknownTopicOrPartition, ErrorCode::InvalidRequest);
     assert_eq!(codes, [ErrorCode::None, ErrorCode::NotLeaderOrFollower, unknown, unknown, twice, twice]);
     let broker = ListOffsetsRequest { replica_id: 2, ..request(&[(0, -1)]) };
-    assert_eq!(code(&ask(&test, LATEST, broker).await[0]), ErrorCode::ClusterAuthorizationFailed);
+    assert_eq!(code(&ask(&test, LATEST, broker).await[0]), ErrorCode::None);
     let isolation = ListOffsetsRequest { isolation_level: 9, ..request(&[(0, -1)]) };
     assert_eq!(code(&ask(&test, LATEST, isolation).await[0]), ErrorCode::InvalidRequest);
     let mut fenced = request(&[(0, -1)]);
@@ -205,4 +209,13 @@ async fn only_lookups_that_need_the_store_notice_its_faults() {
     memory.remove(memory.objects().keys().next_back().unwrap());
     let answers = ask(&test, 9, request(&[(0, 0), (1, 0)])).await;
     assert_eq!(answers.iter().map(code).collect::<Vec<_>>(), [ErrorCode::None, ErrorCode::KafkaStorageError]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lone_replica_lists_what_it_has_acknowledged_before_the_sync() {
+    let test = TestBroker::new().await;
+    for end in 1..=20 {
+        append_with(&test, Acks::Leader, stamped(Timestamp(1000), &["a"])).await;
+        assert_eq!(ask(&test, LATEST, request(&[(0, -1)])).await[0].offset, end);
+    }
 }
