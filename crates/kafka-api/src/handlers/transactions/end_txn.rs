@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use klamm_broker_coordinators::TransactionApi;
 use klamm_coordinator::transaction::TransactionRequest;
+use klamm_protocol::VersionRange;
 use klamm_protocol::messages::{EndTxnRequest, EndTxnResponse};
-use klamm_protocol::{ErrorCode, VersionRange};
 
 use crate::dispatch::context::RequestContext;
 use crate::dispatch::table::{Handler, PendingResponse, Response};
@@ -60,12 +60,6 @@ impl Handler for EndTxnHandler {
                     ..EndTxnResponse::default()
                 },
                 Ok(_) => EndTxnResponse::default(),
-                // The last transaction is committed and no other is open: the client aborts one whose add never arrived.
-                Err(ErrorCode::InvalidTxnState)
-                    if !committed && !bumps_epoch && never_aborts_after_commit(&context) =>
-                {
-                    EndTxnResponse::default()
-                }
                 Err(code) => EndTxnResponse {
                     error_code: fenced_code(code, context.version >= FENCED_SINCE).code(),
                     ..EndTxnResponse::default()
@@ -82,18 +76,6 @@ fn repeats(context: &RequestContext) -> bool {
     context.software.name().is_some_and(|name| repeating.contains(&name))
 }
 
-/// Whether the client is known not to abort a transaction whose commit it has sent. Other clients may do so after a
-/// timeout, and must not get the impression that the abort has worked. librdkafka repeats the commit since 2.0.0 (see its
-/// change log). Its bindings have a version like `1.2.0-rdkafka-2.3.0`, or the same version as the library.
-fn never_aborts_after_commit(context: &RequestContext) -> bool {
-    let version = context.software.version().unwrap_or_default();
-    let is_same = matches!(context.software.name(), Some("librdkafka" | "confluent-kafka-go"));
-    let library = version.rsplit_once("rdkafka-").map(|(_, library)| library).or(is_same.then_some(version));
-    let major =
-        library.and_then(|version| version.trim_start_matches('v').split('.').next()?.parse::<u32>().ok());
-    major.is_some_and(|major| major >= 2)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -107,23 +89,6 @@ mod tests {
             let context = context_of::<EndTxnRequest>(3);
             context.software.set(name, "1");
             assert_eq!(repeats(&context), expected, "{name}");
-        }
-    }
-
-    #[test]
-    fn only_newer_librdkafka_is_known_not_to_abort_after_a_commit() {
-        for (name, version, expected) in [
-            ("librdkafka", "2.3.0", true),
-            ("librdkafka", "v2.0.2-12-gabcdef", true),
-            ("librdkafka", "1.9.2", false),
-            ("confluent-kafka-python", "2.16.0-rdkafka-2.16.0", true),
-            ("confluent-kafka-python", "2.0.0-rdkafka-1.9.2", false),
-            ("kafka-python", "2.2.15", false),
-            ("", "", false),
-        ] {
-            let context = context_of::<EndTxnRequest>(3);
-            context.software.set(name, version);
-            assert_eq!(never_aborts_after_commit(&context), expected, "{name} {version}");
         }
     }
 }
