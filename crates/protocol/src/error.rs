@@ -65,12 +65,6 @@ pub enum DecodeError {
         /// Its declared length.
         length: usize,
     },
-    /// A text that is not UTF-8.
-    #[error("text at {at} is not UTF-8")]
-    InvalidUtf8 {
-        /// Where the text begins.
-        at: usize,
-    },
     /// A variable-length number that does not fit 32 bits, or has a sixth byte.
     #[error("variable-length number at {at} is too long")]
     VarintTooLong {

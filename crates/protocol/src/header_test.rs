@@ -95,13 +95,13 @@ fn a_header_of_the_wrong_version_is_refused() {
 }
 
 #[test]
-fn client_ids_may_be_null_or_long_but_must_be_utf8() {
+fn client_ids_may_be_null_long_or_in_another_encoding() {
     let long = "x".repeat(32767);
     assert_eq!(decode(&encoded(&head(ApiKey::Produce, 13, Some(&long)))).unwrap().client_id, Some(long));
     let too_long = RequestHead { client_id: Some("x".repeat(32768)), ..head(ApiKey::Produce, 13, None) };
     assert_eq!(too_long.encode(&mut Writer::new()), Err(EncodeError::TooLong { length: 32768, max: 32767 }));
     let invalid = [0, 3, 0, 12, 0, 0, 0, 7, 0, 2, 0xc3, 0x28, 0];
-    assert_eq!(decode(&invalid), Err(HeaderError::Malformed(DecodeError::InvalidUtf8 { at: 10 })));
+    assert_eq!(decode(&invalid).unwrap().client_id.as_deref(), Some("\u{fffd}("));
     let below_null = [0, 3, 0, 12, 0, 0, 0, 7, 0xff, 0xfe, 0];
     assert_eq!(
         decode(&below_null),

@@ -228,7 +228,7 @@ impl<'a> Reader<'a> {
         self.required(|reader| reader.optional_string(flexible))
     }
 
-    /// A text or null.
+    /// A text or null. Bytes that are not UTF-8 become U+FFFD, as in Kafka: clients in C send what they are given.
     pub fn optional_string(&mut self, flexible: bool) -> Result<Option<String>, DecodeError> {
         let Some(length) = self.string_length(flexible)? else {
             return Ok(None);
@@ -237,10 +237,13 @@ impl<'a> Reader<'a> {
         if length > STRING_LEN_MAX {
             return Err(DecodeError::StringTooLong { at, length });
         }
-        let bytes = self.take(length)?;
-        let text = std::str::from_utf8(bytes).map_err(|_| DecodeError::InvalidUtf8 { at })?;
-        self.charge(length, 1)?;
-        Ok(Some(text.to_owned()))
+        let text = String::from_utf8_lossy(self.take(length)?);
+        // A replacement is longer than its byte, and the text must still fit into a response.
+        if text.len() > STRING_LEN_MAX {
+            return Err(DecodeError::StringTooLong { at, length: text.len() });
+        }
+        self.charge(text.len(), 1)?;
+        Ok(Some(text.into_owned()))
     }
 
     /// Bytes, copied out of the frame.

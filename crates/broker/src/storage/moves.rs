@@ -125,7 +125,11 @@ impl DirMoves {
         }
         let dirs = &self.dirs;
         // The text is compared, as in Kafka: a path with a trailing slash is another one.
-        let target = dirs.disks().iter().find(|disk| disk.path().as_os_str() == dir);
+        // Kafka's tools take only absolute paths, whatever `log.dirs` has.
+        let is_named = |path: &Path| {
+            path.as_os_str() == dir || std::path::absolute(path).is_ok_and(|path| path.as_os_str() == dir)
+        };
+        let target = dirs.disks().iter().find(|disk| is_named(disk.path()));
         let target = target.ok_or(MoveRefused::UnknownDirectory)?;
         let has_failed = dirs.statuses().iter().any(|dir| dir.path == target.path() && dir.failure.is_some());
         if has_failed || target.health().is_hung() {

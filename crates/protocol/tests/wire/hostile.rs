@@ -213,7 +213,7 @@ fn invalid_string_lengths_are_refused() {
     assert_eq!(refuse_old(-2, b""), DecodeError::NegativeLength { at: 4, length: -2 });
     assert_eq!(refuse_old(-1, b""), DecodeError::NullNotAllowed { at: 4 });
     assert_eq!(refuse_old(9, b"abc"), DecodeError::Truncated { at: 6, needed: 9, remaining: 7 });
-    assert_eq!(refuse_old(2, &[0xc3, 0x28]), DecodeError::InvalidUtf8 { at: 6 });
+    assert_eq!(refuse_old(11_000, &[0xff; 11_000]), DecodeError::StringTooLong { at: 6, length: 33_000 });
     let refuse_new =
         |name: &[u8]| refusal::<DeleteTopicsRequest>(4, &[&[2][..], name, &[0, 0, 0, 0, 0]].concat());
     assert_eq!(refuse_new(&[0]), DecodeError::NullNotAllowed { at: 1 });

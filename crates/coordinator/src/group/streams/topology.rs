@@ -51,7 +51,7 @@ impl Topology {
         for (position, subtopology) in topology.value.subtopologies.iter().enumerate() {
             topology.check_subtopology(position, subtopology)?;
         }
-        topology.input_counts(|_| 1)?;
+        topology.input_counts(|_| 1, |_| None)?;
         Ok(topology)
     }
 
@@ -93,18 +93,30 @@ impl Topology {
     }
 
     /// The partition count of every input, before co-partitioning. A repartition topic without a fixed count
-    /// gets the largest count among the inputs of its writers.
+    /// gets the largest count among the inputs of its writers. If it has several writers and is `existing`, it
+    /// keeps its count, because Kafka creates it with that of the first writer.
     ///
     /// A foreign-key join makes two subtopologies write to each other, so a cycle is an error only if no
     /// topic with a known count feeds into it.
-    fn input_counts(&self, of_source: impl Fn(&str) -> i32) -> Result<BTreeMap<&str, i32>, String> {
+    fn input_counts(
+        &self,
+        of_source: impl Fn(&str) -> i32,
+        existing: impl Fn(&str) -> Option<i32>,
+    ) -> Result<BTreeMap<&str, i32>, String> {
         let subtopologies = &self.value.subtopologies;
         let mut counts = BTreeMap::new();
+        let mut writers = BTreeMap::<&str, usize>::new();
+        for sink in subtopologies.iter().flat_map(|subtopology| &subtopology.repartition_sink_topics) {
+            *writers.entry(sink).or_default() += 1;
+        }
         // The largest count goes first, so each subtopology is visited once, with its largest input.
         let mut queue = BinaryHeap::new();
         for (position, subtopology) in subtopologies.iter().enumerate() {
-            let fixed = subtopology.repartition_source_topics.iter().filter(|topic| topic.partitions > 0);
-            let fixed = fixed.map(|topic| (topic.name.as_str(), topic.partitions));
+            let fixed = subtopology.repartition_source_topics.iter().filter_map(|topic| {
+                let name = topic.name.as_str();
+                let kept = || existing(name).filter(|_| writers.get(name).is_some_and(|count| *count > 1));
+                Some((name, (topic.partitions > 0).then_some(topic.partitions).or_else(kept)?))
+            });
             let sources = subtopology.source_topics.iter().map(|topic| (topic.as_str(), of_source(topic)));
             for (topic, count) in fixed.chain(sources) {
                 counts.insert(topic, count);

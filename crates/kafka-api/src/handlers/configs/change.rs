@@ -17,6 +17,7 @@ use klamm_pb::controller::v1::submit_response::Outcome;
 use klamm_pb::controller::v1::{AlterConfigs, AlterResource, AlteredResource, ConfigOperation};
 use klamm_pb::metadata::v1::ResourceType;
 use klamm_protocol::ErrorCode;
+use klamm_types::TopicName;
 
 use crate::client_metrics::subscriptions;
 use crate::handlers::cluster::Cluster;
@@ -176,6 +177,10 @@ impl ConfigChanges {
             }
             ResourceKind::Topic if change.name.is_empty() => {
                 return invalid("Default topic resources are not allowed.".to_owned());
+            }
+            ResourceKind::Topic => {
+                let named = TopicName::new(&change.name);
+                named.map_err(|error| ApiError::new(ErrorCode::InvalidTopicException, error.to_string()))?;
             }
             ResourceKind::Broker if !change.name.is_empty() => self.check_cordon(&change)?,
             ResourceKind::Group if !validate_only => self.warn_of_dead_letter_topic(&change),

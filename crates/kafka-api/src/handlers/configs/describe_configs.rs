@@ -36,9 +36,10 @@ use crate::handlers::configs::trash;
 use crate::handlers::configs::view::{ConfigView, Detail, log_level};
 use crate::handlers::records::data_plane::DataPlane;
 
-/// The approximate memory limit of a response; the settings of some 20,000 topics fit. It is not configurable, since
-/// no client in use requests that much.
+/// The approximate memory limit of a response, unless the cluster has so many topics that they need more.
 const ANSWER_BYTES_MAX: usize = 128 << 20;
+/// More than the settings of a topic take in a response, with their synonyms.
+const TOPIC_BYTES_MAX: usize = 16 << 10;
 
 pub(crate) struct DescribeConfigsHandler {
     cluster: Arc<Cluster>,
@@ -146,15 +147,14 @@ impl DescribeConfigsHandler {
         let mut named = HashSet::new();
         let mut results = Vec::with_capacity(resources.len());
         let mut bytes = 0;
+        let bytes_max =
+            ANSWER_BYTES_MAX.max(self.cluster.metadata.image().topics.topic_count() * TOPIC_BYTES_MAX);
         for resource in resources {
             if !named.insert((resource.resource_type, resource.resource_name.clone())) {
                 continue;
             }
-            let result = if bytes < ANSWER_BYTES_MAX {
-                self.result(view, resource, detail)
-            } else {
-                too_much(resource)
-            };
+            let result =
+                if bytes < bytes_max { self.result(view, resource, detail) } else { too_much(resource) };
             bytes += result.configs.iter().map(weight).sum::<usize>();
             results.push(result);
         }

@@ -62,6 +62,14 @@ fn internal_topics_get_the_counts_of_their_inputs() {
 }
 
 #[test]
+fn a_repartition_topic_with_several_writers_keeps_the_count_that_kafka_gave_it() {
+    let writer = |id, source| subtopology(id, [source, "", "r", ""]);
+    let subtopologies = vec![writer("0", "two"), writer("1", "five"), subtopology("2", ["", "r", "", "c"])];
+    let mut test = Test::new(&[("two", 2), ("five", 5), ("r", 2), ("c", 2)]);
+    assert_eq!(statuses(&test.outcome(join_with("a", subtopologies)).response), Vec::<i8>::new());
+}
+
+#[test]
 fn nothing_is_created_for_missing_or_mismatched_sources() {
     let cases = [
         (vec![subtopology("0", ["two absent", "", "", "c"])], 1),

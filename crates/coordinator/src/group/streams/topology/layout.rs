@@ -52,7 +52,8 @@ impl Layout {
             let status_detail = format!("Source topics {} are missing.", summary(&absent));
             return Err(Status { status_code: MISSING_SOURCE_TOPICS, status_detail });
         }
-        let mut counts = topology.input_counts(|topic| existing(topic).unwrap_or(0)).map_err(mismatch)?;
+        let mut counts =
+            topology.input_counts(|topic| existing(topic).unwrap_or(0), existing).map_err(mismatch)?;
         let mut tasks = BTreeMap::new();
         let mut internal = BTreeMap::new();
         for subtopology in subtopologies {
