@@ -35,6 +35,8 @@ pub(crate) struct Plan {
     pub(crate) counts: Counts,
     /// Whether [`Accounts`] are written during each fault, and compared between all leaders after it.
     pub(crate) has_accounts: bool,
+    /// Whether a producer leaves its sequence. Apache Kafka and 0.4.0 would lose some of its records.
+    pub(crate) has_restless: bool,
     /// The file that gets one line per fault.
     pub(crate) lines: PathBuf,
 }
@@ -61,7 +63,10 @@ struct Campaign {
 pub(crate) async fn run(server: Server, tools: &Tools, plan: Plan) -> (Server, FinalCheck) {
     eprintln!("seed {}: {:?}", plan.seed, plan.counts);
     let rig = Rig::new(server).await;
-    let producers = Producers::start(tools, &rig.server).await;
+    let mut producers = Producers::start(tools, &rig.server).await;
+    if plan.has_restless {
+        producers.add_restless(&rig.server, plan.seed);
+    }
     let report = Report::create(plan.seed, plan.lines);
     let mut chance = SplitMix64::new(plan.seed);
     let faults = plan.counts.in_order_of(&mut chance);

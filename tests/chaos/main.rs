@@ -24,6 +24,7 @@ mod power;
 mod producers;
 mod replicas;
 mod report;
+mod restless;
 mod rig;
 mod schedule;
 mod server;
@@ -153,7 +154,8 @@ async fn run_on_klamm(tools: &Tools, plan: Plan) {
     if plan.has_accounts {
         spec = accounts::with_settings(spec);
     }
-    run(Server::Klamm(Cluster::start(&spec).await.unwrap()), tools, plan).await;
+    run(Server::Klamm(Cluster::start(&spec).await.unwrap()), tools, Plan { has_restless: true, ..plan })
+        .await;
 }
 
 /// The figures of `docs/reference/measurements.md`.
@@ -195,5 +197,6 @@ fn plan(counts: Counts) -> Plan {
     let counts = said("KLAMM_CHAOS_FAULTS").map_or(counts, |text| text.parse().unwrap());
     let lines =
         said("KLAMM_CHAOS_LINES").map_or_else(|| env::temp_dir().join("klamm-chaos.jsonl"), PathBuf::from);
-    Plan { seed: rounds::seed(), has_accounts: counts.has_any(&[Kind::Absence]), counts, lines }
+    let has_accounts = counts.has_any(&[Kind::Absence]);
+    Plan { seed: rounds::seed(), has_accounts, has_restless: false, counts, lines }
 }

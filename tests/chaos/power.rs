@@ -216,7 +216,8 @@ async fn run(test: &str, counts_otherwise: &[(Outage, usize)]) {
     eprintln!("seed {seed}: {counts:?}");
     let cluster = Cluster::start(&three().on_disks()).await.unwrap();
     let rig = Rig::new(Server::Klamm(cluster)).await;
-    let producers = Producers::start(&tools, &rig.server).await;
+    let mut producers = Producers::start(&tools, &rig.server).await;
+    producers.add_restless(&rig.server, seed);
     let mut chance = SplitMix64::new(seed);
     let outages = counts.iter().flat_map(|(outage, count)| std::iter::repeat_n(*outage, *count));
     let outages = chance.shuffled(outages.collect());

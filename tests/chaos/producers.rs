@@ -17,6 +17,7 @@ use tokio::process::{Child, ChildStdout, Command};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
+use super::restless::Restless;
 use super::server::Server;
 use super::{PARTITIONS, TOPIC};
 
@@ -151,7 +152,10 @@ struct Running {
 }
 
 /// All producers at work.
-pub(crate) struct Producers(Vec<Running>);
+pub(crate) struct Producers {
+    clients: Vec<Running>,
+    restless: Option<Restless>,
+}
 
 impl Producers {
     /// Starts all of them, and waits until each partition has acknowledged records of each.
@@ -165,20 +169,25 @@ impl Producers {
             let reader = tokio::spawn(read(child.stdout.take().unwrap(), place, Arc::clone(&results)));
             Running { name: CLIENTS[place], child, results, reader, errors }
         };
-        let mut producers = Self((0..CLIENTS.len()).map(start).collect());
+        let mut producers = Self { clients: (0..CLIENTS.len()).map(start).collect(), restless: None };
         producers.acknowledge(1).await;
         producers
+    }
+
+    /// Adds a producer that leaves its sequence. Its results come last.
+    pub(crate) fn add_restless(&mut self, server: &Server, seed: u64) {
+        self.restless = Some(Restless::start(server.client(), seed));
     }
 
     /// Waits until each partition has acknowledged this many more records of each producer since the call.
     pub(crate) async fn acknowledge(&mut self, more: usize) {
         let begin = self.counts();
         let done = wait_for("all producers go on", PATIENCE, async || {
-            for running in &self.0 {
+            for running in &self.clients {
                 assert!(!running.reader.is_finished(), "{} ended: {}", running.name, end_of(&running.errors));
             }
             let now = self.counts();
-            for ((running, begin), now) in self.0.iter().zip(&begin).zip(&now) {
+            for ((running, begin), now) in self.clients.iter().zip(&begin).zip(&now) {
                 if begin.iter().zip(now).any(|(begin, now)| *now < begin + more) {
                     let end = end_of(&running.errors);
                     return Err(format!("{}, by partition: {begin:?}, then {now:?}; {end}", running.name));
@@ -190,7 +199,7 @@ impl Producers {
     }
 
     fn counts(&self) -> Vec<[usize; PARTITIONS]> {
-        self.0.iter().map(|running| guard(&running.results).acked.each_ref().map(Vec::len)).collect()
+        self.clients.iter().map(|running| guard(&running.results).acked.each_ref().map(Vec::len)).collect()
     }
 
     /// The longest time without an acknowledgement that each client saw in one of these partitions between two moments
@@ -201,21 +210,24 @@ impl Producers {
             let gaps = partitions.iter().map(|partition| gap(&results.acked[*partition], from, until));
             gaps.fold(0.0, f64::max)
         };
-        self.0.iter().map(of_client).collect()
+        self.clients.iter().map(of_client).collect()
     }
 
     /// Lets all producers finish their sent records, and returns the results.
     pub(crate) async fn stop(self) -> Vec<ProducerResults> {
         let mut all = Vec::new();
-        for running in &self.0 {
+        for running in &self.clients {
             let pid = running.child.id().and_then(|pid| i32::try_from(pid).ok()).and_then(Pid::from_raw);
             kill_process(pid.unwrap(), Signal::TERM).unwrap();
         }
-        for mut running in self.0 {
+        for mut running in self.clients {
             let ended = timeout(PATIENCE, running.reader).await;
             ended.unwrap_or_else(|_| panic!("{}: {}", running.name, end_of(&running.errors))).unwrap();
             timeout(PATIENCE, running.child.wait()).await.expect("a producer ends").unwrap();
             all.push(std::mem::take(&mut *guard(&running.results)));
+        }
+        if let Some(restless) = self.restless {
+            all.push(timeout(PATIENCE, restless.stop()).await.expect("the restless producer ends"));
         }
         all
     }

@@ -16,13 +16,16 @@ use super::{PARTITIONS, partitions};
 /// How long the reader may see nothing new.
 const STANDSTILL_MAX: Duration = Duration::from_secs(60);
 
+/// How many producers there may be: the clients, and the restless one.
+const WRITERS: usize = CLIENTS.len() + 1;
+
 /// A record in a log: its offset, and its producer's number for it.
 type Found = (Offset, u64);
 
 /// The content of each log, by partition and client, in log order.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Logs {
-    found: [[Vec<Found>; CLIENTS.len()]; PARTITIONS],
+    found: [[Vec<Found>; WRITERS]; PARTITIONS],
     /// A hash of all values of each log, with their padding.
     values: [u64; PARTITIONS],
     /// Records that no client wrote: the partition, and the record.
@@ -64,7 +67,7 @@ impl Logs {
         let text = String::from_utf8_lossy(value.unwrap_or_default());
         let known = || -> Option<(usize, u64)> {
             let (prefix, number) = text.split(' ').next()?.split_once('.')?;
-            let client = prefix.parse().ok().filter(|client| *client < CLIENTS.len())?;
+            let client = prefix.parse().ok().filter(|client| *client < WRITERS)?;
             Some((client, number.parse().ok()?))
         };
         match known() {
@@ -90,9 +93,10 @@ pub(crate) fn verify(results: &[ProducerResults], logs: &Logs) -> Verification {
         verification.find(|| format!("{partition}: {strange} was not written by any producer"));
     }
     for (client, results) in results.iter().enumerate() {
-        check_results(&mut verification, CLIENTS[client], results);
+        let name = CLIENTS.get(client).unwrap_or(&"restless");
+        check_results(&mut verification, name, results);
         for partition in 0..PARTITIONS {
-            let writer = format!("{}, partition {partition}", CLIENTS[client]);
+            let writer = format!("{name}, partition {partition}");
             let log = &logs.found[partition][client];
             let acks = results.acked[partition].iter();
             let acks = acks.map(|ack| (ack.number, (ack.offset >= 0).then_some(Offset(ack.offset))));

@@ -64,7 +64,7 @@ impl From<&AppendFailure> for CoordinatorError {
                 | LogAppendError::OffsetsExhausted => Self::Unstorable,
             },
             AppendFailure::Refused(_) | AppendFailure::Mirror(_) => Self::NotAvailable,
-            AppendFailure::Early(_) | AppendFailure::Forgotten => Self::ProducerFenced,
+            AppendFailure::Early(_) => Self::ProducerFenced,
         }
     }
 }

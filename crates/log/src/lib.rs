@@ -77,4 +77,4 @@ pub use summary::kept::LogSummary;
 pub use tiered::{
     Agreement, CutState, CutStateError, Export, ExportError, Exported, LocalSegment, TakeoverError,
 };
-pub use write::append::{APPEND_DECOMPRESSED_BYTES_MAX, AppendInfo, AppendOrigin, Duplicate, PreparedAppend};
+pub use write::append::{APPEND_DECOMPRESSED_BYTES_MAX, AppendInfo, AppendOrigin, PreparedAppend};

@@ -56,10 +56,10 @@ pub(crate) struct OpenTransaction {
 pub(crate) enum SequenceCheck {
     /// The batch continues the sequence (or has none).
     New,
-    /// The batch is in the log already, here.
-    Duplicate(BatchMetadata),
-    /// The batch is older than the remembered ones, and is in the log already, somewhere before this offset.
-    Forgotten(Offset),
+    /// The batch has the sequences of this remembered one. Only the records show whether it is a duplicate.
+    Remembered(BatchMetadata),
+    /// The batch has sequences that its producer has passed, but not those of a remembered batch.
+    Old,
 }
 
 /// How many producers were forgotten, by the reason.
@@ -147,20 +147,17 @@ impl Producers {
             return Err(ProducerError::Fenced { producer_id, epoch, current: entry.epoch });
         }
         if epoch == entry.epoch
-            && let Some(duplicate) = entry.find(sequence, batch.last_sequence())
+            && let Some(remembered) = entry.find(sequence, batch.last_sequence())
         {
             if !mutant!("retry-appended-twice") {
-                return Ok(SequenceCheck::Duplicate(duplicate));
+                return Ok(SequenceCheck::Remembered(remembered));
             }
             return Ok(SequenceCheck::New);
         }
-        if epoch == entry.epoch
-            && entry.has_forgotten(sequence, batch.last_sequence())
-            && let Some(oldest) = entry.batches().first()
-        {
-            return Ok(SequenceCheck::Forgotten(oldest.first_offset()));
-        }
         let expected = if epoch == entry.epoch { entry.next_sequence() } else { 0 };
+        if epoch == entry.epoch && entry.len > 0 && comes_after(expected, sequence) {
+            return Ok(SequenceCheck::Old);
+        }
         if sequence != expected {
             return Err(ProducerError::OutOfOrderSequence { producer_id, sequence, expected });
         }
@@ -170,6 +167,11 @@ impl Producers {
             return Err(ProducerError::TransactionOpen { producer_id, since });
         }
         Ok(SequenceCheck::New)
+    }
+
+    /// The state of one producer.
+    pub(crate) fn entry(&self, producer_id: ProducerId) -> Option<&ProducerEntry> {
+        self.entries.get(&producer_id).map(Box::as_ref)
     }
 
     /// Checks that a batch of a transaction does not have the sequence of one in an ended transaction, of
@@ -271,12 +273,7 @@ impl Producers {
         }
         let entry = self.entries.entry(batch.producer_id()).or_default();
         entry.advance_epoch(batch.producer_epoch());
-        entry.push(BatchMetadata {
-            last_sequence: batch.last_sequence(),
-            offset_delta: batch.last_offset_delta(),
-            last_offset: batch.last_offset(),
-            timestamp: batch.max_timestamp(),
-        });
+        entry.push(BatchMetadata::from(batch));
         if batch.attributes().is_transactional() && entry.txn_first_offset.is_none() {
             entry.txn_first_offset = Some(batch.base_offset());
             self.open.insert(batch.base_offset(), batch.producer_id());
@@ -422,7 +419,6 @@ impl Default for ProducerEntry {
             txn_first_offset: None,
             batches: [BatchMetadata::NONE; ProducerEntry::BATCHES],
             len: 0,
-            is_whole: false,
         }
     }
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod active_segment;
 pub(crate) mod append;
+mod duplicates;
 mod mirrored;
 pub(crate) mod preallocation;
 pub(crate) mod ready;

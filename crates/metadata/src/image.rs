@@ -10,6 +10,7 @@ mod history;
 mod mirrors;
 mod offline;
 mod producer_ids;
+mod renamed;
 mod schema_marks;
 mod store_marks;
 mod tiers;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use klamm_log::{AppendError as LogAppendError, AppendInfo, AppendOrigin, Duplicate, TransactionGuard};
+use klamm_log::{AppendError as LogAppendError, AppendOrigin, TransactionGuard};
 use klamm_replica::{Acknowledged, Acks, AppendError, AppendId, AppendRequest, Event};
 use klamm_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 use tokio::sync::oneshot;
@@ -41,7 +41,7 @@ pub struct FirstSequence {
     /// The sequence number of the rejected batch. If the log has no state of the producer, it accepts only
     /// this number, where it would otherwise accept any (KIP-360).
     pub sequence: i32,
-    /// Whether the batch was rejected so recently that the producer is probably sending it again.
+    /// Whether the caller has rejected that batch, so that the producer is probably sending it again.
     pub is_expected: bool,
 }
 
@@ -64,14 +64,7 @@ pub struct PendingAppend(Outcome);
 #[derive(Debug)]
 enum Outcome {
     Known(Result<Appended, AppendFailure>),
-    Awaited { answer: oneshot::Receiver<AppendOutcome>, written: Written },
-}
-
-/// What the log returned for records that it has written or already had.
-#[derive(Clone, Copy, Debug)]
-struct Written {
-    append_time: Timestamp,
-    duplicate: Option<Duplicate>,
+    Awaited { answer: oneshot::Receiver<AppendOutcome>, append_time: Timestamp },
 }
 
 impl PendingAppend {
@@ -90,31 +83,17 @@ impl PendingAppend {
     pub async fn done(self) -> Result<Appended, AppendFailure> {
         match self.0 {
             Outcome::Known(outcome) => outcome,
-            Outcome::Awaited { answer, written } => {
+            Outcome::Awaited { answer, append_time } => {
                 let outcome = answer.await.unwrap_or(Err(AppendError::LogFailed { appended: true }));
-                written.acknowledged(outcome)
+                acknowledged(outcome, append_time)
             }
         }
     }
 }
 
-impl Written {
-    fn of(info: Option<AppendInfo>) -> Self {
-        Self {
-            append_time: info.map_or(Timestamp::NONE, |info| info.append_time),
-            duplicate: info.and_then(|info| info.duplicate),
-        }
-    }
-
-    fn acknowledged(self, outcome: AppendOutcome) -> Result<Appended, AppendFailure> {
-        let Acknowledged { base_offset, log_start_offset } = outcome?;
-        match self.duplicate {
-            Some(Duplicate::Forgotten) => Err(AppendFailure::Forgotten),
-            Some(Duplicate::Known) | None => {
-                Ok(Appended { base_offset, append_time: self.append_time, log_start_offset })
-            }
-        }
-    }
+fn acknowledged(outcome: AppendOutcome, append_time: Timestamp) -> Result<Appended, AppendFailure> {
+    let Acknowledged { base_offset, log_start_offset } = outcome?;
+    Ok(Appended { base_offset, append_time, log_start_offset })
 }
 
 impl PartitionHandle {
@@ -125,7 +104,7 @@ impl PartitionHandle {
         let outcome = self.try_append(records, options);
         let metrics = &self.context.metrics;
         match &outcome {
-            Outcome::Known(Ok(_) | Err(AppendFailure::Forgotten)) | Outcome::Awaited { .. } => {
+            Outcome::Known(Ok(_)) | Outcome::Awaited { .. } => {
                 metrics.bytes_in.add(bytes);
                 self.traffic.bytes_in.add(bytes);
             }
@@ -184,15 +163,15 @@ impl PartitionHandle {
         };
         let mut io = StepIo::appending(id, acks, records);
         self.run(state, Event::AppendRequested(request), &mut io);
-        let written = Written::of(io.appended);
+        let append_time = io.appended.map_or(Timestamp::NONE, |info| info.append_time);
         let outcome = match (io.rejected, io.completed) {
             (Some(rejection), _) => Outcome::Known(Err(
                 self.rejected(rejection, first_sequence.is_some_and(|first| first.is_expected))
             )),
-            (None, Some(outcome)) => Outcome::Known(written.acknowledged(outcome)),
-            (None, None) => Outcome::Awaited { answer: self.shared.appends.add(id), written },
+            (None, Some(outcome)) => Outcome::Known(acknowledged(outcome, append_time)),
+            (None, None) => Outcome::Awaited { answer: self.shared.appends.add(id), append_time },
         };
-        if let Some(info) = io.appended.filter(|info| info.duplicate.is_none()) {
+        if let Some(info) = io.appended.filter(|info| !info.is_duplicate) {
             let records = info.first_offset.distance_to(info.last_offset) + 1;
             self.context.metrics.records_in.add(records);
         }

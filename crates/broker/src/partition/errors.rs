@@ -20,10 +20,6 @@ pub enum AppendFailure {
     /// batch with a temporary error. The producer should retry in order. Kafka: NOT_ENOUGH_REPLICAS.
     #[error("{0}, which may be on its way")]
     Early(ProducerError),
-    /// The records were appended before and are committed, but so long ago that their offsets are no longer
-    /// known. Kafka would respond with OUT_OF_ORDER_SEQUENCE_NUMBER.
-    #[error("the records were appended before; their offsets are not remembered")]
-    Forgotten,
     /// The topic is a mirror, and does not take the records of this writer.
     #[error(transparent)]
     Refused(#[from] MirrorRefusal),
@@ -38,7 +34,6 @@ impl AppendFailure {
         match self {
             Self::Replica(error) => error.is_definite(),
             Self::Log(_) | Self::Early(_) | Self::Refused(_) | Self::Mirror(_) => true,
-            Self::Forgotten => false,
         }
     }
 }

@@ -168,31 +168,39 @@ async fn too_few_in_sync_replicas_refuse_an_append() {
     cluster.append(1, Acks::All, &["a"]).await.unwrap();
 }
 
-/// If a client had more batches in flight to two leaders than a log remembers, it gets an acknowledgement
-/// without an offset.
+/// A client may have more batches in flight to two leaders than a log remembers.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_batch_that_was_forgotten_is_acknowledged_once_it_is_committed() {
+async fn a_batch_of_the_previous_leader_is_acknowledged_at_its_offset() {
+    let cluster = Cluster::of(&[1, 2]).await;
+    cluster.create_topic(&[1, 2], &[]).await;
+    let batches: Vec<_> = (0..8).map(sequenced).collect();
+    let append =
+        |id, at: usize| cluster.partition(id).append(batches[at].clone(), &options(Acks::All)).done();
+    for at in 0..2 {
+        append(1, at).await.unwrap();
+    }
+    cluster.elect(2, &[1, 2]).await;
+    for at in 2..8 {
+        append(2, at).await.unwrap();
+    }
+    assert_eq!(append(2, 1).await.unwrap().base_offset, Offset(1));
+    cluster.until_committed(&[1, 2], 8).await;
+    assert_eq!(cluster.read_all(2), ["0", "1", "2", "3", "4", "5", "6", "7"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_duplicate_is_acknowledged_once_it_is_committed() {
     let cluster = Cluster::of(&[1, 2]).await;
     cluster.create_topic(&[1, 2], &[]).await;
     let append = |acks, sequence| cluster.partition(1).append(sequenced(sequence), &options(acks));
     append(Acks::All, 0).done().await.unwrap();
     cluster.network.cut(2);
-    for sequence in 1..8 {
-        append(Acks::Leader, sequence).done().await.unwrap();
-    }
-    let committed = append(Acks::All, 0).done();
-    let not_committed = append(Acks::All, 2);
+    append(Acks::Leader, 1).done().await.unwrap();
+    let not_committed = append(Acks::All, 1);
     assert!(not_committed.known().is_none());
     cluster.network.heal(2);
-    for pending in [not_committed.done().await, committed.await] {
-        assert!(matches!(pending, Err(AppendFailure::Forgotten)), "{pending:?}");
-    }
-    assert!(cluster.partition(1).bounds().high_watermark >= Offset(3));
-    assert_eq!(append(Acks::All, 3).done().await.unwrap().base_offset, Offset(3));
-    let early = append(Acks::All, 9).done().await.unwrap_err();
-    assert!(matches!(early, AppendFailure::Log(_)), "{early}");
-    cluster.until_committed(&[1, 2], 8).await;
-    assert_eq!(cluster.read_all(1), ["0", "1", "2", "3", "4", "5", "6", "7"]);
+    assert_eq!(not_committed.done().await.unwrap().base_offset, Offset(1));
+    assert!(cluster.partition(1).bounds().high_watermark >= Offset(2));
 }
 
 /// The missing batch may still be in flight to the previous leader.

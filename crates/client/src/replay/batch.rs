@@ -112,7 +112,10 @@ pub(super) async fn produce(
     let mut retries = Retries::for_operation(cluster.options());
     loop {
         match produce_once(cluster, partition, batch.clone()).await {
-            Err(ClientError::Api(error)) if error.code == ErrorCode::DuplicateSequenceNumber => return Ok(()),
+            // A first batch is out of order only if its producer has written, and this one writes nothing else.
+            Err(ClientError::Api(error)) if error.code == ErrorCode::OutOfOrderSequenceNumber => {
+                return Ok(());
+            }
             Err(error) if error.is_retryable() => {
                 cluster.mark_stale(partition);
                 retries.pause(error).await?;

@@ -48,6 +48,9 @@ impl ReplicationControl<'_> {
         if *new_name != wanted.name && is_reserved(draft.image(), *id, new_name) {
             return Err(TrashError::NameReserved { name: new_name.clone() });
         }
+        if *new_name != wanted.name {
+            self.image.records_of_renaming(*id).into_iter().for_each(|record| draft.push(record));
+        }
         for (partition, old) in trashed.topic.partitions() {
             let registration = revived(draft.image(), old, trashed.complete_replicas(old));
             draft.push(MetadataRecord::PartitionCreated { topic: *id, partition, registration });

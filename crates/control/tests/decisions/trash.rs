@@ -118,6 +118,16 @@ fn a_topic_comes_back_with_its_id_settings_pointers_and_later_epochs() {
 }
 
 #[test]
+fn only_a_topic_that_comes_back_under_another_name_counts_as_renamed() {
+    let (mut cluster, topic) = cluster();
+    for (new_name, is_renamed) in [("t", false), ("t-old", true)] {
+        delete(&mut cluster, &[topic], None);
+        undelete(&mut cluster, topic, new_name, true).unwrap();
+        assert_eq!(cluster.image.is_renamed(topic), is_renamed);
+    }
+}
+
+#[test]
 fn an_empty_or_outdated_log_does_not_lead_after_an_undelete() {
     let (mut cluster, id) = cluster();
     delete(&mut cluster, &[id], Some(NOON));

@@ -1,8 +1,7 @@
 //! The state of one producer in one partition.
 
+use klamm_record::BatchHeader;
 use klamm_types::{CoordinatorEpoch, Offset, ProducerEpoch, Timestamp};
-
-use crate::producers::sequence::comes_after;
 
 /// The fields of a producer's batch that are needed to recognise a duplicate.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -33,6 +32,17 @@ impl BatchMetadata {
     }
 }
 
+impl From<&BatchHeader> for BatchMetadata {
+    fn from(header: &BatchHeader) -> Self {
+        Self {
+            last_sequence: header.last_sequence(),
+            offset_delta: header.last_offset_delta(),
+            last_offset: header.last_offset(),
+            timestamp: header.max_timestamp(),
+        }
+    }
+}
+
 /// The state of one producer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ProducerEntry {
@@ -50,8 +60,6 @@ pub struct ProducerEntry {
     /// Its newest batches, oldest first; `len` of them count.
     pub(super) batches: [BatchMetadata; Self::BATCHES],
     pub(super) len: u8,
-    /// All its batches of this epoch were appended here, from sequence 0 on, one after the other.
-    pub(super) is_whole: bool,
 }
 
 impl ProducerEntry {
@@ -81,7 +89,7 @@ impl ProducerEntry {
     }
 
     /// The sequence that would continue.
-    pub(super) fn next_sequence(&self) -> i32 {
+    pub(crate) fn next_sequence(&self) -> i32 {
         self.last_sequence().checked_add(1).unwrap_or(0)
     }
 
@@ -104,17 +112,6 @@ impl ProducerEntry {
         self.batches().iter().find(same).copied()
     }
 
-    /// Whether a batch with these sequences was certainly appended although it is no longer remembered: it
-    /// comes before all remembered batches, and no batch is missing since sequence 0. Sequences wrap around,
-    /// so a sequence that is lower by more than half of the range is a later one.
-    pub(super) fn has_forgotten(&self, first_sequence: i32, last_sequence: i32) -> bool {
-        let Some(oldest) = self.batches().first().map(BatchMetadata::first_sequence) else { return false };
-        self.is_whole
-            && first_sequence <= last_sequence
-            && last_sequence < oldest
-            && !comes_after(last_sequence, oldest)
-    }
-
     /// A newer epoch starts with no batches.
     pub(super) fn advance_epoch(&mut self, epoch: ProducerEpoch) {
         if self.epoch.advance_to(epoch) {
@@ -124,8 +121,6 @@ impl ProducerEntry {
 
     pub(super) fn push(&mut self, batch: BatchMetadata) {
         let len = usize::from(self.len);
-        let continues = if len == 0 { 0 } else { self.next_sequence() };
-        self.is_whole = (self.is_whole || len == 0) && batch.first_sequence() == continues;
         if len == Self::BATCHES {
             self.batches.rotate_left(1);
             self.batches[len - 1] = batch;

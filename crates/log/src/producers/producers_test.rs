@@ -57,7 +57,9 @@ fn a_batch_that_wraps_is_known_again() {
     let mut producers = Producers::new(10);
     let wrapping = header(1, 0, i32::MAX - 1, 100, 4);
     producers.on_batch(&wrapping);
-    let Ok(SequenceCheck::Duplicate(known)) = producers.check(&wrapping, None) else { panic!("a duplicate") };
+    let Ok(SequenceCheck::Remembered(known)) = producers.check(&wrapping, None) else {
+        panic!("a duplicate")
+    };
     assert_eq!((known.first_offset(), known.last_offset), (Offset(100), Offset(103)));
     assert_eq!((known.first_sequence(), known.last_sequence), (i32::MAX - 1, 1));
 }
@@ -68,35 +70,13 @@ fn five_batches_are_remembered_and_the_sixth_is_not() {
     let batches: Vec<_> = (0..6).map(|i| header(1, 0, 3 * i, i64::from(3 * i), 3)).collect();
     batches.iter().for_each(|batch| producers.on_batch(batch));
     for batch in &batches[1..] {
-        assert!(matches!(producers.check(batch, None), Ok(SequenceCheck::Duplicate(_))));
+        assert!(matches!(producers.check(batch, None), Ok(SequenceCheck::Remembered(_))));
     }
-    // It was certainly appended: no batch is missing since the first one.
-    assert_eq!(producers.check(&batches[0], None), Ok(SequenceCheck::Forgotten(Offset(3))));
+    assert_eq!(producers.check(&batches[0], None), Ok(SequenceCheck::Old));
     // Half of a known batch is not that batch.
-    assert_eq!(expected_sequence(&producers, &header(1, 0, 15, 99, 2)), Err(18));
-}
-
-/// If the producer's first batches are unknown, it is also unknown which batches were appended before.
-#[test]
-fn a_batch_counts_as_forgotten_only_if_none_can_be_missing() {
-    let old = header(1, 0, 10, 99, 5);
-    let after = |first: i32, step: i32| {
-        let mut producers = Producers::new(10);
-        (0..7).for_each(|i| producers.on_batch(&header(1, 0, first + step * i, i64::from(i), 1)));
-        producers
-    };
-    assert_eq!(after(20, 1).check(&old, None).unwrap_err(), gap(10, 27));
-    // The producer was forgotten in between, or a batch was compacted away.
-    assert_eq!(after(0, 5).check(&old, None).unwrap_err(), gap(10, 31));
-    let mut producers = Producers::new(10);
-    (0..7).for_each(|i| producers.on_batch(&header(1, 0, 5 * i, i64::from(5 * i), 5)));
-    assert_eq!(producers.check(&header(1, 0, 5, 99, 5), None), Ok(SequenceCheck::Forgotten(Offset(10))));
-    // A restart changes nothing in that.
-    let content = snapshot::decode(&snapshot::encode(&producers)).unwrap();
-    assert_eq!(content.entries, producers.entries());
-    // If the newer epoch has not appended it, it was not appended.
-    producers.on_batch(&header(1, 1, 0, 35, 20));
-    assert_eq!(producers.check(&header(1, 1, 5, 99, 5), None).unwrap_err(), gap(5, 20));
+    assert_eq!(producers.check(&header(1, 0, 15, 99, 2), None), Ok(SequenceCheck::Old));
+    // A newer epoch begins at 0.
+    assert_eq!(expected_sequence(&producers, &header(1, 1, 15, 99, 3)), Err(0));
 }
 
 fn gap(sequence: i32, expected: i32) -> ProducerError {
@@ -104,9 +84,9 @@ fn gap(sequence: i32, expected: i32) -> ProducerError {
 }
 
 #[test]
-fn after_the_last_sequence_comes_zero_and_nothing_was_forgotten_that_has_not_come() {
+fn after_the_last_sequence_comes_zero() {
     let mut producers = Producers::new(10);
-    let mut entry = ProducerEntry { is_whole: true, epoch: ProducerEpoch(0), ..ProducerEntry::default() };
+    let mut entry = ProducerEntry { epoch: ProducerEpoch(0), ..ProducerEntry::default() };
     for i in 0..5 {
         let offset = Offset(i64::from(i));
         let batch = BatchMetadata {
@@ -123,10 +103,7 @@ fn after_the_last_sequence_comes_zero_and_nothing_was_forgotten_that_has_not_com
     // Sequence i32::MAX is missing.
     assert_eq!(refused(0), gap(0, i32::MAX));
     assert!(refused(0).is_gap() && refused(1).is_gap());
-    assert_eq!(
-        producers.check(&header(1, 0, i32::MAX - 6, 99, 1), None),
-        Ok(SequenceCheck::Forgotten(Offset(0)))
-    );
+    assert_eq!(producers.check(&header(1, 0, i32::MAX - 6, 99, 1), None), Ok(SequenceCheck::Old));
 }
 
 #[test]
@@ -239,7 +216,7 @@ fn a_backfill_expires_by_the_brokers_time_also_after_a_snapshot() {
     assert_eq!(loaded.entries(), producers.entries());
     loaded.expire(DeletionTime { wall: later.plus_millis(5000), agreed: None }, 1000);
     loaded.expire(later.plus_millis(999).into(), 1000);
-    assert!(matches!(loaded.check(&header(1, 0, 0, 0, 1), None), Ok(SequenceCheck::Duplicate(_))));
+    assert!(matches!(loaded.check(&header(1, 0, 0, 0, 1), None), Ok(SequenceCheck::Remembered(_))));
     loaded.expire(later.plus_millis(1000).into(), 1000);
     let left: Vec<_> = loaded.entries().into_iter().map(|(id, _)| id).collect();
     assert_eq!(left, [ProducerId(2)]);

@@ -8,10 +8,9 @@
 //!
 //! The part up to the entries has Kafka's format, which contains only the newest batch of a producer. The
 //! rest is covered by the same CRC-32C and is ignored by Kafka. It has the other four batches, so that
-//! duplicates are recognised after a restart, whether no batch is missing since sequence 0 (the highest bit
-//! of their count), and the transactions whose marker was not below the high watermark yet, so that the last
-//! stable offset does not jump. The last part is absent if no producer is known to be idle, and releases up to
-//! 0.3.0 ignore it.
+//! duplicates are recognised after a restart, and the transactions whose marker was not below the high
+//! watermark yet, so that the last stable offset does not jump. The last part is absent if no producer is known
+//! to be idle, and releases up to 0.3.0 ignore it.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -26,8 +25,8 @@ const VERSION: i16 = 1;
 const CRC_END: usize = 6;
 const OLDER_BATCHES: [u8; 4] = *b"KLM1";
 const IDLE_TIMES: [u8; 4] = *b"KLM2";
-/// In the count of a producer's older batches: no batch is missing from sequence 0 on.
-const IS_WHOLE: u8 = 0x80;
+/// The bits of the count of a producer's older batches. Releases up to 0.4.0 keep a flag in the highest one.
+const COUNT_BITS: u8 = 0x7f;
 
 /// The largest snapshot that is read. A million producers take some 150 MB.
 const FILE_LEN_MAX: u64 = 1 << 30;
@@ -71,7 +70,7 @@ pub(crate) fn encode(producers: &Producers) -> Vec<u8> {
     push_count(&mut bytes, with_older().count());
     for (producer_id, entry) in with_older() {
         bytes.extend_from_slice(&producer_id.0.to_be_bytes());
-        bytes.push((entry.len - 1) | if entry.is_whole { IS_WHOLE } else { 0 });
+        bytes.push(entry.len - 1);
         for batch in &entry.batches()[..usize::from(entry.len) - 1] {
             bytes.extend_from_slice(&batch.last_sequence.to_be_bytes());
             bytes.extend_from_slice(&batch.offset_delta.to_be_bytes());
@@ -170,7 +169,7 @@ fn decode_older_batches(
     for _ in 0..i32::from_be_bytes(cursor.take()?) {
         let producer_id = ProducerId(i64::from_be_bytes(cursor.take()?));
         let [counted] = cursor.take()?;
-        let (count, is_whole) = (counted & !IS_WHOLE, counted & IS_WHOLE != 0);
+        let count = counted & COUNT_BITS;
         let found = entries.binary_search_by_key(&producer_id, |(id, _)| *id);
         let (_, entry) = &mut entries[found.map_err(|_| "batches of an unknown producer")?];
         if usize::from(count) >= ProducerEntry::BATCHES || entry.len != 1 {
@@ -191,7 +190,6 @@ fn decode_older_batches(
             entry.push(older);
         }
         entry.push(newest);
-        entry.is_whole = is_whole;
         entry.last_timestamp = last_timestamp;
     }
     Ok(())

@@ -59,18 +59,8 @@ pub struct AppendInfo {
     pub last_offset: Offset,
     /// The append time that the records got, under `LogAppendTime`; [`Timestamp::NONE`] otherwise.
     pub append_time: Timestamp,
-    /// Set if the records had been appended before.
-    pub duplicate: Option<Duplicate>,
-}
-
-/// What the log still knows about a duplicate batch.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Duplicate {
-    /// The returned offsets are the original ones.
-    Known,
-    /// The batch is older than those the log remembers of its producer: it was appended at or before these
-    /// offsets.
-    Forgotten,
+    /// Whether the records had been appended before, at these offsets.
+    pub is_duplicate: bool,
 }
 
 /// Records that passed all checks that do not need the log's state.
@@ -171,7 +161,7 @@ impl Log {
         if mutant!("follower-forgets-producers") {
             writer.state.producers.clear();
         }
-        Ok(AppendInfo { first_offset, last_offset, append_time: Timestamp::NONE, duplicate: None })
+        Ok(AppendInfo { first_offset, last_offset, append_time: Timestamp::NONE, is_duplicate: false })
     }
 
     /// Called before a producer writes to a transaction. `None` if it has already written to it. Otherwise
@@ -220,7 +210,7 @@ impl LogWriter<'_> {
             return Err(AppendError::Empty);
         };
         self.write(&mut assigned.slices(), &assigned.ready, now)?;
-        Ok(AppendInfo { first_offset, last_offset, append_time, duplicate: None })
+        Ok(AppendInfo { first_offset, last_offset, append_time, is_duplicate: false })
     }
 
     /// Checks the records against the state of their producers. `Some` if they are in the log already.
@@ -244,32 +234,50 @@ impl LogWriter<'_> {
                 if let AppendOrigin::Transaction(_) = origin {
                     self.state.producers.check_not_reused(batch.header())?;
                 }
-                let found = match self.state.producers.check(batch.header(), first_sequence)? {
+                let remembered = match self.state.producers.check(batch.header(), first_sequence)? {
                     SequenceCheck::New => {
                         if let AppendOrigin::Transaction(guard) = origin {
                             self.state.producers.check_transaction(batch.header(), guard)?;
                         }
                         continue;
                     }
-                    SequenceCheck::Duplicate(known) => self.known(&known),
-                    SequenceCheck::Forgotten(before) => {
-                        let offset = Offset(before.0 - 1);
-                        let duplicate = Some(Duplicate::Forgotten);
-                        AppendInfo {
-                            first_offset: offset,
-                            last_offset: offset,
-                            append_time: Timestamp::NONE,
-                            duplicate,
-                        }
-                    }
+                    SequenceCheck::Remembered(remembered) => Some(remembered),
+                    SequenceCheck::Old => None,
                 };
-                return Ok(Some(found));
+                return Ok(Some(self.duplicate_of(&self.original_of(&batch, remembered)?)));
             }
         }
         Ok(None)
     }
 
-    fn known(&self, batch: &BatchMetadata) -> AppendInfo {
+    /// The batch in the log that a batch with an old sequence repeats. `remembered` has the same sequences.
+    fn original_of(
+        &self,
+        batch: &RecordBatch<'_>,
+        remembered: Option<BatchMetadata>,
+    ) -> Result<BatchMetadata, ProducerError> {
+        let producer_id = batch.producer_id();
+        let entry = self.state.producers.entry(producer_id).copied().unwrap_or_default();
+        let mut original = match remembered {
+            Some(remembered) => match self.has_other_records(&remembered, batch) {
+                Ok(has_others) => (!has_others).then_some(remembered),
+                Err(_) => return Err(ProducerError::HiddenByDamage { producer_id }),
+            },
+            // A copy before the open transaction may have been aborted.
+            None => self.find_copy(batch, entry.txn_first_offset.unwrap_or(Offset::ZERO)),
+        };
+        if mutant!("old-sequence-is-acknowledged") {
+            original = original.or(remembered).or(entry.batches().first().copied());
+        }
+        let sequence = batch.base_sequence();
+        original.ok_or(ProducerError::OutOfOrderSequence {
+            producer_id,
+            sequence,
+            expected: entry.next_sequence(),
+        })
+    }
+
+    fn duplicate_of(&self, batch: &BatchMetadata) -> AppendInfo {
         AppendInfo {
             first_offset: batch.first_offset(),
             last_offset: batch.last_offset,
@@ -277,7 +285,7 @@ impl LogWriter<'_> {
                 TimestampType::LogAppendTime => batch.timestamp,
                 TimestampType::CreateTime => Timestamp::NONE,
             },
-            duplicate: Some(Duplicate::Known),
+            is_duplicate: true,
         }
     }
 

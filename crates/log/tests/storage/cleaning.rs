@@ -490,7 +490,7 @@ fn the_last_batches_of_producers_stay_without_records() {
     assert_eq!(remembered(&bed), before);
     let repeated = batch(&[("a", "1")]).producer(ProducerId(7), ProducerEpoch(2), 4).build().unwrap();
     let info = bed.log().append_as_leader(&repeated, EPOCH, AppendOrigin::Client, bed.now).unwrap();
-    assert_eq!((info.first_offset, info.duplicate.is_some()), (Offset(4), true));
+    assert_eq!((info.first_offset, info.is_duplicate), (Offset(4), true));
 }
 
 /// All records of the last segments are superseded or aborted (KAFKA-17076).

@@ -328,7 +328,7 @@ fn a_repeated_batch_is_known_again_also_after_a_restart() {
     let (log, _) = disk.open();
     for sequence in 2..7 {
         let info = append(&log, producer_batch(9, 0, sequence, &["x"])).unwrap();
-        assert_eq!((info.duplicate.is_some(), info.first_offset), (true, Offset(i64::from(sequence))));
+        assert_eq!((info.is_duplicate, info.first_offset), (true, Offset(i64::from(sequence))));
     }
     let refusal = |builder| match append(&log, builder) {
         Err(AppendError::Producer(error)) => error,
@@ -347,6 +347,85 @@ fn a_repeated_batch_is_known_again_also_after_a_restart() {
     );
 }
 
+/// The offset at which a batch counts as a duplicate; `None` if it is out of order.
+fn original(log: &Log, builder: BatchBuilder, epoch: i32) -> Option<i64> {
+    match log.append_as_leader(&builder.build().unwrap(), LeaderEpoch(epoch), AppendOrigin::Client, NOW) {
+        Ok(info) if info.is_duplicate => Some(info.first_offset.0),
+        Err(AppendError::Producer(ProducerError::OutOfOrderSequence { .. })) => None,
+        other => panic!("{other:?}"),
+    }
+}
+
+fn single(sequence: i32, record: &NewRecord<'_>, compression: Compression) -> BatchBuilder {
+    let mut builder = BatchBuilder::new(compression).producer(ProducerId(9), ProducerEpoch(0), sequence);
+    builder.append(record).unwrap();
+    builder
+}
+
+#[test]
+fn a_producer_that_begins_again_gets_no_acknowledgement() {
+    for sent in [1, 5, 6, 300] {
+        let (log, _) = Disk::new(small_segments()).open();
+        for sequence in 0..sent {
+            append(&log, producer_batch(9, 0, sequence, &["first"])).unwrap();
+        }
+        for sequence in 0..sent {
+            assert_eq!(original(&log, producer_batch(9, 0, sequence, &["after"]), 1), None, "{sequence}");
+        }
+        let info = append(&log, producer_batch(9, 1, 0, &["after"])).unwrap();
+        assert_eq!((info.is_duplicate, info.first_offset), (false, Offset(sent.into())));
+    }
+}
+
+#[test]
+fn a_duplicate_has_the_same_keys_values_and_headers_in_any_encoding() {
+    let (log, _) = Disk::new(LogConfig::default()).open();
+    let headers = [(&b"trace"[..], Some(&b"1"[..]))];
+    let record = NewRecord { headers: &headers, ..NewRecord::new(NOW, Some(b"key"), Some(b"value")) };
+    append(&log, single(0, &record, Compression::NONE)).unwrap();
+    let later = NewRecord { timestamp: NOW.plus_millis(300), ..record };
+    assert_eq!(original(&log, single(0, &later, Codec::Gzip.into()), 1), Some(0));
+    for other in [
+        NewRecord { key: None, ..record },
+        NewRecord { value: Some(b"other"), ..record },
+        NewRecord { headers: &[], ..record },
+    ] {
+        assert_eq!(original(&log, single(0, &other, Codec::Gzip.into()), 1), None, "{other:?}");
+    }
+}
+
+#[test]
+fn a_duplicate_of_deleted_records_has_their_timestamp() {
+    let (log, _) = Disk::new(LogConfig::default()).open();
+    let at = |millis| single(0, &NewRecord::new(NOW.plus_millis(millis), None, None), Compression::NONE);
+    append(&log, at(0)).unwrap();
+    append(&log, batch(&["x"])).unwrap();
+    log.flush().unwrap();
+    log.advance_high_watermark(Offset(2));
+    log.advance_log_start(Offset(1)).unwrap();
+    assert_eq!(original(&log, at(0), 1), Some(0));
+    assert_eq!(original(&log, at(1), 1), None);
+}
+
+#[test]
+fn an_exact_copy_is_found_among_the_last_batches_of_earlier_leaders() {
+    let (log, _) = Disk::new(small_segments()).open();
+    let nth = |sequence: i32| producer_batch(9, 0, sequence, &[&sequence.to_string()]);
+    for sequence in 0..60 {
+        let epoch = LeaderEpoch(sequence / 20);
+        log.append_as_leader(&nth(sequence).build().unwrap(), epoch, AppendOrigin::Client, NOW).unwrap();
+    }
+    assert!(log.segment_count() > 3);
+    for sequence in 0..60 {
+        // The present leader has answered its own batches before it got the last five.
+        let expected = (!(40..55).contains(&sequence)).then_some(sequence.into());
+        assert_eq!(original(&log, nth(sequence), 2), expected, "{sequence}");
+    }
+    assert_eq!(original(&log, producer_batch(9, 0, 17, &["71"]), 2), None);
+    let later = NewRecord::new(NOW.plus_millis(1), Some(b"key"), Some(b"17"));
+    assert_eq!(original(&log, single(17, &later, Compression::NONE), 2), None);
+}
+
 #[test]
 fn a_follower_that_leads_knows_the_producers_whose_batches_it_copied() {
     let disk = Disk::new(LogConfig::default());
@@ -359,10 +438,10 @@ fn a_follower_that_leads_knows_the_producers_whose_batches_it_copied() {
     }
     for sequence in 0..3 {
         let info = append(&log, producer_batch(9, 0, sequence, &["x"])).unwrap();
-        assert_eq!((info.duplicate.is_some(), info.first_offset), (true, Offset(i64::from(sequence))));
+        assert_eq!((info.is_duplicate, info.first_offset), (true, Offset(i64::from(sequence))));
     }
     let info = append(&log, producer_batch(9, 0, 3, &["y"])).unwrap();
-    assert_eq!((info.duplicate.is_some(), info.first_offset), (false, Offset(3)));
+    assert_eq!((info.is_duplicate, info.first_offset), (false, Offset(3)));
 }
 
 fn end_txn(log: &Log, id: i64, result: TransactionResult) {

@@ -11,8 +11,8 @@ use std::sync::Arc;
 
 use klamm_log::fs::{LogFs, MemoryFs};
 use klamm_log::{
-    Agreement, AppendOrigin, CutState, Duplicate, Export, ExportError, Exported, FetchIsolation, Log,
-    LogConfig, LogError, LogManager, ManagerOptions, ProducerEntry, ReadError, RemoteConfig,
+    Agreement, AppendOrigin, CutState, Export, ExportError, Exported, FetchIsolation, Log, LogConfig,
+    LogError, LogManager, ManagerOptions, ProducerEntry, ReadError, RemoteConfig,
 };
 use klamm_record::{BatchHeader, Batches};
 use klamm_types::{
@@ -218,7 +218,7 @@ fn a_retry_of_a_remote_batch_is_a_duplicate() {
     let base_offset = header(&last).base_offset();
     last[..8].fill(0);
     let info = follower.log.append_as_leader(&last, LeaderEpoch(9), AppendOrigin::Client, NOW).unwrap();
-    assert_eq!((info.duplicate, info.first_offset), (Some(Duplicate::Known), base_offset));
+    assert_eq!((info.is_duplicate, info.first_offset), (true, base_offset));
 }
 
 /// KAFKA-15351, KAFKA-16146

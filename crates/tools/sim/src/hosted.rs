@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use klamm_log::{AppendError, AppendOrigin, Duplicate, FetchIsolation, Log, LogError, ProducerError};
+use klamm_log::{AppendError, AppendOrigin, FetchIsolation, Log, LogError, ProducerError};
 use klamm_record::{BatchHeader, Batches};
 use klamm_replica::{
     Acks, AppendId, AppendRequest, BrokerStates, DiskHealth, Effect, Effects, Event, FetchBounds, FetchError,
@@ -338,12 +338,6 @@ impl Hosted {
         }
         let origin = origin_of(&self.log, &records).map_err(AppendError::Producer);
         match origin.and_then(|origin| self.log.append_as_leader(&records, epoch, origin, now)) {
-            // A delayed duplicate. Each producer waits for one batch before it sends the next, so if this
-            // happened to its newest batch it would be wrong, and the producer would notice.
-            Ok(info) if info.duplicate == Some(Duplicate::Forgotten) => {
-                self.answer_append(id, ProduceOutcome::OutOfOrder(epoch), out);
-                self.feed(now, Event::AppendDropped { id }, out);
-            }
             Ok(info) => {
                 let (base_offset, end_offset) = (info.first_offset, info.last_offset.next());
                 self.feed(now, Event::Appended { id, base_offset, end_offset }, out);

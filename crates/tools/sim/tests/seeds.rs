@@ -46,6 +46,15 @@ fn a_mirror_equals_its_source_and_loses_no_new_record() {
     assert_eq!(run_mirrors(0..2, 1, 1), run_mirrors(0..2, 1, 1));
 }
 
+#[cfg(debug_assertions)]
+#[test]
+fn the_seeds_catch_a_false_acknowledgement() {
+    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_klamm-sim"));
+    command.args(["--seeds", "100", "--violations", "1"]).env("KLAMM_MUTANT", "old-sequence-is-acknowledged");
+    let report = String::from_utf8(command.output().expect("the simulation runs").stdout).expect("text");
+    assert!(report.contains("two values are acknowledged"), "{report}");
+}
+
 /// The campaign stops at its first violation, so this takes few seeds.
 #[cfg(debug_assertions)]
 #[ignore = "takes a minute"]

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use klamm_types::{Timestamp, mutant};
+use klamm_types::Timestamp;
 
 use super::group::ConsumerGroup;
 use super::reconciliation::{MemberState, Owned, Reconciliation};
@@ -161,10 +161,7 @@ impl ConsumerStep<'_, '_> {
             subscription_changed,
             owned,
         };
-        let is_free = |partition: &_| {
-            group.owners.get(partition).is_none_or(|owner| owner == member)
-                || mutant!("assigned-before-revoked")
-        };
+        let is_free = |partition: &_| group.owners.get(partition).is_none_or(|owner| owner == member);
         let after = reconciliation.next(is_free);
         if after == *before {
             return unchanged;

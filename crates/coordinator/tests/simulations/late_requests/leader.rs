@@ -116,7 +116,7 @@ impl Leader {
         let appended = self.log.append_as_leader(&bytes, EPOCH, AppendOrigin::Transaction(guard), NOW);
         self.log.advance_high_watermark(self.log.log_end_offset());
         if let Ok(info) = &appended
-            && info.duplicate.is_none()
+            && !info.is_duplicate
         {
             self.change_group(|group| group.on_write(info.first_offset, write));
         }

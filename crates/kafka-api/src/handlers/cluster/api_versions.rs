@@ -57,6 +57,11 @@ pub trait FeatureSource: Send + Sync {
     fn is_node(&self, _cluster_id: &str, _node_id: i32) -> bool {
         true
     }
+
+    /// The newest version of Produce that this client may use, if that is not the newest one.
+    fn produce_version_max(&self, _client_id: Option<&str>) -> Option<i16> {
+        None
+    }
 }
 
 impl ApiTableBuilder {
@@ -139,7 +144,13 @@ impl Handler for ApiVersionsHandler {
         let response = match self.check(context.version, &request) {
             Ok(()) => {
                 context.software.set(&request.client_software_name, &request.client_software_version);
-                self.response(context.version)
+                let mut response = self.response(context.version);
+                if let Some(max) = self.features.produce_version_max(context.client_id.as_deref()) {
+                    let produce =
+                        response.api_keys.iter_mut().filter(|api| api.api_key == ApiKey::Produce.code());
+                    produce.for_each(|api| api.max_version = max);
+                }
+                response
             }
             Err(rejection) => {
                 ApiVersionsResponse { error_code: rejection.code() as i16, ..ApiVersionsResponse::default() }
@@ -191,7 +202,7 @@ mod tests {
     #[test]
     fn a_client_that_wanted_another_node_is_sent_back_to_its_bootstrap_servers() {
         let test = TestCluster::with_brokers(&[(1, false)]);
-        let features = ClusterFeatures::new(test.cluster(), supported_features());
+        let features = ClusterFeatures::new(test.cluster(), supported_features(), Arc::default());
         let handler = ApiVersionsHandler::new(Vec::new(), Arc::new(features));
         let check = |cluster_id: Option<&str>, node_id| {
             let request = ApiVersionsRequest {

@@ -15,8 +15,6 @@ pub(crate) fn append_code(failure: &AppendFailure) -> ErrorCode {
         AppendFailure::Log(error) => log_append_code(error),
         // With this code, clients resend the batch after all earlier ones, without any other effect.
         AppendFailure::Early(_) => ErrorCode::NotEnoughReplicas,
-        // Clients treat this code as an acknowledgement without an offset.
-        AppendFailure::Forgotten => ErrorCode::DuplicateSequenceNumber,
         AppendFailure::Refused(refusal) => refusal.error_code(),
         AppendFailure::Mirror(error) => match error {
             MirrorError::OtherSource => ErrorCode::InconsistentClusterId,

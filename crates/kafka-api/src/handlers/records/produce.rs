@@ -13,12 +13,14 @@
 //! partition (`produce/transactional.rs`). A batch for a topic with schema validation may wait for its
 //! schemas (`produce/validated.rs`). The requests of a mirror's copier take another path (`produce/mirrored.rs`).
 
+pub(crate) mod by_name;
 mod mirrored;
 pub(crate) mod rejected_sequences;
 mod transactional;
 mod validated;
 
 use std::collections::HashSet;
+use std::future::{pending, ready};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,7 +30,7 @@ use klamm_broker::partition::{
     Acks, AppendFailure, AppendOptions, AppendOrigin, Appended, FirstSequence, PartitionHandle, PendingAppend,
 };
 use klamm_broker_coordinators::TransactionApi;
-use klamm_metadata::TopicImage;
+use klamm_metadata::{MetadataImage, TopicImage};
 use klamm_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use klamm_protocol::messages::produce_response::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, TopicProduceResponse,
@@ -54,7 +56,7 @@ use transactional::{Admissions, Questions};
 use validated::{Unchecked, need_of};
 
 /// First version with topic ids instead of names (KIP-516).
-const BY_ID_SINCE: i16 = 13;
+pub(crate) const BY_ID_SINCE: i16 = 13;
 /// First version whose clients may send zstd (KIP-110).
 const ZSTD_SINCE: i16 = 7;
 /// First version whose responses name the current leader (KIP-951).
@@ -87,6 +89,11 @@ impl Handler for ProduceHandler {
         if !request.mirrors.is_empty() {
             return mirrored::handle(plane, context, request);
         }
+        if context.version >= BY_ID_SINCE && has_renamed_topic(&plane.image(), &request) {
+            plane.by_name.add(context.client_id.as_deref(), Instant::now());
+            // No later request is read, since its batches would overtake these.
+            return PendingResponse::staged(pending(), ready(Response::CloseConnection));
+        }
         let transactions = Arc::clone(&self.transactions);
         let mut job = Job { plane, transactions, context, admissions: Admissions::default() };
         let Some(acks) = acks_of(request.acks) else {
@@ -110,6 +117,10 @@ impl Handler for ProduceHandler {
         job.context.memory.release();
         PendingResponse::later(async move { job.answer(acks, written).await })
     }
+}
+
+fn has_renamed_topic(image: &MetadataImage, request: &ProduceRequest) -> bool {
+    request.topic_data.iter().any(|topic| image.is_renamed(topic.topic_id.into()))
 }
 
 /// Keeps a connection from reading its next request, until it is dropped.
@@ -354,9 +365,14 @@ impl Job {
         seen: &mut HashSet<(TopicId, i32)>,
     ) -> TopicAppends {
         let key = self.key_of(&topic);
-        let found = DataPlane::topic(&self.plane.image(), &key).and_then(|topic| {
-            let is_internal = is_internal(topic.name.as_str());
-            if is_internal { Err(ErrorCode::InvalidTopicException) } else { Ok(topic) }
+        let image = self.plane.image();
+        let found = DataPlane::topic(&image, &key).and_then(|topic| {
+            if is_internal(topic.name.as_str()) {
+                return Err(ErrorCode::InvalidTopicException);
+            }
+            // The topic may have come back while the request waited.
+            let is_ambiguous = matches!(key, TopicKey::Id(id) if image.is_renamed(id));
+            if is_ambiguous { Err(ErrorCode::UnknownTopicId) } else { Ok(topic) }
         });
         let TopicProduceData { name, topic_id, partition_data } = topic;
         let append = |data: PartitionProduceData| {
@@ -500,9 +516,7 @@ impl Job {
             return Response::Message(self.response(outcomes));
         }
         let mut partitions = outcomes.iter().flat_map(|topic| &topic.partitions);
-        // A duplicate is no failure: its records are already in the log.
-        let is_rejection = |failure: &Failure| failure.code != ErrorCode::DuplicateSequenceNumber;
-        if partitions.any(|(_, outcome)| outcome.as_ref().is_err_and(is_rejection)) {
+        if partitions.any(|(_, outcome)| outcome.is_err()) {
             Response::CloseConnection
         } else {
             Response::NotExpected
@@ -522,7 +536,11 @@ impl Job {
                     let hinted = topic.as_ref().filter(|_| with_hints && LeaderHints::apply_to(failure.code));
                     let leader = hinted.and_then(|topic| hints.leader(topic.id, index));
                     let leader = leader.map(|l| LeaderIdAndEpoch { leader_id: l.id, leader_epoch: l.epoch });
-                    rejection(index, failure, leader.unwrap_or_default())
+                    let log_start_offset = self.log_start_for(failure.code, topic.as_deref(), index);
+                    PartitionProduceResponse {
+                        log_start_offset,
+                        ..rejection(index, failure, leader.unwrap_or_default())
+                    }
                 }
             };
             let partition_responses = partitions.into_iter().map(answer).collect();
@@ -535,6 +553,14 @@ impl Job {
             rack: endpoint.rack,
         });
         ProduceResponse { responses, node_endpoints: node_endpoints.collect(), throttle_time_ms: 0 }
+    }
+
+    /// The log start for an error about a sequence, or else -1. Clients tell by it whether retention has removed
+    /// their records, and Java's repeats a batch with an unknown producer id for as long as it is missing.
+    fn log_start_for(&self, code: ErrorCode, topic: Option<&TopicImage>, index: i32) -> i64 {
+        let is_needed = matches!(code, ErrorCode::OutOfOrderSequenceNumber | ErrorCode::UnknownProducerId);
+        let partition = topic.filter(|_| is_needed).and_then(|topic| self.plane.partition(topic, index).ok());
+        partition.map_or(-1, |partition| partition.log().log_start_offset().0)
     }
 
     fn key_of_answer(&self, name: &str, id: Uuid) -> TopicKey {
@@ -585,7 +611,6 @@ fn rejection(index: i32, failure: Failure, current_leader: LeaderIdAndEpoch) -> 
         error_code: failure.code as i16,
         base_offset: -1,
         log_append_time_ms: -1,
-        log_start_offset: -1,
         record_errors: failure.records,
         error_message: failure.message,
         current_leader,

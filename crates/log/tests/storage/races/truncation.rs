@@ -163,13 +163,13 @@ fn truncate_with_failure(operation: Operation, nth: u64, kind: FaultKind) -> boo
     if log.log_dir().check().is_ok() {
         assert_eq!(log.truncate_to(Offset(3), NOW).unwrap(), Offset(3), "{case}");
         assert!(knows_producer(&log), "{case}");
-        assert!(append(&log, produced(3, 5, 0)).unwrap().duplicate.is_some(), "{case}");
+        assert!(append(&log, produced(3, 5, 0)).unwrap().is_duplicate, "{case}");
     }
     drop(log);
     let (log, report) = disk.open();
     assert!(report.damage.is_empty(), "after a restart: {case}; {report:?}");
     assert!(knows_producer(&log), "after a restart: {case}");
-    assert!(append(&log, produced(3, 5, 0)).unwrap().duplicate.is_some(), "after a restart: {case}");
+    assert!(append(&log, produced(3, 5, 0)).unwrap().is_duplicate, "after a restart: {case}");
     failed
 }
 

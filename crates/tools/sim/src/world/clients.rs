@@ -32,6 +32,10 @@ impl World {
         continue_transaction(self, number);
         let producer = &mut self.producers[number];
         producer.attempt += 1;
+        // A log that restarts at the object store's start forgets producers, and then takes any sequence.
+        if producer.transactions.is_none() && self.scenario.tiering.is_none() && self.chance.per_mille(30) {
+            producer.leave_sequence(self.chance.per_mille(700));
+        }
         let batch = producer.batch(count, now);
         let (partition, attempt) = (producer.partition, producer.attempt);
         let image = self.quorum.image(self.quorum.committed());
@@ -71,7 +75,7 @@ impl World {
         let wait = match outcome {
             ProduceOutcome::Acknowledged(offset, epoch) => {
                 producer.acknowledged_by = producer.acknowledged_by.max(epoch);
-                let Some(sent) = producer.in_flight.take() else { return };
+                let Some(sent) = producer.on_acknowledged() else { return };
                 self.oracle.acknowledge(producer.partition, offset, &sent.values);
                 if let Some(transactions) = &mut producer.transactions {
                     transactions.on_acknowledged(offset);
@@ -83,6 +87,13 @@ impl World {
             // request.
             ProduceOutcome::OutOfOrder(epoch) if epoch < producer.acknowledged_by => {
                 self.chance.range(10_000, 150_000)
+            }
+            ProduceOutcome::OutOfOrder(_) if producer.has_left_sequence => {
+                producer.take_new_epoch(self.scheduler.now());
+                // A copy of this response must not count for the new batch.
+                producer.attempt += 1;
+                let attempt = producer.attempt;
+                return self.scheduler.after(1_000, Happening::Produce { producer: number, attempt });
             }
             // An unclean election has lost a part of its transaction, or the marker of an earlier one.
             ProduceOutcome::OutOfOrder(_) if self.scenario.has_unclean_elections() => {

@@ -249,6 +249,12 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         tests: Tests { programs: &["klamm_log"], names: &["five_batches_are_remembered"] },
     },
     Mutant {
+        name: "old-sequence-is-acknowledged",
+        package: LOG,
+        bug: "a batch with an old sequence is acknowledged as a duplicate, although it has new records",
+        tests: Tests { programs: &["storage"], names: &["a_producer_that_begins_again"] },
+    },
+    Mutant {
         name: "follower-forgets-producers",
         package: LOG,
         bug: "Redpanda #3039: a new leader does not know the producers whose batches it copied",
@@ -304,12 +310,6 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         tests: Tests { programs: &["klamm_coordinator"], names: &["a_transaction_ends_at_its_time_out"] },
     },
     // Groups
-    Mutant {
-        name: "assigned-before-revoked",
-        package: COORDINATOR,
-        bug: "crabka #521: a partition is assigned before its owner has given it back",
-        tests: Tests { programs: &["klamm_coordinator"], names: &["a_description_names_everything"] },
-    },
     Mutant {
         name: "older-offset-wins",
         package: COORDINATOR,

@@ -295,20 +295,36 @@ async fn an_idempotent_producer_appends_each_batch_once() {
     }
     assert_eq!(test.partition(0).bounds().log_end_offset, Offset(4));
     let gap = produce(&test, sequenced(1, 9, false)).await;
-    assert_eq!(code(&gap), ErrorCode::OutOfOrderSequenceNumber);
-    // After five more batches, the log no longer knows the offsets of the first ones, but still detects duplicates.
+    assert_eq!((code(&gap), gap.log_start_offset), (ErrorCode::OutOfOrderSequenceNumber, 0));
+    // After five more batches, the first ones are out of order, as in Kafka.
     for sequence in [4, 6, 8, 10, 12] {
         assert_eq!(code(&produce(&test, sequenced(1, sequence, false)).await), ErrorCode::None);
     }
     let known = produce(&test, sequenced(1, 4, false)).await;
     assert_eq!((code(&known), known.base_offset), (ErrorCode::None, 4));
     let forgotten = produce(&test, sequenced(1, 2, false)).await;
-    assert_eq!((code(&forgotten), forgotten.base_offset), (ErrorCode::DuplicateSequenceNumber, -1));
+    assert_eq!((code(&forgotten), forgotten.base_offset), (ErrorCode::OutOfOrderSequenceNumber, -1));
     let fenced = produce(&test, sequenced(0, 4, false)).await;
     assert_eq!(code(&fenced), ErrorCode::InvalidProducerEpoch);
     // A newer epoch starts at sequence 0.
     let last = produce(&test, sequenced(2, 0, false)).await;
     assert_eq!(code(&last), ErrorCode::None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_renamed_topic_takes_records_only_by_its_name() {
+    let test = TestBroker::new().await;
+    test.learn(&test.plane.image().records_of_renaming(topic_id(1))).await;
+    let mut by_id = request(-1, vec![data(0, batch(&["a"]))]);
+    by_id.topic_data[0].topic_id = topic_id(1).into();
+    let context = context::<ProduceRequest>(BY_ID_SINCE);
+    let client_id = context.client_id.clone();
+    let handler = ProduceHandler::new(test.plane.clone(), Arc::new(NoTransactions));
+    let pending = handler.handle(context, by_id);
+    assert!(pending.waits_for_order());
+    assert!(matches!(outcome(pending).await, Response::CloseConnection));
+    assert!(test.plane.by_name.contains(client_id.as_deref(), Instant::now()));
+    assert_eq!(produce(&test, batch(&["a"])).await.base_offset, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]

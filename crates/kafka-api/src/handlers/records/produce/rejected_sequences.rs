@@ -32,8 +32,6 @@ const ENTRIES_MAX: usize = 4096;
 /// How long after its last rejection a batch may be resent. Java's producers retry for this long by default
 /// (`delivery.timeout.ms`).
 const REMEMBERED_FOR: Duration = Duration::from_secs(120);
-/// How long after its last rejection a resent batch is likely to arrive: clients wait 100 ms, and 1 s at most.
-const EXPECTED_FOR: Duration = Duration::from_secs(3);
 /// Half of the range of sequences, which wrap from 2^31 - 1 to 0. A sequence that is less than this ahead is later.
 const HALF_RANGE: i32 = 1 << 30;
 
@@ -126,7 +124,7 @@ impl RejectedSequences {
         let mut found = None;
         for name in names {
             let key = Key { partition: name.clone(), producer_id: batch.producer_id, epoch: batch.epoch };
-            found = found.or_else(|| memory.before(&key, batch.first, now));
+            found = found.or_else(|| memory.before(&key, batch.first));
         }
         self.leave(memory);
         found
@@ -179,7 +177,7 @@ impl RejectedSequences {
 }
 
 impl Memory {
-    fn before(&mut self, key: &Key, sequence: i32, now: Instant) -> Option<FirstSequence> {
+    fn before(&mut self, key: &Key, sequence: i32) -> Option<FirstSequence> {
         let rejected =
             self.rejected.get_mut(key).filter(|rejected| is_after(sequence, rejected.first_sequence))?;
         if rejected.waiting.is_some_and(|last| !is_after(sequence, last)) {
@@ -187,10 +185,7 @@ impl Memory {
             return None;
         }
         rejected.waiting = Some(sequence);
-        let rejected = *rejected;
-        let last = self.by_age.get(&rejected.number).map(|(since, _)| *since);
-        let is_expected = last.is_some_and(|last| now.saturating_duration_since(last) < EXPECTED_FOR);
-        Some(FirstSequence { sequence: rejected.first_sequence, is_expected })
+        Some(FirstSequence { sequence: rejected.first_sequence, is_expected: true })
     }
 
     fn remember(&mut self, key: Key, first_sequence: i32, now: Instant) {
@@ -257,24 +252,6 @@ mod tests {
         now: Instant,
     ) -> Option<i32> {
         memory.before(names, batch, now).map(|first| first.sequence)
-    }
-
-    #[test]
-    fn what_was_refused_is_expected_for_a_moment() {
-        let (memory, start) = (RejectedSequences::default(), Instant::now());
-        // Each call uses another batch, since a resent one would no longer wait.
-        let mut next = 2..;
-        let mut is_expected = |now| {
-            let batch = sequenced(next.next().unwrap());
-            memory.before(&[named("t")], batch, now).map(|first| first.is_expected)
-        };
-        memory.remember(named("t"), sequenced(0), start);
-        assert_eq!(is_expected(start), Some(true));
-        assert_eq!(is_expected(start + EXPECTED_FOR), Some(false));
-        memory.remember(named("t"), sequenced(1), start + EXPECTED_FOR);
-        assert_eq!(is_expected(start + EXPECTED_FOR), Some(false), "it is the first that is waited for");
-        memory.remember(named("t"), sequenced(0), start + EXPECTED_FOR);
-        assert_eq!(is_expected(start + EXPECTED_FOR), Some(true));
     }
 
     #[test]

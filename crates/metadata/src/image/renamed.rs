@@ -1,0 +1,37 @@
+//! Says which topics have come back from the trash under another name. Clients may know their ids by the old one.
+//!
+//! Each has a setting of [`ConfigResource::Planner`], which nodes of earlier releases store without reading it.
+
+use klamm_types::TopicId;
+
+use crate::{ConfigResource, MetadataImage, MetadataRecord};
+
+const PREFIX: &str = "renamed/";
+
+impl MetadataImage {
+    /// Whether the topic has had another name.
+    pub fn is_renamed(&self, topic: TopicId) -> bool {
+        // Most clusters have no such topic, and then no key is built.
+        self.renamed_topics().next().is_some()
+            && self.configs.value(&ConfigResource::Planner, &key_of(topic)).is_some()
+    }
+
+    /// The records that note that `topic` has got another name, and forget the topics that are erased.
+    pub fn records_of_renaming(&self, topic: TopicId) -> Vec<MetadataRecord> {
+        let record = |topic: TopicId, value: Option<String>| MetadataRecord::ConfigChanged {
+            resource: ConfigResource::Planner,
+            key: key_of(topic),
+            value,
+        };
+        let erased = self.renamed_topics().filter(|id| self.live_or_trashed_topic(*id).is_none());
+        erased.map(|id| record(id, None)).chain([record(topic, Some("true".to_owned()))]).collect()
+    }
+
+    fn renamed_topics(&self) -> impl Iterator<Item = TopicId> {
+        self.configs.of_planner(PREFIX).filter_map(|(key, _)| key.strip_prefix(PREFIX)?.parse().ok())
+    }
+}
+
+fn key_of(topic: TopicId) -> String {
+    format!("{PREFIX}{topic}")
+}
