@@ -25,8 +25,8 @@ pub use self::address::{ParseRecordAddressError, RecordAddress};
 use self::batch::{Batch, RECORDS_MAX};
 pub use self::error::ReplayError;
 use self::journal::{Claim, Entry, Journal, Progress};
-use self::letters::Contents;
 pub use self::letters::DeadLetter;
+use self::letters::{Content, Contents};
 use crate::admin::{Admin, GroupDescription, ShareGroup};
 use crate::consumer::ConsumedRecord;
 use crate::error::{ApiError, ClientError};
@@ -39,6 +39,14 @@ pub enum Outcome {
     SentBefore,
     /// The record is deleted, and its letter has no copy of it.
     Gone,
+    /// The record belongs to an aborted transaction, and [`Doubtful::aborted`] is not set.
+    Aborted,
+    /// An open transaction may still abort the record. A later replay tries again.
+    Undecided,
+    /// Only the copy in the letter is left, and [`Doubtful::copies`] is not set.
+    OnlyCopy,
+    /// Another run has claimed it together with this record, which this run may not send.
+    ClaimedWith(RecordAddress),
     /// The group does not read the partition that the letter names. Every producer of the dead-letter topic
     /// can write such a letter, and must not reach other topics with the permissions of this user.
     NotRead,
@@ -54,6 +62,14 @@ impl Outcome {
         match self {
             Self::Sent | Self::SentBefore => None,
             Self::Gone => Some("the record is deleted, and its dead letter has no copy".to_owned()),
+            Self::Aborted => Some(
+                "its transaction was aborted; --allow-aborted sends it as a committed record".to_owned(),
+            ),
+            Self::Undecided => Some("it is in or behind an open transaction; try again later".to_owned()),
+            Self::OnlyCopy => Some(
+                "its topic does not have it, and the copy in its letter may be forged; --allow-copies sends the copy".to_owned(),
+            ),
+            Self::ClaimedWith(other) => Some(format!("another replay has put it into one batch with {other}")),
             Self::NotRead => Some("the group does not read this partition".to_owned()),
             Self::NotAuthorized => Some(
                 "not authorized: the replay needs the permissions Read and Write on its topic".to_owned(),
@@ -61,6 +77,16 @@ impl Outcome {
             Self::Refused(error) => Some(format!("the topic refuses it with {error}")),
         }
     }
+}
+
+/// What a replay sends besides the committed records that it has read from their own topic.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Doubtful {
+    /// Records of aborted transactions. Consumers with `read_committed` get them afterwards.
+    pub aborted: bool,
+    /// The copies in the letters of deleted records. Every producer of the dead-letter topic can forge one, and
+    /// it does not say whether its record was committed.
+    pub copies: bool,
 }
 
 type Outcomes = Vec<(RecordAddress, Outcome)>;
@@ -78,6 +104,7 @@ pub struct Replay {
     unread: BTreeMap<TopicName, Outcome>,
     journal: Journal,
     contents: Contents,
+    allowed: Doubtful,
     /// The size of the next batch. It shrinks after a refusal, until only the records at fault fail.
     records_max: usize,
 }
@@ -121,6 +148,7 @@ impl Replay {
                 unread: BTreeMap::new(),
                 journal: Journal::open(admin, &name, &topic, group).await?,
                 contents: Contents::new(cluster),
+                allowed: Doubtful::default(),
                 records_max: RECORDS_MAX,
             })
         })
@@ -133,6 +161,10 @@ impl Replay {
         }
         self.remaining = records.iter().cloned().collect();
         Ok(())
+    }
+
+    pub fn allow(&mut self, allowed: Doubtful) {
+        self.allowed = allowed;
     }
 
     /// The chosen records that have no outcome yet, each with its letter and with whether it was sent before.
@@ -178,9 +210,16 @@ impl Replay {
         Ok(outcome)
     }
 
-    async fn load(&mut self, record: &RecordAddress) -> Result<Option<ConsumedRecord>, ReplayError> {
-        let content = self.contents.load(record, self.letters.get(record)).await;
-        content.map_err(|error| ReplayError::of_topic(error, "Read", &record.partition.topic))
+    /// Returns what to send for a record, or why nothing is sent.
+    async fn load(&mut self, record: &RecordAddress) -> Result<Result<ConsumedRecord, Outcome>, ReplayError> {
+        let content = Box::pin(self.contents.load(record, self.letters.get(record))).await;
+        Ok(match content.map_err(|error| ReplayError::of_topic(error, "Read", &record.partition.topic))? {
+            Content::Committed(content) => Ok(content),
+            Content::Aborted(content) => self.allowed.aborted.then_some(content).ok_or(Outcome::Aborted),
+            Content::Copy(content) => self.allowed.copies.then_some(content).ok_or(Outcome::OnlyCopy),
+            Content::Undecided => Err(Outcome::Undecided),
+            Content::Gone => Err(Outcome::Gone),
+        })
     }
 
     fn progress(&self, record: &RecordAddress) -> Progress<'_> {
@@ -207,9 +246,9 @@ impl Replay {
         let mut outcomes = Outcomes::new();
         for record in free {
             match self.load(&record).await? {
-                Some(content) if !batch.has_room_for(&content) => break,
-                Some(content) => batch.push(record, content),
-                None => outcomes.push((record, Outcome::Gone)),
+                Ok(content) if !batch.has_room_for(&content) => break,
+                Ok(content) => batch.push(record, content),
+                Err(outcome) => outcomes.push((record, outcome)),
             }
         }
         if batch.is_empty() {
@@ -243,9 +282,15 @@ impl Replay {
         let mut outcomes = Outcomes::new();
         for record in claim.addresses() {
             match self.load(&record).await? {
-                Some(content) => batch.push(record, content),
-                None => outcomes.push((record, Outcome::Gone)),
+                Ok(content) => batch.push(record, content),
+                Err(outcome) => outcomes.push((record, outcome)),
             }
+        }
+        // The claim stays open. Closing it would count the withheld record as sent, and its owner may still send it.
+        if let Some((withheld, _)) = outcomes.iter().find(|(_, outcome)| *outcome != Outcome::Gone) {
+            let outcome = Outcome::ClaimedWith(withheld.clone());
+            outcomes.extend(batch.addresses().map(|record| (record.clone(), outcome.clone())));
+            return Ok(outcomes);
         }
         if batch.is_empty() {
             self.journal.append(&Entry::Released(claim.producer_id), now).await?;

@@ -53,6 +53,7 @@ async fn a_single_node_keeps_the_rules_of_queues() {
         bad_input::invalid_requests_and_lost_connections_harm_no_other_member,
         bad_input::the_session_of_a_former_member_cannot_undo_a_reset,
         replay::records_come_back_as_they_were_or_as_their_copies,
+        replay::only_committed_records_are_sent_unless_more_is_allowed,
         replay::no_record_is_sent_twice_by_runs_that_are_killed_or_race,
         replay::a_missing_permission_is_named,
         replay::a_dead_letter_topic_that_cannot_work_is_accepted_with_a_warning,

@@ -13,6 +13,7 @@ use klamm_tests::cluster::{Cluster, wait_for};
 use klamm_tests::node_process::binary;
 use klamm_tests::setup;
 use klamm_tests::share_member::ShareMember;
+use klamm_tests::transactional::{Generation, TransactionalProducer};
 use klamm_types::{Offset, TopicPartition};
 use tokio::process::Command;
 
@@ -127,7 +128,9 @@ pub(crate) async fn records_come_back_as_they_were_or_as_their_copies(cluster: &
     let (_, listed, _) = klamm(cluster, "group replay mail --dry-run").await;
     let listed: Vec<_> = listed.lines().skip(1).map(|line| line.split(' ').next().unwrap()).collect();
     assert_eq!(listed, ["mail-0:0", "mail-0:1", "mail-0:3", "mail-0:4", "mail-0:5", "unread-0:0"]);
-    let (code, printed, _) = klamm(cluster, "group replay mail").await;
+    let (code, printed, _) = klamm(cluster, "group replay mail --record mail-0:1").await;
+    assert!(code == 1 && printed.contains("mail-0:1 is not sent: its topic does not have it"), "{printed}");
+    let (code, printed, _) = klamm(cluster, "group replay mail --allow-copies").await;
     for part in [
         "mail-0:0 is not sent: the record is deleted",
         "mail-0:4 is not sent: the topic refuses it with MESSAGE_TOO_LARGE",
@@ -149,6 +152,40 @@ pub(crate) async fn records_come_back_as_they_were_or_as_their_copies(cluster: &
         expected
     );
     assert_eq!(read(cluster, "unread", 0).await.len(), 1);
+}
+
+pub(crate) async fn only_committed_records_are_sent_unless_more_is_allowed(cluster: &Cluster) {
+    reject_all(cluster, "pay", vec![job(0)]).await;
+    let mut producer =
+        TransactionalProducer::start(cluster.client(), "pay", Generation::Newer).await.unwrap();
+    producer.send(&partition("pay"), "key", Some("1")).await.unwrap();
+    producer.end(false).await.unwrap();
+    producer.send(&partition("pay"), "key", Some("3")).await.unwrap();
+    let forged = OwnedRecord { value: Some("99".into()), ..letter("pay", "pay", 99) };
+    produce(cluster, "dlq.pay", [letter("pay", "pay", 1), letter("pay", "pay", 3), forged]).await;
+
+    let (code, printed, _) = klamm(cluster, "group replay pay").await;
+    for part in [
+        "pay-0:1 is not sent: its transaction was aborted",
+        "pay-0:3 is not sent: it is in or behind an open transaction",
+        "pay-0:99 is not sent: its topic does not have it",
+        "1 sent, 0 sent before, 3 not sent",
+    ] {
+        assert!(code == 1 && printed.contains(part), "{part}: {printed}");
+    }
+    // A killed run has claimed the aborted record. That does not allow the next one to send it.
+    let topic_id = cluster.client().topic("pay").await.unwrap().topic_id;
+    let claim = format!("claim 999999 pay-0 {topic_id} 5 1@{}", setup::now().0);
+    let entry = OwnedRecord { key: Some("pay".into()), ..OwnedRecord::of_value(setup::now(), claim.into()) };
+    produce(cluster, "dlq.pay.replays", [entry]).await;
+    for (options, counts) in
+        [("", "0 sent, 1 sent before, 3"), (" --allow-aborted", "1 sent, 1 sent before, 2")]
+    {
+        let (_, printed, _) = klamm(cluster, &format!("group replay pay{options}")).await;
+        assert!(printed.contains(counts), "{options}: {printed}");
+    }
+    assert_eq!(Vec::from_iter(read(cluster, "pay", 4).await.iter().map(number_of)), [0, 1]);
+    producer.end(false).await.unwrap();
 }
 
 /// Opens a replay of one record, and drops it after so many polls. Returns the outcome if it got that far.

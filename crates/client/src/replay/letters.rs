@@ -10,6 +10,7 @@ use super::reader::Reader;
 use crate::cluster::Cluster;
 use crate::consumer::ConsumedRecord;
 use crate::error::ClientError;
+use crate::offsets::Isolation;
 use crate::view::TopicView;
 
 /// How far the clock of a producer may be ahead of the broker's, in milliseconds.
@@ -88,42 +89,63 @@ pub(super) async fn read_all(
     Ok(letters)
 }
 
+/// What is left of a record that was given up.
+pub(super) enum Content {
+    Committed(ConsumedRecord),
+    Aborted(ConsumedRecord),
+    /// The record is at or after the start of an open transaction.
+    Undecided,
+    /// The record is deleted. This is the copy in its letter, without headers.
+    Copy(ConsumedRecord),
+    Gone,
+}
+
 /// Loads what a replay sends. It keeps the readers of the last partitions, since records come in order.
 pub(super) struct Contents {
     cluster: Cluster,
-    originals: Option<Reader>,
+    committed: Option<Reader>,
+    uncommitted: Option<Reader>,
     copies: Option<Reader>,
 }
 
 impl Contents {
     pub(super) fn new(cluster: &Cluster) -> Self {
-        Self { cluster: cluster.clone(), originals: None, copies: None }
+        Self { cluster: cluster.clone(), committed: None, uncommitted: None, copies: None }
     }
 
-    /// Returns the record itself while it exists, and otherwise the copy in its letter, without headers.
     pub(super) async fn load(
         &mut self,
         record: &RecordAddress,
         letter: Option<&DeadLetter>,
-    ) -> Result<Option<ConsumedRecord>, ClientError> {
-        let original = get(&self.cluster, &mut self.originals, record).await?;
-        if let Some(original) = original.filter(|found| letter.is_none_or(|letter| letter.is_about(found))) {
-            return Ok(Some(original));
+    ) -> Result<Content, ClientError> {
+        let is_meant = |found: &ConsumedRecord| letter.is_none_or(|letter| letter.is_about(found));
+        let committed = reader(&self.cluster, &mut self.committed, record, Isolation::ReadCommitted).await?;
+        let is_decided = record.offset < committed.end();
+        if let Some(original) = committed.get(record.offset).await?.filter(is_meant) {
+            return Ok(Content::Committed(original));
         }
-        let Some(letter) = letter.filter(|letter| letter.copy.is_some()) else { return Ok(None) };
-        let copy = get(&self.cluster, &mut self.copies, &letter.address).await?;
-        Ok(copy.map(|copy| ConsumedRecord { headers: Vec::new(), ..copy }))
+        let all = reader(&self.cluster, &mut self.uncommitted, record, Isolation::ReadUncommitted).await?;
+        if let Some(original) = all.get(record.offset).await?.filter(is_meant) {
+            return Ok(if is_decided { Content::Aborted(original) } else { Content::Undecided });
+        }
+        let Some(letter) = letter.filter(|letter| letter.copy.is_some()) else { return Ok(Content::Gone) };
+        let copies =
+            reader(&self.cluster, &mut self.copies, &letter.address, Isolation::ReadUncommitted).await?;
+        let copy = copies.get(letter.address.offset).await?;
+        Ok(copy.map_or(Content::Gone, |copy| Content::Copy(ConsumedRecord { headers: Vec::new(), ..copy })))
     }
 }
 
-async fn get(
+/// Returns the last reader if it reads the partition of `address`, and otherwise a new one.
+async fn reader<'a>(
     cluster: &Cluster,
-    last: &mut Option<Reader>,
+    last: &'a mut Option<Reader>,
     address: &RecordAddress,
-) -> Result<Option<ConsumedRecord>, ClientError> {
+    isolation: Isolation,
+) -> Result<&'a mut Reader, ClientError> {
     let reader = match last.take().filter(|reader| *reader.partition() == address.partition) {
         Some(reader) => reader,
-        None => Reader::open(cluster, &address.partition, address.offset).await?,
+        None => Reader::with_isolation(cluster, &address.partition, address.offset, isolation).await?,
     };
-    last.insert(reader).get(address.offset).await
+    Ok(last.insert(reader))
 }

@@ -19,6 +19,7 @@ pub(super) struct Reader {
     cluster: Cluster,
     consumer: Consumer,
     partition: TopicPartition,
+    isolation: Isolation,
     end: Offset,
     /// `fetched` has all records from this offset to the position of the consumer.
     next: Offset,
@@ -27,8 +28,16 @@ pub(super) struct Reader {
 
 /// The high watermark of a partition.
 pub(super) async fn end_offset(cluster: &Cluster, partition: &TopicPartition) -> Result<Offset, ClientError> {
+    visible_end(cluster, partition, Isolation::ReadUncommitted).await
+}
+
+async fn visible_end(
+    cluster: &Cluster,
+    partition: &TopicPartition,
+    isolation: Isolation,
+) -> Result<Offset, ClientError> {
     let queries = [(partition.clone(), OffsetSpec::Latest)];
-    let found = cluster.offsets(&queries, Isolation::ReadUncommitted).await.remove(partition).transpose()?;
+    let found = cluster.offsets(&queries, isolation).await.remove(partition).transpose()?;
     found
         .and_then(|found| found.offset)
         .ok_or_else(|| ClientError::UnknownPartition { partition: partition.clone() })
@@ -41,7 +50,18 @@ impl Reader {
         partition: &TopicPartition,
         start: Offset,
     ) -> Result<Self, ClientError> {
+        Self::with_isolation(cluster, partition, start, Isolation::ReadUncommitted).await
+    }
+
+    /// Like [`Self::open`], for the records that a consumer with this isolation gets.
+    pub(super) async fn with_isolation(
+        cluster: &Cluster,
+        partition: &TopicPartition,
+        start: Offset,
+        isolation: Isolation,
+    ) -> Result<Self, ClientError> {
         let options = ConsumerOptions {
+            isolation,
             reset: Reset::Earliest,
             wait_max: POLL,
             partition_bytes_max: FETCH_BYTES,
@@ -50,7 +70,8 @@ impl Reader {
         let mut consumer = Consumer::new(cluster, options);
         consumer.assign(partition.clone(), Position::Offset(start));
         Ok(Self {
-            end: end_offset(cluster, partition).await?,
+            end: visible_end(cluster, partition, isolation).await?,
+            isolation,
             cluster: cluster.clone(),
             consumer,
             partition: partition.clone(),
@@ -63,9 +84,13 @@ impl Reader {
         &self.partition
     }
 
+    pub(super) fn end(&self) -> Offset {
+        self.end
+    }
+
     /// Moves the end to that which the partition has now.
     pub(super) async fn extend(&mut self) -> Result<(), ClientError> {
-        self.end = end_offset(&self.cluster, &self.partition).await?;
+        self.end = visible_end(&self.cluster, &self.partition, self.isolation).await?;
         Ok(())
     }
 

@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use klamm_client::replay::{Outcome, RecordAddress, Replay, ReplayError};
+use klamm_client::replay::{Doubtful, Outcome, RecordAddress, Replay, ReplayError};
 use serde::Serialize;
 
 use crate::clock::now;
@@ -21,6 +21,12 @@ pub struct ReplayArgs {
     /// Only this record, as TOPIC-PARTITION:OFFSET in its own topic. May be repeated.
     #[arg(long = "record", value_name = "RECORD", value_delimiter = ',')]
     records: Vec<RecordAddress>,
+    /// Also send records of aborted transactions, which makes them committed.
+    #[arg(long)]
+    allow_aborted: bool,
+    /// Send the copy in a letter if its record is deleted. Every producer of the dead-letter topic can forge one.
+    #[arg(long)]
+    allow_copies: bool,
     /// Only list the records that have not been sent back yet.
     #[arg(long)]
     dry_run: bool,
@@ -84,6 +90,7 @@ pub(super) async fn run(args: &ReplayArgs, stdout: &mut impl Write) -> Result<Ex
 async fn open(args: &ReplayArgs) -> Result<Replay, Failure> {
     let admin = args.connect.admin().await?;
     let mut replay = Replay::open(&admin, &args.group).await.map_err(failure)?;
+    replay.allow(Doubtful { aborted: args.allow_aborted, copies: args.allow_copies });
     if !args.records.is_empty() {
         replay.choose(&args.records).map_err(failure)?;
     }
@@ -99,6 +106,10 @@ async fn send(args: &ReplayArgs, counts: &mut Counts, stdout: &mut impl Write) -
                 Outcome::Sent => ("sent", &mut counts.sent),
                 Outcome::SentBefore => ("sent-before", &mut counts.sent_before),
                 Outcome::Gone => ("gone", &mut counts.failed),
+                Outcome::Aborted => ("aborted", &mut counts.failed),
+                Outcome::Undecided => ("undecided", &mut counts.failed),
+                Outcome::OnlyCopy => ("only-copy", &mut counts.failed),
+                Outcome::ClaimedWith(_) => ("claimed", &mut counts.failed),
                 Outcome::NotRead => ("not-read", &mut counts.failed),
                 Outcome::NotAuthorized => ("not-authorized", &mut counts.failed),
                 Outcome::Refused(_) => ("refused", &mut counts.failed),
