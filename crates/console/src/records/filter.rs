@@ -101,7 +101,7 @@ impl Filter {
 impl Field {
     fn read(field: &str, path: &str) -> Result<Self, Failure> {
         let pointer = || {
-            let advice = "write it as customer.id, items[0].price or /customer/id";
+            let advice = "write it as customer.id, items[0].price or /customer/id, without wildcards";
             pointer(path).ok_or_else(|| Failure::form("Field name", advice))
         };
         Ok(match field {
@@ -135,15 +135,19 @@ impl Condition {
         let mut since = None;
         let mut matcher = match (&field, how) {
             (_, "exists") => Matcher::anything(),
+            _ if !written.text.is_empty() => Matcher::read(how, &written.text)?,
             // A name alone finds the records that have this field or header.
-            (Field::Header(_) | Field::KeyPath(_) | Field::ValuePath(_), _) if written.text.is_empty() => {
+            (Field::Header(_) | Field::KeyPath(_) | Field::ValuePath(_), "" | "contains") => {
                 Matcher::anything()
             }
-            // A key or a value can be empty.
-            (Field::Key | Field::Value, "is") => Matcher::read(how, &written.text)?,
-            _ if written.text.is_empty() => return Ok(None),
-            _ => Matcher::read(how, &written.text)?,
+            (_, "" | "contains") if !is_negated => return Ok(None),
+            // Any part but the time can be empty.
+            (_, "is") if field != Field::Time => Matcher::read(how, "")?,
+            _ => return Err(Failure::form("Text", "write what to compare with, or remove the condition")),
         };
+        if field != Field::Time && matcher.is_comparison() && is_misspelt_number(written.text.trim()) {
+            return Err(Failure::form("Text", "write a number with a point and without spaces, as 1299.50"));
+        }
         if field == Field::Time && matcher.is_comparison() {
             let time = text::read_time(&written.text, text::now());
             let time = time.ok_or_else(|| Failure::form("Time", text::TIME_ADVICE))?;
@@ -184,6 +188,14 @@ impl Condition {
     }
 }
 
+/// Whether a text such as `299,50` or `1 200` is meant as a number. It would be compared as a text.
+fn is_misspelt_number(text: &str) -> bool {
+    let digits = text.trim_start_matches(['-', '+']);
+    digits.contains([',', ' ', '\''])
+        && digits.starts_with(|c: char| c.is_ascii_digit())
+        && digits.chars().all(|c| c.is_ascii_digit() || matches!(c, ',' | '.' | ' ' | '\''))
+}
+
 /// `$.items[0].price`, `items[0].price` and `/items/0/price` as a JSON pointer.
 fn pointer(path: &str) -> Option<String> {
     let path = path.trim();
@@ -191,6 +203,17 @@ fn pointer(path: &str) -> Option<String> {
         return Some(path.to_owned());
     }
     let path = path.strip_prefix('$').unwrap_or(path);
+    // The wildcards, filters and slices of JSONPath would be taken for names that no record has.
+    let is_index = |rest: &str| {
+        let index = rest.split(']').next().unwrap_or_default();
+        index.starts_with(['\'', '"']) || index.parse::<usize>().is_ok()
+    };
+    if path.contains("..")
+        || path.split('.').any(|step| step == "*")
+        || !path.split('[').skip(1).all(is_index)
+    {
+        return None;
+    }
     let mut pointer = String::new();
     for step in path.split('.').filter(|step| !step.is_empty()) {
         let (name, indexes) = step.split_once('[').map_or((step, None), |(name, rest)| (name, Some(rest)));

@@ -28,6 +28,24 @@ fn a_part_is_found_whatever_its_case() {
 }
 
 #[test]
+fn a_condition_that_is_not_understood_is_an_error() {
+    for condition in [
+        "path|items[*].price|above|70",
+        "path|items.*.price|above|70",
+        "path|$..price|above|70",
+        "path|items[-1]|exists|",
+        "path|price|above|299,50",
+        "path|price|above|",
+        "value||lacks|",
+    ] {
+        assert!(filter(&[condition], false).is_err(), "{condition}");
+    }
+    let empty = filter(&["path|note|is|"], false).unwrap();
+    let takes = |value: &[u8]| empty.takes(&record(None, Some(value), &[]), &Decodings::default());
+    assert!(takes(br#"{"note":""}"#) && !takes(br#"{"note":"a"}"#));
+}
+
+#[test]
 fn a_text_is_found_as_it_is_displayed() {
     let json = br#"{"name":"M\u00fcller \ud83d\ude00","url":"a\/b","path":"C:\\u00e4"}"#;
     for text in ["Müller 😀", "a/b", r#""name": "Müller"#, r#""name":"Müller"#, r"M\u00fcller"] {
