@@ -37,3 +37,12 @@ impl WorkerArgs {
         }
     }
 }
+
+/// The ports of the workers on this machine. `klamm dev` leaves them free, since a worker starts after its cluster.
+pub(crate) fn local_ports(workers: Option<&RegistryAddress>) -> Vec<u16> {
+    let port = |(url, _): (&str, Option<&str>)| {
+        let (host, port) = url.split('/').nth(2)?.rsplit_once(':')?;
+        port.parse().ok().filter(|_| matches!(host, "localhost" | "127.0.0.1" | "0.0.0.0" | "[::1]"))
+    };
+    workers.into_iter().flat_map(RegistryAddress::nodes).filter_map(port).collect()
+}

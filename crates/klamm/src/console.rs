@@ -10,6 +10,7 @@ use klamm_node::{CheckedSettings, NodeConfig, Sources, keys};
 use tokio::runtime::{Builder, Runtime};
 
 use crate::args::{ConsoleArgs, DevArgs};
+use crate::connect::local_ports;
 use crate::{EXIT_CONFIGURATION, EXIT_FAILED, complain};
 
 /// Where `klamm dev` serves the console, and how many ports it tries from there.
@@ -109,7 +110,9 @@ pub(crate) fn start_on_free_port(
         let listen = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
         start(ConsoleOptions { bootstrap: bootstrap.clone(), listen, ..options.clone() })
     };
-    let found = (PORT..PORT + PORTS_TRIED).find_map(|port| on(port).ok());
+    let reserved = local_ports(options.connect.as_ref());
+    let found =
+        (PORT..PORT + PORTS_TRIED).filter(|port| !reserved.contains(port)).find_map(|port| on(port).ok());
     found.map_or_else(|| on(0), Ok)
 }
 

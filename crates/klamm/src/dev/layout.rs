@@ -12,6 +12,7 @@ use super::error::{LayoutError, failed, wrong_settings};
 use super::ports::Ports;
 use super::saved::Saved;
 use crate::args::DevArgs;
+use crate::connect::local_ports;
 
 /// Nodes of a new cluster.
 const NODES_DEFAULT: u16 = 3;
@@ -91,6 +92,10 @@ impl Layout {
         }
         check_more_settings(&args.set)?;
         let mut ports = Ports::default();
+        // The console reports an address that cannot be read.
+        for port in local_ports(args.connect.address().ok().flatten().as_ref()) {
+            ports.take(port);
+        }
         let saved = match saved {
             Some(saved) => saved.claim(args.port, &mut ports)?,
             None => Saved::make(args.brokers.unwrap_or(NODES_DEFAULT), args.port, &mut ports)?,
@@ -321,6 +326,7 @@ mod tests {
     use std::net::{Ipv4Addr, TcpListener};
 
     use super::*;
+    use crate::connect::WorkerArgs;
     use crate::dev::saved::CLUSTER_FILE;
 
     fn args(data: &Path, brokers: Option<u16>, port: u16) -> DevArgs {
@@ -386,6 +392,17 @@ mod tests {
             assert_ne!(layout.nodes[0].client_port, port);
             assert!(layout.head().contains(&format!("{port} is in use")), "{}", layout.head());
         }
+    }
+
+    #[test]
+    fn the_registry_leaves_the_port_of_connect_free() {
+        let dir = tempfile::tempdir().unwrap();
+        let command = <WorkerArgs as clap::Args>::augment_args(clap::Command::new("dev"));
+        let matches = command.get_matches_from(["dev", "--connect", "http://localhost:17083"]);
+        let connect = clap::FromArgMatches::from_arg_matches(&matches).unwrap();
+        let layout = Layout::plan(&DevArgs { connect, ..args(dir.path(), Some(3), 18_092) }).unwrap();
+        let ports: Vec<u16> = layout.nodes.iter().filter_map(|node| node.registry_port).collect();
+        assert!(ports.len() == 3 && !ports.contains(&17_083), "{ports:?}");
     }
 
     #[test]
