@@ -193,6 +193,8 @@ pub(crate) async fn show(app: App, Query(range): Query<RangeQuery>) -> Result<Re
     let rows: Vec<_> = rows.collect();
     problems
         .extend(of_partitions(&snapshot.value, diagnosis.as_ref().map_or(&[], |found| &found.reassignments)));
+    // The findings are loaded in the background, so they may be older than the list of brokers.
+    problems.extend(rows.iter().filter(|row| row.state != "up").map(of_offline));
     problems.sort_by_key(|problem| problem.severity);
     // The causes come before their effects.
     problems.splice(..0, diagnosis.iter().flat_map(|found| &found.findings).map(of_finding));
@@ -239,6 +241,18 @@ fn of_finding(finding: &Finding) -> Problem {
         evidence: finding.evidence.iter().cloned().chain(since).collect(),
         advice: finding.advice.clone(),
         command: finding.command.clone(),
+    }
+}
+
+fn of_offline(broker: &BrokerRow) -> Problem {
+    Problem {
+        severity: Severity::Endangered,
+        what: format!("broker {} is offline", broker.id),
+        link: format!("/partitions?broker={}", broker.id),
+        code: String::new(),
+        evidence: Vec::new(),
+        advice: "Start it again, or remove it from the cluster.".to_owned(),
+        command: "klamm why".to_owned(),
     }
 }
 
