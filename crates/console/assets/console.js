@@ -22,10 +22,11 @@ const find = (selector, within = document) => within.querySelector(selector);
 /**
  * Gets a page of the console.
  * @param {string} url
+ * @param {string} [known] The tag of the last response. The browser stores no page, so it cannot send that itself.
  * @returns {Promise<{ response: Response, page: Document }>}
  */
-async function load(url) {
-  const response = await fetch(url);
+async function load(url, known) {
+  const response = await fetch(url, { headers: known ? { "if-none-match": known } : {} });
   return { response, page: new DOMParser().parseFromString(await response.text(), "text/html") };
 }
 
@@ -86,27 +87,26 @@ function keepFresh() {
   let known = "";
   const schedule = (/** @type {number} */ delay) => {
     if (isBroken || find("[data-fresh], #pending")) setTimeout(refresh, delay);
-    else if (known) setTimeout(say, delay, "");
   };
   const refresh = async () => {
     try {
       if (document.hidden) return;
-      const { response, page } = await load(location.href);
+      const { response, page } = await load(location.href, known);
       if (document.hidden) return;
+      if (response.status === 304) return say("");
       // The session has ended, or the page that was loading has failed.
       if (response.redirected || (!response.ok && find("#pending"))) return location.reload();
       if (isBroken) {
         if (response.ok) location.reload();
         return;
       }
-      const [tag, wasLoading] = [response.headers.get("etag") ?? "", isLoading()];
-      if (response.ok && tag !== known) {
-        known = tag;
+      if (response.ok) {
+        known = response.headers.get("etag") ?? "";
         update(page);
       }
       const problem = find("#problem", page)?.textContent ?? response.statusText;
       if (!response.ok) say(`What you see is old: ${problem}. Trying again.`);
-      else say(wasLoading && !isLoading() ? "Loaded." : "");
+      else say("");
     } catch {
       say("The console does not answer. Is it still running? Trying again.");
     } finally {
@@ -201,6 +201,19 @@ function showReading(event) {
     find(".cursor", plot)?.setAttribute("d", path);
     find(".reading", plot)?.replaceChildren(...(text ? [text] : []));
   }
+}
+
+/**
+ * Takes the preview away once a field is edited. Without this script, the server refuses its confirmation.
+ * @param {Event} event
+ */
+function voidPreview(event) {
+  const preview = find("#preview");
+  if (!preview || !(/** @type {Element} */ (event.target).closest("#values"))) return;
+  const note = document.createElement("p");
+  note.textContent = "You have changed a field. Choose Preview again to see what will change.";
+  preview.replaceChildren(...preview.querySelectorAll("h2"), note);
+  find("#values button")?.classList.add("main");
 }
 
 /** Keeps the command below the form for a new topic equal to the form. */
@@ -430,8 +443,16 @@ document.addEventListener("DOMContentLoaded", () => {
   });
   document.addEventListener("visibilitychange", syncTail);
   find("#search")?.addEventListener("submit", () => showSearch(true));
-  // The Back button may restore the page as it was left.
-  window.addEventListener("pageshow", (event) => event.persisted && showSearch(false));
+  // The Back button may restore the page as it was left, even though it must not be stored.
+  window.addEventListener("pageshow", (event) => {
+    if (!event.persisted) return;
+    showSearch(false);
+    if (!find("form.user")) return;
+    // The session may have ended since.
+    find("#content")?.replaceChildren();
+    location.replace(location.href.split("#")[0]);
+  });
+  document.addEventListener("input", voidPreview);
   document.addEventListener("input", showCreateCommand);
   showCreateCommand();
   keepFresh();

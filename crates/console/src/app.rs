@@ -14,6 +14,7 @@ use klamm_client::{
 use klamm_registry::client::{RegistryAddress, SCHEMA_TOPIC_WARNING};
 use klamm_security::audit::{AuditEntry, AuditEvent, AuditLog};
 
+use crate::attempts::Attempts;
 use crate::connect::workers::Workers;
 use crate::failure::Failure;
 use crate::history::sampler::History;
@@ -60,6 +61,7 @@ struct Shared {
     schemas: Arc<Schemas>,
     connect: Option<Workers>,
     audit: Option<AuditLog>,
+    attempts: Attempts,
     /// Who has logged in.
     user: Option<String>,
 }
@@ -94,6 +96,7 @@ impl App {
             admin: Admin::new(cluster),
             connect: connecting.connect.clone(),
             audit: connecting.audit.clone(),
+            attempts: Attempts::default(),
             user,
         };
         Self { shared: Arc::new(shared), token: Token::random(), peer: None }
@@ -131,6 +134,10 @@ impl App {
 
     pub(crate) fn schemas(&self) -> &Arc<Schemas> {
         &self.shared.schemas
+    }
+
+    pub(crate) fn attempts(&self) -> &Attempts {
+        &self.shared.attempts
     }
 
     pub(crate) fn connect(&self) -> Option<&Workers> {

@@ -1,35 +1,36 @@
-//! The steps of a change: a form, a preview with the effect and the equivalent command, and a confirmation.
+//! The steps of every change: one form, a preview with the effect and the equivalent command, and a confirmation.
 //!
-//! The console keeps nothing between the steps. The confirmation carries the form's values and a seal, which
-//! is a hash of the preview. The preview is then made again, and the change is applied only if the seal still
-//! matches. So a change in the cluster leads to a new preview, and never to an effect that was not shown.
+//! The confirmation is the same form, sent by another button. Besides its fields it carries:
+//!
+//! | field | is | if it does not match |
+//! |---|---|---|
+//! | `origin` | a hash of the state from which the form was filled in | the form is void, and must be opened again |
+//! | `seal` | a hash of the fields and of their preview, which is made again | the page shows a new preview |
+//! | `serial` | the number of the page | (a repeated confirmation gets the first one's result) |
+//!
+//! So a change has the effect that was shown, and has it once.
 
 mod command;
 mod fields;
 mod form;
+mod page;
 mod preview;
 
-use askama::Template;
 use axum::Form;
 use axum::extract::{Query, RawPathParams};
-use axum::http::{StatusCode, Uri};
+use axum::http::Uri;
 use axum::response::{IntoResponse as _, Redirect, Response};
 use axum::routing::{MethodRouter, get};
 
 pub(crate) use self::command::Command;
 pub(crate) use self::fields::Fields;
-use self::form::Kind;
 pub(crate) use self::form::{ChangeForm, Field};
+use self::page::Outcome;
+pub(crate) use self::page::{Layout, Steps};
 pub(crate) use self::preview::{Preview, Table, needs};
 use crate::app::App;
 use crate::auth::sessions::Site;
 use crate::failure::Failure;
-use crate::html::page::{self, Frame};
-use crate::html::text::urlencoded;
-use crate::html::token::Token;
-
-/// The fields that belong to the steps, and not to a change.
-const RESERVED: [&str; 5] = ["token", "seal", fields::PINNED, "confirm", "preview"];
 
 type Pairs = Vec<(String, String)>;
 
@@ -37,11 +38,23 @@ type Pairs = Vec<(String, String)>;
 pub(crate) trait Change: Sized + Send + Sync + 'static {
     /// What the preview has worked out for [`Self::apply`].
     type Plan: Send;
+    /// Its page. Only a [`ChangeForm`] shows a preview. Any other form is its own confirmation, which suits
+    /// only a change that adds something.
+    type Form: Layout;
+
+    /// The names in its form and its address; any other is an error. One that ends with a dot is a prefix of
+    /// fields of the form.
+    const FIELDS: &'static [&'static str];
 
     fn new(fields: Fields) -> Self;
 
+    /// A hash of the state from which the form is filled in, if sending the form would overwrite that state.
+    fn origin(&self, _: &App) -> impl Future<Output = Result<String, Failure>> + Send {
+        async { Ok(String::new()) }
+    }
+
     /// The page and its fields. An error here replaces the page.
-    fn form(&self, app: &App) -> impl Future<Output = Result<ChangeForm, Failure>> + Send;
+    fn form(&self, app: &App) -> impl Future<Output = Result<Self::Form, Failure>> + Send;
 
     /// Checks the values and works out their effect, without changing anything.
     fn preview(&self, app: &App) -> impl Future<Output = Result<(Preview, Self::Plan), Failure>> + Send;
@@ -63,10 +76,16 @@ async fn open<C: Change>(
 ) -> Result<Response, Failure> {
     let fields = Fields::new(&path, query, Vec::new()).unpinned();
     let change = C::new(fields.clone());
+    // If the state changes between these two reads, the form is void. In the other order it would be outdated.
+    let origin = Box::pin(change.origin(&app)).await?;
     let form = Box::pin(change.form(&app)).await?;
-    let is_complete = form.is_complete || form.fields.is_empty() || fields.has("preview");
-    let outcome = if is_complete { previewed(&change, &app).await } else { Outcome::default() };
-    Ok(render(&app, uri.path(), &fields, form, outcome))
+    let outcome = match fields.check(C::FIELDS) {
+        Err(failure) => Outcome::failed(failure),
+        Ok(()) if form.is_complete() || fields.has("preview") => previewed(&change, &app).await,
+        Ok(()) => Outcome::default(),
+    };
+    let steps = Steps::new(&app, uri.path(), origin, outcome);
+    Ok(form.render(&app, &fields.only(C::FIELDS), steps))
 }
 
 /// Shows the preview of a form that was sent, or applies the change if the form confirms one.
@@ -78,116 +97,84 @@ pub(crate) async fn submit<C: Change>(
     Form(body): Form<Pairs>,
 ) -> Result<Response, Failure> {
     let fields = Fields::new(&path, query, body);
-    let change = C::new(fields.unpinned());
-    let confirmed = match fields.has("seal") {
-        true => Box::pin(confirm::<C>(&app, &fields)).await,
-        false => None,
+    let is_confirmed = match C::Form::HAS_PREVIEW {
+        true => fields.sent("step") == Some("confirm"),
+        false => !fields.has("preview"),
     };
-    let outcome = match confirmed {
-        Some(Ok(address)) => return Ok(Redirect::to(&address).into_response()),
-        Some(Err(outcome)) => *outcome,
-        None => Outcome { is_outdated: fields.has("seal"), ..previewed(&change, &app).await },
+    let mut refusal = None;
+    if is_confirmed {
+        // A browser drops its request at a second click, which must not stop the change halfway.
+        let task = tokio::spawn(Box::pin(confirm::<C>(app.clone(), uri.path().to_owned(), fields.clone())));
+        match task.await.unwrap_or(Ok(Err(Failure::Interrupted))) {
+            Ok(Ok(address)) => return Ok(Redirect::to(&address).into_response()),
+            Ok(Err(failure)) => refusal = Some((failure, true)),
+            Err(failure) => refusal = Some((failure, false)),
+        }
+    }
+    let change = C::new(fields.unpinned());
+    let current = Box::pin(change.origin(&app)).await?;
+    let outcome = match check::<C>(&fields, &current) {
+        Ok(()) => previewed(&change, &app).await,
+        Err(failure) => Outcome::failed(failure),
+    };
+    let outcome = match refusal {
+        // Why there is no new preview says more than that the old one is void.
+        Some((Failure::VoidPreview, _)) if outcome.failure.is_some() => outcome,
+        Some((failure, was_attempted)) => Outcome { failure: Some(failure), was_attempted, ..outcome },
+        None => outcome,
     };
     let form = Box::pin(change.form(&app)).await?;
-    Ok(render(&app, uri.path(), &fields, form, outcome))
+    let origin = fields.sent("origin").map_or(current, str::to_owned);
+    let steps = Steps::new(&app, uri.path(), origin, outcome);
+    Ok(form.render(&app, &fields.only(C::FIELDS), steps))
 }
 
-/// What a page shows besides the form.
-#[derive(Default)]
-struct Outcome {
-    preview: Option<Preview>,
-    failure: Option<Failure>,
-    /// Whether a confirmation was refused, because the preview has changed since.
-    is_outdated: bool,
-    /// Whether the failure came from an attempt to make the change.
-    was_attempted: bool,
+/// Fails if a field is unknown, or if the form was filled in from another state than the current one.
+fn check<C: Change>(fields: &Fields, current: &str) -> Result<(), Failure> {
+    fields.check(C::FIELDS)?;
+    if fields.sent("origin").is_some_and(|origin| origin != current) {
+        Err(Failure::VoidForm)
+    } else {
+        Ok(())
+    }
 }
 
 async fn previewed<C: Change>(change: &C, app: &App) -> Outcome {
+    if !C::Form::HAS_PREVIEW {
+        return Outcome::default();
+    }
     match Box::pin(change.preview(app)).await {
         Ok((preview, _)) => Outcome { preview: Some(preview), ..Outcome::default() },
-        Err(failure) => Outcome { failure: Some(failure), ..Outcome::default() },
+        Err(failure) => Outcome::failed(failure),
     }
 }
 
-/// Applies the change. Returns `None`, and changes nothing, unless its preview is the one that was confirmed.
-async fn confirm<C: Change>(app: &App, fields: &Fields) -> Option<Result<String, Box<Outcome>>> {
+/// Returns the result of the change, which only the first of equal confirmations applies. The outer error means
+/// that nothing was attempted.
+async fn confirm<C: Change>(
+    app: App,
+    path: String,
+    fields: Fields,
+) -> Result<Result<String, Failure>, Failure> {
+    let content = Preview::basis_of(&(path, fields.digest(&[]), fields.get("seal")));
+    let attempt = app.attempts().of(fields.sent("serial"), content).ok_or(Failure::VoidPreview)?;
+    let mut attempt = attempt.lock().await;
+    if let Some(result) = &*attempt {
+        return Ok(result.clone());
+    }
     let change = C::new(fields.clone());
-    let (preview, plan) = change.preview(app).await.ok()?;
-    if preview.seal() != fields.get("seal") {
-        return None;
+    check::<C>(&fields, &Box::pin(change.origin(&app)).await?)?;
+    let previewed = Box::pin(change.preview(&app)).await;
+    // The error may be about what the old preview has pinned. The new preview reports any other.
+    let (preview, plan) =
+        previewed.map_err(|error| if C::Form::HAS_PREVIEW { Failure::VoidPreview } else { error })?;
+    if C::Form::HAS_PREVIEW && preview.seal(&fields) != fields.get("seal") {
+        return Err(Failure::VoidPreview);
     }
-    let mistyped = preview.typed_name.as_ref().filter(|name| *name != fields.trimmed("confirm"));
-    let failure = match mistyped {
-        Some(name) => Failure::form("Name", format!("to confirm, write {name}; nothing was changed")),
-        None => match change.apply(app, plan).await {
-            Ok(address) => return Some(Ok(address)),
-            Err(failure) => failure,
-        },
-    };
-    let was_attempted = !matches!(failure, Failure::Form(_));
-    Some(Err(Box::new(Outcome {
-        preview: Some(preview),
-        failure: Some(failure),
-        is_outdated: false,
-        was_attempted,
-    })))
-}
-
-#[derive(Template)]
-#[template(path = "change.html")]
-struct ChangePage {
-    frame: Frame,
-    token: Token,
-    /// Where both forms go: the path, and the parts of the query that are no fields.
-    address: String,
-    form: ChangeForm,
-    /// The values that were previewed, for the confirmation.
-    copies: Pairs,
-    preview: Option<Preview>,
-    problem: Option<String>,
-    advice: Option<&'static str>,
-    is_outdated: bool,
-}
-
-fn render(app: &App, path: &str, fields: &Fields, mut form: ChangeForm, outcome: Outcome) -> Response {
-    let Outcome { preview, failure, is_outdated, was_attempted } = outcome;
-    form.fill(fields);
-    let is_field = |name: &str| form.fields.iter().any(|field| field.name == name);
-    let kept = Vec::from_iter(fields.query().filter(|(name, _)| !is_field(name) && !RESERVED.contains(name)));
-    let query = Vec::from_iter(
-        kept.iter().map(|(name, value)| format!("{}={}", urlencoded(name), urlencoded(value))),
-    );
-    let is_copied = |name: &str| {
-        !RESERVED.contains(&name)
-            && kept.iter().all(|(known, _)| *known != name)
-            && preview.iter().flat_map(|preview| &preview.asks).all(|asked| asked.name != name)
-    };
-    let copies = fields.iter().filter(|(name, _)| is_copied(name));
-    let copies = copies.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
-    let unchanged = if is_outdated { StatusCode::CONFLICT } else { StatusCode::OK };
-    let page = ChangePage {
-        frame: app.frame(form.section),
-        token: app.token(),
-        address: if query.is_empty() { path.to_owned() } else { format!("{path}?{}", query.join("&")) },
-        form,
-        copies,
-        preview,
-        problem: failure.as_ref().map(ToString::to_string),
-        advice: failure.as_ref().and_then(|failure| advice(failure, was_attempted)),
-        is_outdated: is_outdated && failure.is_none(),
-    };
-    page::respond(failure.as_ref().map_or(unchanged, Failure::status), &page)
-}
-
-fn advice(failure: &Failure, was_attempted: bool) -> Option<&'static str> {
-    match failure {
-        Failure::Form(_) => None,
-        _ if was_attempted && failure.status().is_server_error() => {
-            Some("Whether the change was made is unknown: check before you try again.")
-        }
-        Failure::Client(error) if error.is_unreachable() => Some("Nothing was changed."),
-        Failure::Registry(_) if failure.status() != StatusCode::FORBIDDEN => Some("Nothing was changed."),
-        _ => Some(failure.advice()),
+    if let Some(name) = preview.typed_name.filter(|name| name != fields.trimmed("confirm")) {
+        return Err(Failure::form("Name", format!("to confirm, write {name}; nothing was changed")));
     }
+    // This stays if the change panics, since it may have had its effect by then.
+    *attempt = Some(Err(Failure::Interrupted));
+    Ok(attempt.insert(Box::pin(change.apply(&app, plan)).await).clone())
 }

@@ -24,6 +24,12 @@ pub(crate) enum Failure {
     /// The form has invalid input.
     #[error("{0}")]
     Form(#[from] FormError),
+    /// A confirmation does not match its preview.
+    #[error("a field or the cluster has changed since the preview, so nothing was changed")]
+    VoidPreview,
+    /// Sending the form would undo what has happened since it was opened.
+    #[error("what this form shows was changed since you opened it, so nothing was changed")]
+    VoidForm,
     /// A broker returned an error, or none responded.
     #[error(transparent)]
     Client(#[from] ClientError),
@@ -108,6 +114,7 @@ impl Failure {
             Self::Replay(_) | Self::Client(_) | Self::Registry(_) | Self::Discovery(_) | Self::Produce(_) => {
                 StatusCode::BAD_GATEWAY
             }
+            Self::VoidPreview | Self::VoidForm => StatusCode::CONFLICT,
             Self::Connect(error) => error.status(),
             Self::Interrupted => StatusCode::INTERNAL_SERVER_ERROR,
         }
@@ -119,6 +126,8 @@ impl Failure {
                 "It may have been deleted, or your user may not see it. The lists show what you can open."
             }
             Self::Connect(error) => error.advice(),
+            Self::VoidPreview => "Check this page, and confirm again.",
+            Self::VoidForm => "Your text is still here, so that you can copy it.",
             Self::Interrupted => "Load the page again.",
             Self::Form(_) => "Go back to the previous page.",
             Self::Client(error) if error.is_unreachable() => {

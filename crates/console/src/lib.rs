@@ -12,6 +12,7 @@
 //! passes `auth/guard.rs` first.
 
 mod app;
+mod attempts;
 mod auth;
 mod change;
 mod connect;

@@ -288,7 +288,7 @@ async function share(page) {
   assert(await page.evaluate(() => document.activeElement.matches("#group a")), "the focus was lost");
   await follow(page, 'a[href^="/group/reset"]');
   await fill(page, "topic", "demo_1");
-  await follow(page, "button.main");
+  await follow(page, "#values button");
   await see(page, "read again");
   await inspect(page, "reset");
   await follow(page, "button.danger");
@@ -342,7 +342,7 @@ async function change(page) {
   await inspect(page, "delete");
   await fill(page, "confirm", "demo");
   await follow(page, "button.danger");
-  await see(page, "nothing was deleted");
+  await see(page, "nothing was changed");
   await inspect(page, "error");
   await open(page, "/topics/demo_1/delete", "will be gone");
   await fill(page, "confirm", "demo_1");
@@ -352,6 +352,11 @@ async function change(page) {
   await inspect(page, "deleted-topics");
   await follow(page, 'a[href^="/deleted-topic?"]');
   await inspect(page, "deleted-topic");
+  const { search } = new URL(page.url());
+  for (const verb of ["undelete", "erase"]) {
+    await open(page, `/deleted-topic/${verb}${search}`, "What will change");
+    await inspect(page, verb);
+  }
 }
 
 /**

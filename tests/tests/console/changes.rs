@@ -385,10 +385,10 @@ impl Secured {
 }
 
 async fn a_checked_schema_has_its_command(twin: &Secured, anna: &Session<'_>) {
-    assert!(!anna.get("/new-schema").await.body.contains("value=\"save\""));
+    assert!(!anna.get("/new-schema").await.body.contains(">Save<"));
     let checked =
         anna.post("/new-schema", &[("subject", NAME), ("kind", "AVRO"), ("schema", "\"string\"")]).await;
-    assert!(checked.body.contains("value=\"save\""), "{}", checked.body);
+    assert!(checked.body.contains(">Save<"), "{}", checked.body);
     twin.run(&commands(&checked.body)[0]).await;
     let latest = twin.registry().get(&format!("/subjects/{}/versions/latest", encoded(NAME))).await.unwrap();
     assert!(latest.body.contains("string"), "{}", latest.body);
@@ -432,6 +432,11 @@ async fn wrong_values_stay_in_the_form(anna: &Session<'_>) {
             &[("user", "dora"), ("permission", "allow"), ("operation", "read"), ("on", "wrong!")][..],
         ),
         ("/access/quota", &[("user", "dora"), ("quota", "producer_byte_rate"), ("value", "wrong!")]),
+        (
+            "/access/quota",
+            &[("user", "User:a"), ("client", "wrong!"), ("quota", "producer_byte_rate"), ("value", "1")],
+        ),
+        ("/topics/orders/settings", &[("name", "retention.ms"), ("value", "wrong!"), ("operation", "unset")]),
         ("/topics/orders/settings", &[("name", "retention.ms"), ("value", "wrong!")]),
         ("/topics/orders/empty", &[("to", "latest"), ("partitions", "wrong!")]),
         ("/broker/setting?id=1", &[("name", "log.cleaner.threads"), ("value", "wrong!")]),
@@ -521,9 +526,8 @@ async fn an_outdated_preview_changes_nothing(secured: &Secured, anna: &Session<'
 async fn a_topic_with_the_same_name_is_another_one(secured: &Secured, twin: &Secured, anna: &Session<'_>) {
     let trim = anna.get("/topics/orders/empty?to=latest").await.body;
     let deletion = anna.get("/topics/orders/delete").await.body;
-    let id = between(&deletion, "name=\"id\" value=\"", "\"").next().unwrap();
-    let fields = [("id", id), ("confirm", "orders")];
-    assert_eq!(anna.post("/topics/orders/delete", &fields).await.status, 303);
+    let id = secured.admin.wait_for_leaders("orders").await.unwrap().topic_id.to_string();
+    assert_eq!(anna.confirm_by_name("/topics/orders/delete", "orders").await.status, 303);
     twin.run(&commands(&deletion)[0]).await;
 
     let topic = [("name", "orders"), ("partitions", "2")];
@@ -533,11 +537,12 @@ async fn a_topic_with_the_same_name_is_another_one(secured: &Secured, twin: &Sec
         produce(&admin, &partition(0), 0, "key", b"of the new topic").await;
     }
     assert_eq!(anna.confirm(&trim, &TYPED[..1]).await.status, 409);
-    assert_eq!(anna.post("/topics/orders/delete", &fields).await.status, 400);
+    assert_eq!(anna.confirm(&deletion, &TYPED[..1]).await.status, 409);
     assert_eq!(secured.starts().await, [Some(Offset(0)); 2]);
 
-    let deleted = anna.get(&format!("/deleted-topic?id={}", encoded(id))).await.body;
-    let [undelete, erase] = <[String; 2]>::try_from(commands(&deleted)).unwrap();
-    secured.run(&format!("{undelete} --as archive")).await;
-    secured.run(&erase.replace("orders", "archive")).await;
+    let undelete =
+        anna.post(&format!("/deleted-topic/undelete?id={}", encoded(&id)), &[("name", "archive")]).await;
+    let erase = anna.get(&format!("/deleted-topic/erase?id={}", encoded(&id))).await;
+    secured.run(&commands(&undelete.body)[0]).await;
+    secured.run(&commands(&erase.body)[0].replace("orders", "archive")).await;
 }

@@ -197,21 +197,22 @@ async fn a_connector_is_checked_and_created(anna: &User<'_>, worker: &Worker) {
     assert_has(&taken.body, &["a connector of this name exists"]);
     assert!(worker.config(NAME).is_none());
 
-    let fields =
-        [("name", NAME), ("set.file", "a.txt"), ("secret.pin", "typed-1"), ("more", "db.password=typed-2")];
+    let fields = [
+        ("name", NAME),
+        ("set.file", "a.txt"),
+        ("secret.pin", "typed-1"),
+        ("more", "db.password=typed-2\nprefix="),
+    ];
     let (preview, created) = anna.change(&path, &fields).await;
     assert_has(
         &preview,
         &["curl https://127.0.0.1:", "-X POST --user USER", "&quot;pin&quot;:&quot;********"],
     );
-    // Only hidden fields and those for passwords return what the user has typed.
+    // Only the fields for passwords return what the user has typed.
     let mut with_secrets = preview.split('<').filter(|element| element.contains("typed-"));
-    assert!(
-        with_secrets.all(|one| one.contains("type=\"hidden\"") || one.contains("type=\"password\"")),
-        "{preview}"
-    );
+    assert!(with_secrets.all(|one| one.contains("type=\"password\"")), "{preview}");
     assert_eq!(created.status, 303, "{}", created.body);
-    let expected = json!({"name": NAME, "connector.class": PLUGIN, "file": "a.txt", "pin": "typed-1", "db.password": "typed-2"});
+    let expected = json!({"name": NAME, "connector.class": PLUGIN, "file": "a.txt", "pin": "typed-1", "db.password": "typed-2", "prefix": ""});
     assert_eq!(worker.config(NAME), Some(expected));
     for path in ["/connector", "/connector/edit"] {
         let page = anna.get(&format!("{path}?name={}", encoded(NAME))).await.body;
@@ -222,11 +223,16 @@ async fn a_connector_is_checked_and_created(anna: &User<'_>, worker: &Worker) {
 async fn a_connector_is_mended_and_keeps_its_secret(anna: &User<'_>, worker: &Worker) {
     let path = "/connector/edit?name=broken";
     let linked = anna.get(&format!("{path}&set.file=elsewhere&preview")).await.body;
-    assert_has(&linked, &["settings already", "value=\"missing\"", "leave the field empty to keep it"]);
+    assert_has(
+        &linked,
+        &["does not use the parameter set.file", "value=\"missing\"", "leave the field empty to keep it"],
+    );
     assert_has(
         &anna.post(path, &[("set.batch.size", "x")]).await.body,
         &["beside the pin &quot;********", DRAWN],
     );
+    let referring = anna.post(path, &[("set.batch.size", "${file:/a:b}")]).await.body;
+    assert!(referring.contains("is withheld") && !referring.contains("beside the pin"), "{referring}");
     let (_, rejected) = anna.change(path, &[("set.file", "rejected")]).await;
     assert_has(&rejected.body, &["Connect rejected the request", "value=\"rejected\"", DRAWN]);
 
@@ -256,7 +262,12 @@ async fn rights_are_those_of_the_moment(ben: &User<'_>, cluster: &Cluster, worke
         assert!(page.contains("operation Describe on the cluster") && !page.contains("orders"), "{page}");
     }
     allow(Operation::Describe).await;
-    assert_has(&ben.see("/connector?name=archive", "orders.txt").await, &["disabled title=\"Needs the ACL"]);
+    let page = ben.see("/connector?name=archive", "known to be harmless").await;
+    assert!(page.contains("disabled title=\"Needs the ACL") && !page.contains("orders.txt"), "{page}");
+    worker.add("failing", json!({"file": "missing", "pin": PIN}));
+    let page = ben.get("/connector?name=failing").await.body;
+    worker.state.lock().connectors.remove("failing");
+    assert!(page.contains(">IOException<") && !page.contains("no file for pin"), "{page}");
     worker.state.lock().received.clear();
     for action in ["pause", "resume", "restart", "restart-task&task=0", "delete"] {
         let path = format!("/connector/action?name=archive&do={action}");
@@ -289,7 +300,10 @@ async fn actions_reach_the_worker(anna: &User<'_>, worker: &Worker) {
         let (preview, done) = anna.change(&path, &[("confirm", NAME)]).await;
         assert_has(&preview, &[&format!("/connectors/{}{rest}", encoded(NAME)), &format!("-X {method}")]);
         assert_eq!(done.status, 303, "{}", done.body);
-        assert_eq!(worker.state.lock().received, [format!("{method} /connectors/{NAME}{rest}")]);
+        // Another worker would not get this name as it is.
+        let separator = if rest.contains('?') { '&' } else { '?' };
+        let request = format!("{method} /connectors/{NAME}{rest}{separator}forward=false");
+        assert_eq!(worker.state.lock().received, [request]);
     }
     assert_eq!(anna.get(&format!("/connector?name={}", encoded(NAME))).await.status, 404);
 }

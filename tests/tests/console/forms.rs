@@ -24,24 +24,55 @@ impl<'a> Session<'a> {
         self.console.post_with(&self.cookie, &self.token, path, fields).await
     }
 
-    /// Sends the hidden fields of the page's preview, with what the user types there.
+    /// Confirms the page's preview, with what the user types into its form.
     pub(crate) async fn confirm(&self, page: &str, typed: &[(&str, &str)]) -> Response {
-        let form = between(page, "id=\"preview\"", "</form>").next().expect(page);
-        let action = unescaped(between(form, "action=\"", "\"").next().unwrap());
-        let hidden = between(form, "<input type=\"hidden\" name=\"", "\">").map(|field| {
-            let (name, value) = field.split_once("\" value=\"").unwrap();
-            (name, unescaped(value))
-        });
-        let hidden: Vec<_> = hidden.filter(|(name, _)| *name != "token").collect();
-        let mut fields: Vec<_> = hidden.iter().map(|(name, value)| (*name, value.as_str())).collect();
+        assert!(page.contains("id=\"preview\""), "{page}");
+        self.send(page, &[typed, &[("step", "confirm")]].concat()).await
+    }
+
+    /// Sends the page's form, with what the user types into it.
+    pub(crate) async fn send(&self, page: &str, typed: &[(&str, &str)]) -> Response {
+        let form = between(page, "id=\"change\"", "</form>").next().expect(page);
+        let mut values = values(form);
+        values.retain(|(name, _)| name != "token" && typed.iter().all(|(known, _)| known != name));
+        let mut fields: Vec<_> = values.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
         fields.extend(typed);
-        self.post(&action, &fields).await
+        self.post(&attribute(form, "action").unwrap(), &fields).await
+    }
+
+    /// Opens a change that has no fields, and confirms it by typing a name.
+    pub(crate) async fn confirm_by_name(&self, path: &str, name: &str) -> Response {
+        self.confirm(&self.get(path).await.body, &[("confirm", name)]).await
     }
 
     /// Previews a change and confirms it.
     pub(crate) async fn change(&self, path: &str, fields: &[(&str, &str)]) -> Response {
         self.confirm(&self.post(path, fields).await.body, &[]).await
     }
+}
+
+fn attribute(tag: &str, name: &str) -> Option<String> {
+    between(tag, &format!(" {name}=\""), "\"").next().map(unescaped)
+}
+
+/// What a browser sends for a form that the user has not edited.
+fn values(form: &str) -> Vec<(String, String)> {
+    let mut values = Vec::new();
+    for tag in
+        between(form, "<input", ">").filter(|tag| !tag.contains("\"checkbox\"") || tag.ends_with(" checked"))
+    {
+        values.push((attribute(tag, "name").unwrap(), attribute(tag, "value").unwrap_or_default()));
+    }
+    for area in between(form, "<textarea", "</textarea>") {
+        let (tag, text) = area.split_once('>').unwrap();
+        values.push((attribute(tag, "name").unwrap(), unescaped(text.strip_prefix('\n').unwrap_or(text))));
+    }
+    for select in between(form, "<select", "</select>") {
+        let options = Vec::from_iter(between(select, "<option", ">"));
+        let chosen = options.iter().find(|tag| tag.ends_with(" selected")).unwrap_or(&options[0]);
+        values.push((attribute(select, "name").unwrap(), attribute(chosen, "value").unwrap()));
+    }
+    values
 }
 
 /// The commands that a page shows, as a user would copy them.

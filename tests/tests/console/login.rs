@@ -16,6 +16,7 @@ use klamm_tests::ports;
 use klamm_types::{Offset, TopicPartition};
 
 use super::browser::{Browser, encoded};
+use super::forms::Session;
 
 /// With characters that a form has to encode.
 pub(crate) const PASSWORD: &str = "geheimß &1";
@@ -107,24 +108,26 @@ async fn the_login_of_the_registry_is_not_lent(cluster: &Cluster, broker: &str, 
     let ben = cookie(&log_in(&console, "ben", PASSWORD).await);
     let list = console.get_as(&ben, "/schemas").await;
     assert!(list.body.contains("orders-value") && !list.body.contains("salaries-value"), "{}", list.body);
-    let schema = [("subject", "lent-value"), ("kind", "AVRO"), ("schema", "\"long\""), ("operation", "save")];
-    let saved = console.post_with(&ben, &token(&list), "/new-schema", &schema).await;
+    let schema = [("subject", "orders-value"), ("kind", "AVRO"), ("schema", "\"long\"")];
+    let ben = Session { console: &console, cookie: ben, token: token(&list) };
+    let saved = ben.change("/new-schema", &schema).await;
     assert!(saved.body.contains("User:ben is denied"), "{}", saved.body);
     let audited = wait_for("the line of the change", Duration::from_secs(60), async || {
         let log = std::fs::read_to_string(audit).unwrap();
         log.lines()
-            .find(|line| line.contains("POST /subjects/lent-value/versions"))
+            .find(|line| line.contains("POST /subjects/orders-value/versions") && line.contains("User:ben"))
             .map(str::to_owned)
             .ok_or(log)
     });
     let line = audited.await.unwrap();
-    assert!(line.contains("User:ben") && line.contains("[403]"), "{line}");
+    assert!(line.contains("[403]"), "{line}");
 }
 
 async fn the_registry_is_used_as_the_user(console: &Browser, anna: &str, token: &str, ben: &str) {
     for subject in ["orders-value", "salaries-value"] {
-        let schema = [("subject", subject), ("kind", "AVRO"), ("schema", "\"int\""), ("operation", "save")];
-        assert_eq!(console.post_with(anna, token, "/new-schema", &schema).await.status, 303);
+        let schema = [("subject", subject), ("kind", "AVRO"), ("schema", "\"int\"")];
+        let session = Session { console, cookie: anna.to_owned(), token: token.to_owned() };
+        assert_eq!(session.change("/new-schema", &schema).await.status, 303);
         assert!(console.get_as(anna, "/schemas").await.body.contains(subject));
     }
     // Ben may read the topic orders.

@@ -6,6 +6,7 @@ mod apache;
 mod browser;
 mod changes;
 mod connect;
+mod every_form;
 mod forms;
 mod history;
 mod large_access;
@@ -106,10 +107,11 @@ async fn see_and_change(browser: &Browser, admin: &Admin) {
     brokers_and_partitions_are_listed(browser).await;
     bad_input_is_explained(browser).await;
 
-    let kept = browser.post("/topics/orders/delete", &[("confirm", "order")]).await;
+    let session = Session::open(browser);
+    let kept = session.confirm_by_name("/topics/orders/delete", "order").await;
     assert_eq!(kept.status, 400);
     assert_eq!(browser.get("/topics/orders").await.status, 200);
-    assert_eq!(browser.post("/topics/orders/delete", &[("confirm", "orders")]).await.status, 303);
+    assert_eq!(session.confirm_by_name("/topics/orders/delete", "orders").await.status, 303);
     assert_eq!(browser.get("/topics/orders").await.status, 404);
     a_deleted_topic_comes_back_and_is_erased(browser, admin).await;
 }
@@ -121,20 +123,16 @@ async fn a_deleted_topic_comes_back_and_is_erased(browser: &Browser, admin: &Adm
     };
     let id = trash.topics.last().unwrap().id.to_string();
     browser.see("/deleted-topics", &format!("/deleted-topic?id={id}")).await;
-    browser.see(&format!("/deleted-topic?id={id}"), "Bring it back as").await;
-    let back = browser.post("/deleted-topic/undelete", &[("id", id.as_str()), ("name", "archive")]).await;
+    browser.see(&format!("/deleted-topic?id={id}"), "Undelete…").await;
+    let session = Session::open(browser);
+    let back = session.change(&format!("/deleted-topic/undelete?id={id}"), &[("name", "archive")]).await;
     assert_eq!(back.status, 303, "{}", back.body);
     assert_eq!(admin.wait_for_leaders("archive").await.unwrap().topic_id.to_string(), id);
     browser.see("/topics/archive/delete", "come back for up to 1 d").await;
-    assert_eq!(browser.post("/topics/archive/delete", &[("confirm", "archive")]).await.status, 303);
-    assert_eq!(
-        browser.post("/deleted-topic/erase", &[("id", id.as_str()), ("name", "orders")]).await.status,
-        400
-    );
-    assert_eq!(
-        browser.post("/deleted-topic/erase", &[("id", id.as_str()), ("name", "archive")]).await.status,
-        303
-    );
+    assert_eq!(session.confirm_by_name("/topics/archive/delete", "archive").await.status, 303);
+    let erase = format!("/deleted-topic/erase?id={id}");
+    assert_eq!(session.confirm_by_name(&erase, "orders").await.status, 400);
+    assert_eq!(session.confirm_by_name(&erase, "archive").await.status, 303);
     assert_eq!(browser.get(&format!("/deleted-topic?id={id}")).await.status, 404);
 }
 
@@ -189,8 +187,7 @@ async fn values_are_decoded_by_their_schemas() {
     let form = [("subject", "orders-value"), ("kind", "AVRO"), ("schema", "{}")];
     let checked = browser.post("/new-schema", &form).await.body;
     assert!(checked.contains("READER_FIELD_MISSING_DEFAULT_VALUE"), "{checked}");
-    let saved = browser.post("/new-schema", &[&form[..], &[("operation", "save")]].concat()).await.body;
-    assert!(saved.contains("Invalid schema"), "{saved}");
+    assert!(!checked.contains("id=\"preview\""), "{checked}");
 }
 
 /// What Chromium makes of a page of hostile messages: our script runs, and nothing else does.
@@ -253,6 +250,10 @@ async fn messages_show_what_they_are(browser: &Browser, admin: &Admin) {
     assert!(download.head.contains("content-disposition: attachment"), "{}", download.head);
     assert_eq!(download.body, r#"{"id":9007199254740993}"#);
 
+    for partition in [0, 1] {
+        let form = browser.get(&format!("/topics/orders/produce?p={partition}&o=0")).await.body;
+        assert!(form.contains(&format!("max=\"1\" value=\"{partition}\"")), "the partition stays: {form}");
+    }
     let again = browser.post("/topics/orders/produce", &[("source", "0:1"), ("partition", "1")]).await;
     assert!(again.head.contains("/topics/orders/record?p=1&o=2"), "{}", again.head);
     assert!(browser.get("/topics/orders/record?p=1&o=2").await.body.contains("ff fe 00"));
@@ -371,6 +372,10 @@ async fn brokers_and_partitions_are_listed(browser: &Browser) {
 }
 
 async fn bad_input_is_explained(browser: &Browser) {
+    for query in ["to=latest&at=3d", "to=latest&partition=1", "to=latest&partitions=0+1", "to=earliest"] {
+        let page = browser.get(&format!("/topics/orders/empty?{query}")).await;
+        assert!(page.status == 400 && !page.body.contains("id=\"preview\""), "{query}: {page:?}");
+    }
     for (path, status) in [("/topics?page=x", 400), ("/broker?id=7", 404), ("/group?id=missing", 404)] {
         let page = browser.get(path).await;
         assert!(page.status == status && page.body.contains("<h1 id=\"problem\">"), "{path}: {page:?}");
@@ -401,7 +406,12 @@ async fn others_change_nothing(browser: &Browser) {
     }
     assert!(!browser.get("/topics").await.body.contains("foreign"));
     let page = browser.get("/topics").await.head;
-    for header in ["default-src 'none'", "frame-ancestors 'none'", "x-content-type-options: nosniff"] {
+    for header in [
+        "default-src 'none'",
+        "frame-ancestors 'none'",
+        "x-content-type-options: nosniff",
+        "cache-control: no-store",
+    ] {
         assert!(page.contains(header), "{page}");
     }
 }

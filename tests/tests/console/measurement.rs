@@ -172,8 +172,11 @@ async fn measure_pages_of_a_large_cluster() {
     let mut console = ConsoleProcess::start(&cluster, worker).await;
     let start = Instant::now();
     console.browser.read_token().await;
-    let schema = [("subject", "wide-value"), ("kind", "AVRO"), ("schema", "\"int\""), ("operation", "save")];
-    assert_eq!(console.browser.post("/new-schema", &schema).await.status, 303);
+    let schema = [("subject", "wide-value"), ("kind", "AVRO"), ("schema", "\"int\"")];
+    assert_eq!(
+        super::forms::Session::open(&console.browser).change("/new-schema", &schema).await.status,
+        303
+    );
     let failed = measure_pages(&console).await;
     println!("the console after all pages, at {:.0?}: {}", start.elapsed(), console.usage());
     let beside = console.beside(&producer, 2 * size.phase).await;

@@ -12,6 +12,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 
 use super::browser::{Browser, encoded};
+use super::forms::Session;
 use super::{DRAWN, HOSTILE};
 
 const RECORDS: i64 = 600;
@@ -166,8 +167,8 @@ async fn live_has_the_same_conditions(browser: &Browser, producer: &Producer) {
 }
 
 async fn register(browser: &Browser, subject: &str, kind: &str, schema: &str) {
-    let form = [("subject", subject), ("kind", kind), ("schema", schema), ("operation", "save")];
-    let page = browser.post("/new-schema", &form).await;
+    let form = [("subject", subject), ("kind", kind), ("schema", schema)];
+    let page = Session::open(browser).change("/new-schema", &form).await;
     assert_eq!(page.status, 303, "{}", page.body);
 }
 
@@ -188,7 +189,7 @@ async fn examples_are_sent_and_edited(browser: &Browser) {
         register(browser, kind, kind, schema).await;
         let choice = [("value_subject", kind), ("message", message)];
         let page =
-            browser.post("/topics/drafts/produce", &[choice[0], choice[1], ("operation", "example")]).await;
+            browser.post("/topics/drafts/produce", &[choice[0], choice[1], ("preview", "example")]).await;
         let example = between(&page.body, "data-example=\"", "\"");
         let (offset, first) = submit(browser, &[choice[0], choice[1], ("value", &example)]).await;
         assert_eq!(first["value"]["body"], "text", "{kind}");

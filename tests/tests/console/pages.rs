@@ -29,8 +29,8 @@ use super::{HOSTILE, produce, registry};
 
 const TEST: &str = "people_find_their_way_with_keys_only";
 
-/// The command that runs the script on a console, unless the test is skipped for lack of its tools.
-pub(crate) async fn script(test: &str, console: &Browser) -> Option<Command> {
+/// The command that runs a script of `tests/clients/browser` on a console, unless the test is skipped for lack of its tools.
+pub(crate) async fn script(test: &str, file: &str, console: &Browser) -> Option<Command> {
     let source = tools::workspace().join("tests/clients/browser");
     let packages = {
         let source = source.clone();
@@ -39,7 +39,7 @@ pub(crate) async fn script(test: &str, console: &Browser) -> Option<Command> {
     let packages = skip::unless(test, packages)?;
     let chromium = skip::unless(test, tools::on_path("chromium"))?;
     let mut command = Command::from(packages.command());
-    command.arg(source.join("exercise.js")).arg(format!("http://{}", console.address)).arg(chromium);
+    command.arg(source.join(file)).arg(format!("http://{}", console.address)).arg(chromium);
     // Where a person wants to see the pages.
     command.args(env::var_os("KLAMM_PICTURES")).kill_on_drop(true);
     Some(command)
@@ -65,7 +65,7 @@ async fn people_find_their_way_with_keys_only() {
     let large_broker = LargeBroker::start().await;
     let large = Browser::without_history(vec![large_broker.endpoint.clone()]).await;
 
-    let Some(mut command) = script(TEST, &console).await else { return };
+    let Some(mut command) = script(TEST, "exercise.js", &console).await else { return };
     command.stdin(Stdio::piped()).stdout(Stdio::piped());
     let mut script = command.spawn().unwrap();
     let mut answers = script.stdin.take().unwrap();
@@ -99,7 +99,7 @@ async fn people_find_their_way_with_keys_only() {
                 super::mirrors::create(&cluster.admin()).await;
                 String::new()
             }
-            "write a dead letter" => write_dead_letter(&cluster, &console).await,
+            "write a dead letter" => write_dead_letter(&cluster, &console, "odd").await,
             "login" => with_login.origin.clone(),
             "large cluster" => large.origin.clone(),
             "done" => break,
@@ -154,10 +154,11 @@ async fn send_odd_values(cluster: &Cluster) -> String {
     String::new()
 }
 
-/// Makes the share group `workers`, and a dead letter of it for the first record of the topic `odd`.
-async fn write_dead_letter(cluster: &Cluster, console: &Browser) -> String {
+/// Makes the share group `workers`, and a dead letter of it for the first record of the topic `source`.
+pub(crate) async fn write_dead_letter(cluster: &Cluster, console: &Browser, source: &str) -> String {
     let admin = cluster.admin();
-    let start = BTreeMap::from([(TopicPartition::parse_dir_name("odd-0").unwrap(), Offset(0))]);
+    let start =
+        BTreeMap::from([(TopicPartition::parse_dir_name(&format!("{source}-0")).unwrap(), Offset(0))]);
     CommittedOffset::reset(&admin, "workers", ShareGroup::KIND, &start).await.unwrap().remove(0).1.unwrap();
     let setting =
         ("errors.deadletterqueue.topic.name".to_owned(), ConfigOperation::Set("dlq.odd".to_owned()));
@@ -170,8 +171,9 @@ async fn write_dead_letter(cluster: &Cluster, console: &Browser) -> String {
     assert_eq!(console.post("/new-topic", &topic).await.status, 303);
     admin.wait_for_leaders("dlq.odd").await.unwrap();
     let headers =
-        [("topic", "odd"), ("partition", "0"), ("offset", "0"), ("group", "workers"), ("message", HOSTILE)];
-    let headers = headers.map(|(name, value)| (format!("__dlq.errors.{name}").into(), Some(value.into())));
+        [("topic", source), ("partition", "0"), ("offset", "0"), ("group", "workers"), ("message", HOSTILE)];
+    let headers =
+        headers.map(|(name, value)| (format!("__dlq.errors.{name}").into(), Some(value.to_owned().into())));
     let letter = OwnedRecord { timestamp: Timestamp(1), key: None, value: None, headers: headers.into() };
     let at = TopicPartition::parse_dir_name("dlq.odd-0").unwrap();
     let producer = Producer::new(cluster.client(), ProducerOptions::default());

@@ -81,15 +81,20 @@ async fn send_dead_letters_back(browser: &Browser, member: &mut ShareMember) {
     for wrong in [&[][..], &[("record", HOSTILE)], &[("record", "jobs-0:1")]] {
         assert_eq!(post(wrong).await.status, 400, "{wrong:?}");
     }
+    let send = async |fields: &[(&str, &str)]| {
+        let sent = post(fields).await;
+        let address = sent.head.lines().find_map(|line| line.strip_prefix("location: "));
+        browser.get(address.expect(&sent.body)).await.body
+    };
     // The page showed no letter, as far as this form says.
-    let page = post(&[("all", "on"), ("last", "dlq.other-0:0")]).await.body;
+    let page = send(&[("all", "on"), ("last", "dlq.other-0:0")]).await;
     assert!(page.contains("0 records sent back") && page.contains("value=\"dlq.jobs-0:2\""), "{page}");
     assert_eq!(commands(&page), ["klamm group replay workers"]);
-    let page = post(&[("record", "jobs-0:0"), ("record", "jobs-0:3")]).await.body;
+    let page = send(&[("record", "jobs-0:0"), ("record", "jobs-0:3")]).await;
     assert!(page.contains("2 records sent back") && page.contains("value=\"jobs-0:2\""), "{page}");
     assert!(!page.contains("value=\"jobs-0:3\""), "{page}");
     for report in ["1 record sent back", "0 records sent back"] {
-        let page = post(&[("all", "on"), ("last", "dlq.jobs-0:2")]).await.body;
+        let page = send(&[("all", "on"), ("last", "dlq.jobs-0:2")]).await;
         assert!(page.contains(report) && page.contains("No dead letter waits"), "{page}");
     }
     assert_eq!(member.acquire().await.unwrap(), [(4, 6, 1)]);

@@ -5,6 +5,7 @@ use klamm_tests::node_process::binary;
 use klamm_types::TopicPartition;
 
 use super::browser::{Browser, without_colours};
+use super::forms::Session;
 use super::{DRAWN, HOSTILE, produce};
 
 const MARKUP: &str = "</textarea><script>alert(1)</script>";
@@ -16,10 +17,13 @@ fn schema(more_fields: &str) -> String {
     )
 }
 
-/// Sends the form for a new version, and returns the status and the page.
+/// Previews a new version, and saves it if `operation` says so and it fits. Returns the status and the page.
 async fn submit(browser: &Browser, operation: &str, schema: &str) -> (u16, String) {
-    let form = [("subject", "orders-value"), ("kind", "AVRO"), ("schema", schema), ("operation", operation)];
-    let page = browser.post("/new-schema", &form).await;
+    let form = [("subject", "orders-value"), ("kind", "AVRO"), ("schema", schema)];
+    let mut page = browser.post("/new-schema", &form).await;
+    if operation == "save" && page.status == 200 {
+        page = Session::open(browser).confirm(&page.body, &[]).await;
+    }
     assert!(!page.body.contains(MARKUP), "{}", page.body);
     (page.status, page.body)
 }
@@ -54,7 +58,7 @@ async fn the_registry_of_the_cluster_is_found_and_used() {
     ]);
     assert!(read_only.output().await.unwrap().status.success());
     let (status, page) = submit(&browser, "save", &schema(r#",{"name":"n","type":"int","default":0}"#)).await;
-    assert!(status == 200 && page.to_lowercase().contains("read-only"), "{page}");
+    assert!(status == 400 && page.to_lowercase().contains("read-only"), "{page}");
     assert_eq!(browser.get("/schema?subject=orders-value&version=3").await.status, 404);
 }
 
@@ -62,13 +66,11 @@ async fn versions_are_checked_saved_and_compared(browser: &Browser) {
     assert!(submit(browser, "check", &schema("")).await.1.contains("It fits"));
     assert_eq!(browser.get("/schema?subject=orders-value").await.status, 404, "a check saves nothing");
     assert_eq!(submit(browser, "save", &schema("")).await.0, 303);
-    for operation in ["check", "save"] {
-        let (_, page) = submit(browser, operation, &schema(r#",{"name":"price","type":"int"}"#)).await;
-        let notice = page.split("rejects this version").nth(1).expect(&page).split("</div>").next().unwrap();
-        assert!(notice.contains("price"), "{notice}");
-        let (_, page) = submit(browser, operation, "{\r\n\"type\": ,").await;
-        assert!(page.contains("line 2, column"), "{page}");
-    }
+    let (_, page) = submit(browser, "check", &schema(r#",{"name":"price","type":"int"}"#)).await;
+    let notice = page.split("rejects this version").nth(1).expect(&page).split("</p>").next().unwrap();
+    assert!(notice.contains("price"), "{notice}");
+    let (_, page) = submit(browser, "check", "{\r\n\"type\": ,").await;
+    assert!(page.contains("line 2, column"), "{page}");
     assert_eq!(
         submit(browser, "save", &schema(r#",{"name":"count","type":"int","default":1}"#)).await.0,
         303
@@ -112,8 +114,8 @@ async fn json_is_encoded_and_decoded(browser: &Browser, cluster: &Cluster) {
 async fn arrays_are_sent_and_dates_are_shown(browser: &Browser) {
     let visit = schema(r#",{"name":"day","type":{"type":"int","logicalType":"date"}}"#);
     for (subject, schema) in [("visit", visit.as_str()), ("list", r#"{"type":"array","items":"int"}"#)] {
-        let form = [("subject", subject), ("kind", "AVRO"), ("schema", schema), ("operation", "save")];
-        assert_eq!(browser.post("/new-schema", &form).await.status, 303);
+        let form = [("subject", subject), ("kind", "AVRO"), ("schema", schema)];
+        assert_eq!(Session::open(browser).change("/new-schema", &form).await.status, 303);
     }
     assert_eq!(browser.post("/new-topic", &[("name", "visits"), ("partitions", "1")]).await.status, 303);
     let send = async |subject: &str, value: &str| {

@@ -68,6 +68,7 @@ pub(crate) async fn check(State(site): State<Site>, request: Request, next: Next
     for (name, value) in HEADERS {
         response.headers_mut().insert(name, HeaderValue::from_static(value));
     }
+    // Only the assets may be stored. A stored page would show its records after the logout.
     let cached = response.headers().contains_key(header::CACHE_CONTROL);
     if !cached {
         response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
@@ -189,7 +190,7 @@ fn is_html(response: &Response) -> bool {
     text(response.headers(), &header::CONTENT_TYPE).is_some_and(|kind| kind.starts_with("text/html"))
 }
 
-/// Adds an `ETag`, and omits the body if the browser already has it: pages reload every few seconds.
+/// Adds an `ETag`, and omits the body if the page's script already has it: pages reload every few seconds.
 async fn tagged(response: Response, known: Option<&HeaderValue>) -> Response {
     let (mut parts, body) = response.into_parts();
     let Ok(bytes) = to_bytes(body, usize::MAX).await else {
@@ -204,7 +205,6 @@ async fn tagged(response: Response, known: Option<&HeaderValue>) -> Response {
         return StatusCode::NOT_MODIFIED.into_response();
     }
     parts.headers.insert(header::ETAG, tag);
-    parts.headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache"));
     Response::from_parts(parts, Body::from(bytes))
 }
 

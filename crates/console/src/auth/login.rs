@@ -85,7 +85,9 @@ pub(crate) async fn enter(
 /// `POST /logout`
 pub(crate) async fn leave(State(site): State<Site>, headers: HeaderMap) -> Response {
     site.log_out(session_of(&headers));
-    Redirect::to("/login").into_response()
+    // Browsers drop the pages that they keep for the Back button when a cookie changes.
+    let cookie = format!("{COOKIE}=; Path=/; HttpOnly; SameSite=Strict; Max-Age=0");
+    ([(header::SET_COOKIE, cookie)], Redirect::to("/login")).into_response()
 }
 
 /// A page of this console: an address of another site is not followed.

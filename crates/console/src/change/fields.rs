@@ -2,8 +2,12 @@
 
 use axum::extract::RawPathParams;
 
+use crate::failure::Failure;
+
 /// The field in which the confirmation sends back the values of `Preview::pinned`.
-pub(super) const PINNED: &str = "pinned";
+const PINNED: &str = "pinned";
+/// The fields that belong to the steps, and not to a change.
+const RESERVED: [&str; 8] = ["token", "serial", "origin", "seal", PINNED, "step", "confirm", "preview"];
 
 /// The values in the body of a request, its query and its path, in this order of precedence.
 #[derive(Clone, Default)]
@@ -24,6 +28,40 @@ impl Fields {
         Self { path, query, body }
     }
 
+    /// What a browser sends for a form with these values.
+    pub(super) fn of_form<'a>(values: impl Iterator<Item = (&'a str, &'a str)>) -> Self {
+        let body = values.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+        Self { body, ..Self::default() }
+    }
+
+    /// Fails if a name is not among those of `Change::FIELDS`.
+    pub(super) fn check(&self, known: &[&str]) -> Result<(), Failure> {
+        let used = self.only(known);
+        match self.iter().find(|(name, _)| !RESERVED.contains(name) && !used.has(name)) {
+            Some((name, _)) => Err(Failure::form("Form", format!("it does not use the parameter {name}"))),
+            None => Ok(()),
+        }
+    }
+
+    /// The values whose names are among those of `Change::FIELDS`.
+    pub(super) fn only(&self, known: &[&str]) -> Self {
+        let has_prefix = |name: &str| known.iter().any(|one| one.ends_with('.') && name.starts_with(one));
+        let mut fields = self.clone();
+        fields.query.retain(|(name, _)| known.contains(&name.as_str()));
+        fields.body.retain(|(name, _)| known.contains(&name.as_str()) || has_prefix(name));
+        fields
+    }
+
+    /// The user's values in a form that depends neither on their order nor on a browser's line ends.
+    pub(super) fn digest(&self, except: &[&str]) -> Vec<(&str, String)> {
+        let own = self.iter().filter(|(name, _)| !RESERVED.contains(name) && !except.contains(name));
+        let own = own.filter(|(_, value)| !value.is_empty());
+        let mut values =
+            Vec::from_iter(own.map(|(name, value)| (name, value.replace("\r\n", "\n").replace('\r', "\n"))));
+        values.sort_unstable();
+        values
+    }
+
     /// The same values for a new preview.
     pub(super) fn unpinned(&self) -> Self {
         let mut fields = self.clone();
@@ -39,6 +77,21 @@ impl Fields {
     /// The values in the body, which only our own forms can send. Any page can make a browser send a query.
     pub(crate) fn body(&self) -> impl Iterator<Item = (&str, &str)> {
         self.body.iter().map(|(name, value)| (name.as_str(), value.as_str()))
+    }
+
+    /// Whether the request is a form that was sent, and not an address that was opened.
+    pub(crate) fn is_sent(&self) -> bool {
+        !self.body.is_empty()
+    }
+
+    /// The first value of a field in the body.
+    pub(crate) fn sent(&self, name: &str) -> Option<&str> {
+        self.body().find(|(known, _)| *known == name).map(|(_, value)| value)
+    }
+
+    /// The value of a parameter of the address that no field has replaced.
+    pub(crate) fn addressed(&self, name: &str) -> Option<&str> {
+        self.query().find(|(known, value)| *known == name && !value.is_empty()).map(|(_, value)| value)
     }
 
     /// The values of the body and the query.

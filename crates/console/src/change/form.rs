@@ -1,6 +1,7 @@
 //! The form of a change, described field by field.
 
 use super::fields::Fields;
+use crate::failure::Failure;
 use crate::html::page::Section;
 
 /// The page of a change without its preview.
@@ -9,6 +10,8 @@ pub(crate) struct ChangeForm {
     pub(super) title: String,
     /// Where Cancel leads.
     pub(super) back: String,
+    /// HTML that stands above the form.
+    pub(super) introduction: String,
     pub(super) fields: Vec<Field>,
     /// Further fields in groups that start folded, each with its title.
     pub(super) folds: Vec<(String, Vec<Field>)>,
@@ -47,10 +50,16 @@ impl ChangeForm {
             section,
             title: title.into(),
             back: back.into(),
+            introduction: String::new(),
             fields: Vec::new(),
             folds: Vec::new(),
             is_complete: false,
         }
+    }
+
+    pub(crate) fn introduction(self, template: &impl askama::Template) -> Self {
+        // Templates only write to a string.
+        Self { introduction: template.render().unwrap_or_default(), ..self }
     }
 
     pub(crate) fn field(mut self, field: Field) -> Self {
@@ -69,11 +78,31 @@ impl ChangeForm {
         Self { is_complete, ..self }
     }
 
-    /// Puts the user's values in place of the defaults.
-    pub(super) fn fill(&mut self, fields: &Fields) {
+    /// Puts the user's values in place of the defaults. Fails if a field cannot show them.
+    pub(super) fn fill(&mut self, fields: &Fields) -> Result<(), Failure> {
+        let mut result = Ok(());
         for field in self.fields.iter_mut().filter(|field| !field.is_fixed && fields.has(&field.name)) {
             field.values = fields.all(&field.name).into_iter().map(str::to_owned).collect();
+            let shown = field.sent();
+            if field.values.iter().any(|value| !shown.contains(&value.as_str())) {
+                let problem = format!("“{}” was given a value that it cannot take; check it", field.label);
+                result = Err(Failure::form("Form", problem));
+            }
         }
+        result
+    }
+
+    fn all_fields(&self) -> impl Iterator<Item = &Field> {
+        self.fields.iter().chain(self.folds.iter().flat_map(|(_, fields)| fields))
+    }
+
+    pub(super) fn has_field(&self, name: &str) -> bool {
+        self.all_fields().any(|field| field.name == name)
+    }
+
+    /// What a browser sends unless the user edits the form.
+    pub(super) fn values(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.all_fields().flat_map(|field| field.sent().into_iter().map(|value| (field.name.as_str(), value)))
     }
 }
 
@@ -132,6 +161,11 @@ impl Field {
         Self { values: vec![value.into()], ..self }
     }
 
+    /// The checkboxes that are ticked until the user gives others.
+    pub(crate) fn ticked(self, values: Vec<String>) -> Self {
+        Self { values, ..self }
+    }
+
     pub(crate) fn required(self) -> Self {
         Self { is_required: true, ..self }
     }
@@ -147,6 +181,28 @@ impl Field {
 
     pub(super) fn first(&self) -> &str {
         self.values.first().map_or("", String::as_str)
+    }
+
+    /// The content of a text area. Browsers drop its first line end.
+    pub(super) fn area_text(&self) -> String {
+        let text = self.first();
+        if text.starts_with(['\r', '\n']) { format!("\n{text}") } else { text.to_owned() }
+    }
+
+    /// The height of a text area.
+    pub(super) fn rows(&self) -> usize {
+        (self.first().lines().count() + 1).clamp(3, 20)
+    }
+
+    /// The values that a browser sends unless the user edits the field.
+    fn sent(&self) -> Vec<&str> {
+        let options = self.options.iter().map(|(value, _)| value.as_str());
+        let mut chosen = options.clone().filter(|value| self.has(value));
+        match self.kind {
+            Kind::Checks => chosen.collect(),
+            Kind::Select => Vec::from_iter(chosen.next_back().or(options.clone().next())),
+            Kind::Text | Kind::Secret | Kind::Area => vec![self.first()],
+        }
     }
 
     pub(super) fn has(&self, value: &str) -> bool {

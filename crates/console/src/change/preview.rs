@@ -1,11 +1,13 @@
 //! What a change would do, as its page shows it before the confirmation.
 
-use std::hash::{DefaultHasher, Hash, Hasher as _};
+use std::hash::{BuildHasher as _, Hash, RandomState};
 use std::ops::Range;
+use std::sync::LazyLock;
 
 use klamm_client::Operation;
 
 use super::command::Command;
+use super::fields::Fields;
 use super::form::Field;
 
 /// The rows that a table shows.
@@ -39,16 +41,16 @@ pub(crate) struct Preview {
 impl Preview {
     /// A short [`Self::basis`] for a large state.
     pub(crate) fn basis_of(state: &impl Hash) -> String {
-        // The same program makes and checks the hash, and it guards against accidents only.
-        let mut hasher = DefaultHasher::new();
-        state.hash(&mut hasher);
-        format!("{:016x}", hasher.finish())
+        // Pages have the hash. Its key never leaves the process, so it does not help to guess a secret.
+        static KEY: LazyLock<RandomState> = LazyLock::new(RandomState::new);
+        format!("{:016x}", KEY.hash_one(state))
     }
 
-    /// Returns a hash that is the same for two previews only if they describe the same change.
-    pub(super) fn seal(&self) -> String {
-        let Self { commands, basis, pinned, blocked, button, warnings, .. } = self;
-        Self::basis_of(&(commands, basis, pinned, blocked, button, warnings.len()))
+    /// Returns a hash that is the same for two previews only if they describe the same change of the same fields.
+    pub(super) fn seal(&self, fields: &Fields) -> String {
+        let Self { commands, basis, pinned, blocked, button, warnings, asks, .. } = self;
+        let asked = Vec::from_iter(asks.iter().map(|field| field.name.as_str()));
+        Self::basis_of(&(fields.digest(&asked), commands, basis, pinned, blocked, button, warnings.len()))
     }
 }
 

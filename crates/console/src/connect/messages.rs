@@ -42,6 +42,12 @@ pub(crate) struct Status {
     pub(crate) kind: String,
 }
 
+impl Status {
+    pub(crate) fn is_paused(&self) -> bool {
+        matches!(self.connector.state.as_str(), "PAUSED" | "STOPPED")
+    }
+}
+
 /// A connector or one of its tasks, on a worker.
 #[derive(Default, Deserialize)]
 #[serde(default)]

@@ -2,6 +2,8 @@
 //!
 //! A setting is a secret if its plug-in says so, if its name or its value looks like one, or if the worker cannot
 //! say what its plug-in defines. A reference such as `${file:/etc/db:password}` only names a secret.
+//!
+//! No such rule finds every secret. So a user who may not change connectors sees only what is known to be harmless.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -26,6 +28,32 @@ const WORD_BYTES_MAX: usize = 10;
 
 /// Settings of Connect itself, which are no secrets whatever the plug-in is.
 const PUBLIC: [&str; 7] = ["name", CLASS, "tasks.max", "topics", "topics.regex", "transforms", "predicates"];
+/// Further settings that name only topics, groups or a choice of Connect's.
+const HARMLESS: [&str; 8] = [
+    "topic",
+    "kafka.topic",
+    "topic.prefix",
+    "consumer.override.group.id",
+    "errors.tolerance",
+    "errors.deadletterqueue.topic.name",
+    "config.action.reload",
+    "exactly.once.support",
+];
+/// The settings whose values become parts of the names of other settings, with the prefix of those names.
+const ALIASES: [(&str, &str); 3] = [
+    ("transforms", "transforms."),
+    ("predicates", "predicates."),
+    ("topic.creation.groups", "topic.creation."),
+];
+/// The parts of Connect's own objections that quote no value.
+const PLAIN_OBJECTIONS: [&str; 6] = [
+    "Missing required configuration",
+    "Not a number",
+    "Expected value to be either true or false",
+    "Value must be at least",
+    "Value must be no more than",
+    "could not be found",
+];
 const CONVERTERS: [&str; 3] = ["key.converter", "value.converter", "header.converter"];
 /// The types of settings that hold no secret, whatever their names are.
 const PLAIN_TYPES: [&str; 6] = ["BOOLEAN", "SHORT", "INT", "LONG", "DOUBLE", "CLASS"];
@@ -35,8 +63,8 @@ type Pattern = LazyLock<Result<Regex, regex::Error>>;
 static SECRET_NAME: Pattern = LazyLock::new(|| {
     Regex::new(
         r"(?ix) passw | passphrase | secret | jaas | user.?info | authorization | keyfile | connection.?string
-          | (^|[._-]) (pass|pwd|credentials?) $ | token $
-          | (api|access|account|private|license|keystore|sas|ssl).?key $
+          | (^|[._-]) (pass|pwd) $ | credentials? ([._-]json)? $ | token $ | sas.?token | account.?key
+          | (api|access|private|license|keystore|sas|ssl).?key $
           | webhook (.?ur[il])? $ | (http|request|rest|api) .* headers? $",
     )
 });
@@ -45,14 +73,18 @@ static SECRET_NAME: Pattern = LazyLock::new(|| {
 static EMBEDDED: Pattern = LazyLock::new(|| {
     Regex::new(
         r#"(?ix) ://[^\s/:@]*:([^\s/]+)@ | jdbc:oracle:\w+:[^\s/@]+/([^\s@]+)@
-          | (?:password|passwd|pwd|secret|token|(?:api|access|account)[._-]?key)["']?=
+          | (?:password|passwd|pwd|secret|token|(?:api|access|account|private)[._-]?key|[?&]sig(?:nature)?)(?:["']?=|"\s*:\s*)
             (?:"([^"\n]+)"|'([^'\n]+)'|([^\s"'&;,]+))
           | (?:authorization["']?\s*[:=] | (?:api[._-]?key|-token)["']?:)
             \s*["']?(?:(?:bearer|basic|token|splunk|apikey)\s+)?([^\s"',;|]+)
+          | PRIVATE\ KEY-----([^-]+)
           | hooks\.slack\.com/([^\s"',;]+)"#,
     )
 });
 static REFERENCE: Pattern = LazyLock::new(|| Regex::new(r"^\$\{[^{}:]+:[^{}]+\}$"));
+static INNER_REFERENCE: Pattern = LazyLock::new(|| Regex::new(r"\$\{[^}]*:[^}]*\}"));
+static EXCEPTION: Pattern =
+    LazyLock::new(|| Regex::new(r"^(?:Caused by: )?([\w.$]*(?:Exception|Error))(?::|$)"));
 
 /// The secrets of one connector.
 #[derive(Default)]
@@ -63,6 +95,8 @@ pub(crate) struct Secrets {
     plain: BTreeSet<String>,
     /// The prefixes of the settings of plug-ins without a definition.
     undefined: Vec<String>,
+    /// Whether a setting has a reference. The worker may quote the value behind it, which is not known here.
+    has_references: bool,
     /// The texts to remove, the longest first.
     values: BTreeSet<(Reverse<usize>, String)>,
 }
@@ -112,6 +146,7 @@ impl Secrets {
 
     fn add_values(&mut self, config: &Config) {
         for (name, value) in config {
+            self.has_references |= has_reference(value);
             if self.is_secret(name, value) {
                 self.add_value(value);
             }
@@ -144,6 +179,20 @@ impl Secrets {
         if !value.is_empty() && self.is_secret(name, value) { MASK } else { value }
     }
 
+    /// The value of a setting as a user may see it who may not change connectors.
+    pub(crate) fn shown_to_viewer<'a>(&self, name: &str, value: &'a str) -> &'a str {
+        let is_number = self.plain.contains(name)
+            && value.trim().parse::<f64>().is_ok()
+            && SECRET_NAME.as_ref().is_ok_and(|pattern| !pattern.is_match(name));
+        let is_harmless = PUBLIC.contains(&name)
+            || HARMLESS.contains(&name)
+            || prefix_of_plugin(name).is_some()
+            || is_number
+            || is_reference(value)
+            || matches!(value, "" | "true" | "false");
+        if is_harmless { self.shown(name, value) } else { MASK }
+    }
+
     /// A text of the worker without the connector's secrets, and without what looks like a password.
     pub(crate) fn mask(&self, text: &str) -> String {
         let mut masked = text.to_owned();
@@ -161,14 +210,54 @@ impl Secrets {
         pattern.replace_all(&masked, hide).replace('\0', MASK)
     }
 
-    /// Like [`Self::mask`], and short enough for a line of a page.
+    /// Like [`Self::mask`], and short enough for a line of a page. With a reference, only known phrases are left.
     pub(crate) fn message(&self, text: &str) -> String {
+        if self.has_references && !text.is_empty() {
+            let known = PLAIN_OBJECTIONS.iter().filter(|phrase| text.contains(**phrase));
+            let known: String = known.map(|phrase| format!("“{phrase}”: ")).collect();
+            return format!(
+                "{known}Connect's message is withheld, since it may quote a value from a config provider."
+            );
+        }
         cut(self.mask(text), MESSAGE_CHARS_MAX)
     }
 
     pub(crate) fn mask_error(&self, error: ConnectError) -> ConnectError {
         error.map_message(|message| self.message(message))
     }
+}
+
+/// Removes the parts of a check, other than its messages, into which the worker may have put the value behind a
+/// reference: the suggestions, and the settings that are named after such a value.
+pub(crate) fn withhold_resolved(config: &Config, validation: &mut Validation) {
+    if !config.values().any(|value| has_reference(value)) {
+        return;
+    }
+    let is_derived = |name: &str| {
+        let has_hidden_alias = |(list, prefix): &(&str, &str)| {
+            name.starts_with(prefix) && config.get(*list).is_some_and(|value| has_reference(value))
+        };
+        !config.contains_key(name) && ALIASES.iter().any(has_hidden_alias)
+    };
+    validation.configs.retain(|one| {
+        !one.definition.as_ref().is_some_and(|definition| is_derived(&definition.name))
+            && !one.value.as_ref().is_some_and(|value| is_derived(&value.name))
+    });
+    for checked in validation.configs.iter_mut().filter_map(|one| one.value.as_mut()) {
+        checked.recommended_values.clear();
+    }
+}
+
+/// A stack trace with only the classes of its exceptions. Their messages may quote any setting.
+pub(crate) fn exceptions_of(trace: &str) -> String {
+    let class = |line: &str| Some(EXCEPTION.as_ref().ok()?.captures(line)?.get(1)?.as_str().to_owned());
+    let lines =
+        trace.lines().enumerate().filter(|(index, line)| *index == 0 || line.starts_with("Caused by: "));
+    Vec::from_iter(lines.filter_map(|(_, line)| class(line))).join("\nCaused by: ")
+}
+
+fn has_reference(value: &str) -> bool {
+    INNER_REFERENCE.as_ref().map_or(true, |pattern| pattern.is_match(value))
 }
 
 /// Replaces a secret by NUL, a single character, so that the text cannot grow with each secret. A short
@@ -262,6 +351,11 @@ mod tests {
             ("http.headers", "X-Own: a"),
             ("headers", "Accept: text/plain|Authorization: Bearer a"),
             ("slack.webhook.url", "https://chat/a"),
+            ("gcp.credentials.json", "a"),
+            ("iceberg.hadoop.fs.azure.account.key.lake.dfs.core.windows.net", "a"),
+            ("iceberg.catalog.adls.sas-token.lake.dfs.core.windows.net", "a"),
+            ("http.request.body", r#"{"user": "anna", "password": "a"}"#),
+            ("connection.url", "https://lake/container?sv=1&sig=a"),
         ] {
             assert_eq!(secrets.shown(name, value), MASK, "{name}={value}");
         }
@@ -277,6 +371,44 @@ mod tests {
         ] {
             assert_eq!(secrets.shown(name, value), value, "{name}");
         }
+    }
+
+    #[test]
+    fn a_viewer_sees_only_what_is_known_to_be_harmless() {
+        let plain = ["batch.size", "keystore.password"].map(str::to_owned).into();
+        let secrets = Secrets { plain, ..Secrets::default() };
+        for (name, value) in
+            [("salt", "a"), ("pin", "1234"), ("keystore.password", "1234"), ("batch.size", "a")]
+        {
+            assert_eq!(secrets.shown_to_viewer(name, value), MASK, "{name}");
+        }
+        for (name, value) in
+            [("topics", "a"), ("batch.size", "5"), ("auto.create", "true"), ("salt", "${env:A}")]
+        {
+            assert_eq!(secrets.shown_to_viewer(name, value), value, "{name}");
+        }
+        let trace =
+            "a.ConnectException: salt\nsecond line\n\tat a.B.c(B.java:1)\nCaused by: IOException: salt\n";
+        assert_eq!(exceptions_of(trace), "a.ConnectException\nCaused by: IOException");
+    }
+
+    /// Connect 3.9 quotes a value that it cannot parse, and then leaves it out of the setting.
+    #[test]
+    fn a_check_shows_nothing_from_behind_a_reference() {
+        let response = r#"{"configs":[
+            {"value":{"name":"port","value":null,"recommended_values":["hunter2"],"visible":true}},
+            {"value":{"name":"transforms.hunter2.type","value":null,"visible":true}}]}"#;
+        let config = config(&[("port", "${file:/a:b}"), ("transforms", "${file:/a:b}")]);
+        let mut validation = serde_json::from_str(response).unwrap();
+        withhold_resolved(&config, &mut validation);
+        let left =
+            Vec::from_iter(validation.values().map(|one| (one.name.as_str(), one.recommended_values.len())));
+        assert_eq!(left, [("port", 0)]);
+        let mut secrets = Secrets::default();
+        secrets.add_checked(&config, &validation);
+        let message =
+            secrets.message("Invalid value hunter2 for configuration port: Not a number of type INT");
+        assert!(message.contains("Not a number") && !message.contains("hunter2"), "{message}");
     }
 
     #[test]

@@ -26,6 +26,9 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(100);
 /// The largest response that is read, in MiB. That is enough for several thousand connectors.
 const RESPONSE_MIB_MAX: u64 = 32;
 
+/// The parameter that forbids a worker to pass a request on to another one.
+const NOT_FORWARDED: &str = "forward=false";
+
 /// Why a request to Connect failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum ConnectError {
@@ -47,6 +50,11 @@ pub(crate) enum ConnectError {
          percent sign"
     )]
     Unaddressable,
+    #[error(
+        "none of the console's Connect workers can do this itself, and with this name another worker could be asked \
+         to change the wrong connector"
+    )]
+    NotForwarded,
 }
 
 impl ConnectError {
@@ -64,7 +72,7 @@ impl ConnectError {
     /// The status of the worker's response, if that has told what became of the request.
     pub(crate) fn worker_status(&self) -> Option<u16> {
         match self {
-            Self::Rebalancing { .. } => Some(409),
+            Self::Rebalancing { .. } | Self::NotForwarded => Some(409),
             Self::Login { .. } => Some(401),
             Self::Unaddressable => Some(400),
             Self::Rejected { status, .. } => Some(*status),
@@ -77,6 +85,7 @@ impl ConnectError {
         match self {
             Self::Rejected { status: 404, .. } => StatusCode::NOT_FOUND,
             Self::Rejected { status: ..500, .. } | Self::Unaddressable => StatusCode::BAD_REQUEST,
+            Self::NotForwarded => StatusCode::CONFLICT,
             Self::Rebalancing { .. } => StatusCode::SERVICE_UNAVAILABLE,
             _ => StatusCode::BAD_GATEWAY,
         }
@@ -91,6 +100,9 @@ impl ConnectError {
             }
             Self::Rejected { status: 500.., .. } => "The worker's log may say more.",
             Self::Rejected { .. } | Self::Unaddressable => "Nothing was changed.",
+            Self::NotForwarded => {
+                "Nothing was changed. Name all workers after --connect, or try again after a rebalance."
+            }
             Self::TooLarge { .. } => "Check the address after --connect.",
             Self::NotConnect { .. } => {
                 "The worker may be starting. If this stays, check the address after --connect."
@@ -142,8 +154,16 @@ pub(crate) struct Call {
 
 impl Call {
     /// A request for a connector. `rest` follows its name in the path.
+    ///
+    /// A worker that passes a change on to the leader does not encode the name again, so the leader reads
+    /// `orders;eu` as `orders`, and `%41` as `A`. A change of such a name must not be passed on.
     pub(crate) fn on(method: Method, name: &str, rest: &str) -> Self {
-        Self { method, path: format!("/connectors/{}{rest}", urlencoded(name)), body: None }
+        let mut path = format!("/connectors/{}{rest}", urlencoded(name));
+        let is_misread = name.contains([';', '%', '/', '\\']) || matches!(name, "." | "..");
+        if is_misread && method != Method::GET {
+            path.extend([if rest.contains('?') { "&" } else { "?" }, NOT_FORWARDED]);
+        }
+        Self { method, path, body: None }
     }
 
     fn get(path: impl Into<String>) -> Self {
@@ -222,9 +242,26 @@ impl Workers {
         self.read(Call { method: Method::PUT, path, body: Some(json!(config)) }).await
     }
 
-    /// Makes a change. Only one worker gets it, since a request without a response may have taken effect.
+    /// Makes a change. A second worker gets it only if the first has refused it, since a request without a
+    /// response may have taken effect.
     pub(crate) async fn change(&self, call: Call) -> Result<(), ConnectError> {
-        self.send(self.0.preferred.load(Ordering::Relaxed), call, |_| Some(())).await
+        let first = self.0.preferred.load(Ordering::Relaxed);
+        if !call.path.ends_with(NOT_FORWARDED) {
+            return self.send(first, call, |_| Some(())).await;
+        }
+        let count = self.0.address.nodes().len();
+        for index in (first..count).chain(0..first) {
+            // A worker that is down must not end the search with an unknown result.
+            if index != first && self.send(index, Call::get("/"), |_| Some(())).await.is_err() {
+                continue;
+            }
+            match self.send(index, call.clone(), |_| Some(())).await {
+                // This is how a worker refuses what is another one's to do.
+                Err(ConnectError::Rebalancing { .. }) => {}
+                result => return result,
+            }
+        }
+        Err(ConnectError::NotForwarded)
     }
 
     /// Sends a request that changes nothing to one worker after the other, until one responds.

@@ -48,7 +48,7 @@ pub(super) fn chosen_partitions(
     fields: &Fields,
     topic: &TopicView,
 ) -> Result<(Vec<TopicPartition>, String), Failure> {
-    let numbers = fields.get("partitions").replace(' ', "");
+    let numbers = Vec::from_iter(fields.get("partitions").split(',').map(str::trim)).join(",");
     let text = if numbers.is_empty() { topic.name.clone() } else { format!("{}:{numbers}", topic.name) };
     let selection: TopicSelection =
         text.parse().map_err(|_| Failure::form("Partitions", "write numbers, as 0,2,5"))?;
@@ -85,6 +85,11 @@ impl OffsetChoice {
         let number =
             || at.parse::<i64>().map_err(|_| Failure::form("Offset", "write a number, such as 1200"));
         let position = match fields.get("to") {
+            "earliest" | "latest" if !at.is_empty() => {
+                let problem =
+                    format!("this choice does not use {at}: choose a time or an offset, or empty that field");
+                return Err(Failure::form("Position", problem));
+            }
             "earliest" => Position::Earliest,
             "latest" => Position::Latest,
             "offset" if number()? < 0 => return Err(Failure::form("Offset", "it cannot be negative")),

@@ -52,6 +52,9 @@ impl ChangeSetting {
 
     async fn owner(&self, app: &App) -> Result<Owner, Failure> {
         if let Some(name) = self.topic() {
+            if self.0.has("id") || self.0.has("scope") {
+                return Err(Failure::form("Form", "a setting of a topic has no broker and no scope"));
+            }
             return Ok(Owner {
                 resource: ConfigResource::Topic(name.to_owned()),
                 source: ConfigSource::Topic,
@@ -81,6 +84,9 @@ impl ChangeSetting {
 
 impl Change for ChangeSetting {
     type Plan = (ConfigResource, [(String, ConfigOperation); 1]);
+    type Form = ChangeForm;
+
+    const FIELDS: &'static [&'static str] = &["id", "name", "value", "scope", "operation"];
 
     fn new(fields: Fields) -> Self {
         Self(fields)
@@ -135,6 +141,14 @@ impl Change for ChangeSetting {
         app.admin().check_configs(&owner.resource, &changes).await?;
         let entry =
             app.admin().describe_configs(&owner.resource).await?.into_iter().find(|entry| entry.name == name);
+        // The forms open with the current value in its field.
+        let typed = self.0.given("value").filter(|_| value.is_none());
+        if typed.is_some() && typed != entry.as_ref().and_then(|entry| entry.value.as_deref()) {
+            return Err(Failure::form(
+                "Value",
+                "going back to the default does not use it: empty this field",
+            ));
+        }
         let losses = loss::before_change(app.admin(), &owner.resource, &changes, now()).await?;
 
         let is_hidden = is_secret(name) || entry.as_ref().is_some_and(|entry| entry.is_sensitive);
@@ -154,8 +168,9 @@ impl Change for ChangeSetting {
                 "This can lock you out: with a wrong value, no client can connect to undo it.".to_owned(),
             );
         }
+        let is_own = entry.is_some_and(|entry| entry.source == owner.source);
         let preview = Preview {
-            basis: Preview::basis_of(&(&owner.identity, &effects)),
+            basis: Preview::basis_of(&(&owner.identity, &effects, is_own)),
             effects,
             commands: vec![command],
             button: if losses.is_empty() { "Change the setting" } else { "Change it and delete the records" },

@@ -1,16 +1,20 @@
-//! Deletes schemas, and changes compatibility levels.
+//! Adds and deletes schemas, and changes compatibility levels.
 
-use klamm_registry::client::{Deletion, Setting};
+use klamm_registry::client::{Deletion, NewSchema, RequestError, Setting, StoredSchema};
 
 use crate::app::App;
-use crate::change::{Change, ChangeForm, Command, Field, Fields, Preview};
+use crate::change::{Change, ChangeForm, Command, Field, Fields, Preview, Table};
 use crate::failure::Failure;
 use crate::html::page::Section;
 use crate::html::text::{counted, urlencoded};
-use crate::pages::subjects::registry;
+use crate::pages::subjects::{changed_lines, readable, registry};
+use crate::records::decode::indented;
 
 /// The most versions and referrers that a preview names.
 const NAMED_MAX: usize = 20;
+
+/// `/new-schema`; with `?subject=`, the form begins with the newest version of that subject.
+pub(crate) struct AddSchema(Fields);
 
 /// `/schema/delete?subject=`
 pub(crate) struct DeleteSchema(Fields);
@@ -26,8 +30,142 @@ fn subject_address(subject: &str) -> String {
     }
 }
 
+async fn newest(app: &App, subject: &str) -> Result<Option<StoredSchema>, Failure> {
+    match registry(app).await?.version(subject, None).await {
+        Err(error) if error.is_not_found() => Ok(None),
+        found => Ok(Some(found?)),
+    }
+}
+
+fn identity(schema: Option<&StoredSchema>) -> String {
+    Preview::basis_of(&schema.map(|schema| (schema.version, schema.id, &schema.schema)))
+}
+
+/// Tells a schema that the registry does not take from a fault of the registry.
+fn of_schema(error: RequestError) -> Failure {
+    match error {
+        RequestError::Rejected { status: 409 | 422, .. } => Failure::form("Schema", error.to_string()),
+        _ => error.into(),
+    }
+}
+
+impl AddSchema {
+    fn subject(&self) -> &str {
+        self.0.addressed("subject").unwrap_or_else(|| self.0.trimmed("subject"))
+    }
+
+    /// The version with which the form begins.
+    async fn beginning(&self, app: &App) -> Result<Option<StoredSchema>, Failure> {
+        match self.0.addressed("subject") {
+            Some(subject) => newest(app, subject).await,
+            None => registry(app).await.map(|_| None),
+        }
+    }
+
+    fn schema(&self) -> Result<NewSchema, Failure> {
+        let references = serde_json::from_str(self.0.given("references").unwrap_or("[]"));
+        Ok(NewSchema {
+            schema: self.0.get("schema").replace("\r\n", "\n"),
+            schema_type: self.0.get("kind").to_owned(),
+            references: references.map_err(|error| Failure::form("References", error.to_string()))?,
+        })
+    }
+}
+
+impl Change for AddSchema {
+    type Plan = NewSchema;
+    type Form = ChangeForm;
+
+    const FIELDS: &'static [&'static str] = &["subject", "kind", "schema", "references"];
+
+    fn new(fields: Fields) -> Self {
+        Self(fields)
+    }
+
+    async fn origin(&self, app: &App) -> Result<String, Failure> {
+        Ok(self.beginning(app).await?.map(|schema| identity(Some(&schema))).unwrap_or_default())
+    }
+
+    async fn form(&self, app: &App) -> Result<ChangeForm, Failure> {
+        let form = match self.0.addressed("subject") {
+            Some(subject) => ChangeForm::new(
+                Section::Schemas,
+                format!("New schema of {subject}"),
+                subject_address(subject),
+            ),
+            None => {
+                let hint = "For the values of a topic its name and -value, for its keys -key";
+                let subject = Field::text("subject", "Subject").required().hint(hint);
+                ChangeForm::new(Section::Schemas, "New schema", "/schemas").field(subject)
+            }
+        };
+        let old = self.beginning(app).await?;
+        let references = old.as_ref().map(StoredSchema::references).filter(|all| !all.is_empty());
+        let references = references.and_then(|all| serde_json::to_string(all).ok()).unwrap_or_default();
+        let kinds = [("AVRO", "Avro"), ("PROTOBUF", "Protobuf"), ("JSON", "JSON Schema")];
+        Ok(form
+            .field(Field::select("kind", "Type").options(kinds).value(old.as_ref().map_or("AVRO", StoredSchema::kind)))
+            .field(Field::area("schema", "Schema").required().value(old.as_ref().map(readable).unwrap_or_default()))
+            .field(Field::area("references", "References").value(references).hint(
+                r#"The schemas that this one uses, as [{"name": "shop.Customer", "subject": "customer", "version": 1}]"#,
+            )))
+    }
+
+    async fn preview(&self, app: &App) -> Result<(Preview, NewSchema), Failure> {
+        let subject = self.subject();
+        if subject.is_empty() {
+            return Err(Failure::form("Subject", "write its name, as orders-value"));
+        }
+        let schema = self.schema()?;
+        let old = newest(app, subject).await?;
+        match registry(app).await?.check(subject, &schema).await {
+            Ok(result) if !result.is_compatible => {
+                let reasons = result.messages.join("\n");
+                let problem = format!("the subject's compatibility level rejects this version.\n{reasons}");
+                return Err(Failure::form("Schema", problem));
+            }
+            // Older registries check only against a version that exists.
+            Err(error) if old.is_some() || !error.is_not_found() => return Err(of_schema(error)),
+            _ => {}
+        }
+        let effect = match &old {
+            Some(old) => format!(
+                "It fits, and follows v{} of {subject}, unless the subject has it already.",
+                old.version
+            ),
+            None => format!("It fits, and becomes the first schema of {subject}."),
+        };
+        let is_json = schema.schema_type != "PROTOBUF";
+        let text = if is_json { indented(&schema.schema, usize::MAX).0 } else { schema.schema.clone() };
+        let lines = old.as_ref().and_then(|old| changed_lines(&readable(old), &text));
+        let references =
+            schema.references.iter().map(|to| format!("{}={}:{}", to.name, to.subject, to.version));
+        let command = Command::new("klamm schema register").argument(subject).argument("FILE");
+        let command = command.option("--type", schema.schema_type.to_lowercase());
+        let preview = Preview {
+            effects: vec![effect],
+            table: lines
+                .filter(|lines| !lines.is_empty())
+                .map(|lines| Table::new(&["Change", "Line"], lines.into_iter())),
+            commands: vec![command.options("--reference", references)],
+            button: "Save",
+            basis: identity(old.as_ref()),
+            ..Preview::default()
+        };
+        Ok((preview, schema))
+    }
+
+    async fn apply(&self, app: &App, schema: NewSchema) -> Result<String, Failure> {
+        registry(app).await?.register(self.subject(), &schema).await.map_err(of_schema)?;
+        Ok(subject_address(self.subject()))
+    }
+}
+
 impl Change for DeleteSchema {
     type Plan = Deletion;
+    type Form = ChangeForm;
+
+    const FIELDS: &'static [&'static str] = &["subject", "version", "permanent"];
 
     fn new(fields: Fields) -> Self {
         Self(fields)
@@ -117,6 +255,9 @@ impl SetLevel {
 impl Change for SetLevel {
     /// The level, or the word that removes it.
     type Plan = String;
+    type Form = ChangeForm;
+
+    const FIELDS: &'static [&'static str] = &["subject", "level"];
 
     fn new(fields: Fields) -> Self {
         Self(fields)

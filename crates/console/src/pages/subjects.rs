@@ -1,21 +1,15 @@
-//! The schemas of a registry: its subjects, their versions and what changed between them, and new versions.
+//! The schemas of a registry: its subjects, their versions, and what changed between them.
 
 use askama::Template;
-use axum::Form;
 use axum::extract::Query;
-use axum::response::{IntoResponse as _, Redirect, Response};
-use klamm_registry::client::{
-    Compatibility, NewSchema, Reference, RegistryClient, RequestError, Setting, StoredSchema, Usage,
-};
+use axum::response::Response;
+use klamm_registry::client::{RegistryClient, Setting, StoredSchema, Usage};
 use serde::Deserialize;
 use similar::{ChangeTag, TextDiff};
 
 use crate::app::App;
-use crate::change::Command;
 use crate::failure::Failure;
 use crate::html::page::{self, Frame, Pagination, Section};
-use crate::html::text::urlencoded;
-use crate::html::token::Token;
 use crate::records::decode::indented;
 use crate::state::topic::Topic;
 
@@ -192,11 +186,22 @@ fn versions_around(shown: u32, all: &[u32], live: &[u32]) -> Vec<Version> {
 }
 
 /// Avro and JSON Schema are often stored in one long line.
-fn readable(schema: &StoredSchema) -> String {
+pub(super) fn readable(schema: &StoredSchema) -> String {
     match schema.kind() {
         "PROTOBUF" => schema.schema.clone(),
         _ => indented(&schema.schema, usize::MAX).0,
     }
+}
+
+/// The lines that a new text removes or adds, each with its mark. Returns `None` if the texts are too long.
+pub(super) fn changed_lines(old: &str, new: &str) -> Option<Vec<Vec<String>>> {
+    (old.len() + new.len() <= COMPARED_BYTES_MAX).then(|| {
+        let lines = compare(&format!("{}\n", old.trim_end()), &format!("{}\n", new.trim_end()));
+        let changed = lines.into_iter().filter(|line| line.mark != ' ');
+        changed
+            .map(|line| vec![if line.mark == '+' { "added" } else { "removed" }.to_owned(), line.text])
+            .collect()
+    })
 }
 
 fn compare(old: &str, new: &str) -> Vec<Line> {
@@ -208,95 +213,6 @@ fn compare(old: &str, new: &str) -> Vec<Line> {
         ChangeTag::Delete => line('-', "gone", change.value()),
     });
     changes.collect()
-}
-
-/// A new version as the form has it.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct SchemaForm {
-    subject: String,
-    kind: String,
-    schema: String,
-    /// As the registry's API has them: a JSON array, or nothing.
-    references: String,
-    /// `save`; otherwise it is only checked.
-    operation: String,
-}
-
-#[derive(Template)]
-#[template(path = "new_schema.html")]
-struct SchemaFormPage {
-    frame: Frame,
-    token: Token,
-    form: SchemaForm,
-    result: Option<Compatibility>,
-    problem: Option<String>,
-    /// Empty until the form has been checked.
-    commands: Vec<Command>,
-}
-
-/// `GET /new-schema`: with the newest version, if the subject has one.
-pub(crate) async fn ask(app: App, Query(query): Query<SubjectQuery>) -> Result<Response, Failure> {
-    let registry = registry(&app).await?;
-    let mut form = SchemaForm { subject: query.subject, ..SchemaForm::default() };
-    if !form.subject.is_empty()
-        && let Ok(newest) = registry.version(&form.subject, None).await
-    {
-        form.kind = newest.kind().to_owned();
-        form.schema = readable(&newest);
-        if !newest.references().is_empty() {
-            form.references = serde_json::to_string(newest.references()).unwrap_or_default();
-        }
-    }
-    Ok(form_page(&app, form, None, None))
-}
-
-fn form_page(
-    app: &App,
-    form: SchemaForm,
-    result: Option<Compatibility>,
-    problem: Option<String>,
-) -> Response {
-    let frame = app.frame(Section::Schemas);
-    let references: Vec<Reference> = serde_json::from_str(&form.references).unwrap_or_default();
-    let references = references.iter().map(|to| format!("{}={}:{}", to.name, to.subject, to.version));
-    let command = Command::new("klamm schema register").argument(&form.subject).argument("FILE");
-    let command = command.option("--type", form.kind.to_lowercase()).options("--reference", references);
-    let commands = Vec::from_iter((result.is_some() || problem.is_some()).then_some(command));
-    page::show(&SchemaFormPage { frame, token: app.token(), form, result, problem, commands })
-}
-
-/// `POST /new-schema`: checks it, or saves it.
-pub(crate) async fn add(app: App, Form(mut form): Form<SchemaForm>) -> Result<Response, Failure> {
-    let registry = registry(&app).await?;
-    form.subject = form.subject.trim().to_owned();
-    if form.subject.is_empty() {
-        return Ok(form_page(&app, form, None, Some("Subject: write its name, as orders-value".to_owned())));
-    }
-    let references = if form.references.trim().is_empty() { "[]" } else { &form.references };
-    let references = match serde_json::from_str(references) {
-        Ok(references) => references,
-        Err(error) => return Ok(form_page(&app, form, None, Some(format!("References: {error}")))),
-    };
-    let schema =
-        NewSchema { schema: form.schema.replace("\r\n", "\n"), schema_type: form.kind.clone(), references };
-    if form.operation != "save" {
-        return Ok(match registry.check(&form.subject, &schema).await {
-            Ok(result) => form_page(&app, form, Some(result), None),
-            Err(error) => form_page(&app, form, None, Some(error.to_string())),
-        });
-    }
-    match registry.register(&form.subject, &schema).await {
-        Ok(_) => Ok(Redirect::to(&format!("/schema?subject={}", urlencoded(&form.subject))).into_response()),
-        Err(error) => {
-            // The check lists the reasons one by one.
-            let is_conflict = matches!(error, RequestError::Rejected { status: 409, .. });
-            let result = if is_conflict { registry.check(&form.subject, &schema).await.ok() } else { None };
-            let result = result.filter(|result| !result.is_compatible);
-            let problem = result.is_none().then(|| error.to_string());
-            Ok(form_page(&app, form, result, problem))
-        }
-    }
 }
 
 #[cfg(test)]

@@ -1,5 +1,7 @@
 //! The list of topics, and the pages of one topic.
 
+pub(crate) mod create;
+pub(crate) mod delete;
 pub(crate) mod deleted;
 mod draft;
 pub(crate) mod export;

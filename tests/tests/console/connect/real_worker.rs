@@ -29,7 +29,7 @@ async fn a_file_source_is_created_fails_and_is_mended() {
     let options = ConsoleOptions::open(cluster.bootstrap(), ([127, 0, 0, 1], 0).into());
     let connect = format!("http://127.0.0.1:{port}").parse().ok();
     let console = Browser::of(ConsoleOptions { connect, ..options }).await;
-    let Some(mut script) = pages::script(TEST, &console).await else { return };
+    let Some(mut script) = pages::script(TEST, "exercise.js", &console).await else { return };
     let _worker = start_worker(&jars, &cluster, port).await;
     fs::write(cluster.path().join("orders.txt"), "first order\nsecond order\n").unwrap();
 

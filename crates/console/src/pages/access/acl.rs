@@ -94,6 +94,9 @@ impl AddAcls {
 
 impl Change for AddAcls {
     type Plan = BTreeSet<AclBinding>;
+    type Form = ChangeForm;
+
+    const FIELDS: &'static [&'static str] = &["user", "permission", "operation", "on", "host"];
 
     fn new(fields: Fields) -> Self {
         Self(fields)
@@ -147,6 +150,9 @@ impl RemoveAcls {
             Some(Resource(ResourcePattern { resource: ResourceType::from_name(resource)?, pattern, name }))
         };
         let damaged = || Failure::form("Resource", "this address is damaged: choose the ACL in the list");
+        if fields.given("type").is_none() && (fields.has("pattern") || fields.has("name")) {
+            return Err(damaged());
+        }
         let resource = fields.given("type").map(|resource| pattern(resource).ok_or_else(damaged));
         Ok(AclSelection {
             principal: fields.get("principal").to_owned(),
@@ -174,6 +180,10 @@ fn removal_command(selection: &AclSelection) -> Option<Command> {
 
 impl Change for RemoveAcls {
     type Plan = BTreeSet<AclBinding>;
+    type Form = ChangeForm;
+
+    const FIELDS: &'static [&'static str] =
+        &["principal", "permission", "operation", "type", "pattern", "name", "host"];
 
     fn new(fields: Fields) -> Self {
         Self(fields)

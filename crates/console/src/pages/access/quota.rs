@@ -34,6 +34,9 @@ pub(super) fn in_words(key: &str, value: f64) -> String {
 
 impl Change for SetQuota {
     type Plan = QuotaPlan;
+    type Form = ChangeForm;
+
+    const FIELDS: &'static [&'static str] = &["user", "client", "ip", "quota", "value"];
 
     fn new(fields: Fields) -> Self {
         Self(fields)
@@ -58,6 +61,13 @@ impl Change for SetQuota {
         let value = self.0.given("value").map(str::parse::<f64>).transpose();
         let value =
             value.map_err(|_| Failure::form("Limit", "write a number, such as 1048576, or nothing"))?;
+        // ACLs name a user with this prefix, and quotas without. Such a quota can still be removed.
+        if let Some(name) = user.and_then(|user| user.strip_prefix("User:")).filter(|_| value.is_some()) {
+            return Err(Failure::form(
+                "User",
+                format!("write {name}; with User: in front, a quota limits no one"),
+            ));
+        }
         entity.check(key, value).map_err(|error| Failure::form("Quota", error.to_string()))?;
         let change = [(key.to_owned(), value)];
         let security = SecurityAdmin::new(app.admin());

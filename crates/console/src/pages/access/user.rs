@@ -16,6 +16,9 @@ pub(crate) struct DeleteUser(Fields);
 
 impl Change for SetUser {
     type Plan = ();
+    type Form = ChangeForm;
+
+    const FIELDS: &'static [&'static str] = &["user", "password", "repeated"];
 
     fn new(fields: Fields) -> Self {
         Self(fields)
@@ -65,6 +68,9 @@ impl Change for SetUser {
 
 impl Change for DeleteUser {
     type Plan = ();
+    type Form = ChangeForm;
+
+    const FIELDS: &'static [&'static str] = &["user"];
 
     fn new(fields: Fields) -> Self {
         Self(fields)

@@ -70,10 +70,11 @@ impl Action {
 
     fn verb(&self) -> Result<Verb, Failure> {
         match (self.0.get("do"), self.0.get("task").parse()) {
+            ("restart-task", Ok(task)) => Ok(Verb::RestartTask(task)),
+            _ if self.0.has("task") => Err(Failure::form("Task", "choose one on the page of the connector")),
             ("pause", _) => Ok(Verb::Pause),
             ("resume", _) => Ok(Verb::Resume),
             ("restart", _) => Ok(Verb::Restart),
-            ("restart-task", Ok(task)) => Ok(Verb::RestartTask(task)),
             ("delete", _) => Ok(Verb::Delete),
             _ => Err(Failure::form("Action", "choose one on the page of the connector")),
         }
@@ -82,6 +83,9 @@ impl Action {
 
 impl Change for Action {
     type Plan = Verb;
+    type Form = ChangeForm;
+
+    const FIELDS: &'static [&'static str] = &["name", "do", "task"];
 
     fn new(fields: Fields) -> Self {
         Self(fields)
@@ -97,7 +101,7 @@ impl Change for Action {
         let name = self.name();
         let verb = self.verb()?;
         let (config, status) = tokio::try_join!(workers.config(name), workers.status(name))?;
-        config.ok_or_else(|| missing(name))?;
+        let config = config.ok_or_else(|| missing(name))?;
         let status = status.unwrap_or_default();
         if let Verb::RestartTask(id) = verb
             && status.tasks.iter().all(|task| task.id != id)
@@ -115,6 +119,7 @@ impl Change for Action {
             is_destructive: verb == Verb::Delete,
             typed_name: (verb == Verb::Delete).then(|| name.trim().to_owned()),
             blocked: needs(app.may(Operation::Alter).await?, Operation::Alter, "the cluster"),
+            basis: Preview::basis_of(&(config, status.is_paused())),
             ..Preview::default()
         };
         Ok((preview, verb))

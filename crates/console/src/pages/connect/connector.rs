@@ -12,7 +12,7 @@ use super::gate;
 use super::state::{State, group_of, running_tasks};
 use crate::app::App;
 use crate::connect::messages::{CLASS, Config, Info, Instance, Status, short_name};
-use crate::connect::secrets::{Secrets, cut};
+use crate::connect::secrets::{Secrets, cut, exceptions_of};
 use crate::connect::workers::{ConnectError, Workers};
 use crate::failure::Failure;
 use crate::html::page::{self, Frame, Pagination, Section};
@@ -109,6 +109,7 @@ pub(crate) async fn show(app: App, Query(query): Query<ConnectorQuery>) -> Resul
     let (secrets, active, may_change) =
         tokio::join!(Secrets::of(workers, &configs), workers.topics(&name), app.may(Operation::Alter));
     let secrets = secrets?;
+    let may_change = may_change?;
     let mut tasks: Vec<_> = status.tasks.iter().collect();
     tasks.sort_by_key(|task| (!task.has_failed(), task.id));
     let pagination = Pagination::of(&mut tasks, query.page);
@@ -125,7 +126,9 @@ pub(crate) async fn show(app: App, Query(query): Query<ConnectorQuery>) -> Resul
         sums.into_iter().flat_map(|sums| &sums.topics).map(|(topic, lag)| (topic.to_string(), lag.text())),
     );
     let setting = |(name, value): (&String, &String)| {
-        (name.clone(), cut(secrets.shown(name, value).to_owned(), LINE_CHARS_MAX))
+        let shown =
+            if may_change { secrets.shown(name, value) } else { secrets.shown_to_viewer(name, value) };
+        (name.clone(), cut(shown.to_owned(), LINE_CHARS_MAX))
     };
     let task = |task: &&Instance| TaskRow {
         id: task.id,
@@ -137,11 +140,11 @@ pub(crate) async fn show(app: App, Query(query): Query<ConnectorQuery>) -> Resul
         link: format!("name={}", urlencoded(&name)),
         name,
         state: State::of_connector(&status),
-        is_paused: matches!(status.connector.state.as_str(), "PAUSED" | "STOPPED"),
+        is_paused: status.is_paused(),
         kind: status.kind.clone(),
         plugin: config.get(CLASS).map_or("", |class| short_name(class)).to_owned(),
         running: running_tasks(&status),
-        troubles: troubles(&status.connector, &tasks, &secrets),
+        troubles: troubles(&status.connector, &tasks, may_change.then_some(&secrets)),
         tasks: tasks.iter().map(task).collect(),
         pagination,
         group: group.map(|group| (group, total_lag(sums))),
@@ -150,7 +153,7 @@ pub(crate) async fn show(app: App, Query(query): Query<ConnectorQuery>) -> Resul
         topics_problem: active.err().map(|error| secrets.mask_error(error).to_string()),
         settings: config.iter().take(SETTINGS_MAX).map(setting).collect(),
         more_settings: config.len().saturating_sub(SETTINGS_MAX),
-        may_change: may_change?,
+        may_change,
         data_age,
     }))
 }
@@ -163,8 +166,9 @@ fn total_lag(sums: Option<&LagSums>) -> String {
     }
 }
 
-/// The first different errors. The tasks of a connector usually fail alike.
-fn troubles(connector: &Instance, tasks: &[&Instance], secrets: &Secrets) -> Vec<Trouble> {
+/// The first different errors. The tasks of a connector usually fail alike. Without `secrets`, their messages
+/// are left out.
+fn troubles(connector: &Instance, tasks: &[&Instance], secrets: Option<&Secrets>) -> Vec<Trouble> {
     let named = tasks.iter().map(|task| (format!("task {}", task.id), *task));
     let mut by_trace: Vec<(&str, Vec<String>)> = Vec::new();
     for (name, instance) in [("the connector".to_owned(), connector)].into_iter().chain(named) {
@@ -176,7 +180,8 @@ fn troubles(connector: &Instance, tasks: &[&Instance], secrets: &Secrets) -> Vec
     }
     let trouble = |(trace, stopped): (&str, Vec<String>)| {
         // A cut before the masking could leave the beginning of a secret.
-        let trace = secrets.mask(trace).replace("\r\n", "\n");
+        let trace =
+            secrets.map_or_else(|| exceptions_of(trace), |secrets| secrets.mask(trace)).replace("\r\n", "\n");
         let innermost = trace.lines().filter_map(|line| line.strip_prefix("Caused by: ")).next_back();
         let causes = trace.lines().take(1).chain(innermost).map(|line| cut(line.to_owned(), LINE_CHARS_MAX));
         Trouble { stopped, causes: causes.collect(), trace: cut(trace, TRACE_CHARS_MAX) }

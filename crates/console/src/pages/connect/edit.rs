@@ -12,7 +12,7 @@ use super::gate;
 use crate::app::App;
 use crate::change::{Change, ChangeForm, Field, Fields, Preview, Table};
 use crate::connect::messages::{CLASS, CheckedSetting, Config, Validation, short_name};
-use crate::connect::secrets::{MASK, Secrets, cut};
+use crate::connect::secrets::{MASK, Secrets, cut, withhold_resolved};
 use crate::connect::workers::{Call, ConnectError, Workers};
 use crate::failure::Failure;
 use crate::html::page::Section;
@@ -58,7 +58,7 @@ impl Edit {
         }
         wanted.insert("name".to_owned(), name.to_owned());
         let mut secrets = Secrets::of(workers, &[&stored, &wanted]).await?;
-        let validation = match workers.validate(&wanted).await {
+        let mut validation = match workers.validate(&wanted).await {
             Ok(validation) => validation,
             // Some wrong values fail the whole check. The form must stay, so that they can be corrected.
             Err(error @ ConnectError::Rejected { .. }) => {
@@ -73,13 +73,14 @@ impl Edit {
             }
             Err(error) => return Err(secrets.mask_error(error).into()),
         };
+        withhold_resolved(&wanted, &mut validation);
         secrets.add_checked(&stored, &validation);
         secrets.add_checked(&wanted, &validation);
         Ok(Draft { stored, wanted, validation, secrets, problem, has_bad_lines })
     }
 
     fn is_sent(&self) -> bool {
-        self.fields.body().next().is_some()
+        self.fields.is_sent()
     }
 
     async fn check_name(&self, workers: &Workers) -> Result<(), Failure> {
@@ -116,9 +117,17 @@ async fn unchecked(workers: &Workers, config: &Config) -> Option<Validation> {
 
 impl Change for Edit {
     type Plan = ();
+    type Form = ChangeForm;
+
+    const FIELDS: &'static [&'static str] =
+        &["name", "plugin", "remove", "more", "set.", "secret.", "empty."];
 
     fn new(fields: Fields) -> Self {
         Self { fields, draft: OnceCell::new() }
+    }
+
+    async fn origin(&self, app: &App) -> Result<String, Failure> {
+        Ok(if self.is_new() { String::new() } else { Preview::basis_of(&self.draft(app).await?.stored) })
     }
 
     async fn form(&self, app: &App) -> Result<ChangeForm, Failure> {
@@ -166,8 +175,10 @@ impl Change for Edit {
         };
         let has_secret = changes.values().any(|value| value.is_some_and(|value| value == MASK));
         let note = has_secret.then(|| format!("In the command, write each new secret in place of {MASK}."));
-        let cell = |value: Option<&String>| {
-            value.map_or("–".to_owned(), |value| cut(value.clone(), CELL_CHARS_MAX))
+        let cell = |value: Option<&String>| match value {
+            None => "–".to_owned(),
+            Some(value) if value.is_empty() => "(empty)".to_owned(),
+            Some(value) => cut(value.clone(), CELL_CHARS_MAX),
         };
         let rows =
             changes.iter().map(|(name, value)| vec![(*name).clone(), cell(stored.get(*name)), cell(*value)]);
@@ -176,8 +187,7 @@ impl Change for Edit {
             table: Some(Table::new(&["Setting", "Before", "After"], rows)),
             commands: vec![gate::command(workers, &shown)],
             button: if self.is_new() { "Create the connector" } else { "Save the settings" },
-            // The page has this hash, so no secret may go into it.
-            basis: Preview::basis_of(&stored),
+            basis: Preview::basis_of(&(&draft.stored, &draft.wanted)),
             ..Preview::default()
         };
         Ok((preview, ()))

@@ -1,7 +1,8 @@
 //! Makes a form from a plug-in's definition, and reads the settings back from it.
 //!
 //! The name of a field says what its emptiness means. `set.NAME` shows its value, so an empty one removes the
-//! setting. `secret.NAME` never shows the stored value, so an empty one keeps it.
+//! setting. `secret.NAME` never shows the stored value, so an empty one keeps it. `empty.NAME` stands for a
+//! setting whose value is the empty text, and keeps that.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,12 +38,16 @@ pub(super) fn read<'a>(
     config: &mut Config,
 ) -> Result<(), Failure> {
     let mut removed = Vec::new();
+    let mut typed = Vec::new();
     let mut more = "";
     for (field, value) in fields {
-        match field.split_once('.').unwrap_or((field, "")) {
+        let (kind, name) = field.split_once('.').unwrap_or((field, ""));
+        typed.extend((!value.is_empty()).then_some(name));
+        match (kind, name) {
             (_, name) if FIXED.contains(&name) => {}
             ("set", name) => set(config, name, value),
             ("secret", name) if !value.is_empty() => drop(config.insert(name.to_owned(), value.to_owned())),
+            ("empty", name) => drop(config.insert(name.to_owned(), value.trim().to_owned())),
             ("remove", "") => removed.push(value),
             ("more", "") => more = value,
             _ => {}
@@ -59,7 +64,15 @@ pub(super) fn read<'a>(
             .ok_or_else(|| Failure::form("More settings", problem()))
     };
     let lines = more.lines().enumerate().filter(|(_, line)| !line.trim().is_empty());
-    config.extend(lines.map(pair).collect::<Result<Vec<_>, _>>()?);
+    let lines = lines.map(pair).collect::<Result<Vec<_>, _>>()?;
+    let mut names = BTreeSet::new();
+    if let Some((name, _)) = lines.iter().find(|(name, _)| !names.insert(name.as_str())) {
+        return Err(Failure::form("More settings", format!("{name} is given twice")));
+    }
+    if let Some(name) = removed.iter().find(|name| typed.contains(name) || names.contains(**name)) {
+        return Err(Failure::form("Remove", format!("{name} has a new value too; choose one of the two")));
+    }
+    config.extend(lines);
     Ok(())
 }
 
@@ -138,16 +151,29 @@ impl Draft {
                 folded.entry(group).or_default().push(field);
             }
         }
-        let secrets = self.stored.iter().filter(|(name, value)| self.secrets.is_secret(name, value));
-        let secrets: Vec<_> = secrets.map(|(name, _)| (name.as_str(), name.as_str())).collect();
-        if !secrets.is_empty() {
-            form = form.field(Field::checks("remove", "Remove secrets").options(secrets));
-        }
-        let more =
-            Field::area("more", "More settings").hint("name=value, one a line, for settings without a field");
+        form = self.removal().into_iter().fold(form, ChangeForm::field);
+        let hint = "name=value, one a line, for settings without a field; name= sets the empty text";
+        let more = Field::area("more", "More settings").hint(hint);
         // Each line that was read has a field of its own, which masks a secret.
         form = form.field(if self.has_bad_lines { more } else { more.fixed() });
         folded.into_iter().fold(form, |form, (title, fields)| form.fold(title, fields))
+    }
+
+    /// The checkboxes for the settings that an empty field does not remove.
+    fn removal(&self) -> Option<Field> {
+        let is_kept =
+            |name: &str, value: &str| value.trim().is_empty() || self.secrets.is_secret(name, value);
+        let stored = self.stored.iter().filter(|(name, value)| {
+            is_kept(name, value) || (!self.wanted.contains_key(*name) && self.secrets.is_secret(name, ""))
+        });
+        let empty = self.wanted.iter().filter(|(_, value)| value.is_empty());
+        let names = stored.chain(empty).map(|(name, _)| name.as_str()).filter(|name| !FIXED.contains(name));
+        let names: BTreeSet<_> = names.collect();
+        let removed = names.iter().filter(|name| !self.wanted.contains_key(**name));
+        let field = Field::checks("remove", "Remove secrets and empty settings")
+            .options(names.iter().map(|name| (*name, *name)))
+            .ticked(removed.map(|name| (*name).to_owned()).collect());
+        (!names.is_empty()).then(|| field.fixed())
     }
 
     fn field(&self, definition: &Definition, checked: Option<&CheckedValue>) -> Field {
@@ -155,6 +181,12 @@ impl Draft {
         let value = self.wanted.get(name).map_or("", String::as_str);
         let explanation = setting::explanation(definition.documentation.as_deref().unwrap_or_default());
         let explanation = cut(explanation, HINT_CHARS_MAX);
+        if self.wanted.get(name).is_some_and(String::is_empty) {
+            let key = format!("empty.{name}");
+            let is_secret = self.secrets.is_secret(name, value);
+            let field = if is_secret { Field::secret(key, name) } else { Field::text(key, name) };
+            return field.hint(format!("It is set to the empty text. {explanation}"));
+        }
         if self.secrets.is_secret(name, value) {
             let stored = self.stored.get(name);
             let typed = if stored.is_some_and(|stored| stored == value) { "" } else { value };
@@ -202,12 +234,19 @@ mod tests {
             ("set.old", ""),
             ("set.unset", ""),
             ("secret.key", " 2"),
+            ("empty.prefix", ""),
             ("remove", "token"),
             ("more", "\r\n a.b = c=d\r\n"),
         ];
         read(fields.into_iter(), &mut settings).unwrap();
-        assert_eq!(settings, config(&[&kept[..], &[("file", "b"), ("key", " 2"), ("a.b", "c=d")]].concat()));
+        assert_eq!(
+            settings,
+            config(&[&kept[..], &[("file", "b"), ("key", " 2"), ("prefix", ""), ("a.b", "c=d")]].concat())
+        );
         let error = read([("more", "a=b\nhunter2")].into_iter(), &mut settings).unwrap_err().to_string();
         assert!(error.contains("line 2") && !error.contains("hunter2"), "{error}");
+        for unused in [[("secret.pin", "2"), ("remove", "pin")], [("set.a", ""), ("more", "b=1\nb=2")]] {
+            assert!(read(unused.into_iter(), &mut settings).is_err(), "{unused:?}");
+        }
     }
 }

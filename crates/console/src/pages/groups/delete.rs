@@ -26,6 +26,9 @@ pub(super) async fn blocked(app: &App, group: &GroupDescription, operation: Oper
 
 impl Change for DeleteGroup {
     type Plan = ();
+    type Form = ChangeForm;
+
+    const FIELDS: &'static [&'static str] = &["id"];
 
     fn new(fields: Fields) -> Self {
         Self(fields)

@@ -3,31 +3,24 @@
 use std::collections::BTreeMap;
 
 use askama::Template;
-use axum::Form;
-use axum::extract::Query;
 use axum::response::Response;
 use klamm_client::ShareGroup;
-use klamm_client::replay::{DeadLetter, Outcome, RecordAddress, Replay};
-use serde::Deserialize;
+use klamm_client::replay::{DeadLetter, Doubtful, Outcome, RecordAddress, Replay};
 
 use crate::app::App;
-use crate::change::Command;
+use crate::change::{Change, Command, Fields, Layout, Preview, Steps};
 use crate::failure::Failure;
 use crate::html::page::{self, Frame, Pagination, Section};
-use crate::html::text::{self, count};
-use crate::html::token::Token;
+use crate::html::text::{self, count, counted, urlencoded};
 
 /// The most records of a dead-letter topic. Each page reads all of them.
 const LETTERS_MAX: u64 = 100_000;
 /// The most records whose problem a page names.
 const PROBLEMS_MAX: usize = 20;
 
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct ReplayQuery {
-    id: String,
-    page: usize,
-}
+/// `/group/replay?id=`. The form has either `all`, or one `record` for each chosen record. With `last`, `all`
+/// leaves out the letters that have arrived since the page was loaded.
+pub(crate) struct SendBack(Fields);
 
 struct Row {
     record: RecordAddress,
@@ -35,21 +28,14 @@ struct Row {
     time: String,
 }
 
-/// What a replay has done.
-#[derive(Default)]
-struct Report {
-    sent: usize,
-    failed: usize,
-    problems: Vec<String>,
-}
-
 #[derive(Template)]
 #[template(path = "replay.html")]
-struct ReplayPage {
+pub(crate) struct ReplayPage {
     frame: Frame,
-    token: Token,
+    steps: Steps,
     id: String,
-    report: Option<Report>,
+    /// How many records the last replay has sent.
+    sent: Option<usize>,
     /// The records that have not been sent back yet.
     rows: Vec<Row>,
     pagination: Pagination,
@@ -59,83 +45,113 @@ struct ReplayPage {
     commands: Vec<Command>,
 }
 
-/// `GET /group/replay?id=`
-pub(crate) async fn list(app: App, Query(query): Query<ReplayQuery>) -> Result<Response, Failure> {
-    show(&app, query, None).await
+impl Layout for ReplayPage {
+    fn render(self, _: &App, _: &Fields, steps: Steps) -> Response {
+        page::respond(steps.status(), &Self { steps, ..self })
+    }
 }
 
-/// `POST /group/replay`, with the field `id`, and either `all` or one `record` for each chosen record.
-/// With `last`, `all` leaves out the letters that have arrived since the page was loaded.
-pub(crate) async fn send(app: App, Form(fields): Form<Vec<(String, String)>>) -> Result<Response, Failure> {
-    let values =
-        |name: &'static str| fields.iter().filter(move |(key, _)| key == name).map(|(_, value)| value);
-    let id = values("id").next().cloned().unwrap_or_default();
-    let is_all = values("all").next().is_some();
-    let chosen = values("record").map(|text| text.parse()).collect::<Result<Vec<RecordAddress>, _>>();
-    let chosen = chosen.map_err(|error| Failure::form("Record", error.to_string()))?;
-    if !is_all && chosen.is_empty() {
-        return Err(Failure::form("Record", "choose at least one"));
+impl SendBack {
+    fn addresses(&self, name: &str) -> Result<Vec<RecordAddress>, Failure> {
+        let addresses = self.0.all(name).into_iter().map(str::parse::<RecordAddress>);
+        addresses.collect::<Result<_, _>>().map_err(|error| Failure::form("Record", error.to_string()))
     }
-    let mut replay = open(&app, &id).await?;
-    if !is_all {
-        replay.choose(&chosen)?;
-    } else if values("last").next().is_some() {
-        let last: BTreeMap<_, _> = values("last")
-            .filter_map(|text| text.parse::<RecordAddress>().ok())
-            .map(|last| (last.partition, last.offset))
-            .collect();
-        let was_shown = |at: &RecordAddress| last.get(&at.partition).is_some_and(|last| at.offset <= *last);
-        let shown = replay.remaining().filter(|(_, letter, _)| was_shown(&letter.address));
-        let shown: Vec<_> = shown.map(|(record, _, _)| record.clone()).collect();
-        replay.choose(&shown)?;
+
+    fn number(&self, name: &str) -> Result<Option<usize>, Failure> {
+        let number = self.0.given(name).map(str::parse).transpose();
+        number.map_err(|_| Failure::form("Address", format!("{name} must be a number")))
     }
-    let mut report = Report::default();
-    while let Some(outcomes) = replay.step(text::now()).await? {
-        for (record, outcome) in outcomes {
-            report.sent += usize::from(outcome == Outcome::Sent);
-            let Some(problem) = outcome.problem() else { continue };
-            report.failed += 1;
-            if report.problems.len() < PROBLEMS_MAX {
-                report.problems.push(format!("{record} is not sent: {problem}"));
+
+    async fn open(&self, app: &App) -> Result<Replay, Failure> {
+        let id = self.0.get("id");
+        let topic = ShareGroup::new(app.admin(), id).dead_letter_topic().await?;
+        if let Some(records) = topic.and_then(|topic| topic.records).filter(|records| *records > LETTERS_MAX)
+        {
+            let problem = format!("{} are too many for a page: use klamm group replay", count(records));
+            return Err(Failure::form("Dead letters", problem));
+        }
+        Ok(Replay::open(app.admin(), id).await?)
+    }
+}
+
+impl Change for SendBack {
+    type Plan = Box<Replay>;
+    type Form = ReplayPage;
+
+    const FIELDS: &'static [&'static str] =
+        &["id", "page", "sent", "all", "record", "last", "aborted", "copies"];
+
+    fn new(fields: Fields) -> Self {
+        Self(fields)
+    }
+
+    async fn form(&self, app: &App) -> Result<ReplayPage, Failure> {
+        let replay = self.open(app).await?;
+        let (sent, mut waiting): (Vec<_>, Vec<_>) = replay.remaining().partition(|(_, _, is_sent)| *is_sent);
+        let mut last = BTreeMap::new();
+        for (_, DeadLetter { address, .. }, _) in &waiting {
+            let known = last.entry(&address.partition).or_insert(address);
+            *known = address.max(*known);
+        }
+        let last = last.into_values().cloned().collect();
+        let pagination = Pagination::of(&mut waiting, self.number("page")?.unwrap_or(1));
+        let rows = waiting.into_iter().map(|(record, letter, _)| Row {
+            record: record.clone(),
+            letter: letter.clone(),
+            time: text::time(letter.written_at),
+        });
+        Ok(ReplayPage {
+            frame: app.frame(Section::Groups),
+            steps: Steps::default(),
+            commands: vec![Command::new("klamm group replay").argument(self.0.get("id"))],
+            last,
+            id: self.0.get("id").to_owned(),
+            sent: self.number("sent")?,
+            rows: rows.collect(),
+            pagination,
+            sent_before: sent.len(),
+        })
+    }
+
+    async fn preview(&self, app: &App) -> Result<(Preview, Box<Replay>), Failure> {
+        let chosen = self.addresses("record")?;
+        match (self.0.has("all"), chosen.is_empty()) {
+            (false, true) => return Err(Failure::form("Record", "choose at least one")),
+            (true, false) => {
+                return Err(Failure::form("Record", "send either the chosen ones, or all with none chosen"));
+            }
+            _ => {}
+        }
+        let mut replay = self.open(app).await?;
+        replay.allow(Doubtful { aborted: self.0.has("aborted"), copies: self.0.has("copies") });
+        if !chosen.is_empty() {
+            replay.choose(&chosen)?;
+        } else if self.0.has("last") {
+            let last: BTreeMap<_, _> =
+                self.addresses("last")?.into_iter().map(|last| (last.partition, last.offset)).collect();
+            let was_shown =
+                |at: &RecordAddress| last.get(&at.partition).is_some_and(|last| at.offset <= *last);
+            let shown = replay.remaining().filter(|(_, letter, _)| was_shown(&letter.address));
+            let shown: Vec<_> = shown.map(|(record, _, _)| record.clone()).collect();
+            replay.choose(&shown)?;
+        }
+        Ok((Preview::default(), Box::new(replay)))
+    }
+
+    async fn apply(&self, _: &App, mut replay: Box<Replay>) -> Result<String, Failure> {
+        let mut sent = 0;
+        let mut problems = Vec::new();
+        while let Some(outcomes) = replay.step(text::now()).await? {
+            for (record, outcome) in outcomes {
+                sent += usize::from(outcome == Outcome::Sent);
+                problems.extend(outcome.problem().map(|problem| format!("{record} is not sent: {problem}")));
             }
         }
+        if problems.is_empty() {
+            return Ok(format!("/group/replay?id={}&sent={sent}", urlencoded(self.0.get("id"))));
+        }
+        let summary = format!("{} sent back, {} not sent.", counted(sent, "record"), problems.len());
+        problems.truncate(PROBLEMS_MAX);
+        Err(Failure::form("Dead letters", format!("{summary}\n{}", problems.join("\n"))))
     }
-    show(&app, ReplayQuery { id, page: 1 }, Some(report)).await
-}
-
-async fn open(app: &App, id: &str) -> Result<Replay, Failure> {
-    let topic = ShareGroup::new(app.admin(), id).dead_letter_topic().await?;
-    if let Some(records) = topic.and_then(|topic| topic.records).filter(|records| *records > LETTERS_MAX) {
-        let problem = format!("{} are too many for a page: use klamm group replay", count(records));
-        return Err(Failure::form("Dead letters", problem));
-    }
-    Ok(Replay::open(app.admin(), id).await?)
-}
-
-async fn show(app: &App, query: ReplayQuery, report: Option<Report>) -> Result<Response, Failure> {
-    let replay = open(app, &query.id).await?;
-    let (sent, mut waiting): (Vec<_>, Vec<_>) = replay.remaining().partition(|(_, _, is_sent)| *is_sent);
-    let mut last = BTreeMap::new();
-    for (_, DeadLetter { address, .. }, _) in &waiting {
-        let known = last.entry(&address.partition).or_insert(address);
-        *known = address.max(*known);
-    }
-    let last = last.into_values().cloned().collect();
-    let pagination = Pagination::of(&mut waiting, query.page);
-    let rows = waiting.into_iter().map(|(record, letter, _)| Row {
-        record: record.clone(),
-        letter: letter.clone(),
-        time: text::time(letter.written_at),
-    });
-    Ok(page::show(&ReplayPage {
-        frame: app.frame(Section::Groups),
-        token: app.token(),
-        commands: vec![Command::new("klamm group replay").argument(&query.id)],
-        last,
-        id: query.id,
-        report,
-        rows: rows.collect(),
-        pagination,
-        sent_before: sent.len(),
-    }))
 }

@@ -69,6 +69,9 @@ impl ResetOffsets {
 impl Change for ResetOffsets {
     /// The kind of the group, and its new offsets.
     type Plan = (&'static str, BTreeMap<TopicPartition, Offset>);
+    type Form = ChangeForm;
+
+    const FIELDS: &'static [&'static str] = &["id", "topic", "partitions", "to", "at"];
 
     fn new(fields: Fields) -> Self {
         Self(fields)

@@ -1,19 +1,18 @@
 //! The deleted topics that can come back, and the forms that bring them back or erase them.
 
 use askama::Template;
-use axum::Form;
 use axum::extract::Query;
-use axum::response::{IntoResponse as _, Redirect, Response};
+use axum::response::Response;
 use klamm_client::{DeletedTopic, Trash, TrashAdmin};
+use klamm_types::TopicName;
 use serde::Deserialize;
 
 use super::topic::wait_for_partition_count;
 use crate::app::App;
-use crate::change::Command;
+use crate::change::{Change, ChangeForm, Command, Field, Fields, Preview};
 use crate::failure::Failure;
 use crate::html::page::{self, Frame, Pagination, Section};
-use crate::html::text::{bytes, span, time};
-use crate::html::token::Token;
+use crate::html::text::{bytes, counted, span, time, urlencoded};
 
 /// Returns the trash, or why the cluster has none.
 async fn load(app: &App) -> Result<Result<Trash, String>, Failure> {
@@ -80,20 +79,13 @@ pub(crate) async fn list(app: App, Query(query): Query<ListQuery>) -> Result<Res
 #[template(path = "deleted_topic.html")]
 struct TopicPage {
     frame: Frame,
-    token: Token,
     row: Row,
-    undelete: [Command; 1],
-    erase: [Command; 1],
 }
 
-/// A deleted topic, and what a form says about it.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct TopicForm {
+pub(crate) struct TopicQuery {
     id: String,
-    /// The new name for an undelete, or the old one as the confirmation of an erasure.
-    name: String,
-    accept_loss: String,
 }
 
 async fn find(app: &App, id: &str) -> Result<Row, Failure> {
@@ -105,35 +97,115 @@ async fn find(app: &App, id: &str) -> Result<Row, Failure> {
 }
 
 /// `GET /deleted-topic`
-pub(crate) async fn show(app: App, Query(query): Query<TopicForm>) -> Result<Response, Failure> {
+pub(crate) async fn show(app: App, Query(query): Query<TopicQuery>) -> Result<Response, Failure> {
     let row = find(&app, &query.id).await?;
-    let named = |command: Command| command.argument(&row.topic.name).option("--id", row.topic.id);
-    let is_incomplete = row.topic.incomplete_partitions > 0;
-    let undelete = [named(Command::new("klamm topic undelete")).flag_if(is_incomplete, "--accept-loss")];
-    let erase = [named(Command::costly("klamm topic delete", "erases the records")).flag("--permanently")];
-    Ok(page::show(&TopicPage { frame: app.frame(Section::Topics), token: app.token(), row, undelete, erase }))
+    Ok(page::show(&TopicPage { frame: app.frame(Section::Topics), row }))
 }
 
-/// `POST /deleted-topic/undelete`
-pub(crate) async fn undelete(app: App, Form(form): Form<TopicForm>) -> Result<Response, Failure> {
-    let topic = find(&app, &form.id).await?.topic;
-    let name = form.name.trim();
-    TrashAdmin::new(app.admin().clone()).undelete(&topic, name, !form.accept_loss.is_empty()).await?;
-    // The topic is back even if this times out, and its page shows the partitions without a leader.
-    _ = app.admin().wait_for_leaders(name).await;
-    wait_for_partition_count(&app, name, Some(topic.partitions)).await;
-    Ok(Redirect::to(&format!("/topics/{name}/partitions")).into_response())
+fn form_for(verb: &str, topic: &DeletedTopic) -> ChangeForm {
+    let back = format!("/deleted-topic?id={}", urlencoded(&topic.id.to_string()));
+    ChangeForm::new(Section::Topics, format!("{verb} {}", topic.name), back)
 }
 
-/// `POST /deleted-topic/erase`
-pub(crate) async fn erase(app: App, Form(form): Form<TopicForm>) -> Result<Response, Failure> {
-    let topic = find(&app, &form.id).await?.topic;
-    if form.name.trim() != topic.name {
-        return Err(Failure::form(
-            "Name",
-            format!("to erase this topic, write {}; nothing was erased", topic.name),
-        ));
+/// `/deleted-topic/undelete?id=`
+pub(crate) struct Undelete(Fields);
+
+impl Undelete {
+    fn name<'a>(&'a self, topic: &'a DeletedTopic) -> &'a str {
+        if self.0.has("name") { self.0.trimmed("name") } else { &topic.name }
     }
-    TrashAdmin::new(app.admin().clone()).erase(&topic.name, topic.id).await?;
-    Ok(Redirect::to("/deleted-topics").into_response())
+}
+
+impl Change for Undelete {
+    type Plan = DeletedTopic;
+    type Form = ChangeForm;
+
+    const FIELDS: &'static [&'static str] = &["id", "name", "accept_loss"];
+
+    fn new(fields: Fields) -> Self {
+        Self(fields)
+    }
+
+    async fn form(&self, app: &App) -> Result<ChangeForm, Failure> {
+        let topic = find(app, self.0.get("id")).await?.topic;
+        let name = Field::text("name", "Bring it back as").value(&topic.name).required();
+        let name = name.hint("Choose another name if a new topic has this one");
+        let form = form_for("Undelete", &topic).field(name).complete_if(true);
+        let loss = [("on", "Bring back what is left, and lose the rest")];
+        let loss = Field::checks("accept_loss", "Lost records").options(loss);
+        Ok(if topic.incomplete_partitions > 0 || self.0.has("accept_loss") { form.field(loss) } else { form })
+    }
+
+    async fn preview(&self, app: &App) -> Result<(Preview, DeletedTopic), Failure> {
+        let topic = find(app, self.0.get("id")).await?.topic;
+        let name = self.name(&topic);
+        TopicName::new(name).map_err(|error| Failure::form("Name", error.to_string()))?;
+        let accepts_loss = self.0.has("accept_loss");
+        let loss = (topic.incomplete_partitions > 0).then(|| {
+            let partitions = counted(topic.incomplete_partitions, "partition");
+            format!("No replica is known to have all acknowledged records of {partitions}.")
+        });
+        let command = Command::new("klamm topic undelete").argument(&topic.name).option("--id", topic.id);
+        let command = command.options("--as", (name != topic.name).then_some(name));
+        let preview = Preview {
+            effects: vec![format!(
+                "The topic comes back as {name}, with its records and settings, but without the offsets of its groups."
+            )],
+            commands: vec![command.flag_if(accepts_loss, "--accept-loss")],
+            button: "Undelete",
+            is_destructive: loss.is_some(),
+            blocked: (loss.is_some() && !accepts_loss)
+                .then(|| "Accept the loss in the form first.".to_owned()),
+            warnings: Vec::from_iter(loss),
+            basis: topic.incomplete_partitions.to_string(),
+            ..Preview::default()
+        };
+        Ok((preview, topic))
+    }
+
+    async fn apply(&self, app: &App, topic: DeletedTopic) -> Result<String, Failure> {
+        let name = self.name(&topic);
+        TrashAdmin::new(app.admin().clone()).undelete(&topic, name, self.0.has("accept_loss")).await?;
+        // The topic is back even if this times out, and its page shows the partitions without a leader.
+        _ = app.admin().wait_for_leaders(name).await;
+        wait_for_partition_count(app, name, Some(topic.partitions)).await;
+        Ok(format!("/topics/{name}/partitions"))
+    }
+}
+
+/// `/deleted-topic/erase?id=`
+pub(crate) struct Erase(Fields);
+
+impl Change for Erase {
+    type Plan = DeletedTopic;
+    type Form = ChangeForm;
+
+    const FIELDS: &'static [&'static str] = &["id"];
+
+    fn new(fields: Fields) -> Self {
+        Self(fields)
+    }
+
+    async fn form(&self, app: &App) -> Result<ChangeForm, Failure> {
+        Ok(form_for("Erase", &find(app, self.0.get("id")).await?.topic))
+    }
+
+    async fn preview(&self, app: &App) -> Result<(Preview, DeletedTopic), Failure> {
+        let topic = find(app, self.0.get("id")).await?.topic;
+        let command = Command::costly("klamm topic delete", "erases the records");
+        let preview = Preview {
+            effects: vec![format!("This erases the records of {} now. They cannot come back.", topic.name)],
+            commands: vec![command.argument(&topic.name).option("--id", topic.id).flag("--permanently")],
+            button: "Erase the topic",
+            is_destructive: true,
+            typed_name: Some(topic.name.clone()),
+            ..Preview::default()
+        };
+        Ok((preview, topic))
+    }
+
+    async fn apply(&self, app: &App, topic: DeletedTopic) -> Result<String, Failure> {
+        TrashAdmin::new(app.admin().clone()).erase(&topic.name, topic.id).await?;
+        Ok("/deleted-topics".to_owned())
+    }
 }

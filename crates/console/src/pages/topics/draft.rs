@@ -7,9 +7,9 @@ use bytes::Bytes;
 use klamm_client::{ConsumedRecord, OwnedRecord};
 use klamm_registry::client::{Decoders, Encoder};
 use klamm_schema::{Framed, Header, NotJson, RecordPart, RecordPlace, SchemaId, Splitter};
-use serde::Deserialize;
 
 use crate::app::App;
+use crate::change::Fields;
 use crate::failure::Failure;
 use crate::html::text::now;
 use crate::pages::subjects::registry;
@@ -24,9 +24,9 @@ const RECORDS_MAX: usize = 1_000;
 
 const PARTS: [RecordPart; 2] = [RecordPart::Key, RecordPart::Value];
 
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Draft {
+    /// Empty to choose it by the key.
     pub(crate) partition: String,
     /// This and the next two are `None` for a part that is copied from the source.
     pub(crate) key: Option<String>,
@@ -45,8 +45,6 @@ pub(crate) struct Draft {
     pub(crate) value_schema: String,
     /// The Protobuf message of the value. If empty, it is that of the source, or the first of the subject.
     pub(crate) message: String,
-    /// `example` shows the form again in place of sending it.
-    pub(crate) operation: String,
 }
 
 /// The schema that encodes the key or the value of a draft.
@@ -76,12 +74,32 @@ impl Draft {
         Self { key: empty(), value: empty(), headers: empty(), ..Self::default() }
     }
 
+    pub(crate) fn of_fields(fields: &Fields) -> Self {
+        let part = |name| fields.sent(name).map(str::to_owned);
+        let text = |name| part(name).unwrap_or_default();
+        Self {
+            partition: text("partition"),
+            key: part("key"),
+            value: part("value"),
+            headers: part("headers"),
+            tombstone: text("tombstone"),
+            source: text("source"),
+            key_subject: text("key_subject"),
+            value_subject: text("value_subject"),
+            key_schema: text("key_schema"),
+            value_schema: text("value_schema"),
+            message: text("message"),
+        }
+    }
+
     pub(crate) fn of(record: &ConsumedRecord, decodings: &Decodings) -> Self {
         let schema = |decoding: &Option<Decoding>| {
             let decoded = decoding.as_ref().filter(|decoding| decoding.json.is_ok());
             decoded.map(|decoding| decoding.schema.to_string()).unwrap_or_default()
         };
         let mut draft = Self {
+            // Its producer may hash keys in another way, and both compaction and order hold within a partition.
+            partition: record.partition.partition.to_string(),
             key: editable(record, RecordPart::Key, decodings.key.as_ref()),
             value: editable(record, RecordPart::Value, decodings.value.as_ref()),
             headers: editable_headers(&record.headers),
@@ -185,6 +203,12 @@ impl Draft {
             ));
         }
         let schema = if has_value { self.schema(app, RecordPart::Value, source).await? } else { None };
+        if has_value && schema.is_none() && !self.message.trim().is_empty() {
+            return Err(Failure::form(
+                "Protobuf message",
+                "name the subject that has it, or empty this field",
+            ));
+        }
         let values = match source {
             _ if !has_value => vec![(RecordPlace::Line(1), None)],
             Some(source) if is_copied(&self.value, &shown.value, &schema) => {

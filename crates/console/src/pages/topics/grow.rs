@@ -13,6 +13,9 @@ pub(crate) struct AddPartitions(Fields);
 impl Change for AddPartitions {
     /// The new number of partitions.
     type Plan = i32;
+    type Form = ChangeForm;
+
+    const FIELDS: &'static [&'static str] = &["partitions"];
 
     fn new(fields: Fields) -> Self {
         Self(fields)

@@ -1,15 +1,13 @@
-//! The list of topics, and new ones.
+//! The list of topics.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use askama::Template;
-use axum::Form;
 use axum::extract::Query;
 use axum::http::HeaderMap;
-use axum::response::{IntoResponse as _, Redirect, Response};
-use klamm_client::{ConfigEntry, NewTopic, TopicView};
-use klamm_types::TopicName;
+use axum::response::Response;
+use klamm_client::{ConfigEntry, TopicView};
 use serde::Deserialize;
 
 use crate::app::App;
@@ -18,7 +16,6 @@ use crate::failure::Failure;
 use crate::html::chart::Sparkline;
 use crate::html::page::{self, Frame, Pagination, Section};
 use crate::html::text::{bytes, count, span};
-use crate::html::token::Token;
 use crate::pages::charts::sparkline;
 use crate::state::bounds::{Bounds, partitions_of};
 use crate::state::cached::{Aged, DataAge};
@@ -219,89 +216,4 @@ async fn records(app: &App, topics: &[&TopicView]) -> BTreeMap<String, u64> {
         records.remove(at.topic.as_str());
     }
     records
-}
-
-/// A new topic as the form has it.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct CreateForm {
-    name: String,
-    partitions: String,
-    replicas: String,
-    /// Settings, `name=value` a line.
-    settings: String,
-}
-
-#[derive(Template)]
-#[template(path = "create_topic.html")]
-struct CreatePage {
-    frame: Frame,
-    token: Token,
-    form: CreateForm,
-    brokers: usize,
-    replicas: usize,
-    problem: Option<String>,
-}
-
-/// `GET /new-topic`
-pub(crate) async fn ask_create(app: App, Query(form): Query<CreateForm>) -> Result<Response, Failure> {
-    create_page(&app, form, None).await
-}
-
-async fn create_page(app: &App, form: CreateForm, problem: Option<String>) -> Result<Response, Failure> {
-    let described = app.admin().describe_cluster().await?;
-    let brokers = described.brokers.iter().filter(|broker| !broker.is_fenced).count();
-    let replicas = brokers.clamp(1, 3);
-    Ok(page::show(&CreatePage {
-        frame: app.frame(Section::Topics),
-        token: app.token(),
-        form,
-        brokers,
-        replicas,
-        problem,
-    }))
-}
-
-impl CreateForm {
-    fn topic(&self) -> Result<NewTopic, Failure> {
-        fn number<T: std::str::FromStr>(field: &'static str, text: &str) -> Result<Option<T>, Failure> {
-            let text = text.trim();
-            let read =
-                |text: &str| text.parse().map_err(|_| Failure::form(field, "write a number, or nothing"));
-            (!text.is_empty()).then(|| read(text)).transpose()
-        }
-        let name = self.name.trim();
-        TopicName::new(name).map_err(|error| Failure::form("Name", error.to_string()))?;
-        let lines = self.settings.lines().map(str::trim).filter(|line| !line.is_empty());
-        let pair = |line: &str| {
-            let (name, value) = line.split_once('=')?;
-            Some((name.trim().to_owned(), value.trim().to_owned()))
-        };
-        let configs: Option<Vec<_>> = lines.map(pair).collect();
-        Ok(NewTopic {
-            name: name.to_owned(),
-            partitions: number("Partitions", &self.partitions)?,
-            replication_factor: number("Replicas", &self.replicas)?,
-            assignment: Vec::new(),
-            configs: configs.ok_or_else(|| Failure::form("Settings", "write name=value, one a line"))?,
-        })
-    }
-}
-
-/// `POST /new-topic`
-pub(crate) async fn create(app: App, Form(form): Form<CreateForm>) -> Result<Response, Failure> {
-    let topic = match form.topic() {
-        Ok(topic) => topic,
-        Err(problem) => return create_page(&app, form, Some(problem.to_string())).await,
-    };
-    let name = topic.name.clone();
-    for (_, result) in app.admin().create_topics(&[topic], false).await? {
-        if let Err(error) = result {
-            return create_page(&app, form, Some(error.text().to_owned())).await;
-        }
-    }
-    // The broker that serves the next page may get the new metadata a moment later.
-    let created = app.admin().wait_for_leaders(&name).await;
-    app.snapshot().on_topic_changed(&name, created.ok());
-    Ok(Redirect::to(&format!("/topics/{name}")).into_response())
 }

@@ -2,36 +2,25 @@
 //! example beside the form, and the form may hold several values.
 
 use askama::Template;
-use axum::Form;
-use axum::extract::{Path, Query};
-use axum::http::StatusCode;
-use axum::response::{IntoResponse as _, Redirect, Response};
+use axum::response::Response;
 use klamm_client::{OwnedRecord, TopicView, partition_of_key};
 use klamm_registry::client::subject_of;
 use klamm_schema::{RecordPart, RecordPlace};
 use klamm_types::{PartitionId, TopicName, TopicPartition};
-use serde::Deserialize;
 
 use crate::app::App;
-use crate::change::Command;
+use crate::change::{Change, Command, Fields, Layout, Preview, Steps};
 use crate::failure::Failure;
 use crate::html::page::{self, Frame, Section};
-use crate::html::token::Token;
 use crate::pages::subjects::registry;
 use crate::pages::topics::draft::{Draft, PartSchema};
 use crate::pages::topics::record;
 use crate::pages::topics::topic::Head;
 use crate::records::decode::one_line;
 use crate::schemas::Decodings;
-use crate::state::topic::Topic;
 
-/// The record to begin with.
-#[derive(Clone, Copy, Debug, Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct Source {
-    p: Option<i32>,
-    o: Option<i64>,
-}
+/// `/topics/{name}/produce`; with `?p=&o=`, the form begins with that record.
+pub(crate) struct Produce(Fields);
 
 /// A generated key or value.
 struct Example {
@@ -48,53 +37,119 @@ struct Example {
 
 #[derive(Template)]
 #[template(path = "produce.html")]
-struct ProducePage {
+pub(crate) struct ProducePage {
     frame: Frame,
     head: Head,
-    token: Token,
+    steps: Steps,
     form: Draft,
     examples: Vec<Example>,
     commands: Vec<Command>,
+    /// Why there are no examples.
     problem: Option<String>,
 }
 
-/// `GET /topics/{name}/produce`
-pub(crate) async fn ask(
-    app: App,
-    Path(name): Path<String>,
-    Query(source): Query<Source>,
-) -> Result<Response, Failure> {
-    let topic = app.changeable(&name).await?;
-    let form = match (source.p, source.o) {
-        (Some(partition), Some(offset)) => {
-            let record = record::read(&app, &name, partition, offset).await?;
-            Draft::of(&record, &app.schemas().of(&record).await)
-        }
-        _ => Draft {
-            key_subject: existing_subject(&app, &name, RecordPart::Key).await,
-            value_subject: existing_subject(&app, &name, RecordPart::Value).await,
-            ..Draft::blank()
-        },
-    };
-    Ok(show(&app, &topic, form, None).await)
+impl Layout for ProducePage {
+    fn render(self, _: &App, _: &Fields, steps: Steps) -> Response {
+        let problem = self.problem.filter(|_| steps.problem().is_none());
+        page::respond(steps.status(), &Self { steps, problem, ..self })
+    }
 }
 
-/// Shows the form. If a schema cannot be loaded, the page says so and keeps what was typed.
-async fn show(app: &App, topic: &Topic, mut form: Draft, mut failure: Option<Failure>) -> Response {
-    let status = failure.as_ref().map_or(StatusCode::OK, Failure::status);
-    let examples = examples(app, &topic.name, &mut form).await.unwrap_or_else(|error| {
-        failure.get_or_insert(error);
-        Vec::new()
-    });
-    let problem = failure.map(|failure| match failure {
-        Failure::Produce(_) => format!("{failure}. {}", failure.advice()),
-        _ => failure.to_string(),
-    });
-    let frame = app.frame(Section::Topics);
-    let head = Head::new(topic, "produce");
-    // The command line cannot copy parts of an existing record.
-    let commands = Vec::from_iter(form.source.is_empty().then(|| command(&topic.name, &form)));
-    page::respond(status, &ProducePage { frame, head, token: app.token(), form, examples, commands, problem })
+impl Produce {
+    fn topic(&self) -> &str {
+        self.0.path("name")
+    }
+
+    async fn draft(&self, app: &App) -> Result<Draft, Failure> {
+        if self.0.is_sent() {
+            return Ok(Draft::of_fields(&self.0));
+        }
+        if !self.0.has("p") && !self.0.has("o") {
+            return Ok(Draft {
+                key_subject: existing_subject(app, self.topic(), RecordPart::Key).await,
+                value_subject: existing_subject(app, self.topic(), RecordPart::Value).await,
+                ..Draft::blank()
+            });
+        }
+        let (Ok(partition), Ok(offset)) = (self.0.get("p").parse(), self.0.get("o").parse()) else {
+            return Err(Failure::form("Record", "the address needs a partition as p and an offset as o"));
+        };
+        let record = record::read(app, self.topic(), partition, offset).await?;
+        Ok(Draft::of(&record, &app.schemas().of(&record).await))
+    }
+}
+
+impl Change for Produce {
+    type Plan = (TopicPartition, Vec<(RecordPlace, OwnedRecord)>);
+    type Form = ProducePage;
+
+    const FIELDS: &'static [&'static str] = &[
+        "p",
+        "o",
+        "partition",
+        "key",
+        "value",
+        "headers",
+        "tombstone",
+        "source",
+        "key_subject",
+        "value_subject",
+        "key_schema",
+        "value_schema",
+        "message",
+    ];
+
+    fn new(fields: Fields) -> Self {
+        Self(fields)
+    }
+
+    /// A new topic of the same name has other records at the offset from which parts are copied.
+    async fn origin(&self, app: &App) -> Result<String, Failure> {
+        Ok(Preview::basis_of(&app.changeable(self.topic()).await?.topic_id))
+    }
+
+    /// If a schema cannot be loaded, the page says so and keeps what was typed.
+    async fn form(&self, app: &App) -> Result<ProducePage, Failure> {
+        let topic = app.changeable(self.topic()).await?;
+        let mut form = self.draft(app).await?;
+        let examples = examples(app, &topic.name, &mut form).await;
+        Ok(ProducePage {
+            frame: app.frame(Section::Topics),
+            head: Head::new(&topic, "produce"),
+            steps: Steps::default(),
+            // The command line cannot copy parts of an existing record.
+            commands: Vec::from_iter(form.source.is_empty().then(|| command(&topic.name, &form))),
+            form,
+            problem: examples.as_ref().err().map(ToString::to_string),
+            examples: examples.unwrap_or_default(),
+        })
+    }
+
+    async fn preview(&self, app: &App) -> Result<(Preview, Self::Plan), Failure> {
+        let name = self.topic();
+        let topic = app.changeable(name).await?;
+        let form = Draft::of_fields(&self.0);
+        let records = form.records(app, name).await?;
+        let topic_name = TopicName::new(name).map_err(|_| Failure::no_topic(name))?;
+        // The records have the same key, and one partition keeps their order.
+        let at = TopicPartition::new(topic_name, partition(&form.partition, &topic, &records[0].1)?);
+        Ok((Preview::default(), (at, records)))
+    }
+
+    async fn apply(&self, app: &App, (at, mut records): Self::Plan) -> Result<String, Failure> {
+        let name = self.topic();
+        let count = records.len();
+        if count > 1 {
+            deliver_all(app, &at, records).await?;
+            return Ok(format!("/topics/{name}?partition={}&sent={count}", at.partition));
+        }
+        let (_, record) = records.remove(0);
+        let delivered = app.producer().send(&at, record).await?.wait().await?;
+        Ok(match delivered.offset {
+            Some(offset) => format!("/topics/{name}/record?p={}&o={offset}&sent=true", at.partition),
+            None => format!("/topics/{name}"),
+        })
+    }
 }
 
 /// The command that sends a record with the same schemas.
@@ -105,6 +160,7 @@ fn command(topic: &str, form: &Draft) -> Command {
         .options("--key-schema", given(&form.key_subject))
         .options("--schema", given(&form.value_subject))
         .options("--message", given(&form.value_subject).and(given(&form.message)))
+        .options("--partition", given(&form.partition))
         .option("--key", "KEY")
         .option("--value", "VALUE")
 }
@@ -167,42 +223,6 @@ fn partition(chosen: &str, topic: &TopicView, record: &OwnedRecord) -> Result<Pa
     };
     let found = topic.partitions.get(index).map(|one| one.partition);
     found.ok_or_else(|| Failure::NotFound { what: format!("partition {index}") })
-}
-
-/// `POST /topics/{name}/produce`
-pub(crate) async fn send(
-    app: App,
-    Path(name): Path<String>,
-    Form(form): Form<Draft>,
-) -> Result<Response, Failure> {
-    let topic = app.changeable(&name).await?;
-    if form.operation == "example" {
-        return Ok(show(&app, &topic, form, None).await);
-    }
-    Ok(match deliver(&app, &topic, &form).await {
-        Ok(page) => Redirect::to(&page).into_response(),
-        Err(failure) => show(&app, &topic, form, Some(failure)).await,
-    })
-}
-
-/// Writes the records, and returns the address of the page that shows them.
-async fn deliver(app: &App, topic: &TopicView, form: &Draft) -> Result<String, Failure> {
-    let name = &topic.name;
-    let mut records = form.records(app, name).await?;
-    let topic_name = TopicName::new(name).map_err(|_| Failure::no_topic(name))?;
-    // The records have the same key, and one partition keeps their order.
-    let at = TopicPartition::new(topic_name, partition(&form.partition, topic, &records[0].1)?);
-    let count = records.len();
-    if count > 1 {
-        deliver_all(app, &at, records).await?;
-        return Ok(format!("/topics/{name}?partition={}&sent={count}", at.partition));
-    }
-    let (_, record) = records.remove(0);
-    let delivered = app.producer().send(&at, record).await?.wait().await?;
-    Ok(match delivered.offset {
-        Some(offset) => format!("/topics/{name}/record?p={}&o={offset}&sent=true", at.partition),
-        None => format!("/topics/{name}"),
-    })
 }
 
 /// Writes several records. An error says how many have arrived, since sending the form again would repeat them.

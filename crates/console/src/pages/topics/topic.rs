@@ -1,30 +1,26 @@
-//! One topic: its partitions, the groups that read it, and its deletion.
+//! One topic: its partitions, and the groups that read it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
 use askama::Template;
-use axum::Form;
 use axum::extract::{Path, Query};
-use axum::response::{IntoResponse as _, Redirect, Response};
+use axum::response::Response;
 use klamm_client::status::PartitionState;
-use klamm_client::{ApiError, Operation, PartitionTiers, TierAdmin};
+use klamm_client::{Operation, PartitionTiers, TierAdmin};
 use klamm_registry::client::SCHEMA_TOPIC_WARNING;
-use klamm_types::{Offset, PartitionId, TopicId, TopicName, TopicPartition};
+use klamm_types::{Offset, PartitionId, TopicName, TopicPartition};
 use serde::Deserialize;
 use tokio::time::{Instant, sleep};
 
 use crate::app::App;
-use crate::change::Command;
 use crate::failure::Failure;
 use crate::html::page::{self, Frame, Pagination, Section};
 use crate::html::text::{bytes, count};
 use crate::html::token::Token;
-use crate::state::bounds::{Bounds, RecordCount, partitions_of};
-use crate::state::cached::{Aged, DataAge};
+use crate::state::bounds::Bounds;
+use crate::state::cached::DataAge;
 use crate::state::health::{StateText as _, broker_list};
-use crate::state::loader::SLICE_PARTITIONS;
 use crate::state::readers::Readers;
 use crate::state::topic::Topic;
 
@@ -199,78 +195,4 @@ pub(crate) async fn groups(
         readers: readers.map(|readers| readers.value.of_topic(&name, query.page)),
         data_age,
     }))
-}
-
-#[derive(Template)]
-#[template(path = "delete_topic.html")]
-struct DeletePage {
-    frame: Frame,
-    head: Head,
-    token: Token,
-    id: String,
-    commands: Vec<Command>,
-    count: Option<Arc<RecordCount>>,
-    /// How long the topic can come back, if it can.
-    grace: Option<String>,
-    readers: Option<Readers>,
-    data_age: DataAge,
-}
-
-/// `GET /topics/{name}/delete`
-pub(crate) async fn ask_delete(app: App, Path(name): Path<String>) -> Result<Response, Failure> {
-    let topic = app.changeable(&name).await?;
-    let count = async {
-        if topic.partitions.len() > SLICE_PARTITIONS {
-            return app.snapshot().record_count(&topic).await;
-        }
-        Ok(Some(Aged::current(Bounds::of(app.cluster(), &partitions_of(&topic)).await.record_count())))
-    };
-    let (count, readers, grace) = tokio::join!(count, app.snapshot().readers(), super::deleted::grace(&app));
-    let mut data_age = DataAge::default();
-    let count = data_age.note("the number of records", Ok(count?)).map(|count| count.value);
-    let readers = data_age.note("the groups that read it", Ok(readers?));
-    Ok(page::show(&DeletePage {
-        frame: app.frame(Section::Topics),
-        head: Head::new(&topic, "delete"),
-        token: app.token(),
-        id: TopicId::from(topic.topic_id).to_string(),
-        commands: vec![Command::costly("klamm topic delete", "deletes the records").argument(&name)],
-        count,
-        grace,
-        readers: readers.map(|readers| readers.value.of_topic(&name, 1)),
-        data_age,
-    }))
-}
-
-/// The name, typed once more.
-#[derive(Debug, Deserialize)]
-pub(crate) struct DeleteForm {
-    confirm: String,
-    /// The id of the topic that the page has shown.
-    id: Option<String>,
-}
-
-/// `POST /topics/{name}/delete`
-pub(crate) async fn delete(
-    app: App,
-    Path(name): Path<String>,
-    Form(form): Form<DeleteForm>,
-) -> Result<Response, Failure> {
-    let topic = app.changeable(&name).await?;
-    if form.id.is_some_and(|id| id != TopicId::from(topic.topic_id).to_string()) {
-        let problem =
-            format!("{name} was deleted and created again since the page was loaded; nothing was deleted");
-        return Err(Failure::form("Topic", problem));
-    }
-    if form.confirm.trim() != name {
-        return Err(Failure::form(
-            "Name",
-            format!("to delete this topic, write {name}; nothing was deleted"),
-        ));
-    }
-    for (_, result) in app.admin().delete_topics(std::slice::from_ref(&name)).await? {
-        result.map_err(|error: ApiError| Failure::from(error))?;
-    }
-    wait_for_partition_count(&app, &name, None).await;
-    Ok(Redirect::to("/topics").into_response())
 }

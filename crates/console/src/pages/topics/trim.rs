@@ -39,6 +39,9 @@ fn check_trimmable(topic: &Topic) -> Result<(), Failure> {
 impl Change for TrimTopic {
     /// The first offset that stays, by partition.
     type Plan = BTreeMap<TopicPartition, Offset>;
+    type Form = ChangeForm;
+
+    const FIELDS: &'static [&'static str] = &["to", "at", "partitions"];
 
     fn new(fields: Fields) -> Self {
         Self(fields)

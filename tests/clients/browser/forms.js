@@ -1,0 +1,237 @@
+// Finds every form of the console by following links, and treats each as a hasty user does: edits a field after the
+// preview, makes the change in a second tab, submits twice, and goes back.
+//
+// forms.js CONSOLE CHROMIUM
+//
+// A new form is found by itself, and fails this test if no link leads to it. If its defaults change nothing, add a
+// value to SAMPLES. For each line on standard output, the test answers with the number of effects so far.
+"use strict";
+
+const assert = require("node:assert/strict");
+const readline = require("node:readline");
+const puppeteer = require("puppeteer-core");
+const { changeRoutes } = require("./routes.js");
+
+/** @typedef {import("puppeteer-core").Page} Page */
+/** @typedef {{ action: string, fields: [string, string][] }} Request A form as the browser would send it. */
+
+const [, , CONSOLE, CHROMIUM] = process.argv;
+const TIMEOUT = 120_000;
+const FORM = 'main form[method="post"]';
+const CONFIRM = '[name="step"]';
+
+/** What to type, by the label of a field. */
+const SAMPLES = {
+  Name: "fresh",
+  User: "anna",
+  Resources: "topic/accounts",
+  "Limit on each broker": "1048576",
+  Setting: "compression.type",
+  Value: "gzip",
+  Schema: '"long"',
+  Level: "FULL",
+  file: "other.txt",
+};
+/** These forms come last, since they remove what the others need or have made. */
+const REMOVES = /\/(delete|remove|erase|empty)$/;
+/** With the topic go the offsets of its groups. */
+const LAST = "/topics/{name}/delete";
+/** Streams and files are no pages. A restart leaves no state that could make a second one void. */
+const UNFOLLOWED = /\/(live|export|download)\?|do=restart/;
+
+const lines = readline.createInterface({ input: process.stdin })[Symbol.asyncIterator]();
+
+async function effects() {
+  console.log("effects");
+  return Number((await lines.next()).value);
+}
+
+/**
+ * Follows the first link of each shape. Runs in the browser.
+ * @param {string} selector
+ * @param {string} unfollowed
+ * @returns {Promise<{ address: string, action: string }[]>} The pages with a form, and the path to which it goes.
+ */
+async function crawl(selector, unfollowed) {
+  const queue = [new URL("/topics", location.href)];
+  const seen = new Map();
+  const found = [];
+  for (const url of queue) {
+    let page;
+    do page = new DOMParser().parseFromString(await (await fetch(url)).text(), "text/html");
+    while (page.querySelector("[data-loading]"));
+    const form = page.querySelector(selector);
+    if (form) found.push({ address: url.href, action: new URL(form.getAttribute("action"), url).pathname });
+    for (const link of page.querySelectorAll("a[href]")) {
+      const next = new URL(link.getAttribute("href").split("#")[0], url);
+      const shape = `${next.pathname.replace(/^\/topics\/[^/]+/, "/topics/*")}?${[...next.searchParams.keys()]}`;
+      const known = seen.get(shape) ?? new Set();
+      // Groups of different kinds have different links.
+      const most = next.pathname === "/group" ? 2 : 1;
+      if (known.size === most || known.has(next.href) || new RegExp(unfollowed).test(next.href)) continue;
+      seen.set(shape, known.add(next.href));
+      queue.push(next);
+    }
+  }
+  return found;
+}
+
+/**
+ * Fills in the form, or else only its confirmation.
+ * @param {Page} page
+ */
+const fill = (page) =>
+  page.$eval(
+    FORM,
+    (form, samples) => {
+      const within = form.querySelector("#preview") ?? form;
+      for (const field of within.querySelectorAll("input:not([type=hidden], [type=checkbox]), select, textarea")) {
+        const label = field.closest("label");
+        const sample = field.name === "confirm" ? label.querySelector("strong").textContent : samples[label.firstChild.textContent.trim()];
+        if (sample) field.value = sample;
+        else if (field.required && !field.value) field.value = "1";
+      }
+      // A list from which nothing is chosen yet.
+      const box = within.querySelector('[name="operation"][type=checkbox], [name="record"]');
+      if (box) box.checked = true;
+    },
+    SAMPLES,
+  );
+
+/**
+ * @param {Page} page
+ * @param {string} button
+ * @returns {Promise<Request>}
+ */
+const request = (page, button) =>
+  page.$eval(`${FORM} ${button}`, (button) => ({
+    action: button.form.getAttribute("action"),
+    fields: [...new FormData(button.form, button)],
+  }));
+
+/**
+ * Sends a form without leaving the page.
+ * @param {Page} page
+ * @param {Request} sent
+ * @returns {Promise<string | number>} The address of the result, or the status of a refusal.
+ */
+const send = (page, sent) =>
+  page.evaluate(async ({ action, fields }) => {
+    const response = await fetch(action, { method: "POST", body: new URLSearchParams(fields) });
+    return response.redirected ? response.url : response.status;
+  }, sent);
+
+/**
+ * @param {Page} page
+ * @param {string} selector
+ */
+const press = (page, selector) => Promise.all([page.waitForNavigation(), page.$eval(`${FORM} ${selector}`, (button) => button.click())]);
+
+/**
+ * Goes up to the last step of a change.
+ * @param {Page} page
+ * @param {string} address
+ * @returns {Promise<{ button: string, early?: Request }>} The last button, and the request for the preview.
+ */
+async function prepare(page, address) {
+  await page.bringToFront();
+  await page.goto(address);
+  await fill(page);
+  if (await page.$("#change:not(.change)")) return { button: "button.main" };
+  let early;
+  if (!(await page.$(CONFIRM))) {
+    early = await request(page, "button");
+    await press(page, "button");
+    assert(await page.$(CONFIRM), await page.$eval("main", (main) => main.innerText));
+    await fill(page);
+  }
+  return { button: CONFIRM, early };
+}
+
+/**
+ * No edit of a field leaves the confirmation valid, whether the page's script runs or not.
+ * @param {Page} page
+ * @param {Request} confirmation
+ */
+async function editAfterPreview(page, confirmation) {
+  const edits = await page.$$eval("#values > :not(details) :is(input, select, textarea)", (fields) =>
+    fields.map((field) => {
+      if (field.type === "checkbox") return [field.name, field.checked ? "" : field.value];
+      return [field.name, field.options ? [...field.options].find((option) => !option.selected).value : `${field.value}1`];
+    }),
+  );
+  for (const [name, value] of new Map(edits)) {
+    const fields = confirmation.fields.filter(([other]) => other !== name).concat([[name, value]]);
+    const result = await send(page, { ...confirmation, fields });
+    assert(result >= 400, `after an edit of ${name}: ${result}`);
+  }
+  if (edits.length === 0) return;
+  await page.$eval("#values :is(input, select, textarea)", (field) => field.dispatchEvent(new Event("input", { bubbles: true })));
+  assert(!(await page.$(CONFIRM)), "an edit leaves the button that confirms");
+}
+
+/**
+ * @param {Page[]} tabs
+ * @param {string} address
+ */
+async function misuse([first, second], address) {
+  const before = await effects();
+  const { button, early } = await prepare(first, address);
+  const confirmation = await request(first, button);
+  const unknown = await send(first, { ...confirmation, fields: [...confirmation.fields, ["unheard-of", "1"]] });
+  assert.equal(unknown, 400, "an unknown field");
+  if (button === CONFIRM) await editAfterPreview(first, confirmation);
+  assert.equal(await effects(), before, "a void confirmation had an effect");
+
+  await prepare(second, address);
+  const repeated = await request(second, button);
+  const [result] = await Promise.all([send(first, repeated), press(second, button)]);
+  assert.equal(result, second.url(), `submitted twice: ${await second.$eval("main", (main) => main.innerText)}`);
+
+  // The browser stores no page, so it cannot show a preview that was the response to a form.
+  await second.goBack().catch((error) => assert.match(error.message, /ERR_CACHE_MISS/));
+  assert.equal(await send(first, repeated), result, "submitted again after going back");
+
+  if (button === CONFIRM) {
+    const late = await send(first, confirmation);
+    assert(late >= 400, `confirmed after the change in the second tab: ${late}`);
+    // The form was filled in from a state that is gone, so it must not get a new preview either.
+    if (early?.fields.some(([name, value]) => name === "origin" && value)) assert.equal(await send(first, early), 409);
+  }
+  assert((await effects()) <= before + 1, "the change was made twice");
+}
+
+async function main() {
+  const args = ["--no-sandbox", "--disable-gpu", "--disable-background-networking", "--js-flags=--max-lazy --no-opt --no-maglev"];
+  args.push("--disable-features=BackForwardCache,SpareRendererForSitePerProcess,RenderDocument");
+  const browser = await puppeteer.launch({ executablePath: CHROMIUM, args, timeout: TIMEOUT });
+  try {
+    const tabs = [await browser.newPage(), await browser.newPage()];
+    tabs.forEach((tab) => tab.setDefaultTimeout(TIMEOUT));
+    await tabs[0].goto(CONSOLE);
+    const routes = changeRoutes().sort((one, other) => Number(one.route === LAST) - Number(other.route === LAST) || one.route.localeCompare(other.route));
+    assert(routes.length > 20, "the routes are declared in another way than this script expects");
+    for (const removes of [false, true]) {
+      const found = await tabs[0].evaluate(crawl, FORM, UNFOLLOWED.source);
+      for (const { route, pattern } of routes.filter(({ route }) => REMOVES.test(route) === removes)) {
+        // The address with the most parameters has the form that begins with an existing thing.
+        const size = (/** @type {string} */ address) => [...new URL(address).searchParams].length;
+        const addresses = found.filter(({ action }) => pattern.test(action)).map(({ address }) => address);
+        const [address] = addresses.sort((one, other) => size(other) - size(one));
+        assert(address, `no link leads to a form for ${route}`);
+        await misuse(tabs, address).catch((cause) => Promise.reject(new Error(address, { cause })));
+      }
+    }
+  } finally {
+    // Closing it in order may wait for a page that does not answer.
+    browser.process()?.kill("SIGKILL");
+  }
+}
+
+main().then(
+  () => process.exit(0),
+  (error) => {
+    console.error(error);
+    process.exit(1);
+  },
+);
