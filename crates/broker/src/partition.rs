@@ -249,6 +249,9 @@ impl PartitionHandle {
         if waits && state.config.durability == Durability::Flushed && !state.closed {
             self.shared.flush_queue.request(log);
         }
+        if log.flushed_start_offset() < log.log_start_offset() && !state.closed {
+            self.shared.flush_queue.request_log_start(log);
+        }
         if log.take_rebuilt_epochs() {
             self.run_event(&mut state, Event::EpochsRebuilt(log.leader_epochs()));
         }
@@ -301,5 +304,6 @@ pub(crate) struct Setup {
 fn position_of(log: &Log) -> Result<LogPosition, LogPositionError> {
     let (start, end) = (log.log_start_offset(), log.log_end_offset());
     LogPosition::recovered(start, log.high_watermark(), end, log.leader_epochs())?
+        .with_flushed_start(log.flushed_start_offset())
         .with_flushed_end(log.flushed_end_offset())
 }

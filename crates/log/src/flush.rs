@@ -12,6 +12,7 @@ mod burst;
 pub(crate) mod flusher;
 pub(crate) mod group_flush;
 pub(crate) mod journal;
+mod log_start;
 pub(crate) mod queues;
 pub(crate) mod state;
 
@@ -75,7 +76,7 @@ impl Log {
         flushed < end && (flushed.distance_to(end) >= config.flush_messages || waited >= config.flush_ms)
     }
 
-    /// Calls `listener` for every advance of the flushed end offset, on the flushing thread.
+    /// Calls `listener` for every advance of the flushed end or start offset, on the flushing thread.
     pub fn set_flush_listener(&self, listener: FlushListener) {
         *self.flush.listener.lock() = Some(listener);
     }

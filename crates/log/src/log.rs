@@ -42,6 +42,7 @@ use crate::write::writer::{LogWriter, WriterState};
 ///   records are readable up to the log end. Nothing is durable yet.
 /// - [`flush`](Self::flush): everything appended before the call is durable, and
 ///   [`flushed_end_offset`](crate::LogOffsets::flushed_end_offset) covers it.
+/// - [`flush_log_start`](Self::flush_log_start): the records below the log start stay deleted after a crash.
 /// - [`truncate_to`](Self::truncate_to): the records are removed durably.
 ///
 /// One lock serialises appends, truncations and other changes. Readers never take it, so that reads and
@@ -119,6 +120,7 @@ impl Log {
             segments: RwLock::new(state.segments.into()),
             offsets: Offsets {
                 log_start: AtomicI64::new(state.log_start.0),
+                flushed_start: AtomicI64::new(state.log_start.0),
                 high_watermark: AtomicI64::new(state.high_watermark.0),
                 log_end: AtomicI64::new(state.log_end.0),
                 flushed_end: AtomicI64::new(state.log_end.0),

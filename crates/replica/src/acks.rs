@@ -128,7 +128,7 @@ impl PendingAcks {
     }
 }
 
-/// Deletions that wait until every live replica's log starts at their offset or later. There are few: only
+/// Deletions that wait until the replicas have flushed a log start at their offset or later. There are few: only
 /// administrators request them.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct PendingDeletions {

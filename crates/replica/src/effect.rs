@@ -106,7 +106,7 @@ pub enum Effect {
     RecordEpochStart(EpochEntry),
     /// Flush at least up to the token, then report `Flushed` with it. A newer token covers older ones.
     Flush(FlushToken),
-    /// The log start offset moved: older segments may be deleted.
+    /// The log start offset moved: older segments may be deleted. Flush it, then report `LogStartFlushed`.
     AdvanceLogStart(Offset),
     /// The log end moved: waiting followers can read.
     AdvanceLogEnd(Offset),

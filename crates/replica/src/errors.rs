@@ -151,8 +151,8 @@ pub enum DeletionError {
         /// The highest offset up to which records may be deleted.
         high_watermark: Offset,
     },
-    /// Not all live replicas deleted the records in time. Kafka: REQUEST_TIMED_OUT.
-    #[error("not all live replicas followed in time")]
+    /// A replica that runs or may be elected has not deleted the records in time. Kafka: REQUEST_TIMED_OUT.
+    #[error("not all replicas that run or may be elected followed in time")]
     TimedOut,
     /// The replica's log is out of service. Kafka: KAFKA_STORAGE_ERROR.
     #[error("the log is out of service")]

@@ -107,6 +107,8 @@ pub struct FollowerFetch {
     pub last_epoch: LeaderEpoch,
     /// The first offset of its log.
     pub log_start_offset: Offset,
+    /// Acknowledges that its log starts here or later, also after a crash. At most `log_start_offset`.
+    pub flushed_start_offset: Offset,
     /// Its high watermark. If the leader's is higher, the leader responds at once even without new records
     /// (KIP-1166).
     pub high_watermark: Offset,
@@ -291,6 +293,9 @@ pub enum Event {
     LogReplaced(LogPosition),
     /// Everything that the token covers is on disk.
     Flushed(FlushToken),
+    /// The log starts at this offset or later, also after a crash. The offset must be from after the last
+    /// truncation.
+    LogStartFlushed(Offset),
     /// A follower sent a fetch request.
     FollowerFetched { id: FollowerFetchId, fetch: FollowerFetch },
     /// A follower repeated its fetch with a higher flushed offset. This gets no response.

@@ -178,6 +178,7 @@ impl Follower {
             flushed_offset,
             last_epoch: log.epoch_before(offset),
             log_start_offset: log.log_start_offset,
+            flushed_start_offset: log.flushed_start_offset,
             high_watermark: log.high_watermark,
             lacks_until: partition.lacks_until,
         };

@@ -289,20 +289,24 @@ impl Leader {
         }
     }
 
-    pub(super) fn complete_deletions(&mut self, partition: &Partition, step: &mut Step<'_>) {
+    /// Answers the deletions whose offset is the flushed log start of every replica that runs or may be elected
+    /// (`deleted-stays-deleted`).
+    pub(crate) fn complete_deletions(&mut self, partition: &Partition, step: &mut Step<'_>) {
         if self.deletions.is_empty() {
             return;
         }
-        let mut lowest = partition.log.log_start_offset;
+        // While the in-sync set is below its minimum, any other replica may be in the ELR.
+        let has_elr = self.isr.committed().len() < partition.required_in_sync();
+        let mut lowest = partition.log.flushed_start_offset;
         for (broker, progress) in self.followers.iter() {
-            if partition.brokers.get(*broker).is_some_and(|state| !state.fenced) {
-                let Some(fetched) = progress.fetched() else { return };
-                lowest = lowest.min(fetched.log_start_offset);
+            let is_running = partition.brokers.get(*broker).is_some_and(|state| !state.fenced);
+            if is_running || has_elr || self.isr.maximal().contains(broker) {
+                lowest =
+                    lowest.min(progress.fetched().map_or(Offset::ZERO, |known| known.flushed_start_offset));
             }
         }
         while let Some(id) = self.deletions.pop_done(lowest) {
-            let outcome = Ok(partition.log.log_start_offset);
-            step.push(Effect::CompleteDeletion { id, outcome });
+            step.push(Effect::CompleteDeletion { id, outcome: Ok(lowest) });
         }
     }
 }

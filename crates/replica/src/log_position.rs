@@ -18,6 +18,8 @@ use crate::registration::Durability;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LogPosition {
     pub(crate) log_start_offset: Offset,
+    /// After a crash the log starts here or later. It is at most the log start.
+    pub(crate) flushed_start_offset: Offset,
     pub(crate) high_watermark: Offset,
     pub(crate) flushed_end_offset: Offset,
     pub(crate) log_end_offset: Offset,
@@ -59,6 +61,7 @@ impl LogPosition {
     pub fn empty() -> Self {
         Self {
             log_start_offset: Offset::ZERO,
+            flushed_start_offset: Offset::ZERO,
             high_watermark: Offset::ZERO,
             flushed_end_offset: Offset::ZERO,
             log_end_offset: Offset::ZERO,
@@ -85,6 +88,7 @@ impl LogPosition {
         let flushed_end_offset = log_end_offset;
         Ok(Self {
             log_start_offset,
+            flushed_start_offset: log_start_offset,
             high_watermark,
             flushed_end_offset,
             log_end_offset,
@@ -104,9 +108,21 @@ impl LogPosition {
         Ok(self)
     }
 
+    /// The same log with a log start that is on disk only up to `flushed_start_offset`.
+    #[must_use]
+    pub fn with_flushed_start(mut self, flushed_start_offset: Offset) -> Self {
+        self.flushed_start_offset = flushed_start_offset.min(self.log_start_offset);
+        self
+    }
+
     /// First offset kept.
     pub fn log_start_offset(&self) -> Offset {
         self.log_start_offset
+    }
+
+    /// The log start that is known to be on disk.
+    pub fn flushed_start_offset(&self) -> Offset {
+        self.flushed_start_offset
     }
 
     /// Exclusive end of what this replica knows to be committed. More may be committed.
@@ -167,6 +183,7 @@ impl LogPosition {
     /// Records that the log is empty and starts at `offset`.
     pub(crate) fn restart_at(&mut self, offset: Offset) {
         self.log_start_offset = offset;
+        self.flushed_start_offset = offset;
         self.log_end_offset = offset;
         self.flushed_end_offset = offset;
         // KAFKA-9491: move the high watermark along, or it would lie outside the log.
@@ -179,6 +196,7 @@ impl LogPosition {
     pub(crate) fn restart_with_state(&mut self, start: TieredStart) {
         self.restart_at(start.offset);
         self.log_start_offset = start.log_start_offset;
+        self.flushed_start_offset = start.log_start_offset;
         self.epochs = start.epochs;
         self.epochs.truncate_from_start(start.log_start_offset);
         self.epochs.truncate_from_end(start.offset);
@@ -198,6 +216,7 @@ impl LogPosition {
 impl Hash for LogPosition {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.log_start_offset.hash(state);
+        self.flushed_start_offset.hash(state);
         self.high_watermark.hash(state);
         self.flushed_end_offset.hash(state);
         self.log_end_offset.hash(state);

@@ -42,6 +42,7 @@ pub(crate) enum Role {
 /// | `FetchCompleted` | ignores | appends, truncates or waits | ignores | ignores |
 /// | `IsrProposalCompleted` | ignores | ignores | settles, keeps or resends | ignores |
 /// | `Flushed` | notes | notes, fetches or reports | notes, may advance | ignores |
+/// | `LogStartFlushed` | notes | notes, fetches again | notes, may answer deletions | notes |
 /// | `Tick` | - | asks again | expires, resends, shrinks | - |
 /// | `LogFailed` | failed | failed | answers `LogFailed`, failed | - |
 ///
@@ -116,6 +117,7 @@ impl Replica {
             Event::LackChanged { until } => self.on_lack_changed(until, step),
             Event::LogReplaced(log) => self.on_log_replaced(log),
             Event::Flushed(token) => self.on_flushed(token, step),
+            Event::LogStartFlushed(offset) => self.on_log_start_flushed(offset, step),
             Event::FollowerFetched { id, fetch } => self.on_follower_fetched(id, &fetch, step),
             Event::FollowerFlushed(fetch) => self.on_follower_flushed(&fetch, step),
             Event::FetchCompleted { fetch, answer } => {
@@ -403,6 +405,18 @@ impl Replica {
         match &mut self.role {
             Role::Leader(leader) => leader.on_flushed(&mut self.partition, step),
             Role::Follower(follower) => follower.on_flushed(&mut self.partition, step),
+            Role::Unassigned | Role::Failed => {}
+        }
+    }
+
+    fn on_log_start_flushed(&mut self, offset: Offset, step: &mut Step<'_>) {
+        let log = &mut self.partition.log;
+        if !log.flushed_start_offset.advance_to(offset.min(log.log_start_offset)) {
+            return;
+        }
+        match &mut self.role {
+            Role::Leader(leader) => leader.complete_deletions(&self.partition, step),
+            Role::Follower(follower) => follower.fetch_again(&mut self.partition, step),
             Role::Unassigned | Role::Failed => {}
         }
     }

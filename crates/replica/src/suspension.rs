@@ -184,6 +184,7 @@ mod tests {
             flushed_offset: Offset(offset.into()),
             last_epoch: LeaderEpoch(1),
             log_start_offset: Offset::ZERO,
+            flushed_start_offset: Offset::ZERO,
             high_watermark: Offset::ZERO,
             lacks_until: Offset::ZERO,
         })

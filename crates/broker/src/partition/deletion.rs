@@ -32,8 +32,8 @@ impl Waiting {
 }
 
 impl PendingDeletion {
-    /// Waits until the logs of all live replicas start at the offset or later, at most for the deletion's
-    /// timeout. Returns the new log start.
+    /// Waits until every replica that runs or may be elected has flushed a log start at the offset or later, at
+    /// most for the deletion's timeout. Returns the lowest of these log starts.
     pub async fn done(self) -> Result<Offset, DeletionFailure> {
         match self.0 {
             Outcome::Known(outcome) => outcome,

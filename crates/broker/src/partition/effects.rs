@@ -91,6 +91,7 @@ impl PartitionHandle {
                 if let Err(error) = self.shared.log.advance_log_start(offset) {
                     return self.classify_log_error("move the log start", &error);
                 }
+                self.shared.flush_queue.request_log_start(&self.shared.log);
                 waiters.wake(Interest::Anything);
             }
             Effect::AdvanceLogEnd(_) => waiters.wake(Interest::Anything),
@@ -169,7 +170,11 @@ impl PartitionHandle {
             let restored = match &appended {
                 Ok(_) => {
                     log.advance_high_watermark(start);
-                    log.advance_log_start(start).map(|_| ())
+                    // The replica has already reported this start as flushed.
+                    let flushed = log.advance_log_start(start).and_then(|_| log.flush_log_start());
+                    // That has flushed the records too. The request calls the listener outside of this lock.
+                    self.shared.flush_queue.request_log_start(log);
+                    flushed
                 }
                 Err(_) => log.truncate_fully_and_start_at(start, self.wall()),
             };

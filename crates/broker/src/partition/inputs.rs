@@ -125,6 +125,10 @@ impl PartitionHandle {
         token.end_offset = self.shared.log.flushed_end_offset();
         self.run_event(state, Event::Flushed(token));
         self.adopt_log_start(state);
+        let start = self.shared.log.flushed_start_offset();
+        if start > state.replica.log().flushed_start_offset() {
+            self.run_event(state, Event::LogStartFlushed(start));
+        }
     }
 
     fn tick(&self, state: &mut State, at: Timestamp) {

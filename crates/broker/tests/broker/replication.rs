@@ -278,6 +278,14 @@ async fn records_are_deleted_on_every_replica() {
     cluster.until_committed(&[3], 4).await;
     assert_eq!(cluster.partition(3).bounds().log_start_offset, Offset(2));
     assert_eq!(cluster.read_all(3), ["c", "d"]);
+    // No replica has written its periodic checkpoints yet.
+    for id in [3, 2, 1] {
+        cluster.crash(id).await;
+    }
+    for id in [1, 2, 3] {
+        cluster.start(id).await;
+        assert_eq!(cluster.partition(id).log().log_start_offset(), Offset(2), "broker {id}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -16,7 +16,7 @@ use crate::write::writer::LogWriter;
 impl Log {
     /// Raises the log start to `to`, for a request to delete records or because the leader's log start has
     /// moved. The next [`apply_retention`](Self::apply_retention) removes complete segments below it. Returns
-    /// whether it increased.
+    /// whether it increased. A crash may undo this until [`flush_log_start`](Self::flush_log_start).
     pub fn advance_log_start(&self, to: Offset) -> Result<bool, LogError> {
         self.dir.log_dir().check()?;
         let writer = self.writer();

@@ -22,6 +22,7 @@ use crate::disk::log_dir::{FailOnPanic, LogDir};
 use crate::flush::burst::{Burst, Expected};
 use crate::flush::group_flush::{GroupFlush, LeftOver};
 use crate::flush::journal::Journal;
+use crate::flush::log_start::flush_log_starts;
 use crate::flush::queues::{Queues, State, Task};
 use crate::log::Log;
 
@@ -113,6 +114,15 @@ impl FlushQueue {
             let moved = log.moved_queues.lock().clone().map(Self);
             moved.as_ref().unwrap_or(self).enqueue(Arc::clone(log)).notify_one();
         }
+    }
+
+    /// Requests a [flush of the log start](Log::flush_log_start), without waiting. The log's listener and the
+    /// flushed start offset report its completion.
+    pub fn request_log_start(&self, log: &Arc<Log>) {
+        let moved = log.moved_queues.lock().clone().map(Self);
+        let queue = moved.as_ref().unwrap_or(self);
+        queue.lock().log_starts.push(Arc::clone(log));
+        queue.0.wake.notify_one();
     }
 
     /// Makes this queue get all later flushes of `log`, which has moved to this queue's directory, even if
@@ -314,8 +324,18 @@ impl FlushQueue {
     fn next(&self) -> Option<(Arc<Log>, Task)> {
         let mut state = self.lock();
         loop {
+            // Log starts come first, or steady appends would starve them. They occupy only one thread.
+            if !state.log_starts.is_empty() && !state.flushes_log_starts {
+                state.flushes_log_starts = true;
+                let logs = std::mem::take(&mut state.log_starts);
+                MutexGuard::unlocked(&mut state, || flush_requested_starts(logs));
+                state.flushes_log_starts = false;
+            }
             if let Some(log) = state.flushes.pop_front() {
                 return Some((log, Task::Flush));
+            }
+            if !state.log_starts.is_empty() && !state.flushes_log_starts {
+                continue;
             }
             if let Some(chore) = state.chores.pop_front() {
                 return Some(chore);
@@ -330,6 +350,16 @@ impl FlushQueue {
     fn lock(&self) -> MutexGuard<'_, State<Log>> {
         self.0.state.lock()
     }
+}
+
+/// Flushes the log starts of `logs`, and calls their listeners. The directory's listener reports an error.
+fn flush_requested_starts(mut logs: Vec<Arc<Log>>) {
+    logs.sort_unstable_by_key(Arc::as_ptr);
+    logs.dedup_by_key(|log| Arc::as_ptr(log));
+    let Some(first) = logs.first() else { return };
+    let borrowed: Vec<&Log> = logs.iter().map(Arc::as_ref).collect();
+    succeeds(first.log_dir(), || flush_log_starts(&borrowed));
+    logs.iter().for_each(|log| log.notify_listener());
 }
 
 /// The result of `work` on the files of `dir`, or `None` if it fails. A panic takes the directory out of

@@ -29,6 +29,10 @@ pub(super) struct State<L> {
     /// False without a journal, during its reset, and after its thread has ended.
     pub(super) uses_journal: bool,
     pub(super) journal_stopping: bool,
+    /// The logs whose log start waits for its flush. A log may be here several times.
+    pub(super) log_starts: Vec<Arc<L>>,
+    /// A thread flushes log starts. The others leave new requests to it, since they would wait for the same file.
+    pub(super) flushes_log_starts: bool,
     /// Background work, done when there are no such flushes; each log at most once.
     pub(super) chores: VecDeque<(Arc<L>, Task)>,
     /// Flushes that no client waits for. The pacer thread requests them after a short pause; each log is here
@@ -58,6 +62,8 @@ impl<L> Default for Queues<L> {
             small_flushes: Vec::new(),
             uses_journal: false,
             journal_stopping: false,
+            log_starts: Vec::new(),
+            flushes_log_starts: false,
             chores: VecDeque::new(),
             soon: Vec::new(),
             pacer_stopping: false,

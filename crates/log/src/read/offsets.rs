@@ -11,6 +11,8 @@ use klamm_types::{Offset, Timestamp};
 #[derive(Debug)]
 pub struct Offsets {
     pub(crate) log_start: AtomicI64,
+    /// Changes only under the writer's lock.
+    pub(crate) flushed_start: AtomicI64,
     pub(crate) high_watermark: AtomicI64,
     pub(crate) log_end: AtomicI64,
     pub(crate) flushed_end: AtomicI64,
@@ -33,6 +35,11 @@ impl Offsets {
     /// The first offset that is still there, on the disk or in the object store.
     pub fn log_start_offset(&self) -> Offset {
         Self::load(&self.log_start)
+    }
+
+    /// The log start that survives a power cut. Acknowledge no deletion past it.
+    pub fn flushed_start_offset(&self) -> Offset {
+        Self::load(&self.flushed_start)
     }
 
     /// The high watermark as last set by [`Log::advance_high_watermark`](crate::Log::advance_high_watermark):

@@ -156,6 +156,7 @@ impl<'a> LogWriter<'a> {
         let goes_back = offset < self.log_start_offset();
         self.cut_epochs(Offset::ZERO)?;
         let running = self.exclude_flushes();
+        Offsets::store(&self.offsets.flushed_start, self.flushed_start_offset().min(offset));
         for published in [&self.offsets.flushed_end, &self.offsets.log_start, &self.offsets.high_watermark] {
             Offsets::store(published, offset);
         }
@@ -190,6 +191,7 @@ impl<'a> LogWriter<'a> {
         self.dir.sync()?;
         self.flusher().sync_segment_list(Offset::ZERO)?;
         drop(running);
+        Offsets::store(&self.offsets.flushed_start, offset);
         self.state.producers.clear();
         self.state.active = ActiveSegment::new(now);
         self.state.stray_snapshot = None;

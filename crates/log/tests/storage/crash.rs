@@ -170,6 +170,7 @@ fn recover(disk: &MemoryFs, expected: &Expectation<'_>) -> Result<Promise, Broke
 fn same(promise: &Promise) -> Expectation<'_> {
     Expectation {
         logs: vec![&promise.log],
+        flushed_start: promise.flushed_start,
         flushed_end: promise.flushed_end,
         durable_epochs: promise.durable_epochs.clone(),
         assigned_epochs: promise.assigned_epochs.clone(),

@@ -48,7 +48,7 @@ impl Node {
         let offset = |points: OffsetCheckpoint| points.0.get(&partition()).copied().unwrap_or(Offset::ZERO);
         let flush_point = FlushPoint::Known(offset(dir.load_recovery_points()?));
         dir.load_cleaned_offsets()?;
-        let log_start_offset = offset(OffsetCheckpoint::read(fs, &file(LOG_STARTS))?);
+        let log_start_offset = offset(dir.load_log_starts()?);
         let high_watermark = offset(dir.load_high_watermarks()?);
         let options = OpenOptions {
             log_dir: Arc::clone(&dir),

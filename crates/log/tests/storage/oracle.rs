@@ -36,6 +36,12 @@ pub(crate) fn check(
 /// Checks a log, recovered or not, and returns what it would guarantee after a flush.
 pub(crate) fn check_contents(log: &Log, expected: &Expectation<'_>) -> Result<Promise, Broken> {
     let (start, end) = (log.log_start_offset().0, log.log_end_offset().0);
+    // An interrupted restart of the log may leave it with fewer records, but with none of the deleted ones.
+    let deleted_end = expected.flushed_start.min(end);
+    ensure!(
+        start >= deleted_end,
+        "flushed-start-survives-crash: the records {start}..{deleted_end} are back"
+    );
     let batches = read_all(log)?;
     let fits = |plain: &&&PlainLog| is_prefix(plain, start, end, expected.flushed_end, &batches).is_ok();
     let Some(plain) = expected.logs.iter().find(fits) else {
@@ -70,8 +76,9 @@ pub(crate) fn check_contents(log: &Log, expected: &Expectation<'_>) -> Result<Pr
     let high_watermark = expected.high_watermark_max;
     let compacted_end = plain.compacted_end.min(end);
     let unrepeatable = plain.unrepeatable.iter().copied().filter(|offset| *offset < end).collect();
+    let flushed_start = log.flushed_start_offset().0;
     let log = PlainLog { batches, start, end, epochs, compacted_end, removed, unrepeatable };
-    Ok(Promise { log, flushed_end: end, durable_epochs, assigned_epochs, high_watermark })
+    Ok(Promise { log, flushed_start, flushed_end: end, durable_epochs, assigned_epochs, high_watermark })
 }
 
 /// Reads the whole log, a few batches at a time.

@@ -11,6 +11,8 @@ use crate::plain_log::PlainLog;
 pub(crate) struct Promise {
     /// The log that a reader sees.
     pub(crate) log: PlainLog,
+    /// The log start that was published as flushed.
+    pub(crate) flushed_start: i64,
     /// The end of what was published as flushed.
     pub(crate) flushed_end: i64,
     /// The leader epochs that were made durable, as far as the log still has them.
@@ -47,6 +49,8 @@ pub(crate) struct Timeline {
 pub(crate) struct Expectation<'a> {
     /// The log must be a prefix of one of these.
     pub(crate) logs: Vec<&'a PlainLog>,
+    /// The log must not start before this.
+    pub(crate) flushed_start: i64,
     /// The prefix must reach this far.
     pub(crate) flushed_end: i64,
     /// Leader epochs that must be known, as far as they start within the log.
@@ -71,6 +75,7 @@ impl Timeline {
         let promise = done.map_or(&self.moments[0].before, |moment| &moment.after);
         Expectation {
             logs: vec![&promise.log],
+            flushed_start: promise.flushed_start,
             flushed_end: promise.flushed_end,
             durable_epochs: promise.durable_epochs.clone(),
             assigned_epochs: promise.assigned_epochs.clone(),
@@ -106,6 +111,7 @@ impl Moment {
         let known = before.durable_epochs.iter().filter(|epoch| after.log.epochs.contains(epoch));
         Expectation {
             logs: vec![&before.log, &after.log],
+            flushed_start: before.flushed_start.min(after.flushed_start),
             flushed_end: published.fold(self.kept, i64::max),
             durable_epochs: known.copied().collect(),
             assigned_epochs: [&before.assigned_epochs[..], &after.assigned_epochs[..]].concat(),

@@ -53,7 +53,8 @@ pub(crate) enum Step {
         ahead: i64,
     },
     AdvanceHighWatermark,
-    /// Moves the log start this many batches on, as far as the high watermark allows.
+    /// Moves the log start this many batches on, as far as the high watermark allows. After an odd number of
+    /// batches the new start is flushed.
     DeleteRecords {
         batches: usize,
     },
@@ -164,6 +165,7 @@ impl Run {
     pub(crate) fn try_start_empty(fs: &MemoryFs, seed: u64) -> Result<Self, Failure> {
         let promise = Promise {
             log: PlainLog::new(0),
+            flushed_start: 0,
             flushed_end: 0,
             durable_epochs: Vec::new(),
             assigned_epochs: Vec::new(),
@@ -212,6 +214,9 @@ impl Run {
     ) -> Result<(), Failure> {
         let (begin, before) = (self.fs.journal_position(), Arc::new(self.promise.clone()));
         let done = act(self);
+        if let Some(node) = &self.node {
+            self.promise.flushed_start = node.log().flushed_start_offset().0;
+        }
         let Promise { log, assigned_epochs, .. } = &mut self.promise;
         assigned_epochs.extend(&log.epochs);
         assigned_epochs.sort_unstable();
@@ -465,6 +470,10 @@ impl Run {
         let to = batch.base.min(self.log().high_watermark().0);
         self.log().advance_log_start(Offset(to))?;
         self.promise.log.start = self.promise.log.start.max(to);
+        if batches % 2 == 1 {
+            self.log().flush_log_start()?;
+            assert_eq!(self.log().flushed_start_offset().0, self.promise.log.start);
+        }
         Ok(())
     }
 }

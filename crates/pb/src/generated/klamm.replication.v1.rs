@@ -90,6 +90,10 @@ pub struct PartitionFetch {
     /// it can read. Brokers before 0.4.0 neither send nor read it.
     #[prost(int64, tag = "13")]
     pub lacks_until: i64,
+    /// The log start that survives a crash of the follower; `log_start_offset` if absent. Brokers up to 0.4.0 neither send
+    /// nor read it.
+    #[prost(int64, optional, tag = "14")]
+    pub flushed_start_offset: ::core::option::Option<i64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FetchResponse {

@@ -5,7 +5,7 @@
 
 use klamm_types::{BrokerEpoch, BrokerId, Timestamp, mutant};
 
-use super::{FollowerProgress, Leader};
+use super::{Fetched, FollowerProgress, Leader};
 use crate::effect::{Effect, IsrMember, IsrProposal};
 use crate::errors::{Alarm, AppendError};
 use crate::event::{IsrResponse, ProposalId};
@@ -69,10 +69,13 @@ impl Leader {
         if !mutant!("join-before-epoch-start") {
             needed = needed.max(self.epoch_start_offset);
         }
+        // `deleted-stays-deleted`: a replica that has missed a deletion must not become eligible to lead.
+        let has_deleted =
+            |fetched: &Fetched| fetched.flushed_start_offset >= partition.log.flushed_start_offset;
         // With too few replicas in sync, the high watermark does not move, so even a lagging follower reaches
         // it. Without the check of `has_to_leave`, that follower would join and leave repeatedly.
         self.may_join(broker, progress, partition)
-            && progress.fetched().is_some_and(|fetched| fetched.end_offset >= needed)
+            && progress.fetched().is_some_and(|fetched| fetched.end_offset >= needed && has_deleted(&fetched))
             && !self.has_to_leave(broker, partition, now)
     }
 

@@ -22,6 +22,8 @@ pub struct Fetched {
     pub end_offset: Offset,
     /// The first offset of its log.
     pub log_start_offset: Offset,
+    /// Its log starts here or later, also after a crash.
+    pub flushed_start_offset: Offset,
     /// The follower cannot serve the records below this offset.
     pub lacks_until: Offset,
     /// The follower's broker epoch.
@@ -71,9 +73,16 @@ impl FollowerProgress {
                 target = (at, offset);
             }
         }
-        let FollowerFetch { log_start_offset, lacks_until, broker_epoch, .. } = *fetch;
-        self.fetched =
-            Some(Fetched { end_offset, log_start_offset, lacks_until, broker_epoch, at: now, target });
+        let FollowerFetch { log_start_offset, flushed_start_offset, lacks_until, broker_epoch, .. } = *fetch;
+        self.fetched = Some(Fetched {
+            end_offset,
+            log_start_offset,
+            flushed_start_offset,
+            lacks_until,
+            broker_epoch,
+            at: now,
+            target,
+        });
     }
 
     /// Whether `fetch` acknowledges more than the recorded fetch of the same process. A late report does not.
@@ -146,6 +155,7 @@ mod tests {
             flushed_offset: Offset(offset),
             last_epoch: LeaderEpoch(1),
             log_start_offset: Offset::ZERO,
+            flushed_start_offset: Offset::ZERO,
             high_watermark: Offset::ZERO,
             lacks_until: Offset::ZERO,
         }

@@ -18,6 +18,7 @@ fn fetch(epoch: i32, offset: i64, last_epoch: i32, log_start: i64, high_watermar
         flushed_offset: Offset(offset),
         last_epoch: LeaderEpoch(last_epoch),
         log_start_offset: Offset(log_start),
+        flushed_start_offset: Offset(log_start),
         high_watermark: Offset(high_watermark),
         lacks_until: Offset::ZERO,
     }
@@ -442,6 +443,19 @@ fn the_log_start_follows_as_far_as_it_is_committed_here() {
     solo.step(answered(1, FetchResponse::Records(records(12, &[(5, 10)], 12, 11))));
     assert!(solo.step(appended(12)).contains(&Effect::AdvanceLogStart(Offset(10))));
     assert_eq!(solo.replica.log().log_start_offset(), Offset(10), "not past what is on disk");
+}
+
+#[test]
+fn a_log_start_is_acknowledged_only_once_it_is_flushed() {
+    let mut solo = Solo::following(log(0, 10, 10, &[(1, 0)]));
+    let sent = |effects: &[Effect]| match effects.last() {
+        Some(Effect::Fetch { fetch, .. }) => (fetch.log_start_offset.0, fetch.flushed_start_offset.0),
+        other => panic!("{other:?} is no fetch"),
+    };
+    assert_eq!(sent(&solo.step(answered(1, FetchResponse::Records(records(10, &[], 10, 7))))), (7, 0));
+    let effects = solo.step(Event::LogStartFlushed(Offset(7)));
+    assert_eq!((&effects[0], sent(&effects)), (&Effect::CancelFetch(FetchId(2)), (7, 7)));
+    assert_eq!(solo.step(Event::LogStartFlushed(Offset(7))), []);
 }
 
 #[test]

@@ -7,7 +7,8 @@ use klamm_replica::{
 use klamm_types::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, Timestamp};
 
 use crate::solo::{
-    FOREVER, Solo, acknowledged, advances, brokers, config, configured, entry, image, log, registration, set,
+    FOREVER, Solo, acknowledged, advances, brokers, config, configured, entry, image, log, members, proposal,
+    registration, set,
 };
 
 fn rejected(id: u64, rejection: AppendError) -> Vec<Effect> {
@@ -465,19 +466,56 @@ fn leader_with_committed() -> Solo {
     solo
 }
 
-#[test]
-fn a_deletion_is_answered_when_live_replicas_have_followed() {
-    let mut solo = leader_with_committed();
+/// An image with this in-sync set, in which these brokers are fenced.
+fn with_fenced(isr: &[i32], fenced: &[i32], partition_epoch: i32) -> Event {
     let mut states = brokers();
-    states.entry(BrokerId(3)).and_modify(|state| state.fenced = true);
-    let same = registration(1, &[1, 2], 1, 1);
-    solo.step(Event::RegistrationChanged { config: None, registration: same, brokers: states });
+    states.iter_mut().for_each(|(id, state)| state.fenced = fenced.contains(&id.0));
+    let registration = registration(1, isr, 1, partition_epoch);
+    Event::RegistrationChanged { config: None, registration, brokers: states }
+}
+
+/// A fetch at `offset` of a follower whose log starts at 2, which it has flushed up to `flushed_start`.
+fn fetch_after_deletion(solo: &mut Solo, broker: i32, offset: i64, flushed_start: i64) -> Vec<Effect> {
+    let fetch = klamm_replica::FollowerFetch {
+        log_start_offset: Offset(2),
+        flushed_start_offset: Offset(flushed_start),
+        ..solo.fetch_of(broker, offset, 1)
+    };
+    let mut effects = solo.step(Event::FollowerFetched { id: FollowerFetchId(1), fetch });
+    effects.retain(|effect| !matches!(effect, Effect::RespondToFetch { .. }));
+    effects
+}
+
+#[test]
+fn a_deletion_is_answered_when_live_replicas_have_flushed_it() {
+    let mut solo = leader_with_committed();
+    solo.step(with_fenced(&[1, 2], &[3], 1));
     assert_eq!(solo.step(deletion(1, 2)), [Effect::AdvanceLogStart(Offset(2))]);
     assert_eq!(solo.epochs(), [(1, 2)]);
-    let fetch = klamm_replica::FollowerFetch { log_start_offset: Offset(2), ..solo.fetch_of(2, 3, 1) };
-    let effects = solo.step(Event::FollowerFetched { id: FollowerFetchId(1), fetch });
-    assert_eq!(effects[0], deleted(1, Ok(2)));
+    assert_eq!(fetch_after_deletion(&mut solo, 2, 3, 2), [], "the leader has not flushed it");
+    assert_eq!(solo.step(Event::LogStartFlushed(Offset(2))), [deleted(1, Ok(2))]);
     assert_eq!(solo.step(deletion(2, 1)), [deleted(2, Ok(2))], "already deleted");
+    solo.step(deletion(3, 3));
+    assert_eq!(solo.step(Event::LogStartFlushed(Offset(3))), [], "the follower has not flushed it");
+}
+
+#[test]
+fn a_deletion_waits_for_a_fenced_replica_that_may_be_elected() {
+    let mut solo = leader_with_committed();
+    solo.step(with_fenced(&[1], &[2, 3], 2));
+    solo.step(deletion(1, 2));
+    assert_eq!(solo.step(Event::LogStartFlushed(Offset(2))), [], "2 is in the ELR");
+    assert_eq!(fetch_after_deletion(&mut solo, 2, 3, 2), []);
+    assert_eq!(solo.step(with_fenced(&[1, 2], &[3], 3)), [deleted(1, Ok(2))]);
+}
+
+#[test]
+fn a_replica_that_has_missed_a_deletion_joins_only_after_it_has_flushed_it() {
+    let mut solo = leader_with_committed();
+    solo.step(deletion(1, 2));
+    solo.step(Event::LogStartFlushed(Offset(2)));
+    assert_eq!(fetch_after_deletion(&mut solo, 3, 4, 0), []);
+    assert_eq!(members(&proposal(&fetch_after_deletion(&mut solo, 3, 4, 2))), [(1, 11), (2, 12), (3, 13)]);
 }
 
 #[test]

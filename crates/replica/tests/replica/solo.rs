@@ -149,6 +149,7 @@ impl Solo {
             last_epoch: LeaderEpoch(last_epoch),
             log_start_offset: Offset::ZERO,
             high_watermark: Offset::ZERO,
+            flushed_start_offset: Offset::ZERO,
             lacks_until: Offset::ZERO,
         }
     }

@@ -145,12 +145,12 @@ impl Disk {
         let high_watermark = dir.load_high_watermarks()?.0.get(&tp).copied().unwrap_or(Offset::ZERO);
         let (log, report) = Log::open(OpenOptions {
             log_dir: Arc::clone(dir),
+            log_start_offset: dir.load_log_starts()?.0.get(&tp).copied().unwrap_or(Offset::ZERO),
             partition: tp,
             topic_id: Some(topic_id),
             config: Arc::new(config),
             producers: ProducerLimits::default(),
             flush_point: FlushPoint::Known(flush_point),
-            log_start_offset: Offset::ZERO,
             high_watermark,
             now,
         })?;

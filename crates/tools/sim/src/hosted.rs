@@ -35,6 +35,8 @@ pub(crate) enum Request {
     Propose(PartitionId, Instance, IsrProposal),
     /// Flush the log at some later time.
     Flush(PartitionId, Instance, klamm_replica::FlushToken),
+    /// The leader of this epoch has acknowledged the deletion of the records below this offset.
+    Deleted(PartitionId, LeaderEpoch, Offset),
     /// A write is stuck. End the hang when the disk responds again.
     AwaitDisk(PartitionId, Instance),
     /// A suspended replica serves again, after it has handled this many deferred inputs.
@@ -95,7 +97,7 @@ fn position_of(log: &Log) -> LogPosition {
         log.log_end_offset(),
         log.leader_epochs(),
     );
-    position.expect("a recovered log is consistent")
+    position.expect("a recovered log is consistent").with_flushed_start(log.flushed_start_offset())
 }
 
 /// A batch from a producer.
@@ -247,11 +249,10 @@ impl Hosted {
                 self.log.assign_epoch_start(epoch.epoch);
             }
             Effect::Flush(token) => out.push(Request::Flush(self.partition, self.instance, token)),
-            Effect::AdvanceLogStart(offset) => {
-                if self.log.advance_log_start(offset).is_err() {
-                    self.fail(now, out);
-                }
-            }
+            Effect::AdvanceLogStart(offset) => match self.log.advance_log_start(offset) {
+                Ok(_) => out.push(Request::Flush(self.partition, self.instance, self.replica.flush_token())),
+                Err(_) => self.fail(now, out),
+            },
             Effect::AdvanceLogEnd(_) => self.respond_to_held(now, out),
             Effect::AdvanceHighWatermark(offset) => {
                 self.log.advance_high_watermark(offset);
@@ -266,6 +267,9 @@ impl Hosted {
                     ProduceOutcome::Acknowledged(acknowledged.base_offset, epoch)
                 });
                 self.answer_append(id, outcome, out);
+            }
+            Effect::CompleteDeletion { outcome: Ok(start), .. } => {
+                out.push(Request::Deleted(self.partition, self.replica.leader_epoch(), start));
             }
             Effect::CompleteDeletion { .. } | Effect::CancelFetch(_) => {}
             Effect::Fetch { id, leader, fetch } => {
@@ -384,7 +388,7 @@ impl Hosted {
             Ok(info) => {
                 if is_within {
                     self.log.advance_high_watermark(start);
-                    if self.log.advance_log_start(start).is_err() {
+                    if self.log.advance_log_start(start).and_then(|_| self.log.flush_log_start()).is_err() {
                         return self.fail(now, out);
                     }
                 }
@@ -403,14 +407,19 @@ impl Hosted {
         }
     }
 
-    /// Completes a requested flush.
+    /// Completes a requested flush, of the records and of the log start.
     pub(crate) fn flush(&mut self, now: Timestamp, token: klamm_replica::FlushToken, out: &mut Vec<Request>) {
-        match self.log.flush() {
-            Ok(_) if self.lock.is_held() || self.is_suspended() => self.submit(now, Input::Flushed, out),
+        match self.log.flush().and_then(|_| self.log.flush_log_start()) {
+            Ok(()) if self.lock.is_held() || self.is_suspended() => self.submit(now, Input::Flushed, out),
             // The token of the request covers less than the broker's, and may be from before a truncation.
-            Ok(_) => self.feed(now, Event::Flushed(token), out),
+            Ok(()) => self.report_flushed(now, token, out),
             Err(_) => self.submit(now, Input::LogFailed, out),
         }
+    }
+
+    fn report_flushed(&mut self, now: Timestamp, token: klamm_replica::FlushToken, out: &mut Vec<Request>) {
+        self.feed(now, Event::Flushed(token), out);
+        self.feed(now, Event::LogStartFlushed(self.log.flushed_start_offset()), out);
     }
 
     /// Handles a follower's fetch.

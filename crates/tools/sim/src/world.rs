@@ -18,7 +18,7 @@ use std::fmt::Write as _;
 
 use klamm_control::OfflineReport;
 use klamm_replica::{FetchResponse, FlushToken, Input, IsrError, IsrResponse};
-use klamm_types::{BrokerId, Offset, PartitionId, Timestamp};
+use klamm_types::{BrokerId, LeaderEpoch, Offset, PartitionId, Timestamp};
 
 use crate::broker::Broker;
 use crate::chance::Chance;
@@ -143,6 +143,8 @@ pub(crate) struct World {
     served_without_session: u64,
     resumptions: u64,
     deferred_inputs: u64,
+    /// The log starts that DeleteRecords has acknowledged, with the leader's epoch.
+    deletions: Vec<(PartitionId, LeaderEpoch, Offset)>,
     trace: Option<String>,
 }
 
@@ -192,6 +194,7 @@ impl World {
             served_without_session: 0,
             resumptions: 0,
             deferred_inputs: 0,
+            deletions: Vec::new(),
             trace: with_trace.then(String::new),
         };
         world.note(|world| format!("{:?}", world.scenario));

@@ -326,10 +326,10 @@ impl<P> InFlightFetches<P> {
     }
 }
 
-/// Whether a response to `assumed` is also one to `fetch`.
+/// Whether a response to `assumed` is also one to `fetch`, and the leader knows the flushed log start already.
 fn is_as_assumed(fetch: &FollowerFetch, assumed: &FollowerFetch) -> bool {
     let position = |of: &FollowerFetch| (of.broker_epoch, of.leader_epoch, of.offset, of.last_epoch);
-    position(fetch) == position(assumed)
+    position(fetch) == position(assumed) && fetch.flushed_start_offset == assumed.flushed_start_offset
 }
 
 /// The size of a batch according to its length field.

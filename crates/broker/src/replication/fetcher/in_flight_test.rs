@@ -18,6 +18,7 @@ fn fetch(offset: i64) -> FollowerFetch {
         last_epoch: LeaderEpoch::NONE,
         log_start_offset: Offset(0),
         high_watermark: Offset(0),
+        flushed_start_offset: Offset(0),
         lacks_until: Offset(0),
     }
 }

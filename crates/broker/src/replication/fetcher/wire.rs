@@ -60,6 +60,8 @@ pub(crate) fn fetch_to_pb(fetch_id: u64, key: PartitionKey, fetch: &FollowerFetc
         bytes_max: None,
         skips_tiered: false,
         lacks_until: fetch.lacks_until.0,
+        flushed_start_offset: (fetch.flushed_start_offset != fetch.log_start_offset)
+            .then_some(fetch.flushed_start_offset.0),
     }
 }
 
@@ -84,6 +86,7 @@ pub(crate) fn fetch_from_pb(
         flushed_offset: Offset(fetch.flushed_offset.unwrap_or(fetch.offset)),
         last_epoch: LeaderEpoch(fetch.last_epoch),
         log_start_offset: Offset(fetch.log_start_offset),
+        flushed_start_offset: Offset(fetch.flushed_start_offset.unwrap_or(fetch.log_start_offset)),
         high_watermark: Offset(fetch.high_watermark),
         lacks_until: Offset(fetch.lacks_until),
     };
@@ -166,6 +169,7 @@ mod tests {
             last_epoch: LeaderEpoch::NONE,
             log_start_offset: Offset(10),
             high_watermark: Offset(90),
+            flushed_start_offset: Offset(8),
             lacks_until: Offset(20),
         };
         let sent = fetch_to_pb(5, key, &fetch);

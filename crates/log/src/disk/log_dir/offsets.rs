@@ -158,6 +158,11 @@ impl LogDir {
         self.load_offsets(OffsetKind::HighWatermark)
     }
 
+    /// Reads the log starts of the directory's partitions. Needed once, before the first log is opened.
+    pub fn load_log_starts(&self) -> Result<OffsetCheckpoint, LogError> {
+        self.load_offsets(OffsetKind::LogStart)
+    }
+
     /// Makes the high watermark of one partition durable.
     ///
     /// # Errors

@@ -26,7 +26,7 @@ impl Cluster {
     fn run(&mut self, id: BrokerId, mut effects: Effects) {
         let mut queue: Vec<Effect> = effects.drain().collect();
         // Even an instant flush completes only after the other effects of its step.
-        queue.sort_by_key(|effect| matches!(effect, Effect::Flush(_)));
+        queue.sort_by_key(|effect| matches!(effect, Effect::Flush(_) | Effect::AdvanceLogStart(_)));
         for effect in queue {
             self.execute(id, effect);
         }
@@ -58,7 +58,10 @@ impl Cluster {
             }
             Effect::RestartWithState { .. } => unreachable!("the model has no object store"),
             Effect::Flush(token) => self.begin_flush(id, token),
-            Effect::AdvanceLogStart(offset) => self.node_mut(id).log.advance_start(index(offset)),
+            Effect::AdvanceLogStart(offset) => {
+                self.node_mut(id).log.advance_start(index(offset));
+                self.feed(id, Event::LogStartFlushed(offset));
+            }
             Effect::Fetch { id: fetch_id, leader, fetch } => {
                 let node = self.node_mut(id);
                 node.outstanding_fetch = Some(fetch_id);

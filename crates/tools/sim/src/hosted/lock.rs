@@ -5,7 +5,8 @@
 
 use bytes::Bytes;
 use klamm_replica::{
-    BrokerStates, Effect, Event, FetchError, Input, Suspension, SuspensionEffect, SuspensionEvent,
+    BrokerStates, DeletionRequest, Effect, Event, FetchError, Input, Suspension, SuspensionEffect,
+    SuspensionEvent,
 };
 use klamm_types::Timestamp;
 
@@ -120,7 +121,7 @@ impl Hosted {
             Input::Flushed => {
                 let mut token = self.replica.flush_token();
                 token.end_offset = self.log.flushed_end_offset();
-                self.feed(now, Event::Flushed(token), out);
+                self.report_flushed(now, token, out);
             }
             Input::FollowerFlushed(fetch) => self.follower_flushed(now, fetch, out),
             Input::LogFailed => self.fail(now, out),
@@ -134,7 +135,8 @@ impl Hosted {
             }
             Input::RemoteRecordsExpired { leader_epoch, offset } => {
                 if self.replica.is_leader() && self.replica.leader_epoch() == leader_epoch {
-                    self.delete_records(now, offset, out);
+                    let request = DeletionRequest { id: None, offset, deadline: now };
+                    self.feed(now, Event::DeletionRequested(request), out);
                 }
             }
             Input::TimerExpired(_) => self.tick(now, out),

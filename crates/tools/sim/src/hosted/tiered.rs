@@ -8,7 +8,8 @@ use klamm_replica::tier::{
     Evidence, Restart, Sighting, TierEffect, TierLog, TierSegment, TierSettings, TierView, Tiering,
 };
 use klamm_replica::{
-    DeletionRequest, Event, FetchBounds, FetchResponse, FollowerFetchId, Input, Registration, TieredStart,
+    DeletionId, DeletionRequest, Event, FetchBounds, FetchResponse, FollowerFetchId, Input, Registration,
+    TieredStart,
 };
 use klamm_tier::segment::Trailer;
 use klamm_types::{Offset, TierPointer, Timestamp};
@@ -117,8 +118,12 @@ impl Hosted {
         FetchResponse::Unreachable
     }
 
+    /// Handles a client's DeleteRecords.
     pub(crate) fn delete_records(&mut self, now: Timestamp, offset: Offset, out: &mut Vec<Request>) {
-        self.feed(now, Event::DeletionRequested(DeletionRequest { id: None, offset, deadline: now }), out);
+        self.last_id += 1;
+        let id = Some(DeletionId(self.last_id));
+        let deadline = now.plus_millis(super::APPEND_WAIT_MS);
+        self.feed(now, Event::DeletionRequested(DeletionRequest { id, offset, deadline }), out);
     }
 
     /// Returns the comparison of the log with the store, if `registration` elects this replica and the state

@@ -1,8 +1,9 @@
 //! Compares what a leader counts as replicated with its followers' disks. Power cuts alone rarely show a
 //! difference, since they must hit all replicas within one flush.
 
-use klamm_types::PartitionId;
+use klamm_types::{BrokerId, PartitionId};
 
+use super::World;
 use crate::broker::Broker;
 
 /// Asserts `high-watermark-is-replicated` across brokers: if `leader` leads the partition, each in-sync
@@ -26,5 +27,22 @@ pub(super) fn check(brokers: &[Broker], leader: &Broker, partition: PartitionId)
                 "high-watermark-is-replicated: broker {id} counts with {counted} but has flushed {flushed}"
             );
         }
+    }
+}
+
+/// Asserts `deleted-stays-deleted`: if the broker leads, it has no record whose deletion it or an earlier leader
+/// has acknowledged.
+pub(super) fn check_deletions(world: &World, id: BrokerId, partition: PartitionId) {
+    let hosted = world.broker(id).process.as_ref().and_then(|process| process.replicas.get(&partition));
+    let Some(hosted) = hosted.filter(|hosted| hosted.replica.is_leader()) else { return };
+    let unclean = hosted.replica.registration().and_then(|known| known.last_unclean_epoch);
+    let start = hosted.log.log_start_offset();
+    for (_, epoch, deleted_end) in world.deletions.iter().filter(|(of, ..)| *of == partition) {
+        let is_binding = *epoch <= hosted.replica.leader_epoch() && unclean <= Some(*epoch);
+        assert!(
+            !is_binding || start >= *deleted_end,
+            "deleted-stays-deleted: {} starts at {start}, below {deleted_end}",
+            hosted.name()
+        );
     }
 }

@@ -29,6 +29,7 @@ impl World {
         act(hosted, now, &mut out);
         durability::check(&self.brokers, self.broker(id), partition);
         self.carry_out(id, out);
+        durability::check_deletions(self, id, partition);
         self.schedule_wake(id, partition);
     }
 
@@ -88,6 +89,7 @@ impl World {
                     let flushed = Happening::Flushed { broker: id, instance, partition, token };
                     self.scheduler.after(delay, flushed);
                 }
+                Request::Deleted(partition, epoch, start) => self.deletions.push((partition, epoch, start)),
                 Request::AwaitDisk(partition, instance) => {
                     let delay = slow_disks::begin_sync(self, id);
                     self.scheduler.after(delay, Happening::WriteEnded { broker: id, instance, partition });

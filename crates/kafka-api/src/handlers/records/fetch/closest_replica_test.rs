@@ -56,6 +56,7 @@ fn holds(test: &TestBroker, id: i32, end: i64) {
         last_epoch: if end > 0 { LeaderEpoch(0) } else { LeaderEpoch::NONE },
         log_start_offset: Offset(0),
         high_watermark: Offset(0),
+        flushed_start_offset: Offset(0),
         lacks_until: Offset(0),
     };
     partition(test).on_follower_fetch(&fetch).unwrap();
