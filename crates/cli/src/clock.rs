@@ -17,10 +17,10 @@ fn read(text: &str, now: Timestamp) -> Option<Timestamp> {
         return Some(now);
     }
     if let Some(millis) = text.strip_prefix('@') {
-        return millis.parse().ok().filter(|millis| *millis >= 0).map(Timestamp);
+        return millis.parse().ok().map(Timestamp);
     }
     if let Some(millis) = duration_ms(text) {
-        return Some(Timestamp((now.0 - millis).max(0)));
+        return Some(Timestamp(now.0 - millis));
     }
     if let Ok(time) = DateTime::parse_from_rfc3339(text) {
         return Some(Timestamp(time.timestamp_millis()));
@@ -80,13 +80,16 @@ mod tests {
             ("2023-11-14 22:13:20", 1_700_000_000_000),
             ("2023-11-14T22:13", 1_699_999_980_000),
             ("2023-11-14", 1_699_920_000_000),
+            ("@-1", -1),
+            ("1969-12-31", -86_400_000),
+            ("36500d", -1_453_600_000_000),
             ("now", 1_700_000_000_000),
             ("15m", 1_699_999_100_000),
             ("7d", 1_699_395_200_000),
         ] {
             assert_eq!(read(text, now), Some(Timestamp(millis)), "{text}");
         }
-        for text in ["", "noon", "m", "-5m", "@", "@-1", "2023-13-01", "12", "1.5h"] {
+        for text in ["", "noon", "m", "-5m", "@", "2023-13-01", "12", "1.5h"] {
             assert_eq!(read(text, now), None, "{text}");
         }
         assert_eq!(shown(Some(now)), "2023-11-14T22:13:20.000Z");

@@ -413,7 +413,7 @@ impl From<Position> for OffsetSpec {
         match position {
             Position::Beginning => Self::Earliest,
             Position::End => Self::Latest,
-            Position::Time(timestamp) => Self::At(timestamp),
+            Position::Time(timestamp) => Self::since(timestamp),
             // Not used, since such a position is already an offset.
             Position::Offset(_) => Self::Earliest,
         }

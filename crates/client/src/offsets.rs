@@ -67,6 +67,12 @@ impl Isolation {
 }
 
 impl OffsetSpec {
+    /// Where to begin in order to miss no record from `time` on. Brokers cannot look up a time before 1970, since
+    /// negative values have other meanings in ListOffsets, such as the log end. Such a time gives the log start.
+    pub fn since(time: Timestamp) -> Self {
+        if time.0 < 0 { Self::Earliest } else { Self::At(time) }
+    }
+
     fn to_wire(self) -> i64 {
         match self {
             Self::Latest => -1,

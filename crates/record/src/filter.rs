@@ -48,14 +48,15 @@ pub struct BatchFilter {
     /// A bit for each record of the batch that was looked at last: whether it stays.
     kept: Vec<u64>,
     kept_count: i32,
-    /// The largest timestamp of those that stay.
+    /// The smallest and the largest timestamp of those that stay.
+    min_timestamp: Timestamp,
     max_timestamp: Timestamp,
 }
 
 impl Default for BatchFilter {
     fn default() -> Self {
         let (memory, kept) = (CodecMemory::default(), Vec::new());
-        Self { memory, kept, kept_count: 0, max_timestamp: Timestamp::NONE }
+        Self { memory, kept, kept_count: 0, min_timestamp: Timestamp::NONE, max_timestamp: Timestamp::NONE }
     }
 }
 
@@ -75,7 +76,8 @@ impl BatchFilter {
         let count = u32::try_from(count).map_err(|_| BatchError::RecordCount { count })?;
         self.kept.clear();
         self.kept_count = 0;
-        self.max_timestamp = Timestamp::NONE;
+        self.min_timestamp = Timestamp(i64::MAX);
+        self.max_timestamp = Timestamp(i64::MIN);
         if count == 0 {
             return Ok(0);
         }
@@ -120,12 +122,20 @@ impl BatchFilter {
                 }
                 self.kept_count += 1;
                 let own_time = header.base_timestamp().0.saturating_add(record.timestamp_delta);
-                self.max_timestamp = self.max_timestamp.max(append_time.unwrap_or(Timestamp(own_time)));
+                let timestamp = append_time.unwrap_or(Timestamp(own_time));
+                self.min_timestamp = self.min_timestamp.min(timestamp);
+                self.max_timestamp = self.max_timestamp.max(timestamp);
             }
         }
         let more = !records.at_hand().is_empty()
             || records.refill().map_err(|fault| BatchError::at(count, fault))?;
         if more { Err(BatchError::Surplus { count: header.record_count() }) } else { Ok(()) }
+    }
+
+    /// Whether the records that [`select`](Self::select) has kept can be written with this delete horizon. Their
+    /// timestamps are stored as distances from it, which must fit into 64 bits.
+    pub fn fits_horizon(&self, horizon: Timestamp) -> bool {
+        self.min_timestamp.0.checked_sub(horizon.0).is_some()
     }
 
     /// Appends to `output` the batch that [`select`](Self::select) was given last, with the records that stay, under the same

@@ -38,7 +38,7 @@ pub use batch::{Batches, RecordBatch};
 pub use builder::{BatchBuilder, BuildError, NewRecord};
 pub use compression::compress::{CompressError, Compressor};
 pub use compression::decompress::{CodecMemory, Decompressor};
-pub use compression::recompress::{RecompressError, recompress};
+pub use compression::recompress::{RecompressError, recompress, renumber};
 pub use compression::{Codec, Compression, CompressionError};
 pub use control::{ControlError, ControlRecord, EndTxnMarker, TransactionResult};
 pub use error::{BatchError, CodecError, RecordError};

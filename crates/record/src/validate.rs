@@ -6,7 +6,7 @@ use crate::batch::RecordBatch;
 use crate::compression::Codec;
 use crate::compression::decompress::{CodecMemory, Decompressor};
 use crate::error::{BatchError, CodecError, RecordError};
-use crate::header::{Attributes, BatchHeader, MAGIC_AT, TimestampType};
+use crate::header::{BatchHeader, MAGIC_AT, TimestampType};
 use crate::scan::{self, Shape, Source, Stream};
 
 /// The writer of a batch.
@@ -50,6 +50,9 @@ pub struct Validated<'a> {
     pub max_timestamp: Timestamp,
     /// The offset delta of the first record with that timestamp; 0 if the topic keeps append times.
     pub max_timestamp_offset_delta: i32,
+    /// Whether the offset delta of a record is not its position. The batch must then be
+    /// [renumbered](crate::renumber) before it is stored.
+    pub is_misnumbered: bool,
     /// The size of its records in bytes, decompressed.
     pub decompressed_bytes: u64,
 }
@@ -98,13 +101,8 @@ pub enum ValidationError {
     /// A client wrote a control batch. `INVALID_RECORD`.
     #[error("clients cannot write control batches")]
     ControlBatch,
-    /// A client set the delete horizon or an unused bit. `INVALID_RECORD`.
-    #[error("record batch has attributes {attributes:#06x} with bits that a client cannot set")]
-    ReservedAttributes {
-        /// The attributes field.
-        attributes: i16,
-    },
-    /// A client set the timestamp type that only brokers set. `INVALID_TIMESTAMP`.
+    /// A client set the timestamp type that only brokers set, in a topic that keeps append times or in a batch without
+    /// a timestamp. `INVALID_TIMESTAMP`.
     #[error("producers cannot set the timestamp type to LogAppendTime")]
     AppendTimeFromClient,
     /// The producer fields do not go together: an id without epoch or sequence, or a transaction without id.
@@ -117,14 +115,6 @@ pub enum ValidationError {
         producer_epoch: ProducerEpoch,
         /// The base sequence field.
         base_sequence: i32,
-    },
-    /// A record's offset delta is not its position. `INVALID_RECORD`.
-    #[error("record {index} of the batch has offset delta {offset_delta}")]
-    OffsetDelta {
-        /// The record's position, from 0.
-        index: u32,
-        /// Its offset delta field.
-        offset_delta: i32,
     },
     /// Records have no key, but the topic is compacted. `INVALID_RECORD`.
     #[error("records of the batch have no key, but the topic is compacted; the first is record {}", indexes.first().copied().unwrap_or_default())]
@@ -141,7 +131,7 @@ pub enum ValidationError {
         /// The topic's limit.
         max: usize,
     },
-    /// A record's timestamp is negative, or too far from the broker's clock. `INVALID_TIMESTAMP`.
+    /// A record's timestamp is too far from the broker's clock. `INVALID_TIMESTAMP`.
     #[error("record {index} of the batch has timestamp {timestamp}, out of bounds")]
     Timestamp {
         /// The record's position, from 0.
@@ -162,9 +152,7 @@ impl ValidationError {
             | Self::BaseOffset { .. }
             | Self::RecordCount { .. }
             | Self::ControlBatch
-            | Self::ReservedAttributes { .. }
             | Self::Producer { .. }
-            | Self::OffsetDelta { .. }
             | Self::KeyRequired { .. }
             | Self::RecordTooLong { .. } => ErrorCode::InvalidRecord,
         }
@@ -174,7 +162,6 @@ impl ValidationError {
     pub fn record_index(&self) -> Option<u32> {
         match self {
             Self::Batch(BatchError::Record { index, .. })
-            | Self::OffsetDelta { index, .. }
             | Self::RecordTooLong { index, .. }
             | Self::Timestamp { index, .. } => Some(*index),
             _ => None,
@@ -212,11 +199,11 @@ fn error_code_of(error: &BatchError) -> ErrorCode {
     }
 }
 
-/// Checks the records of a produce request for one partition: exactly one batch, to be appended unchanged.
+/// Checks the records of a produce request for one partition: exactly one batch.
 ///
-/// The rules are those of Kafka's brokers for magic 2, and stricter where Kafka accepts what no client sends: unused
-/// attribute bits, lengths below -1, timestamps below -1, unordered offset deltas in uncompressed batches, bytes
-/// after the end of the compressed data. The header's max timestamp is not compared: the log replaces it.
+/// The rules are those of Kafka's brokers for magic 2, and stricter where Kafka would acknowledge what is not stored or
+/// cannot be read: a part of a second batch, lengths below -1, bytes after the end of the compressed data. The log
+/// corrects the header's max timestamp, the attributes that only brokers set, and offset deltas out of order.
 ///
 /// Uncompressed records are read in place. Compressed ones are decompressed in pieces and never buffered completely;
 /// keys and values are skipped. Memory is limited to that of the [`Decompressor`], whatever sizes the batch
@@ -246,18 +233,25 @@ pub fn validate_with<'a>(
     }
     batch.verify_crc()?;
     let codec = batch.attributes().compression()?;
-    check_header(&batch, options.origin)?;
+    check_header(&batch, options)?;
     let (walk, decompressed_bytes) = walk_records(&batch, codec, options, memory)?;
     let (max_timestamp, max_timestamp_offset_delta) = match options.timestamp_type {
         TimestampType::CreateTime => (walk.max_timestamp, walk.max_timestamp_offset_delta),
         TimestampType::LogAppendTime => (options.now, 0),
     };
     let record_count = batch.record_count();
-    Ok(Validated { batch, record_count, max_timestamp, max_timestamp_offset_delta, decompressed_bytes })
+    Ok(Validated {
+        batch,
+        record_count,
+        max_timestamp,
+        max_timestamp_offset_delta,
+        is_misnumbered: walk.is_misnumbered,
+        decompressed_bytes,
+    })
 }
 
 /// Checks the header by itself.
-fn check_header(header: &BatchHeader, origin: Origin) -> Result<(), ValidationError> {
+fn check_header(header: &BatchHeader, options: &ValidationOptions) -> Result<(), ValidationError> {
     if header.base_offset() != Offset::ZERO {
         return Err(ValidationError::BaseOffset { base_offset: header.base_offset() });
     }
@@ -266,13 +260,14 @@ fn check_header(header: &BatchHeader, origin: Origin) -> Result<(), ValidationEr
         return Err(ValidationError::RecordCount { record_count, last_offset_delta });
     }
     let attributes = header.attributes();
-    if attributes.0 & (Attributes::UNUSED_MASK | Attributes::DELETE_HORIZON) != 0 {
-        return Err(ValidationError::ReservedAttributes { attributes: attributes.0 });
-    }
-    if attributes.timestamp_type() == TimestampType::LogAppendTime {
+    // Kafka refuses the bit in these two cases, and clears it in all others.
+    if attributes.timestamp_type() == TimestampType::LogAppendTime
+        && (options.timestamp_type == TimestampType::LogAppendTime
+            || header.max_timestamp() == Timestamp::NONE)
+    {
         return Err(ValidationError::AppendTimeFromClient);
     }
-    if origin == Origin::Client && attributes.is_control() {
+    if options.origin == Origin::Client && attributes.is_control() {
         return Err(ValidationError::ControlBatch);
     }
     check_producer(header)
@@ -349,6 +344,7 @@ struct Walk {
     bounds: Option<(Timestamp, Timestamp)>,
     max_timestamp: Timestamp,
     max_timestamp_offset_delta: i32,
+    is_misnumbered: bool,
 }
 
 impl Walk {
@@ -377,7 +373,11 @@ impl Walk {
     }
 
     fn new(header: &BatchHeader, options: &ValidationOptions) -> Self {
-        let oldest = options.now.0.saturating_sub(options.timestamp_before_max_ms).max(0);
+        let oldest = match options.timestamp_before_max_ms {
+            // The default means no limit, although the earliest timestamps are further away than that.
+            i64::MAX => i64::MIN,
+            before_max_ms => options.now.0.saturating_sub(before_max_ms),
+        };
         let newest = options.now.0.saturating_add(options.timestamp_after_max_ms);
         let own_time = options.timestamp_type == TimestampType::CreateTime;
         Self {
@@ -391,15 +391,14 @@ impl Walk {
             bounds: own_time.then_some((Timestamp(oldest), Timestamp(newest))),
             max_timestamp: Timestamp(i64::MIN),
             max_timestamp_offset_delta: 0,
+            is_misnumbered: false,
         }
     }
 
     #[inline]
     fn check(&mut self, position: i32, shape: &Shape) -> Result<(), ValidationError> {
         let index = position.cast_unsigned();
-        if shape.offset_delta != position {
-            return Err(ValidationError::OffsetDelta { index, offset_delta: shape.offset_delta });
-        }
+        self.is_misnumbered |= shape.offset_delta != position;
         if self.key_required && !shape.has_key && self.keyless.len() < RECORDS_NAMED_MAX {
             self.keyless.push(index);
         }

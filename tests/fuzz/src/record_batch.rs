@@ -5,7 +5,8 @@
 use klamm_fuzz::{CountingAllocator, assert_allocates_at_most};
 use klamm_record::{
     BatchBuilder, BatchError, Batches, Codec, CodecMemory, Compression, ControlRecord, HEADER_LEN, Origin,
-    RecordBatch, RecordBatchMut, TimestampType, ValidationOptions, recompress, validate, validate_with,
+    PatchedHeader, RecordBatch, RecordBatchMut, TimestampType, Validated, ValidationOptions, recompress,
+    renumber, validate, validate_with,
 };
 use klamm_types::{LeaderEpoch, Offset, Timestamp};
 use libfuzzer_sys::fuzz_target;
@@ -84,7 +85,8 @@ fn check(bytes: &[u8]) {
             key_required: false,
             timestamp_type,
             now: NOW,
-            timestamp_before_max_ms: i64::MAX,
+            // Any two timestamps within these limits fit into one rebuilt batch.
+            timestamp_before_max_ms: i64::MAX / 2,
             timestamp_after_max_ms: 3_600_000,
             decompressed_bytes_max: DECOMPRESSED_MAX as u64,
         };
@@ -97,10 +99,27 @@ fn check(bytes: &[u8]) {
         assert_eq!(batch.bytes().len(), bytes.len());
         assert_eq!(validated.record_count, batch.last_offset_delta() + 1);
         if timestamp_type == TimestampType::CreateTime {
+            let stored = as_stored(&validated);
+            let batch = RecordBatch::parse(&stored).expect("a batch");
+            batch.verify_crc().expect("a corrected crc");
             assert_eq!(read(&batch), Ok(validated.record_count), "what is valid can be read");
             convert(&batch, validated.max_timestamp);
         }
     }
+}
+
+/// A valid batch with the corrections that a log makes to its offset deltas and attributes.
+fn as_stored(validated: &Validated<'_>) -> Vec<u8> {
+    let bytes = match validated.is_misnumbered {
+        true => {
+            renumber(&validated.batch, Compression::NONE, DECOMPRESSED_MAX as u64).expect("a valid batch")
+        }
+        false => validated.batch.bytes().to_vec(),
+    };
+    let batch = RecordBatch::parse(&bytes).expect("a batch");
+    let mut patched = PatchedHeader::of(&batch);
+    patched.clear_broker_attributes();
+    [&patched.bytes()[..], batch.payload()].concat()
 }
 
 /// Rebuilds and recompresses a valid batch; nothing may change but its encoding.

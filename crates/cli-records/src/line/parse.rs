@@ -96,7 +96,9 @@ impl LineArgs {
     fn read_field(&self, field: Field, text: &[u8], record: &mut WrittenRecord) -> Result<(), LineError> {
         let number = |what| {
             let number = std::str::from_utf8(text).ok().and_then(|text| text.trim().parse::<i64>().ok());
-            number.filter(|number| *number >= 0).ok_or_else(|| field_error(what, text))
+            number
+                .filter(|number| *number >= 0 || matches!(field, Field::Timestamp))
+                .ok_or_else(|| field_error(what, text))
         };
         match field {
             Field::Topic | Field::Offset => {}

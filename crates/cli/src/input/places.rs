@@ -113,7 +113,7 @@ pub(crate) async fn resolve(
         Place::Offset(offset) => return Ok(partitions.iter().map(|at| (at.clone(), offset)).collect()),
         Place::Beginning => OffsetSpec::Earliest,
         Place::End | Place::Last(_) => OffsetSpec::Latest,
-        Place::Time(time) => OffsetSpec::At(time),
+        Place::Time(time) => OffsetSpec::since(time),
     };
     let found = offsets(cluster, partitions, spec, isolation).await?;
     // A time after all records falls back to the end; "the last N" must not start before the log start.

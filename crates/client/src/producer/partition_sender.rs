@@ -119,7 +119,10 @@ impl PartitionSender {
         let mut next = Some(first);
         while let Some(item) = next.take() {
             bytes += item.record.encoded_size();
-            if !items.is_empty() && bytes > self.batch_bytes {
+            // A batch stores each timestamp as its distance from the first, in 64 bits.
+            let is_too_far =
+                |first: &Item| item.record.timestamp.0.checked_sub(first.record.timestamp.0).is_none();
+            if items.first().is_some_and(|first| bytes > self.batch_bytes || is_too_far(first)) {
                 self.carried = Some(item);
                 break;
             }

@@ -81,10 +81,10 @@ pub(crate) fn bytes(size: u64) -> String {
     format!("{scaled:.digits$} {}", UNITS[unit])
 }
 
-/// A time in UTC, to the millisecond; a value that is out of range is shown as a number.
+/// A time in UTC, to the millisecond; -1, which means none, and a value that is out of range are shown as a number.
 pub(crate) fn time(at: Timestamp) -> String {
     match DateTime::from_timestamp_millis(at.0) {
-        Some(time) if at.0 >= 0 => time.format("%Y-%m-%d %H:%M:%S%.3f").to_string(),
+        Some(time) if at != Timestamp::NONE => time.format("%Y-%m-%d %H:%M:%S%.3f").to_string(),
         _ => at.0.to_string(),
     }
 }
@@ -113,7 +113,7 @@ pub(crate) const TIME_ADVICE: &str =
 pub(crate) fn read_time(text: &str, now: Timestamp) -> Option<Timestamp> {
     let text = text.trim().trim_end_matches('Z');
     if let Ok(millis) = text.parse::<i64>() {
-        return (millis >= 0).then_some(Timestamp(millis));
+        return Some(Timestamp(millis));
     }
     if let Some((at, unit)) = text.char_indices().next_back()
         && let Ok(number) = text[..at].trim().parse::<u32>()
@@ -125,7 +125,7 @@ pub(crate) fn read_time(text: &str, now: Timestamp) -> Option<Timestamp> {
             'd' => 86_400,
             _ => return None,
         };
-        return Some(Timestamp((now.0 - i64::from(number) * seconds * 1000).max(0)));
+        return Some(Timestamp(now.0 - i64::from(number) * seconds * 1000));
     }
     let text = text.replace('T', " ");
     let text = if text.contains(' ') { text } else { format!("{text} 00:00") };
@@ -176,9 +176,11 @@ mod tests {
         let now = Timestamp(1_000_000_000);
         assert_eq!(read_time("15m", now), Some(Timestamp(999_100_000)));
         assert_eq!(read_time("1970-01-02 00:00", now), Some(Timestamp(86_400_000)));
-        let written = time(Timestamp(1_234_567_890_123));
-        assert_eq!(read_time(&written, now), Some(Timestamp(1_234_567_890_123)));
-        for text in ["", "soon", "-5", "é", "12:00"] {
+        assert_eq!(time(Timestamp(-86_400_000)), "1969-12-31 00:00:00.000");
+        for at in [1_234_567_890_123, -1, -2, -86_400_000, i64::MIN].map(Timestamp) {
+            assert_eq!(read_time(&time(at), now), Some(at));
+        }
+        for text in ["", "soon", "-5m", "é", "12:00"] {
             assert_eq!(read_time(text, now), None, "{text}");
         }
     }

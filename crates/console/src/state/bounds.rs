@@ -150,9 +150,7 @@ impl Bounds {
 
     /// Moves each start to the first record at or after `time`, or to the end if there is none.
     pub(crate) async fn start_at(&mut self, cluster: &Cluster, time: Timestamp) {
-        // In ListOffsets, negative times have other meanings, such as the log end.
-        let time = time.max(Timestamp(0));
-        let queries: Vec<_> = self.found.keys().map(|at| (at.clone(), OffsetSpec::At(time))).collect();
+        let queries: Vec<_> = self.found.keys().map(|at| (at.clone(), OffsetSpec::since(time))).collect();
         for (at, result) in cluster.offsets(&queries, Isolation::ReadUncommitted).await {
             match result {
                 Ok(first) => {

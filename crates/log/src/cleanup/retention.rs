@@ -167,9 +167,9 @@ impl LogWriter<'_> {
     }
 }
 
-fn newest_time(segment: &Segment) -> Result<Option<Timestamp>, LogError> {
+pub(super) fn newest_time(segment: &Segment) -> Result<Option<Timestamp>, LogError> {
     let newest = segment.max_timestamp()?.timestamp;
-    // Records without timestamps are as old as their file, as in Kafka.
+    // Records without timestamps, or with those before 1970, are as old as their file, as in Kafka.
     Ok(if newest.0 >= 0 { Some(newest) } else { segment.modified()? })
 }
 

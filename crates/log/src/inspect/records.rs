@@ -44,7 +44,9 @@ fn walk(batch: &RecordBatch<'_>, seen: &mut RecordsSeen) -> Result<(), Problem> 
     }
     let field = batch.max_timestamp();
     let is_create_time = batch.attributes().timestamp_type() == TimestampType::CreateTime;
-    if is_create_time && seen.count > 0 && max_timestamp != field {
+    // Kafka writes -1 if all timestamps are negative.
+    let is_right = field == max_timestamp || field == max_timestamp.max(Timestamp::NONE);
+    if is_create_time && seen.count > 0 && !is_right {
         return Err(Problem::MaxTimestamp { field, found: max_timestamp });
     }
     Ok(())

@@ -380,8 +380,8 @@ struct Checked {
     max_timestamps: Vec<Timestamp>,
 }
 
-/// All checks that do not depend on the log's state. Recompresses the records if the topic requires another
-/// codec.
+/// All checks that do not depend on the log's state. Rewrites the records if the topic requires another
+/// codec, or their offset deltas are out of order.
 fn check_records(
     records: &[u8],
     config: &LogConfig,
@@ -402,8 +402,11 @@ fn check_records(
             .with_borrow_mut(|memory| klamm_record::validate_with(candidate, &options, memory))?;
         max_timestamps.push(valid.max_timestamp);
         let codec = valid.batch.attributes().compression()?;
-        if let Some(target) = config.compression().filter(|target| target.codec() != codec) {
-            let batch = klamm_record::recompress(&valid.batch, target, options.decompressed_bytes_max)?;
+        let target = config.compression().unwrap_or_else(|| codec.into());
+        if valid.is_misnumbered || target.codec() != codec {
+            let rewrite =
+                if valid.is_misnumbered { klamm_record::renumber } else { klamm_record::recompress };
+            let batch = rewrite(&valid.batch, target, options.decompressed_bytes_max)?;
             converted.get_or_insert_with(|| records[..position].to_vec()).extend_from_slice(&batch);
         } else if let Some(converted) = &mut converted {
             converted.extend_from_slice(valid.batch.bytes());

@@ -48,6 +48,7 @@ impl<'a> Assigned<'a> {
             let batch = RecordBatch::parse(rest)?;
             let mut patched = PatchedHeader::of(&batch);
             patched.assign(offset, place.epoch)?;
+            patched.clear_broker_attributes();
             if place.append_time != Timestamp::NONE {
                 patched.set_append_time(place.append_time);
             } else if batch.max_timestamp() != *max_timestamp {

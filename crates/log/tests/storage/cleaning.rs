@@ -941,3 +941,26 @@ fn a_clean_segment_names_no_aborted_transaction() {
     let bytes = bed.bytes();
     assert_eq!(RecordBatch::parse(&bytes).unwrap().record_count(), 0, "its producer is known");
 }
+
+#[test]
+fn timestamps_before_1970_survive_compaction() {
+    // The horizon of a tombstone cannot be stored if it is more than 2^63 ms after its timestamp.
+    for (timestamp, delete_retention_ms, expires) in
+        [(-5_000, HORIZON_MS, true), (-5_000, i64::MAX, false), (i64::MIN, HORIZON_MS, false)]
+    {
+        let mut bed = Bed::new(LogConfig { delete_retention_ms, ..config() });
+        let mut builder = BatchBuilder::new(Compression::NONE);
+        for (key, value) in [(b"a", Some(&b"1"[..])), (b"b", Some(b"1")), (b"a", None)] {
+            builder.append(&NewRecord::new(Timestamp(timestamp), Some(key), value)).unwrap();
+        }
+        bed.append(builder);
+        bed.put("c", "1");
+        assert_eq!(bed.roll_and_clean().last_horizon.is_some(), expires);
+        bed.roll_and_clean();
+        let bytes = bed.bytes();
+        let first = RecordBatch::parse(&bytes).unwrap();
+        assert_eq!((first.record_count(), first.max_timestamp().0), (if expires { 1 } else { 2 }, timestamp));
+        let mut records = first.records(1 << 20).unwrap();
+        assert_eq!(records.next_record().unwrap().unwrap().timestamp, Timestamp(timestamp));
+    }
+}

@@ -60,22 +60,42 @@ fn open_in(fs: Arc<dyn LogFs>, data: &Path, config: &LogConfig) -> (Arc<Log>, Re
 
 /// As old as their file, as in Kafka.
 #[test]
-fn records_without_a_timestamp_are_deleted_by_the_age_of_their_file() {
+fn records_without_a_timestamp_or_from_before_1970_are_as_old_as_their_file() {
     let data = tempfile::tempdir().unwrap();
     let config = LogConfig { retention_ms: Some(1_000), ..small_segments() };
     let (log, _) = open_in(Arc::new(RealFs), data.path(), &config);
-    for _ in 0..3 {
+    for timestamp in [-86_400_000, i64::MIN, -1].map(Timestamp) {
         let mut builder = BatchBuilder::new(Compression::NONE);
-        builder.append(&NewRecord::new(Timestamp::NONE, None, Some(&[b'x'; 600]))).unwrap();
+        builder.append(&NewRecord::new(timestamp, None, Some(&[b'x'; 600]))).unwrap();
         append(&log, builder).unwrap();
     }
     log.flush().unwrap();
     log.advance_high_watermark(log.log_end_offset());
     assert_eq!((log.segment_count(), log.apply_retention(NOW).unwrap()), (3, 0), "written just now");
+    let cleanup_policy = klamm_log::CleanupPolicy { delete: true, compact: true };
+    log.set_config(Arc::new(LogConfig { cleanup_policy, min_compaction_lag_ms: 1_000, ..config }));
+    let cleanable_end = || log.cleanable_range(NOW).unwrap().unwrap().first_uncleanable_offset;
+    assert_eq!(cleanable_end(), Offset(0));
     let first = data.path().join("orders-3/00000000000000000000.log");
     let written = UNIX_EPOCH + Duration::from_millis(NOW.0.unsigned_abs() - 1_001);
     File::options().write(true).open(first).unwrap().set_modified(written).unwrap();
+    assert_eq!(cleanable_end(), Offset(1));
     assert_eq!((log.apply_retention(NOW).unwrap(), log.log_start_offset()), (1, Offset(1)));
+}
+
+#[test]
+fn wrong_offset_deltas_and_reserved_attributes_are_corrected() {
+    let (log, _) = Disk::new(small_segments()).open();
+    let right = batch(&["a", "b"]).leader_epoch(LeaderEpoch(1)).build().unwrap();
+    let mut sent = right.clone();
+    // The attributes, and the offset delta of the first record.
+    sent[21..23].copy_from_slice(&0x7fc8_i16.to_be_bytes());
+    sent[klamm_record::HEADER_LEN + 3] = 10;
+    let crc = crc32c::crc32c(&sent[21..]);
+    sent[17..21].copy_from_slice(&crc.to_be_bytes());
+    log.append_as_leader(&sent, LeaderEpoch(1), AppendOrigin::Client, NOW).unwrap();
+    let stored = log.read(Offset::ZERO, 1, FetchIsolation::LogEnd).unwrap().slice.unwrap();
+    assert_eq!(stored.to_vec().unwrap(), right);
 }
 
 fn small_segments() -> LogConfig {

@@ -1,4 +1,4 @@
-//! The same records under another codec (`compression.type` of a topic).
+//! The same records under another codec (`compression.type` of a topic), or with other offset deltas.
 
 use crate::batch::RecordBatch;
 use crate::builder::{self, BuildError};
@@ -7,6 +7,8 @@ use crate::compression::compress::{CompressError, Compressor};
 use crate::compression::decompress::Decompressor;
 use crate::error::{BatchError, CodecError};
 use crate::header::{ATTRIBUTES_AT, HEADER_LEN};
+use crate::scan::{self, Limited, Stream};
+use crate::varint::{put_varlong, varlong_len};
 
 /// Why a batch cannot be given another codec.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -52,6 +54,50 @@ pub fn recompress(
     while decompressor.advance()? {
         compressor.write(decompressor.chunk())?;
     }
+    finish(batch, compression, compressor)
+}
+
+/// Like [`recompress`], and makes the offset delta of each record its position in the batch.
+///
+/// # Errors
+/// Those of [`recompress`]; a malformed record is a [`RecompressError::Read`].
+pub fn renumber(
+    batch: &RecordBatch<'_>,
+    compression: Compression,
+    decompressed_bytes_max: u64,
+) -> Result<Vec<u8>, RecompressError> {
+    let codec = batch.attributes().compression()?;
+    let mut records = Stream::new(Decompressor::new(codec, batch.payload(), decompressed_bytes_max)?);
+    let header = batch.bytes().get(..HEADER_LEN).unwrap_or_default().to_vec();
+    let mut compressor = Compressor::new(compression, header)?;
+    let mut head = Vec::new();
+    for index in 0..u32::try_from(batch.record_count()).unwrap_or(0) {
+        let at = |fault| BatchError::at(index, fault);
+        let left = scan::record_len(&mut records).map_err(at)?;
+        let mut record = Limited { source: &mut records, left };
+        let (timestamp_delta, _) = scan::deltas(&mut record).map_err(at)?;
+        let rest = record.left;
+        head.clear();
+        put_varlong(&mut head, (1 + varlong_len(timestamp_delta) + varlong_len(index.into()) + rest) as i64);
+        head.push(0);
+        put_varlong(&mut head, timestamp_delta);
+        put_varlong(&mut head, index.into());
+        let mut written = compressor.write(&head);
+        scan::take_pieces(&mut record, rest, |piece, _| {
+            written = written.and_then(|()| compressor.write(piece))
+        })
+        .map_err(at)?;
+        written?;
+    }
+    finish(batch, compression, compressor)
+}
+
+/// Completes the new form of `batch`, whose header and records have been written to `compressor`.
+fn finish(
+    batch: &RecordBatch<'_>,
+    compression: Compression,
+    compressor: Compressor,
+) -> Result<Vec<u8>, RecompressError> {
     let mut bytes = compressor.finish()?;
     let attributes = batch.attributes().with_codec(compression.codec());
     builder::put(&mut bytes, ATTRIBUTES_AT, attributes.0.to_be_bytes());

@@ -69,6 +69,16 @@ impl PatchedHeader {
         self.set_timestamp(Attributes(attributes), max_timestamp);
     }
 
+    /// Clears the attributes that a producer has no right to set: the timestamp type, the delete horizon and the unused
+    /// bits. The CRC is corrected as by [`set_append_time`](Self::set_append_time).
+    pub fn clear_broker_attributes(&mut self) {
+        let reserved = Attributes::LOG_APPEND_TIME | Attributes::DELETE_HORIZON | Attributes::UNUSED_MASK;
+        let attributes = self.header.attributes().0;
+        if attributes & reserved != 0 {
+            self.set_timestamp(Attributes(attributes & !reserved), self.header.max_timestamp());
+        }
+    }
+
     fn set_timestamp(&mut self, attributes: Attributes, max_timestamp: Timestamp) {
         let old_head = self.patched_head();
         self.put(ATTRIBUTES_AT, attributes.0.to_be_bytes());

@@ -176,12 +176,13 @@ fn a_control_batch_from_a_coordinator_is_valid() {
 }
 
 #[test]
-fn reserved_attributes_are_invalid() {
-    for bit in 6..16 {
-        let attributes = (1u16 << bit).cast_signed();
-        let error = Raw { attributes, ..Raw::small(1) }.error();
-        assert_eq!(error, ValidationError::ReservedAttributes { attributes });
-        assert_eq!(error.error_code(), ErrorCode::InvalidRecord);
+fn attributes_that_only_brokers_set_are_accepted_and_cleared() {
+    for bit in (6..16).chain([3]) {
+        let bytes = Raw { attributes: (1u16 << bit).cast_signed(), ..Raw::small(1) }.bytes();
+        let batch = validate(&bytes, &options()).unwrap().batch;
+        let mut patched = klamm_record::PatchedHeader::of(&batch);
+        patched.clear_broker_attributes();
+        assert_eq!([&patched.bytes()[..], batch.payload()].concat(), Raw::small(1).bytes(), "bit {bit}");
     }
 }
 
@@ -195,10 +196,12 @@ fn an_unknown_codec_is_unsupported() {
 }
 
 #[test]
-fn append_time_from_a_client_is_an_invalid_timestamp() {
-    for timestamp_type in [TimestampType::CreateTime, TimestampType::LogAppendTime] {
+fn append_time_from_a_client_is_invalid_where_kafka_refuses_it() {
+    for (timestamp_type, max_timestamp) in
+        [(TimestampType::CreateTime, -1), (TimestampType::LogAppendTime, 5)]
+    {
         let options = ValidationOptions { timestamp_type, ..options() };
-        let error = Raw { attributes: 0x08, ..Raw::small(1) }.error_under(&options);
+        let error = Raw { attributes: 0x08, max_timestamp, ..Raw::small(1) }.error_under(&options);
         assert_eq!(
             (error.clone(), error.error_code()),
             (ValidationError::AppendTimeFromClient, ErrorCode::InvalidTimestamp)

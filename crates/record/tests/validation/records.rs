@@ -1,7 +1,8 @@
 //! Invalid records within a batch.
 
 use klamm_record::{
-    Codec, RECORDS_NAMED_MAX, RecordError, TimestampType, ValidationError, ValidationOptions, validate,
+    Codec, RECORDS_NAMED_MAX, RecordError, TimestampType, ValidationError, ValidationOptions, renumber,
+    validate,
 };
 use klamm_types::{ErrorCode, Timestamp};
 
@@ -94,13 +95,25 @@ fn a_null_header_key_is_invalid() {
 }
 
 #[test]
-fn offset_deltas_out_of_order_are_invalid() {
-    for deltas in [[0, 2, 2], [0, 0, 1], [1, 2, 3], [0, 2, 1], [-1, 0, 1], [0, 1, i32::MAX]] {
-        let records = deltas.map(|delta| record(0, delta, None, None));
-        let raw = Raw::new(&records);
-        assert!(matches!(raw.error(), ValidationError::OffsetDelta { .. }));
-        assert_eq!(raw.error().record_index(), (0..3).find(|i| deltas[*i as usize] != *i as i32));
-        raw.rejected_under_every_codec(ErrorCode::InvalidRecord);
+fn offset_deltas_out_of_order_are_renumbered() {
+    let value = vec![7; 300_000];
+    let batch =
+        |deltas: [i32; 3]| Raw::new(&deltas.map(|delta| record(-9, delta, Some(b"key"), Some(&value))));
+    let right = batch([0, 1, 2]).bytes();
+    assert!(!validate(&right, &options()).unwrap().is_misnumbered);
+    for (deltas, codec) in [[0, 2, 2], [0, 0, 1], [1, 2, 3], [0, 2, 1], [-1, 0, 1], [0, 1, i32::MAX]]
+        .into_iter()
+        .zip(Codec::ALL.iter().cycle())
+    {
+        let bytes = batch(deltas).compressed(*codec).bytes();
+        let valid = validate(&bytes, &options()).unwrap();
+        assert!(valid.is_misnumbered, "{deltas:?}");
+        assert!(
+            renumber(&valid.batch, Codec::None.into(), u64::MAX).unwrap() == right,
+            "{deltas:?}, {codec}"
+        );
+        let compressed = renumber(&valid.batch, (*codec).into(), u64::MAX).unwrap();
+        assert!(!validate(&compressed, &options()).unwrap().is_misnumbered);
     }
 }
 
@@ -125,18 +138,13 @@ fn a_timestamp_outside_the_limits_of_the_topic_is_invalid() {
 }
 
 #[test]
-fn a_negative_timestamp_other_than_minus_one_is_invalid() {
-    for (base_timestamp, good) in [(-1, true), (-2, false), (i64::MIN, false), (i64::MAX, false)] {
-        let raw = Raw { base_timestamp, ..Raw::small(1) };
-        match validate(&raw.bytes(), &options()) {
-            Ok(validated) => assert!(good && validated.max_timestamp == Timestamp::NONE),
-            Err(error) => {
-                assert!(
-                    !good && error.error_code() == ErrorCode::InvalidTimestamp,
-                    "{base_timestamp}: {error}"
-                );
-            }
-        }
+fn a_timestamp_before_1970_is_valid_unless_the_topic_limits_the_past() {
+    let bounded = ValidationOptions { timestamp_before_max_ms: NOW + 2, ..options() };
+    for (base_timestamp, is_within) in [(-1, true), (-2, true), (-3, false), (i64::MIN, false)] {
+        let bytes = Raw { base_timestamp, ..Raw::small(1) }.bytes();
+        assert_eq!(validate(&bytes, &options()).unwrap().max_timestamp, Timestamp(base_timestamp));
+        let refusal = validate(&bytes, &bounded).err().map(|error| error.error_code());
+        assert_eq!(refusal, (!is_within).then_some(ErrorCode::InvalidTimestamp), "{base_timestamp}");
     }
 }
 

@@ -53,8 +53,7 @@ pub(crate) async fn offsets(
     check_existing(admin, partitions).await?;
     let time = args.to_datetime.or(args.by_duration.map(|millis| Timestamp(now.0.saturating_sub(millis))));
     let at_time = match time {
-        // In ListOffsets, negative times have other meanings, such as the log end.
-        Some(time) => look_up(admin, partitions, OffsetSpec::At(time.max(Timestamp(0)))).await,
+        Some(time) => look_up(admin, partitions, OffsetSpec::since(time)).await,
         None => Bounds::new(),
     };
     let mut targets = BTreeMap::new();

@@ -50,7 +50,7 @@ fn spec(text: &str) -> Result<OffsetSpec, String> {
         "end" | "latest" => Ok(OffsetSpec::Latest),
         "beginning" | "earliest" | "start" => Ok(OffsetSpec::Earliest),
         "newest" | "max-timestamp" => Ok(OffsetSpec::MaxTimestamp),
-        other => time(other).map(OffsetSpec::At),
+        other => time(other).map(OffsetSpec::since),
     }
 }
 

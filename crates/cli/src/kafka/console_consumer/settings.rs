@@ -97,8 +97,7 @@ fn reset(args: &Args, properties: &mut ClientProperties) -> Result<Reset, Ended>
         "latest" => Ok(Reset::Latest),
         "none" => Ok(Reset::Error),
         _ => match text.strip_prefix("by_duration:").map(parse_duration) {
-            // In ListOffsets, negative times have other meanings.
-            Some(Ok(millis)) => Ok(Reset::Time(Timestamp(now().0.saturating_sub(millis).max(0)))),
+            Some(Ok(millis)) => Ok(Reset::Time(Timestamp(now().0.saturating_sub(millis)))),
             _ => Err(Ended::err(format!(
                 "auto.offset.reset must be earliest, latest, none or by_duration:PT1H, not {text}"
             ))),

@@ -104,7 +104,8 @@ impl PartitionLag {
             for record in records {
                 if let Some(lag) = open.remove(&record.partition).and_then(|index| lags.get_mut(index)) {
                     consumer.unassign(&record.partition);
-                    lag.next_unread = Some(record.timestamp);
+                    // As for retention, a negative timestamp says nothing about the age.
+                    lag.next_unread = Some(record.timestamp).filter(|timestamp| timestamp.0 >= 0);
                 }
             }
             // The unread offsets may all be transaction markers.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use klamm_types::{Offset, Timestamp, mutant};
 
-use crate::cleanup::retention::into_log_error;
+use crate::cleanup::retention::{into_log_error, newest_time};
 use crate::disk::log_dir::OffsetKind;
 use crate::error::LogError;
 use crate::log::Log;
@@ -199,7 +199,7 @@ pub(super) fn removable_end(log: &Log) -> Offset {
 
 /// Whether a segment has a record that is newer than `time`.
 fn is_newer(segment: &Arc<Segment>, time: Timestamp) -> Result<bool, LogError> {
-    Ok(segment.max_timestamp()?.timestamp > time)
+    Ok(newest_time(segment)?.is_some_and(|newest| newest > time))
 }
 
 /// The timestamp of a segment's first batch, if it has one.

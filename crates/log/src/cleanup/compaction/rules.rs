@@ -146,12 +146,15 @@ impl CleaningRules<'_> {
         if kept == 0 {
             return Ok(None);
         }
+        // Tombstones stay without a horizon if it is more than 2^63 ms after a timestamp of their batch.
+        let may_expire =
+            newest.has_tombstone && (old_horizon.is_some() || self.filter.fits_horizon(self.horizon));
         // The retention time of a tombstone starts when the records that it replaces are removed. After the
         // end of the map they are not removed yet.
-        let is_stamped = newest.has_tombstone && old_horizon.is_none() && batch.last_offset() < self.end;
+        let is_stamped = may_expire && old_horizon.is_none() && batch.last_offset() < self.end;
         if newest.has_tombstone && is_retained {
             self.first_retained.get_or_insert(batch.last_offset());
-        } else if newest.has_tombstone {
+        } else if may_expire {
             self.last_horizon = self.last_horizon.max(Some(old_horizon.unwrap_or(self.horizon)));
         }
         if kept == batch.record_count() && !is_stamped {
