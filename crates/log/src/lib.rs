@@ -41,8 +41,8 @@ mod tiered;
 mod write;
 
 pub use cleanup::compaction::{
-    Aborted, Candidate, CleanableRange, Cleaner, CleanerSchedule, CleanerStats, CleaningError, Throttle,
-    Uncleanable,
+    Aborted, Candidate, CleanableRange, Cleaner, CleanerSchedule, CleanerStats, CleaningError,
+    KeptTombstones, Throttle, Uncleanable,
 };
 pub use cleanup::expiry::{DeletionTime, LocalRetention, Removal, RemovalReason, SegmentFacts};
 pub use config::*;

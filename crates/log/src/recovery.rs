@@ -112,6 +112,8 @@ pub struct RecoveryReport {
     pub lacks_committed: bool,
     /// The number of segments whose indexes were rebuilt.
     pub reindexed_segments: usize,
+    /// The number of segments of other logs, which were renamed to `.foreign`.
+    pub foreign_segments: usize,
     /// Files that a crash had left over and that were removed.
     pub removed_files: usize,
 }
@@ -121,13 +123,22 @@ impl Log {
     ///
     /// On return everything in the log is durable.
     pub fn open(options: OpenOptions) -> Result<(Arc<Self>, RecoveryReport), LogError> {
+        Self::recover(options, false)
+    }
+
+    /// Like [`open`](Self::open). `was_closed` says that a clean shutdown has stored the flush point.
+    pub(crate) fn recover(
+        options: OpenOptions,
+        was_closed: bool,
+    ) -> Result<(Arc<Self>, RecoveryReport), LogError> {
         options.log_dir.check()?;
         let dir = PartitionDir::new(Arc::clone(&options.log_dir), options.partition.clone());
         // Nothing of a log that was never checkpointed is known to be durable, not even its directory.
         let is_new = options.flush_point.offset() == Offset::ZERO;
         let Identity { topic_id, created, is_list_expected } = identify(&dir, options.topic_id, is_new)?;
         let mut report = RecoveryReport::default();
-        let (listing, list, found) = list_files(&dir, &options, (topic_id, is_list_expected), &mut report)?;
+        let (listing, list, found) =
+            list_files(&dir, &options, (topic_id, is_list_expected), was_closed, &mut report)?;
         let tail = tail::pass(&dir, &options, &listing, &mut report)?;
         let start = Start::settle(&options, found, tail.segments[0].base_offset()..tail.log_end)?;
         let log_start = start.log_start;
@@ -218,6 +229,10 @@ fn finish_opening(log: &Log, list: FoundList, replays: &[Replayed], is_new: bool
         FoundList::Lost => log.examine_without_list()?,
         FoundList::Absent => {}
     }
+    // The list has no timestamp for a segment that Kafka or an older version wrote.
+    for segment in log.segments().iter().filter(|segment| !segment.knows_max_timestamp()) {
+        segment.confirm_time_index(segment.size())?;
+    }
     log.learn_fingerprint()?;
     log.compare_with_cleaner(listed_end);
     for replayed in replays {
@@ -236,6 +251,7 @@ fn list_files(
     dir: &Arc<PartitionDir>,
     options: &OpenOptions,
     (topic_id, is_list_expected): (Option<TopicId>, bool),
+    was_closed: bool,
     report: &mut RecoveryReport,
 ) -> Result<(Listing, FoundList, FoundStart), LogError> {
     let mut listing = names::pass(dir, report)?;
@@ -253,10 +269,12 @@ fn list_files(
         lengths: &listing.segments.iter().map(|listed| (listed.base_offset, listed.size)).collect(),
         recovery_point: options.flush_point.offset(),
         checkpoint: Some(checkpoint).filter(|packed| *packed != Offset::ZERO),
+        was_closed: was_closed && options.high_watermark <= options.flush_point.offset(),
     };
     let foreign = files.find_foreign(&mut list)?;
     if !foreign.is_empty() {
         set_aside(dir, &foreign)?;
+        report.foreign_segments = foreign.len();
         listing = names::pass(dir, report)?;
     }
     let found = start::find(dir, topic_id, list.as_ref(), &mut listing)?;

@@ -4,6 +4,7 @@
 //! One writer appends, and readers see everything below the published [`size`](Segment::size).
 
 mod condition;
+pub(crate) mod dating;
 pub(crate) mod fingerprint;
 pub(crate) mod gaps;
 pub(crate) mod index;
@@ -25,8 +26,9 @@ use crate::disk::file_cache::Closable as _;
 use crate::disk::fs::{LogFile, OpenMode, write_all_vectored_at};
 use crate::disk::names::{Ending, FileKind};
 use crate::disk::partition_dir::PartitionDir;
-use crate::error::{Describe as _, LogError, ReadError, StorageError};
+use crate::error::{Describe as _, ReadError, StorageError};
 use crate::segment::condition::Condition;
+use crate::segment::dating::Dating;
 use crate::segment::index::{AbortedTxn, Index, OffsetEntry, TimeEntry};
 use crate::segment::scan::{BatchScanner, Fit, Promise, ScanError, Scanned, Sound, SoundScanner};
 
@@ -204,7 +206,7 @@ impl Segment {
         &self,
         position: u64,
         mut visit: impl FnMut(&Scanned, &dyn LogFile) -> std::io::Result<()>,
-    ) -> Result<(), LogError> {
+    ) -> Result<(), StorageError> {
         if self.size() == 0 {
             return Ok(());
         }
@@ -415,8 +417,21 @@ impl Segment {
         }
     }
 
-    /// The largest timestamp of the segment.
+    /// The largest timestamp of the segment. It may be too low unless the segment is [dated](dating).
     pub(crate) fn max_timestamp(&self) -> Result<MaxTimestamp, StorageError> {
+        let indexed = self.indexed_max_timestamp()?;
+        Ok(match self.dating() {
+            Dating::Misindexed(found) if found.timestamp >= indexed.timestamp => found,
+            _ => indexed,
+        })
+    }
+
+    /// Whether the largest timestamp is known without the time index.
+    pub(crate) fn knows_max_timestamp(&self) -> bool {
+        self.max_timestamp.lock().is_some()
+    }
+
+    fn indexed_max_timestamp(&self) -> Result<MaxTimestamp, StorageError> {
         let known = *self.max_timestamp.lock();
         if let Some(known) = known {
             return Ok(known);
@@ -439,11 +454,17 @@ impl Segment {
         *self.max_timestamp.lock() = Some(max);
     }
 
-    /// Where to start searching for the first record at or after `target`: no batch before this offset has a
-    /// timestamp that large.
-    pub(crate) fn time_floor(&self, target: Timestamp) -> Result<Offset, StorageError> {
+    /// Where to start searching for the first record at or after `target`: the largest timestamp up to this offset
+    /// is lower. `None` means at the start of the segment.
+    pub(crate) fn time_floor(&self, target: Timestamp) -> Result<Option<MaxTimestamp>, StorageError> {
+        if matches!(self.dating(), Dating::Misindexed(_)) {
+            return Ok(None);
+        }
         let entry = self.times.floor(|entry| entry.timestamp < target)?;
-        Ok(entry.map_or(self.base_offset, |entry| self.absolute(entry.relative_offset)))
+        Ok(entry.map(|entry| MaxTimestamp {
+            timestamp: entry.timestamp,
+            offset: self.absolute(entry.relative_offset),
+        }))
     }
 
     /// Writes the indexes' unwritten entries to their files.

@@ -292,6 +292,9 @@ fn log_report(report: &StartReport) {
                             "cut a torn end off the log"
                         );
                     }
+                    if log.result.as_ref().is_ok_and(|report| report.foreign_segments > 0) {
+                        tracing::warn!(partition = %log.partition, "renamed segments of another log to .foreign");
+                    }
                     if log.result.as_ref().is_ok_and(|report| report.lacks_committed) {
                         tracing::warn!(
                             partition = %log.partition,

@@ -47,6 +47,7 @@ use klamm_record::{BatchError, BuildError};
 pub use cleaner::{Cleaner, CleanerStats};
 pub(crate) use new_segment::NewSegment;
 pub(crate) use progress::CompactionProgress;
+pub use progress::KeptTombstones;
 pub use range::CleanableRange;
 pub use schedule::{Candidate, CleanerSchedule, Uncleanable};
 

@@ -95,6 +95,11 @@ impl LocalRetention {
         self.expired_before.is_some() && self.is_removable(segment) && self.reason(segment).is_none()
     }
 
+    /// Whether `segment` is older than `retention.ms`.
+    pub fn is_expired(&self, segment: &SegmentFacts) -> bool {
+        segment.newest.zip(self.expired_before).is_some_and(|(newest, limit)| newest < limit)
+    }
+
     /// Returns whether the next segment is removed.
     pub fn try_remove(&mut self, segment: &SegmentFacts) -> bool {
         let Some(reason) = self.reason(segment).filter(|_| self.is_removable(segment)) else { return false };
@@ -129,7 +134,7 @@ impl LocalRetention {
         if !segment.is_active && self.surplus >= segment.bytes.max(1) {
             return Some(RemovalReason::Size);
         }
-        (segment.newest? < self.expired_before?).then_some(RemovalReason::Age)
+        self.is_expired(segment).then_some(RemovalReason::Age)
     }
 }
 

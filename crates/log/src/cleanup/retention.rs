@@ -9,6 +9,7 @@ use super::expiry::{DeletionTime, LocalRetention, Removal, SegmentFacts};
 use crate::error::{AppendError, LogError};
 use crate::log::Log;
 use crate::read::offsets::Offsets;
+use crate::read::reader::LogReader;
 use crate::segment::Segment;
 use crate::tiered::local_start::LocalStart;
 use crate::write::writer::LogWriter;
@@ -33,15 +34,24 @@ impl Log {
     /// Reads in progress can continue: [`remove_deleted`](Self::remove_deleted) removes the files after
     /// `file.delete.delay.ms`.
     pub fn apply_retention(&self, now: Timestamp) -> Result<usize, LogError> {
-        Ok(self.remove_expired(now.into())?.iter().map(|removal| removal.segments).sum())
+        Ok(self.remove_expired(now.into(), &mut { u64::MAX })?.iter().map(|removal| removal.segments).sum())
     }
 
-    /// Like [`apply_retention`](Self::apply_retention), and returns what was removed and why.
-    pub(crate) fn remove_expired(&self, time: DeletionTime) -> Result<Vec<Removal>, LogError> {
+    /// Like [`apply_retention`](Self::apply_retention), and returns what was removed and why. A segment that seems
+    /// expired may have to be [dated](crate::segment::dating) first. That takes its size from `read_budget`, and
+    /// waits for the next call if nothing is left.
+    pub(crate) fn remove_expired(
+        &self,
+        time: DeletionTime,
+        read_budget: &mut u64,
+    ) -> Result<Vec<Removal>, LogError> {
         self.dir.log_dir().check()?;
         if self.dir.is_deleted() {
             return Ok(Vec::new());
         }
+        // The segments are dated without the writer's lock, since appends must not wait for that. A segment that
+        // cannot be read becomes suspect, and its examination reports the error.
+        _ = self.expired(self.keeps_all(), time.agreed, read_budget);
         let removals = self.writer().retire_expired(self.keeps_all(), time)?;
         if !removals.is_empty() {
             self.notify_listener();
@@ -92,7 +102,7 @@ impl LogWriter<'_> {
 
     fn retire_expired(&mut self, keeps_all: bool, time: DeletionTime) -> Result<Vec<Removal>, LogError> {
         let now = time.wall;
-        let removals = self.expired(keeps_all, time.agreed)?;
+        let removals = self.expired(keeps_all, time.agreed, &mut 0)?;
         let mut count: usize = removals.iter().map(|removal| removal.segments).sum();
         if count == 0 {
             return Ok(removals);
@@ -133,10 +143,17 @@ impl LogWriter<'_> {
         self.remove_snapshots(|offset| offset < start)?;
         Ok(self.dir.sync()?)
     }
+}
 
+impl LogReader {
     /// The segments, from the oldest, that need not be kept. With `keeps_all`, as on a follower, these are
     /// only the segments below the log start.
-    fn expired(&self, keeps_all: bool, agreed: Option<Timestamp>) -> Result<Vec<Removal>, LogError> {
+    fn expired(
+        &self,
+        keeps_all: bool,
+        agreed: Option<Timestamp>,
+        read_budget: &mut u64,
+    ) -> Result<Vec<Removal>, LogError> {
         let segments = self.segments();
         let mut retention = LocalRetention::new(self.log_start_offset()..self.high_watermark());
         // The limits do not apply here while the object store has records of this log: those are the oldest,
@@ -156,7 +173,15 @@ impl LogWriter<'_> {
                 let is_damaged = segment.size() == 0 || self.is_damaged_in(segment.base_offset(), end);
                 let dated_by = if is_damaged { next } else { Some(segment) };
                 if let Some(dated_by) = dated_by.filter(|dated_by| dated_by.size() > 0) {
-                    facts.newest = newest_time(dated_by)?;
+                    facts.newest = dated_by.newest_time()?;
+                    if retention.is_expired(&facts) && !dated_by.is_dated() {
+                        if *read_budget == 0 {
+                            break;
+                        }
+                        *read_budget = read_budget.saturating_sub(dated_by.size());
+                        dated_by.date()?;
+                        facts.newest = dated_by.newest_time()?;
+                    }
                 }
             }
             if !retention.try_remove(&facts) {
@@ -165,12 +190,6 @@ impl LogWriter<'_> {
         }
         Ok(retention.into_removals())
     }
-}
-
-pub(super) fn newest_time(segment: &Segment) -> Result<Option<Timestamp>, LogError> {
-    let newest = segment.max_timestamp()?.timestamp;
-    // Records without timestamps, or with those before 1970, are as old as their file, as in Kafka.
-    Ok(if newest.0 >= 0 { Some(newest) } else { segment.modified()? })
 }
 
 pub(crate) fn into_log_error(error: AppendError) -> LogError {

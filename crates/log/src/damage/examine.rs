@@ -18,6 +18,7 @@ use crate::disk::fs::LogFile;
 use crate::error::{Describe as _, LogError, StorageError};
 use crate::log::Log;
 use crate::read::offsets::DamagedRange;
+use crate::segment::dating::Dating;
 use crate::segment::gaps::GapCheck;
 use crate::segment::index::{OffsetEntry, TimeEntry, or_none_if_unreadable};
 use crate::segment::scan::{BatchScanner, Fit, Promise, Scanned, Sound, SoundScanner};
@@ -97,7 +98,8 @@ impl Log {
             return Err(CleaningError::Changed);
         }
         self.set_damage_in(segment.base_offset(), extent.end, &findings.damage);
-        segment.condition.set_needs_rewrite(findings.needs_rewrite);
+        let is_misindexed = matches!(segment.dating(), Dating::Misindexed(_));
+        segment.condition.set_needs_rewrite(findings.needs_rewrite || is_misindexed);
         drop(writer);
         if findings.has_wrong_epochs {
             self.rebuild_epochs()?;

@@ -14,6 +14,7 @@ use crate::cleanup::compaction::CleaningError;
 use crate::disk::partition_dir::PartitionDir;
 use crate::error::LogError;
 use crate::log::Log;
+use crate::segment::dating::Dating;
 use crate::segment::txn_digest::TxnDigest;
 use crate::segment::{Segment, floor_segment};
 
@@ -82,12 +83,18 @@ impl Log {
             }
             if (segment.base_offset(), segment.size()) == (listed.base_offset, listed.size) {
                 segment.set_max_timestamp(listed.max_timestamp);
+                if list.dated.contains(&listed.base_offset) && segment.dating() == Dating::Indexed {
+                    segment.set_dating(Dating::Dated);
+                }
                 let checksum = list.gaps.get(&listed.base_offset);
                 segment.expect_gap_checksum(checksum.copied(), listed.end);
                 segment.expect_txns(digest_of(listed.base_offset))?;
             } else {
                 segment.condition.suspect();
             }
+        }
+        for segment in segments.iter().filter(|segment| list.doubtful.contains(&segment.base_offset())) {
+            segment.set_dating(Dating::Doubtful);
         }
         for segment in segments.iter().filter(|segment| segment.base_offset() >= list.flushed_end()) {
             segment.expect_txns(digest_of(segment.base_offset()))?;
@@ -106,6 +113,7 @@ impl Log {
             self.damage.mark_incomplete(from);
         }
         self.note_removed(list.removed_end.min(self.log_end_offset()));
+        self.compaction.set_kept(list.kept);
         self.damage.raise_outdated_end(list.outdated_end);
         uninterrupted(self.examine_all_suspects(true))
     }

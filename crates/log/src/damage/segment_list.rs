@@ -9,10 +9,14 @@
 //!   segment 0 929 1048311 1700000000 928  a flushed, sealed segment: base, end, bytes, largest timestamp, its offset
 //!   first 0 0 1985229328                  the fingerprint of a sealed segment: base, offset, checksum
 //!   gaps 0 2882400001                     a sealed segment with gaps: base, the checksum of its offset index
+//!   dated 0                               a sealed segment whose largest timestamp comes from its batches
+//!   doubtful 929                          a segment whose time index may have lost entries
 //!   aborted 0 2 3735928559                a transaction index: base, number of entries, their checksum
 //!   damaged 100 120                       offsets that await repair
 //!   incomplete 90                         the producer state after this offset was replayed across damage
 //!   removed 800                           compaction has removed tombstones or markers below this offset
+//!   kept 1700000000 -1                    of the tombstones and markers that compaction has kept: when the last
+//!                                         expires, and the first expired one; -1 for none
 //!   outdated 700                          the files are older than a compaction up to this offset
 //!   sparse 1                              segments that begin below this offset were copied with gaps
 //!   checksum 305419896
@@ -20,13 +24,14 @@
 
 mod store;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::io;
 use std::path::Path;
 
 use klamm_types::{Offset, PartitionId, Timestamp, TopicId};
 
+use crate::cleanup::compaction::KeptTombstones;
 use crate::disk::fs::{LogFs, read_file};
 use crate::error::{Describe as _, LogError};
 use crate::read::offsets::DamagedRange;
@@ -48,10 +53,13 @@ pub(crate) struct SegmentList {
     pub(crate) sealed: Vec<SealedSegment>,
     pub(crate) fingerprints: BTreeMap<Offset, Fingerprint>,
     pub(crate) gaps: BTreeMap<Offset, u32>,
+    pub(crate) dated: BTreeSet<Offset>,
+    pub(crate) doubtful: BTreeSet<Offset>,
     pub(crate) aborted: Vec<(Offset, TxnDigest)>,
     pub(crate) damage: Vec<DamagedRange>,
     pub(crate) incomplete_from: Option<Offset>,
     pub(crate) removed_end: Offset,
+    pub(crate) kept: Option<KeptTombstones>,
     pub(crate) outdated_end: Offset,
     pub(crate) sparse_end: Offset,
 }
@@ -132,6 +140,8 @@ impl SegmentList {
                     list.fingerprints.insert(Offset(base), first);
                 }
                 ("gaps", &[base, checksum]) => _ = list.gaps.insert(Offset(base), checksum.try_into().ok()?),
+                ("dated", &[base]) => _ = list.dated.insert(Offset(base)),
+                ("doubtful", &[base]) => _ = list.doubtful.insert(Offset(base)),
                 ("aborted", &[base, count, checksum]) => {
                     let digest =
                         TxnDigest { count: count.try_into().ok()?, checksum: checksum.try_into().ok()? };
@@ -142,6 +152,11 @@ impl SegmentList {
                 }
                 ("incomplete", &[from]) => list.incomplete_from = Some(Offset(from)),
                 ("removed", &[end]) => list.removed_end = Offset(end),
+                ("kept", &[horizon, first]) => {
+                    let last_horizon = (horizon >= 0).then_some(Timestamp(horizon));
+                    let first_retained = (first >= 0).then_some(Offset(first));
+                    list.kept = Some(KeptTombstones { last_horizon, first_retained });
+                }
                 ("outdated", &[end]) => list.outdated_end = Offset(end),
                 ("sparse", &[end]) => list.sparse_end = Offset(end),
                 // A later version may add kinds of lines.
@@ -167,6 +182,8 @@ impl SegmentList {
         for (base_offset, checksum) in &self.gaps {
             line(format_args!("gaps {base_offset} {checksum}"));
         }
+        self.dated.iter().for_each(|base_offset| line(format_args!("dated {base_offset}")));
+        self.doubtful.iter().for_each(|base_offset| line(format_args!("doubtful {base_offset}")));
         for (base_offset, TxnDigest { count, checksum }) in &self.aborted {
             line(format_args!("aborted {base_offset} {count} {checksum}"));
         }
@@ -178,6 +195,10 @@ impl SegmentList {
         }
         if self.removed_end > Offset::ZERO {
             line(format_args!("removed {}", self.removed_end));
+        }
+        if let Some(KeptTombstones { last_horizon, first_retained }) = self.kept {
+            let horizon = last_horizon.map_or(-1, |horizon| horizon.0.max(0));
+            line(format_args!("kept {horizon} {}", first_retained.map_or(-1, |first| first.0)));
         }
         if self.outdated_end > Offset::ZERO {
             line(format_args!("outdated {}", self.outdated_end));
@@ -211,6 +232,9 @@ mod tests {
             damage: vec![DamagedRange { start: Offset(6), end: Offset(7) }],
             incomplete_from: Some(Offset(5)),
             removed_end: Offset(8),
+            dated: BTreeSet::from([Offset(5)]),
+            doubtful: BTreeSet::from([Offset(9)]),
+            kept: Some(KeptTombstones { last_horizon: Some(Timestamp(7)), first_retained: None }),
             outdated_end: Offset(9),
             sparse_end: Offset(6),
         };

@@ -187,6 +187,9 @@ fn foreign_segments(
         lengths: &files.lengths,
         recovery_point: checkpointed.recovery_point.unwrap_or(Offset::ZERO),
         checkpoint: checkpointed.fingerprint,
+        was_closed: checkpointed.clean_shutdown
+            && checkpointed.recovery_point.is_some()
+            && checkpointed.high_watermark <= checkpointed.recovery_point,
     };
     let mut foreign = segments.find_foreign(list).unwrap_or_default();
     for (base, listed) in list.iter().flat_map(|list| &list.fingerprints) {

@@ -15,6 +15,10 @@ use crate::flush::queues::Task;
 use crate::log::{Log, ProducerLimits};
 use crate::producers::ForgottenProducers;
 
+/// How many bytes one run of retention reads to date segments. After an upgrade it may have to read terabytes, and
+/// the other periodic work must not wait for that.
+const RETENTION_READ_BYTES_MAX: u64 = 256 << 20;
+
 /// What the periodic work has deleted from a log.
 #[derive(Clone, Debug)]
 pub enum Deleted {
@@ -31,11 +35,19 @@ pub(super) struct Schedule {
     /// The last run of retention had no time on which the nodes agree (`DeletionTime::agreed`), and so
     /// deleted nothing for its age. The next run is due as soon as there is such a time.
     was_undated: bool,
+    /// The last run of retention has read as much as it may, so the next one is due at once.
+    was_cut_short: bool,
 }
 
 impl Schedule {
     pub(super) fn starting(now: Timestamp) -> Self {
-        Self { checkpoints: now, high_watermarks: now, retention: now, was_undated: false }
+        Self {
+            checkpoints: now,
+            high_watermarks: now,
+            retention: now,
+            was_undated: false,
+            was_cut_short: false,
+        }
     }
 }
 
@@ -81,10 +93,12 @@ impl LogManager {
         let checkpoints = is_due(&mut schedule.checkpoints, options.checkpoint_interval_ms, now);
         let high_watermarks = is_due(&mut schedule.high_watermarks, options.high_watermark_interval_ms, now);
         let retention = is_due(&mut schedule.retention, options.retention_interval_ms, now)
+            || schedule.was_cut_short
             || schedule.was_undated && time.agreed.is_some();
         if retention {
             schedule.was_undated = time.agreed.is_none();
         }
+        let mut read_budget = RETENTION_READ_BYTES_MAX;
         let mut result = self.remove_due(dir, now);
         if dir.check().is_ok() {
             managed.dir.doubt_room();
@@ -93,7 +107,7 @@ impl LogManager {
                 self.schedule_disk_work(managed.flusher.queue(), log, checkpoints, now);
                 if retention {
                     on_deleted(log.partition(), Deleted::Producers(log.expire_producers(time, &producers)));
-                    let removals = log.remove_expired(time);
+                    let removals = log.remove_expired(time, &mut read_budget);
                     removals
                         .iter()
                         .flatten()
@@ -117,6 +131,7 @@ impl LogManager {
                 result = result.and(managed.write_summaries(&logs));
             }
         }
+        schedule.was_cut_short = read_budget == 0;
         result
     }
 

@@ -93,6 +93,7 @@ struct LogOpener<'a> {
     summaries: BTreeMap<TopicPartition, LogSummary>,
     producers: ProducerLimits,
     points_lost: bool,
+    was_closed: bool,
     now: Timestamp,
 }
 
@@ -239,7 +240,9 @@ impl LogManager {
         } = prepared;
         let (journal, replayed) = journal;
         let (summaries_file, summaries) = SummariesFile::read(self.fs.as_ref(), dir.path());
-        let opener = LogOpener { dir: &dir, summaries, producers: self.options.producers, points_lost, now };
+        let was_closed = clean_shutdown.is_some();
+        let producers = self.options.producers;
+        let opener = LogOpener { dir: &dir, summaries, producers, points_lost, was_closed, now };
         let open = |partition: &TopicPartition| {
             remains.check_settled(partition)?;
             places.check_only(partition, &dir)?;
@@ -353,7 +356,8 @@ impl LogOpener<'_> {
         {
             return Ok((log, RecoveryReport { is_summarized: true, ..RecoveryReport::default() }));
         }
-        let opened = Log::open(options)?;
+        let was_closed = self.was_closed && dir.stored_offset(OffsetKind::RecoveryPoint, partition).is_some();
+        let opened = Log::recover(options, was_closed)?;
         if self.points_lost {
             // Store the new recovery point: a log that was recovered without one must not be recovered with
             // an older one later.

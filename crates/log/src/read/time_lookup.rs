@@ -1,16 +1,21 @@
-//! Finding records by their timestamps.
+//! Finding records by their timestamps. Batches are read with all checks, so that a look-up in a damaged log is
+//! right or fails (`look-ups-are-checked`).
 
 use std::cmp::Reverse;
+use std::ops::{ControlFlow, Range};
+use std::sync::Arc;
 
-use klamm_record::RecordBatch;
+use klamm_record::{BatchError, Batches, RecordBatch};
 use klamm_types::{Offset, Timestamp};
 
-use crate::error::{Describe as _, ReadError};
+use crate::error::ReadError;
 use crate::read::TimestampedOffset;
 use crate::read::reader::LogReader;
-use crate::segment::Segment;
-use crate::segment::gaps::GapCheck;
-use crate::segment::scan::{BatchScanner, Scanned, read_batch};
+use crate::segment::dating::Dating;
+use crate::segment::{MaxTimestamp, Segment};
+
+/// How many bytes a look-up reads at a time.
+const READ_BYTES: usize = 16 << 10;
 
 /// The maximum decompressed size of a batch whose timestamps are read; a larger one counts as corrupt.
 const DECOMPRESSED_BYTES_MAX: u64 = 1 << 31;
@@ -37,34 +42,22 @@ impl LogReader {
         let start = start.max(self.log_start_offset());
         let segments = self.segments();
         self.check_local(start)?;
-        for segment in segments.iter() {
-            if segment.max_timestamp()?.timestamp < target {
+        for (segment, offsets) in parts_from(&segments, start) {
+            if reliable_max_timestamp(segment)?.timestamp < target {
                 continue;
             }
-            let from = segment.time_floor(target)?;
-            let wanted = |timestamp: Timestamp| timestamp >= target;
-            let found = match first_record(segment, from, start, wanted)? {
-                // The index entry may have been too far ahead: retry from the segment's start.
-                None if from > segment.base_offset() => {
-                    first_record(segment, segment.base_offset(), start, wanted)?
-                }
-                found => found,
-            };
-            if let Some(found) = found {
-                self.check_record_before(found.offset)?;
+            if let Some(found) = self.first_in_segment(segment, offsets, target)? {
+                self.check_sound(start..found.offset)?;
                 return Ok(Some(found));
             }
         }
-        self.check_record_before(self.log_end_offset())?;
+        self.check_sound(start..self.log_end_offset())?;
         Ok(None)
     }
 
-    /// Fails if the record before `offset` is damaged, since it may be the one that a look-up should find.
-    fn check_record_before(&self, offset: Offset) -> Result<(), ReadError> {
-        match offset > self.local_start_offset() {
-            true => self.check_damage(Offset(offset.0 - 1)),
-            false => Ok(()),
-        }
+    /// Fails if a record of `offsets` is damaged, since it may be the one that a look-up should find.
+    fn check_sound(&self, offsets: Range<Offset>) -> Result<(), ReadError> {
+        if offsets.is_empty() { Ok(()) } else { self.check_no_damage_in(offsets.start, offsets.end.plus(-1)) }
     }
 
     /// The record with the largest timestamp; of several, the first. `None` if no record has a timestamp.
@@ -82,73 +75,154 @@ impl LogReader {
         let start = start.max(self.log_start_offset());
         let segments = self.segments();
         self.check_local(start)?;
+        self.check_sound(start..self.log_end_offset())?;
         let mut newest = Vec::with_capacity(segments.len());
-        for segment in segments.iter() {
-            newest.push((segment.max_timestamp()?, segment));
+        for (segment, offsets) in parts_from(&segments, start) {
+            newest.push((reliable_max_timestamp(segment)?, offsets));
         }
         newest.retain(|(max, _)| max.timestamp.0 >= 0);
         newest.sort_by_key(|(max, _)| Reverse(max.timestamp));
-        // Compaction leaves segments that have a timestamp and no record.
-        for (max, segment) in newest {
-            let found = first_record(segment, max.offset, start, |t| t >= max.timestamp)?;
-            if found.is_some() {
-                return Ok(found);
+        let rank = |found: &TimestampedOffset| (found.timestamp, Reverse(found.offset));
+        let mut best: Option<TimestampedOffset> = None;
+        for (max, offsets) in newest {
+            if best.is_some_and(|best| rank(&best) > (max.timestamp, Reverse(offsets.start))) {
+                continue;
+            }
+            let found = match self.first_in(
+                max.offset.max(offsets.start)..offsets.end,
+                offsets.start,
+                max.timestamp,
+            )? {
+                // DeleteRecords or compaction has removed the record with the segment's largest timestamp.
+                None => self.newest_in(offsets)?,
+                found => found,
+            };
+            best = best.into_iter().chain(found).max_by_key(rank);
+        }
+        Ok(best)
+    }
+
+    /// The first record in `offsets`, a part of `segment`, whose timestamp is `target` or later.
+    fn first_in_segment(
+        &self,
+        segment: &Segment,
+        offsets: Range<Offset>,
+        target: Timestamp,
+    ) -> Result<Option<TimestampedOffset>, ReadError> {
+        if let Some(entry) = segment.time_floor(target)?.filter(|entry| entry.offset > offsets.start) {
+            // No checksum covers an index entry, so its batch must confirm it.
+            let rest = entry.offset..offsets.end;
+            let timestamp =
+                self.visit(rest.clone(), |batch| Ok(ControlFlow::Break(batch.max_timestamp())))?;
+            if timestamp != Some(entry.timestamp) {
+                segment.condition.suspect();
+            } else if let Some(found) = self.first_in(rest, offsets.start, target)? {
+                return Ok(Some(found));
+            }
+        }
+        self.first_in(offsets.clone(), offsets.start, target)
+    }
+
+    /// The first record from `start` on whose timestamp is `target` or later, in the batches that overlap `offsets`.
+    fn first_in(
+        &self,
+        offsets: Range<Offset>,
+        start: Offset,
+        target: Timestamp,
+    ) -> Result<Option<TimestampedOffset>, ReadError> {
+        self.visit(offsets, |batch| visit_records(batch, start, target, ControlFlow::Break))
+    }
+
+    /// The first record in `offsets` with their largest timestamp; `None` if none has one.
+    fn newest_in(&self, offsets: Range<Offset>) -> Result<Option<TimestampedOffset>, ReadError> {
+        let mut newest: Option<TimestampedOffset> = None;
+        self.visit::<()>(offsets.clone(), |batch| {
+            let target = newest.map_or(Timestamp(0), |newest| newest.timestamp.plus_millis(1));
+            visit_records(batch, offsets.start, target, |found| {
+                newest = newest.filter(|newest| newest.timestamp >= found.timestamp).or(Some(found));
+                ControlFlow::Continue(())
+            })
+        })?;
+        Ok(newest)
+    }
+
+    /// Shows `on_batch` the checked batches that overlap `offsets`, until it breaks with a value.
+    fn visit<T>(
+        &self,
+        offsets: Range<Offset>,
+        mut on_batch: impl FnMut(&RecordBatch<'_>) -> Result<ControlFlow<T>, BatchError>,
+    ) -> Result<Option<T>, ReadError> {
+        let end = offsets.end.min(self.log_end_offset());
+        let mut next = offsets.start;
+        while next < end {
+            let slice = match self.read_checked(next, READ_BYTES) {
+                Ok(Some(slice)) => slice,
+                // The log start has moved meanwhile.
+                Err(ReadError::OutOfRange { log_start_offset, .. }) if next < log_start_offset => {
+                    next = log_start_offset;
+                    continue;
+                }
+                Ok(None) | Err(ReadError::OutOfRange { .. }) => break,
+                Err(error) => return Err(error),
+            };
+            let corrupt = |reason| ReadError::Corrupt {
+                path: slice.segment.log().path(),
+                position: slice.position,
+                reason,
+            };
+            let bytes = slice.to_vec()?;
+            // Only the last batch may be cut off.
+            let first = RecordBatch::parse(&bytes).map_err(corrupt)?;
+            for batch in std::iter::once(first).chain(Batches::new(&bytes).skip(1).map_while(Result::ok)) {
+                if batch.base_offset() >= end {
+                    return Ok(None);
+                }
+                if let ControlFlow::Break(value) = on_batch(&batch).map_err(corrupt)? {
+                    return Ok(Some(value));
+                }
+                next = batch.next_offset().max(next.next());
             }
         }
         Ok(None)
     }
 }
 
-/// The first record at or after `start` whose timestamp satisfies `wanted`, in the batches from the one that
-/// contains `from` on.
-fn first_record(
-    segment: &Segment,
-    from: Offset,
-    start: Offset,
-    wanted: impl Fn(Timestamp) -> bool,
-) -> Result<Option<TimestampedOffset>, ReadError> {
-    let size = segment.size();
-    let Some(first) = segment.locate(from, size)? else { return Ok(None) };
-    let file = segment.open_log()?;
-    segment.check_fingerprint(file.as_ref())?;
-    let mut scanner = BatchScanner::new(file.as_ref(), first.position, size, BatchScanner::LOOKUP_BUFFER);
-    let mut gaps = GapCheck::new(segment);
-    while let Some(batch) = scanner.next().map_err(|e| segment.read_error(e))? {
-        if gaps.is_moved(&batch)? {
-            segment.condition.suspect();
-            return Err(segment.displaced(&batch));
-        }
-        if batch.header.last_offset() < start || !wanted(batch.header.max_timestamp()) {
-            continue;
-        }
-        let bytes = read_batch(file.as_ref(), &batch).describe("read", &segment.log().path())?;
-        if let Some(found) = first_in_batch(segment, &batch, &bytes, start, &wanted)? {
-            return Ok(Some(found));
-        }
-    }
-    Ok(None)
+/// The segments that have offsets from `start` on, each with these offsets.
+fn parts_from(segments: &[Arc<Segment>], start: Offset) -> impl Iterator<Item = (&Segment, Range<Offset>)> {
+    let ends = segments.iter().skip(1).map(|next| next.base_offset()).chain([Offset(i64::MAX)]);
+    let parts =
+        segments.iter().zip(ends).map(move |(one, end)| (one.as_ref(), one.base_offset().max(start)..end));
+    parts.filter(|(_, offsets)| !offsets.is_empty())
 }
 
-fn first_in_batch(
-    segment: &Segment,
-    scanned: &Scanned,
-    bytes: &[u8],
+/// The largest timestamp of `segment`, from its batches if its time index may have lost entries.
+fn reliable_max_timestamp(segment: &Segment) -> Result<MaxTimestamp, ReadError> {
+    if segment.dating() == Dating::Doubtful {
+        segment.date()?;
+    }
+    Ok(segment.max_timestamp()?)
+}
+
+/// Shows `on_record` the records of `batch` from `start` on whose timestamp is `target` or later, until it breaks.
+fn visit_records<T>(
+    batch: &RecordBatch<'_>,
     start: Offset,
-    wanted: impl Fn(Timestamp) -> bool,
-) -> Result<Option<TimestampedOffset>, ReadError> {
-    let corrupt =
-        |reason| ReadError::Corrupt { path: segment.log().path(), position: scanned.position, reason };
-    let batch = RecordBatch::parse(bytes).map_err(corrupt)?;
-    batch.verify_crc().inspect_err(|_| segment.condition.suspect()).map_err(corrupt)?;
-    let mut records = batch.records(DECOMPRESSED_BYTES_MAX).map_err(corrupt)?;
-    while let Some(record) = records.next_record().map_err(corrupt)? {
-        if record.offset >= start && wanted(record.timestamp) {
-            return Ok(Some(TimestampedOffset {
-                timestamp: record.timestamp,
-                offset: record.offset,
-                leader_epoch: batch.leader_epoch(),
-            }));
+    target: Timestamp,
+    mut on_record: impl FnMut(TimestampedOffset) -> ControlFlow<T>,
+) -> Result<ControlFlow<T>, BatchError> {
+    if batch.max_timestamp() < target {
+        return Ok(ControlFlow::Continue(()));
+    }
+    let leader_epoch = batch.leader_epoch();
+    let mut records = batch.records(DECOMPRESSED_BYTES_MAX)?;
+    while let Some(record) = records.next_record()? {
+        let found = TimestampedOffset { timestamp: record.timestamp, offset: record.offset, leader_epoch };
+        if found.offset >= start
+            && found.timestamp >= target
+            && let ControlFlow::Break(value) = on_record(found)
+        {
+            return Ok(ControlFlow::Break(value));
         }
     }
-    Ok(None)
+    Ok(ControlFlow::Continue(()))
 }

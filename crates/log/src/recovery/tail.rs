@@ -386,6 +386,7 @@ impl Walk<'_> {
                 self.expected = batch.header.base_offset();
                 self.epoch = LeaderEpoch::NONE;
                 segment.offsets.truncate(kept as u32)?;
+                segment.confirm_time_index(position)?;
                 self.keep_txns(segment)?;
                 return Ok(position);
             }

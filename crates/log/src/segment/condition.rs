@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use klamm_types::Offset;
 use parking_lot::Mutex;
 
+use super::dating::Dating;
 use super::fingerprint::Fingerprint;
 use super::gaps::GapIndex;
 use super::txn_digest::TxnDigest;
@@ -26,12 +27,14 @@ pub(crate) struct Condition {
     /// The offset and checksum of the first batch as it was written; `None` if they are unknown, or
     /// compaction may have changed the batch.
     pub(super) fingerprint: Mutex<Option<Fingerprint>>,
+    pub(super) dating: Mutex<Dating>,
 }
 
 impl Condition {
     /// The condition of a segment without batches.
     pub(super) fn of_new(base_offset: Offset) -> Self {
-        Self { gap_index: Mutex::new(Some(GapIndex::starting_at(base_offset))), ..Self::default() }
+        let gap_index = Mutex::new(Some(GapIndex::starting_at(base_offset)));
+        Self { gap_index, dating: Mutex::new(Dating::Dated), ..Self::default() }
     }
 
     /// Marks the segment for the next [`Log::examine_suspects`](crate::Log::examine_suspects).

@@ -253,8 +253,15 @@ fn unless_full(result: Result<(), LogError>) -> Result<(), LogError> {
 
 fn is_locally_expired(segment: &Segment, config: &LogConfig, now: Timestamp) -> Result<bool, LogError> {
     let Some(retention_ms) = config.local_retention_ms() else { return Ok(false) };
-    let newest = segment.max_timestamp()?.timestamp;
-    // A timestamp in the future must not keep a segment, and all later ones, on the disk (KAFKA-20609).
-    let newest = if (0..=now.0).contains(&newest.0) { Some(newest) } else { segment.modified()? };
-    Ok(newest.is_some_and(|newest| now.millis_since(newest) > retention_ms))
+    let is_expired = || -> Result<bool, LogError> {
+        let newest = segment.max_timestamp()?.timestamp;
+        // A timestamp in the future must not keep a segment, and all later ones, on the disk (KAFKA-20609).
+        let newest = if (0..=now.0).contains(&newest.0) { Some(newest) } else { segment.modified()? };
+        Ok(newest.is_some_and(|newest| now.millis_since(newest) > retention_ms))
+    };
+    if !is_expired()? {
+        return Ok(false);
+    }
+    segment.date()?;
+    is_expired()
 }

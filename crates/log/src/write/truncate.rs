@@ -318,8 +318,10 @@ impl<'a> LogWriter<'a> {
         self.note_skipped(&replayed);
         self.note_replay(replayed.from);
         self.state.producers.on_high_watermark(self.reader.high_watermark());
-        self.state.active = ActiveSegment::load(&segments[segments.len() - 1], now)?;
-        segments[segments.len() - 1].set_max_timestamp(self.state.active.max_timestamp);
+        let active = &segments[segments.len() - 1];
+        active.confirm_time_index(active.offsets.last()?.map_or(0, |entry| u64::from(entry.position)))?;
+        self.state.active = ActiveSegment::load(active, now)?;
+        active.set_max_timestamp(self.state.active.max_timestamp);
         self.publish_first_unstable();
         Ok(())
     }

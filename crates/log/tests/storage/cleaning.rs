@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use klamm_log::fs::{CrashPlan, LogFs, MemoryFs, OpenMode, write_all_at};
 use klamm_log::{
-    AbortedTxn, AppendOrigin, Cleaner, CleanerStats, CleaningError, CleanupPolicy, FetchIsolation, Log,
-    LogConfig,
+    AbortedTxn, AppendOrigin, Candidate, Cleaner, CleanerSchedule, CleanerStats, CleaningError,
+    CleanupPolicy, FetchIsolation, Log, LogConfig,
 };
 use klamm_record::{
     BatchBuilder, Batches, Codec, Compression, EndTxnMarker, NewRecord, RecordBatch, TransactionResult,
@@ -963,4 +963,24 @@ fn timestamps_before_1970_survive_compaction() {
         let mut records = first.records(1 << 20).unwrap();
         assert_eq!(records.next_record().unwrap().unwrap().timestamp, Timestamp(timestamp));
     }
+}
+
+#[test]
+fn an_idle_log_is_due_for_its_tombstones_after_a_restart() {
+    let mut bed = Bed::new(config());
+    bed.append(batch(&[("a", "1"), ("a", "")]));
+    bed.put("b", "1");
+    bed.roll_and_clean();
+    let is_due = |bed: &Bed| {
+        let found = bed.log().cleanable_range(bed.now).unwrap().unwrap();
+        let candidate = Candidate { partition: bed.log().partition(), found, config: &bed.config };
+        CleanerSchedule::default().next([candidate], bed.now).is_some()
+    };
+    bed.restart_after_power_cut();
+    assert!(!is_due(&bed));
+    bed.now = bed.now.plus_millis(HORIZON_MS);
+    assert!(is_due(&bed));
+    bed.clean();
+    bed.restart_after_power_cut();
+    assert_eq!((bed.rows(), is_due(&bed)), (vec![row(2, "b", "1")], false));
 }

@@ -185,6 +185,29 @@ fn a_last_segment_of_another_log_is_kept_under_another_name() {
 }
 
 #[test]
+fn a_segment_that_was_copied_into_an_empty_log_is_never_served() {
+    for start in [0, 4] {
+        let fs = with_their_segments_of(4, RECORDS, 0);
+        let manager = open(&fs);
+        let empty = manager.create(&partition("empty"), TopicId([3; 16]), config(), NOW).unwrap();
+        (0..start).for_each(|_| append(&empty, 1, 0));
+        empty.apply_retention(Timestamp(i64::MAX)).unwrap();
+        drop(empty);
+        manager.shut_down(BrokerEpoch(2)).unwrap();
+        let name = format!("{start:020}.log");
+        let bytes = read_file(&fs, &Path::new("/data/theirs-0").join(&name), 1 << 20).unwrap();
+        write_file(&fs, &Path::new("/data/empty-0").join(&name), &bytes).unwrap();
+        let report = klamm_log::inspect::verify(&fs, Path::new("/data")).unwrap();
+        assert!(format!("{report:?}").contains("ForeignSegment"), "{report:?}");
+        let manager = open(&fs);
+        let empty = manager.get(&partition("empty")).unwrap();
+        assert_eq!((empty.log_start_offset().0, empty.log_end_offset().0), (start, start));
+        assert_eq!(empty.damage(), []);
+        assert!(fs.stat(&Path::new("/data/empty-0").join(name + ".foreign")).unwrap().is_some());
+    }
+}
+
+#[test]
 fn a_segment_that_is_truncated_and_written_again_stays_the_logs_own_after_a_crash() {
     for end in [0, 4, 8] {
         let fs = two_topics(RECORDS, 0);

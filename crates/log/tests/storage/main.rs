@@ -27,5 +27,6 @@ mod small_logs;
 mod summaries;
 mod tiered;
 mod timeline;
+mod times;
 mod trash;
 mod workload;

@@ -18,7 +18,7 @@ use super::reader::BatchReader;
 use super::rules::{BatchOutcome, CleaningRules, NeededBatches};
 use super::survivors::Survivors;
 use super::transactions::{AbortedTransactions, RemainingTransactions};
-use super::{CleaningError, Throttle};
+use super::{CleaningError, KeptTombstones, Throttle};
 use crate::cleanup::expiry::DeletionTime;
 use crate::disk::log_dir::OffsetKind;
 use crate::error::{LogError, ReadError};
@@ -188,7 +188,7 @@ impl Cleaner {
         }
         done.last_horizon = rules.last_horizon;
         done.first_retained = rules.first_retained;
-        pass.store_end(done.end)?;
+        pass.store_result(&done)?;
         pass.log.compaction.count_pass();
         Ok(done)
     }
@@ -266,8 +266,12 @@ impl<'l> Pass<'l> {
         ReadError::Corrupt { path: segment.log().path(), position, reason }.into()
     }
 
-    /// Records up to where the log is clean, unless it was truncated or deleted meanwhile.
-    fn store_end(&self, end: Offset) -> Result<(), LogError> {
+    /// Records the tombstones that are left, and then up to where the log is clean, unless it was truncated or
+    /// deleted meanwhile. After a crash in between, the log is still dirty.
+    fn store_result(&self, done: &CleanerStats) -> Result<(), LogError> {
+        let CleanerStats { end, last_horizon, first_retained, .. } = *done;
+        self.log.compaction.set_kept(Some(KeptTombstones { last_horizon, first_retained }));
+        self.log.store_segment_list()?;
         self.log.dir.log_dir().update_offset(OffsetKind::Cleaned, self.log.partition(), |stored| {
             let is_valid = self.log.truncations() == self.truncations && !self.log.dir.is_deleted();
             (is_valid && stored != Some(end)).then_some(end)

@@ -3,7 +3,17 @@
 
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
-use klamm_types::Offset;
+use klamm_types::{Offset, Timestamp};
+use parking_lot::Mutex;
+
+/// The tombstones and markers that the last pass has kept. They decide when an idle log needs another pass.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct KeptTombstones {
+    /// See [`CleanerStats::last_horizon`](super::CleanerStats::last_horizon).
+    pub last_horizon: Option<Timestamp>,
+    /// See [`CleanerStats::first_retained`](super::CleanerStats::first_retained).
+    pub first_retained: Option<Offset>,
+}
 
 /// Compaction's offsets in one log.
 ///
@@ -24,6 +34,8 @@ pub(crate) struct CompactionProgress {
     removed_end: AtomicI64,
     /// How many runs the cleaner has completed over this log since it was opened.
     passes: AtomicU64,
+    /// `None` if no pass has stored its result in `segment-list`.
+    kept: Mutex<Option<KeptTombstones>>,
 }
 
 impl CompactionProgress {
@@ -49,6 +61,14 @@ impl CompactionProgress {
 
     pub(super) fn raise_removed_end(&self, end: Offset) {
         self.removed_end.fetch_max(end.0, Ordering::AcqRel);
+    }
+
+    pub(crate) fn kept(&self) -> Option<KeptTombstones> {
+        *self.kept.lock()
+    }
+
+    pub(crate) fn set_kept(&self, kept: Option<KeptTombstones>) {
+        *self.kept.lock() = kept;
     }
 
     pub(super) fn passes(&self) -> u64 {

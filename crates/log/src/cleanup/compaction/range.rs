@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use klamm_types::{Offset, Timestamp, mutant};
 
-use crate::cleanup::retention::{into_log_error, newest_time};
+use super::KeptTombstones;
+use crate::cleanup::retention::into_log_error;
 use crate::disk::log_dir::OffsetKind;
 use crate::error::LogError;
 use crate::log::Log;
@@ -38,6 +39,8 @@ pub struct CleanableRange {
     pub held_bytes: u64,
     /// Expired tombstones and markers may be removed below this offset.
     pub removable_end: Offset,
+    /// What the last pass has kept. `None` if there was none, or Kafka or an older version made it.
+    pub kept: Option<KeptTombstones>,
 }
 
 impl CleanableRange {
@@ -98,6 +101,7 @@ impl Log {
             oldest_dirty: None,
             held_bytes: 0,
             removable_end: removable_end(self),
+            kept: self.compaction.kept(),
         };
         let too_young = now.plus_millis(config.min_compaction_lag_ms.saturating_neg());
         for pair in segments.windows(2) {
@@ -199,7 +203,10 @@ pub(super) fn removable_end(log: &Log) -> Offset {
 
 /// Whether a segment has a record that is newer than `time`.
 fn is_newer(segment: &Arc<Segment>, time: Timestamp) -> Result<bool, LogError> {
-    Ok(newest_time(segment)?.is_some_and(|newest| newest > time))
+    if segment.newest_time()? <= Some(time) {
+        segment.date()?;
+    }
+    Ok(segment.newest_time()? > Some(time))
 }
 
 /// The timestamp of a segment's first batch, if it has one.

@@ -31,8 +31,9 @@ pub struct Uncleanable {
 /// The schedule that the cleaner threads share. Each thread gets its next log here, and reports the result.
 ///
 /// A log is due if its dirty ratio exceeds `min.cleanable.dirty.ratio`, if it has an uncompacted record older
-/// than `max.compaction.lag.ms`, or if all tombstones that this process's last pass kept have expired or no
-/// longer wait for another replica. Without the last rule an idle log would keep its tombstones.
+/// than `max.compaction.lag.ms`, or if all tombstones that the last pass kept have expired or no
+/// longer wait for another replica. Without the last rule an idle log would keep its tombstones. A compacted log
+/// of which it is unknown what that pass kept is due at once.
 #[derive(Debug, Default)]
 pub struct CleanerSchedule {
     logs: BTreeMap<TopicPartition, LogState>,
@@ -41,8 +42,6 @@ pub struct CleanerSchedule {
 #[derive(Debug, Default)]
 struct LogState {
     is_under_way: bool,
-    /// When the tombstones and markers that the last pass kept may be removed.
-    horizon: Option<Timestamp>,
     /// See [`CleanerStats::first_retained`].
     first_retained: Option<Offset>,
     failure: Option<Failure>,
@@ -97,11 +96,7 @@ impl CleanerSchedule {
     /// Reports a completed pass.
     pub fn on_cleaned(&mut self, partition: &TopicPartition, stats: &CleanerStats) {
         if let Some(state) = self.logs.get_mut(partition) {
-            *state = LogState {
-                horizon: stats.last_horizon,
-                first_retained: stats.first_retained,
-                ..LogState::default()
-            };
+            *state = LogState { first_retained: stats.first_retained, ..LogState::default() };
         }
     }
 
@@ -151,6 +146,7 @@ impl LogState {
         let is_held = found.held_bytes > 0 && with_held.dirty_ratio() > config.min_cleanable_dirty_ratio;
         self.held_since = if is_held { self.held_since.or(Some(now)) } else { None };
         self.dirty_bytes = with_held.dirty_bytes;
+        self.first_retained = found.kept.and_then(|kept| kept.first_retained);
     }
 
     /// How much a log needs a pass: whether it exceeds `max.compaction.lag.ms`, and then its dirty ratio.
@@ -163,8 +159,10 @@ impl LogState {
         let is_past = |time: Option<Timestamp>, ms| time.is_some_and(|time| now.millis_since(time) >= ms);
         let is_overdue = found.dirty_bytes > 0 && is_past(found.oldest_dirty, config.max_compaction_lag_ms);
         let ratio = found.dirty_ratio();
-        let has_expired =
-            is_past(self.horizon, 0) || self.first_retained.is_some_and(|first| first < found.removable_end);
+        let has_expired = found.kept.map_or(found.clean_bytes > 0, |kept| {
+            is_past(kept.last_horizon, 0)
+                || kept.first_retained.is_some_and(|first| first < found.removable_end)
+        });
         let is_dirty = is_overdue || ratio > config.min_cleanable_dirty_ratio;
         // A log whose last pass failed is always due, because only a successful pass clears the failure.
         let is_due = is_dirty || has_expired || self.failure.is_some();
@@ -177,6 +175,7 @@ mod tests {
     use klamm_types::{PartitionId, TopicName};
 
     use super::*;
+    use crate::KeptTombstones;
 
     const NOW: Timestamp = Timestamp(1_000_000_000);
 
@@ -194,6 +193,7 @@ mod tests {
             oldest_dirty: None,
             held_bytes: 0,
             removable_end: Offset(5),
+            kept: Some(KeptTombstones::default()),
         }
     }
 
@@ -263,30 +263,27 @@ mod tests {
         assert!(schedule.uncleanable(now).is_empty());
     }
 
+    /// Whether a log without dirty bytes is due.
+    fn is_quiet_log_due(kept: Option<KeptTombstones>, now: Timestamp) -> bool {
+        let quiet = [(CleanableRange { kept, ..found(9, 0) }, LogConfig::default())];
+        due(&mut CleanerSchedule::default(), &quiet, now) == [0]
+    }
+
     #[test]
     fn a_quiet_log_gets_another_pass_for_its_tombstones() {
-        let mut schedule = CleanerSchedule::default();
-        assert_eq!(due(&mut schedule, &[(found(0, 9), LogConfig::default())], NOW), [0]);
-        schedule.on_cleaned(
-            &partition(0),
-            &CleanerStats { last_horizon: Some(NOW.plus_millis(50)), ..CleanerStats::default() },
-        );
-        let quiet = [(found(9, 0), LogConfig::default())];
-        assert_eq!(due(&mut schedule, &quiet, NOW.plus_millis(49)), [] as [i32; 0]);
-        assert_eq!(due(&mut schedule, &quiet, NOW.plus_millis(50)), [0]);
-        schedule.on_cleaned(&partition(0), &CleanerStats::default());
-        assert_eq!(due(&mut schedule, &quiet, NOW.plus_millis(1_000)), [] as [i32; 0]);
+        let kept = KeptTombstones { last_horizon: Some(NOW.plus_millis(50)), first_retained: None };
+        assert!(!is_quiet_log_due(Some(kept), NOW.plus_millis(49)));
+        assert!(is_quiet_log_due(Some(kept), NOW.plus_millis(50)));
+        assert!(!is_quiet_log_due(Some(KeptTombstones::default()), NOW.plus_millis(1_000)));
+        assert!(is_quiet_log_due(None, NOW), "an older version may have kept some");
     }
 
     #[test]
     fn a_quiet_log_gets_another_pass_when_an_absent_replica_has_caught_up() {
-        let mut schedule = CleanerSchedule::default();
-        assert_eq!(due(&mut schedule, &[(found(0, 9), LogConfig::default())], NOW), [0]);
-        let stats = CleanerStats { first_retained: Some(Offset(5)), ..CleanerStats::default() };
-        schedule.on_cleaned(&partition(0), &stats);
-        assert_eq!(due(&mut schedule, &[(found(9, 0), LogConfig::default())], NOW), [] as [i32; 0]);
-        let caught_up = CleanableRange { removable_end: Offset(6), ..found(9, 0) };
-        assert_eq!(due(&mut schedule, &[(caught_up, LogConfig::default())], NOW), [0]);
+        let retained =
+            |first| Some(KeptTombstones { last_horizon: None, first_retained: Some(Offset(first)) });
+        assert!(!is_quiet_log_due(retained(5), NOW));
+        assert!(is_quiet_log_due(retained(4), NOW));
     }
 
     #[test]

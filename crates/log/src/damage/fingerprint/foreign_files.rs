@@ -12,6 +12,7 @@ use klamm_record::HEADER_LEN;
 use klamm_types::{Offset, PartitionId, TopicId};
 
 use crate::damage::segment_list::SegmentList;
+use crate::disk::checkpoint::{LEADER_EPOCH_FILE, read_epochs};
 use crate::disk::fs::{LogFs, OpenMode};
 use crate::disk::names::{FileKind, segment_file_name};
 use crate::disk::partition_dir::PartitionDir;
@@ -33,6 +34,8 @@ pub(crate) struct SegmentFiles<'a> {
     pub(crate) recovery_point: Offset,
     /// The log's entry in the checkpoint of fingerprints.
     pub(crate) checkpoint: Option<Offset>,
+    /// A clean shutdown has stored the recovery point, and no high watermark past it. So the log ended there.
+    pub(crate) was_closed: bool,
 }
 
 impl SegmentFiles<'_> {
@@ -53,13 +56,30 @@ impl SegmentFiles<'_> {
         {
             foreign.insert(last);
         }
-        // Nothing is stored about segments from the recovery point on, so they cannot be checked. Once any
-        // file of another log is found, they count as foreign too.
-        if !foreign.is_empty() && self.recovery_point > Offset::ZERO {
+        // Nothing is stored about segments from the recovery point on, so they cannot be checked. They count as
+        // foreign once any file of another log is found, or if the log had no records.
+        if !foreign.is_empty() && self.recovery_point > Offset::ZERO
+            || self.has_records_although_empty(list.as_ref())
+        {
             let later = self.lengths.range(self.recovery_point..).filter(|(_, length)| **length > 0);
             foreign.extend(later.map(|(base, _)| *base));
         }
         Ok(foreign)
+    }
+
+    /// Whether segments with records have appeared in a log that was empty when it was closed. The log's other
+    /// files must agree that it was empty, so that a directory which was restored as a whole is served.
+    fn has_records_although_empty(&self, list: Option<&SegmentList>) -> bool {
+        let end = self.recovery_point;
+        if !self.was_closed || self.lengths.range(end..).all(|(_, length)| *length == 0) {
+            return false;
+        }
+        match end > Offset::ZERO {
+            true => list.is_some_and(|list| list.start == end && list.sealed.is_empty()),
+            // The first flush of a batch writes its leader epoch.
+            false => read_epochs(self.fs, &self.dir.join(LEADER_EPOCH_FILE))
+                .is_ok_and(|epochs| epochs.latest().is_none()),
+        }
     }
 
     /// The segments that were copied together with the list of another log.

@@ -19,6 +19,7 @@ use crate::disk::fs::{OpenMode, put_file};
 use crate::error::{Describe as _, StorageError};
 use crate::flush::LogFlusher;
 use crate::log::Log;
+use crate::segment::dating::Dating;
 
 impl Log {
     /// Durably brings the segment list up to date.
@@ -136,11 +137,13 @@ impl LogFlusher<'_> {
             damage: self.damage(),
             incomplete_from: self.damage.incomplete_from(),
             removed_end: self.removed_end(),
+            kept: self.compaction.kept(),
             outdated_end: self.damage.outdated_end(),
             sparse_end: self.damage.sparse_end(),
             ..SegmentList::default()
         };
         for pair in segments.windows(2).take_while(|pair| pair[1].base_offset() <= durable_end) {
+            list.dated.extend((pair[0].dating() == Dating::Dated).then_some(pair[0].base_offset()));
             list.sealed.push(SealedSegment {
                 base_offset: pair[0].base_offset(),
                 end: pair[1].base_offset(),
@@ -151,6 +154,8 @@ impl LogFlusher<'_> {
             list.gaps.extend(pair[0].gap_checksum().map(|checksum| (pair[0].base_offset(), checksum)));
         }
         for segment in segments.iter() {
+            let is_doubtful = matches!(segment.dating(), Dating::Doubtful | Dating::Misindexed(_));
+            list.doubtful.extend(is_doubtful.then_some(segment.base_offset()));
             let digest = segment.update_txn_digest(flushed_end)?;
             list.aborted.extend((digest.count > 0).then_some((segment.base_offset(), digest)));
         }

@@ -85,7 +85,12 @@ impl LogDir {
 
     /// The offset of `partition` in a checkpoint as last read or written; zero if there is none.
     pub(crate) fn offset_in(&self, kind: OffsetKind, partition: &TopicPartition) -> Offset {
-        self.lock_offsets(kind).offsets.0.get(partition).copied().unwrap_or(Offset::ZERO)
+        self.stored_offset(kind, partition).unwrap_or(Offset::ZERO)
+    }
+
+    /// Like [`offset_in`](Self::offset_in); `None` if the checkpoint has no row for `partition`.
+    pub(crate) fn stored_offset(&self, kind: OffsetKind, partition: &TopicPartition) -> Option<Offset> {
+        self.lock_offsets(kind).offsets.0.get(partition).copied()
     }
 
     /// Makes the recovery points of these partitions durable, as returned by
