@@ -135,10 +135,9 @@ impl Log {
         let dir = PartitionDir::new(Arc::clone(&options.log_dir), options.partition.clone());
         // Nothing of a log that was never checkpointed is known to be durable, not even its directory.
         let is_new = options.flush_point.offset() == Offset::ZERO;
-        let Identity { topic_id, created, is_list_expected } = identify(&dir, options.topic_id, is_new)?;
+        let identity = identify(&dir, options.topic_id, is_new)?;
         let mut report = RecoveryReport::default();
-        let (listing, list, found) =
-            list_files(&dir, &options, (topic_id, is_list_expected), was_closed, &mut report)?;
+        let (listing, list, found) = list_files(&dir, &options, &identity, was_closed, &mut report)?;
         let tail = tail::pass(&dir, &options, &listing, &mut report)?;
         let start = Start::settle(&options, found, tail.segments[0].base_offset()..tail.log_end)?;
         let log_start = start.log_start;
@@ -148,9 +147,7 @@ impl Log {
         let durable_end = options.flush_point.offset().min(tail.log_end).max(start.trimmed_end);
         let mut snapshots = usable_snapshots(&dir, listing.snapshots, durable_end)?;
         let snapshots_removed = snapshots.len() < listed;
-        let stray_snapshot =
-            snapshots.iter().rev().find(|s| !tail.segments.iter().any(|t| t.base_offset() == **s));
-        let stray_snapshot = stray_snapshot.copied();
+        let stray_snapshot = newest_stray_snapshot(&snapshots, &tail.segments);
         let mut replays = Vec::new();
         if let Some(lost_from) = tail.txns_lost_from {
             // Aborted transactions must be found again from an earlier snapshot on; the rest of the producer
@@ -171,8 +168,8 @@ impl Log {
         producers.on_high_watermark(high_watermark);
         let log = Self::assemble(RecoveredState {
             dir,
-            topic_id,
-            created,
+            topic_id: identity.topic_id,
+            created: identity.created,
             config: options.config,
             segments: tail.segments,
             active: tail.active,
@@ -186,7 +183,7 @@ impl Log {
             log_end: tail.log_end,
             recovery_point: options.flush_point.offset().min(tail.log_end),
         });
-        *log.flush.segment_list.lock() = StoredList { content: None, is_expected: is_list_expected };
+        *log.flush.segment_list.lock() = StoredList { content: None, is_expected: identity.is_list_expected };
         finish_opening(&log, list, &replays, is_new)?;
         if !start.is_recorded_in(&listing.local_starts) {
             log.rewrite_local_start()?;
@@ -200,6 +197,11 @@ impl Log {
         report.lacks_committed = options.high_watermark > tail.log_end;
         Ok((log, report))
     }
+}
+
+/// The newest of `snapshots` at which no segment starts.
+fn newest_stray_snapshot(snapshots: &[Offset], segments: &[Arc<Segment>]) -> Option<Offset> {
+    snapshots.iter().rev().copied().find(|offset| segments.iter().all(|one| one.base_offset() != *offset))
 }
 
 /// Makes the touched segments durable, and the names in the directory if anything has changed.
@@ -250,7 +252,7 @@ fn finish_opening(log: &Log, list: FoundList, replays: &[Replayed], is_new: bool
 fn list_files(
     dir: &Arc<PartitionDir>,
     options: &OpenOptions,
-    (topic_id, is_list_expected): (Option<TopicId>, bool),
+    &Identity { topic_id, is_list_expected, .. }: &Identity,
     was_closed: bool,
     report: &mut RecoveryReport,
 ) -> Result<(Listing, FoundList, FoundStart), LogError> {

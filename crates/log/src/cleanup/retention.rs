@@ -168,8 +168,7 @@ impl LogReader {
             let mut facts =
                 SegmentFacts { offsets, bytes: segment.size(), is_active: next.is_none(), newest: None };
             if retention.needs_age(&facts) {
-                // A damaged or empty segment has no known age. It is dated by the next segment, which is
-                // younger.
+                // The age of damaged or lost records is unknown, so the next segment must have expired too.
                 let is_damaged = segment.size() == 0 || self.is_damaged_in(segment.base_offset(), end);
                 let dated_by = if is_damaged { next } else { Some(segment) };
                 if let Some(dated_by) = dated_by.filter(|dated_by| dated_by.size() > 0) {
@@ -181,6 +180,11 @@ impl LogReader {
                         *read_budget = read_budget.saturating_sub(dated_by.size());
                         dated_by.date()?;
                         facts.newest = dated_by.newest_time()?;
+                    }
+                    // Records may arrive late, so the next segment can be older than what is known of this one.
+                    if is_damaged && segment.size() > 0 {
+                        let own = segment.max_timestamp()?.timestamp;
+                        facts.newest = facts.newest.map(|newest| newest.max(own));
                     }
                 }
             }

@@ -112,6 +112,17 @@ fn a_time_index_that_has_lost_its_last_entries_makes_no_record_older() {
 }
 
 #[test]
+fn a_damaged_segment_keeps_its_young_records_although_the_next_one_is_old() {
+    let fs = with_young_records_in_the_middle(true);
+    let node = open(&fs);
+    alter(&fs, &first_segment("log"), |bytes| bytes[BATCH_BYTES + 66] ^= 1);
+    node.log().suspect(Offset::ZERO);
+    node.log().examine_suspects().unwrap();
+    assert_eq!((node.log().damage().len(), node.log().apply_retention(NOW).unwrap()), (1, 0));
+    assert_eq!(node.log().apply_retention(NOW.plus_millis(7 * DAY_MS)).unwrap(), 2);
+}
+
+#[test]
 fn a_wrong_entry_of_a_time_index_misleads_no_look_up() {
     let fs = with_young_records_in_the_middle(true);
     // The last entry, which is that of offset 19, claims an age of eight days.
