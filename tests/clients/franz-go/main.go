@@ -1,4 +1,4 @@
-// The driver of franz-go: create|produce|consume|copy|keep-copying|keep-producing|transact BOOTSTRAP FILE. The README beside this directory describes the lines
+// The driver of franz-go: create|produce|consume|copy|keep-copying|keep-producing|transact|twins BOOTSTRAP FILE. The README beside this directory describes the lines
 // of FILE and of the answers.
 package main
 
@@ -111,7 +111,7 @@ func loginOptions() ([]kgo.Opt, error) {
 
 func main() {
 	if len(os.Args) != 4 {
-		fail(fmt.Errorf("usage: %s create|produce|consume|copy|keep-copying|keep-producing|transact BOOTSTRAP FILE", os.Args[0]))
+		fail(fmt.Errorf("usage: %s create|produce|consume|copy|keep-copying|keep-producing|transact|twins BOOTSTRAP FILE", os.Args[0]))
 	}
 	login, err := loginOptions()
 	if err != nil {
@@ -133,6 +133,8 @@ func main() {
 		err = each(os.Args[3], d.keepProducing)
 	case "transact":
 		err = d.transact()
+	case "twins":
+		err = d.twins()
 	default:
 		err = fmt.Errorf("no command %s", os.Args[1])
 	}

@@ -195,16 +195,33 @@ impl Kafka {
         Ok(())
     }
 
+    /// Pauses a node's process until [`resume`](Self::resume).
+    pub fn pause(&self, id: u16) -> Result<(), HarnessError> {
+        self.signal(id, Signal::STOP)
+    }
+
+    /// Lets it go on.
+    pub fn resume(&self, id: u16) -> Result<(), HarnessError> {
+        self.signal(id, Signal::CONT)
+    }
+
+    fn signal(&self, id: u16, signal: Signal) -> Result<(), HarnessError> {
+        let pid = self.pid(id).and_then(|pid| i32::try_from(pid).ok()).and_then(Pid::from_raw);
+        let sent = pid.map_or(Ok(()), |pid| kill_process(pid, signal)).map_err(std::io::Error::from);
+        sent.map_err(HarnessError::io(format!("send {signal:?} to node {id} of Kafka")))
+    }
+
     /// Asks all nodes to end in order, and waits until they have.
     pub async fn terminate_all(&mut self, limit: Duration) -> Result<(), HarnessError> {
-        for child in self.nodes.iter().flatten() {
-            let pid = i32::try_from(child.id()).ok().and_then(Pid::from_raw);
-            let sent = pid.map(|pid| kill_process(pid, Signal::TERM)).unwrap_or(Ok(()));
-            sent.map_err(std::io::Error::from)
-                .map_err(HarnessError::io("send SIGTERM to a node of Kafka"))?;
-        }
-        wait_for("all nodes of Kafka end in order", limit, async || {
-            for slot in &mut self.nodes {
+        self.terminate(&self.ids().collect::<Vec<_>>(), limit).await
+    }
+
+    /// Asks these nodes to end in order, and waits until they have.
+    pub async fn terminate(&mut self, ids: &[u16], limit: Duration) -> Result<(), HarnessError> {
+        ids.iter().try_for_each(|id| self.signal(*id, Signal::TERM))?;
+        wait_for("nodes of Kafka end in order", limit, async || {
+            for id in ids {
+                let slot = self.slot(*id);
                 let Some(child) = slot else { continue };
                 if child.try_wait().map_err(|error| error.to_string())?.is_none() {
                     return Err("one still runs".to_owned());

@@ -68,6 +68,12 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         work: Work::Simulation(&["--seeds", "100000"]),
     },
     Campaign {
+        name: "twins",
+        what: "300 programs of clients' calls fare no worse than on Apache Kafka, while nodes fail",
+        minutes: 15,
+        work: with_nodes(&["twins"], &["three_hundred_programs"]),
+    },
+    Campaign {
         name: "trash",
         what: "10,000 topics are created and deleted",
         minutes: 3,

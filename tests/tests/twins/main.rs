@@ -1,0 +1,142 @@
+//! Twin runs: the same programs of clients' calls run on Klamm and on Apache Kafka, and Klamm must do no harm that Kafka
+//! does not do. `docs/internals/campaigns.md` describes them.
+
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+
+mod application;
+mod driver;
+mod ledger;
+mod program;
+mod run;
+
+use std::collections::BTreeMap;
+use std::fs;
+
+use std::path::{Path, PathBuf};
+
+use klamm_tests::{rounds, skip};
+
+use crate::driver::Installed;
+use crate::ledger::{Harm, Harms};
+use crate::program::Client;
+use crate::run::{System, run};
+
+/// So many seeds share a cluster and its faults.
+const SEEDS_PER_ROUND: u64 = 75;
+
+/// How often a suspect seed runs again on a system, side by side.
+const COPIES: usize = 8;
+
+/// Four seeds of each client that usually meet no error, so that the short form seldom needs a second run.
+const SHORT_SEEDS: [u64; 12] = [0, 2, 3, 21, 31, 34, 36, 40, 44, 47, 56, 70];
+
+#[tokio::test]
+async fn programs_fare_no_worse_than_on_kafka() {
+    let Some(installed) = skip::unless("programs_fare_no_worse_than_on_kafka", Installed::new()) else {
+        return;
+    };
+    Twins::new(installed, "short", false).check(&SHORT_SEEDS).await;
+}
+
+#[tokio::test]
+#[ignore = "takes a quarter of an hour"]
+async fn three_hundred_programs_run_on_both_systems() {
+    let test = "three_hundred_programs_run_on_both_systems";
+    let Some(installed) = skip::unless(test, Installed::new()) else { return };
+    let first = rounds::number_in("KLAMM_TWINS_FIRST").unwrap_or(0);
+    let count = rounds::number_in("KLAMM_TWINS_COUNT").unwrap_or(300);
+    Twins::new(installed, &format!("from-{first}"), true).check(&Vec::from_iter(first..first + count)).await;
+}
+
+/// The harms that seeds have shown on Klamm and not yet on Kafka, each with an example.
+type Suspects = BTreeMap<(u64, Harm), String>;
+
+struct Twins {
+    installed: Installed,
+    /// Has the traces and logs of each run.
+    directory: PathBuf,
+    /// Whether every seed runs on Kafka, and not only the suspects.
+    runs_all_on_kafka: bool,
+}
+
+impl Twins {
+    fn new(installed: Installed, name: &str, runs_all_on_kafka: bool) -> Self {
+        let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("twins").join(name);
+        // It may not exist.
+        drop(fs::remove_dir_all(&directory));
+        Self { installed, directory, runs_all_on_kafka }
+    }
+
+    async fn check(&self, seeds: &[u64]) {
+        for seeds in seeds.chunk_by(|one, next| one / SEEDS_PER_ROUND == next / SEEDS_PER_ROUND) {
+            let worse = self.round(seeds).await;
+            assert!(
+                worse.is_empty(),
+                "Klamm is worse than Kafka; see {}: {worse:#?}",
+                self.directory.display()
+            );
+        }
+        eprintln!("{} seeds, and Klamm is worse in none", seeds.len());
+    }
+
+    /// Returns the harms that only Klamm does.
+    async fn round(&self, seeds: &[u64]) -> Suspects {
+        let copies = rounds::number_in("KLAMM_TWINS_COPIES").unwrap_or(1) as usize;
+        let mut suspects = Suspects::new();
+        for (seed, harms) in self.run(System::Klamm, seeds, copies).await {
+            suspects.extend(harms.into_iter().map(|(harm, example)| ((seed, harm), example)));
+        }
+        if self.runs_all_on_kafka {
+            let on_kafka = self.run(System::Kafka, seeds, copies).await;
+            let hung = on_kafka.iter().filter(|(_, harms)| harms.contains_key(&Harm::Hung)).count();
+            assert!(
+                hung <= copies + on_kafka.len() / 4,
+                "Kafka hangs too often to be a measure; is the machine overloaded?"
+            );
+            suspects.retain(|suspect, _| count(&on_kafka, suspect) == 0);
+        }
+        // Which error a fault causes depends on the instant at which it strikes, on both systems. So an error counts if
+        // the seed usually meets it. For every other harm, once is enough.
+        let is_error = |(_, harm): &(u64, Harm)| matches!(harm, Harm::Refused(_));
+        let again =
+            self.run(System::Klamm, &seeds_of(suspects.keys().filter(|it| is_error(it))), COPIES).await;
+        suspects.retain(|suspect, _| !is_error(suspect) || count(&again, suspect) > COPIES / 2);
+        let on_kafka = self.run(System::Kafka, &seeds_of(suspects.keys()), COPIES).await;
+        suspects.retain(|suspect, _| count(&on_kafka, suspect) == 0);
+        suspects
+    }
+
+    /// Runs copies of seeds of one round, and prints their harms.
+    async fn run(&self, system: System, seeds: &[u64], copies: usize) -> Vec<(u64, Harms)> {
+        let at_once = rounds::number_in("KLAMM_TWINS_AT_ONCE").unwrap_or(SEEDS_PER_ROUND);
+        let mut results = Vec::new();
+        for seeds in seeds.repeat(copies).chunks(at_once as usize) {
+            let round = seeds[0] / SEEDS_PER_ROUND;
+            let number = fs::read_dir(&self.directory).map_or(0, Iterator::count);
+            let directory = self.directory.join(format!("{number}-round{round}-{system:?}"));
+            let harms = Box::pin(run(&self.installed, system, round, seeds, &directory)).await;
+            results.extend(seeds.iter().copied().zip(harms));
+        }
+        let mut seeds_by_harm = BTreeMap::<_, Vec<_>>::new();
+        for (seed, harms) in &results {
+            for harm in harms.keys() {
+                seeds_by_harm.entry((Client::of(*seed), harm)).or_default().push(seed);
+            }
+        }
+        for ((client, harm), seeds) in seeds_by_harm {
+            eprintln!("  {system:?}, {client:?}: {harm:?} in the seeds {seeds:?}");
+        }
+        results
+    }
+}
+
+fn seeds_of<'a>(suspects: impl Iterator<Item = &'a (u64, Harm)>) -> Vec<u64> {
+    let mut seeds: Vec<_> = suspects.map(|(seed, _)| *seed).collect();
+    seeds.dedup();
+    seeds
+}
+
+/// How many runs of a seed have shown a harm.
+fn count(results: &[(u64, Harms)], (seed, harm): &(u64, Harm)) -> usize {
+    results.iter().filter(|(other, harms)| other == seed && harms.contains_key(harm)).count()
+}
