@@ -186,6 +186,8 @@ impl Controller {
     }
 
     async fn hand_over(&self, deadline: Deadline) {
+        // Otherwise this node would stand for election against a successor that is slow to take over.
+        self.raft.runtime_config().elect(false);
         if have_all_stopped(&self.metrics.committed.borrow()) {
             return;
         }

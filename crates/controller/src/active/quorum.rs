@@ -122,7 +122,7 @@ pub(crate) fn view(metrics: &Metrics, caught_up: &CaughtUp, now: Timestamp) -> Q
         term: metrics.current_term,
         high_watermark: Offset(committed.cast_signed()),
         voters: voters.iter().copied().map(replica).collect(),
-        observers: membership.learner_ids().map(replica).collect(),
+        observers: membership.non_write_voter_ids().map(replica).collect(),
     }
 }
 

@@ -1,7 +1,7 @@
 //! Sends Raft's calls to the other controllers.
 //!
-//! Every call has its own deadline, longer than openraft suggests. Those suggestions suit heartbeats, but an
-//! append is acknowledged only after the other node's disk has synced it, which may take long.
+//! Every call has its own deadline. openraft waits for each call however long it takes, and the timeouts that it
+//! suggests are too short for an append, which is acknowledged only after the other node's disk has synced it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,8 +18,8 @@ use openraft::OptionalSend;
 use openraft::error::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::SnapshotOf;
 use tokio_stream::wrappers::ReceiverStream;
@@ -36,9 +36,9 @@ const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(120);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct CallTimeouts {
-    /// For votes, heartbeats and the start of a transfer.
+    /// For votes and the start of a transfer.
     pub(crate) short: Duration,
-    /// For appends, which wait for a disk.
+    /// For appends, which wait for a disk, and for heartbeats, whose late responses still count.
     pub(crate) append: Duration,
 }
 
@@ -222,16 +222,15 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         _: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         let mut client = self.raft_client()?;
         let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
-        let timeouts = self.transport.timeouts;
-        let timeout = if request.entries.is_empty() { timeouts.short } else { timeouts.append };
+        let sent = request.prev_log_id..=last;
         let message = wire::append_request_to_pb(request, self.header());
-        let deadline = Deadline::after(timeout);
+        let deadline = Deadline::after(self.transport.timeouts.append);
         let answer = deadline.run(client.append(deadline.request(message))).await;
         let answer = answer.map_err(|error| self.failed(&error))?;
-        wire::append_response_from_pb(answer, last).map_err(|error| senseless(&error))
+        wire::append_response_from_pb(answer, &sent).map_err(|error| senseless(&error))
     }
 
     async fn vote(

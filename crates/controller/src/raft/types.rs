@@ -27,7 +27,7 @@ pub type Vote = VoteOf<TypeConfig>;
 /// One entry of the log.
 pub type Entry = EntryOf<TypeConfig>;
 /// The content of an entry: nothing, metadata records, or the voters.
-pub type EntryPayload = openraft::EntryPayload<EncodedRecords, u64, ControllerNode>;
+pub type EntryPayload = openraft::EntryPayload<EncodedRecords, Membership>;
 /// Voters, learners and their addresses.
 pub type Membership = openraft::Membership<u64, ControllerNode>;
 

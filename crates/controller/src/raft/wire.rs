@@ -2,11 +2,12 @@
 //! a membership must have a node for each voter.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use klamm_pb::raft::v1 as pb;
 use klamm_types::QuorumId;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, VoteRequest, VoteResponse};
 use openraft::type_config::alias::{LeaderIdOf, SnapshotMetaOf, StoredMembershipOf};
 use openraft::vote::{RaftLeaderId as _, RaftVote as _};
 
@@ -34,6 +35,8 @@ pub enum WireError {
     /// leader.
     #[error("an entry of index {index} and term {term} is out of order")]
     Order { index: u64, term: u64 },
+    #[error("the response is about an entry that the request did not name")]
+    NotSent,
     /// Voters without an address, or no voters at all.
     #[error("impossible membership: {reason}")]
     Membership { reason: String },
@@ -106,15 +109,13 @@ pub(crate) fn vote_request_to_pb(
         last_log_id: request.last_log_id.map(log_id_to_pb),
         pre_vote,
         leader_is_dead,
-        leadership_transfer: request.leadership_transfer,
+        leadership_transfer: request.leadership_transfer_from.is_some(),
     }
 }
 
+/// The request without its flags. The receiver decides whether they override the lease of its leader.
 pub(crate) fn vote_request_from_pb(message: pb::VoteRequest) -> Result<VoteRequest<TypeConfig>, WireError> {
-    let last_log_id = optional_log_id(message.last_log_id)?;
-    let mut request = VoteRequest::new(vote_from_pb(message.vote)?, last_log_id);
-    request.leadership_transfer = message.leadership_transfer;
-    Ok(request)
+    Ok(VoteRequest::new(vote_from_pb(message.vote)?, optional_log_id(message.last_log_id)?))
 }
 
 pub(crate) fn vote_response_to_pb(response: &VoteResponse<TypeConfig>) -> pb::VoteResponse {
@@ -174,34 +175,32 @@ fn check_order(request: &AppendEntriesRequest<TypeConfig>) -> Result<(), WireErr
     Ok(())
 }
 
-/// The response; `last` is the last entry of the request, which success acknowledges.
-pub(crate) fn append_response_to_pb(
-    response: AppendEntriesResponse<TypeConfig>,
-    last: Option<LogId>,
-) -> pb::AppendResponse {
+/// A conflict is sent without openraft's hint, so the leader finds the last common entry by binary search.
+pub(crate) fn append_response_to_pb(response: &AppendResult<TypeConfig>) -> pb::AppendResponse {
     use pb::append_response::Result as R;
-    let matched = |log_id: Option<LogId>| R::Matched(pb::Matched { log_id: log_id.map(log_id_to_pb) });
     let result = match response {
-        AppendEntriesResponse::Success => matched(last),
-        AppendEntriesResponse::PartialSuccess(log_id) => matched(log_id),
-        AppendEntriesResponse::Conflict => R::Conflict(pb::Blank {}),
-        AppendEntriesResponse::HigherVote(vote) => R::HigherVote(vote_to_pb(&vote)),
+        Ok(matched) => R::Matched(pb::Matched { log_id: matched.map(log_id_to_pb) }),
+        Err(AppendError::Conflict { .. }) => R::Conflict(pb::Blank {}),
+        Err(AppendError::HigherVote(vote)) => R::HigherVote(vote_to_pb(vote)),
     };
     pb::AppendResponse { result: Some(result) }
 }
 
+/// The response to a request for which `sent` reaches from the previous entry to the last one.
 pub(crate) fn append_response_from_pb(
     message: pb::AppendResponse,
-    last: Option<LogId>,
-) -> Result<AppendEntriesResponse<TypeConfig>, WireError> {
+    sent: &RangeInclusive<Option<LogId>>,
+) -> Result<AppendResult<TypeConfig>, WireError> {
     use pb::append_response::Result as R;
     Ok(match required("result", message.result)? {
         R::Matched(matched) => match optional_log_id(matched.log_id)? {
-            log_id if log_id == last => AppendEntriesResponse::Success,
-            log_id => AppendEntriesResponse::PartialSuccess(log_id),
+            matched if sent.contains(&matched) => Ok(matched),
+            _ => return Err(WireError::NotSent),
         },
-        R::Conflict(_) => AppendEntriesResponse::Conflict,
-        R::HigherVote(vote) => AppendEntriesResponse::HigherVote(vote_from_pb(Some(vote))?),
+        R::Conflict(_) => {
+            Err(AppendError::Conflict { log_id: sent.start().ok_or(WireError::NotSent)?, hint: None })
+        }
+        R::HigherVote(vote) => Err(AppendError::HigherVote(vote_from_pb(Some(vote))?)),
     })
 }
 

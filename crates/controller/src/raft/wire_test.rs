@@ -36,16 +36,26 @@ fn appends_come_back() {
     assert_eq!(back.prev_log_id, request.prev_log_id);
     assert_eq!(back.entries, request.entries);
     assert_eq!(back.leader_commit, None);
-    let last = Some(log_id(4, 10));
+    let sent = Some(log_id(3, 7))..=Some(log_id(4, 10));
     for response in [
-        AppendEntriesResponse::Success,
-        AppendEntriesResponse::PartialSuccess(Some(log_id(4, 9))),
-        AppendEntriesResponse::Conflict,
-        AppendEntriesResponse::HigherVote(new_vote(5, 2, false)),
+        Ok(Some(log_id(4, 10))),
+        Ok(Some(log_id(4, 9))),
+        Err(AppendError::Conflict { log_id: log_id(3, 7), hint: None }),
+        Err(AppendError::HigherVote(new_vote(5, 2, false))),
     ] {
-        let message = append_response_to_pb(response.clone(), last);
-        assert_eq!(append_response_from_pb(message, last).unwrap(), response);
+        assert_eq!(append_response_from_pb(append_response_to_pb(&response), &sent), Ok(response));
     }
+}
+
+#[test]
+fn a_response_about_entries_that_were_not_sent_is_refused() {
+    let sent = Some(log_id(3, 7))..=Some(log_id(4, 10));
+    for matched in [None, Some(log_id(3, 6)), Some(log_id(4, 11))] {
+        let message = append_response_to_pb(&Ok(matched));
+        assert_eq!(append_response_from_pb(message, &sent), Err(WireError::NotSent));
+    }
+    let conflict = append_response_to_pb(&Err(AppendError::Conflict { log_id: log_id(3, 7), hint: None }));
+    assert_eq!(append_response_from_pb(conflict, &(None..=None)), Err(WireError::NotSent));
 }
 
 #[test]
@@ -54,9 +64,8 @@ fn votes_come_back() {
     let message = vote_request_to_pb(&request, header(), true, true);
     assert!(message.pre_vote && message.leader_is_dead && !message.leadership_transfer);
     assert_eq!(vote_request_from_pb(message).unwrap(), request);
-    request.leadership_transfer = true;
-    let message = vote_request_to_pb(&request, header(), false, false);
-    assert_eq!(vote_request_from_pb(message).unwrap(), request);
+    request.leadership_transfer_from = Some(new_vote(3, 2, true));
+    assert!(vote_request_to_pb(&request, header(), false, false).leadership_transfer);
     let response = VoteResponse::new(new_vote(4, 1, false), None, true);
     assert_eq!(vote_response_from_pb(vote_response_to_pb(&response)).unwrap(), response);
 }

@@ -9,7 +9,7 @@ use klamm_metadata::SnapshotReader;
 use klamm_pb::raft::v1 as pb;
 use klamm_rpc::stubs::raft::v1::raft_server::Raft as RaftRpc;
 use klamm_rpc::{LinkPeer, NodeAddress};
-use openraft::raft::{TransferLeaderRequest, VoteRequest, VoteResponse};
+use openraft::raft::{AppendError, TransferLeaderRequest, VoteRequest, VoteResponse};
 use openraft::type_config::alias::SnapshotOf;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -118,19 +118,25 @@ impl RaftRpc for RaftService {
         let (peer, message) = LinkPeer::split(request);
         self.admit(peer, message.header.as_ref())?;
         let (pre_vote, leader_is_dead) = (message.pre_vote, message.leader_is_dead);
+        let is_transfer = message.leadership_transfer;
         let mut vote = wire::vote_request_from_pb(message).map_err(malformed)?;
         self.may_follow()?;
         if !self.dependencies.recovery_state.get().may_vote_for(vote.last_log_id) {
             return Ok(Response::new(wire::vote_response_to_pb(&self.rejection().await?)));
         }
-        let dead = leader_is_dead && self.leader_is_dead(vote.vote.leader_id.term).await;
         let raft = &self.dependencies.raft;
+        // This is read before the probe, so that a leader that is elected meanwhile keeps its lease.
+        let followed = raft.with_raft_state(|state| *state.vote_ref()).await.map_err(stopped)?;
+        let term = vote.vote.leader_id.term;
+        let dead = leader_is_dead && self.leader_is_dead(term).await;
         let response = match (pre_vote, dead) {
             (true, true) => self.would_grant(&vote).await?,
             (true, false) => raft.pre_vote(vote).await.map_err(stopped)?,
             (false, dead) => {
-                // With this flag, openraft grants the vote although the dead leader's lease has not expired.
-                vote.leadership_transfer |= dead;
+                // A successor stands in the term after that of the leader that has asked it to take over.
+                let is_successor = is_transfer && followed.leader_id.term + 1 == term;
+                // openraft ignores the lease of the leader that is named here.
+                vote.leadership_transfer_from = (dead || is_successor).then_some(followed);
                 raft.vote(vote).await.map_err(stopped)?
             }
         };
@@ -145,12 +151,11 @@ impl RaftRpc for RaftService {
         self.admit(peer, message.header.as_ref())?;
         let append = wire::append_request_from_pb(message).map_err(malformed)?;
         self.may_follow()?;
-        let last = append.entries.last().map(|entry| entry.log_id).or(append.prev_log_id);
         let response = self.dependencies.raft.append_entries(append).await.map_err(stopped)?;
-        if !matches!(response, openraft::raft::AppendEntriesResponse::HigherVote(_)) {
+        if !matches!(response, Err(AppendError::HigherVote(_))) {
             self.dependencies.contact.note();
         }
-        Ok(Response::new(wire::append_response_to_pb(response, last)))
+        Ok(Response::new(wire::append_response_to_pb(&response)))
     }
 
     async fn install_snapshot(

@@ -10,9 +10,7 @@ use klamm_controller::raft::{
 use klamm_log::fs::{CrashPlan, MemoryFs};
 use openraft::error::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
-};
+use openraft::raft::{AppendEntriesRequest, AppendResult, SnapshotResponse, VoteRequest, VoteResponse};
 use openraft::type_config::alias::SnapshotOf;
 use openraft::{Config, OptionalSend, Raft, RaftLogReader, SnapshotPolicy};
 use parking_lot::Mutex;
@@ -60,7 +58,7 @@ impl RaftNetworkV2<TypeConfig> for Line {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         _: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         self.target()?.append_entries(request).await.map_err(|error| unreachable(&error))
     }
 

@@ -18,7 +18,6 @@ const fn row(package: &'static str, layer: u8, may_use: &'static [&'static str])
 
 const TYPES: &str = "klamm-types";
 const RECORD: &str = "klamm-record";
-const RAFT_HISTOGRAM: &str = "base2histogram";
 const PB: &str = "klamm-pb";
 const SCHEMA: &str = "klamm-schema";
 const CONFIG: &str = "klamm-config";
@@ -53,13 +52,11 @@ const PROTOGEN: &str = "klamm-protogen";
 const XTASK: &str = "xtask";
 
 /// All crates of the workspace.
-const TABLE: [Row; 35] = [
+const TABLE: [Row; 34] = [
     row(TYPES, 0, &[]),
     row(RECORD, 0, &[TYPES]),
     row(PB, 0, &[]),
     row(SCHEMA, 0, &[]),
-    // A dependency of a library; not used directly.
-    row(RAFT_HISTOGRAM, 0, &[]),
     row(CONFIG, 1, &[TYPES]),
     row(METADATA, 1, &[TYPES, PB]),
     row(PROTOCOL, 1, &[TYPES, RECORD]),
