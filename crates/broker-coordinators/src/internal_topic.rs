@@ -110,7 +110,8 @@ pub(crate) fn error_of(submitted: Submitted) -> Option<RequestError> {
 }
 
 fn new_topic(config: &InternalTopicConfig, image: &MetadataImage) -> NewTopic {
-    let brokers = image.cluster.brokers().filter(|broker| broker.is_active()).count();
+    // Brokers that are down count too, or a restart would lower the replicas and `min.insync.replicas`.
+    let brokers = image.cluster.brokers().filter(|broker| image.takes_replicas(broker.id)).count();
     let brokers = i32::try_from(brokers).unwrap_or(i32::MAX).max(1);
     let entry = |key: &str, value: String| ConfigEntry { key: key.to_owned(), value };
     let replication_factor = config.replication_factor.min(brokers);

@@ -188,6 +188,25 @@ mod tests {
     }
 
     #[test]
+    fn a_topic_is_created_with_replicas_for_brokers_that_are_down() {
+        let config = InternalTopicConfig {
+            name: TopicName::new("__transaction_state").unwrap(),
+            partitions: 1,
+            replication_factor: 3,
+            segment_bytes: 1 << 20,
+            min_insync_replicas: Some(2),
+            is_compacted: true,
+        };
+        let created = |brokers: &[MetadataRecord]| {
+            let topic = crate::internal_topic::new_topic(&config, &image_of(brokers));
+            let minimum = topic.configs.into_iter().find(|entry| entry.key == MIN_INSYNC_REPLICAS);
+            (topic.replication_factor, minimum.unwrap().value)
+        };
+        assert_eq!(created(&[broker(1, false), broker(2, true), broker(3, true)]), (3, "2".to_owned()));
+        assert_eq!(created(&[broker(1, false)]), (1, "1".to_owned()));
+    }
+
+    #[test]
     fn a_topic_created_on_one_node_gets_replicas_on_three() {
         let brokers = [(1, false), (2, false), (3, false)];
         let three = grown(&[&[1], &[1]], &brokers, 3);

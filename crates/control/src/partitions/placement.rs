@@ -45,7 +45,7 @@ pub enum PlacementError {
 /// 1. A broker has at most one replica of a partition.
 /// 2. The preferred leader is active.
 /// 3. The replicas of a partition are spread evenly over the racks.
-/// 4. Active brokers are chosen before fenced ones.
+/// 4. Active brokers are chosen before those that are fenced or shutting down.
 /// 5. The preferred leader is a broker with the fewest preferred leaders.
 /// 6. Brokers with the fewest replicas are chosen first.
 ///
@@ -66,11 +66,10 @@ impl ReplicaPlacer {
         Self { order: (0..brokers.len()).collect(), brokers, chance: SplitMix64::new(randomness.next_u64()) }
     }
 
-    /// A placer for the brokers of `image` that take replicas and are not shutting down.
+    /// A placer for the brokers of `image` that take replicas, also for those that are stopped or stopping.
     #[must_use]
     pub fn of_image(image: &MetadataImage, randomness: &mut dyn Randomness) -> Self {
-        let usable =
-            image.cluster.brokers().filter(|broker| image.takes_replicas(broker.id) && !broker.shutting_down);
+        let usable = image.cluster.brokers().filter(|broker| image.takes_replicas(broker.id));
         let usable = usable.map(|broker| UsableBroker {
             id: broker.id,
             rack: broker.rack.clone(),

@@ -86,6 +86,31 @@ fn impossible_topics_are_refused() {
     }
 }
 
+#[test]
+fn a_broker_that_stops_gets_only_the_replicas_that_need_it() {
+    for has_exited in [false, true] {
+        let mut cluster = Cluster::new(3);
+        cluster.heartbeat_as(3, cluster.epoch(3), false, true).expect("it is registered");
+        if has_exited {
+            cluster.fence(3);
+        }
+        assert!(cluster.image.cluster.broker(b(3)).is_some_and(|broker| broker.shutting_down));
+        cluster.create(new("two", 4, 2)).expect("possible");
+        assert_eq!(cluster.image.topics.load(b(3)).replicas, 0);
+        cluster.create(new("three", 2, 3)).expect("possible");
+        let grow = GrowTopic { name: name("three"), partitions: 4, assignments: Vec::new() };
+        let grown = cluster.replication().create_partitions(&[grow], &mut SplitMix64::new(1));
+        assert_eq!(cluster.commit(grown), [Ok(())]);
+        for index in 0..4 {
+            let partition = cluster.partition("three", index);
+            assert_eq!((partition.replicas.len(), partition.isr.len()), (3, 2));
+            assert!(!partition.isr.contains(&b(3)) && partition.leader == partition.preferred_leader());
+        }
+        cluster.create(assigned("by-hand", &[(0, &[3, 1])])).expect("possible");
+        assert_eq!(cluster.partition("by-hand", 0).isr, ids(&[1]));
+    }
+}
+
 /// A source of randomness that always returns the same number.
 struct Stuck(u64);
 
