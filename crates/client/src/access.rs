@@ -5,8 +5,10 @@ mod notation;
 mod rights;
 mod selection;
 
+pub use klamm_security::{check_host, host_addresses};
 pub use notation::{
-    DEFAULT_ENTITY, Resource, operation, operation_name, permission, permission_name, principal, quota_entity,
+    DEFAULT_ENTITY, Resource, operation, operation_name, permission, permission_name, principal,
+    quota_entity, with_type,
 };
 pub use rights::{Rights, applies_to, governs_connections, operations_of};
 pub use selection::{AclSelection, new_acls};

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_metadata::{
-    ConfigResource, Goal, METADATA_VERSION, MetadataRecord, PLANNER_LEVEL, SECURITY_LEVEL, SchemaMark,
-    is_used_store_mark,
+    ACL_VERSION, ConfigResource, Goal, METADATA_VERSION, MetadataRecord, PLANNER_LEVEL, SECURITY_LEVEL,
+    SchemaMark, is_network_acl, is_used_store_mark,
 };
 use klamm_types::{ErrorCode, mutant};
 
@@ -112,6 +112,9 @@ pub enum ConfigError {
         klamm_metadata::shown_level(METADATA_VERSION, PLANNER_LEVEL)
     )]
     NoPlanner,
+    /// `UNSUPPORTED_VERSION`: brokers of an earlier version would ignore the ACL.
+    #[error("an ACL for a network needs the feature {ACL_VERSION}; raise it with `klamm cluster upgrade`")]
+    NoNetworkAcls,
     /// `INVALID_UPDATE_VERSION`: a registry has claimed a schema id that is not above all earlier ones.
     #[error("schema ids up to {highest} may have been given")]
     SchemaIdTaken { highest: u32 },
@@ -126,7 +129,7 @@ impl HasErrorCode for ConfigError {
             Self::UnknownTopic => ErrorCode::UnknownTopicOrPartition,
             Self::UnknownBroker => ErrorCode::BrokerIdNotRegistered,
             Self::NamedTwice | Self::NoName => ErrorCode::InvalidRequest,
-            Self::MetadataVersion | Self::NoPlanner => ErrorCode::UnsupportedVersion,
+            Self::MetadataVersion | Self::NoPlanner | Self::NoNetworkAcls => ErrorCode::UnsupportedVersion,
             Self::SchemaIdTaken { .. } => ErrorCode::InvalidUpdateVersion,
             Self::Rejected(_) => ErrorCode::InvalidConfig,
         }
@@ -200,6 +203,12 @@ impl<'a> ConfigurationControl<'a> {
         for (key, operation) in &alter.operations {
             let value = self.new_value(resource, key, operation).map_err(ConfigError::Rejected)?;
             if let Some(value) = &value {
+                if matches!(resource, ConfigResource::Acls(_))
+                    && is_network_acl(key)
+                    && self.control.image.features.level(ACL_VERSION) == 0
+                {
+                    return Err(ConfigError::NoNetworkAcls);
+                }
                 match SchemaMark::parse(key, value).filter(|_| *resource == ConfigResource::Planner) {
                     Some(mark) => schema_marks::check(self.control.image, mark)?,
                     None => self.validate(resource, key, value).map_err(ConfigError::Rejected)?,

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use klamm_metadata::{
-    ConfigResource, DELETION_VERSION, Goal, METADATA_VERSION, MetadataImage, MetadataRecord, PLANNER_LEVEL,
-    QUORUM_ID_LEVEL, VALIDATION_VERSION, shown_level, validation_switch,
+    ACL_VERSION, ConfigResource, DELETION_VERSION, Goal, METADATA_VERSION, MetadataImage, MetadataRecord,
+    PLANNER_LEVEL, QUORUM_ID_LEVEL, VALIDATION_VERSION, is_network_acl, shown_level, validation_switch,
 };
 use klamm_types::{BrokerId, ErrorCode, QuorumId, TopicName};
 
@@ -81,15 +81,19 @@ pub enum FeatureError {
     /// `FEATURE_UPDATE_FAILED`: without the feature, brokers could join that ignore the topic's setting.
     #[error("{VALIDATION_VERSION} cannot be lowered while the topic {topic} has {setting}=true")]
     ValidationInUse { topic: TopicName, setting: &'static str },
+    /// `FEATURE_UPDATE_FAILED`: without the feature, brokers could join that ignore the ACL.
+    #[error("{ACL_VERSION} cannot be lowered while an ACL on {pattern} has a network as its host")]
+    NetworkAclInUse { pattern: String },
 }
 
 impl HasErrorCode for FeatureError {
     fn error_code(&self) -> ErrorCode {
         match self {
             Self::NamedTwice { .. } => ErrorCode::InvalidRequest,
-            Self::MetadataDowngrade { .. } | Self::DeletionDowngrade | Self::ValidationInUse { .. } => {
-                ErrorCode::FeatureUpdateFailed
-            }
+            Self::MetadataDowngrade { .. }
+            | Self::DeletionDowngrade
+            | Self::ValidationInUse { .. }
+            | Self::NetworkAclInUse { .. } => ErrorCode::FeatureUpdateFailed,
             Self::WrongDirection { .. }
             | Self::UnsupportedByController { .. }
             | Self::UnsupportedByBroker { .. } => ErrorCode::InvalidUpdateVersion,
@@ -174,6 +178,12 @@ impl<'a> FeatureControl<'a> {
         }
         if name == VALIDATION_VERSION && level < current {
             self.check_no_topic_validates()?;
+        }
+        if name == ACL_VERSION
+            && level < current
+            && let Some((_, pattern)) = self.image.configs.acls_from("").find(|(key, _)| is_network_acl(key))
+        {
+            return Err(FeatureError::NetworkAclInUse { pattern: pattern.to_owned() });
         }
         let own = self.config.features.iter().find(|range| range.name == name);
         if own.is_none_or(|range| !range.supports(level)) {

@@ -44,11 +44,12 @@ pub use convert::{
 };
 pub use delta::{MetadataDelta, PartitionStep};
 pub use image::{
-    AclIndex, BrokerLoad, ClusterImage, ConfigurationsImage, DEAD_LETTERS_LEVEL, DELETION_VERSION,
-    FeaturesImage, GROUP_VERSION, IndexedPattern, METADATA_VERSION, METADATA_VERSION_LEVELS, MetadataImage,
-    MetadataProvenance, OFFLINE_REPLICAS_LEVEL, OfflineReplicasImage, ProducerIdsImage, QUORUM_ID_LEVEL,
-    SECURITY_LEVEL, SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION, TopicImage, TopicsImage,
-    UNCLEAN_EPOCH_LEVEL, UNVERIFIED_ELR_LEVEL, VALIDATION_VERSION, supported_features, validation_switch,
+    ACL_VERSION, AclIndex, BrokerLoad, ClusterImage, ConfigurationsImage, DEAD_LETTERS_LEVEL,
+    DELETION_VERSION, FeaturesImage, GROUP_VERSION, IndexedPattern, METADATA_VERSION,
+    METADATA_VERSION_LEVELS, MetadataImage, MetadataProvenance, OFFLINE_REPLICAS_LEVEL, OfflineReplicasImage,
+    ProducerIdsImage, QUORUM_ID_LEVEL, SECURITY_LEVEL, SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION,
+    TopicImage, TopicsImage, UNCLEAN_EPOCH_LEVEL, UNVERIFIED_ELR_LEVEL, VALIDATION_VERSION, is_network_acl,
+    supported_features, validation_switch,
 };
 pub use image::{DefaultsOwner, DeletionDefaults, LOWEST_MIN_ISR, UNCLEAN_DEFAULT, UncleanDefault};
 pub use image::{Goal, MirrorSettings, NodeGoal, PLANNER_LEVEL, SchemaMark};

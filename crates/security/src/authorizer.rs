@@ -5,6 +5,7 @@
 //! number of ACLs.
 
 pub(crate) mod acl;
+pub(crate) mod host;
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
@@ -16,6 +17,7 @@ use klamm_types::mutant;
 use crate::authorizer::acl::{
     AclBinding, AclEntry, Operation, PatternType, Permission, ResourcePattern, ResourceType, stored_name,
 };
+use crate::authorizer::host::host_addresses;
 use crate::principal::Principal;
 
 /// What a client wants to do.
@@ -181,8 +183,7 @@ fn equal_range(sorted: &[AclBinding], compare: impl Fn(&AclBinding) -> Ordering)
 
 /// Addresses are compared, not their texts: `::1` has several, and an IPv4 client may arrive as an IPv6 one.
 fn matches_host(allowed: &str, host: IpAddr) -> bool {
-    allowed == "*"
-        || allowed.parse::<IpAddr>().is_ok_and(|allowed| allowed.to_canonical() == host.to_canonical())
+    host_addresses(allowed).is_some_and(|allowed| allowed.contains(&host.to_canonical()))
 }
 
 #[cfg(test)]

@@ -77,6 +77,11 @@ fn hosts_are_compared_as_addresses() {
         ("0:0:0:0:0:0:0:1", "::1", true),
         ("10.0.0.2", "10.0.0.1", false),
         ("localhost", "127.0.0.1", false),
+        ("10.0.0.0/24", "::ffff:10.0.0.1", true),
+        ("10.0.0.0/24", "10.0.1.0", false),
+        ("::/0", "::ffff:10.0.0.1", false),
+        ("0.0.0.0/0", "::1", false),
+        ("*", "::1", true),
     ] {
         assert_eq!(matches_host(text, host.parse().unwrap()), matches, "{text}");
     }

@@ -41,6 +41,7 @@ pub mod tls;
 pub use authorizer::acl::{
     AclBinding, AclEntry, Operation, PatternType, Permission, ResourcePattern, ResourceType,
 };
+pub use authorizer::host::{check_host, host_addresses};
 pub use authorizer::{AccessRequest, Authorizer, Decision, EVERYONE};
 pub use client::{ClientSecurity, Login, LoginExchange};
 pub use logged_rejections::LoggedRejections;

@@ -204,6 +204,12 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
     Difference {
         steps: "features",
         kafka: &[],
+        klamm: &["Feature: klamm.acl.version *"],
+        why: "ACLs for networks need brokers that all match them",
+    },
+    Difference {
+        steps: "features",
+        kafka: &[],
         klamm: &["Feature: klamm.deletion.version *"],
         why: "the trash needs nodes that all have it",
     },

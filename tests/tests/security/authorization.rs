@@ -2,5 +2,6 @@
 
 pub(crate) mod authorizer;
 pub(crate) mod elections;
+pub(crate) mod hosts;
 pub(crate) mod listings;
 pub(crate) mod stored;

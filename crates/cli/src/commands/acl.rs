@@ -5,12 +5,13 @@ use std::io::Write;
 use clap::Subcommand;
 use klamm_client::access::{
     AclSelection, Resource, new_acls, operation, operation_name, permission, permission_name, principal,
+    with_type,
 };
 use klamm_client::{AclBinding, Admin, Operation, Permission, SecurityAdmin};
 use serde::Serialize;
 
 use crate::exit::{Exit, Failure};
-use crate::output::{Format, rows};
+use crate::output::{Format, rows, say};
 use crate::session::{ConnectArgs, FormatArgs, block_on};
 
 /// What can be done with access control lists.
@@ -35,6 +36,9 @@ pub struct ListArgs {
     /// Only the ACLs of this user.
     #[arg(long, value_name = "USER", value_parser = principal)]
     user: Option<String>,
+    /// The type of the principal, if it is not User. No client has another type.
+    #[arg(long, value_name = "TYPE", requires = "user")]
+    principal_type: Option<String>,
     #[command(flatten)]
     connect: ConnectArgs,
     #[command(flatten)]
@@ -53,7 +57,10 @@ pub struct ChangeArgs {
     /// The resource; may be given several times.
     #[arg(long, required = true, value_name = "RESOURCE")]
     on: Vec<Resource>,
-    /// Only from this IP address.
+    /// The type of the principal, if it is not User. No client has another type.
+    #[arg(long, value_name = "TYPE")]
+    principal_type: Option<String>,
+    /// Only from this IP address, or from a network such as 10.0.0.0/8.
     #[arg(long, value_name = "ADDRESS", default_value = "*")]
     host: String,
     /// Only show the ACLs; change nothing.
@@ -77,7 +84,10 @@ pub struct RemoveArgs {
     /// Only the ACLs of this resource, as `klamm acl list` shows it; may be given several times.
     #[arg(long, value_name = "RESOURCE")]
     on: Vec<Resource>,
-    /// Only the ACLs for this IP address, or with * only those for all addresses.
+    /// The type of the principal, if it is not User. No client has another type.
+    #[arg(long, value_name = "TYPE")]
+    principal_type: Option<String>,
+    /// Only the ACLs with exactly this host, or with * only those for all addresses.
     #[arg(long, value_name = "ADDRESS")]
     host: Option<String>,
     /// Only the ACLs that allow, or only those that deny.
@@ -144,17 +154,22 @@ async fn known(admin: &Admin) -> Result<Vec<AclBinding>, Failure> {
 
 async fn list(args: &ListArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
     let mut acls = known(&args.connect.admin().await?).await?;
-    acls.retain(|acl| args.user.as_ref().is_none_or(|user| *user == acl.entry.principal));
+    let wanted = args.user.as_ref().map(|user| with_type(user, args.principal_type.as_deref()));
+    acls.retain(|acl| wanted.as_ref().is_none_or(|wanted| *wanted == acl.entry.principal));
     print(stdout, args.format.format(), &acls)?;
     Ok(Exit::Done)
 }
 
 async fn change(args: &ChangeArgs, permission: Permission, stdout: &mut impl Write) -> Result<Exit, Failure> {
-    let acls = new_acls(&args.user, &args.host, permission, &args.operations, &args.on);
+    let principal = with_type(&args.user, args.principal_type.as_deref());
+    let acls = new_acls(&principal, &args.host, permission, &args.operations, &args.on);
     if !args.dry_run {
         let admin = args.connect.admin().await?;
         let answer = SecurityAdmin::new(&admin).create_acls(&acls).await;
         answer.map_err(|error| super::config::resource::rejected("acls", error))?;
+    }
+    if let Some(reason) = acls.first().and_then(|acl| acl.entry.why_unmatched()) {
+        say(&format!("warning: such an ACL applies to no client: {reason}"));
     }
     print(stdout, args.format.format(), &acls)?;
     Ok(Exit::Done)
@@ -164,7 +179,7 @@ async fn remove(args: &RemoveArgs, stdout: &mut impl Write) -> Result<Exit, Fail
     let admin = args.connect.admin().await?;
     let mut acls = known(&admin).await?;
     let selection = AclSelection {
-        principal: args.user.clone(),
+        principal: with_type(&args.user, args.principal_type.as_deref()),
         operations: args.operations.clone(),
         resources: args.on.clone(),
         host: args.host.clone(),
@@ -173,7 +188,7 @@ async fn remove(args: &RemoveArgs, stdout: &mut impl Write) -> Result<Exit, Fail
     acls.retain(|acl| selection.has(acl));
     if acls.is_empty() {
         return Err(Failure::Usage {
-            message: format!("{} has no such line", args.user),
+            message: format!("{} has no such line", selection.principal),
             hint: "`klamm acl list` shows all",
         });
     }

@@ -65,6 +65,12 @@ pub fn principal(text: &str) -> Result<String, &'static str> {
     }
 }
 
+/// The principal of the type `kind` with the name of `user`, which [`principal`] has returned.
+pub fn with_type(user: &str, kind: Option<&str>) -> String {
+    let Some(kind) = kind else { return user.to_owned() };
+    format!("{kind}:{}", user.strip_prefix("User:").unwrap_or(user))
+}
+
 /// Takes `describe-configs`, and Kafka's spellings `DescribeConfigs` and `DESCRIBE_CONFIGS`.
 pub fn operation(text: &str) -> Result<Operation, String> {
     let letters = |name: &str| name.to_uppercase().replace(['-', '_'], "");
@@ -115,6 +121,8 @@ mod tests {
         }
         assert_eq!(principal("alice"), Ok("User:alice".to_owned()));
         assert_eq!(principal("User:CN=a"), Ok("User:CN=a".to_owned()));
+        assert_eq!(principal("a:b"), Ok("User:a:b".to_owned()));
+        assert_eq!(with_type("User:ops", Some("Group")), "Group:ops");
         for text in ["describe-configs", "DescribeConfigs", "DESCRIBE_CONFIGS"] {
             assert_eq!(operation(text), Ok(Operation::DescribeConfigs));
         }

@@ -1,18 +1,18 @@
 //! What a user may do, decided by the brokers' own authorizer, and which changes can lock a user out.
 
 use std::collections::BTreeSet;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use klamm_security::quota::{EntityType, QuotaEntity};
 use klamm_security::{
     AccessRequest, AclBinding, Authorizer, Decision, EVERYONE, Operation, Principal, ResourcePattern,
-    ResourceType,
+    ResourceType, host_addresses,
 };
 
 use crate::admin::{Admin, ConfigEntry};
 use crate::error::ClientError;
 
-/// No client has this address, so only the ACLs for all hosts apply to it.
+/// No client has this address, so only the ACLs for all hosts, or for all of IPv4, apply to it.
 const ANY_HOST: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
 
 /// The settings of a cluster's authorizer, as far as a client can read them.
@@ -90,7 +90,7 @@ impl Rights {
     }
 
     /// Whether a user who may change ACLs by `before` may be unable to do so by `after`. Both lists are
-    /// sorted. A client does not know its address as the brokers see it, so each one in the lists counts.
+    /// sorted. A client does not know its address as the brokers see it, so every address counts.
     pub fn may_lock_out(&self, user: &str, before: &[AclBinding], after: &[AclBinding]) -> bool {
         // The cluster's first ACL locks users out only if resources without ACLs are open to all, so that
         // setting is assumed.
@@ -99,8 +99,10 @@ impl Rights {
         let own = principal.to_string();
         let relevant =
             before.iter().chain(after).filter(|acl| [&own, EVERYONE].contains(&&*acl.entry.principal));
-        let hosts: BTreeSet<_> =
-            relevant.filter_map(|acl| acl.entry.host.parse().ok()).chain([ANY_HOST]).collect();
+        // A decision can differ from that for the previous address only where a range begins or has ended.
+        let ranges = relevant.filter_map(|acl| host_addresses(&acl.entry.host));
+        let borders = ranges.flat_map(|range| [*range.start(), next_address(*range.end())]);
+        let hosts: BTreeSet<_> = borders.chain([ANY_HOST, Ipv6Addr::UNSPECIFIED.into()]).collect();
         let is_lost = |authorizer: &Authorizer, host, operation| {
             let request = AccessRequest {
                 principal: &principal,
@@ -120,6 +122,13 @@ impl Rights {
             let needed = [Operation::Alter, Operation::Describe];
             hosts.iter().any(|host| needed.iter().any(|operation| is_lost(authorizer, *host, *operation)))
         })
+    }
+}
+
+fn next_address(address: IpAddr) -> IpAddr {
+    match address {
+        IpAddr::V4(address) => Ipv4Addr::from_bits(address.to_bits().wrapping_add(1)).into(),
+        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits().wrapping_add(1)).into(),
     }
 }
 
@@ -174,6 +183,10 @@ mod tests {
         assert!(!plain.may_lock_out("anna", &with(acl("User:*", "*", Allow, Operation::All)), &own));
         assert!(plain.may_lock_out("anna", &own, &with(acl("User:*", "192.0.2.1", Deny, Operation::All))));
         assert!(!plain.may_lock_out("anna", &own, &with(acl("User:ben", "*", Deny, Operation::All))));
+        assert!(plain.may_lock_out("anna", &own, &with(acl("User:*", "192.0.2.0/24", Deny, Operation::All))));
+        let from = |network| acl("User:anna", network, Allow, Operation::Alter);
+        assert!(plain.may_lock_out("anna", &from("192.0.2.0/24"), &from("192.0.2.0/25")));
+        assert!(!plain.may_lock_out("anna", &from("192.0.2.0/25"), &from("192.0.2.0/24")));
         // The first ACL ends what allow.everyone.if.no.acl.found has allowed.
         assert!(rights("", true).may_lock_out("ben", &[], &own));
         assert!(Rights::default().may_lock_out("ben", &[], &own));

@@ -93,3 +93,28 @@ fn one_old_broker_holds_a_level_back() {
     assert_eq!(update(METADATA_VERSION, 3), Err(held(METADATA_VERSION, 3)));
     assert_eq!(update("group.version", 1), Err(held("group.version", 1)));
 }
+
+#[test]
+fn an_acl_for_a_network_exists_only_with_its_feature() {
+    let mut cluster = Cluster::new(1);
+    cluster.set_level(SECURITY_LEVEL);
+    let change = |cluster: &mut Cluster, host: &str, operation| {
+        let resource = ConfigResource::Acls("TOPIC/LITERAL/t".to_owned());
+        let operations = vec![(format!("User:a/b\0{host}\0READ\0DENY"), operation)];
+        cluster.alter_config(AlterResource { resource, operations, replace_all: false })
+    };
+    let set_level = |cluster: &mut Cluster, level, kind| {
+        let control = FeatureControl::new(&cluster.image, &cluster.config);
+        let result = control.update_features(&[update(ACL_VERSION, level, kind)]);
+        result.map(|result| drop(cluster.commit(result))).map_err(|error| error.error_code())
+    };
+    let add = || ConfigOperation::Set(String::new());
+    assert_eq!(change(&mut cluster, "10.0.0.1", add()), Ok(()));
+    assert_eq!(change(&mut cluster, "10.0.0.0/8", add()), Err(ConfigError::NoNetworkAcls));
+    assert_eq!(set_level(&mut cluster, 1, FeatureUpdateKind::Upgrade), Ok(()));
+    assert_eq!(change(&mut cluster, "10.0.0.0/8", add()), Ok(()));
+    let refused = set_level(&mut cluster, 0, FeatureUpdateKind::UnsafeDowngrade);
+    assert_eq!(refused, Err(ErrorCode::FeatureUpdateFailed));
+    assert_eq!(change(&mut cluster, "10.0.0.0/8", ConfigOperation::Delete), Ok(()));
+    assert_eq!(set_level(&mut cluster, 0, FeatureUpdateKind::SafeDowngrade), Ok(()));
+}

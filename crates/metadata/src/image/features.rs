@@ -43,6 +43,10 @@ pub const VALIDATION_VERSION: &str = "klamm.validation.version";
 /// node cannot read them, so it cannot be lowered. Mirrors need it too, since such a node would ignore them.
 pub const DELETION_VERSION: &str = "klamm.deletion.version";
 
+/// The feature whose level 1 allows ACLs whose host is a network. An older broker would match no client with
+/// them, and so ignore a denial.
+pub const ACL_VERSION: &str = "klamm.acl.version";
+
 /// The level of `metadata.version` from which a partition may remember its last unclean election.
 pub const UNCLEAN_EPOCH_LEVEL: u16 = 2;
 
@@ -78,6 +82,7 @@ pub fn supported_features() -> Vec<FeatureRange> {
         |name: &str, (level_min, level_max)| FeatureRange { name: name.to_owned(), level_min, level_max };
     vec![
         range(GROUP_VERSION, (0, 1)),
+        range(ACL_VERSION, (0, 1)),
         range(DELETION_VERSION, (0, 1)),
         range(VALIDATION_VERSION, (0, 1)),
         range(METADATA_VERSION, METADATA_VERSION_LEVELS),
@@ -92,6 +97,11 @@ pub fn validation_switch(settings: &BTreeMap<String, String>) -> Option<&'static
     ["confluent.key.schema.validation", "confluent.value.schema.validation", "klamm.value.schema.decoding"]
         .into_iter()
         .find(|name| settings.get(*name).is_some_and(|value| value.trim().eq_ignore_ascii_case("true")))
+}
+
+/// Whether the ACL that is stored under `key` has a network as its host, and so needs [`ACL_VERSION`].
+pub fn is_network_acl(key: &str) -> bool {
+    key.split('\0').nth(1).is_some_and(|host| host.contains('/'))
 }
 
 /// Finalized feature levels (KIP-584).

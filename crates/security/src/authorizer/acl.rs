@@ -4,6 +4,9 @@
 //! such as `TOPIC/PREFIXED/orders-`. Each key is an entry, with the principal first, so that the entries of
 //! one principal lie next to each other.
 
+use super::host::host_addresses;
+use crate::principal::Principal;
+
 /// An enumeration with Kafka's numbers and names.
 macro_rules! kafka_enum {
     ($(#[$attribute:meta])* $name:ident { $($variant:ident = $code:literal $text:literal,)* }) => {
@@ -140,9 +143,9 @@ pub(crate) fn stored_name(resource: ResourceType, pattern: PatternType, name: &s
 /// One line of an ACL.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct AclEntry {
-    /// `User:alice`, or `User:*` for everyone.
+    /// `User:alice`, or `User:*` for everyone. It may have another type than `User`.
     pub principal: String,
-    /// An IP address, or `*`.
+    /// An IP address, a network, a name, or `*`.
     pub host: String,
     pub operation: Operation,
     pub permission: Permission,
@@ -151,6 +154,17 @@ pub struct AclEntry {
 impl AclEntry {
     /// Separates the fields of a stored entry; no field contains it.
     pub(crate) const SEPARATOR: char = '\0';
+
+    /// Why the entry applies to no client, although it can be stored.
+    pub fn why_unmatched(&self) -> Option<&'static str> {
+        if self.principal.split_once(':').is_none_or(|(kind, _)| kind != Principal::TYPE) {
+            Some("every client's principal has the type User")
+        } else if host_addresses(&self.host).is_none() {
+            Some("its host is no IP address or network, and names are not resolved")
+        } else {
+            None
+        }
+    }
 
     /// The key under which the metadata stores it.
     pub fn stored_key(&self) -> String {

@@ -16,7 +16,17 @@ use klamm_types::SplitMix64;
 use crate::jars;
 
 const RESOURCES: [ResourceType; 3] = [ResourceType::Topic, ResourceType::Topic, ResourceType::Group];
-const HOSTS: [&str; 4] = ["10.0.0.1", "10.0.0.2", "*", "*"];
+const CLIENTS: [&str; 4] = ["10.0.0.1", "10.0.0.2", "10.0.0.3", "2001:db8::1"];
+const HOSTS: [&str; 8] = [
+    "10.0.0.1",
+    "10.0.0.2",
+    "10.0.0.3/31",
+    "0.0.0.0/0",
+    "2001:db8::/64",
+    "2001:db8::2/127",
+    "::/0",
+    "localhost",
+];
 
 /// Random rules and requests, as lines for `KafkaAuthorizer.java`, and our answers.
 struct Script {
@@ -57,9 +67,11 @@ impl Script {
                 name,
             };
             let user = self.chance.index(spread * spread);
+            let kind = if self.chance.index(20) == 0 { "Group" } else { "User" };
+            let host = self.pick(&HOSTS);
             let entry = AclEntry {
-                principal: if user == 0 { "User:*".to_owned() } else { format!("User:u{user}") },
-                host: self.pick(&HOSTS).to_owned(),
+                principal: if user == 0 { format!("{kind}:*") } else { format!("{kind}:u{user}") },
+                host: self.pick(&[host, "*"]).to_owned(),
                 operation: self.operation(Operation::ALL),
                 permission: self.pick(&[
                     Permission::Allow,
@@ -85,7 +97,7 @@ impl Script {
         let principal = Principal::user(&format!("u{}", self.chance.index(spread * spread + 1)));
         let request = AccessRequest {
             principal: &principal,
-            host: self.pick(&HOSTS[..2]).parse().unwrap(),
+            host: self.pick(&CLIENTS).parse().unwrap(),
             operation: self.operation(&Operation::ALL[1..]),
             resource: self.pick(&RESOURCES),
             name: &self.name(spread + 1),

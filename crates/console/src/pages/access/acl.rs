@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use klamm_client::access::{
-    self, AclSelection, Resource, Rights, new_acls, operation_name, operations_of, permission_name,
+    self, AclSelection, Resource, Rights, check_host, host_addresses, new_acls, operation_name,
+    operations_of, permission_name, with_type,
 };
 use klamm_client::{
     AclBinding, Operation, PatternType, Permission, ResourcePattern, ResourceType, SecurityAdmin,
@@ -61,6 +62,8 @@ impl AddAcls {
     fn acls(&self) -> Result<(BTreeSet<AclBinding>, Command), Failure> {
         let user = self.0.trimmed("user");
         let principal = access::principal(user).map_err(|problem| Failure::form("User", problem))?;
+        let kind = self.0.given("principal_type");
+        let principal = with_type(&principal, kind);
         let permission = permission(self.0.get("permission"))?;
         let operations = operations(&self.0)?;
         if operations.is_empty() {
@@ -78,14 +81,13 @@ impl AddAcls {
             ));
         }
         let host = self.0.given("host").filter(|host| *host != "*");
-        if host.is_some_and(|host| host.parse::<std::net::IpAddr>().is_err()) {
-            return Err(Failure::form("Address", "write an IP address, such as 10.0.0.7, or nothing"));
-        }
+        host.map_or(Ok(()), check_host).map_err(|problem| Failure::form("Address", problem))?;
         let program = if permission == Permission::Allow { "klamm acl allow" } else { "klamm acl deny" };
         let command = Command::new(program)
             .argument(user)
             .arguments(operations.iter().copied().map(operation_name))
             .options("--on", &resources)
+            .options("--principal-type", kind)
             .options("--host", host);
         let acls = new_acls(&principal, host.unwrap_or("*"), permission, &operations, &resources);
         Ok((acls.into_iter().collect(), command))
@@ -114,13 +116,18 @@ impl Change for AddAcls {
             .field(Field::area("on", "Resources").required().hint(
                 "One a line: topic/NAME, group/NAME, txn/ID or cluster. topic/a-* is every topic that starts with a-.",
             ))
-            .field(Field::text("host", "Only from the address").hint("An IP address; empty for all")))
+            .field(Field::text("host", "Only from the address").hint("An IP address, or a network such as 10.0.0.0/8; empty for all"))
+            .field(Field::text("principal_type", "Type of the principal").hint("Empty for User. No client has another type.")))
     }
 
     async fn preview(&self, app: &App) -> Result<(Preview, Self::Plan), Failure> {
         let (acls, command) = self.acls()?;
         let mut preview = compare(app, &acls, true).await?;
         preview.commands.push(command);
+        let unmatched = acls.first().and_then(|acl| acl.entry.why_unmatched());
+        preview
+            .warnings
+            .extend(unmatched.map(|reason| format!("Such an ACL applies to no client: {reason}.")));
         let unused = acls.iter().filter(|acl| {
             acl.entry.operation != Operation::All
                 && !operations_of(acl.pattern.resource).contains(&acl.entry.operation)
@@ -167,12 +174,15 @@ impl RemoveAcls {
 /// `None` for an ACL that only other tools can name.
 fn removal_command(selection: &AclSelection) -> Option<Command> {
     let AclSelection { principal, operations, resources, host, permission } = selection;
-    let is_named = access::principal(principal).as_ref() == Ok(principal)
+    let (kind, name) = principal.split_once(':')?;
+    let user = format!("User:{name}");
+    let is_named = access::principal(&user).is_ok()
         && resources.iter().all(|resource| resource.to_string().parse().as_ref() == Ok(resource));
     let command = Command::new("klamm acl remove")
-        .argument(principal)
+        .argument(&user)
         .arguments(operations.iter().copied().map(operation_name))
         .options("--on", resources)
+        .options("--principal-type", Some(kind).filter(|kind| *kind != "User"))
         .options("--host", host)
         .options("--permission", permission.map(permission_name));
     is_named.then_some(command)
@@ -235,7 +245,8 @@ async fn compare(app: &App, acls: &BTreeSet<AclBinding>, are_added: bool) -> Res
     let is_allowed = app.may(Operation::Alter).await?;
 
     let allowed = |list: &[AclBinding], principal: &str, acl: &AclBinding| {
-        let decisions = rights.on(list, principal, acl.entry.host.parse().ok(), &acl.pattern);
+        let host = host_addresses(&acl.entry.host).map(|addresses| *addresses.start());
+        let decisions = rights.on(list, principal, host, &acl.pattern);
         let names = decisions
             .iter()
             .filter(|(_, decision)| decision.is_allowed())

@@ -131,7 +131,10 @@ impl RightsPage {
                 !rights.is_complete(),
                 "The brokers do not show super.users and allow.everyone.if.no.acl.found to you, and either may allow more than the ACLs do.",
             ),
-            (has_hosts, "Some ACLs of this user apply only to one address. Give an address to include them."),
+            (
+                has_hosts,
+                "Some ACLs of this user apply only to some addresses. Give an address to include them.",
+            ),
             (
                 patterns.iter().any(is_wide),
                 "A name that ends with * stands for the names that no narrower ACL matches. Give a resource to check one name.",

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use klamm_metadata::{ACL_VERSION, is_network_acl};
 use klamm_protocol::messages::create_acls_request::AclCreation;
 use klamm_protocol::messages::create_acls_response::AclCreationResult;
 use klamm_protocol::messages::{CreateAclsRequest, CreateAclsResponse};
 use klamm_protocol::{ErrorCode, VersionRange};
 use klamm_security::{
-    AclBinding, AclEntry, Operation, PatternType, Permission, Principal, ResourcePattern, ResourceType,
+    AclBinding, AclEntry, Operation, PatternType, Permission, ResourcePattern, ResourceType, check_host,
 };
 
 use crate::dispatch::context::RequestContext;
@@ -38,18 +39,14 @@ fn binding(creation: AclCreation) -> Result<AclBinding, ApiError> {
         return Err(invalid("an ACL needs one resource type, pattern type, operation and permission"));
     };
     let AclCreation { resource_name: name, principal, host, .. } = creation;
-    let is_principal =
-        principal.split_once(':').is_some_and(|(kind, name)| kind == Principal::TYPE && !name.is_empty());
-    if !is_principal {
-        return Err(invalid("the principal must have the form User:name"));
+    if !principal.contains(':') {
+        return Err(invalid("the principal must have the form Type:name, such as User:alice"));
     }
     if name.is_empty() || (resource == ResourceType::Cluster && name != ResourcePattern::CLUSTER) {
         return Err(invalid("the resource needs a name; that of the cluster is kafka-cluster"));
     }
-    if host != "*" && host.parse::<std::net::IpAddr>().is_err() {
-        return Err(invalid("the host must be an IP address or *"));
-    }
-    if [&name, &principal].iter().any(|text| text.chars().any(char::is_control)) {
+    check_host(&host).map_err(invalid)?;
+    if [&name, &principal, &host].iter().any(|text| text.chars().any(char::is_control)) {
         return Err(invalid("names must not have control characters"));
     }
     let pattern = ResourcePattern { resource, pattern, name };
@@ -57,7 +54,18 @@ fn binding(creation: AclCreation) -> Result<AclBinding, ApiError> {
 }
 
 async fn create(cluster: &Arc<Cluster>, creations: Vec<AclCreation>) -> Vec<Result<(), ApiError>> {
-    let acls: Vec<_> = creations.into_iter().map(binding).collect();
+    // The active controller checks this too, unless it runs an earlier release.
+    let has_networks = cluster.metadata.image().features.level(ACL_VERSION) > 0;
+    let supported = |acl: AclBinding| {
+        if has_networks || !is_network_acl(&acl.entry.stored_key()) {
+            return Ok(acl);
+        }
+        let reason = format!(
+            "an ACL for a network needs the feature {ACL_VERSION}; raise it with `klamm cluster upgrade`"
+        );
+        Err(ApiError::new(ErrorCode::UnsupportedVersion, reason))
+    };
+    let acls: Vec<_> = creations.into_iter().map(|creation| binding(creation).and_then(supported)).collect();
     let outcome_of = change_acls(cluster, acls.iter().flatten().collect(), Some("")).await;
     acls.into_iter().map(|acl| outcome_of(&acl?)).collect()
 }
