@@ -28,6 +28,9 @@ pub struct NewTopic {
     pub assignments: Vec<(PartitionId, Vec<BrokerId>)>,
     /// Settings that differ from the defaults.
     pub configs: Vec<(String, String)>,
+    /// A random number that is the same in all attempts of one request. It becomes the second half of the
+    /// topic's id. The first half is drawn anew, so an attempt after a deletion never reuses an id.
+    pub token: Option<u64>,
 }
 
 /// A topic that was created.
@@ -196,6 +199,17 @@ impl ReplicationControl<'_> {
     ) -> Outcome<CreatedTopic> {
         let name = TopicName::new(&topic.name).map_err(TopicError::InvalidName)?;
         match draft.image().topics.topic_like(&name) {
+            Some(own)
+                if own.name == name
+                    && topic.token.is_some_and(|token| own.id.0.ends_with(&token.to_be_bytes())) =>
+            {
+                let partitions = own.partition_count();
+                return Ok(CreatedTopic {
+                    id: own.id,
+                    partitions,
+                    replication_factor: replication_factor(own),
+                });
+            }
             Some(other) if other.name == name => return Err(TopicError::Exists { name }),
             Some(other) => return Err(TopicError::NameCollision { other: other.name.clone() }),
             None => {}
@@ -219,7 +233,7 @@ impl ReplicationControl<'_> {
         let room = RECORDS_PER_REQUEST_MAX.saturating_sub(draft.records.len() + 1 + topic.configs.len());
         let partitions = self.new_partitions(topic, placer, room)?;
         let replication_factor = partitions.first().map_or(0, |partition| partition.replicas.len());
-        let id = draw_topic_id(draft, randomness);
+        let id = draw_topic_id(draft, topic.token, randomness);
         let created = CreatedTopic { id, partitions: partitions.len(), replication_factor };
         if together.contains_key(MIRROR_STATE) {
             mirrors::leave_foreign_producer_ids(draft, randomness);
@@ -420,20 +434,20 @@ fn push_partitions(draft: &mut Draft, topic: TopicId, first: usize, partitions: 
     }
 }
 
-/// A random unused id whose text does not look like a command-line option.
-fn draw_topic_id(draft: &Draft, randomness: &mut dyn Randomness) -> TopicId {
-    let drawn = u128::from(randomness.next_u64()) << 64 | u128::from(randomness.next_u64());
-    // If the drawn id cannot be used, a generator that visits all 2^128 values (an LCG with odd increment,
+/// A random unused id that ends with `token`, and whose text does not look like a command-line option.
+fn draw_topic_id(draft: &Draft, token: Option<u64>, randomness: &mut dyn Randomness) -> TopicId {
+    let mut high = randomness.next_u64();
+    let low = token.unwrap_or_else(|| randomness.next_u64());
+    // If the drawn id cannot be used, a generator that visits all 2^64 values (an LCG with odd increment,
     // after Knuth) continues from it, so that the loop ends even if the source of randomness repeats itself.
-    let mut bits = drawn;
     loop {
-        let id = TopicId(bits.to_be_bytes());
+        let id = TopicId((u128::from(high) << 64 | u128::from(low)).to_be_bytes());
         // Ids below 2^64 are reserved: they include the zero id and Kafka's well-known ones.
-        let reserved = bits >> 64 == 0 || id.to_string().starts_with('-');
+        let reserved = high == 0 || id.to_string().starts_with('-');
         if !reserved && draft.image().live_or_trashed_topic(id).is_none() {
             return id;
         }
-        bits = bits.wrapping_mul(0x2360_ed05_1fc6_5da4_4385_df64_9fcc_f645).wrapping_add(1);
+        high = high.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
     }
 }
 

@@ -137,10 +137,9 @@ impl Stream {
         match self.admin.create_topics(&[topic], false).await {
             Ok(results) => match results.into_iter().next() {
                 Some((_, Ok(created))) => Outcome::Accepted(created.topic_id),
-                // The broker may have sent the request twice, so the change may have been made by the first one.
                 Some((_, Err(error))) if error.is_retryable() => Outcome::Unknown(error.to_string()),
-                Some((_, Err(error))) if error.code == klamm_protocol::ErrorCode::TopicAlreadyExists => {
-                    Outcome::Unknown(error.to_string())
+                Some((name, Err(error))) if error.code == klamm_protocol::ErrorCode::TopicAlreadyExists => {
+                    panic!("the repeated creation of {name} has not recognised its own topic")
                 }
                 Some((_, Err(error))) => Outcome::Rejected(error.to_string()),
                 None => Outcome::Unknown("an empty answer".to_owned()),

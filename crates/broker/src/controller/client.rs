@@ -201,22 +201,16 @@ impl ControllerClient {
         let mut backoff = self.backoff();
         let mut follows = 0;
         let mut foreign = Vec::new();
+        let repeat = request.repeat();
+        // The error of an attempt that may have been carried out.
+        let mut in_doubt = None;
         loop {
+            let active = self.active_changes();
             let address = self.lock().target().clone();
-            let attempt = match R::REPEAT {
-                Repeat::Always => deadline.min(Deadline::after(self.config.attempt_timeout)),
-                Repeat::IfWithoutEffect => deadline,
-            };
-            let error = match self.channel(&address) {
-                Ok(channel) => {
-                    request.address(self.config.identity.caller(), millis(attempt.remaining()));
-                    match attempt.run(R::send(channel, attempt.request(request.clone()))).await {
-                        Ok(response) => {
-                            self.on_served(&address);
-                            return R::output(response);
-                        }
-                        Err(error) => error,
-                    }
+            let error = match self.attempt(&address, &mut request, deadline, active).await {
+                Ok(response) => {
+                    self.on_served(&address);
+                    return R::output(response);
                 }
                 Err(error) => error,
             };
@@ -231,19 +225,45 @@ impl ControllerClient {
                 _ => !error.is_retryable(),
             };
             if is_final {
-                return Err(ControllerError::Impossible(error));
+                let unknown = in_doubt.map(|cause| ControllerError::OutcomeUnknown { cause });
+                return Err(unknown.unwrap_or(ControllerError::Impossible(error)));
             }
-            if R::REPEAT != Repeat::Always && !error.is_without_effect() {
-                return Err(ControllerError::OutcomeUnknown { cause: error });
+            if repeat != Repeat::Always && !error.is_without_effect() {
+                if repeat == Repeat::IfWithoutEffect || !matches!(error, RpcError::Lost { .. }) {
+                    return Err(ControllerError::OutcomeUnknown { cause: error });
+                }
+                in_doubt = Some(error.clone());
             }
             // Pause if two nodes keep referring to each other.
             follows = if is_named { (follows + 1) % FOLLOWS_MAX } else { 0 };
             let pause = if follows > 0 { Duration::ZERO } else { backoff.next_pause() };
             if deadline.remaining() <= pause {
-                return Err(ControllerError::NotFound { last: error });
+                let unknown = in_doubt.map(|cause| ControllerError::OutcomeUnknown { cause });
+                return Err(unknown.unwrap_or(ControllerError::NotFound { last: error }));
             }
             tokio::time::sleep(pause).await;
         }
+    }
+
+    async fn attempt<R: ControllerRequest>(
+        &self,
+        address: &NodeAddress,
+        request: &mut R,
+        deadline: Deadline,
+        mut active: ActiveChanges,
+    ) -> Result<R::Response, RpcError> {
+        let repeat = request.repeat();
+        let deadline = match repeat {
+            Repeat::Always => deadline.min(Deadline::after(self.config.attempt_timeout)),
+            Repeat::AfterFailover | Repeat::IfWithoutEffect => deadline,
+        };
+        request.address(self.config.identity.caller(), millis(deadline.remaining()));
+        let call = deadline.run(R::send(self.channel(address)?, deadline.request(request.clone())));
+        if repeat != Repeat::AfterFailover {
+            return call.await;
+        }
+        let replaced = || Err(RpcError::Lost { reason: "another controller is active".to_owned() });
+        active.unless_away_from(address, call).await.unwrap_or_else(replaced)
     }
 
     /// Adds the addresses of voters to those that are asked.

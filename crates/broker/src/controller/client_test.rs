@@ -49,6 +49,42 @@ async fn a_change_whose_answer_is_lost_is_not_sent_again() {
     assert_eq!(second.script().calls.len(), 1);
 }
 
+fn creation() -> pb::submit_request::Change {
+    let topics = vec![pb::NewTopic::default()];
+    pb::submit_request::Change::CreateTopics(pb::CreateTopics { topics, validate_only: false })
+}
+
+#[tokio::test]
+async fn a_creation_is_repeated_with_its_token_when_the_controller_dies_or_is_replaced() {
+    for dies in [true, false] {
+        let first = FakeController::start(Script { mute: true, ..Script::default() }).await;
+        let second = FakeController::start(Script::default()).await;
+        let client = client_of(&[&first, &second]);
+        let submitting = tokio::spawn(client.submit(creation(), PATIENCE));
+        first.wait_for(|script| !script.calls.is_empty()).await;
+        match dies {
+            true => first.kill().await,
+            false => client.on_served(&second.address),
+        }
+        submitting.await.unwrap().unwrap();
+        let [sent, repeated] = [first, second].map(|controller| match &controller.script().calls[..] {
+            [Call::Submit(request)] => request.change.clone(),
+            calls => panic!("{calls:?}"),
+        });
+        assert!(sent == repeated && sent != Some(creation()), "{sent:?}, {repeated:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_lost_creation_that_finds_no_other_controller_may_have_been_made() {
+    let only = FakeController::start(Script { mute: true, ..Script::default() }).await;
+    let submitting = tokio::spawn(client_of(&[&only]).submit(creation(), Duration::from_secs(2)));
+    only.wait_for(|script| !script.calls.is_empty()).await;
+    only.kill().await;
+    let error = submitting.await.unwrap().unwrap_err();
+    assert!(!error.is_without_effect(), "{error}");
+}
+
 #[tokio::test]
 async fn a_change_that_is_not_answered_ends_at_its_timeout() {
     let mute = FakeController::start(Script { mute: true, ..Script::default() }).await;

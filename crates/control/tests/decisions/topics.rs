@@ -111,6 +111,22 @@ fn a_broker_that_stops_gets_only_the_replicas_that_need_it() {
     }
 }
 
+#[test]
+fn a_repeated_creation_succeeds_only_for_the_topic_that_it_has_made() {
+    let mut cluster = Cluster::new(3);
+    let with_token = |token| NewTopic { token, ..new("t", 2, 3) };
+    let created = cluster.create(with_token(Some(7))).expect("possible");
+    let topics = cluster.image.topics.clone();
+    assert_eq!(cluster.create(with_token(Some(7))).as_ref(), Ok(&created));
+    for other in [Some(8), None] {
+        assert_eq!(cluster.create(with_token(other)), Err(TopicError::Exists { name: name("t") }));
+    }
+    assert_eq!(cluster.image.topics, topics);
+    let deleted = cluster.replication().delete_topics(&[TopicReference::Id(created.id)], None);
+    cluster.commit(deleted);
+    assert_ne!(cluster.create(with_token(Some(7))).expect("possible").id, created.id);
+}
+
 /// A source of randomness that always returns the same number.
 struct Stuck(u64);
 

@@ -61,6 +61,7 @@ fn new_topic(topic: pb::NewTopic) -> NewTopic {
         replication_factor: given(topic.replication_factor),
         assignments: assignments.collect(),
         configs: topic.configs.into_iter().map(|config| (config.key, config.value)).collect(),
+        token: (topic.token != 0).then_some(topic.token),
     }
 }
 

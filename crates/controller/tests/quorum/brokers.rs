@@ -187,7 +187,7 @@ fn create(name: &str, replicas: &[i32]) -> pb::submit_request::Change {
         partitions: -1,
         replication_factor: -1,
         assignments: vec![assignment],
-        configs: Vec::new(),
+        ..pb::NewTopic::default()
     };
     pb::submit_request::Change::CreateTopics(pb::CreateTopics { topics: vec![topic], validate_only: false })
 }

@@ -654,6 +654,10 @@ pub struct NewTopic {
     pub assignments: ::prost::alloc::vec::Vec<ReplicaAssignment>,
     #[prost(message, repeated, tag = "5")]
     pub configs: ::prost::alloc::vec::Vec<ConfigEntry>,
+    /// Drawn at random for this request; 0 for none. It becomes the second half of the topic's id, so a repeated
+    /// request knows its own topic and succeeds again. Controllers up to 0.4.0 ignore it.
+    #[prost(fixed64, tag = "6")]
+    pub token: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ConfigEntry {

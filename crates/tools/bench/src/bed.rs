@@ -10,7 +10,7 @@ use klamm_tests::cluster::{Cluster, ClusterSpec};
 use klamm_tests::kafka::{Kafka, KafkaSpec};
 use klamm_tests::stores::TestStore;
 use klamm_tests::tools::Jars;
-use klamm_types::{ErrorCode, TopicName, TopicPartition};
+use klamm_types::{TopicName, TopicPartition};
 use tokio::time::{Instant, sleep};
 
 use self::security::{Access, SecuredListener};
@@ -246,19 +246,8 @@ impl Side {
             configs,
             ..NewTopic::named(name)
         };
-        let topics = [topic];
-        let create = async || {
-            anyhow::Ok(self.admin.create_topics(&topics, false).await?.pop().context("no result")?.1)
-        };
-        match create().await? {
-            // A cluster that was paused may change its controller during the request, whose outcome is then unknown.
-            Err(error) if error.code == ErrorCode::RequestTimedOut => match create().await? {
-                Err(error) if error.code == ErrorCode::TopicAlreadyExists => Ok(()),
-                second => second.map(drop),
-            },
-            first => first.map(drop),
-        }
-        .with_context(|| format!("create {name}"))?;
+        let (_, created) = self.admin.create_topics(&[topic], false).await?.pop().context("no result")?;
+        created.with_context(|| format!("create {name}"))?;
         let view = self.admin.wait_for_leaders(name).await?;
         // The metadata may show a broker as leader before the broker knows it. Then it rejects this request, which is
         // retried.

@@ -318,6 +318,7 @@ impl Quorum {
             partitions: Some(scenario.partitions),
             replication_factor: Some(scenario.replication_factor),
             assignments: Vec::new(),
+            token: None,
             configs: configs
                 .filter(|(_, is_on)| *is_on)
                 .map(|(key, _)| (key.to_owned(), "true".to_owned()))

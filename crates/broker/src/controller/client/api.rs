@@ -55,10 +55,17 @@ pub trait ControllerApi: Send + Sync + 'static {
 impl ControllerApi for ControllerClient {
     fn submit(
         &self,
-        change: submit_request::Change,
+        mut change: submit_request::Change,
         timeout: Duration,
     ) -> BoxFuture<'static, Result<Submitted, ControllerError>> {
         let client = self.clone();
+        if let submit_request::Change::CreateTopics(creation) = &mut change {
+            for topic in &mut creation.topics {
+                // Each half of a UUID has a few fixed bits, but in other places.
+                let (high, low) = uuid::Uuid::new_v4().as_u64_pair();
+                topic.token = high ^ low;
+            }
+        }
         let request = SubmitRequest { change: Some(change), ..SubmitRequest::default() };
         Box::pin(async move { client.call(request, timeout).await })
     }

@@ -20,6 +20,9 @@ use super::{ControllerError, Submitted};
 pub enum Repeat {
     /// Always, even if it may have been carried out, since carrying it out twice is harmless.
     Always,
+    /// Like `Always`, but the request may take long. So an attempt has no timeout of its own, and ends early
+    /// only if it is lost or another controller is active.
+    AfterFailover,
     /// Only if it is certain that it was not carried out.
     IfWithoutEffect,
 }
@@ -31,6 +34,11 @@ pub trait ControllerRequest: Clone + Send + Sync + 'static {
     type Output;
 
     const REPEAT: Repeat;
+
+    /// When this particular request may be sent again.
+    fn repeat(&self) -> Repeat {
+        Self::REPEAT
+    }
 
     /// Sets the caller, and the timeout if the message has one.
     fn address(&mut self, caller: pb::Caller, timeout_ms: u32);
@@ -84,6 +92,17 @@ impl ControllerRequest for pb::SubmitRequest {
 
     method!(AdminClient::submit -> pb::SubmitResponse, IfWithoutEffect);
     caller!(with timeout);
+
+    fn repeat(&self) -> Repeat {
+        match &self.change {
+            Some(pb::submit_request::Change::CreateTopics(creation))
+                if creation.topics.iter().all(|topic| topic.token != 0) =>
+            {
+                Repeat::AfterFailover
+            }
+            _ => Self::REPEAT,
+        }
+    }
 
     fn output(response: pb::SubmitResponse) -> Result<Submitted, ControllerError> {
         let outcome = response.outcome.ok_or(ControllerError::MissingField("outcome"))?;

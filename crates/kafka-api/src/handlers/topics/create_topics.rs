@@ -119,6 +119,7 @@ fn new_topic(topic: CreatableTopic, times: usize) -> Result<NewTopic, ApiError> 
         replication_factor: i32::from(topic.replication_factor),
         assignments: assignments.collect(),
         configs,
+        ..NewTopic::default()
     })
 }
 
