@@ -98,7 +98,7 @@ spec:
             topologyKey: kubernetes.io/hostname
       containers:
         - name: klamm
-          image: "klamm:0.4.0"
+          image: "klamm:0.5.0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false

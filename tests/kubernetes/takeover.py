@@ -1,4 +1,4 @@
-"""The chart takes over a cluster that the manifest and the program of an earlier release have started."""
+"""The chart takes over a cluster that an old manifest has started with the last released program."""
 
 import secrets
 from pathlib import Path
@@ -9,13 +9,13 @@ from release import CHART, PARTITIONS, TIMEOUT, Release
 from steps import FIRST_TAG
 
 # The last release without a chart.
-RELEASED_COMMIT = "7376100"
+MANIFEST_COMMIT = "7376100"
 RELEASED_IMAGE = "klamm:released"
 
 
 def start_from_manifest(cluster: Cluster, program: Path) -> Release:
     cluster.import_image(program, [RELEASED_IMAGE])
-    manifest = run("git", "-C", WORKSPACE, "show", f"{RELEASED_COMMIT}:deploy/kubernetes/klamm.yaml")
+    manifest = run("git", "-C", WORKSPACE, "show", f"{MANIFEST_COMMIT}:deploy/kubernetes/klamm.yaml")
     manifest = manifest.replace("image: klamm\n", f"image: {RELEASED_IMAGE}\n")
     # A rule about a label that the machine lacks lets all pods run on it.
     manifest = manifest.replace("topologyKey: kubernetes.io/hostname", "topologyKey: none")

@@ -239,6 +239,28 @@ def check_format_3(cl, schemas):
     return bad
 
 
+def write_format_4(cl: Cluster) -> dict:
+    """A topic in the trash, and one whose broker checks schemas. Returns the digest of the first."""
+    cli(cl, "config", "set", "brokers", f"klamm.trash.retention.ms={2**50}")
+    cli(cl, "topic", "create", "checked", "-p", "1", "-c", "confluent.value.schema.validation=true")
+    cli(cl, "topic", "create", "regretted", "-p", "2", "-c", "retention.ms=-1")
+    cli(cl, "topic", "produce", "regretted", stdin="".join(f"needed {n}\n" for n in range(50)))
+    was = digest(cl.boot, "regretted")
+    cli(cl, "topic", "delete", "regretted", "--yes")
+    return was
+
+
+def check_format_4(cl: Cluster, was: dict) -> list[str]:
+    cli(cl, "topic", "undelete", "regretted")
+    now = digest(cl.boot, "regretted")
+    bad = [] if now == was else [f"the undeleted topic: was {was}, is {now}"]
+    try:
+        cli(cl, "topic", "produce", "checked", stdin="no schema\n")
+    except subprocess.CalledProcessError:
+        return bad
+    return [*bad, "the topic checked took a record without a schema"]
+
+
 def restorable(klamm, root):
     """The plan of a restore from the store as the released build left it."""
     path = os.path.join(root, "restore.properties")
@@ -301,15 +323,16 @@ def make(klamm, archive):
         p.send("orders", value=b"later %d" % i, partition=i % 5, timestamp_ms=1766000001000 + i)
     p.flush(); p.close(); a.close()
     write_format_3(cl)
+    trash = write_format_4(cl)
     still_open = write_state(cl)  # noqa: F841 (its transaction must stay open)
     state = read_state(cl)
     time.sleep(20)  # for the first compaction
-    want = {t: digest(cl.boot, t) for t in (*plain, "jobs", "history") if t != "gone"}
+    want = {t: digest(cl.boot, t) for t in (*plain, "jobs", "history", "checked") if t != "gone"}
     schemas = read_schemas(cl)
     set_ = settings(cl.boot, want)
     cl.stop(signal.SIGKILL)  # recovery is part of what must go on working
     with open(os.path.join(root, "expected.json"), "w") as f:
-        json.dump({"controllers": cl.control, "topics": want, "settings": set_, "state": state, "schemas": schemas}, f, indent=1, sort_keys=True)
+        json.dump({"controllers": cl.control, "topics": want, "settings": set_, "state": state, "schemas": schemas, "trash": trash}, f, indent=1, sort_keys=True)
     with tarfile.open(archive, "w:gz") as t:
         for name in ("node-1", "node-2", "node-3", "store", "expected.json"):
             t.add(os.path.join(root, name), name)
@@ -346,6 +369,8 @@ def check(klamm, archive):
                 bad.append(f"committed records of payments: {values}")
         if "schemas" in want:
             bad += check_format_3(cl, want["schemas"])
+        if "trash" in want:
+            bad += check_format_4(cl, want["trash"])
         p = KafkaProducer(bootstrap_servers=cl.boot, acks="all")
         at = p.send("orders", b"a new record", partition=4).get(20).offset
         if at != want["topics"]["orders"]["4"][1]:

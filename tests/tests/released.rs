@@ -39,7 +39,7 @@ fn check(test: &str, script: &str, suffix: &str) {
     let python = python.command();
     let klamm = node_process::binary().unwrap();
     let files = files_of_releases(suffix);
-    assert!(files.len() >= 3, "releases are missing: {files:?}");
+    assert!(files.len() >= 4, "releases are missing: {files:?}");
     for file in files {
         let mut command = Command::new("unshare");
         command.args(["--net", "--map-root-user", "sh", "-c", IN_NAMESPACE]).arg(&ip);

@@ -1,4 +1,4 @@
-//! The charts of a console follow a node through a pause and an upgrade.
+//! The charts of a console follow a node through a pause.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,7 +8,6 @@ use klamm_client::activity::ActivityReader;
 use klamm_client::{ClientOptions, ClientSecurity, Login, NewTopic, SaslMechanism, Secret};
 use klamm_console::ConsoleOptions;
 use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
-use klamm_tests::node_process::binary;
 use klamm_tests::stores::TestStore;
 use klamm_types::{Offset, TopicPartition};
 use tokio::time::sleep;
@@ -166,23 +165,4 @@ pub(crate) async fn users_get_only_their_figures(
         };
         wait_for("the figures that the rights allow", PATIENCE, attempt).await.unwrap();
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a released build in KLAMM_OLD_BIN"]
-#[expect(clippy::disallowed_methods, reason = "a long run that is started by hand has parameters")]
-async fn bytes_are_a_gap_until_the_rolling_upgrade() {
-    let old = std::env::var("KLAMM_OLD_BIN").expect("KLAMM_OLD_BIN names the program to upgrade from");
-    let mut cluster = Cluster::start_program(&spec(), old.into()).await.unwrap();
-    let browser = open(&cluster, "").await;
-    under_load(&cluster, async {
-        let page = newest(&browser, TOPIC, (RECORDS, "in"), is_positive).await;
-        assert_eq!([legend(&page, BYTES, "in"), legend(&page, "Size", "on disk")], [Some([UNKNOWN; 2]); 2]);
-    })
-    .await;
-    cluster.node(1).terminate(PATIENCE).await.unwrap();
-    cluster.node(1).set_program(binary().unwrap());
-    cluster.node(1).restart().unwrap();
-    cluster.wait_ready().await.unwrap();
-    newest(&browser, TOPIC, ("Size", "on disk"), is_positive).await;
 }

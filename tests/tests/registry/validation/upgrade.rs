@@ -4,8 +4,7 @@ use klamm_client::NewTopic;
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::UpdateFeaturesRequest;
 use klamm_protocol::messages::update_features_request::FeatureUpdateKey;
-use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
-use klamm_tests::node_process::binary;
+use klamm_tests::cluster::{Cluster, wait_for};
 use klamm_tests::setup;
 
 use super::sender::{Record, Sender, code};
@@ -58,26 +57,4 @@ pub(super) async fn the_settings_need_a_feature_which_stays_while_they_are_used(
 
     turn_on(cluster, &sender).await;
     assert_eq!(lower_feature(cluster).await, ErrorCode::FeatureUpdateFailed);
-}
-
-#[tokio::test]
-#[ignore = "needs a released build in KLAMM_OLD_BIN"]
-#[expect(clippy::disallowed_methods, reason = "a long run that is started by hand has parameters")]
-async fn validation_waits_for_the_end_of_a_rolling_upgrade() {
-    let old = std::env::var("KLAMM_OLD_BIN").expect("KLAMM_OLD_BIN names the program to upgrade from");
-    let mut cluster = Cluster::start_program(&ClusterSpec::default(), old.into()).await.unwrap();
-    let at = Sender::create(&cluster, "orders", &[]).await.at;
-    for id in [1, 2, 3] {
-        Terminal::new(&cluster.endpoint(1))
-            .klamm("cluster upgrade --yes")
-            .await
-            .assert(0, &["nothing to upgrade"]);
-        let error = set(&cluster, "orders", VALUES).await.unwrap_err();
-        assert!(error.contains(FEATURE) || error.contains("unknown setting"), "{error}");
-        cluster.node(id).terminate(PATIENCE).await.unwrap();
-        cluster.node(id).set_program(binary().unwrap());
-        cluster.node(id).restart().unwrap();
-        cluster.wait_ready().await.unwrap();
-    }
-    turn_on(&cluster, &Sender::connect(&cluster, at).await).await;
 }

@@ -1,7 +1,7 @@
 //! The table of long campaigns.
 
 /// The last release, from which the rolling upgrade starts.
-pub(super) const RELEASED_COMMIT: &str = "7376100";
+pub(super) const RELEASED_COMMIT: &str = "af35dcb";
 
 pub(super) struct Campaign {
     /// Its name for `--only`.
@@ -161,7 +161,7 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         minutes: 3,
         work: Work::Upgrade(LongTests {
             package: "klamm-tests",
-            programs: &["chaos", "registry", "console"],
+            programs: &["chaos", "security"],
             names: &["rolling_upgrade"],
         }),
     },
