@@ -26,6 +26,8 @@ pub(crate) struct Leader {
     pub(crate) epoch_start_offset: Offset,
     pub(crate) followers: BrokerMap<FollowerProgress>,
     pub(crate) isr: IsrState,
+    /// When to look for changes of the set again after a rejected proposal, unless an event does so earlier.
+    reconsider_at: Option<Timestamp>,
     pub(crate) acks: PendingAcks,
     deletions: PendingDeletions,
 }
@@ -53,7 +55,15 @@ impl Leader {
         let isr = IsrState::Committed(registration.in_sync_replicas.clone());
         // Positions that followers reported in an earlier epoch do not count.
         let followers = BrokerMap::new();
-        let mut leader = Self { epoch: entry.epoch, epoch_start_offset, followers, isr, acks, deletions };
+        let mut leader = Self {
+            epoch: entry.epoch,
+            epoch_start_offset,
+            followers,
+            isr,
+            reconsider_at: None,
+            acks,
+            deletions,
+        };
         leader.adopt_replicas(registration, partition.broker, step.now);
         leader.on_in_sync_set_known(partition, step);
         leader
@@ -229,7 +239,10 @@ impl Leader {
             (is_lagging && changes).then_some(ends)
         });
         let lag = lag.min();
-        [retry, lag, self.acks.next_deadline(), self.deletions.next_deadline()].into_iter().flatten().min()
+        [retry, self.reconsider_at, lag, self.acks.next_deadline(), self.deletions.next_deadline()]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// Advances the high watermark to the lowest end offset of all replicas that are, may be, or are about to

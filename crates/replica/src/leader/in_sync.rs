@@ -15,6 +15,8 @@ use crate::registration::LeaderRecovery;
 
 /// How long a follower on a broker that cannot be reached may go without catching up.
 const UNREACHABLE_LAG_MAX_MS: i64 = 500;
+/// The pause after a proposal that was rejected for a member that may not be in the set.
+const RECONSIDER_AFTER_MS: i64 = 200;
 
 impl Leader {
     /// How long the follower may go without catching up. An unreachable follower gets less time, since
@@ -89,6 +91,7 @@ impl Leader {
 
     /// Proposes a change if one is due and none is pending; resends a lost proposal.
     pub(super) fn maybe_propose(&mut self, partition: &mut Partition, step: &mut Step<'_>) {
+        self.reconsider_at = None;
         if self.isr.pending().is_some() {
             self.maybe_resend(step);
             return;
@@ -224,6 +227,9 @@ impl Leader {
             }
             ProposalOutcome::RollBack => {
                 self.isr = IsrState::Committed(std::mem::take(&mut pending.committed));
+                // The member may have become eligible again while the proposal was pending. On an idle
+                // partition no further event would come, since a fetch waits until there are records.
+                self.reconsider_at = Some(step.now.plus_millis(RECONSIDER_AFTER_MS));
                 self.maybe_advance_high_watermark(partition, step);
             }
             ProposalOutcome::Withdraw => {

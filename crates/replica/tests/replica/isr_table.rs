@@ -150,6 +150,20 @@ fn a_refusal_for_ineligibility_takes_the_only_attempt_back() {
 }
 
 #[test]
+fn an_idle_follower_that_was_fenced_only_while_it_was_proposed_is_proposed_again() {
+    let (mut solo, proposed) = expanding();
+    for fenced in [true, false] {
+        let brokers = with_broker(3, |state| state.fenced = fenced);
+        let registration = registration(1, &[1, 2], 1, 1);
+        assert_eq!(solo.step(Event::RegistrationChanged { config: None, registration, brokers }), []);
+    }
+    assert_eq!(solo.step(reject(proposed.id, IsrError::IneligibleReplica)), []);
+    solo.now = solo.replica.next_wakeup(Timestamp(solo.now)).expect("no other event will come").0;
+    assert_eq!(members(&proposal(&solo.step(Event::Tick))), members(&proposed));
+    assert_eq!(solo.replica.next_wakeup(Timestamp(solo.now)), None);
+}
+
+#[test]
 fn taking_a_proposal_back_sets_the_high_watermark_free() {
     let (mut solo, proposed) = expanding();
     solo.append(1, 1);
