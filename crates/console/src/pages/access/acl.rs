@@ -98,7 +98,8 @@ impl Change for AddAcls {
     type Plan = BTreeSet<AclBinding>;
     type Form = ChangeForm;
 
-    const FIELDS: &'static [&'static str] = &["user", "permission", "operation", "on", "host"];
+    const FIELDS: &'static [&'static str] =
+        &["user", "permission", "operation", "on", "host", "principal_type"];
 
     fn new(fields: Fields) -> Self {
         Self(fields)
