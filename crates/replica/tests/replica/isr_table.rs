@@ -152,6 +152,8 @@ fn a_refusal_for_ineligibility_takes_the_only_attempt_back() {
 #[test]
 fn an_idle_follower_that_was_fenced_only_while_it_was_proposed_is_proposed_again() {
     let (mut solo, proposed) = expanding();
+    // Until the other member has fetched, its lag limit would set the timer too.
+    solo.fetch(2, 0, -1);
     for fenced in [true, false] {
         let brokers = with_broker(3, |state| state.fenced = fenced);
         let registration = registration(1, &[1, 2], 1, 1);
