@@ -28,7 +28,7 @@ pub(crate) enum Failure {
     #[error("a field or the cluster has changed since the preview, so nothing was changed")]
     VoidPreview,
     /// Sending the form would undo what has happened since it was opened.
-    #[error("what this form shows was changed since you opened it, so nothing was changed")]
+    #[error("another change was made since you opened this form, so yours was not saved")]
     VoidForm,
     /// A broker returned an error, or none responded.
     #[error(transparent)]
