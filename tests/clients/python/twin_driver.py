@@ -76,11 +76,13 @@ class Program:
 
     def run(self, call: Call) -> None:
         error = error_of(getattr(self, call["call"]), call)
-        if error and error.fatal() and call["call"] == "commit":
+        if error and error.fatal() and call["call"] in ("flush", "commit"):
             self.fatal_error = error
-        # A fatal error comes out of any call that polls. The producer's next call fails with it too.
-        while self.has_producer and error_of(self.producer.poll, 0):
-            pass
+        # A fatal error comes out of any call that polls. The producer's later calls only say that there was one.
+        while self.has_producer and (fatal := error_of(self.producer.poll, 0)):
+            self.fatal_error = fatal
+        if error and error.code() == KafkaError._FATAL:
+            error = self.fatal_error or error
         for number, failure, message in self.deliveries:
             offset = -1 if message.offset() is None else message.offset()
             self.emit("delivered", failure, number=number, partition=message.partition() or 0, offset=offset)

@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::driver::{Driver, Event, Failure};
 use crate::ledger::{Harm, Harms, Ledger, Logs, Outcome, Partition, Stored, is_about_rebalance};
-use crate::program::{ACTS, DELETED_TOPIC, Oddity, Program, Step};
+use crate::program::{ACTS, Client, DELETED_TOPIC, Oddity, Program, Step};
 
 /// A step that takes longer hangs. No fault lasts nearly as long.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(75);
@@ -437,6 +437,11 @@ impl Application {
         let delete = async |admin: &Admin| Ok(admin.delete_topics(&names).await?.remove(0).1?);
         self.change(ErrorCode::UnknownTopicOrPartition, delete).await;
         self.create(DELETED_TOPIC).await;
+        // librdkafka keeps the leader epochs of the deleted topic, and ignores leaders with lower ones. Whether its
+        // producer then hangs depends on where the new topic is placed, on both systems.
+        if self.program.client == Client::Librdkafka {
+            self.reopen_producer(true).await;
+        }
     }
 
     /// Fails while a transaction is open.

@@ -58,6 +58,9 @@ const FENCED: [&str; 7] = [
 pub(crate) enum Harm {
     /// An acknowledged record is missing.
     Lost,
+    /// The same after franz-go has forgotten its sequence numbers, and with the offset of an earlier record. Every broker
+    /// takes a batch for a repetition if it happens to have the very numbers of a recent one.
+    LostAfterPurge,
     Repeated,
     Reordered,
     /// A record has another offset than was acknowledged, or another timestamp than was sent.
@@ -76,6 +79,13 @@ pub(crate) enum Harm {
     Hung,
     /// An error, by the client's name for it, that the program has not asked for.
     Refused(String),
+}
+
+impl Harm {
+    /// Whether a correct broker also does it now and then, depending on the instant of a fault or the size of a batch.
+    pub(crate) fn can_be_chance(&self) -> bool {
+        matches!(self, Self::Refused(_) | Self::LostAfterPurge)
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -361,16 +371,16 @@ impl Ledger {
         for (number, record) in self.records.iter().enumerate().filter(|(_, record)| !record.is_deleted) {
             let Some((partition, offset)) = record.acknowledged else { continue };
             let there = logs.get(&(record.topic, partition)).and_then(|log| log.get(&offset));
-            // After a purge franz-go counts from 0 again. Its manual warns that a broker takes a batch for a repetition
-            // if it has the very numbers of one that the broker remembers. The answer then has that batch's offset.
-            let has_same_sequence = there
+            let is_at_earlier_record = there
                 .map(|there| &self.records[there.number])
                 .is_some_and(|earlier| earlier.producer == record.producer && earlier.purges < record.purges);
             let harm = match (stored.contains(&number), self.outcome(record)) {
                 (true, _) if offset >= 0 && there.is_none_or(|it| it.number != number) => Harm::Altered,
-                (false, _) if has_same_sequence => continue,
+                (false, Outcome::Committed) if is_at_earlier_record => Harm::LostAfterPurge,
                 (false, Outcome::Committed) => Harm::Lost,
-                (false, Outcome::Unknown) if visible.contains(&record.transaction) => Harm::Torn,
+                (false, Outcome::Unknown) if visible.contains(&record.transaction) => {
+                    if is_at_earlier_record { Harm::LostAfterPurge } else { Harm::Torn }
+                }
                 _ => continue,
             };
             found.push((
@@ -448,8 +458,10 @@ mod tests {
     }
 
     #[test]
-    fn a_purge_explains_a_loss_only_at_the_offset_of_an_earlier_record() {
-        for (offset, expected) in [(2, vec![]), (-1, vec![Harm::Lost]), (3, vec![Harm::Lost])] {
+    fn a_loss_is_put_down_to_a_purge_only_at_the_offset_of_an_earlier_record() {
+        for (offset, expected) in
+            [(2, vec![Harm::LostAfterPurge]), (-1, vec![Harm::Lost]), (3, vec![Harm::Lost])]
+        {
             let mut ledger = three_records(None);
             ledger.on_sequences_forgotten(0);
             let number = ledger.on_sent(0, 1, None, false);

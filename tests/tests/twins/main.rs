@@ -28,7 +28,7 @@ const SEEDS_PER_ROUND: u64 = 75;
 const COPIES: usize = 8;
 
 /// Four seeds of each client that usually meet no error, so that the short form seldom needs a second run.
-const SHORT_SEEDS: [u64; 12] = [0, 2, 3, 21, 31, 34, 36, 40, 44, 47, 56, 70];
+const SHORT_SEEDS: [u64; 12] = [0, 2, 3, 21, 31, 34, 36, 44, 47, 52, 56, 70];
 
 #[tokio::test]
 async fn programs_fare_no_worse_than_on_kafka() {
@@ -68,14 +68,15 @@ impl Twins {
     }
 
     async fn check(&self, seeds: &[u64]) {
+        let mut worse = Suspects::new();
         for seeds in seeds.chunk_by(|one, next| one / SEEDS_PER_ROUND == next / SEEDS_PER_ROUND) {
-            let worse = self.round(seeds).await;
-            assert!(
-                worse.is_empty(),
-                "Klamm is worse than Kafka; see {}: {worse:#?}",
-                self.directory.display()
-            );
+            let found = self.round(seeds).await;
+            for ((seed, harm), example) in &found {
+                eprintln!("only on Klamm: {harm:?} in seed {seed}: {example}");
+            }
+            worse.extend(found);
         }
+        assert!(worse.is_empty(), "Klamm is worse than Kafka; see {}: {worse:#?}", self.directory.display());
         eprintln!("{} seeds, and Klamm is worse in none", seeds.len());
     }
 
@@ -95,12 +96,10 @@ impl Twins {
             );
             suspects.retain(|suspect, _| count(&on_kafka, suspect) == 0);
         }
-        // Which error a fault causes depends on the instant at which it strikes, on both systems. So an error counts if
-        // the seed usually meets it. For every other harm, once is enough.
-        let is_error = |(_, harm): &(u64, Harm)| matches!(harm, Harm::Refused(_));
-        let again =
-            self.run(System::Klamm, &seeds_of(suspects.keys().filter(|it| is_error(it))), COPIES).await;
-        suspects.retain(|suspect, _| !is_error(suspect) || count(&again, suspect) > COPIES / 2);
+        // A harm that can be chance counts only if the seed usually meets it. For every other harm, once is enough.
+        let doubtful = seeds_of(suspects.keys().filter(|(_, harm)| harm.can_be_chance()));
+        let again = self.run(System::Klamm, &doubtful, COPIES).await;
+        suspects.retain(|suspect, _| !suspect.1.can_be_chance() || count(&again, suspect) > COPIES / 2);
         let on_kafka = self.run(System::Kafka, &seeds_of(suspects.keys()), COPIES).await;
         suspects.retain(|suspect, _| count(&on_kafka, suspect) == 0);
         suspects

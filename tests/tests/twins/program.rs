@@ -84,6 +84,7 @@ pub(crate) enum Step {
 
 #[derive(Clone, Debug)]
 pub(crate) struct Program {
+    pub(crate) client: Client,
     pub(crate) is_transactional: bool,
     /// Whether records and transactions time out so soon that a fault, or a wait, is enough.
     pub(crate) is_impatient: bool,
@@ -150,6 +151,7 @@ impl Program {
         let mut step = || one_of(random, &makers)(random, Client::of(seed));
         let acts = (0..ACTS).map(|_| (0..STEPS_PER_ACT).map(|_| step()).collect()).collect();
         Self {
+            client: Client::of(seed),
             is_transactional: random.one_in(2),
             is_impatient: random.one_in(3),
             is_hasty: random.one_in(3),

@@ -154,9 +154,14 @@ impl Nodes {
                 let spec = ClusterSpec { settings, ..ClusterSpec::default() }.without_pings();
                 Self::Klamm(Cluster::start(&spec).await?)
             }
-            System::Kafka => Self::Kafka(
-                Kafka::start(&installed.jars, &KafkaSpec { settings, ..KafkaSpec::light(3) }).await?,
-            ),
+            System::Kafka => {
+                let mut spec = KafkaSpec { settings, ..KafkaSpec::light(3) };
+                // Each run starts eight Java machines, and verifying their classes is a good part of that.
+                spec.machine_options.extend(
+                    ["-XX:+UnlockDiagnosticVMOptions", "-XX:-BytecodeVerificationRemote"].map(str::to_owned),
+                );
+                Self::Kafka(Kafka::start(&installed.jars, &spec).await?)
+            }
         })
     }
 
