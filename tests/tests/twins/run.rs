@@ -22,6 +22,7 @@ use crate::program::{Client, Program};
 /// How long the next act waits for the slowest program. One that needs the failed node falls behind, and catches up later.
 const ACT_TIME_MAX: Duration = Duration::from_secs(3);
 const RECOVERY_TIME_MAX: Duration = Duration::from_secs(180);
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 /// The settings of both systems: small internal topics and short timers.
 const SETTINGS: [(&str, &str); 16] = [
@@ -192,17 +193,22 @@ impl Nodes {
 
     /// Brings a node back, and waits until it serves.
     async fn restore(&mut self, outage: Outage, id: u16) -> Result<(), HarnessError> {
-        let is_paused = outage == Outage::Pause;
-        match self {
-            Self::Klamm(cluster) => {
-                if is_paused { cluster.node(id).resume() } else { cluster.node(id).restart() }?;
-                cluster.wait_ready().await
-            }
-            Self::Kafka(kafka) => {
-                if is_paused { kafka.resume(id) } else { kafka.restart(id) }?;
-                kafka.wait_ready().await
-            }
-        }
+        match (&mut *self, outage) {
+            (Self::Klamm(cluster), Outage::Pause) => cluster.node(id).resume(),
+            (Self::Klamm(cluster), _) => cluster.node(id).restart(),
+            (Self::Kafka(kafka), Outage::Pause) => kafka.resume(id),
+            (Self::Kafka(kafka), _) => kafka.restart(id),
+        }?;
+        // The usual wait gives a node one second to answer, which is too little under this load.
+        let address = self.bootstrap().remove(usize::from(id) - 1);
+        let admin = Admin::new(Connections::new(vec![address], ClientOptions::default()));
+        wait_for("all nodes serve", RECOVERY_TIME_MAX, async || {
+            sleep(POLL_INTERVAL).await;
+            let brokers = admin.describe_cluster().await.map_err(|error| error.to_string())?.brokers;
+            let serving = brokers.iter().filter(|broker| !broker.is_fenced).count();
+            if serving == 3 { Ok(()) } else { Err(format!("{brokers:?}")) }
+        })
+        .await
     }
 
     async fn until_in_sync(&self) -> Result<(), HarnessError> {
@@ -214,8 +220,7 @@ impl Nodes {
             else {
                 return Ok(());
             };
-            // The metadata of all topics is too costly to request without a pause.
-            sleep(Duration::from_millis(300)).await;
+            sleep(POLL_INTERVAL).await;
             Err(format!("{behind:?}"))
         })
         .await
