@@ -83,7 +83,7 @@ pub fn api_table(dependencies: ApiDependencies) -> Result<ApiTable, TableError> 
     } = dependencies;
     let changes = ConfigChanges::new(cluster.clone(), log_levels.clone(), key_stores);
     let changes = Arc::new(changes.with_backups(backups.clone()));
-    let features = ClusterFeatures::new(cluster.clone(), supported_features, data.plane.by_name.clone());
+    let features = ClusterFeatures::new(cluster.clone(), supported_features);
     let plane = data.plane.clone();
     let table = ApiTable::builder();
     let describe_configs = DescribeConfigsHandler::new(cluster.clone(), log_levels, alarms)

@@ -28,6 +28,9 @@ use crate::survey::{Surveyed, peek, survey};
 mod rounds;
 
 use rounds::Rounds;
+
+/// The version of Produce that has a mirror's appends. A broker serves it even while it offers only older ones.
+const APPEND_VERSION: i16 = 13;
 pub use rounds::RunOptions;
 
 const TICK: Duration = Duration::from_millis(100);
@@ -172,8 +175,9 @@ async fn send(
 ) -> Result<Vec<MirrorOutcome>, ClientError> {
     let timeout = cluster.options().request_timeout;
     let request = klamm_client::mirror::request(appends, timeout);
+    let connection = cluster.broker(leader).await?;
     let response =
-        cluster.broker(leader).await?.call_within(&request, timeout + Duration::from_secs(1)).await?;
+        connection.start(&request, APPEND_VERSION, timeout + Duration::from_secs(1)).await?.wait().await?;
     Ok(klamm_client::mirror::outcomes(appends, &response))
 }
 

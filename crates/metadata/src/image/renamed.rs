@@ -16,6 +16,11 @@ impl MetadataImage {
             && self.configs.value(&ConfigResource::Planner, &key_of(topic)).is_some()
     }
 
+    /// Whether a topic that has had another name exists outside the trash.
+    pub fn has_renamed_topic(&self) -> bool {
+        self.renamed_topics().any(|id| self.topics.topic(id).is_some())
+    }
+
     /// The records that note that `topic` has got another name, and forget the topics that are erased.
     pub fn records_of_renaming(&self, topic: TopicId) -> Vec<MetadataRecord> {
         let record = |topic: TopicId, value: Option<String>| MetadataRecord::ConfigChanged {

@@ -58,8 +58,8 @@ pub trait FeatureSource: Send + Sync {
         true
     }
 
-    /// The newest version of Produce that this client may use, if that is not the newest one.
-    fn produce_version_max(&self, _client_id: Option<&str>) -> Option<i16> {
+    /// The newest version of Produce that clients may use, if that is not the newest one.
+    fn produce_version_max(&self) -> Option<i16> {
         None
     }
 }
@@ -145,7 +145,7 @@ impl Handler for ApiVersionsHandler {
             Ok(()) => {
                 context.software.set(&request.client_software_name, &request.client_software_version);
                 let mut response = self.response(context.version);
-                if let Some(max) = self.features.produce_version_max(context.client_id.as_deref()) {
+                if let Some(max) = self.features.produce_version_max() {
                     let produce =
                         response.api_keys.iter_mut().filter(|api| api.api_key == ApiKey::Produce.code());
                     produce.for_each(|api| api.max_version = max);
@@ -202,7 +202,7 @@ mod tests {
     #[test]
     fn a_client_that_wanted_another_node_is_sent_back_to_its_bootstrap_servers() {
         let test = TestCluster::with_brokers(&[(1, false)]);
-        let features = ClusterFeatures::new(test.cluster(), supported_features(), Arc::default());
+        let features = ClusterFeatures::new(test.cluster(), supported_features());
         let handler = ApiVersionsHandler::new(Vec::new(), Arc::new(features));
         let check = |cluster_id: Option<&str>, node_id| {
             let request = ApiVersionsRequest {

@@ -3,12 +3,10 @@
 use std::sync::Arc;
 
 use klamm_metadata::{FeatureRange, shown_level};
-use tokio::time::Instant;
 
 use crate::handlers::cluster::Cluster;
 use crate::handlers::cluster::api_versions::{FeatureSource, Features, FinalizedFeature, SupportedFeature};
 use crate::handlers::records::produce::BY_ID_SINCE;
-use crate::handlers::records::produce::by_name::ProducersByName;
 
 /// A feature of Kafka that is always at level 1 here. It has no record, and brokers do not register it.
 pub(super) struct FixedFeature {
@@ -34,15 +32,10 @@ impl FixedFeature {
 pub(crate) struct ClusterFeatures {
     cluster: Arc<Cluster>,
     supported: Vec<SupportedFeature>,
-    by_name: Arc<ProducersByName>,
 }
 
 impl ClusterFeatures {
-    pub(crate) fn new(
-        cluster: Arc<Cluster>,
-        supported: Vec<FeatureRange>,
-        by_name: Arc<ProducersByName>,
-    ) -> Self {
+    pub(crate) fn new(cluster: Arc<Cluster>, supported: Vec<FeatureRange>) -> Self {
         let supported = supported.into_iter().map(|range| SupportedFeature {
             level_min: shown_level(&range.name, range.level_min),
             level_max: shown_level(&range.name, range.level_max),
@@ -55,7 +48,7 @@ impl ClusterFeatures {
             level_min: 0,
             level_max: FixedFeature::LEVEL,
         });
-        Self { cluster, supported: supported.chain(fixed).collect(), by_name }
+        Self { cluster, supported: supported.chain(fixed).collect() }
     }
 }
 
@@ -78,8 +71,8 @@ impl FeatureSource for ClusterFeatures {
         *cluster_id == *self.cluster.cluster_id && node_id == self.cluster.broker.0
     }
 
-    fn produce_version_max(&self, client_id: Option<&str>) -> Option<i16> {
-        self.by_name.contains(client_id, Instant::now()).then_some(BY_ID_SINCE - 1)
+    fn produce_version_max(&self) -> Option<i16> {
+        self.cluster.metadata.image().has_renamed_topic().then_some(BY_ID_SINCE - 1)
     }
 }
 
@@ -94,7 +87,7 @@ mod tests {
     fn the_newest_level_is_that_of_kafka_4_4() {
         let test = TestCluster::with_brokers(&[(1, false)]);
         test.learn(&[MetadataRecord::FeatureLevelSet { name: METADATA_VERSION.to_owned(), level: 8 }]);
-        let features = ClusterFeatures::new(test.cluster(), supported_features(), Arc::default()).features();
+        let features = ClusterFeatures::new(test.cluster(), supported_features()).features();
         let metadata = features.supported.iter().find(|feature| feature.name == METADATA_VERSION).unwrap();
         assert_eq!(metadata.level_max, 33, "a new level needs its place among Kafka's names");
         let levels: Vec<_> = features.finalized.iter().map(|one| (one.name.as_str(), one.level)).collect();

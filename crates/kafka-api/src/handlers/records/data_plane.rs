@@ -12,7 +12,6 @@ use klamm_types::{LeaderEpoch, PartitionId, TopicName};
 use crate::handlers::cluster::Cluster;
 use crate::handlers::records::fetch::closest_replica::ReplicaSelector;
 use crate::handlers::records::fetch::sessions::{FetchSessions, SessionLimits, TopicKey};
-use crate::handlers::records::produce::by_name::ProducersByName;
 use crate::handlers::records::produce::rejected_sequences::RejectedSequences;
 use crate::schema_validation::SchemaValidation;
 
@@ -44,7 +43,6 @@ pub struct DataPlane {
     pub(crate) sessions: FetchSessions,
     /// Rejected batches that their producers will resend.
     pub(crate) rejected: RejectedSequences,
-    pub(crate) by_name: Arc<ProducersByName>,
     pub(crate) schemas: Arc<SchemaValidation>,
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) selector: ReplicaSelector,
@@ -75,7 +73,6 @@ impl DataPlane {
             replicas,
             sessions,
             rejected: RejectedSequences::default(),
-            by_name: Arc::default(),
             schemas,
             cluster,
             selector,

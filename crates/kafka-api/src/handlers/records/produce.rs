@@ -7,13 +7,16 @@
 //! When a batch of an idempotent producer fails with a temporary error, the producer will resend it. Later batches of
 //! the producer have to wait until then (`rejected_sequences.rs`).
 //!
+//! A topic keeps its id when it comes back from the trash under a new name, and a client with old metadata takes
+//! that id for the old name. So a request with the id of such a topic closes its connection, and ApiVersions offers
+//! only versions with names while the topic exists (`acknowledged-in-named-topic`).
+//!
 //! With `acks=0` there is no response, so a failure closes the connection; otherwise the client would not notice it.
 //!
 //! The first batch of a transaction to a partition waits until the transaction coordinator has confirmed the
 //! partition (`produce/transactional.rs`). A batch for a topic with schema validation may wait for its
 //! schemas (`produce/validated.rs`). The requests of a mirror's copier take another path (`produce/mirrored.rs`).
 
-pub(crate) mod by_name;
 mod mirrored;
 pub(crate) mod rejected_sequences;
 mod transactional;
@@ -90,7 +93,6 @@ impl Handler for ProduceHandler {
             return mirrored::handle(plane, context, request);
         }
         if context.version >= BY_ID_SINCE && has_renamed_topic(&plane.image(), &request) {
-            plane.by_name.add(context.client_id.as_deref(), Instant::now());
             // No later request is read, since its batches would overtake these.
             return PendingResponse::staged(pending(), ready(Response::CloseConnection));
         }

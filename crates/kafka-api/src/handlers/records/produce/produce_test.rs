@@ -11,6 +11,8 @@ use crate::fixtures::broker::{TestBroker, append, batch, compressed, context, ou
 use crate::fixtures::cluster::topic_id;
 use crate::fixtures::malformed::malformed_batches;
 use crate::fixtures::transactions::NoTransactions;
+use crate::handlers::cluster::api_versions::FeatureSource as _;
+use crate::handlers::cluster::features::ClusterFeatures;
 
 fn data(index: i32, records: Bytes) -> PartitionProduceData {
     PartitionProduceData { index, records: Some(records.into()) }
@@ -318,12 +320,12 @@ async fn a_renamed_topic_takes_records_only_by_its_name() {
     let mut by_id = request(-1, vec![data(0, batch(&["a"]))]);
     by_id.topic_data[0].topic_id = topic_id(1).into();
     let context = context::<ProduceRequest>(BY_ID_SINCE);
-    let client_id = context.client_id.clone();
     let handler = ProduceHandler::new(test.plane.clone(), Arc::new(NoTransactions));
     let pending = handler.handle(context, by_id);
     assert!(pending.waits_for_order());
     assert!(matches!(outcome(pending).await, Response::CloseConnection));
-    assert!(test.plane.by_name.contains(client_id.as_deref(), Instant::now()));
+    let features = ClusterFeatures::new(test.plane.cluster.clone(), Vec::new());
+    assert_eq!(features.produce_version_max(), Some(BY_ID_SINCE - 1));
     assert_eq!(produce(&test, batch(&["a"])).await.base_offset, 0);
 }
 
