@@ -56,9 +56,7 @@ pub(crate) struct OpenTransaction {
 pub(crate) enum SequenceCheck {
     /// The batch continues the sequence (or has none).
     New,
-    /// The batch has the sequences of this remembered one. Only the records show whether it is a duplicate.
-    Remembered(BatchMetadata),
-    /// The batch has sequences that its producer has passed, but not those of a remembered batch.
+    /// The batch has sequences that its producer has passed. Only the log shows whether it is a duplicate.
     Old,
 }
 
@@ -146,16 +144,11 @@ impl Producers {
         if epoch < entry.epoch {
             return Err(ProducerError::Fenced { producer_id, epoch, current: entry.epoch });
         }
-        if epoch == entry.epoch
-            && let Some(remembered) = entry.find(sequence, batch.last_sequence())
-        {
-            if !mutant!("retry-appended-twice") {
-                return Ok(SequenceCheck::Remembered(remembered));
-            }
-            return Ok(SequenceCheck::New);
-        }
         let expected = if epoch == entry.epoch { entry.next_sequence() } else { 0 };
         if epoch == entry.epoch && entry.len > 0 && comes_after(expected, sequence) {
+            if mutant!("retry-appended-twice") {
+                return Ok(SequenceCheck::New);
+            }
             return Ok(SequenceCheck::Old);
         }
         if sequence != expected {

@@ -225,7 +225,7 @@ fn finish_opening(log: &Log, list: FoundList, replays: &[Replayed], is_new: bool
     match list {
         FoundList::Sound(list) => {
             listed_end = list.flushed_end();
-            log.flush.segment_list.lock().content = Some(Box::new(list.clone()));
+            log.flush.segment_list.lock().content = Some(list.clone());
             log.compare_with(&list)?;
         }
         FoundList::Lost => log.examine_without_list()?,
@@ -285,7 +285,7 @@ fn list_files(
     listing.sparse_end = list.as_ref().map_or(Offset::ZERO, |list| list.sparse_end);
     let first = listing.segments.first().map(|first| first.base_offset);
     let list = match list {
-        Some(list) => FoundList::Sound(list),
+        Some(list) => FoundList::Sound(Box::new(list)),
         None if is_list_expected => FoundList::Lost,
         None => FoundList::Absent,
     };

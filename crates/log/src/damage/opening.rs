@@ -20,7 +20,7 @@ use crate::segment::{Segment, floor_segment};
 
 /// The segment list of a log that is being opened.
 pub(crate) enum FoundList {
-    Sound(SegmentList),
+    Sound(Box<SegmentList>),
     /// The log must have had one, so other files may be lost with it.
     Lost,
     /// The log has needed none, or was written by Kafka or an older version.

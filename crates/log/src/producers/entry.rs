@@ -105,11 +105,16 @@ impl ProducerEntry {
         }
     }
 
-    /// The remembered batch of exactly these sequences.
-    pub(super) fn find(&self, first_sequence: i32, last_sequence: i32) -> Option<BatchMetadata> {
-        let same =
-            |b: &&BatchMetadata| b.last_sequence == last_sequence && b.first_sequence() == first_sequence;
-        self.batches().iter().find(same).copied()
+    /// The remembered batches of exactly these sequences, newest first.
+    pub(crate) fn find(
+        &self,
+        first_sequence: i32,
+        last_sequence: i32,
+    ) -> impl Iterator<Item = BatchMetadata> {
+        let same = move |batch: &BatchMetadata| {
+            batch.last_sequence == last_sequence && batch.first_sequence() == first_sequence
+        };
+        self.batches().iter().rev().copied().filter(same)
     }
 
     /// A newer epoch starts with no batches.

@@ -29,6 +29,12 @@ fn marker(result: TransactionResult, coordinator_epoch: i32) -> EndTxnMarker {
     EndTxnMarker { result, coordinator_epoch: CoordinatorEpoch(coordinator_epoch) }
 }
 
+/// The remembered batch with the sequences of an old one.
+fn remembered(producers: &Producers, batch: &BatchHeader) -> Option<BatchMetadata> {
+    assert_eq!(producers.check(batch, None), Ok(SequenceCheck::Old));
+    producers.entry(batch.producer_id())?.find(batch.base_sequence(), batch.last_sequence()).next()
+}
+
 fn expected_sequence(producers: &Producers, batch: &BatchHeader) -> Result<(), i32> {
     match producers.check(batch, None) {
         Ok(_) => Ok(()),
@@ -57,9 +63,7 @@ fn a_batch_that_wraps_is_known_again() {
     let mut producers = Producers::new(10);
     let wrapping = header(1, 0, i32::MAX - 1, 100, 4);
     producers.on_batch(&wrapping);
-    let Ok(SequenceCheck::Remembered(known)) = producers.check(&wrapping, None) else {
-        panic!("a duplicate")
-    };
+    let known = remembered(&producers, &wrapping).unwrap();
     assert_eq!((known.first_offset(), known.last_offset), (Offset(100), Offset(103)));
     assert_eq!((known.first_sequence(), known.last_sequence), (i32::MAX - 1, 1));
 }
@@ -70,11 +74,11 @@ fn five_batches_are_remembered_and_the_sixth_is_not() {
     let batches: Vec<_> = (0..6).map(|i| header(1, 0, 3 * i, i64::from(3 * i), 3)).collect();
     batches.iter().for_each(|batch| producers.on_batch(batch));
     for batch in &batches[1..] {
-        assert!(matches!(producers.check(batch, None), Ok(SequenceCheck::Remembered(_))));
+        assert!(remembered(&producers, batch).is_some());
     }
-    assert_eq!(producers.check(&batches[0], None), Ok(SequenceCheck::Old));
+    assert_eq!(remembered(&producers, &batches[0]), None);
     // Half of a known batch is not that batch.
-    assert_eq!(producers.check(&header(1, 0, 15, 99, 2), None), Ok(SequenceCheck::Old));
+    assert_eq!(remembered(&producers, &header(1, 0, 15, 99, 2)), None);
     // A newer epoch begins at 0.
     assert_eq!(expected_sequence(&producers, &header(1, 1, 15, 99, 3)), Err(0));
 }
@@ -216,7 +220,7 @@ fn a_backfill_expires_by_the_brokers_time_also_after_a_snapshot() {
     assert_eq!(loaded.entries(), producers.entries());
     loaded.expire(DeletionTime { wall: later.plus_millis(5000), agreed: None }, 1000);
     loaded.expire(later.plus_millis(999).into(), 1000);
-    assert!(matches!(loaded.check(&header(1, 0, 0, 0, 1), None), Ok(SequenceCheck::Remembered(_))));
+    assert!(remembered(&loaded, &header(1, 0, 0, 0, 1)).is_some());
     loaded.expire(later.plus_millis(1000).into(), 1000);
     let left: Vec<_> = loaded.entries().into_iter().map(|(id, _)| id).collect();
     assert_eq!(left, [ProducerId(2)]);

@@ -234,47 +234,17 @@ impl LogWriter<'_> {
                 if let AppendOrigin::Transaction(_) = origin {
                     self.state.producers.check_not_reused(batch.header())?;
                 }
-                let remembered = match self.state.producers.check(batch.header(), first_sequence)? {
-                    SequenceCheck::New => {
-                        if let AppendOrigin::Transaction(guard) = origin {
-                            self.state.producers.check_transaction(batch.header(), guard)?;
-                        }
-                        continue;
-                    }
-                    SequenceCheck::Remembered(remembered) => Some(remembered),
-                    SequenceCheck::Old => None,
-                };
-                return Ok(Some(self.duplicate_of(&self.original_of(&batch, remembered)?)));
+                if self.state.producers.check(batch.header(), first_sequence)? == SequenceCheck::Old
+                    && let Some(original) = self.original_of(&batch)?
+                {
+                    return Ok(Some(self.duplicate_of(&original)));
+                }
+                if let AppendOrigin::Transaction(guard) = origin {
+                    self.state.producers.check_transaction(batch.header(), guard)?;
+                }
             }
         }
         Ok(None)
-    }
-
-    /// The batch in the log that a batch with an old sequence repeats. `remembered` has the same sequences.
-    fn original_of(
-        &self,
-        batch: &RecordBatch<'_>,
-        remembered: Option<BatchMetadata>,
-    ) -> Result<BatchMetadata, ProducerError> {
-        let producer_id = batch.producer_id();
-        let entry = self.state.producers.entry(producer_id).copied().unwrap_or_default();
-        let mut original = match remembered {
-            Some(remembered) => match self.has_other_records(&remembered, batch) {
-                Ok(has_others) => (!has_others).then_some(remembered),
-                Err(_) => return Err(ProducerError::HiddenByDamage { producer_id }),
-            },
-            // A copy before the open transaction may have been aborted.
-            None => self.find_copy(batch, entry.txn_first_offset.unwrap_or(Offset::ZERO)),
-        };
-        if mutant!("old-sequence-is-acknowledged") {
-            original = original.or(remembered).or(entry.batches().first().copied());
-        }
-        let sequence = batch.base_sequence();
-        original.ok_or(ProducerError::OutOfOrderSequence {
-            producer_id,
-            sequence,
-            expected: entry.next_sequence(),
-        })
     }
 
     fn duplicate_of(&self, batch: &BatchMetadata) -> AppendInfo {

@@ -6,13 +6,14 @@
 use std::ops::Range;
 
 use klamm_record::{BatchError, BatchHeader, RecordBatch, TimestampType};
-use klamm_types::{Offset, Timestamp};
+use klamm_types::{Offset, Timestamp, mutant};
 
-use crate::error::{Describe as _, LogError, ReadError};
+use crate::error::{Describe as _, LogError, ProducerError, ReadError};
 use crate::producers::BatchMetadata;
 use crate::read::reader::LogReader;
 use crate::segment::scan::{BatchScanner, Sound};
 use crate::segment::{Segment, floor_segment};
+use crate::write::writer::LogWriter;
 
 /// The most decompressed bytes of a batch that are compared, since the log is locked meanwhile.
 const COMPARED_BYTES_MAX: u64 = 64 << 20;
@@ -21,38 +22,82 @@ const SEARCHED_EPOCHS: usize = 3;
 /// How many bytes before each of them are searched. They hold the requests that the leader has not answered.
 const SEARCHED_BYTES: u64 = 16 << 20;
 
+/// How a batch relates to a remembered one with the same sequences.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Likeness {
+    Same,
+    OtherRecords,
+    /// The remembered records are gone, and had another timestamp.
+    OtherTime,
+}
+
+impl LogWriter<'_> {
+    /// The batch in the log that `batch` repeats, whose sequences its producer has passed. Returns `None` if it has
+    /// new records that can be appended.
+    pub(super) fn original_of(
+        &self,
+        batch: &RecordBatch<'_>,
+    ) -> Result<Option<BatchMetadata>, ProducerError> {
+        let producer_id = batch.producer_id();
+        let sequence = batch.base_sequence();
+        let entry = self.state.producers.entry(producer_id).copied().unwrap_or_default();
+        let mut differences = Vec::new();
+        for remembered in entry.find(sequence, batch.last_sequence()) {
+            match self.compare(&remembered, batch) {
+                Ok(Likeness::Same) => return Ok(Some(remembered)),
+                Ok(difference) => differences.push(difference),
+                Err(_) => return Err(ProducerError::HiddenByDamage { producer_id }),
+            }
+        }
+        if mutant!("old-sequence-is-acknowledged") {
+            return Ok(entry.batches().first().copied());
+        }
+        // The producer has taken its last sequences back, and goes on after them. A first batch is stored only once
+        // in each epoch, on which the schema registry and replays rely.
+        let is_taken_back = batch.last_sequence() == entry.last_sequence()
+            && sequence > 0
+            && !batch.attributes().is_transactional()
+            && entry.txn_first_offset.is_none();
+        if is_taken_back && !differences.is_empty() && !differences.contains(&Likeness::OtherTime) {
+            return Ok(None);
+        }
+        // A copy before the open transaction may have been aborted.
+        let copy = self.find_copy(batch, entry.txn_first_offset.unwrap_or(Offset::ZERO));
+        let expected = entry.next_sequence();
+        copy.map(Some).ok_or(ProducerError::OutOfOrderSequence { producer_id, sequence, expected })
+    }
+}
+
 impl LogReader {
-    /// Whether the batch that the log remembers with the sequences of `batch` had other records.
+    /// Compares `batch` with one that the log remembers under the same sequences.
     ///
     /// # Errors
     /// The remembered batch is damaged, or cannot be read.
-    pub(super) fn has_other_records(
-        &self,
-        remembered: &BatchMetadata,
-        batch: &RecordBatch<'_>,
-    ) -> Result<bool, ReadError> {
+    fn compare(&self, remembered: &BatchMetadata, batch: &RecordBatch<'_>) -> Result<Likeness, ReadError> {
         let bytes = match self.batch_at(remembered.last_offset) {
             Ok(bytes) => bytes,
             Err(ReadError::OutOfRange { .. } | ReadError::Remote { .. }) => Vec::new(),
             Err(error) => return Err(error),
         };
-        let differs = match RecordBatch::parse(&bytes) {
+        let difference = match RecordBatch::parse(&bytes) {
             Ok(stored) if stored.last_offset() == remembered.last_offset && stored.record_count() > 0 => {
-                records_differ(&stored, batch)
+                records_differ(&stored, batch).map(|differ| differ.then_some(Likeness::OtherRecords))
             }
             // The records are gone. Without their timestamp only the sequences are left to go by, as in Kafka.
-            _ if self.config().message_timestamp_type == TimestampType::LogAppendTime => Ok(false),
-            _ => lacks_timestamp(batch, remembered.timestamp),
+            _ if self.config().message_timestamp_type == TimestampType::LogAppendTime => Ok(None),
+            _ => {
+                lacks_timestamp(batch, remembered.timestamp).map(|lacks| lacks.then_some(Likeness::OtherTime))
+            }
         };
         // A batch that is too large to compare has shown no difference up to the limit.
-        Ok(differs.unwrap_or(false))
+        Ok(difference.ok().flatten().unwrap_or(Likeness::Same))
     }
 
     /// Looks for an exact copy of `batch` from `start` on, among the last batches of earlier leaders.
     ///
     /// A client limits its requests for each leader, so it may repeat those to the previous leader after the
     /// next one has appended more batches than a log remembers. A search that fails finds nothing.
-    pub(super) fn find_copy(&self, batch: &RecordBatch<'_>, start: Offset) -> Option<BatchMetadata> {
+    fn find_copy(&self, batch: &RecordBatch<'_>, start: Offset) -> Option<BatchMetadata> {
         let epochs = self.leader_epochs();
         let ends = epochs.entries().iter().rev().take(SEARCHED_EPOCHS).map(|epoch| epoch.start_offset);
         let found = ends
@@ -118,7 +163,8 @@ fn identity(header: &BatchHeader) -> impl Eq {
 
 /// Whether a record of `stored` differs from the one at its place in `sent`. Compaction may have removed some.
 ///
-/// Timestamps do not count, because kafkajs and sarama set new ones when they send a batch again.
+/// Timestamps and headers do not count. When they send a batch again, kafkajs and sarama set new timestamps, and
+/// sarama runs its interceptors again.
 fn records_differ(stored: &RecordBatch<'_>, sent: &RecordBatch<'_>) -> Result<bool, BatchError> {
     if stored.payload() == sent.payload() {
         return Ok(false);
@@ -133,7 +179,7 @@ fn records_differ(stored: &RecordBatch<'_>, sent: &RecordBatch<'_>) -> Result<bo
         }
         place = place.next();
         let Some(record) = sent_records.next_record()? else { return Ok(true) };
-        if (kept.key, kept.value) != (record.key, record.value) || kept.headers().ne(record.headers()) {
+        if (kept.key, kept.value) != (record.key, record.value) {
             return Ok(true);
         }
     }

@@ -84,7 +84,7 @@ pub fn renumber(
         put_varlong(&mut head, index.into());
         let mut written = compressor.write(&head);
         scan::take_pieces(&mut record, rest, |piece, _| {
-            written = written.and_then(|()| compressor.write(piece))
+            written = written.and_then(|()| compressor.write(piece));
         })
         .map_err(at)?;
         written?;
