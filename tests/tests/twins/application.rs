@@ -131,7 +131,7 @@ impl Application {
                 self.call("seek", self.place(at, offset)).await;
             }
             Step::Pause { topic, partition } => {
-                _ = self.call("pause", self.place((topic, partition), 0)).await
+                _ = self.call("pause", self.place((topic, partition), 0)).await;
             }
             Step::Resume => _ = self.call("resume", json!({})).await,
             Step::Subscribe(topics) => {
@@ -193,13 +193,13 @@ impl Application {
             match event {
                 Event::Returned { error } => return error,
                 Event::Delivered { number, error: Some(error), .. } => {
-                    self.ledger.on_record_failed(number, &error)
+                    self.ledger.on_record_failed(number, &error);
                 }
                 Event::Delivered { number, partition, offset, error: None } => {
                     self.ledger.on_acknowledged(number, partition, offset);
                 }
                 Event::Assigned { topic, partition } => {
-                    self.ledger.on_assigned((number_of(&topic), partition))
+                    self.ledger.on_assigned((number_of(&topic), partition));
                 }
                 Event::Read { number, topic, partition, offset } => {
                     self.ledger.on_read((number_of(&topic), partition), offset, number);
