@@ -25,7 +25,7 @@ pub(crate) enum Dating {
     Indexed,
     /// The time index may have lost entries.
     Doubtful,
-    /// The batches have this timestamp, which the time index lacks. A repair writes the segment again.
+    /// The time index contradicts the batches, which have this timestamp. A repair writes the segment again.
     Misindexed(MaxTimestamp),
 }
 
@@ -49,13 +49,23 @@ impl Segment {
             return Ok(());
         }
         let mut found = MaxTimestamp::NONE;
+        // Entries that were added after a loss are too low, even if a later record has raised the largest timestamp.
+        let doubted = if self.dating() == Dating::Doubtful { self.times.entries()? } else { Vec::new() };
+        let mut doubted = doubted.into_iter().peekable();
+        let mut has_low_entry = false;
         let read = self.for_each_batch(0, |batch, _| {
+            let base_offset = batch.header.base_offset();
+            while let Some(entry) =
+                doubted.next_if(|entry| self.absolute(entry.relative_offset) < base_offset)
+            {
+                has_low_entry |= entry.timestamp < found.timestamp;
+            }
             found.include(&batch.header);
             Ok(())
         });
         read.inspect_err(|_| self.condition.suspect())?;
         // An append raises the known timestamp before it publishes its batch, so this covers all that was read.
-        if found.timestamp > self.max_timestamp()?.timestamp {
+        if has_low_entry || found.timestamp > self.max_timestamp()?.timestamp {
             self.set_dating(Dating::Misindexed(found));
             self.condition.set_needs_rewrite(true);
         } else {

@@ -112,6 +112,16 @@ fn a_time_index_that_has_lost_its_last_entries_makes_no_record_older() {
 }
 
 #[test]
+fn a_newer_record_does_not_hide_that_a_time_index_has_lost_entries() {
+    let fs = with_young_records_in_the_middle(false);
+    alter(&fs, &first_segment("timeindex"), |bytes| bytes.truncate(24));
+    let node = open(&fs);
+    append(node.log(), 10, 5);
+    append(node.log(), 10, 0);
+    assert_eq!(since(node.log(), 3).unwrap(), Some(10));
+}
+
+#[test]
 fn a_damaged_segment_keeps_its_young_records_although_the_next_one_is_old() {
     let fs = with_young_records_in_the_middle(true);
     let node = open(&fs);
