@@ -214,6 +214,9 @@ impl Application {
         while let Some(failure) = self.attempt(call, fields.clone(), timeout_ms).await {
             if call == "commit_offsets" && is_about_rebalance(&failure) {
                 Box::pin(self.poll()).await;
+            } else if call == "flush" && failure.is_retriable && self.ledger.has_failed_record {
+                // librdkafka sends nothing more of a transaction that has failed. The next send or commit says why.
+                break;
             } else if !failure.is_retriable || call == "send" {
                 self.ledger.on_call_failed(call, &failure);
                 return false;
@@ -265,7 +268,12 @@ impl Application {
         if is_abrupt || self.transaction_start.is_some() {
             self.ledger.on_cancelled(None);
         }
-        let wait = if is_abrupt { Duration::ZERO } else { LONG_EXPIRY };
+        let wait = match self.transaction_start {
+            _ if is_abrupt => Duration::ZERO,
+            // If the transaction has failed, its records never leave librdkafka.
+            Some(_) => SHORT_EXPIRY,
+            None => LONG_EXPIRY,
+        };
         self.call("close_producer", json!({"wait_ms": wait.as_millis()})).await;
         self.transaction_start = None;
         self.ledger.on_producer_closed();

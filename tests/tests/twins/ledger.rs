@@ -131,6 +131,8 @@ pub(crate) struct Ledger {
     open_transaction: Option<usize>,
     /// The open transaction has a failed record or is past its timeout, so its calls may fail.
     is_doomed: bool,
+    /// A record of the open transaction has failed, for whatever reason.
+    pub(crate) has_failed_record: bool,
     /// The current producer has had a transaction past its timeout.
     has_expired: bool,
     producer: usize,
@@ -182,11 +184,12 @@ impl Ledger {
 
     pub(crate) fn on_record_failed(&mut self, number: usize, failure: &Failure) {
         let record = &self.records[number];
+        let is_in_transaction = record.transaction.is_some() && record.transaction == self.open_transaction;
+        self.has_failed_record |= is_in_transaction;
         // librdkafka empties its queue after another error, which the next call reports.
         if failure.name == "_PURGE_QUEUE" && !record.is_cancelled {
             return;
         }
-        let is_in_transaction = record.transaction.is_some() && record.transaction == self.open_transaction;
         // A broker refuses a whole batch for one invalid record.
         let may_share_batch = |other: &Record| {
             other.is_invalid && (other.topic, other.producer) == (record.topic, record.producer)
@@ -269,6 +272,7 @@ impl Ledger {
     pub(crate) fn on_transaction_ended(&mut self) {
         self.open_transaction = None;
         self.is_doomed = false;
+        self.has_failed_record = false;
     }
 
     pub(crate) fn on_consumer_opened(&mut self) {

@@ -83,10 +83,7 @@ impl Twins {
     /// Returns the harms that only Klamm does.
     async fn round(&self, seeds: &[u64]) -> Suspects {
         let copies = rounds::number_in("KLAMM_TWINS_COPIES").unwrap_or(1) as usize;
-        let mut suspects = Suspects::new();
-        for (seed, harms) in self.run(System::Klamm, seeds, copies).await {
-            suspects.extend(harms.into_iter().map(|(harm, example)| ((seed, harm), example)));
-        }
+        let mut suspects: Suspects = suspects_in(self.run(System::Klamm, seeds, copies).await).collect();
         if self.runs_all_on_kafka {
             let on_kafka = self.run(System::Kafka, seeds, copies).await;
             let hung = on_kafka.iter().filter(|(_, harms)| harms.contains_key(&Harm::Hung)).count();
@@ -100,6 +97,7 @@ impl Twins {
         let doubtful = seeds_of(suspects.keys().filter(|(_, harm)| harm.can_be_chance()));
         let again = self.run(System::Klamm, &doubtful, COPIES).await;
         suspects.retain(|suspect, _| !suspect.1.can_be_chance() || count(&again, suspect) > COPIES / 2);
+        suspects.extend(suspects_in(again).filter(|((_, harm), _)| !harm.can_be_chance()));
         let on_kafka = self.run(System::Kafka, &seeds_of(suspects.keys()), COPIES).await;
         suspects.retain(|suspect, _| count(&on_kafka, suspect) == 0);
         suspects
@@ -127,6 +125,12 @@ impl Twins {
         }
         results
     }
+}
+
+fn suspects_in(results: Vec<(u64, Harms)>) -> impl Iterator<Item = ((u64, Harm), String)> {
+    results
+        .into_iter()
+        .flat_map(|(seed, harms)| harms.into_iter().map(move |(harm, example)| ((seed, harm), example)))
 }
 
 fn seeds_of<'a>(suspects: impl Iterator<Item = &'a (u64, Harm)>) -> Vec<u64> {
