@@ -237,13 +237,26 @@ impl<'a> Reader<'a> {
         if length > STRING_LEN_MAX {
             return Err(DecodeError::StringTooLong { at, length });
         }
-        let text = String::from_utf8_lossy(self.take(length)?);
-        // A replacement is longer than its byte, and the text must still fit into a response.
-        if text.len() > STRING_LEN_MAX {
-            return Err(DecodeError::StringTooLong { at, length: text.len() });
+        let bytes = self.take(length)?;
+        if let Ok(text) = std::str::from_utf8(bytes) {
+            self.charge(length, 1)?;
+            return Ok(Some(text.to_owned()));
         }
-        self.charge(text.len(), 1)?;
-        Ok(Some(text.into_owned()))
+        let pieces = || {
+            bytes.utf8_chunks().flat_map(|chunk| {
+                let replacement = if chunk.invalid().is_empty() { "" } else { "\u{fffd}" };
+                [chunk.valid(), replacement]
+            })
+        };
+        // A replacement is longer than its byte, and the text must still fit into a response.
+        let length = pieces().map(str::len).sum();
+        if length > STRING_LEN_MAX {
+            return Err(DecodeError::StringTooLong { at, length });
+        }
+        self.charge(length, 1)?;
+        let mut text = String::with_capacity(length);
+        text.extend(pieces());
+        Ok(Some(text))
     }
 
     /// Bytes, copied out of the frame.

@@ -202,16 +202,12 @@ fn a_header_of_the_wrong_version_closes_the_connection() {
 }
 
 #[test]
-fn client_ids_may_be_null_or_long_but_must_be_utf8() {
-    assert_all_refused(&[
-        framed(&header(18, 0, 1, Some(&[0xff, 0xfe]))),
-        framed(&header(18, 0, 1, Some(b"\xc3"))),
-    ]);
+fn client_ids_may_be_null_long_or_in_another_encoding() {
     let test = TestServer::start(config());
     test.assert_serves();
     let mut client = test.connect();
     let long = [b'c'; 32_767];
-    for client_id in [None, Some(&b""[..]), Some(&long[..])] {
+    for client_id in [None, Some(&b""[..]), Some(&long[..]), Some(&b"m\xfcller"[..])] {
         client.send(&framed(&header(18, 0, 6, client_id)));
         assert_eq!(client.answer::<ApiVersionsResponse>(0, 6).error_code, 0);
     }
