@@ -1,5 +1,6 @@
 use klamm_log::LogSlice;
 use klamm_metadata::{MetadataRecord, PartitionChanged, PartitionRegistration};
+use klamm_protocol::messages::produce_response::{LeaderIdAndEpoch, PartitionProduceResponse};
 use klamm_record::{BatchBuilder, Batches, Compression, EndTxnMarker, TimestampType, TransactionResult};
 use klamm_types::{
     BrokerId, CoordinatorEpoch, LeaderEpoch, Offset, PartitionEpoch, PartitionId, ProducerEpoch, ProducerId,
