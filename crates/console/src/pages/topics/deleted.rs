@@ -155,7 +155,7 @@ impl Change for Undelete {
             button: "Undelete",
             is_destructive: loss.is_some(),
             blocked: (loss.is_some() && !accepts_loss)
-                .then(|| "Accept the loss in the form first.".to_owned()),
+                .then(|| "This loses records. Accept the loss in the form first.".to_owned()),
             warnings: Vec::from_iter(loss),
             basis: topic.incomplete_partitions.to_string(),
             ..Preview::default()
