@@ -1,13 +1,13 @@
 //! Sequences and aborts of transactions after a cut, and the coordinator's topic in a cluster that grows.
 
-use klamm_client::{ConfigResource, Isolation};
+use klamm_client::{ConfigResource, Isolation, LifecycleAdmin};
 use klamm_protocol::ErrorCode;
 use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
 use klamm_tests::setup::bootstrap;
 use klamm_tests::tools::{PythonEnvironment, workspace};
 use klamm_tests::transactional::{Generation, TransactionalProducer};
 use klamm_tests::{skip, workload};
-use klamm_types::TopicPartition;
+use klamm_types::{BrokerId, TopicPartition};
 use tokio::process::Command;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
@@ -68,14 +68,15 @@ async fn an_unknown_producer_begins_with_sequence_0_if_it_has_an_epoch_for_each_
     assert!(refused.contains("InvalidTxnState"), "{refused}");
 }
 
-/// Node 3 is away when the topic is created. That limits its replicas, and with them `min.insync.replicas`.
+/// Node 3 is not registered when the topic is created. That limits its replicas, and with them `min.insync.replicas`.
 #[ignore = "waits twice for the cluster to settle, half a minute in all"]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_minimum_of_in_sync_replicas_grows_with_the_coordinators_topic() {
     let mut cluster = Cluster::start(&three().with("transaction.state.log.min.isr", "3")).await.unwrap();
     cluster.node(3).terminate(PATIENCE).await.unwrap();
-    TransactionalProducer::start(cluster.client_at(1), "first", Generation::Newer).await.unwrap();
     let admin = klamm_client::Admin::new(cluster.client_at(1));
+    LifecycleAdmin::new(admin.clone()).unregister_broker(BrokerId(3)).await.unwrap();
+    TransactionalProducer::start(cluster.client_at(1), "first", Generation::Newer).await.unwrap();
     let until_minimum = async |expected: &str| {
         let reached = wait_for("min.insync.replicas", PATIENCE, async || {
             tokio::time::sleep(std::time::Duration::from_millis(200)).await;
