@@ -226,7 +226,7 @@ async fn invalid_acls_are_refused(node: &Node) {
         creations.push(AclCreation { operation: code, ..valid.clone() });
         creations.push(AclCreation { permission_type: code, ..valid.clone() });
     }
-    for text in ["", "User:", "User:a\0b"] {
+    for text in ["", "a/b", "User:a\0b"] {
         creations.push(AclCreation { principal: text.to_owned(), ..valid.clone() });
         creations.push(AclCreation { host: text.to_owned(), ..valid.clone() });
     }
