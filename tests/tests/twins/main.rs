@@ -27,8 +27,8 @@ const SEEDS_PER_ROUND: u64 = 75;
 /// How often a suspect seed runs again on a system, side by side.
 const COPIES: usize = 8;
 
-/// Four seeds of each client that usually meet no error, so that the short form seldom needs a second run.
-const SHORT_SEEDS: [u64; 12] = [0, 2, 3, 21, 31, 34, 36, 44, 47, 52, 56, 70];
+/// Seeds of each client that usually meet no error, so that the short form seldom needs a second run.
+const SHORT_SEEDS: [u64; 12] = [0, 2, 3, 16, 21, 36, 37, 44, 47, 52, 56, 70];
 
 #[tokio::test]
 async fn programs_fare_no_worse_than_on_kafka() {
