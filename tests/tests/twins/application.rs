@@ -432,7 +432,8 @@ impl Application {
 
     async fn grow(&mut self, topic: usize) {
         self.partition_counts[topic] += 1;
-        let (name, count) = (self.topic(topic), self.partition_counts[topic]);
+        let name = self.topic(topic);
+        let count = self.partition_counts[topic];
         self.change(ErrorCode::InvalidPartitions, async |admin| {
             admin.create_partitions(&name, count, &[]).await
         })

@@ -325,7 +325,8 @@ impl Ledger {
         found.extend(self.check_acknowledged(logs));
         found.extend(self.check_reads(logs));
         for at in self.committed.keys().chain(offsets.keys()) {
-            let (actual, acknowledged) = (offsets.get(at), self.committed.get(at));
+            let actual = offsets.get(at);
+            let acknowledged = self.committed.get(at);
             if actual < acknowledged || actual.is_some_and(|offset| !self.attempted.contains(&(*at, *offset)))
             {
                 found.push((

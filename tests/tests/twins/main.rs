@@ -39,7 +39,7 @@ async fn programs_fare_no_worse_than_on_kafka() {
 }
 
 #[tokio::test]
-#[ignore = "takes a quarter of an hour"]
+#[ignore = "takes about 45 minutes"]
 async fn three_hundred_programs_run_on_both_systems() {
     let test = "three_hundred_programs_run_on_both_systems";
     let Some(installed) = skip::unless(test, Installed::new()) else { return };
