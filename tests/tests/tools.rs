@@ -61,9 +61,15 @@ mod install {
     fn java_programs() {
         let pom = tools::workspace().join("tests/interop/java/pom.xml");
         let Some(jars) = skip::unless("java_programs", Jars::of_pom("interop", &pom)) else { return };
-        for name in
-            ["AdminDriver", "ClientDriver", "GroupDriver", "LoginDriver", "SteadyProducer", "TwinDriver"]
-        {
+        for name in [
+            "AdminDriver",
+            "ClientDriver",
+            "GroupDriver",
+            "LoginDriver",
+            "SteadyProducer",
+            "TooLarge",
+            "TwinDriver",
+        ] {
             let source = client("java").join(name).with_extension("java");
             skip::unless("java_programs", JavaProgram::compile(jars.clone(), &source));
         }

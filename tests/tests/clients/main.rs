@@ -18,6 +18,7 @@ mod secured;
 mod tail;
 mod telemetry;
 mod tiered;
+mod too_large;
 mod transactions;
 mod verify;
 mod work;

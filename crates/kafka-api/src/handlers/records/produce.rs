@@ -387,6 +387,8 @@ impl Job {
         let append = |data: PartitionProduceData| {
             let index = data.index;
             let header = records_of(&data).and_then(|records| header_of(records));
+            let batch =
+                header.zip(records_of(&data)).and_then(|(header, bytes)| Sequenced::of(&header, bytes));
             let outcome = found.as_ref().map_err(|code| Failure::from(*code)).and_then(|topic| {
                 // Two batches for the same partition in one request have no defined order.
                 let is_first = seen.insert((topic.id, index));
@@ -394,7 +396,7 @@ impl Job {
                 if is_first { self.append(topic, data, header.as_ref(), options) } else { Err(again()) }
             });
             let outcome = outcome.unwrap_or_else(PartitionAppend::Rejected);
-            if let Some(batch) = header.as_ref().and_then(Sequenced::of) {
+            if let Some(batch) = batch {
                 self.note_order(found.as_deref().map_err(|_| &key), index, batch, &outcome);
             }
             (index, outcome)
@@ -424,7 +426,7 @@ impl Job {
         let is_transactional =
             header.is_some_and(|header| header.attributes().is_transactional() && header.has_producer_id());
         let origin = if is_transactional { self.admissions.origin(topic.id, index)? } else { options.origin };
-        let batch = header.and_then(Sequenced::of);
+        let batch = header.and_then(|header| Sequenced::of(header, &records));
         let first_sequence = batch.and_then(|batch| self.rejected_before(topic, index, batch));
         if first_sequence.is_some() && matches!(origin, AppendOrigin::Transaction(Some(_))) {
             // The log would take this batch if the rejected one has the sequences of an aborted transaction. librdkafka

@@ -474,10 +474,10 @@ async fn a_batch_does_not_overtake_one_that_was_refused_for_now() {
 async fn a_batch_waits_while_a_larger_one_before_it_is_divided() {
     let test = TestBroker::new().await;
     test.set("max.message.bytes", "100").await;
-    let large = "x".repeat(100);
+    let half = "x".repeat(25);
     let builder = BatchBuilder::new(Compression::NONE);
     let mut builder = builder.producer(ProducerId(4000), ProducerEpoch(0), 0);
-    append(&mut builder, wall(), &[&large, "b"]);
+    append(&mut builder, wall(), &[&half, &half]);
     let answer = produce(&test, builder.build().unwrap().into()).await;
     assert_eq!(code(&answer), ErrorCode::MessageTooLarge);
     let answer = produce(&test, sequenced(0, 2, false)).await;
@@ -499,6 +499,18 @@ async fn records_behind_one_that_is_too_large_alone_are_taken_at_once() {
     let answer = produce(&test, one(0, &"x".repeat(100))).await;
     assert_eq!(code(&answer), ErrorCode::MessageTooLarge);
     assert_eq!(code(&produce(&test, one(1, "a")).await), ErrorCode::None);
+}
+
+/// Java's client sends the first batch again until it expires.
+#[tokio::test(flavor = "multi_thread")]
+async fn records_behind_a_batch_that_java_cannot_split_are_taken_at_once() {
+    let test = TestBroker::new().await;
+    test.set("max.message.bytes", "100").await;
+    let builder = BatchBuilder::new(Compression::NONE);
+    let mut builder = builder.producer(ProducerId(4000), ProducerEpoch(0), 0);
+    append(&mut builder, wall(), &[&"x".repeat(100), "b"]);
+    assert_eq!(code(&produce(&test, builder.build().unwrap().into()).await), ErrorCode::MessageTooLarge);
+    assert_eq!(code(&produce(&test, sequenced(0, 2, false)).await), ErrorCode::None);
 }
 
 /// aiokafka gives up a damaged batch and continues, whereas Java's client resends it.

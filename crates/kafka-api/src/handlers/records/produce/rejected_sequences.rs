@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use klamm_broker::partition::FirstSequence;
 use klamm_protocol::ErrorCode;
-use klamm_record::BatchHeader;
+use klamm_record::{BatchHeader, Codec, RecordBatch};
 use klamm_types::{ProducerEpoch, ProducerId};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
@@ -36,11 +36,11 @@ const REMEMBERED_FOR: Duration = Duration::from_secs(120);
 const HALF_RANGE: i32 = 1 << 30;
 
 /// Whether a batch is resent with the same sequence after `code`. This is so if the code is retriable, and if the
-/// batch is too large but has several records, provided that the client splits it. Java's client and kafka-python do,
+/// batch is too large but can be split, provided that the client does that. Java's client and kafka-python do,
 /// and old versions of Java's give no name. librdkafka gives the batch up, and must learn of the gap at once.
 pub(crate) fn comes_again(code: ErrorCode, batch: Sequenced, client: Option<&str>) -> bool {
     let splits = matches!(client, None | Some("apache-kafka-java" | "kafka-python"));
-    code.is_retriable() || (code == ErrorCode::MessageTooLarge && batch.record_count > 1 && splits)
+    code.is_retriable() || (code == ErrorCode::MessageTooLarge && batch.can_be_split && splits)
 }
 
 /// The position of a batch among those of an idempotent producer.
@@ -50,18 +50,34 @@ pub(crate) struct Sequenced {
     pub(crate) epoch: ProducerEpoch,
     /// The sequence of the first record; never negative.
     pub(crate) first: i32,
-    /// The number of records according to the batch header.
-    pub(crate) record_count: i32,
+    pub(crate) can_be_split: bool,
 }
 
 impl Sequenced {
     /// `None` for a batch without a sequence.
-    pub(crate) fn of(header: &BatchHeader) -> Option<Self> {
+    pub(crate) fn of(header: &BatchHeader, bytes: &[u8]) -> Option<Self> {
         let first = header.base_sequence();
         let (producer_id, epoch) = (header.producer_id(), header.producer_epoch());
-        let record_count = header.record_count();
-        (header.has_producer_id() && first >= 0).then_some(Self { producer_id, epoch, first, record_count })
+        let can_be_split = header.record_count() > 1 && fills_buffer_of_first(header, bytes) != Some(true);
+        (header.has_producer_id() && first >= 0).then_some(Self { producer_id, epoch, first, can_be_split })
     }
+}
+
+/// Whether all records fit into the buffer that Java's client allocates for the first alone. It then builds the same
+/// batch whenever it tries to split it, until the batch expires (`ProducerBatch.createBatchOffAccumulatorForRecord`).
+fn fills_buffer_of_first(header: &BatchHeader, bytes: &[u8]) -> Option<bool> {
+    // `DefaultRecord.MAX_RECORD_OVERHEAD`, and the lengths of the key, the value and the list of headers.
+    const SPARE_BYTES: usize = 21 + 11;
+    // A record takes at least 7 bytes, so the usual batches need not be read.
+    if header.record_count() > 4 || header.attributes().compression() != Ok(Codec::None) {
+        return Some(false);
+    }
+    let batch = RecordBatch::parse(bytes).ok()?;
+    let mut records = batch.records(0).ok()?;
+    let first = records.next_record().ok()??;
+    let length = |part: Option<&[u8]>| part.map_or(0, <[u8]>::len);
+    let headers: usize = first.headers().map(|(name, value)| 2 + name.len() + length(value)).sum();
+    Some(batch.payload().len() <= length(first.key) + length(first.value) + headers + SPARE_BYTES)
 }
 
 /// One epoch of one producer in one partition.
@@ -244,7 +260,7 @@ mod tests {
     }
 
     fn sequenced(first: i32) -> Sequenced {
-        Sequenced { producer_id: ProducerId(7), epoch: ProducerEpoch(1), first, record_count: 1 }
+        Sequenced { producer_id: ProducerId(7), epoch: ProducerEpoch(1), first, can_be_split: false }
     }
 
     fn before(
@@ -299,7 +315,7 @@ mod tests {
 
     #[test]
     fn a_record_that_is_too_large_alone_does_not_come_again() {
-        let of = |record_count| Sequenced { record_count, ..sequenced(0) };
+        let of = |records: u8| Sequenced { can_be_split: records > 1, ..sequenced(0) };
         assert!(comes_again(ErrorCode::MessageTooLarge, of(2), Some("apache-kafka-java")));
         assert!(!comes_again(ErrorCode::MessageTooLarge, of(1), Some("apache-kafka-java")));
         assert!(!comes_again(ErrorCode::MessageTooLarge, of(2), Some("librdkafka")));
