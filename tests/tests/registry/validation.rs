@@ -1,6 +1,7 @@
 //! Brokers refuse records whose schemas are not registered for their topic. `serializers` shows that with
 //! others' clients, and the tests here with single requests.
 
+mod costly;
 mod formats;
 mod sender;
 mod serializers;

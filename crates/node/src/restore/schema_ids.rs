@@ -107,6 +107,7 @@ mod tests {
     use klamm_types::Timestamp;
 
     use super::*;
+    use crate::restore::plan::with_records;
 
     #[test]
     fn each_lost_cluster_moves_the_ids_of_a_backup_without_marks() {
@@ -123,5 +124,13 @@ mod tests {
         ];
         let backup = MetadataImage::empty();
         assert_eq!(marks(&backup, &backup, highest, 2), expected.map(MetadataRecord::from));
+    }
+
+    #[test]
+    fn a_stray_mark_gives_way_to_the_ids_that_the_lost_cluster_may_have_reached() {
+        let mark = |id| MetadataRecord::from(SchemaMark::HighestId { topic: "t", context: ".", id });
+        let backup = with_records(MetadataImage::empty(), vec![mark(2_147_483_647)]).unwrap();
+        let highest = HighestIds::from([(("t".to_owned(), ".".to_owned()), 5_000_000)]);
+        assert_eq!(marks(&backup, &backup, highest, 1)[1..], [mark(7_000_000)]);
     }
 }

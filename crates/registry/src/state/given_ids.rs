@@ -5,7 +5,8 @@
 //! cluster's controller. A *mirror* is a topic that `klamm mirror` has copied from another cluster, its
 //! source.
 //!
-//! An id above [`SCHEMA_ID_MAX`] is *stray*. Its schema is served, but new ids do not follow it.
+//! An id above [`SCHEMA_ID_MAX`] is *stray*. Its schema is served, but new ids do not follow it. If a mistake has used
+//! up the ids below that limit, new schemas get the free ones above it, which are not claimed.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +14,7 @@ use klamm_protocol::Uuid;
 use klamm_types::SCHEMA_ID_MAX;
 
 use super::record::{Key, SmallValue};
-use super::{Record, State};
+use super::{NUMBER_MAX, Record, State};
 
 /// The least number of ids that are skipped if the topic was a mirror, since the registry of its source may
 /// have assigned ids that were not copied.
@@ -59,6 +60,12 @@ impl State {
     /// The id after which the next new one of `context` follows.
     pub(crate) fn last_given_id(&self, context: &str) -> u32 {
         self.highest_id(context).max(self.given.of_context(context))
+    }
+
+    /// The id for the next new schema of `context`, if any is left.
+    pub(crate) fn next_id(&self, context: &str) -> Option<u32> {
+        let first = self.last_given_id(context).checked_add(1)?;
+        (first..=NUMBER_MAX).find(|id| self.content_of(context, *id).is_none())
     }
 
     /// Raises the bounds to those of `given`. No bound ever falls.

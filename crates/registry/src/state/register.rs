@@ -6,8 +6,6 @@
 
 use std::sync::Arc;
 
-use klamm_types::SCHEMA_ID_MAX;
-
 use super::content::Attributes;
 use super::content::rules::VERSION_PROPERTY;
 use super::identity::{Candidate, Parsed, missing_reference};
@@ -83,8 +81,8 @@ impl Candidate<'_> {
             (id, Arc::clone(content))
         } else {
             let content = Content::new(self.format, self.text(parsed).to_owned(), attributes);
-            let last = self.state.last_given_id(subject.context());
-            (after(last, SCHEMA_ID_MAX, "ids of this context")?, Arc::new(content))
+            let id = self.state.next_id(subject.context());
+            (id.ok_or_else(|| used_up("ids of this context"))?, Arc::new(content))
         };
         let mut decision =
             self.append(Version { subject: subject.clone(), number, id, is_deleted: false, content });
@@ -179,11 +177,8 @@ impl Candidate<'_> {
     }
 
     fn next_number(&self) -> Result<u32, RegistryError> {
-        after(
-            self.state.stored_versions(self.subject).last().map_or(0, |last| last.number),
-            NUMBER_MAX,
-            "versions of this subject",
-        )
+        let last = self.state.stored_versions(self.subject).last().map_or(0, |last| last.number);
+        if last < NUMBER_MAX { Ok(last + 1) } else { Err(used_up("versions of this subject")) }
     }
 
     fn append(&self, version: Version) -> Decision<Version> {
@@ -197,9 +192,6 @@ impl Candidate<'_> {
     }
 }
 
-fn after(highest: u32, limit: u32, what: &str) -> Result<u32, RegistryError> {
-    if highest >= limit {
-        return Err(RegistryError::not_permitted(format!("The {what} have reached {limit}")));
-    }
-    Ok(highest + 1)
+fn used_up(what: &str) -> RegistryError {
+    RegistryError::not_permitted(format!("The {what} have reached {NUMBER_MAX}"))
 }

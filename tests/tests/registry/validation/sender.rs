@@ -73,21 +73,24 @@ impl Sender {
         leading.await.unwrap()
     }
 
+    pub(super) fn request(&self, batch: Bytes) -> ProduceRequest {
+        let partition_data = vec![PartitionProduceData { index: 0, records: Some(batch.into()) }];
+        let topic =
+            TopicProduceData { name: self.at.topic.to_string(), partition_data, ..Default::default() };
+        ProduceRequest {
+            transactional_id: None,
+            acks: -1,
+            timeout_ms: 60_000,
+            topic_data: vec![topic],
+            ..Default::default()
+        }
+    }
+
     /// Sends a request for each batch before it reads the first response.
     pub(super) async fn send_all(&self, batches: Vec<Bytes>) -> Vec<PartitionProduceResponse> {
         let mut pending = Vec::new();
         for batch in batches {
-            let partition_data = vec![PartitionProduceData { index: 0, records: Some(batch.into()) }];
-            let topic =
-                TopicProduceData { name: self.at.topic.to_string(), partition_data, ..Default::default() };
-            let request = ProduceRequest {
-                transactional_id: None,
-                acks: -1,
-                timeout_ms: 60_000,
-                topic_data: vec![topic],
-                ..Default::default()
-            };
-            pending.push(self.connection.start(&request, 12, PATIENCE).await.unwrap());
+            pending.push(self.connection.start(&self.request(batch), 12, PATIENCE).await.unwrap());
         }
         let mut responses = Vec::new();
         for response in pending {

@@ -57,6 +57,23 @@ fn new_ids_do_not_follow_a_stray_one() {
 }
 
 #[test]
+fn no_id_in_the_topic_ends_registration() {
+    let limit = klamm_types::SCHEMA_ID_MAX;
+    let mut registry = Registry::taking_over(&[
+        (
+            r#"{"keytype":"SCHEMA","subject":"a","version":1,"magic":1}"#,
+            Some(json!({"id": limit, "schema": "\"int\""})),
+        ),
+        (
+            r#"{"keytype":"SCHEMA","subject":"b","version":1,"magic":1}"#,
+            Some(json!({"id": limit + 2, "schema": "\"null\""})),
+        ),
+    ]);
+    assert_eq!(registry.register("c", json!({"schema": "\"long\""})), Ok((limit + 1, 1)));
+    assert_eq!(registry.register("d", json!({"schema": "\"float\""})), Ok((limit + 3, 1)));
+}
+
+#[test]
 fn only_an_id_that_was_never_given_needs_a_claim() {
     let mut registry = Registry::default();
     registry.register("a", json!({"schema": "\"int\""})).unwrap();
