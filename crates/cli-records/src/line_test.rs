@@ -158,6 +158,8 @@ fn a_download_gives_its_bytes_unless_a_schema_encodes_it_again() {
     assert!(into_5(r#"{"partition":0,"value":"a"}"#).is_ok());
     assert_eq!(value(r#"{"value":[1],"value_hex":"5b0a315d"}"#, false), Ok("[\n1]".into()));
     assert_eq!(value(r#"{"value":[2],"value_hex":"5b0a315d"}"#, false), Err(LineError::Edited("value")));
+    assert_eq!(value(r#"{"value":"a","value":"b"}"#, false), Err(LineError::Repeated));
+    assert_eq!(value(r#"{"key_hex":"61","value":"b"}"#, false), Err(LineError::NoKey("key_hex")));
     assert!(matches!(value(r#"{"incomplete":"cut"}"#, false), Err(LineError::Incomplete(_))));
     assert!(value(r#"{"value":"a","headers":[{"key":"h","vlaue":"1"}]}"#, false).is_err());
 }

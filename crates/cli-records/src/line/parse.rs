@@ -45,6 +45,12 @@ pub enum LineError {
     /// The object has no value, not even `null`.
     #[error("has no field \"value\"; null is a value, too")]
     NoValue,
+    /// The object describes a key that it does not have.
+    #[error("has the field {0:?}, but no field \"key\"")]
+    NoKey(&'static str),
+    /// Only the last of the two would be used.
+    #[error("has a field twice")]
+    Repeated,
     /// The input is UTF-16, in which a line end is not one byte.
     #[error("is UTF-16; convert the input with `iconv -f UTF-16 -t UTF-8`")]
     Utf16,
@@ -222,6 +228,14 @@ fn base64(text: &[u8]) -> Result<Bytes, LineError> {
 fn read_object(line: &[u8], args: &LineArgs) -> Result<WrittenRecord, LineError> {
     let object: serde_json::Map<String, Value> =
         serde_json::from_slice(line).map_err(|error| LineError::Json(error.to_string()))?;
+    if members_as_written(line).is_some_and(|members| members.len() > object.len()) {
+        return Err(LineError::Repeated);
+    }
+    if let Some(name) = [KEY.hex, KEY.decoded].into_iter().find(|name| object.contains_key(*name))
+        && !object.contains_key(KEY.content)
+    {
+        return Err(LineError::NoKey(name));
+    }
     let mut record = WrittenRecord::default();
     for (name, value) in &object {
         match name.as_str() {
@@ -299,7 +313,8 @@ fn payload(
     let content = object.get(names.content);
     let is_decoded = object.contains_key(names.schema_id) && !object.contains_key(names.decoded);
     let as_written = |name| {
-        let written = members_as_written(line).and_then(|members| members.get(name).copied());
+        let mut members = members_as_written(line).into_iter().flatten();
+        let written = members.find_map(|(other, written)| (other == name).then_some(written));
         Ok(Some(Bytes::copy_from_slice(written.ok_or_else(|| field_error("JSON value", line))?)))
     };
     let decoded = object.get(names.decoded);
@@ -330,7 +345,7 @@ fn payload(
 }
 
 /// The text of each member's value in a valid JSON object with at least one member.
-fn members_as_written(object: &[u8]) -> Option<BTreeMap<String, &[u8]>> {
+fn members_as_written(object: &[u8]) -> Option<Vec<(String, &[u8])>> {
     /// Skips a delimiter, and returns the value after it, its text, and the rest.
     fn next<T: DeserializeOwned>(text: &[u8]) -> Option<(T, &[u8], &[u8])> {
         let text = text.trim_ascii_start().get(1..)?.trim_ascii_start();
@@ -339,11 +354,12 @@ fn members_as_written(object: &[u8]) -> Option<BTreeMap<String, &[u8]>> {
         let (written, rest) = text.split_at_checked(values.byte_offset())?;
         Some((value, written, rest))
     }
-    let (mut members, mut rest) = (BTreeMap::new(), object);
+    let mut members = Vec::new();
+    let mut rest = object;
     while rest.trim_ascii() != b"}" {
         let (name, _, after_name) = next::<String>(rest)?;
         let (IgnoredAny, written, after_value) = next(after_name)?;
-        members.insert(name, written);
+        members.push((name, written));
         rest = after_value;
     }
     Some(members)
