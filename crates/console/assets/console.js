@@ -551,6 +551,9 @@ document.addEventListener("DOMContentLoaded", () => {
   window.addEventListener("pageshow", (event) => {
     if (!event.persisted) return;
     showSearch(false);
+    // Sending its form again is a new change, as it is if the page is loaded again.
+    const serial = find('[name="serial"]');
+    if (serial instanceof HTMLInputElement) serial.value += ".";
     if (!find("form.user")) return;
     // The session may have ended since.
     find("#content")?.replaceChildren();

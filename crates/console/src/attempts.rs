@@ -19,8 +19,8 @@ pub(crate) struct Attempts(Mutex<Known>);
 
 #[derive(Debug, Default)]
 struct Known {
-    /// By the serial number of the page and the hash of what it has sent.
-    attempts: BTreeMap<(u64, String), Attempt>,
+    /// By the serial number of the page, how often it was restored, and the hash of what it has sent.
+    attempts: BTreeMap<(u64, usize, String), Attempt>,
     /// The highest serial number of which an attempt is forgotten.
     forgotten: u64,
 }
@@ -33,14 +33,17 @@ pub(crate) fn next_serial() -> u64 {
 
 impl Attempts {
     /// The attempt that all equal confirmations of a page share. Returns `None` if it may be forgotten.
-    /// A request without a serial number comes from a program, and is an attempt of its own.
+    /// A request without a serial number comes from a program, and is an attempt of its own. The script adds a dot
+    /// to the number whenever the Back button restores the page, which then counts as a new one.
     pub(crate) fn of(&self, serial: Option<&str>, content: String) -> Option<Attempt> {
         let Some(serial) = serial else { return Some(Attempt::default()) };
         let mut known = self.0.lock();
-        let serial = serial.parse().ok().filter(|serial| *serial > known.forgotten)?;
-        let attempt = Arc::clone(known.attempts.entry((serial, content)).or_default());
+        let number = serial.trim_end_matches('.');
+        let restored = serial.len() - number.len();
+        let number = number.parse().ok().filter(|number| *number > known.forgotten)?;
+        let attempt = Arc::clone(known.attempts.entry((number, restored, content)).or_default());
         if known.attempts.len() > ATTEMPTS_MAX
-            && let Some(((oldest, _), _)) = known.attempts.pop_first()
+            && let Some(((oldest, ..), _)) = known.attempts.pop_first()
         {
             known.forgotten = oldest;
         }
@@ -59,7 +62,8 @@ mod tests {
         let first = of(1, "a").unwrap();
         assert!(Arc::ptr_eq(&first, &of(1, "a").unwrap()));
         assert!(!Arc::ptr_eq(&first, &of(1, "b").unwrap()));
-        assert!((2..=ATTEMPTS_MAX).all(|serial| of(serial, "a").is_some()));
+        assert!(!Arc::ptr_eq(&first, &attempts.of(Some("1."), "a".to_owned()).unwrap()));
+        assert!((2..ATTEMPTS_MAX).all(|serial| of(serial, "a").is_some()));
         assert!(of(1, "a").is_none() && of(2, "a").is_some());
     }
 }

@@ -20,7 +20,7 @@ use tokio::time::sleep;
 
 use crate::app::{self, Connecting};
 use crate::auth::bearer::SingleSignOn;
-use crate::auth::sessions::Site;
+use crate::auth::sessions::{Site, is_refused_login};
 use crate::auth::{guard, login};
 use crate::change;
 use crate::connect::workers::Workers;
@@ -117,6 +117,8 @@ pub struct Console {
     listener: TcpListener,
     address: SocketAddr,
     site: Site,
+    /// The client for the console's own history.
+    charts: Option<Cluster>,
     _loader_thread: LoaderThread,
 }
 
@@ -170,7 +172,8 @@ impl Console {
         options.check()?;
         options.remove_shared_login();
         let has_login = options.users_log_in();
-        let history = options.charts_client()?.map(|cluster| Arc::new(History::of_console(&cluster)));
+        let charts = options.charts_client()?;
+        let history = charts.as_ref().map(|cluster| Arc::new(History::of_console(cluster)));
         let first_broker = options.bootstrap.first().map(ToString::to_string).unwrap_or_default();
         let listen = options.listen;
         let failed = |source| ConsoleError::Listen { listen, source };
@@ -197,12 +200,27 @@ impl Console {
             start_sampling(&site, history.as_ref(), &loader, interval);
         }
         loader.spawn(locate_registries(site.clone()));
-        Ok(Self { listener, address, site, _loader_thread: thread })
+        Ok(Self { listener, address, site, charts, _loader_thread: thread })
     }
 
     /// Where it listens.
     pub fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// Waits until a broker responds, and returns the error if it refuses the login for the charts.
+    pub fn refusal_of_charts(&self) -> impl Future<Output = Option<ConsoleError>> + use<> {
+        let charts = self.charts.clone();
+        async move {
+            loop {
+                match charts.as_ref()?.any_broker().await.err()? {
+                    error if is_refused_login(&error) => {
+                        return Some(ConsoleError::ChartsConfig { problem: error.to_string() });
+                    }
+                    _ => sleep(Duration::from_secs(5)).await,
+                }
+            }
+        }
     }
 
     /// Serves until the future is dropped.

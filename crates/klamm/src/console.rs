@@ -89,6 +89,10 @@ pub(crate) fn options_of_dev(args: &DevArgs) -> Result<ConsoleOptions, String> {
         let last = settings.rev().find(|(name, _)| name.trim() == wanted);
         last.map(|(_, value)| value.trim()).filter(|value| !value.is_empty())
     };
+    let of_logins = ["klamm.console.token.header", "klamm.console.logout.url", "klamm.console.charts.config"];
+    if let Some(setting) = of_logins.into_iter().find(|name| given(name).is_some()) {
+        return Err(format!("{setting}: the console of klamm dev has no login; run klamm console instead"));
+    }
     Ok(ConsoleOptions {
         name: given("klamm.console.name").map(str::to_owned),
         colour: colour_of(given("klamm.console.colour"))?,
@@ -177,6 +181,9 @@ fn options_of_node(config: &NodeConfig) -> Result<Option<ConsoleOptions>, String
     let given = |key| settings.get::<Option<String>>(key).filter(|text| !text.is_empty());
     let logout_url = given(keys::KLAMM_CONSOLE_LOGOUT_URL);
     let header = given(keys::KLAMM_CONSOLE_TOKEN_HEADER);
+    if logout_url.is_some() && header.is_none() {
+        return Err("klamm.console.logout.url has no effect without klamm.console.token.header".to_owned());
+    }
     let broker = listener_for_console(config, header.is_some())?;
     let claim = settings.of_listener(&broker.name, Some(BEARER), keys::SASL_OAUTHBEARER_SUB_CLAIM_NAME);
     let claim = claim.unwrap_or_else(|| settings.get(keys::SASL_OAUTHBEARER_SUB_CLAIM_NAME));
@@ -233,5 +240,11 @@ fn bind(mut options: ConsoleOptions) -> Result<(Runtime, Console), ConsoleError>
     let runtime = Builder::new_multi_thread().worker_threads(2).enable_all().build();
     let runtime = runtime.map_err(|source| ConsoleError::Listen { listen, source })?;
     let console = runtime.block_on(Console::bind(options))?;
+    let refusal = console.refusal_of_charts();
+    runtime.spawn(async move {
+        if let Some(error) = refusal.await {
+            complain(&format!("{error}; each user's charts begin with their login"));
+        }
+    });
     Ok((runtime, console))
 }

@@ -54,6 +54,7 @@ async fn uncommitted_records_are_told_apart(browser: &Browser, cluster: &Cluster
     assert!(committed.contains("was-kept"), "{committed}");
     assert!(!browser.see("/topics/ledger/record?p=0&o=0", "was-kept").await.contains("read_committed"));
     browser.see("/topics/ledger/record?p=0&o=2", "was aborted").await;
+    browser.see("/topics/ledger/produce?p=0&o=2", "was aborted. Its copy is outside any transaction").await;
     let after_marker =
         browser.see("/topics/ledger/record?p=0&o=1&onward=true", "Offset 1 has no record").await;
     assert!(after_marker.contains("was-undone"), "{after_marker}");

@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use klamm_client::{CommittedOffset, ConfigOperation, ConfigResource, ShareGroup};
+use klamm_client::{
+    CommittedOffset, ConfigOperation, ConfigResource, OwnedRecord, Producer, ProducerOptions, ShareGroup,
+};
 use klamm_tests::cluster::Cluster;
 use klamm_tests::share_member::ShareMember;
 use klamm_tests::streams_requests::{join, subtopology};
-use klamm_types::{Offset, TopicPartition};
+use klamm_types::{Offset, Timestamp, TopicPartition};
 
 use super::browser::Browser;
 use super::forms::{Session, commands};
@@ -43,6 +45,7 @@ pub(crate) async fn share_groups_and_streams_groups_are_seen_and_reset(cluster: 
     browser.see("/groups", "<td class=\"number\">3</td>").await;
 
     send_dead_letters_back(&browser, &mut member).await;
+    a_forged_letter_shows_the_copy_that_would_be_sent(&browser, cluster).await;
 
     let preview = browser.get("/group/reset?id=idle&topic=jobs&to=shift&at=3").await.body;
     assert!(preview.contains("3 skipped") && preview.contains("value=\";jobs-0:3\""), "{preview}");
@@ -101,4 +104,19 @@ async fn send_dead_letters_back(browser: &Browser, member: &mut ShareMember) {
         assert!(page.contains(report) && page.contains("No dead letter waits"), "{page}");
     }
     assert_eq!(member.acquire().await.unwrap(), [(4, 6, 1)]);
+}
+
+/// The record `jobs-0:1` is in its topic, and has no letter yet.
+async fn a_forged_letter_shows_the_copy_that_would_be_sent(browser: &Browser, cluster: &Cluster) {
+    let headers = [("topic", "jobs"), ("partition", "0"), ("offset", "1"), ("group", "workers")];
+    let headers = headers.map(|(name, value)| (format!("__dlq.errors.{name}").into(), Some(value.into())));
+    let letter =
+        OwnedRecord { headers: headers.into(), ..OwnedRecord::of_value(Timestamp(2), "forged".into()) };
+    let producer = Producer::new(cluster.client(), ProducerOptions::default());
+    let at = TopicPartition::parse_dir_name("dlq.jobs-0").unwrap();
+    producer.send(&at, letter).await.unwrap().wait().await.unwrap();
+    let page = browser.see("/group/replay?id=workers", "only a copy").await;
+    assert!(page.contains(">forged</td>") && !page.contains(">job</td>"), "{page}");
+    let refused = browser.post("/group/replay", &[("id", "workers"), ("all", "on")]).await;
+    assert!(refused.body.contains("0 records sent back, 1 not sent"), "{refused:?}");
 }

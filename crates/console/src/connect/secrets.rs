@@ -64,22 +64,26 @@ type Pattern = LazyLock<Result<Regex, regex::Error>>;
 static SECRET_NAME: Pattern = LazyLock::new(|| {
     Regex::new(
         r"(?ix) passw | passphrase | secret | jaas | user.?info | authorization | keyfile | connection.?string
-          | (^|[._-]) (pass|pwd) $ | credentials? ([._-]json)? $ | token $ | sas.?token | account.?key
-          | (api|access|private|license|keystore|sas|ssl|customer|master).?key $
+          | (^|[._-]) (pass|pwd) $ | cred(ential)?s? ([._-](json|base64))? $ | token $ | sas.?token | account.?key
+          | keys? $
           | webhook (.?ur[il])? $ | (http|request|rest|api) .* headers? (.additional)? $",
     )
+});
+/// The names that end with `key`, but mean a field or the key of a record.
+static RECORD_KEY: Pattern = LazyLock::new(|| {
+    Regex::new(r"(?i)(partition|primary|record|message|routing|row|sort|unique|foreign|header|field).?keys?$")
 });
 /// A password in a URL, in its query, in a connection string or in an HTTP header. One of the groups is the
 /// password.
 static EMBEDDED: Pattern = LazyLock::new(|| {
     Regex::new(
-        r#"(?ix) ://[^\s/:@]*:([^\s/]+)@ | jdbc:oracle:\w+:[^\s/@]+/([^\s@]+)@
-          | (?:password|passwd|pwd|secret|token|(?:api|access|account|private)[._-]?key|[?&]sig(?:nature)?)(?:["']?=|"\s*:\s*)
-            (?:"([^"\n]+)"|'([^'\n]+)'|([^\s"'&;,]+))
+        r#"(?ix) ://[^\s/:@]*:([^\s/]+|\d*[^\s/\d]\S*)@ | ://([^\s/:@]{20,})@ | jdbc:oracle:\w+:[^\s/@]+/([^\s@]+)@
+          | (?:password|passwd|pwd|secret|token|(?:api|access|account|private)[._-]?key|[?&](?:sig|signature|code|key))
+            (?:["']?\ *=\ *|["']\s*:\s*|:\ +|>) (?:"([^"\n]+)"|'([^'\n]+)'|([^\s"'&;,<][^\s"'&;,]*))
           | (?:authorization["']?\s*[:=] | (?:api[._-]?key|-token)["']?:)
             \s*["']?(?:(?:bearer|basic|token|splunk|apikey)\s+)?([^\s"',;|]+)
           | PRIVATE\ KEY-----([^-]+)
-          | hooks\.slack\.com/([^\s"',;]+)"#,
+          | (?:hooks\.slack\.com|webhook\.office\.com|/api/webhooks)/([^\s"',;]+)"#,
     )
 });
 static REFERENCE: Pattern = LazyLock::new(|| Regex::new(r"^\$\{[^{}:]+:[^{}]+\}$"));
@@ -174,8 +178,7 @@ impl Secrets {
         self.passwords.contains(name)
             || self.undefined.iter().any(|prefix| name.starts_with(prefix))
             || !embedded(value).is_empty()
-            || (!self.plain.contains(name)
-                && SECRET_NAME.as_ref().map_or(true, |pattern| pattern.is_match(name)))
+            || (!self.plain.contains(name) && suggests_secret(name))
     }
 
     /// The value of a setting as a page may show it.
@@ -185,9 +188,8 @@ impl Secrets {
 
     /// The value of a setting as a user may see it who may not change connectors.
     pub(crate) fn shown_to_viewer<'a>(&self, name: &str, value: &'a str) -> &'a str {
-        let is_number = self.plain.contains(name)
-            && value.trim().parse::<f64>().is_ok()
-            && SECRET_NAME.as_ref().is_ok_and(|pattern| !pattern.is_match(name));
+        let is_number =
+            self.plain.contains(name) && value.trim().parse::<f64>().is_ok() && !suggests_secret(name);
         let is_harmless = PUBLIC.contains(&name)
             || HARMLESS.contains(&name)
             || prefix_of_plugin(name).is_some()
@@ -270,6 +272,11 @@ pub(crate) fn exceptions_of(trace: &str) -> String {
     let lines =
         trace.lines().enumerate().filter(|(index, line)| *index == 0 || line.starts_with("Caused by: "));
     Vec::from_iter(lines.filter_map(|(_, line)| class(line))).join("\nCaused by: ")
+}
+
+fn suggests_secret(name: &str) -> bool {
+    let name = RECORD_KEY.as_ref().map_or(name.into(), |pattern| pattern.replace(name, "$1"));
+    SECRET_NAME.as_ref().map_or(true, |pattern| pattern.is_match(&name))
 }
 
 fn has_reference(value: &str) -> bool {
@@ -372,6 +379,20 @@ mod tests {
             ("iceberg.catalog.adls.sas-token.lake.dfs.core.windows.net", "a"),
             ("http.request.body", r#"{"user": "anna", "password": "a"}"#),
             ("connection.url", "https://lake/container?sv=1&sig=a"),
+            ("gcp.credentials.base64", "a"),
+            ("nats.creds", "a"),
+            ("encryption.key", "a"),
+            ("ingestionKey", "a"),
+            ("transforms.seal.cipher_data_keys", "a"),
+            ("secret.partition.key", "a"),
+            ("connection.url", "postgresql://anna:ab/cd@db"),
+            ("url", "https://0123456789abcdef0123@host/a"),
+            ("url", "https://host/function?code=a"),
+            ("url", "https://discord.com/api/webhooks/1/a"),
+            ("options", "password = a"),
+            ("options", "password: a"),
+            ("options", "{'password': 'a'}"),
+            ("options", "<password>a</password>"),
         ] {
             assert_eq!(secrets.shown(name, value), MASK, "{name}={value}");
         }
@@ -382,6 +403,8 @@ mod tests {
             ("key.converter", "StringConverter"),
             ("transforms.odd.type", "Odd"),
             ("message.key.columns", "id"),
+            ("rabbitmq.routing.key", "orders"),
+            ("url", "https://host:8443/users/anna@example"),
             ("transforms.drop.headers", "trace"),
             ("headers", "Authorization: Bearer ${env:TOKEN}"),
         ] {

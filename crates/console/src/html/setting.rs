@@ -44,7 +44,11 @@ pub(crate) fn in_words(name: &str, value: &str) -> String {
 
 /// The value to set for what the user has typed: a duration such as `7d` becomes a number in the setting's unit.
 pub(crate) fn typed_value(name: &str, typed: &str) -> Result<String, Failure> {
-    let Some((unit, millis)) = unit_ms(name).zip(read_span(typed)) else { return Ok(typed.to_owned()) };
+    let Some(unit) = unit_ms(name).filter(|_| typed.contains(char::is_alphabetic)) else {
+        return Ok(typed.to_owned());
+    };
+    let advice = || format!("write {name} as a number, or as a duration in ms, s, m, h or d, such as 7d");
+    let millis = read_span(typed).ok_or_else(|| Failure::form("Value", advice()))?;
     if !millis.unsigned_abs().is_multiple_of(unit) {
         return Err(Failure::form("Value", format!("{typed} is no whole number in the unit of {name}")));
     }
@@ -135,6 +139,7 @@ mod tests {
             assert_eq!(typed_value(name, typed).unwrap(), value, "{name}={typed}");
         }
         assert!(typed_value("log.retention.hours", "90m").is_err());
+        assert!(typed_value("retention.ms", "1w").unwrap_err().to_string().contains("ms, s, m, h or d"));
     }
 
     #[test]

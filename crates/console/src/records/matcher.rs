@@ -181,9 +181,8 @@ impl Matcher {
     fn holds_for_number(&self, number: &str) -> bool {
         match &self.test {
             // Parsing has changed the spelling of numbers such as 2.50.
-            Test::Is(wanted) => {
-                str::from_utf8(wanted).is_ok_and(|wanted| order(number, wanted) == Some(Ordering::Equal))
-            }
+            Test::Is(wanted) => str::from_utf8(wanted)
+                .is_ok_and(|wanted| order(number, wanted.trim()) == Some(Ordering::Equal)),
             Test::Compares { wanted, .. } => {
                 wanted.parse::<f64>().is_ok_and(f64::is_finite) && self.holds(number.as_bytes())
             }

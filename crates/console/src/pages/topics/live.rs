@@ -207,7 +207,7 @@ impl Tail {
         for (record, _) in wanted.drain(ROWS_MAX.min(wanted.len())..) {
             older.add(record.partition.partition, record.offset.0..record.offset.0 + 1);
         }
-        let newer = self.skip_backlog();
+        let newer = Box::pin(self.skip_backlog()).await;
         let left_out = newer.records + older.records;
         let rows = LiveRows {
             topic: &self.topic,
@@ -234,14 +234,24 @@ impl Tail {
     }
 
     /// Moves the partitions that are far behind to their ends.
-    fn skip_backlog(&mut self) -> Gap {
+    async fn skip_backlog(&mut self) -> Gap {
+        let consumer = &mut self.consumer;
+        let is_long = |next: Offset, end: Offset| next < end && next.distance_to(end) > BACKLOG_MAX;
+        let backlog = |at: &TopicPartition| {
+            let (next, end) = consumer.position(at).zip(consumer.high_watermark(at))?;
+            is_long(next, end).then(|| (at.clone(), (next, end)))
+        };
+        let mut backlogs =
+            Bounds { found: self.partitions.iter().filter_map(backlog).collect(), ..Bounds::default() };
+        // Records behind an open transaction cannot be read yet, so they are no backlog.
+        if !backlogs.found.is_empty() {
+            backlogs.end_for(self.app.cluster(), self.filter.isolation).await;
+        }
         let mut skipped = Gap::default();
-        for at in &self.partitions {
-            if let (Some(next), Some(end)) = (self.consumer.position(at), self.consumer.high_watermark(at))
-                && next.distance_to(end) > BACKLOG_MAX
-            {
+        for (at, (next, end)) in backlogs.found {
+            if is_long(next, end) {
                 skipped.add(at.partition, next.0..end.0);
-                self.consumer.assign(at.clone(), Position::Offset(end));
+                consumer.assign(at, Position::Offset(end));
             }
         }
         skipped

@@ -3,7 +3,7 @@
 
 use askama::Template;
 use axum::response::Response;
-use klamm_client::{OwnedRecord, TopicView, partition_of_key};
+use klamm_client::{ConsumedRecord, OwnedRecord, TopicView, partition_of_key};
 use klamm_registry::client::subject_of;
 use klamm_schema::{RecordPart, RecordPlace};
 use klamm_types::{PartitionId, TopicName, TopicPartition};
@@ -42,6 +42,8 @@ pub(crate) struct ProducePage {
     head: Head,
     steps: Steps,
     form: Draft,
+    /// Why consumers of committed records do not get the record with which the form began.
+    uncommitted: Option<&'static str>,
     examples: Vec<Example>,
     commands: Vec<Command>,
     /// Why there are no examples.
@@ -60,22 +62,27 @@ impl Produce {
         self.0.path("name")
     }
 
-    async fn draft(&self, app: &App) -> Result<Draft, Failure> {
-        if self.0.is_sent() {
-            return Ok(Draft::of_fields(&self.0));
-        }
-        if !self.0.has("p") && !self.0.has("o") {
-            return Ok(Draft {
-                key_subject: existing_subject(app, self.topic(), RecordPart::Key).await,
-                value_subject: existing_subject(app, self.topic(), RecordPart::Value).await,
-                ..Draft::blank()
-            });
+    /// The record with which a new form begins.
+    async fn original(&self, app: &App) -> Result<Option<ConsumedRecord>, Failure> {
+        if self.0.is_sent() || (!self.0.has("p") && !self.0.has("o")) {
+            return Ok(None);
         }
         let (Ok(partition), Ok(offset)) = (self.0.get("p").parse(), self.0.get("o").parse()) else {
             return Err(Failure::form("Record", "the address needs a partition as p and an offset as o"));
         };
-        let record = record::read(app, self.topic(), partition, offset).await?;
-        Ok(Draft::of(&record, &app.schemas().of(&record).await))
+        Ok(Some(record::read(app, self.topic(), partition, offset).await?))
+    }
+
+    async fn draft(&self, app: &App, original: Option<&ConsumedRecord>) -> Draft {
+        match original {
+            Some(record) => Draft::of(record, &app.schemas().of(record).await),
+            None if self.0.is_sent() => Draft::of_fields(&self.0),
+            None => Draft {
+                key_subject: existing_subject(app, self.topic(), RecordPart::Key).await,
+                value_subject: existing_subject(app, self.topic(), RecordPart::Value).await,
+                ..Draft::blank()
+            },
+        }
     }
 }
 
@@ -111,7 +118,12 @@ impl Change for Produce {
     /// If a schema cannot be loaded, the page says so and keeps what was typed.
     async fn form(&self, app: &App) -> Result<ProducePage, Failure> {
         let topic = app.changeable(self.topic()).await?;
-        let mut form = self.draft(app).await?;
+        let original = self.original(app).await?;
+        let uncommitted = match &original {
+            Some(original) => Box::pin(record::uncommitted(app, original)).await?,
+            None => None,
+        };
+        let mut form = self.draft(app, original.as_ref()).await;
         let examples = examples(app, &topic.name, &mut form).await;
         Ok(ProducePage {
             frame: app.frame(Section::Topics),
@@ -120,6 +132,7 @@ impl Change for Produce {
             // The command line cannot copy parts of an existing record.
             commands: Vec::from_iter(form.source.is_empty().then(|| command(&topic.name, &form))),
             form,
+            uncommitted,
             problem: examples.as_ref().err().map(ToString::to_string),
             examples: examples.unwrap_or_default(),
         })

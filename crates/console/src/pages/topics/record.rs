@@ -184,7 +184,7 @@ async fn fetch(
 }
 
 /// Why consumers with `read_committed` do not get this record, if they do not.
-async fn uncommitted(app: &App, record: &ConsumedRecord) -> Result<Option<&'static str>, Failure> {
+pub(crate) async fn uncommitted(app: &App, record: &ConsumedRecord) -> Result<Option<&'static str>, Failure> {
     // Only a producer with an id has transactions.
     if record.producer_id.0 < 0 {
         return Ok(None);
