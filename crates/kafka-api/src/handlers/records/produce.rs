@@ -90,7 +90,9 @@ impl Handler for ProduceHandler {
         if !request.mirrors.is_empty() {
             return mirrored::handle(plane, context, request);
         }
-        if context.version >= BY_ID_SINCE && has_renamed_topic(&plane.image(), &request) {
+        // A client that has not asked for the versions on this connection would not ask on the next one either.
+        let asks_again = || context.software.name().is_some();
+        if context.version >= BY_ID_SINCE && has_renamed_topic(&plane.image(), &request) && asks_again() {
             // No later request is read, since its batches would overtake these.
             return PendingResponse::staged(pending(), ready(Response::CloseConnection));
         }
@@ -379,7 +381,7 @@ impl Job {
             if is_internal(topic.name.as_str()) {
                 return Err(ErrorCode::InvalidTopicException);
             }
-            // The topic may have come back while the request waited.
+            // The client keeps its versions, or the topic has come back while the request waited.
             let is_ambiguous = matches!(key, TopicKey::Id(id) if image.is_renamed(id));
             if is_ambiguous { Err(ErrorCode::UnknownTopicId) } else { Ok(topic) }
         });

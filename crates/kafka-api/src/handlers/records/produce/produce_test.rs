@@ -320,7 +320,10 @@ async fn a_renamed_topic_takes_records_only_by_its_name() {
     test.learn(&test.plane.image().records_of_renaming(topic_id(1))).await;
     let mut by_id = request(-1, vec![data(0, batch(&["a"]))]);
     by_id.topic_data[0].topic_id = topic_id(1).into();
+    let refused = ask(&test, BY_ID_SINCE, by_id.clone()).await;
+    assert_eq!(code(&refused.responses[0].partition_responses[0]), ErrorCode::UnknownTopicId);
     let context = context::<ProduceRequest>(BY_ID_SINCE);
+    context.software.set("apache-kafka-java", "4.4.0");
     let handler = ProduceHandler::new(test.plane.clone(), Arc::new(NoTransactions));
     let pending = handler.handle(context, by_id);
     assert!(pending.waits_for_order());
