@@ -143,7 +143,10 @@ impl Application {
                 self.call("rebalance", self.consumer_settings()).await;
             }
             Step::ReopenConsumer => self.reopen_consumer().await,
-            Step::Grow { topic } => self.grow(topic).await,
+            Step::Grow { topic } => {
+                self.ledger.growths[topic] += 1;
+                self.grow(topic).await;
+            }
             Step::Recreate => self.recreate().await,
             Step::Wait { ms } => sleep(Duration::from_millis(ms)).await,
         }
@@ -308,8 +311,12 @@ impl Application {
             Oddity::Timestamp(timestamp) => (10, Some(timestamp)),
             Oddity::Future => (10, Some(YEAR_2100)),
         };
-        let first =
-            self.ledger.on_sent(topic, count, timestamp, matches!(oddity, Oddity::TooLarge | Oddity::Future));
+        let first = self.ledger.on_sent(
+            (topic, key),
+            count,
+            timestamp,
+            matches!(oddity, Oddity::TooLarge | Oddity::Future),
+        );
         let records = json!({
             "topic": self.topic(topic),
             "key": key.to_string(),

@@ -108,6 +108,8 @@ pub(crate) struct Stored {
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Record {
     pub(crate) topic: usize,
+    /// Its key, and how often its topic had grown. These choose the partition.
+    route: (u64, usize),
     pub(crate) timestamp: Option<i64>,
     pub(crate) is_invalid: bool,
     /// The instance of the producer.
@@ -149,6 +151,7 @@ pub(crate) struct Ledger {
     has_expired: bool,
     producer: usize,
     purges: [usize; 2],
+    pub(crate) growths: [usize; 2],
     has_deleted: bool,
     /// franz-go has forgotten a topic in the open transaction. If it then knows of no record in it, its commit aborts.
     may_abort_silently: bool,
@@ -174,26 +177,37 @@ impl Ledger {
 
     pub(crate) fn on_hung(&mut self, step: String) {
         let is_overtaken = self.records.iter().enumerate().any(|(number, first)| {
-            let waits = |earlier: &Record| {
+            let Some((partition, 0)) = first.acknowledged else { return false };
+            self.records[..number].iter().any(|earlier| {
                 (earlier.topic, earlier.producer) == (first.topic, first.producer)
                     && earlier.acknowledged.is_none()
                     && !(earlier.has_failed || earlier.is_deleted || earlier.is_cancelled)
-            };
-            matches!(first.acknowledged, Some((_, 0))) && self.records[..number].iter().any(waits)
+                    && self.may_go_to(earlier, partition)
+            })
         });
         self.note(if is_overtaken { Harm::Overtaken } else { Harm::Hung }, step);
+    }
+
+    /// Each client hashes keys in its own way, so only the records that went the same route show a record's partition.
+    fn may_go_to(&self, record: &Record, partition: i32) -> bool {
+        let alike =
+            self.records.iter().filter(|other| (other.topic, other.route) == (record.topic, record.route));
+        let known =
+            Vec::from_iter(alike.filter_map(|other| other.acknowledged).map(|(partition, _)| partition));
+        known.is_empty() || known.contains(&partition)
     }
 
     /// Returns the number of the first record.
     pub(crate) fn on_sent(
         &mut self,
-        topic: usize,
+        (topic, key): (usize, u64),
         count: usize,
         timestamp: Option<i64>,
         is_invalid: bool,
     ) -> usize {
         let record = Record {
             topic,
+            route: (key, self.growths[topic]),
             timestamp,
             is_invalid,
             producer: self.producer,
@@ -478,7 +492,7 @@ mod tests {
             ledger.on_transaction_begun();
             ledger.set_outcome(outcome);
         }
-        ledger.on_sent(0, 3, Some(1), false);
+        ledger.on_sent((0, 0), 3, Some(1), false);
         (0..3).for_each(|number| ledger.on_acknowledged(number, 0, number as i64));
         ledger
     }
@@ -512,7 +526,7 @@ mod tests {
         {
             let mut ledger = three_records(None);
             ledger.on_sequences_forgotten(0);
-            let number = ledger.on_sent(0, 1, None, false);
+            let number = ledger.on_sent((0, 0), 1, None, false);
             ledger.on_acknowledged(number, 0, offset);
             assert_eq!(harms(ledger, &[0, 1, 2], None), expected);
         }
@@ -520,10 +534,13 @@ mod tests {
 
     #[test]
     fn a_hang_is_put_down_to_the_order_only_if_a_later_record_is_the_first_in_its_log() {
-        for (offset, expected) in [(0, Harm::Overtaken), (1, Harm::Hung)] {
+        for (partition, offset, expected) in [(0, 0, Harm::Overtaken), (0, 7, Harm::Hung), (1, 0, Harm::Hung)]
+        {
             let mut ledger = Ledger::new(&[0], false);
-            ledger.on_sent(0, 2, None, false);
-            ledger.on_acknowledged(1, 0, offset);
+            ledger.on_sent((0, 0), 2, None, false);
+            ledger.on_acknowledged(0, 0, 5);
+            ledger.on_sent((0, 1), 1, None, false);
+            ledger.on_acknowledged(2, partition, offset);
             ledger.on_hung(String::new());
             assert_eq!(Vec::from_iter(ledger.harms.into_keys()), [expected]);
         }
