@@ -173,10 +173,11 @@ fn patterns_mean_what_they_do_in_ecmascript() {
 
 #[test]
 fn a_pattern_that_other_engines_read_otherwise_is_not_checked() {
-    let schema = serde_json::json!({"allOf": [{"pattern": r"^\[[^]]+\]$"}, {"pattern": r"^\d{,5}$"}, {"pattern": "a"}]});
+    let schema = serde_json::json!({"allOf": [{"pattern": r"^\[[^]]+\]$"}, {"pattern": r"^\d{,5}$"},
+        {"pattern": "^[a-z&&[^aeiou]]+$"}, {"pattern": r"^[a\p{Punct}]+$"}, {"pattern": r"^[^[\]]+\[\d\]$"}]});
     let checker = Checker::new(SchemaFormat::Json, &schema.to_string(), &References::new()).unwrap();
     assert!(!checker.is_compiled());
-    assert_eq!(checker.compile().unwrap().unchecked.len(), 2);
+    assert_eq!(checker.compile().unwrap().unchecked.len(), 4);
 }
 
 #[test]
@@ -186,6 +187,13 @@ fn long_numbers_are_not_taken_for_equal() {
     assert_eq!(json("{'uniqueItems':true}", &format!("[{large},{less}]")), Ok(()));
     assert!(json("{'uniqueItems':true}", &format!("[{large},{large}.0]")).is_err());
     assert_eq!(json(&format!("{{'exclusiveMaximum':{large},'multipleOf':2}}"), less), Ok(()));
+    assert_eq!(json("{'not':{'multipleOf':2}}", large), Ok(()));
+    let parse = |value| {
+        crate::Schema::parse(SchemaFormat::Json, &format!(r#"{{"enum":[{value}]}}"#), &References::new())
+    };
+    assert!(
+        !parse("1").unwrap().problems_reading(&parse(large).unwrap(), crate::Policy::default()).is_empty()
+    );
 }
 
 #[test]
@@ -195,4 +203,58 @@ fn a_pattern_is_paid_for_once() {
     let framed = Framed { schema: SchemaId::Number(1), indexes: "\"Zoë Example\"".as_bytes(), data: None };
     let mut budget = Budget::quick();
     assert!((0..2_000).all(|_| checker.check(&framed, &mut budget).is_ok()));
+}
+
+#[test]
+fn a_recursive_reference_leads_to_the_outermost_anchor() {
+    let schema = "{'$schema':'https://json-schema.org/draft/2019-09/schema','$id':'urn:root',
+        'properties':{'any':{'$ref':'urn:tree'},'small':{'$ref':'urn:small'}},
+        '$defs':{
+            'tree':{'$id':'urn:tree','$recursiveAnchor':true,'items':{'$recursiveRef':'#'}},
+            'small':{'$id':'urn:small','$recursiveAnchor':true,'$ref':'urn:tree','maxItems':1}}}";
+    assert_eq!(json(schema, "{'any':[[1,2]],'small':[[1]]}"), Ok(()));
+    assert!(json(schema, "{'small':[[1,2]]}").unwrap_err().starts_with("small[0]: the number of items is 2"));
+}
+
+#[test]
+fn the_path_to_a_deep_fault_is_short() {
+    let schema = LIST.replace("next", &"a".repeat(900_000));
+    let problem = check(SchemaFormat::Avro, &schema, &[2; VALUE_LEVELS_MAX - 1]).unwrap_err();
+    assert!(problem.starts_with("...aaa") && problem.len() < 1_300, "{problem}");
+}
+
+#[test]
+fn looking_at_a_long_name_or_number_again_costs_steps_again() {
+    const DRAFT: &str = r#"{"$schema":"https://json-schema.org/draft/2020-12/schema","#;
+    let branches = |branch: &str| format!(r#"{{"anyOf":[{}]}}"#, vec![branch; 1_000].join(","));
+    let long = "1".repeat(50_000);
+    for (schema, value) in [
+        (branches(r#"{"type":"integer"}"#), format!("0.{long}")),
+        (branches(r#"{"dependentSchemas":{"a":true},"not":{}}"#), format!(r#"{{"\n{long}":0}}"#)),
+        (
+            branches(r#"{"properties":{"k":false}}"#),
+            format!(r#"{{{}"a":[],"k":0}}"#, r#""a":0,"#.repeat(9_000)),
+        ),
+    ] {
+        let checked = check_within(
+            SchemaFormat::Json,
+            &schema.replacen('{', DRAFT, 1),
+            value.as_bytes(),
+            Budget::quick(),
+        );
+        assert_eq!(checked, Err(Limit::Steps.into()), "{}", &schema[..60]);
+    }
+}
+
+#[test]
+fn a_message_that_is_replaced_may_lack_a_required_field() {
+    let schema = "message M { oneof o { P a = 1; int32 b = 2; } } message P { required int32 x = 1; }";
+    assert_eq!(protobuf(schema, &[&[10, 0][..], &[16, 1].repeat(1 << 16)].concat()), Ok(()));
+}
+
+#[test]
+fn a_large_float_does_not_look_like_an_integer() {
+    let decoder = AvroDecoder::new(r#""float""#, &References::new()).unwrap();
+    assert_eq!(decoder.decode(&1_700_000_128_f32.to_le_bytes()).unwrap(), "1.7000001e9");
+    assert_eq!(decoder.decode(&1_000_f32.to_le_bytes()).unwrap(), "1000");
 }

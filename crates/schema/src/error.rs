@@ -121,13 +121,12 @@ impl From<Problem> for DecodeError {
     }
 }
 
-/// Joins steps such as `.name` and `[2]` to the beginning of a message. Of a long path only the end is kept.
-pub(crate) fn path_text(steps: Vec<String>) -> String {
+/// Joins steps such as `.name` and `[2]` to the beginning of a message. Of a long path only the end is built.
+pub(crate) fn path_text(mut steps: impl DoubleEndedIterator<Item = String>) -> String {
     const STEPS_MAX: usize = 12;
-    let omitted = steps.len().saturating_sub(STEPS_MAX);
-    let path = steps[omitted..].concat();
+    let path = steps.by_ref().rev().take(STEPS_MAX).fold(String::new(), |path, step| step + &path);
     match path.strip_prefix('.').unwrap_or(&path) {
         "" => String::new(),
-        path => format!("{}{path}: ", if omitted > 0 { "..." } else { "" }),
+        path => format!("{}{path}: ", if steps.next().is_some() { "..." } else { "" }),
     }
 }

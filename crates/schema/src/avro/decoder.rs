@@ -122,6 +122,13 @@ impl JsonText<'_> {
             Scalar::Null => self.plain("null"),
             Scalar::Boolean(value) => self.plain(value),
             Scalar::Integer(number) => self.plain(number),
+            // Without an exponent, such a number would be filled up with zeros, and look like an exact integer.
+            Scalar::Float(number) if number.is_finite() && number.abs() > 2_f32.powi(24) => {
+                self.plain(format_args!("{number:e}"))
+            }
+            Scalar::Double(number) if number.is_finite() && number.abs() > 2_f64.powi(53) => {
+                self.plain(format_args!("{number:e}"))
+            }
             // JSON has no infinity and no NaN, so they are written as strings.
             Scalar::Float(number) if number.is_finite() => self.plain(number),
             Scalar::Float(number) => self.string(&number.to_string()),

@@ -273,10 +273,10 @@ impl<'a, F: FnMut(Event<'a>, &mut Budget) -> Result<(), Flaw>> Reader<'a, '_, F>
             return limit.into();
         }
         let steps = self.levels.iter().filter_map(|level| match level {
-            Level::Record { fields, begun } => Some(format!(".{}", fields[begun.checked_sub(1)?].name)),
+            Level::Record { fields, begun } => Some(format!(".{:.100}", fields[begun.checked_sub(1)?].name)),
             Level::Blocks { begun, .. } => Some(format!("[{}]", begun.checked_sub(1)?)),
         });
-        Problem::Invalid(format!("{}{flaw}", path_text(steps.collect())))
+        Problem::Invalid(format!("{}{flaw}", path_text(steps)))
     }
 }
 

@@ -98,6 +98,11 @@ impl Decimal {
         Self { mantissa, exponent, dropped: 0 }
     }
 
+    /// Whether no digit was dropped.
+    pub(super) fn is_exact(self) -> bool {
+        self.dropped == 0
+    }
+
     /// Whether the numbers differ only in digits that were dropped, so that their order is unknown.
     pub(super) fn is_unordered_with(self, other: Self) -> bool {
         self.dropped != other.dropped && (self.mantissa, self.exponent) == (other.mantissa, other.exponent)
@@ -110,7 +115,7 @@ impl Decimal {
     /// Whether the number is a whole multiple of `divisor`, which must not be zero. It is assumed to be one if
     /// digits were dropped.
     pub(super) fn is_multiple_of(self, divisor: Self) -> bool {
-        if self.dropped != 0 || divisor.dropped != 0 {
+        if !self.is_exact() || !divisor.is_exact() {
             return true;
         }
         if self.exponent < divisor.exponent {

@@ -1,8 +1,9 @@
 //! Validates a JSON text against a schema, and names the field that is wrong. Brokers and encoding use it. So does
 //! the compatibility check, which validates each value of a writer's `enum` against the reader's schema.
 //!
-//! A pattern that cannot be run is *guessed* to match. No value is refused on a guess, so a match that rests on one
-//! does not count against `not`, `oneOf` or `maxContains`, and chooses no branch of `if`.
+//! A pattern that cannot be run is *guessed* to match, and so is a number whose dropped digits would decide. No value
+//! is refused on a guess, so a match that rests on one does not count against `not`, `oneOf` or `maxContains`, and
+//! chooses no branch of `if`.
 
 mod equality;
 mod fault;
@@ -86,6 +87,10 @@ impl Validator<'_> {
     /// `evaluated`, for `unevaluatedProperties` and `unevaluatedItems`.
     #[inline]
     fn apply(&mut self, id: NodeId, at: Place) -> Outcome {
+        if self.tape.kind(at) == Kind::Number {
+            // Its digits decide whether it is an integer.
+            self.budget.spend(self.tape.spelling(at).len() / 8)?;
+        }
         let has_type = self.tape.has_type(at, self.graph[id].rules.types);
         if has_type && self.graph.plan.checks[id].is_plain {
             return Ok(());
@@ -146,12 +151,18 @@ impl Validator<'_> {
         }
         let mut measured = None;
         for (bound, limit) in rules.bounds.iter().filter(|(bound, _)| tape.has_type(at, bound.types())) {
-            if !bound.admits(*limit, *measured.get_or_insert_with(|| measure(tape, at))) {
+            let measured = *measured.get_or_insert_with(|| measure(tape, at));
+            self.guesses += usize::from(measured.is_unordered_with(*limit));
+            if !bound.admits(*limit, measured) {
                 return fail(Reason::Bound(*bound));
             }
         }
-        if is_number && rules.multiple_of.is_some_and(|divisor| !tape.number(at).is_multiple_of(divisor)) {
-            return fail(Reason::Multiple);
+        if let Some(divisor) = rules.multiple_of.filter(|_| is_number) {
+            let number = tape.number(at);
+            self.guesses += usize::from(!number.is_exact() || !divisor.is_exact());
+            if !number.is_multiple_of(divisor) {
+                return fail(Reason::Multiple);
+            }
         }
         if is_string && check.pattern.is_some_and(|pattern| self.matches(pattern, at) == Match::No) {
             return fail(Reason::Pattern);
@@ -234,7 +245,8 @@ impl Validator<'_> {
         if tape.kind(at) != Kind::Object {
             return Ok(false);
         }
-        self.budget.spend(tape.count(at))?;
+        let reading: usize = tape.names(at).map(|other| 1 + tape.spelling(other).len() / 8).sum();
+        self.budget.spend(tape.steps_of_names(at) + reading)?;
         Ok(tape.names(at).any(|other| *tape.string(other) == *name.as_bytes()))
     }
 

@@ -40,6 +40,8 @@ pub(super) struct Field {
     number: u32,
     pub(super) encoding: Encoding,
     pub(super) is_repeated: bool,
+    /// Whether it is a map or in a oneof, where a later field can replace its message.
+    pub(super) may_be_replaced: bool,
     /// One bit if the field is required, and otherwise 0.
     pub(super) required_bit: u64,
     /// The field's enum, if a number that it lacks makes an unknown field.
@@ -148,7 +150,8 @@ impl Field {
             _ => Encoding::Varint,
         };
         let closed_enum = kind.as_enum().filter(|of| wire.is_closed(of)).cloned();
-        Self { number, encoding, is_repeated, required_bit: 0, closed_enum, declared }
+        let may_be_replaced = matches!(&declared, Declared::Field(field) if field.is_map() || field.containing_oneof().is_some());
+        Self { number, encoding, is_repeated, may_be_replaced, required_bit: 0, closed_enum, declared }
     }
 
     /// An entry of a map that lacks its value has an empty message there, which may lack a required field.

@@ -111,7 +111,7 @@ pub(super) struct Walked<'a> {
     /// A message that may lack a required field, and the bits of those that it has. Another occurrence of that
     /// message may have the field.
     pub(super) incomplete: Option<(&'a Message, u64)>,
-    /// Whether a message may occur twice, so that readers merge it.
+    /// Whether a message may occur twice, so that readers merge or replace it.
     pub(super) may_merge: bool,
 }
 
@@ -159,9 +159,9 @@ pub(super) fn walk<'a>(
         Err(Flaw::Limit(limit)) => Err(budget.exceed(limit).into()),
         Err(flaw) => {
             let fields = reader.outer.iter().chain([&reader.level]).filter_map(|level| level.field);
-            let steps = fields.map(|field| format!(".{}", field.declared.name()));
+            let steps = fields.map(|field| format!(".{:.100}", field.declared.name()));
             let steps = std::iter::once(layout[id].descriptor.name().to_owned()).chain(steps);
-            Err(Problem::Invalid(format!("{}{flaw}", path_text(steps.collect()))))
+            Err(Problem::Invalid(format!("{}{flaw}", path_text(steps))))
         }
     }
 }
@@ -210,6 +210,7 @@ impl<'a> Reader<'a> {
             _ => return self.unknown(number, payload),
         }
         self.level.seen |= field.required_bit;
+        self.walked.may_merge |= inner.is_some() && field.may_be_replaced;
         if inner.is_some() && !field.is_repeated {
             let bit = 1 << (number % 64);
             self.walked.may_merge |= self.level.seen_messages & bit != 0;

@@ -35,8 +35,10 @@ impl<'a> Comparison<'a> {
         let mut has_guessed = false;
         // Once the budget is used up, the result does not count.
         let mut fault_of = |graph, id, value: &Constant| {
-            let verdict = validate(graph, id, &value.to_json().compact(), &mut self.work.budget).ok()?;
-            has_guessed |= verdict.has_guessed;
+            let json = value.to_json();
+            let verdict = validate(graph, id, &json.compact(), &mut self.work.budget).ok()?;
+            // The text of a very long number lacks its last digits.
+            has_guessed |= verdict.has_guessed || Constant::from(&json) != *value;
             verdict.fault
         };
         values.retain(|value| {

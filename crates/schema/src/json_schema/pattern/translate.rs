@@ -36,12 +36,15 @@ pub(in crate::json_schema) fn translate(pattern: &str) -> Result<String, &'stati
     let mut groups = 0_usize;
     // Java and Python know the flag `s`, which ECMA-262 has only outside the pattern.
     let mut dot = r"[^\n\r\x{2028}\x{2029}]";
+    let mut has_inner_class = false;
     while let Some(character) = rest.next() {
         match character {
             '\\' if rest.takes("b") => out.push_str(r"(?-u:\b)"),
             '\\' if rest.takes("B") => out.push_str(r"(?-u:\B)"),
             '\\' => rest.escape()?.push_to(&mut out),
-            '[' => rest.class(&mut out)?,
+            '[' => has_inner_class |= rest.class(&mut out)?,
+            // For Java this bracket ends a class that has another one in it.
+            ']' if has_inner_class => out.push_str(DISPUTED),
             '.' => out.push_str(dot),
             '{' => match rest.repetition() {
                 Some(counts) => out.extend(["{", counts]),
@@ -130,7 +133,8 @@ impl<'a> Rest<'a> {
             'c' if next.is_ascii_alphabetic() => Atom::Character(self.next().map_or(0, u32::from) % 32),
             'p' | 'P' | 'u' | 'x' if self.takes("{") => {
                 let name = self.up_to_brace(|part| part.is_ascii_alphanumeric() || "_=- ".contains(part));
-                let name = name.unwrap_or_default();
+                // Java's `Punct` has other members than Unicode's. Without a name, the pattern cannot be run.
+                let name = name.filter(|name| *name != "Punct}").unwrap_or("}");
                 let code = u32::from_str_radix(name.trim_end_matches('}'), 16).ok();
                 let other = || Atom::Other(format!(r"\{letter}{{{name}"));
                 code.filter(|_| matches!(letter, 'u' | 'x')).map_or_else(other, Atom::Character)
@@ -145,8 +149,9 @@ impl<'a> Rest<'a> {
         })
     }
 
-    /// Reads what follows a `[`.
-    fn class(&mut self, out: &mut String) -> Result<(), &'static str> {
+    /// Reads what follows a `[`, and returns whether the class has another `[`.
+    fn class(&mut self, out: &mut String) -> Result<bool, &'static str> {
+        let text = self.0;
         let is_negated = self.takes("^");
         let is_empty = self.0.starts_with(']');
         // Other engines take a `]` at the start of a class for a member.
@@ -164,7 +169,8 @@ impl<'a> Rest<'a> {
             }
         }
         out.push(']');
-        Ok(())
+        let members = &text[..text.len() - self.0.len()];
+        Ok(members.matches('[').count() > members.matches(r"\[").count())
     }
 
     fn class_atom(&mut self) -> Result<Atom, &'static str> {

@@ -103,7 +103,7 @@ impl Fault {
             steps.extend(name.map(|name| format!(".{}", shorten(name))));
         }
         let about = if self.is_in_name { "has an invalid name: " } else { "" };
-        format!("{}{about}{}", path_text(steps), self.reason_text(node, tape))
+        format!("{}{about}{}", path_text(steps.into_iter()), self.reason_text(node, tape))
     }
 
     fn reason_text(&self, node: &Node, tape: &Tape<'_>) -> String {

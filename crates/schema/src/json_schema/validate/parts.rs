@@ -45,6 +45,7 @@ impl Validator<'_> {
         let tape = self.tape;
         let rules = &self.graph[id].rules;
         let check = &self.graph.plan.checks[id];
+        self.budget.spend(tape.steps_of_names(at))?;
         let mut required_found = 0;
         // A branch that is not meant usually fails at a scalar, such as its `const`. So those come first.
         let members =

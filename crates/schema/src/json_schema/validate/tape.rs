@@ -45,6 +45,8 @@ struct Token {
 pub(super) struct Tape<'a> {
     text: &'a str,
     tokens: Vec<Token>,
+    /// How many names are [`Kind::Replaced`].
+    replaced: usize,
 }
 
 impl<'a> Tape<'a> {
@@ -52,7 +54,7 @@ impl<'a> Tape<'a> {
 
     pub(super) fn new(text: &'a str, budget: &mut Budget) -> Result<Self, Problem> {
         budget.spend(if u32::try_from(text.len()).is_ok() { 1 + text.len() / 8 } else { usize::MAX })?;
-        let tape = Self { text, tokens: Vec::with_capacity(8 + text.len() / 8) };
+        let tape = Self { text, tokens: Vec::with_capacity(8 + text.len() / 8), replaced: 0 };
         let mut scanner = Scanner { tape, bytes: text.as_bytes(), at: 0, open: Vec::with_capacity(8) };
         match scanner.all() {
             Some(()) => Ok(scanner.tape),
@@ -133,6 +135,12 @@ impl<'a> Tape<'a> {
         self.parts(object, 1).filter(|name| self.kind(*name) != Kind::Replaced)
     }
 
+    /// The steps that going through [`Self::names`] costs.
+    #[inline]
+    pub(super) fn steps_of_names(&self, object: Place) -> usize {
+        (self.count(object) + self.replaced.min(self.after(object) - object)) / 4
+    }
+
     /// The places of a container's parts, each of which has `skipped` tokens before its value.
     #[inline]
     fn parts(&self, container: Place, skipped: usize) -> impl Iterator<Item = Place> {
@@ -168,6 +176,7 @@ impl<'a> Tape<'a> {
         for pair in names.windows(2).filter(|pair| pair[0].0 == pair[1].0) {
             self.tokens[pair[0].1].kind = Kind::Replaced;
             self.tokens[object].start -= 1;
+            self.replaced += 1;
         }
     }
 }
