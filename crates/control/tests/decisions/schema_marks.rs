@@ -57,3 +57,14 @@ fn the_ids_outlive_their_topic_and_its_copying_does_not() {
     assert!(!is_always_copied(&cluster.image, &name("t")));
     assert_eq!(claim(&mut cluster, "t", ".", 1), Err(ConfigError::SchemaIdTaken { highest: 5 }));
 }
+
+#[test]
+fn a_stray_id_is_not_granted_and_one_of_an_earlier_release_is_replaced() {
+    let mut cluster = upgraded();
+    let id = 2_147_483_647;
+    assert!(matches!(claim(&mut cluster, "t", ".", id), Err(ConfigError::Rejected(_))));
+    let stray = SchemaMark::HighestId { topic: "t", context: ".", id };
+    cluster.commit(ControlResult::atomic(vec![stray.into()], ()));
+    assert_eq!(claim(&mut cluster, "t", ".", 7), Ok(()));
+    assert_eq!(claim(&mut cluster, "t", ".", 7), Err(ConfigError::SchemaIdTaken { highest: 7 }));
+}

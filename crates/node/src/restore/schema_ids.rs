@@ -91,7 +91,8 @@ pub(super) fn marks(
     }
     for ((topic, context), id) in &highest {
         // The lost cluster has skipped as many ids for a stray mark.
-        let gap = if stray.contains(&(topic.as_str(), context.as_str())) { IDS_SKIPPED } else { 0 };
+        let gap =
+            if stray.contains(&(topic.as_str(), context.as_str())) { klamm_registry::STRAY_GAP } else { 0 };
         records.push(SchemaMark::HighestId { topic, context, id: skip(*id).saturating_add(gap) }.into());
     }
     records

@@ -22,7 +22,7 @@ const MIRROR_GAP_MIN: u32 = 100_000;
 
 /// The ids that are skipped if release 0.4.0 has replaced the cluster's highest id by a stray one. Schemas that were
 /// deleted or lost may have had ids above those in the topic.
-const STRAY_GAP: u32 = 1_000_000;
+pub const STRAY_GAP: u32 = 1_000_000;
 
 /// A schema id for each context that has one, by the context's name.
 pub(crate) type ContextIds = BTreeMap<String, u32>;
