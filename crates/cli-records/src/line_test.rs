@@ -138,7 +138,7 @@ fn a_download_gives_its_bytes_unless_a_schema_encodes_it_again() {
         args.read(line.as_bytes()).map(|read| read.value.unwrap())
     };
     let framed = r#"{"value":"a","value_schema_id":7,"value_hex":"00000000070261"}"#;
-    assert_eq!(value(framed, false), Ok("\0\0\0\0\x07\x02a".into()));
+    assert_eq!(value(framed, false), Err(LineError::DecodedEdited("value")), "it has no checksum");
     assert_eq!(value(framed, true), Ok("\"a\"".into()));
     assert_eq!(value(r#"{"value":{},"value_schema_id":7}"#, false), Err(LineError::OnlyDecoded("value")));
     let checksum = klamm_registry::client::checksum_of_json(&"a".into());
@@ -146,7 +146,8 @@ fn a_download_gives_its_bytes_unless_a_schema_encodes_it_again() {
     for line in
         [framed, consumed].map(|line| line.replace('}', &format!(r#","value_checksum":"{checksum}"}}"#)))
     {
-        assert!(value(&line, false).is_ok(), "{line}");
+        let bytes = if line.contains("value_hex") { "\0\0\0\0\x07\x02a" } else { "bytes" };
+        assert_eq!(value(&line, false), Ok(bytes.into()));
         let edited = line.replace(r#":"a""#, r#":"b""#);
         assert_eq!(value(&edited, false), Err(LineError::DecodedEdited("value")));
         assert_eq!(value(&edited, true), Ok("\"b\"".into()));
@@ -158,6 +159,8 @@ fn a_download_gives_its_bytes_unless_a_schema_encodes_it_again() {
     assert!(into_5(r#"{"partition":0,"value":"a"}"#).is_ok());
     assert_eq!(value(r#"{"value":[1],"value_hex":"5b0a315d"}"#, false), Ok("[\n1]".into()));
     assert_eq!(value(r#"{"value":[2],"value_hex":"5b0a315d"}"#, false), Err(LineError::Edited("value")));
+    let long = format!(r#"{{"value":{}2,"value_hex":"{}"}}"#, "1".repeat(24), "31".repeat(25));
+    assert_eq!(value(&long, false), Err(LineError::Edited("value")));
     assert_eq!(value(r#"{"value":"a","value":"b"}"#, false), Err(LineError::Repeated));
     assert_eq!(value(r#"{"key_hex":"61","value":"b"}"#, false), Err(LineError::NoKey("key_hex")));
     assert!(matches!(value(r#"{"incomplete":"cut"}"#, false), Err(LineError::Incomplete(_))));

@@ -278,6 +278,16 @@ function voidPreview(event) {
   find("#values button")?.classList.add("main");
 }
 
+/**
+ * The copy of a record has the partition of its key, which is not that of another key.
+ * @param {Event} event
+ */
+function forgetPartition(event) {
+  const field = /** @type {HTMLInputElement} */ (event.target);
+  const partition = field.name === "key" && field.form && find('[name="partition"][data-of-key]', field.form);
+  if (partition instanceof HTMLInputElement && partition.value === partition.defaultValue) partition.value = "";
+}
+
 /** @type {Record<string, number>} The units of a duration, in milliseconds. */
 const UNITS = { ms: 1, millisecond: 1, s: 1e3, second: 1e3, m: 6e4, min: 6e4, minute: 6e4, h: 36e5, hour: 36e5, d: 864e5, day: 864e5 };
 
@@ -560,6 +570,7 @@ document.addEventListener("DOMContentLoaded", () => {
     location.replace(location.href.split("#")[0]);
   });
   document.addEventListener("input", voidPreview);
+  document.addEventListener("input", forgetPartition);
   document.addEventListener("input", showCreateCommand);
   showCreateCommand();
   keepFresh();

@@ -192,14 +192,19 @@ fn options_of_node(config: &NodeConfig) -> Result<Option<ConsoleOptions>, String
         SingleSignOnError::Header => format!("klamm.console.token.header: {error}"),
         SingleSignOnError::LogoutUrl => format!("klamm.console.logout.url: {error}"),
     })?;
+    // The console requires a login if the listener does.
+    let has_login = !config.listeners.is_plain(broker);
+    let charts_config = given(keys::KLAMM_CONSOLE_CHARTS_CONFIG).map(Into::into);
+    if charts_config.is_some() && !has_login {
+        return Err("klamm.console.charts.config has no effect, since this console has no login".to_owned());
+    }
     let host = if broker.is_every_address() { "127.0.0.1".to_owned() } else { broker.host.clone() };
     Ok(Some(ConsoleOptions {
         name: given(keys::KLAMM_CONSOLE_NAME).or_else(|| config.cluster_id.clone()),
         colour: colour_of(given(keys::KLAMM_CONSOLE_COLOUR).as_deref())?,
-        // The console requires a login if the listener does.
-        has_login: !config.listeners.is_plain(broker),
+        has_login,
         single_sign_on,
-        charts_config: given(keys::KLAMM_CONSOLE_CHARTS_CONFIG).map(Into::into),
+        charts_config,
         schema_registry,
         ..ConsoleOptions::open(vec![NodeAddress { host, port: broker.port }], listen)
     }))

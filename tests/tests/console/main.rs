@@ -380,9 +380,12 @@ async fn bad_input_is_explained(browser: &Browser) {
         ("/topics/orders/export?limt=1", "does not use the parameter limt"),
         ("/topics/orders/record?p=0&offset=1", "does not use the parameter offset"),
         ("/topics/orders/download?p=0&o=0&part=header", "part cannot be header"),
-        ("/access/quota?user=User:alice&quota=producer_byte_rate&value=1&preview", "limits no one"),
+        (
+            "/access/quota?user=User:alice&quota=producer_byte_rate&value=1&preview",
+            "would not mean the user alice",
+        ),
         ("/access/quota?client=app-*&quota=producer_byte_rate&value=1&preview", "no pattern"),
-        ("/access/user?user=User:alice&preview", "write alice"),
+        ("/access/user?user=User:alice&preview", "would not mean the user alice"),
     ] {
         let page = browser.get(address).await;
         assert!(page.status == 400 && page.body.contains(reason), "{address}: {page:?}");

@@ -1,6 +1,6 @@
 //! Parses the lines that `klamm topic produce` reads.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -330,7 +330,13 @@ fn payload(
     if let Some(digits) = object.get(names.hex).filter(|_| !is_encoded) {
         let bytes =
             hex(digits.as_str().ok_or_else(|| field_error("string", digits.to_string()))?.as_bytes())?;
-        let is_same = is_decoded || serde_json::from_slice::<Value>(&bytes).ok().as_ref() == content;
+        if is_decoded {
+            let is_checked = object.contains_key(names.checksum);
+            return if is_checked { Ok(Some(bytes)) } else { Err(LineError::DecodedEdited(names.content)) };
+        }
+        let is_same = serde_json::from_slice::<Value>(&bytes).ok().as_ref() == content
+            && as_written(names.content)?
+                .is_some_and(|written| long_numbers(&written) == long_numbers(&bytes));
         return if is_same { Ok(Some(bytes)) } else { Err(LineError::Edited(names.content)) };
     }
     if is_decoded && !is_encoded {
@@ -342,6 +348,11 @@ fn payload(
         return as_written(names.content);
     }
     bytes_of(object, names.content, names.encoding)
+}
+
+/// The runs of digits in JSON that parsing may round.
+fn long_numbers(json: &[u8]) -> BTreeSet<&[u8]> {
+    json.split(|byte| !byte.is_ascii_digit()).filter(|digits| digits.len() > 18).collect()
 }
 
 /// The text of each member's value in a valid JSON object with at least one member.

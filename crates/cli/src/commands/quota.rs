@@ -10,7 +10,6 @@ use serde::Serialize;
 
 use super::config::resource::rejected;
 use crate::exit::{Exit, Failure};
-use crate::input::check_user_name;
 use crate::output::{Format, json, rows};
 use crate::session::{ConnectArgs, FormatArgs, block_on};
 
@@ -86,15 +85,9 @@ struct EntityArgs {
 impl EntityArgs {
     /// Fails if a quota would not limit the clients that are meant. Such a quota can still be removed.
     fn check(&self) -> Result<(), Failure> {
-        self.user.as_deref().map_or(Ok(()), check_user_name)?;
-        let is_pattern = |name: &&String| *name == "<default>" || (name.len() > 1 && name.ends_with('*'));
-        match self.user.iter().chain(&self.client).find(is_pattern) {
-            Some(name) => Err(Failure::Usage {
-                message: format!("{name} would be a name and no pattern, since quotas have no prefixes"),
-                hint: "set a quota for each name, or the default with * alone",
-            }),
-            None => Ok(()),
-        }
+        let hint = "set a quota for each name, without User: in front, or the default with * alone";
+        klamm_client::access::check_quota_names(self.user.as_deref(), self.client.as_deref())
+            .map_err(|message| Failure::Usage { message, hint })
     }
 
     fn entity(&self) -> Result<QuotaEntity, Failure> {

@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use super::complain;
 use crate::exit::{Exit, Failure};
-use crate::input::{check_user_name, text_file};
+use crate::input::text_file;
 use crate::output::{Format, json, rows};
 use crate::session::{ConnectArgs, FormatArgs, block_on};
 
@@ -144,7 +144,8 @@ async fn exists(admin: SecurityAdmin<'_>, user: &str) -> Result<bool, ClientErro
 }
 
 async fn set(args: &SetArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
-    check_user_name(&args.user)?;
+    let hint = "leave out User:, which only ACLs have";
+    klamm_client::access::check_user_name(&args.user).map_err(|message| Failure::Usage { message, hint })?;
     let password = if args.dry_run { None } else { Some(password(args.password_file.as_ref())?) };
     let admin = args.connect.admin().await?;
     let admin = SecurityAdmin::new(&admin);

@@ -71,15 +71,34 @@ pub fn with_type(user: &str, kind: Option<&str>) -> String {
     format!("{kind}:{}", user.strip_prefix("User:").unwrap_or(user))
 }
 
+/// Fails if a user's name begins as a principal does. ACLs have that prefix, but users and quotas do not.
+pub fn check_user_name(name: &str) -> Result<(), String> {
+    match name.strip_prefix("User:").or_else(|| name.strip_prefix("user:")) {
+        Some(meant) => Err(format!("{name} would not mean the user {meant}")),
+        None => Ok(()),
+    }
+}
+
+/// Fails if a quota for these names would not limit the clients that are meant.
+pub fn check_quota_names(user: Option<&str>, client: Option<&str>) -> Result<(), String> {
+    user.map_or(Ok(()), check_user_name)?;
+    let pattern = user.into_iter().chain(client).find(|name| *name == "<default>" || looks_like_prefix(name));
+    pattern.map_or(Ok(()), |name| {
+        Err(format!("{name} would be a name and no pattern, since quotas have no prefixes"))
+    })
+}
+
+fn looks_like_prefix(name: &str) -> bool {
+    name.len() > 1 && name.ends_with('*')
+}
+
 /// Fails if an ACL would be taken literally where a pattern or a list is meant, and so would apply to nothing.
 pub fn check_meant(principal: &str, resources: &[Resource]) -> Result<(), String> {
     let user = principal.strip_prefix("User:").unwrap_or_default();
-    if user.len() > 1 && user.ends_with('*') {
+    if looks_like_prefix(user) {
         return Err(format!("{user} would be a name and no pattern, since only resources have prefixes"));
     }
-    if let Some(name) = user.strip_prefix("user:") {
-        return Err(format!("{user} would not mean the user {name}"));
-    }
+    check_user_name(user)?;
     let is_legal = |character: char| character.is_ascii_alphanumeric() || "._-".contains(character);
     let is_impossible = |Resource(pattern): &&Resource| {
         pattern.resource == ResourceType::Topic && pattern.name != "*" && !pattern.name.chars().all(is_legal)

@@ -99,6 +99,8 @@ impl OffsetChoice {
             "time" => {
                 let time = match pinned {
                     Some((millis, _)) => millis.parse().ok().map(Timestamp),
+                    // Such a number is more likely meant as a shift than as a time before 1970.
+                    None if at.starts_with('-') => None,
                     None => text::read_time(at, text::now()),
                 };
                 Position::Time(time.ok_or_else(|| Failure::form("Time", text::TIME_ADVICE))?)

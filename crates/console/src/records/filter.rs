@@ -244,7 +244,7 @@ impl Condition {
 /// text, which is right only for words, hexadecimal ids, and dates and times as ISO 8601 writes them.
 fn is_misspelt_number(text: &str) -> bool {
     static AS_TEXT: LazyLock<regex::Regex> =
-        LazyLock::new(|| fixed_pattern(r"^(\pL|\D*$|\d{4}-\d\d|\d\d:\d\d|[[:xdigit:]][[:xdigit:]-]*$)"));
+        LazyLock::new(|| fixed_pattern(r"^(\pL|\D*$|\d{4}-\d\d|\d\d:\d\d|\d[\d-]*[a-fA-F][[:xdigit:]-]*$)"));
     text.parse::<f64>().is_err() && !AS_TEXT.is_match(text)
 }
 

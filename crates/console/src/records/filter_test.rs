@@ -38,6 +38,7 @@ fn a_condition_that_is_not_understood_is_an_error() {
         "path|price|above|70 EUR",
         "path|price|above|1.299.000",
         "path|day|above|01.06.2026",
+        "path|day|above|01-06-2026",
         "path|items[*].price > 70||",
         "time||above|2026",
         "time||above|1798734927",

@@ -1,5 +1,6 @@
 //! `klamm group replay`.
 
+use std::collections::BTreeMap;
 use std::io::Write;
 
 use klamm_client::replay::{Doubtful, Outcome, RecordAddress, Replay, ReplayError};
@@ -136,8 +137,15 @@ async fn print_waiting(args: &ReplayArgs, stdout: &mut impl Write) -> Result<(),
     let unsent = replay.remaining().filter(|(_, _, is_sent)| !is_sent);
     let mut waiting =
         Vec::from_iter(unsent.map(|(record, letter, _)| (record.clone(), letter.clone(), None)));
+    let mut unreadable = BTreeMap::new();
     for (record, _, problem) in &mut waiting {
-        *problem = replay.foresee(record).await.map_err(failure)?.and_then(|outcome| outcome.problem());
+        if !unreadable.contains_key(&record.partition) {
+            match replay.foresee(record).await {
+                Ok(outcome) => *problem = outcome.and_then(|outcome| outcome.problem()),
+                Err(error) => drop(unreadable.insert(record.partition.clone(), error.to_string())),
+            }
+        }
+        *problem = problem.take().or_else(|| unreadable.get(&record.partition).cloned());
     }
     let table = waiting.iter().map(|(record, letter, problem)| WaitingRow {
         group: &args.group,

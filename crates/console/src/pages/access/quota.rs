@@ -61,18 +61,11 @@ impl Change for SetQuota {
         let value = self.0.given("value").map(str::parse::<f64>).transpose();
         let value =
             value.map_err(|_| Failure::form("Limit", "write a number, such as 1048576, or nothing"))?;
-        // ACLs name a user with this prefix, and quotas without. Such a quota can still be removed.
-        if let Some(name) = user.and_then(|user| user.strip_prefix("User:")).filter(|_| value.is_some()) {
-            return Err(Failure::form(
-                "User",
-                format!("write {name}; with User: in front, a quota limits no one"),
-            ));
-        }
-        let is_pattern = |name: &&str| name.len() > 1 && name.ends_with('*');
-        if let Some(name) = user.into_iter().chain(client).find(is_pattern).filter(|_| value.is_some()) {
-            let problem =
-                format!("{name} would be a name and no pattern; write each name, or * alone for the default");
-            return Err(Failure::form("Clients", problem));
+        // A quota with a wrong name can still be removed.
+        if value.is_some() {
+            let advice = "write each name, without User: in front, or * alone for the default";
+            klamm_client::access::check_quota_names(user, client)
+                .map_err(|problem| Failure::form("Clients", format!("{problem}; {advice}")))?;
         }
         entity.check(key, value).map_err(|error| Failure::form("Quota", error.to_string()))?;
         let change = [(key.to_owned(), value)];

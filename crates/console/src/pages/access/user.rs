@@ -33,9 +33,8 @@ impl Change for SetUser {
 
     async fn preview(&self, app: &App) -> Result<(Preview, ()), Failure> {
         let user = self.0.given("user").ok_or_else(|| Failure::form("User", "write a name"))?;
-        if let Some(name) = user.strip_prefix("User:") {
-            return Err(Failure::form("User", format!("write {name}; only ACLs have User: in front")));
-        }
+        klamm_client::access::check_user_name(user)
+            .map_err(|problem| Failure::form("User", format!("{problem}; only ACLs have User: in front")))?;
         let exists = SecurityAdmin::new(app.admin()).user(user).await?.is_some();
         let effect = match exists {
             true => format!("{user} gets a new password. Its clients cannot log in with the old one."),

@@ -48,7 +48,7 @@ pub(super) fn read<'a>(
         typed.extend((!value.is_empty()).then_some(name));
         match (kind, name) {
             (_, name) if FIXED.contains(&name) => {}
-            ("set", name) => set(config, name, value)?,
+            ("set", name) => set(config, name, value),
             ("secret", name) if !value.is_empty() => {
                 drop(config.insert(name.to_owned(), value.replace("\r\n", "\n")));
             }
@@ -83,20 +83,25 @@ pub(super) fn read<'a>(
         return Err(Failure::form("Remove", format!("{name} has a new value too; choose one of the two")));
     }
     config.extend(lines);
+    // This comes last, so that the form keeps all that was typed after an error.
+    for (name, value) in config.iter_mut().filter(|(name, value)| stored.get(*name) != Some(value)) {
+        if !value.contains("${") {
+            *value = setting::typed_value(name, value)?;
+        }
+    }
     Ok(())
 }
 
 /// Sets or removes a setting. Browsers change line ends, so a stored value stays as it is if the typed one
 /// differs only in line ends or in surrounding white space.
-fn set(config: &mut Config, name: &str, typed: &str) -> Result<(), Failure> {
+fn set(config: &mut Config, name: &str, typed: &str) {
     let plain = |value: &str| value.trim().replace("\r\n", "\n").replace('\r', "\n");
     let typed = plain(typed);
     match config.get(name) {
         Some(stored) if plain(stored) == typed => {}
         _ if typed.is_empty() => drop(config.remove(name)),
-        _ => drop(config.insert(name.to_owned(), setting::typed_value(name, &typed)?)),
+        _ => drop(config.insert(name.to_owned(), typed)),
     }
-    Ok(())
 }
 
 impl Draft {
@@ -279,5 +284,15 @@ mod tests {
         ] {
             assert!(read(unused.into_iter(), &mut settings).is_err(), "{unused:?}");
         }
+    }
+
+    #[test]
+    fn a_duration_may_have_a_unit_or_be_a_reference() {
+        let mut config = Config::new();
+        let fields = [("set.a.ms", "1m"), ("set.b.ms", "${env:B}"), ("more", "c.ms=2s")];
+        read(fields.into_iter(), &mut config).unwrap();
+        assert_eq!(Vec::from_iter(config.values()), ["60000", "${env:B}", "2000"]);
+        read([("set.a.ms", "1w"), ("set.d", "kept")].into_iter(), &mut config).unwrap_err();
+        assert_eq!([&config["a.ms"], &config["d"]], ["1w", "kept"]);
     }
 }

@@ -65,7 +65,10 @@ async fn rows(app: &App, replay: &mut Replay, letters: Vec<(RecordAddress, DeadL
     let readable = letters.iter().filter(|(record, _)| !failed.contains_key(&record.partition));
     let contents = lookup::rows(app, readable.map(source).collect()).await;
     let row = |pair: (RecordAddress, DeadLetter)| {
-        let failure = failed.get(&pair.0.partition).cloned();
+        // A new topic of the same name may have another record at that offset.
+        let gone =
+            (outcomes.get(&pair.0) == Some(&Outcome::Gone)).then(|| "the record is deleted".to_owned());
+        let failure = failed.get(&pair.0.partition).cloned().or(gone);
         let content = failure.map_or_else(|| contents[&source(&pair)].clone(), Err);
         let (record, letter) = pair;
         let doubt = doubt_of(outcomes.get(&record));

@@ -42,6 +42,8 @@ pub(crate) struct ProducePage {
     head: Head,
     steps: Steps,
     form: Draft,
+    /// Whether the form was just filled in from a record.
+    is_new_copy: bool,
     /// Why consumers of committed records do not get the record with which the form began.
     uncommitted: Option<&'static str>,
     examples: Vec<Example>,
@@ -132,6 +134,7 @@ impl Change for Produce {
             // The command line cannot copy parts of an existing record.
             commands: Vec::from_iter(form.source.is_empty().then(|| command(&topic.name, &form))),
             form,
+            is_new_copy: original.is_some(),
             uncommitted,
             problem: examples.as_ref().err().map(ToString::to_string),
             examples: examples.unwrap_or_default(),
@@ -228,8 +231,8 @@ async fn existing_subject(app: &App, topic: &str, part: RecordPart) -> String {
 fn partition(chosen: &str, topic: &TopicView, record: &OwnedRecord) -> Result<PartitionId, Failure> {
     let count = topic.partitions.len();
     let index = match (chosen, &record.key) {
-        ("" | "auto", Some(key)) => partition_of_key(key, count),
-        ("" | "auto", None) => usize::try_from(record.timestamp.0).unwrap_or(0) % count.max(1),
+        ("", Some(key)) => partition_of_key(key, count),
+        ("", None) => usize::try_from(record.timestamp.0).unwrap_or(0) % count.max(1),
         (chosen, _) => chosen
             .parse()
             .map_err(|_| Failure::form("Partition", "write the number of a partition, or nothing"))?,
