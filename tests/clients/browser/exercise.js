@@ -217,6 +217,11 @@ async function create(page) {
   await activate(page, '[data-action="copy"]');
   await see(page, "Copied.");
   assert.match(await page.evaluate(() => navigator.clipboard.readText()), /"id": 9007199254740993/);
+  await follow(page, 'a[href^="/topics/demo_1/produce?"]');
+  const partition = () => page.$eval('[name="partition"]', (field) => field.value);
+  assert.match(await partition(), /^[01]$/);
+  await fill(page, "key", "other");
+  assert.equal(await partition(), "", "a copy with another key keeps the partition");
 }
 
 /** @param {Page} page */
