@@ -88,8 +88,14 @@ async fn a_lost_creation_that_finds_no_other_controller_may_have_been_made() {
 #[tokio::test]
 async fn a_change_that_is_not_answered_ends_at_its_timeout() {
     let mute = FakeController::start(Script { mute: true, ..Script::default() }).await;
-    let error = client_of(&[&mute]).submit(change(), Duration::from_millis(50)).await.unwrap_err();
-    assert_eq!(error, ControllerError::OutcomeUnknown { cause: RpcError::TimedOut });
+    let client = client_of(&[&mute]);
+    let expire = async {
+        mute.wait_for(|script| !script.calls.is_empty()).await;
+        tokio::time::pause();
+        tokio::time::advance(PATIENCE).await;
+    };
+    let (result, ()) = tokio::join!(client.submit(change(), PATIENCE), expire);
+    assert_eq!(result.unwrap_err(), ControllerError::OutcomeUnknown { cause: RpcError::TimedOut });
     assert_eq!(mute.script().calls.len(), 1);
 }
 
