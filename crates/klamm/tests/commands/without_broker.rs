@@ -110,7 +110,7 @@ fn a_latency_without_acknowledgements_is_refused() {
 fn input_without_an_effect_is_refused_before_a_connection() {
     let address = unused_address();
     for (line, reason) in [
-        ("quota set producer_byte_rate=1 --user User:alice", "leave out User:"),
+        ("quota set producer_byte_rate=1 --user User:alice", "without User:"),
         ("quota set producer_byte_rate=1 --client app-*", "no pattern"),
         ("user set User:alice --dry-run", "leave out User:"),
         ("acl allow alice read write --on group/billing", "write has no effect"),
