@@ -74,13 +74,15 @@ fn compare(test: &str, schema_count: usize) {
         return;
     };
     let mut libraries = Libraries { java, python, format: SchemaFormat::Avro };
-    let mut faults = Vec::new();
+    let mut count = 0;
     for format in FORMATS {
         libraries.format = format;
-        faults.extend(compare_format(&libraries, schema_count));
+        let mut faults = compare_format(&libraries, schema_count);
+        count += faults.len();
+        faults.sort_by_key(String::len);
+        faults.iter().take(3).for_each(|fault| println!("{fault}\n"));
     }
-    faults.sort_by_key(String::len);
-    assert!(faults.is_empty(), "{} faults:\n{}", faults.len(), faults[..faults.len().min(3)].join("\n\n"));
+    assert_eq!(count, 0, "the shortest faults of each format are printed above");
 }
 
 fn compare_format(libraries: &Libraries, schema_count: usize) -> Vec<String> {
@@ -148,6 +150,11 @@ fn judge(
         // The generator of JSON also writes invalid values.
         _ if is_damaged || format == SchemaFormat::Json => return Ok("disputed"),
         _ => return Err("the libraries disagree about what one of them has written".to_owned()),
+    }
+    // Java reads a byte above 1 as false, and Python as true. They agree if a later entry of a map has the same key.
+    let is_in_replaced_entry = |text: String| text.contains(']') && text.ends_with("is no boolean");
+    if is_damaged && verdict.as_ref().is_err_and(|problem| is_in_replaced_entry(problem.to_string())) {
+        return Ok("disputed");
     }
     verdict.map_err(|problem| format!("refused: {problem}"))?;
     let shown = shown.map_err(|error| format!("not shown: {error}"))?;

@@ -124,10 +124,10 @@ impl JsonText<'_> {
             Scalar::Integer(number) => self.plain(number),
             // Without an exponent, such a number would be filled up with zeros, and look like an exact integer.
             Scalar::Float(number) if number.is_finite() && number.abs() > 2_f32.powi(24) => {
-                self.plain(format_args!("{number:e}"))
+                self.plain(format_args!("{number:e}"));
             }
             Scalar::Double(number) if number.is_finite() && number.abs() > 2_f64.powi(53) => {
-                self.plain(format_args!("{number:e}"))
+                self.plain(format_args!("{number:e}"));
             }
             // JSON has no infinity and no NaN, so they are written as strings.
             Scalar::Float(number) if number.is_finite() => self.plain(number),

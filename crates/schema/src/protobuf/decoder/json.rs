@@ -67,7 +67,11 @@ impl Object<'_> {
                 .transcode_to()
                 .is_ok_and(|span: Duration| span.seconds.signum() * i64::from(span.nanos) >= 0),
             "FieldMask" => self.message.transcode_to().is_ok_and(|mask: FieldMask| {
-                mask.paths.iter().all(|path| !path.is_empty() && !path.contains(',') && !path.ends_with('_'))
+                // The library knows only the capitals of ASCII, and Python reads each capital as a new word.
+                let is_special = |character: char| character == ',' || character.is_uppercase();
+                mask.paths
+                    .iter()
+                    .all(|path| !path.is_empty() && !path.contains(is_special) && !path.ends_with('_'))
             }),
             _ => true,
         };
