@@ -1,8 +1,11 @@
 //! Producers and members of groups that a test drives.
 
+pub mod crowd;
+pub mod elections;
 pub mod group_load;
 pub mod http;
 pub mod light_group;
+pub mod quiet;
 pub mod setup;
 pub mod share_member;
 pub mod streams_requests;

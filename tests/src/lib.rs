@@ -37,7 +37,8 @@ pub mod stores;
 pub mod tools;
 
 pub use clients::{
-    group_load, http, light_group, setup, share_member, streams_requests, transactional, workload,
+    crowd, elections, group_load, http, light_group, quiet, setup, share_member, streams_requests,
+    transactional, workload,
 };
 pub use faults::{disk, hosts, network, rounds};
 pub use nodes::{cluster, kafka, node_process, ports, process, single_node};

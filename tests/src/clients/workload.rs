@@ -43,6 +43,16 @@ pub enum Fate {
     Unknown(ProduceError),
 }
 
+impl Fate {
+    pub(super) async fn of(delivery: Delivery) -> Self {
+        match delivery.wait().await {
+            Ok(delivered) => Self::Acknowledged { offset: delivered.offset, at: Instant::now() },
+            Err(error) if error.is_definite() => Self::Rejected(error),
+            Err(error) => Self::Unknown(error),
+        }
+    }
+}
+
 /// The fates of all records of each partition; a record's number is its place in the list.
 pub type Ledger = BTreeMap<TopicPartition, Vec<Fate>>;
 
@@ -119,11 +129,7 @@ impl Writer {
         let fates = tokio::spawn(async move {
             let mut fates = Vec::new();
             while let Some(delivery) = under_way.recv().await {
-                fates.push(match delivery.wait().await {
-                    Ok(delivered) => Fate::Acknowledged { offset: delivered.offset, at: Instant::now() },
-                    Err(error) if error.is_definite() => Fate::Rejected(error),
-                    Err(error) => Fate::Unknown(error),
-                });
+                fates.push(Fate::of(delivery).await);
             }
             fates
         });
@@ -296,7 +302,7 @@ pub async fn read_logs(
     Ok(logs)
 }
 
-fn number_of(record: &ConsumedRecord) -> u64 {
+pub(super) fn number_of(record: &ConsumedRecord) -> u64 {
     let value = record.value.as_deref().unwrap_or_default();
     // Not a number of ours: more than was ever sent.
     match value.split_first_chunk() {

@@ -3,13 +3,15 @@
 //! The test itself runs in another new namespace, as the host of the clients. None has a route to anywhere else, and all
 //! end with their processes.
 
+mod delay_line;
 mod router;
 
 use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions};
 use std::io::{self, Read as _};
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 use std::{env, thread};
@@ -22,6 +24,7 @@ use crate::node_process::{NodeProcess, binary};
 use crate::skip;
 use crate::tools::{self, ToolError};
 
+pub use delay_line::DelayLine;
 pub use router::Router;
 
 /// The namespace of the process that has started this one for a test.
@@ -39,15 +42,9 @@ impl Namespace {
     ///
     /// # Panics
     /// If the test fails.
-    #[expect(clippy::disallowed_methods, reason = "the environment tells the two runs apart")]
     pub fn enter() -> Option<Self> {
-        let own = fs::read_link("/proc/self/ns/net").expect("Linux has network namespaces");
-        if let Ok(outer) = env::var(OUTER_NAMESPACE) {
-            assert!(
-                outer.starts_with("net:") && Path::new(&outer) != own,
-                "{OUTER_NAMESPACE} is not to be set by hand"
-            );
-            return Some(Self(()));
+        if let Some(namespace) = Self::entered() {
+            return Some(namespace);
         }
         let test = thread::current().name().expect("the thread has the name of its test").to_owned();
         skip::unless(&test, prerequisites())?;
@@ -56,7 +53,7 @@ impl Namespace {
             .args(["--net", "--map-root-user"])
             .arg(env::current_exe().expect("the test program"))
             .args(["--exact", &test, "--include-ignored", "--nocapture"])
-            .env(OUTER_NAMESPACE, own)
+            .env(OUTER_NAMESPACE, own_namespace())
             .env("KLAMM_BIN", program)
             .stdin(Stdio::null())
             .output()
@@ -65,6 +62,27 @@ impl Namespace {
         assert!(output.status.success() && stdout.contains(" 1 passed"), "{stdout}\n{stderr}");
         println!("{stdout}");
         None
+    }
+
+    /// Replaces this process by the same command in a new namespace. There, returns the namespace.
+    pub fn for_program() -> io::Result<Self> {
+        if let Some(namespace) = Self::entered() {
+            return Ok(namespace);
+        }
+        let mut command = Command::new("unshare");
+        command.arg("--net").arg(env::current_exe()?).args(env::args_os().skip(1));
+        Err(command.env(OUTER_NAMESPACE, own_namespace()).exec())
+    }
+
+    /// The namespace, if this process is the one that was started in it.
+    #[expect(clippy::disallowed_methods, reason = "the environment tells the two runs apart")]
+    pub fn entered() -> Option<Self> {
+        let outer = env::var(OUTER_NAMESPACE).ok()?;
+        assert!(
+            outer.starts_with("net:") && Path::new(&outer) != own_namespace(),
+            "{OUTER_NAMESPACE} is not to be set by hand"
+        );
+        Some(Self(()))
     }
 
     /// Makes 127.0.0.1 work, for a test whose programs all run on one host.
@@ -76,6 +94,10 @@ impl Namespace {
         let output = Command::new(ip).args(["link", "set", "dev", "lo", "up"]).output().expect("ip runs");
         assert!(output.status.success(), "{output:?}");
     }
+}
+
+fn own_namespace() -> PathBuf {
+    fs::read_link("/proc/self/ns/net").expect("Linux has network namespaces")
 }
 
 fn prerequisites() -> Result<(), ToolError> {

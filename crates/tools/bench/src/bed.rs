@@ -21,15 +21,15 @@ pub(crate) mod security;
 pub(crate) mod store;
 
 /// Kafka uses the broker's value, regardless of the topic's setting.
-const DELETE_DELAY: (&str, &str) = ("log.segment.delete.delay.ms", "100");
+pub(crate) const DELETE_DELAY: (&str, &str) = ("log.segment.delete.delay.ms", "100");
 /// The delay has a purpose, but says nothing about the speed of rebalances.
 const REBALANCE_DELAY: (&str, &str) = ("group.initial.rebalance.delay.ms", "0");
 /// The same for the new protocol.
 const ASSIGNMENT_INTERVAL: (&str, &str) = ("group.consumer.assignment.interval.ms", "0");
 /// With Kafka's default of 50, some of 100 members that connect at once wait a second for the kernel.
-const LISTEN_BACKLOG: (&str, &str) = ("socket.listen.backlog.size", "4096");
+pub(crate) const LISTEN_BACKLOG: (&str, &str) = ("socket.listen.backlog.size", "4096");
 /// Kafka deletes no files before this delay, which is 30 s by default.
-const FIRST_TASK_DELAY: (&str, &str) = ("log.initial.task.delay.ms", "100");
+pub(crate) const FIRST_TASK_DELAY: (&str, &str) = ("log.initial.task.delay.ms", "100");
 /// How long a deleted topic's files may stay.
 const DELETION_TIME_MAX: Duration = Duration::from_secs(120);
 

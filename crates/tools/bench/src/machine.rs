@@ -72,6 +72,16 @@ pub(crate) fn meminfo_kib(name: &str) -> anyhow::Result<u64> {
     kib.with_context(|| format!("/proc/meminfo has no {name}"))
 }
 
+/// The memory of all TCP sockets, in all network namespaces.
+pub(crate) fn tcp_buffer_bytes() -> anyhow::Result<f64> {
+    let text = fs::read_to_string("/proc/net/sockstat").context("/proc/net/sockstat")?;
+    let pages =
+        text.lines().find_map(|line| line.strip_prefix("TCP:")?.split_once(" mem ")?.1.parse::<f64>().ok());
+    let page_size = Command::new("getconf").arg("PAGESIZE").output().context("getconf")?.stdout;
+    let page_size: f64 = String::from_utf8(page_size)?.trim().parse()?;
+    Ok(pages.context("/proc/net/sockstat has no memory of TCP")? * page_size)
+}
+
 /// Runs `work` in a thread that gets only the time that nothing else wants. So do the threads and programs it starts.
 pub(crate) fn in_idle_time<T: Send>(work: impl FnOnce() -> anyhow::Result<T> + Send) -> anyhow::Result<T> {
     let lowered = || {

@@ -52,7 +52,7 @@ enum Verb {
 /// The rows to measure, and the number of passes.
 #[derive(clap::Args)]
 pub(crate) struct Options {
-    /// Only these rows
+    /// Only these rows [default: all but overload-*]; `overload` names all of those
     #[arg(long, value_name = "ROW", value_delimiter = ',')]
     rows: Vec<String>,
     /// The programs that generate load
@@ -97,6 +97,8 @@ pub(crate) struct Options {
     /// The file for all samples, as lines of JSON
     #[arg(long, value_name = "FILE", default_value = "target/bench.jsonl")]
     samples: PathBuf,
+    #[command(flatten)]
+    overload: rows::OverloadOptions,
 }
 
 /// The absolute path, since a node runs in its own directory.

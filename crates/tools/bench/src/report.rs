@@ -121,7 +121,8 @@ impl Report {
         self.figures(row, what, values, ratio)
     }
 
-    fn figures(
+    /// Like [`figure`](Self::figure), with any ratio or none.
+    pub(crate) fn figures(
         &mut self,
         row: &str,
         what: &str,
@@ -154,6 +155,7 @@ fn if_fair(ratio: Ratio, other: &str, is_kafka_warm: bool) -> String {
 /// With three digits that count.
 pub(crate) fn number(value: f64) -> String {
     match value.abs() {
+        0.0 => "0".to_owned(),
         large if large >= 100.0 => format!("{value:.0}"),
         middle if middle >= 10.0 => format!("{value:.1}"),
         one if one >= 1.0 => format!("{value:.2}"),

@@ -8,6 +8,7 @@ mod footprint;
 mod groups;
 mod latency;
 mod mirror;
+mod overload;
 mod partitions;
 mod produce;
 mod queues;
@@ -22,9 +23,11 @@ mod warm_up;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use klamm_tests::hosts::Namespace;
 use klamm_tests::tools;
 use tokio::time::Instant;
 
+pub(crate) use self::overload::OverloadOptions;
 use self::turns::{BARE, Entry, KAFKA, KAFKA_SYNCED, KLAMM, KLAMM_CACHED};
 pub(crate) use self::turns::{Contender, FirstPass};
 use crate::Options;
@@ -199,6 +202,9 @@ pub(crate) fn list() {
     for row in ROWS {
         println!("{:<22} {}", row.name, row.what);
     }
+    for (name, _, what) in overload::ROWS {
+        println!("{name:<22} {what}");
+    }
 }
 
 /// Runs the requested rows.
@@ -206,6 +212,14 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     let rows = chosen(options)?;
     ensure!(options.passes > 0 && options.scale > 0.0, "nothing would be measured");
     raise_open_files()?;
+    // The process starts again for the rows of overload, and has run the others by then.
+    if !rows.is_empty() && Namespace::entered().is_none() {
+        run_in_turns(options, &rows)?;
+    }
+    overload::run(options)
+}
+
+fn run_in_turns(options: &Options, rows: &[&Row]) -> anyhow::Result<()> {
     // Dropped last, after the clusters that have their files on it.
     let disks = SlowDisks::set_up(&options.disk, if options.disk_per_node { NODES_MAX } else { 1 })?;
     let data_disks = disks.directories();
@@ -266,7 +280,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
 /// The rows of `--rows`, or all that the contenders allow, in the order of [`ROWS`].
 fn chosen(options: &Options) -> anyhow::Result<Vec<&'static Row>> {
     let can_run = |row: &Row| row.work.takes_any_contenders() || !options.without.contains(&Contender::Kafka);
-    for name in &options.rows {
+    for name in options.rows.iter().filter(|name| !overload::has_row(name)) {
         let row = ROWS.iter().find(|row| row.name == name);
         let row = row.with_context(|| format!("no row {name}; see `klamm-bench list`"))?;
         ensure!(can_run(row), "row {name} compares with Kafka only, and cannot run without it");

@@ -137,7 +137,7 @@ impl State {
 
 /// See Linux's `Documentation/networking/tuntap.rst` and `linux/if_tun.h`.
 #[expect(unsafe_code, reason = "only an ioctl attaches a file to a TUN device")]
-fn open_tun(name: &str) -> io::Result<File> {
+pub(super) fn open_tun(name: &str) -> io::Result<File> {
     const TUNSETIFF: Opcode = opcode::write::<c_int>(b'T', 202);
     const IFF_TUN: u16 = 0x0001;
     const IFF_NO_PI: u16 = 0x1000;

@@ -75,7 +75,9 @@ impl Compilers {
     }
 
     pub(super) fn were_quiet(self) -> anyhow::Result<bool> {
-        Ok(self.share()? <= COMPILING_MAX)
+        let share = self.share()?;
+        eprintln!("Kafka: {:.0} % compiling", share * 100.0);
+        Ok(share <= COMPILING_MAX)
     }
 }
 
