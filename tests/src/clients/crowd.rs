@@ -1,7 +1,7 @@
 //! Hundreds of light clients that overload a cluster.
 //!
 //! Each member has one connection, to the leader of one partition. Requests are encoded once, and fetched records are
-//! not decoded, so even an unoptimised crowd costs less than the nodes that it loads.
+//! not decoded, so even an unoptimised crowd needs little CPU time beside that of its sockets.
 
 mod batch;
 mod member;

@@ -80,6 +80,12 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         work: with_nodes(&["tier"], &["deleting_and_creating_10_000_topics"]),
     },
     Campaign {
+        name: "churn",
+        what: "3,000 short-lived topics, groups and producers leave no memory behind",
+        minutes: 5,
+        work: with_nodes(&["overload"], &["leave_no_memory_behind"]),
+    },
+    Campaign {
         name: "mirror-seeds",
         what: "10,000 simulated mirrors that stop under faults",
         minutes: 2,

@@ -206,7 +206,7 @@ async fn throughput(pass: &mut Pass<'_>, mut spec: CrowdSpec) -> anyhow::Result<
     pass.apply_limits()?;
     let mut peak = 0.0_f64;
     for members in [IDS.len(), PARTITIONS] {
-        peak = peak.max(rate(&Crowd::start(CrowdSpec { members, ..spec.clone() })?, time / 5).await);
+        peak = peak.max(rate(&Crowd::start(CrowdSpec { members, ..spec.clone() })?, time / 4).await);
     }
     spec.ramp_up = SECOND;
     let stalled = if pass.cell.case == Case::Consumers { spec.members / 3 } else { 0 };

@@ -52,7 +52,7 @@ pub(super) struct Pass<'a> {
     /// When the load began and ended.
     pub(super) load_start: Instant,
     pub(super) load_end: Option<Instant>,
-    /// The node that was made to fail. Its fencing, its partitions' elections and its clients are not counted.
+    /// The node that was made to fail. One fencing of it, its partitions' elections and its clients are not counted.
     victim: Option<u16>,
     quiet: QuietClients,
     quiet_topic: String,
@@ -109,15 +109,13 @@ impl<'a> Pass<'a> {
         let mut connection = None;
         let topics = [self.quiet_topic.clone(), self.topic.name.clone()];
         let is_replaced = |one: &MetadataResponsePartition| ![-1, i32::from(victim)].contains(&one.leader_id);
-        ensure!(
-            !self.shows(&mut connection, &topics, is_replaced).await,
-            "node {victim} has lost its partitions already"
-        );
+        // If the load has already cost it its partitions, there is nothing to measure.
+        let is_leader = !self.shows(&mut connection, &topics, is_replaced).await;
         let start = Instant::now();
         self.site.fail(victim, fault)?;
         let are_replaced = async || self.shows(&mut connection, &topics, is_replaced).await;
         let seconds = seconds_until(start, self.options.patience, are_replaced).await;
-        self.figures.add("s until the failed node is replaced", seconds);
+        self.figures.add("s until the failed node is replaced", if is_leader { seconds } else { f64::NAN });
         Ok(())
     }
 
@@ -181,13 +179,13 @@ impl<'a> Pass<'a> {
             peak_kib = peak_kib.max(machine::memory_kib(&[pid], "VmHWM")?);
         }
         self.figures.add("MiB resident in a node, at most", peak_kib / 1024.0);
-        let elections = self.epochs.elections(&self.admin).await?;
-        for (what, mut counts) in
-            [("fencings", elections.fencings), ("elections of leaders", elections.of_leaders)]
-        {
-            counts.retain(|id, _| Some(*id) != victim);
-            self.figures.add(what, counts.values().sum::<u32>().into());
+        let mut elections = self.epochs.elections(&self.admin).await?;
+        if let Some(victim) = victim {
+            elections.fencings.entry(victim).and_modify(|count| *count -= 1);
+            elections.of_leaders.remove(&victim);
         }
+        self.figures.add("fencings", elections.fencings.values().sum::<u32>().into());
+        self.figures.add("elections of leaders", elections.of_leaders.values().sum::<u32>().into());
         self.figures.add("elections of controllers", elections.of_controllers.into());
         self.count_losses().await
     }

@@ -1,0 +1,18 @@
+//! Clusters in which nothing fails, and whose clients are too many or too short-lived. The rows `overload-*` of the
+//! benchmarks measure the times and rates.
+
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+
+mod churn;
+mod crowds;
+
+use klamm_client::{Admin, NewTopic};
+use klamm_tests::setup;
+use klamm_types::TopicPartition;
+
+/// Creates a topic with three replicas, and waits for its leaders.
+async fn create(admin: &Admin, name: &str, partitions: i32) -> Vec<TopicPartition> {
+    let topic =
+        NewTopic { partitions: Some(partitions), replication_factor: Some(3), ..NewTopic::named(name) };
+    setup::create_topic(admin, topic).await
+}
