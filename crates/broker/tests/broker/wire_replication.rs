@@ -170,6 +170,18 @@ impl HandFollower {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_stream_without_a_pending_fetch_does_not_keep_a_deleted_log() {
+    let cluster = Cluster::wired(&[1, 2], FetcherConfig::default()).await;
+    cluster.create_topic(&[1, 2], &[]).await;
+    cluster.append(1, Acks::All, &["a"]).await.unwrap();
+    let mut follower = HandFollower::open(&cluster, 1 << 20, 0).await;
+    follower.next_records().await;
+    let log = Arc::downgrade(cluster.partition(1).log());
+    cluster.publish(vec![MetadataRecord::TopicTrashed { id: TOPIC, sequence: 0, deleted_at: None }]).await;
+    until("the log is freed", || (log.strong_count() == 0).then_some(())).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_leader_sends_ahead_as_far_as_its_credits_go_and_repeats_nothing() {
     let cluster = Cluster::wired(&[1, 2], FetcherConfig::default()).await;
     cluster.create_topic(&[1, 2], &[]).await;

@@ -14,7 +14,7 @@ use klamm_rpc::TrafficClass;
 use klamm_types::{BrokerId, Offset};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc};
-use tokio::time::Instant;
+use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
 
@@ -42,6 +42,8 @@ const BOUNDS_LINGER: Duration = Duration::from_millis(5);
 /// A response with so many batches uses up the credits. Its round trip costs each of them little, and sending
 /// ahead would only make the flushes smaller.
 const BATCHES_PER_ROUND_TRIP: usize = 8;
+/// For how long a session may keep a replica alive that this broker no longer has.
+const RELEASE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The partitions of a session that have changed.
 #[derive(Debug, Default)]
@@ -186,6 +188,8 @@ impl FollowerSession {
         let mut outcome = self.on_request(&first);
         let responses = self.responses.clone();
         let changed = Arc::clone(&self.changed);
+        let mut releases = tokio::time::interval(RELEASE_INTERVAL);
+        releases.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             if let Err(status) = outcome {
                 // An error means that the follower has disconnected.
@@ -224,8 +228,21 @@ impl FollowerSession {
                     }
                     Err(_) => return,
                 },
+                _ = releases.tick() => {
+                    self.release_removed();
+                    Ok(())
+                }
             };
         }
+    }
+
+    /// Forgets the replicas that were deleted or moved away. The rejection of a fetch does that too, but a
+    /// follower that learns of the change first leaves no fetch to reject.
+    fn release_removed(&mut self) {
+        let hosted = &self.context.hosted;
+        self.followed.retain(|key, followed| {
+            followed.fetch.is_some() || hosted.hosted(key.topic, key.partition).is_some()
+        });
     }
 
     fn on_request(&mut self, request: &pb::FetchRequest) -> Result<(), Status> {
