@@ -20,7 +20,7 @@ mod trash;
 pub use acl_index::{AclIndex, IndexedPattern};
 pub use cluster::ClusterImage;
 pub use configs::ConfigurationsImage;
-pub use defaults::{DefaultsOwner, DeletionDefaults, LOWEST_MIN_ISR, UNCLEAN_DEFAULT, UncleanDefault};
+pub use defaults::{DefaultsOwner, DeletionDefaults, UncleanDefault};
 pub use features::{
     ACL_VERSION, DEAD_LETTERS_LEVEL, DELETION_VERSION, FeaturesImage, GROUP_VERSION, HISTORY_LEVEL,
     METADATA_VERSION, METADATA_VERSION_LEVELS, OFFLINE_REPLICAS_LEVEL, PLANNER_LEVEL, QUORUM_ID_LEVEL,

@@ -24,6 +24,7 @@ mod image;
 mod local_changes;
 mod partition;
 mod persistent_map;
+mod planner_key;
 mod record;
 mod registration;
 mod replay_error;
@@ -51,7 +52,7 @@ pub use image::{
     TopicImage, TopicsImage, UNCLEAN_EPOCH_LEVEL, UNVERIFIED_ELR_LEVEL, VALIDATION_VERSION, is_network_acl,
     supported_features, validation_switch,
 };
-pub use image::{DefaultsOwner, DeletionDefaults, LOWEST_MIN_ISR, UNCLEAN_DEFAULT, UncleanDefault};
+pub use image::{DefaultsOwner, DeletionDefaults, UncleanDefault};
 pub use image::{Goal, MirrorSettings, NodeGoal, PLANNER_LEVEL, SchemaMark};
 pub use image::{HISTORY_LEVEL, HistoryImage, HistoryPosition, Timeline};
 pub use image::{REMOTE_STORAGE_ENABLE, TIER_LEVEL, TiersImage, is_always_copied, is_tiered};
@@ -62,6 +63,7 @@ pub use partition::{
     LeaderRecovery, MoveReason, PartitionChanged, PartitionError, PartitionRegistration, PlannerMarks,
 };
 pub use persistent_map::PersistentMap;
+pub use planner_key::PlannerKey;
 pub use record::{MetadataRecord, ReplicasOffline};
 pub use registration::{
     BrokerChanged, BrokerRegistration, DirectoryId, Endpoint, FeatureRange, IncarnationId, SecurityProtocol,

@@ -3,8 +3,8 @@
 //! broker or of a restored backup are dropped once they make no difference.
 
 use klamm_metadata::{
-    ConfigResource, DefaultsOwner, DeletionDefaults, LOWEST_MIN_ISR, MetadataImage, MetadataRecord,
-    UNCLEAN_DEFAULT, UncleanDefault,
+    ConfigResource, DefaultsOwner, DeletionDefaults, MetadataImage, MetadataRecord, PlannerKey,
+    UncleanDefault,
 };
 use klamm_types::{BrokerEpoch, BrokerId};
 
@@ -61,8 +61,11 @@ impl<'a> DefaultsControl<'a> {
             && goals::is_available(image)
         {
             let values = [
-                (LOWEST_MIN_ISR.to_owned(), lowest.map(|lowest| lowest.to_string())),
-                (UNCLEAN_DEFAULT.to_owned(), unclean.map(|unclean| unclean.text().to_owned())),
+                (PlannerKey::LowestMinIsr.text().to_owned(), lowest.map(|lowest| lowest.to_string())),
+                (
+                    PlannerKey::UncleanDefault.text().to_owned(),
+                    unclean.map(|unclean| unclean.text().to_owned()),
+                ),
             ];
             configuration_control::apply(&mut draft, &ConfigResource::Planner, values.into(), config);
         }

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use klamm_metadata::{
-    BrokerLoad, ConfigResource, MetadataImage, MetadataRecord, PartitionRegistration, Timeline,
+    BrokerLoad, ConfigResource, MetadataImage, MetadataRecord, PartitionRegistration, PlannerKey, Timeline,
     snapshot_records,
 };
 use klamm_types::{BrokerId, QuorumId};
@@ -82,8 +82,11 @@ fn outlives_the_disks(record: &MetadataRecord) -> bool {
             false
         }
         R::TrashedLogsLost { .. } => false,
-        // The settings of a single broker name its files and directories, and goals concern the lost cluster.
-        R::ConfigChanged { resource: ConfigResource::Broker(_) | ConfigResource::Planner, .. } => false,
+        // The settings of a single broker name its files and directories.
+        R::ConfigChanged { resource: ConfigResource::Broker(_), .. } => false,
+        R::ConfigChanged { resource: ConfigResource::Planner, key, .. } => {
+            PlannerKey::parse(key).is_some_and(|(kind, _)| kind.survives_restore())
+        }
         R::ConfigChanged { key, .. } => !STALE_SETTINGS.contains(&key.as_str()),
         _ => true,
     }

@@ -343,6 +343,39 @@ fn founded(cluster: &mut Cluster, brokers: &[i32]) -> MetadataImage {
 }
 
 #[test]
+fn of_the_planners_keys_a_restore_keeps_the_schemas_and_merges_the_defaults() {
+    let mut cluster = cluster();
+    cluster.set_level(PLANNER_LEVEL);
+    let kept = ["schemas/floor", "schemas/id/t/.", "schemas/topic/t"];
+    let dropped = [
+        "automatic",
+        "balance",
+        "defaults/1",
+        "lowest-min-isr",
+        "node/1",
+        "renamed/x",
+        "replicas/x",
+        "store/s3://b",
+        "unclean-default",
+        "without-store/1",
+    ];
+    let records = kept.into_iter().chain(dropped).map(|key| {
+        let (kind, _) = PlannerKey::parse(key).expect("release 0.4.0 stores this key");
+        let value = if kind == PlannerKey::Defaults { "log.retention.ms=-1" } else { "7" };
+        MetadataRecord::ConfigChanged {
+            resource: ConfigResource::Planner,
+            key: key.to_owned(),
+            value: Some(value.to_owned()),
+        }
+    });
+    cluster.commit(ControlResult::atomic(records.collect(), ()));
+    let image = founded(&mut cluster, &[]);
+    let keys = image.configs.resource(&ConfigResource::Planner).unwrap().keys();
+    assert_eq!(Vec::from_iter(keys), [&["defaults/restored"][..], &kept].concat());
+    assert_eq!(image.schema_id_floor(), 7);
+}
+
+#[test]
 fn a_quorum_from_a_backup_has_no_lineage_and_nothing_of_the_lost_machines() {
     let mut cluster = cluster();
     let topic = ConfigResource::Topic(name("t"));

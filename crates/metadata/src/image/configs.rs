@@ -8,7 +8,7 @@ use std::sync::Arc;
 use klamm_types::TopicName;
 
 use super::acl_index::AclIndex;
-use crate::{ConfigResource, PersistentMap};
+use crate::{ConfigResource, PersistentMap, PlannerKey};
 
 /// The settings of topics, brokers, groups and metrics subscriptions. Values are text, as Kafka carries them.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -38,6 +38,11 @@ impl ConfigurationsImage {
         let stored = self.resource(&ConfigResource::Planner).map(|all| all.range::<str, _>(from));
         let pairs = stored.into_iter().flatten().map(|(key, value)| (key.as_str(), value.as_str()));
         pairs.take_while(move |(key, _)| key.starts_with(prefix.as_ref()))
+    }
+
+    /// The names after the prefix in all keys of this kind.
+    pub(super) fn planner_names(&self, kind: PlannerKey) -> impl Iterator<Item = &str> {
+        self.of_planner(kind.text()).filter_map(move |(key, _)| kind.name_in(key))
     }
 
     /// All resources that have settings, in order.

@@ -16,14 +16,9 @@ use std::fmt;
 
 use klamm_types::{BrokerId, mutant};
 
-use crate::{ConfigResource, MetadataImage};
+use crate::{ConfigResource, MetadataImage, PlannerKey};
 
-const PREFIX: &str = "defaults/";
 const RESTORED: &str = "restored";
-/// The key of [`MetadataImage::lowest_min_isr`].
-pub const LOWEST_MIN_ISR: &str = "lowest-min-isr";
-/// The key of [`MetadataImage::unclean_default`].
-pub const UNCLEAN_DEFAULT: &str = "unclean-default";
 const DAY_MS: i64 = 86_400_000;
 
 const RETENTION_MS: &str = "log.retention.ms";
@@ -223,7 +218,7 @@ pub enum DefaultsOwner {
 impl DefaultsOwner {
     /// Returns `None` for the other settings of [`ConfigResource::Planner`].
     pub fn parse(key: &str) -> Option<Self> {
-        match key.strip_prefix(PREFIX)? {
+        match PlannerKey::Defaults.name_in(key)? {
             RESTORED => Some(Self::Restored),
             id => id.parse().ok().map(|id| Self::Broker(BrokerId(id))),
         }
@@ -231,8 +226,8 @@ impl DefaultsOwner {
 
     pub(crate) fn key(self) -> String {
         match self {
-            Self::Broker(id) => format!("{PREFIX}{id}"),
-            Self::Restored => format!("{PREFIX}{RESTORED}"),
+            Self::Broker(id) => PlannerKey::Defaults.with(id),
+            Self::Restored => PlannerKey::Defaults.with(RESTORED),
         }
     }
 }
@@ -261,7 +256,7 @@ impl UncleanDefault {
 impl MetadataImage {
     /// The stored values of each owner, without dynamic settings.
     pub fn stored_defaults(&self) -> impl Iterator<Item = (DefaultsOwner, DeletionDefaults)> {
-        let own = self.configs.of_planner(PREFIX);
+        let own = self.configs.of_planner(PlannerKey::Defaults.text());
         own.filter_map(|(key, value)| Some((DefaultsOwner::parse(key)?, DeletionDefaults::parse(value))))
     }
 
@@ -309,13 +304,13 @@ impl MetadataImage {
     /// The default `min.insync.replicas` with which some broker leads, if that is below the controller's. Such
     /// a leader commits records without replicas that the controller would otherwise keep eligible.
     pub fn lowest_min_isr(&self) -> Option<u16> {
-        self.configs.value(&ConfigResource::Planner, LOWEST_MIN_ISR)?.parse().ok()
+        self.configs.value(&ConfigResource::Planner, PlannerKey::LowestMinIsr.text())?.parse().ok()
     }
 
     /// What the nodes' files say about unclean elections; `None` if none allows them. The controller stores
     /// this, so that brokers can show it and an election need not compare all files.
     pub fn unclean_default(&self) -> Option<UncleanDefault> {
-        let stored = self.configs.value(&ConfigResource::Planner, UNCLEAN_DEFAULT)?;
+        let stored = self.configs.value(&ConfigResource::Planner, PlannerKey::UncleanDefault.text())?;
         let all =
             [UncleanDefault::Allowed, UncleanDefault::DeniedByController, UncleanDefault::DeniedByBrokers];
         all.into_iter().find(|one| one.text() == stored)

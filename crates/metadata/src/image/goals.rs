@@ -13,7 +13,7 @@ use std::fmt;
 
 use klamm_types::{BrokerId, TopicId};
 
-use crate::{ConfigResource, MetadataImage};
+use crate::{ConfigResource, MetadataImage, PlannerKey};
 
 /// An operator's goal for one node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -45,8 +45,8 @@ impl Goal {
     /// accepted.
     pub fn parse(key: &str, value: &str) -> Option<Self> {
         let broker = |text: &str| text.parse().ok().filter(|id| *id >= 0).map(BrokerId);
-        let goal = match key.split_once('/') {
-            Some(("node", id)) => {
+        let goal = match PlannerKey::parse(key)? {
+            (PlannerKey::NodeGoal, id) => {
                 let id = broker(id)?;
                 let goal = match value.split_once(':') {
                     Some((_, other)) => NodeGoal::Replace(broker(other).filter(|other| *other != id)?),
@@ -55,19 +55,22 @@ impl Goal {
                 };
                 Self::Node(id, goal)
             }
-            Some((_, id)) => Self::Replicas(id.parse().ok()?, value.parse().ok().filter(|count| *count > 0)?),
-            None if key == "balance" => Self::Balance { unpins: value == "all" },
-            None => Self::AutomaticByDefault,
+            (PlannerKey::ReplicasGoal, id) => {
+                Self::Replicas(id.parse().ok()?, value.parse().ok().filter(|count| *count > 0)?)
+            }
+            (PlannerKey::BalanceGoal, _) => Self::Balance { unpins: value == "all" },
+            (PlannerKey::Automatic, _) => Self::AutomaticByDefault,
+            _ => return None,
         };
         (goal.key() == key && goal.value() == value).then_some(goal)
     }
 
     pub fn key(self) -> String {
         match self {
-            Self::Node(id, _) => format!("node/{id}"),
-            Self::Balance { .. } => "balance".to_owned(),
-            Self::Replicas(topic, _) => format!("replicas/{topic}"),
-            Self::AutomaticByDefault => "automatic".to_owned(),
+            Self::Node(id, _) => PlannerKey::NodeGoal.with(id),
+            Self::Balance { .. } => PlannerKey::BalanceGoal.text().to_owned(),
+            Self::Replicas(topic, _) => PlannerKey::ReplicasGoal.with(topic),
+            Self::AutomaticByDefault => PlannerKey::Automatic.text().to_owned(),
         }
     }
 

@@ -4,16 +4,14 @@
 
 use klamm_types::TopicId;
 
-use crate::{ConfigResource, MetadataImage, MetadataRecord};
-
-const PREFIX: &str = "renamed/";
+use crate::{ConfigResource, MetadataImage, MetadataRecord, PlannerKey};
 
 impl MetadataImage {
     /// Whether the topic has had another name.
     pub fn is_renamed(&self, topic: TopicId) -> bool {
         // Most clusters have no such topic, and then no key is built.
         self.renamed_topics().next().is_some()
-            && self.configs.value(&ConfigResource::Planner, &key_of(topic)).is_some()
+            && self.configs.value(&ConfigResource::Planner, &PlannerKey::Renamed.with(topic)).is_some()
     }
 
     /// Whether a topic that has had another name exists outside the trash.
@@ -25,7 +23,7 @@ impl MetadataImage {
     pub fn records_of_renaming(&self, topic: TopicId) -> Vec<MetadataRecord> {
         let record = |topic: TopicId, value: Option<String>| MetadataRecord::ConfigChanged {
             resource: ConfigResource::Planner,
-            key: key_of(topic),
+            key: PlannerKey::Renamed.with(topic),
             value,
         };
         let erased = self.renamed_topics().filter(|id| self.live_or_trashed_topic(*id).is_none());
@@ -33,10 +31,6 @@ impl MetadataImage {
     }
 
     fn renamed_topics(&self) -> impl Iterator<Item = TopicId> {
-        self.configs.of_planner(PREFIX).filter_map(|(key, _)| key.strip_prefix(PREFIX)?.parse().ok())
+        self.configs.planner_names(PlannerKey::Renamed).filter_map(|name| name.parse().ok())
     }
-}
-
-fn key_of(topic: TopicId) -> String {
-    format!("{PREFIX}{topic}")
 }

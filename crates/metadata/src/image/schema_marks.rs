@@ -14,9 +14,8 @@ use std::sync::Arc;
 
 use klamm_types::{TopicId, TopicName};
 
-use crate::{ConfigResource, MetadataImage, TopicImage};
+use crate::{ConfigResource, MetadataImage, PlannerKey, TopicImage};
 
-const PREFIX: &str = "schemas/";
 /// The topic that registries use by default. It counts without a mark, since other registries set none.
 const DEFAULT_TOPIC: &str = "_schemas";
 
@@ -34,23 +33,24 @@ pub enum SchemaMark<'a> {
 impl<'a> SchemaMark<'a> {
     /// Parses a stored mark. Returns `None` for the other settings of the resource.
     pub fn parse(key: &'a str, value: &str) -> Option<Self> {
-        let key = key.strip_prefix(PREFIX)?;
-        match key.split_once('/') {
-            Some(("topic", name)) => Some(Self::Topic { name, id: value.parse().ok()? }),
-            Some(("id", place)) => {
+        match PlannerKey::parse(key)? {
+            (PlannerKey::SchemaTopic, name) => Some(Self::Topic { name, id: value.parse().ok()? }),
+            (PlannerKey::SchemaId, place) => {
                 let (topic, context) = place.split_once('/')?;
                 Some(Self::HighestId { topic, context, id: value.parse().ok()? })
             }
-            None if key == "floor" => value.parse().ok().map(Self::Floor),
+            (PlannerKey::SchemaFloor, _) => value.parse().ok().map(Self::Floor),
             _ => None,
         }
     }
 
     pub fn key(self) -> String {
         match self {
-            Self::Topic { name, .. } => format!("{PREFIX}topic/{name}"),
-            Self::HighestId { topic, context, .. } => format!("{PREFIX}id/{topic}/{context}"),
-            Self::Floor(_) => format!("{PREFIX}floor"),
+            Self::Topic { name, .. } => PlannerKey::SchemaTopic.with(name),
+            Self::HighestId { topic, context, .. } => {
+                PlannerKey::SchemaId.with(format_args!("{topic}/{context}"))
+            }
+            Self::Floor(_) => PlannerKey::SchemaFloor.text().to_owned(),
         }
     }
 
@@ -64,12 +64,14 @@ impl<'a> SchemaMark<'a> {
 
 impl MetadataImage {
     pub fn schema_marks(&self) -> impl Iterator<Item = SchemaMark<'_>> {
-        self.schema_marks_below(PREFIX.to_owned())
+        let kinds = [PlannerKey::SchemaFloor, PlannerKey::SchemaId, PlannerKey::SchemaTopic];
+        kinds.into_iter().flat_map(|kind| self.schema_marks_below(kind.text().to_owned()))
     }
 
     /// The contexts of the registry in `topic` that have a mark, with their highest ids.
     pub fn highest_schema_ids(&self, topic: &str) -> impl Iterator<Item = (&str, u32)> + use<'_> {
-        self.schema_marks_below(format!("{PREFIX}id/{topic}/")).filter_map(|mark| match mark {
+        let prefix = PlannerKey::SchemaId.with(format_args!("{topic}/"));
+        self.schema_marks_below(prefix).filter_map(|mark| match mark {
             SchemaMark::HighestId { context, id, .. } => Some((context, id)),
             _ => None,
         })
@@ -77,13 +79,14 @@ impl MetadataImage {
 
     /// The id above which all new schema ids lie; 0 unless the cluster was restored.
     pub fn schema_id_floor(&self) -> u32 {
-        let stored = self.configs.value(&ConfigResource::Planner, &SchemaMark::Floor(0).key());
+        let stored = self.configs.value(&ConfigResource::Planner, PlannerKey::SchemaFloor.text());
         stored.and_then(|value| value.parse().ok()).unwrap_or(0)
     }
 
     /// The existing topics that hold schemas.
     pub fn schema_topics(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
-        let marked = self.schema_marks_below(format!("{PREFIX}topic/")).filter_map(|mark| match mark {
+        let prefix = PlannerKey::SchemaTopic.text().to_owned();
+        let marked = self.schema_marks_below(prefix).filter_map(|mark| match mark {
             SchemaMark::Topic { name, id } if name != DEFAULT_TOPIC => self.topics.topic(id),
             _ => None,
         });

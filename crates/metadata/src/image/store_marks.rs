@@ -6,25 +6,23 @@
 
 use klamm_types::BrokerId;
 
-use crate::{ConfigResource, MetadataImage};
+use crate::{ConfigResource, MetadataImage, PlannerKey};
 
-const PREFIX: &str = "without-store/";
-const USED_PREFIX: &str = "store/";
 const USED: &str = "used";
 
 /// The key of the mark of `broker`. Its value does not matter.
 pub fn store_mark_key(broker: BrokerId) -> String {
-    format!("{PREFIX}{broker}")
+    PlannerKey::WithoutStore.with(broker)
 }
 
 /// The key and the value of the mark of the store at `location`.
 pub fn used_store_mark(location: &str) -> (String, &'static str) {
-    (format!("{USED_PREFIX}{location}"), USED)
+    (PlannerKey::UsedStore.with(location), USED)
 }
 
 /// Whether this setting is one that [`used_store_mark`] returns.
 pub fn is_used_store_mark(key: &str, value: &str) -> bool {
-    key.starts_with(USED_PREFIX) && value == USED
+    PlannerKey::UsedStore.name_in(key).is_some() && value == USED
 }
 
 impl MetadataImage {
@@ -36,7 +34,7 @@ impl MetadataImage {
     /// The brokers whose last report was that they cannot read the store.
     pub fn brokers_without_store(&self) -> impl Iterator<Item = BrokerId> {
         self.configs
-            .of_planner(PREFIX)
-            .filter_map(|(key, _)| key.strip_prefix(PREFIX)?.parse().ok().map(BrokerId))
+            .planner_names(PlannerKey::WithoutStore)
+            .filter_map(|name| name.parse().ok().map(BrokerId))
     }
 }

@@ -68,7 +68,7 @@ fn note(highest: &mut HighestIds, topic: &str, context: String, id: u32) {
     *known = id.max(*known);
 }
 
-/// Returns the marks of the restored cluster. `lost_clusters` counts the one that made `backup`, and those
+/// Returns the records that raise the ids. `lost_clusters` counts the one that made `backup`, and those
 /// that were restored since and may have given ids too. `newest` is the newest backup, which knows the ids
 /// that were given after an older one.
 pub(super) fn marks(
@@ -80,8 +80,6 @@ pub(super) fn marks(
     let floor = backup.schema_id_floor().max(newest.schema_id_floor());
     let skip = |id: u32| id.max(floor).saturating_add(IDS_SKIPPED.saturating_mul(lost_clusters));
     let mut records = vec![SchemaMark::Floor(skip(floor)).into()];
-    let topics = backup.schema_marks().filter(|mark| matches!(mark, SchemaMark::Topic { .. }));
-    records.extend(topics.map(MetadataRecord::from));
     let mut stray = BTreeSet::new();
     for mark in backup.schema_marks().chain(newest.schema_marks()) {
         if let SchemaMark::HighestId { topic, context, id } = mark {

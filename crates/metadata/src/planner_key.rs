@@ -1,0 +1,107 @@
+//! The keys of [`ConfigResource::Planner`](crate::ConfigResource::Planner), and which of them survive a restore
+//! from a backup.
+//!
+//! That resource holds all small state that has no record of its own, because Kafka's tools neither list nor
+//! replace it, and nodes keep the keys that they do not know. A restore drops a key that is not listed here.
+
+use std::fmt::Display;
+
+macro_rules! planner_keys {
+    ($($(#[$doc:meta])+ $kind:ident = $text:literal,)+) => {
+        /// A kind of key in the planner's resource.
+        #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+        pub enum PlannerKey {
+            $($(#[$doc])+ $kind,)+
+        }
+
+        impl PlannerKey {
+            const ALL: &[Self] = &[$(Self::$kind),+];
+
+            /// The stored key, or the prefix of the stored keys if it ends with a slash.
+            pub const fn text(self) -> &'static str {
+                match self { $(Self::$kind => $text,)+ }
+            }
+        }
+    };
+}
+
+planner_keys! {
+    /// The goal to drain, remove or replace a node.
+    NodeGoal = "node/",
+    /// The goal to balance the cluster once.
+    BalanceGoal = "balance",
+    /// The goal to give a topic another replication factor.
+    ReplicasGoal = "replicas/",
+    /// The default of `klamm.planner.enable`, which a new cluster stores.
+    Automatic = "automatic",
+    /// The [defaults that delete](crate::DeletionDefaults) of one owner.
+    Defaults = "defaults/",
+    /// The lowest `min.insync.replicas` in the brokers' files.
+    LowestMinIsr = "lowest-min-isr",
+    /// What the nodes' files say about unclean elections.
+    UncleanDefault = "unclean-default",
+    /// A topic that has come back from the trash under another name.
+    Renamed = "renamed/",
+    /// A topic that holds schemas.
+    SchemaTopic = "schemas/topic/",
+    /// The highest schema id of a topic and context.
+    SchemaId = "schemas/id/",
+    /// The highest schema id that a lost cluster may have given.
+    SchemaFloor = "schemas/floor",
+    /// A broker that cannot read the object store.
+    WithoutStore = "without-store/",
+    /// A location of the object store that the cluster has used.
+    UsedStore = "store/",
+}
+
+impl PlannerKey {
+    /// Splits a stored key into its kind and the name after the prefix.
+    pub fn parse(key: &str) -> Option<(Self, &str)> {
+        Self::ALL.iter().find_map(|kind| Some((*kind, kind.name_in(key)?)))
+    }
+
+    /// The name after the prefix, if `key` is of this kind.
+    pub(crate) fn name_in(self, key: &str) -> Option<&str> {
+        key.strip_prefix(self.text()).filter(|name| name.is_empty() || self.text().ends_with('/'))
+    }
+
+    /// The stored key with this name after the prefix.
+    pub(crate) fn with(self, name: impl Display) -> String {
+        format!("{}{name}", self.text())
+    }
+
+    /// Whether a cluster that is restored from a backup begins with the backup's keys of this kind.
+    pub const fn survives_restore(self) -> bool {
+        match self {
+            // Records and clients still have the ids. The restore then raises the numbers further.
+            Self::SchemaTopic | Self::SchemaId | Self::SchemaFloor => true,
+            // Goals concern the brokers of the lost cluster.
+            Self::NodeGoal | Self::BalanceGoal | Self::ReplicasGoal => false,
+            // A restored cluster moves replicas by itself only with `klamm.planner.enable=true`.
+            Self::Automatic => false,
+            // New brokers may have the ids of lost ones, so the restore merges all values into one new entry.
+            Self::Defaults => false,
+            // The controller derives these again from the reports of the new brokers.
+            Self::LowestMinIsr | Self::UncleanDefault | Self::WithoutStore => false,
+            // Only the clients of the lost cluster knew the old name.
+            Self::Renamed => false,
+            // The restored cluster makes a claim of its own, perhaps at another location.
+            Self::UsedStore => false,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_key_is_of_two_kinds() {
+        for kind in PlannerKey::ALL {
+            let kinds = PlannerKey::ALL.iter().filter(|other| other.name_in(kind.text()).is_some());
+            assert_eq!(Vec::from_iter(kinds), [kind]);
+        }
+        assert_eq!(PlannerKey::parse("store/s3://a/b"), Some((PlannerKey::UsedStore, "s3://a/b")));
+        assert_eq!(PlannerKey::parse("balanced"), None);
+    }
+}
