@@ -1,6 +1,6 @@
 //! Validates values that are set dynamically.
 
-use crate::{Scope, Setting, Table, Treatment, Value, ValueError};
+use crate::{Scope, Setting, Table, Treatment, Value, ValueError, parse_topic_default, topic_synonyms};
 
 /// A setting that cannot be changed that way.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -61,7 +61,14 @@ pub fn check_dynamic_server(name: &str, value: &str, for_all: bool) -> Result<()
         }
         Scope::PerBroker | Scope::ClusterWide => {}
     }
-    check_value(setting, value)
+    check_value(setting, value)?;
+    // The default of topics must also be a value that a topic can have.
+    for of_topics in Table::Topic.settings() {
+        if let Some(synonym) = topic_synonyms(of_topics.name).iter().find(|synonym| synonym.name == name) {
+            parse_topic_default(of_topics, *synonym, value)?;
+        }
+    }
+    Ok(())
 }
 
 /// Validates a value for a topic.

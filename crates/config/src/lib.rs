@@ -7,12 +7,12 @@
 //! - [`Table`] has the rows, [`Setting`] is one, [`Setting::parse`] checks a value.
 //! - [`ServerSettings`] has the settings with which a node was started; they are read by the typed [`keys`].
 //! - [`BrokerLayers::resolve`], [`resolve_topic`], [`resolve_own`] determine the effective value and its source;
-//!   [`TopicConfig`] has all settings of a topic; [`effective_group_value`] is the value for a group's coordinator.
+//!   [`effective_group_value`] is the value for a group's coordinator.
 //! - [`ConnectionLimits`] has the effective limits on the connections from one address.
 //! - [`dead_letters`] says which topics can take the dead letters of a share group.
 //! - [`decode_text`], [`read_properties`] and [`read_variable`] parse user input, given as bytes or text.
 //!
-//! **Called by:** `node`, `kafka-api`, `broker`. **Calls:** `types`.
+//! **Called by:** `node`, `kafka-api`, `broker`, `log`. **Calls:** `types`.
 #![forbid(unsafe_code)]
 
 mod connection_limits;
@@ -35,7 +35,7 @@ pub use group::{MEMBER_LOCKS_SETTING, check_group_settings, effective_group_valu
 pub use key::{FromValue, Key};
 pub use offset_reset::OffsetReset;
 pub use resolve::{
-    BrokerLayers, Candidate, DynamicValues, Resolved, Source, TopicConfig, resolve_own, resolve_topic,
+    BrokerLayers, Candidate, DynamicValues, Resolved, Source, parse_topic_default, resolve_own, resolve_topic,
 };
 pub use server_settings::{Notice, ServerSettings, SettingError};
 pub use setting::{Importance, Kind, Scope, Setting, Treatment};

@@ -2,7 +2,7 @@
 
 use crate::server_settings::{scaled, synonyms_of};
 use crate::table::synonyms::{Synonym, topic_synonyms};
-use crate::{Scope, ServerSettings, Setting, Table, Value};
+use crate::{Scope, ServerSettings, Setting, Table, Value, ValueError};
 
 /// The dynamic values of one resource, from the metadata image.
 pub trait DynamicValues {
@@ -160,6 +160,13 @@ pub fn resolve_topic(
     resolved
 }
 
+/// Parses the value of a broker's setting `synonym` as the default of the topics' `setting`, in that one's unit.
+pub fn parse_topic_default(setting: &Setting, synonym: Synonym, text: &str) -> Result<Value, ValueError> {
+    let invalid = |allowed| ValueError { name: synonym.name, value: ValueError::cut(text), allowed };
+    let in_own_unit = scaled(setting, synonym.factor, text).ok_or_else(|| invalid(setting.allowed_text()))?;
+    setting.parse(&in_own_unit).map_err(|error| invalid(error.allowed))
+}
+
 /// A setting of a group or of a subscription to clients' metrics: its own value, else the default.
 pub fn resolve_own(setting: &'static Setting, own: &dyn DynamicValues) -> Resolved {
     let default = setting.default.map(|text| {
@@ -185,33 +192,6 @@ fn finish(name: &str, value: Option<String>, found: Vec<(Candidate, Option<Strin
     let candidates: Vec<Candidate> = given.collect();
     let source = candidates.first().map_or(Source::Default, |candidate| candidate.source);
     Resolved { value, source, candidates }
-}
-
-/// All settings of one topic, with the values that hold.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct TopicConfig {
-    values: Vec<(&'static str, String)>,
-}
-
-impl TopicConfig {
-    /// The settings of a topic with the values `own`, on these brokers.
-    pub fn resolve(own: &dyn DynamicValues, brokers: BrokerLayers<'_>) -> Self {
-        let resolved = Table::Topic.settings().iter().filter(|setting| !setting.internal);
-        let values = resolved.filter_map(|s| Some((s.name, resolve_topic(s, own, brokers).value?)));
-        Self { values: values.collect() }
-    }
-
-    /// Names and values, every value as text, in the order of the names: what `LogConfig::from_overrides` takes.
-    pub fn iter(&self) -> impl Iterator<Item = (&'static str, &str)> {
-        self.values.iter().map(|(name, value)| (*name, value.as_str()))
-    }
-
-    /// The value of one setting. `None` if there is no such setting.
-    pub fn get(&self, name: &str) -> Option<Value> {
-        let at = self.values.binary_search_by_key(&name, |(name, _)| name).ok()?;
-        let (name, text) = self.values.get(at)?;
-        Table::Topic.find(name)?.parse(text).ok()
-    }
 }
 
 #[cfg(test)]

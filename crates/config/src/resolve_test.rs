@@ -89,13 +89,12 @@ fn what_cannot_change_or_does_not_fit_is_passed_over() {
 fn a_topic_has_all_of_its_settings() {
     let started_with = started([("log.retention.minutes", "2"), ("klamm.write.caching", "true")]);
     let layers = BrokerLayers { own: &(), all: &(), started_with: &started_with };
-    let config = TopicConfig::resolve(&values([("cleanup.policy", "compact")]), layers);
-    assert_eq!(config.iter().count(), 43);
-    assert_eq!(config.get("retention.ms"), Some(Value::Integer(120_000)));
-    assert_eq!(config.get("write.caching"), Some(Value::Boolean(true)));
-    assert_eq!(config.get("cleanup.policy"), Some(Value::List(vec!["compact".into()])));
-    assert_eq!(config.get("internal.segment.bytes"), None);
-    assert_eq!(config.get("no.such.setting"), None);
+    let own = values([("cleanup.policy", "compact")]);
+    let value = |name| resolve_topic(Table::Topic.find(name).unwrap(), &own, layers).value;
+    assert_eq!(value("retention.ms").as_deref(), Some("120000"));
+    assert_eq!(value("write.caching").as_deref(), Some("true"));
+    assert_eq!(value("cleanup.policy").as_deref(), Some("compact"));
+    assert_eq!(value("internal.segment.bytes"), None);
 }
 
 #[test]
@@ -128,6 +127,6 @@ fn a_hidden_setting_is_redacted_wherever_it_is_inherited() {
         assert_eq!(redacted(of_topic, resolve_topic(of_topic, &(), layers)), (true, None));
         let own = values([("retention.ms", "5")]);
         assert_eq!(redacted(of_topic, resolve_topic(of_topic, &own, layers)), (false, Some("5".to_owned())));
-        assert_eq!(TopicConfig::resolve(&(), layers).get("retention.ms"), Some(Value::Integer(7_200_000)));
+        assert_eq!(resolve_topic(of_topic, &(), layers).value.as_deref(), Some("7200000"));
     }
 }

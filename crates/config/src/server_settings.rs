@@ -215,7 +215,8 @@ pub(crate) fn scaled(setting: &Setting, factor: i64, text: &str) -> Option<Strin
         return Some(text.to_owned());
     }
     let Some(Value::Integer(number)) = Value::read(Kind::Long, text) else { return None };
-    let product = if number < 0 { number } else { number.saturating_mul(factor) };
+    // Any negative number of minutes or hours means that there is no limit.
+    let product = if number < 0 { -1 } else { number.saturating_mul(factor) };
     setting.parse(&product.to_string()).ok().map(|_| product.to_string())
 }
 

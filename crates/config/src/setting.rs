@@ -77,6 +77,8 @@ pub(crate) enum Allowed {
     OneOf(Vec<&'static str>),
     /// Like [`Self::OneOf`], ignoring case.
     OneOfAnyCase(Vec<&'static str>),
+    /// A list of these texts that has no empty item.
+    StrictList(Vec<&'static str>),
     /// A text that is not empty.
     NonEmpty,
     /// Pairs of partition and broker, or `*`.
@@ -119,7 +121,15 @@ impl Setting {
     /// Parses a value, and checks its type and range.
     pub fn parse(&self, text: &str) -> Result<Value, ValueError> {
         let value = Value::read(self.kind, text).ok_or_else(|| self.invalid(text))?;
-        if self.allows(&value) { Ok(value) } else { Err(self.invalid(text)) }
+        let has_empty_item = || text.contains(',') && text.split(',').any(|item| item.trim().is_empty());
+        match &self.allowed {
+            _ if !self.allows(&value) => Err(self.invalid(text)),
+            Allowed::StrictList(texts) if has_empty_item() => {
+                let allowed = format!("a list of {}, or empty", texts.join(" and "));
+                Err(ValueError { allowed, ..self.invalid(text) })
+            }
+            _ => Ok(value),
+        }
     }
 
     /// A value in Kafka's notation, regardless of its case and spaces. An invalid value is returned unchanged.
@@ -150,7 +160,9 @@ impl Setting {
                 value.as_i64().is_some_and(|n| n == *other || (*least..=*most).contains(&n))
             }
             Allowed::Fraction(least, most) => value.as_f64().is_some_and(|n| (*least..=*most).contains(&n)),
-            Allowed::OneOf(texts) => value.texts().iter().all(|text| texts.contains(text)),
+            Allowed::OneOf(texts) | Allowed::StrictList(texts) => {
+                value.texts().iter().all(|text| texts.contains(text))
+            }
             Allowed::OneOfAnyCase(texts) => {
                 value.texts().iter().all(|text| texts.iter().any(|known| known.eq_ignore_ascii_case(text)))
             }
@@ -177,10 +189,14 @@ impl Setting {
             Allowed::Range(least, most) => self.range_text(*least, *most),
             Allowed::RangeOr(least, most, other) => format!("{}, or {other}", self.range_text(*least, *most)),
             Allowed::Fraction(least, most) => format!("a number from {least} to {most}"),
-            Allowed::OneOf(texts) | Allowed::OneOfAnyCase(texts) if self.kind == Kind::List => {
+            Allowed::OneOf(texts) | Allowed::OneOfAnyCase(texts) | Allowed::StrictList(texts)
+                if self.kind == Kind::List =>
+            {
                 format!("a list of {}", texts.join(", "))
             }
-            Allowed::OneOf(texts) | Allowed::OneOfAnyCase(texts) => format!("one of {}", texts.join(", ")),
+            Allowed::OneOf(texts) | Allowed::OneOfAnyCase(texts) | Allowed::StrictList(texts) => {
+                format!("one of {}", texts.join(", "))
+            }
             Allowed::NonEmpty => "a text that is not empty".to_owned(),
             Allowed::ThrottledReplicas => "a list of partition:broker pairs, or *".to_owned(),
             Allowed::OffsetReset => "latest, earliest or by_duration:PnDTnHnMn.nS".to_owned(),

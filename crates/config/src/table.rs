@@ -212,6 +212,9 @@ fn read_allowed(kind: Kind, text: &'static str) -> Option<Allowed> {
     };
     let end = |text: &str, otherwise: i64| if text.is_empty() { Some(otherwise) } else { text.parse().ok() };
     if let Some(texts) = text.strip_prefix('{') {
+        if let Some(texts) = texts.strip_suffix("}!") {
+            return Some(Allowed::StrictList(texts.split(',').collect()));
+        }
         return Some(match texts.strip_suffix("}~") {
             Some(texts) => Allowed::OneOfAnyCase(texts.split(',').collect()),
             None => Allowed::OneOf(texts.strip_suffix('}')?.split(',').collect()),

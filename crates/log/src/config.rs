@@ -1,28 +1,27 @@
 //! The settings of a topic with Kafka's names (version 4.4), typed and validated.
 //!
-//! The table in [`definitions`] has the name, type, default, bounds, description and broker synonyms of every
-//! setting. A [`LogConfig`] has the effective values for a partition. The broker derives it from its own
-//! properties and the topic's overrides, and shares it between partitions in an `Arc`.
+//! [`Table::Topic`] defines and parses every setting. A [`LogConfig`] has the effective values for a partition.
+//! The broker derives it from its own properties and the topic's overrides, and shares it between partitions in
+//! an `Arc`.
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
+use klamm_config::{Synonym, Table, Value, ValueError, parse_topic_default, topic_synonyms};
 use klamm_record::{Codec, Compression, TimestampType};
 use klamm_types::{BrokerId, MIRROR_SOURCE, MIRROR_STATE, MirrorState, PartitionId};
 
-mod definitions;
+mod fields;
 mod mirror;
 mod remote;
 mod schemas;
 
-use definitions::ValueError;
-pub use definitions::{BrokerSynonym, ConfigKind, TopicConfigDef, definitions};
 pub use mirror::MirrorConfig;
 pub use remote::{RemoteConfig, RemoteConflict};
 pub use schemas::{SchemaChecks, SubjectStrategy};
 
-/// The settings of one topic. [`Default`] gives Kafka's defaults; [`check`](Self::check) validates a value.
+/// The settings of one topic. [`Default`] gives Kafka's defaults.
 ///
 /// Durations are in milliseconds, sizes in bytes. `i64::MAX` as a duration means "never".
 #[derive(Clone, Debug, PartialEq)]
@@ -127,7 +126,7 @@ pub enum ConfigError {
     /// There is no setting of this name.
     #[error("unknown topic setting {name}{}", did_you_mean(*nearest))]
     UnknownName {
-        /// The name, cut to [`ConfigError::TEXT_LEN_MAX`].
+        /// The name, cut to [`ValueError::TEXT_LEN_MAX`].
         name: String,
         /// The known name that looks most like it, if one does.
         nearest: Option<&'static str>,
@@ -137,7 +136,7 @@ pub enum ConfigError {
     InvalidValue {
         /// The topic setting, or the broker property that its default comes from.
         name: &'static str,
-        /// The value, cut to [`ConfigError::TEXT_LEN_MAX`].
+        /// The value, cut to [`ValueError::TEXT_LEN_MAX`].
         value: String,
         allowed: String,
     },
@@ -159,64 +158,23 @@ fn did_you_mean(nearest: Option<&'static str>) -> String {
 const INTERNAL_SEGMENT_BYTES: &str = "internal.segment.bytes";
 
 impl ConfigError {
-    /// The most characters of user input that an error message includes.
-    pub const TEXT_LEN_MAX: usize = 256;
-
-    fn cut(text: &str) -> String {
-        text.chars().take(Self::TEXT_LEN_MAX).collect()
-    }
-
     fn unknown(name: &str) -> Self {
-        Self::UnknownName { name: Self::cut(name), nearest: nearest_name(name) }
+        let nearest = Table::Topic.nearest(name);
+        Self::UnknownName { name: name.chars().take(ValueError::TEXT_LEN_MAX).collect(), nearest }
     }
+}
 
-    fn refused(refusal: ValueError, name: &'static str, value: &str, def: &TopicConfigDef) -> Self {
-        match refusal {
-            ValueError::Invalid => {
-                Self::InvalidValue { name, value: Self::cut(value), allowed: def.allowed() }
-            }
-        }
+impl From<ValueError> for ConfigError {
+    fn from(ValueError { name, value, allowed }: ValueError) -> Self {
+        Self::InvalidValue { name, value, allowed }
     }
 }
 
 impl Default for LogConfig {
     fn default() -> Self {
-        Self {
-            cleanup_policy: CleanupPolicy { delete: true, compact: false },
-            compression_type: None,
-            gzip_level: -1,
-            lz4_level: 9,
-            zstd_level: 3,
-            delete_retention_ms: 86_400_000,
-            file_delete_delay_ms: 60_000,
-            flush_messages: i64::MAX as u64,
-            flush_ms: i64::MAX,
-            follower_throttled_replicas: ThrottledReplicas::None,
-            index_interval_bytes: 4096,
-            leader_throttled_replicas: ThrottledReplicas::None,
-            max_compaction_lag_ms: i64::MAX,
-            max_decompressed_message_bytes: 2_147_483_639,
-            max_message_bytes: 1_048_588,
-            message_timestamp_after_max_ms: 3_600_000,
-            message_timestamp_before_max_ms: i64::MAX,
-            message_timestamp_type: TimestampType::CreateTime,
-            min_cleanable_dirty_ratio: 0.5,
-            min_compaction_lag_ms: 0,
-            min_insync_replicas: 1,
-            mirror: MirrorConfig::default(),
-            accepts_dead_letters: false,
-            preallocate: false,
-            remote: RemoteConfig::default(),
-            retention_bytes: None,
-            retention_ms: Some(604_800_000),
-            schemas: SchemaChecks::default(),
-            segment_bytes: 1_073_741_824,
-            segment_index_bytes: 10_485_760,
-            segment_jitter_ms: 0,
-            segment_ms: 604_800_000,
-            unclean_leader_election: false,
-            write_caching: false,
-        }
+        static DEFAULTS: LazyLock<LogConfig> =
+            LazyLock::new(|| fields::defaults().expect("each field has a default of its type in the table"));
+        DEFAULTS.clone()
     }
 }
 
@@ -230,53 +188,30 @@ impl LogConfig {
     ) -> (Self, Vec<ConfigError>) {
         let (mut config, mut errors) = (base.clone(), Vec::new());
         let mut internal_segment_bytes = None;
-        for (name, value) in overrides {
-            let set = match TopicConfigDef::find(name) {
-                Some(def) => {
-                    def.set(&mut config, value).map_err(|e| ConfigError::refused(e, def.name, value, def))
+        for (name, text) in overrides {
+            match (name, Table::Topic.find(name).map(|setting| setting.parse(text))) {
+                (MIRROR_SOURCE, _) => config.mirror.source = Some(text.into()),
+                // An unknown state counts as `Stopping`, which is safe because it accepts no writes.
+                (MIRROR_STATE, _) => {
+                    config.mirror.state = Some(text.parse().unwrap_or(MirrorState::Stopping));
                 }
-                None if name == INTERNAL_SEGMENT_BYTES => {
-                    let bytes = value.trim().parse::<i32>().ok().and_then(|bytes| u32::try_from(bytes).ok());
+                (INTERNAL_SEGMENT_BYTES, Some(Ok(value))) => {
+                    let bytes = value.as_i64().and_then(|bytes| u32::try_from(bytes).ok());
                     internal_segment_bytes = bytes.filter(|bytes| *bytes > 0);
-                    Ok(())
                 }
-                None if name == MIRROR_SOURCE => {
-                    config.mirror.source = Some(value.into());
-                    Ok(())
-                }
-                None if name == MIRROR_STATE => {
-                    // An unknown state counts as `Stopping`, which is safe because it accepts no writes.
-                    config.mirror.state = Some(value.parse().unwrap_or(MirrorState::Stopping));
-                    Ok(())
-                }
-                None => Err(ConfigError::unknown(name)),
-            };
-            errors.extend(set.err());
+                (_, Some(Ok(value))) => errors.extend(config.set(name, &value).err()),
+                (_, Some(Err(error))) => errors.push(error.into()),
+                (_, None) => errors.push(ConfigError::unknown(name)),
+            }
         }
         config.segment_bytes = internal_segment_bytes.unwrap_or(config.segment_bytes);
         config.settle_lags(base, &mut errors);
         (config, errors)
     }
 
-    /// Checks one setting of a topic by itself.
-    ///
-    /// # Errors
-    /// [`ConfigError`]. A setting that is unknown here is no error: the caller checks names.
-    pub fn check(name: &str, value: &str) -> Result<(), ConfigError> {
-        let Some(def) = TopicConfigDef::find(name) else { return Ok(()) };
-        let set = def.set(&mut Self::default(), value);
-        set.map_err(|e| ConfigError::refused(e, def.name, value, def))
-    }
-
-    /// Checks one property of a broker by itself, if it gives topics a default.
-    pub fn check_broker_property(name: &str, value: &str) -> Result<(), ConfigError> {
-        for def in definitions() {
-            for synonym in def.broker_synonyms.iter().filter(|synonym| synonym.name == name) {
-                let set = def.set_scaled(&mut Self::default(), value, synonym.millis);
-                set.map_err(|e| ConfigError::refused(e, synonym.name, value, def))?;
-            }
-        }
-        Ok(())
+    /// Fails only if the table has a setting or a value for which there is no field.
+    fn set(&mut self, name: &str, value: &Value) -> Result<(), ConfigError> {
+        fields::set(self, name, value).ok_or_else(|| ConfigError::unknown(name))
     }
 
     /// If the lags contradict each other, use those of `base`.
@@ -288,7 +223,7 @@ impl LogConfig {
         }
     }
 
-    /// The defaults of a broker: of each setting, the first of its [`TopicConfigDef::broker_synonyms`] that
+    /// The defaults of a broker: of each setting, the first of its [`topic_synonyms`] that
     /// `properties` has, otherwise Kafka's default. Other properties are ignored.
     ///
     /// # Errors
@@ -302,11 +237,13 @@ impl LogConfig {
     /// force: invalid ones are left out, as in [`from_overrides`](Self::from_overrides).
     pub fn from_kept_broker_properties(properties: &BTreeMap<String, String>) -> (Self, Vec<ConfigError>) {
         let (mut config, mut errors) = (Self::default(), Vec::new());
-        for def in definitions() {
-            let given = |synonym: &'static BrokerSynonym| Some((synonym, properties.get(synonym.name)?));
-            let Some((synonym, value)) = def.broker_synonyms.iter().find_map(given) else { continue };
-            let set = def.set_scaled(&mut config, value, synonym.millis);
-            errors.extend(set.map_err(|e| ConfigError::refused(e, synonym.name, value, def)).err());
+        for setting in Table::Topic.settings() {
+            let given = |synonym: &Synonym| Some((*synonym, properties.get(synonym.name)?));
+            let Some((synonym, text)) = topic_synonyms(setting.name).iter().find_map(given) else { continue };
+            match parse_topic_default(setting, synonym, text) {
+                Ok(value) => errors.extend(config.set(setting.name, &value).err()),
+                Err(error) => errors.push(error.into()),
+            }
         }
         config.settle_lags(&Self::default(), &mut errors);
         (config, errors)
@@ -346,35 +283,6 @@ impl LogConfig {
         };
         Some(Compression::new(codec, level).unwrap_or_else(|_| codec.into()))
     }
-}
-
-/// The known name with the least edits to `name`, if they are at most a third of it.
-fn nearest_name(name: &str) -> Option<&'static str> {
-    const NAME_LEN_MAX: usize = 64;
-    if name.len() > NAME_LEN_MAX {
-        return None;
-    }
-    let edits =
-        |def: &'static TopicConfigDef| (edit_distance(name.as_bytes(), def.name.as_bytes()), def.name);
-    let (edits, nearest) = definitions().iter().map(edits).min()?;
-    (3 * edits <= name.len()).then_some(nearest)
-}
-
-/// Insertions, deletions and replacements that turn one text into the other.
-fn edit_distance(one: &[u8], other: &[u8]) -> usize {
-    let mut above: Vec<usize> = (0..=other.len()).collect();
-    for (i, a) in one.iter().enumerate() {
-        let mut diagonal = i;
-        let mut left = i + 1;
-        for (b, cell) in other.iter().zip(1..) {
-            let best = (diagonal + usize::from(a != b)).min(left + 1).min(above[cell] + 1);
-            diagonal = above[cell];
-            above[cell - 1] = left;
-            left = best;
-        }
-        above[other.len()] = left;
-    }
-    above[other.len()]
 }
 
 impl fmt::Display for CleanupPolicy {

@@ -7,7 +7,7 @@
 //! asynchronous.
 //!
 //! **Called by:** the broker (partitions), the controller (the Raft log), the tools. **Calls:**
-//! `klamm-types`, `klamm-record`, and the disk through [`fs::LogFs`] alone.
+//! `klamm-types`, `klamm-config`, `klamm-record`, and the disk through [`fs::LogFs`] alone.
 //!
 //! Start at [`Log`]; its picture names the offsets. [`LogManager`] manages many logs in several directories.
 //! The *flush point* of a log is its recovery point as stored on the disk.

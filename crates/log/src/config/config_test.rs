@@ -1,4 +1,41 @@
+use klamm_config::{Kind, Setting};
+use klamm_types::SplitMix64;
+
 use super::*;
+
+#[path = "comparison_test.rs"]
+mod comparison;
+#[allow(dead_code, unreachable_pub, reason = "only the comparison still uses the log's own definitions")]
+#[path = "definitions.rs"]
+mod definitions;
+
+fn public_settings() -> impl Iterator<Item = &'static Setting> {
+    Table::Topic.settings().iter().filter(|setting| !setting.internal)
+}
+
+/// Every word of the table, numbers around its bounds and those of the integer types, and `random` texts that
+/// are joined from such parts.
+fn generated_values(random: usize) -> Vec<String> {
+    let mut values = Vec::new();
+    for allowed in public_settings().map(Setting::allowed_text) {
+        values.extend(allowed.split([' ', ',']).map(str::to_owned));
+    }
+    let bounds = values.iter().filter_map(|word| word.parse::<i128>().ok());
+    let bounds: Vec<_> = bounds.chain([1 << 31, 1 << 32, 1 << 63, 1 << 64]).collect();
+    for bound in bounds {
+        values.extend((bound - 2..=bound + 2).flat_map(|number| [number.to_string(), (-number).to_string()]));
+    }
+    values.extend(["0.25", "NaN", "inf", "1e-400", "GZIP", "0:2147483648"].map(str::to_owned));
+    values.sort_unstable();
+    values.dedup();
+    let parts =
+        [",", ",", " ", "\t", "-", "+", ".", "e", "0", "7", "*", ":", "1:2", "TRUE", "compact", "delete"];
+    let mut chance = SplitMix64::new(1);
+    for _ in 0..random {
+        values.push((0..=chance.below(4)).map(|_| chance.pick(&parts).unwrap()).collect());
+    }
+    values
+}
 
 /// The first error counts.
 fn over(base: &LogConfig, overrides: &[(&str, &str)]) -> Result<LogConfig, ConfigError> {
@@ -13,8 +50,7 @@ fn config(overrides: &[(&str, &str)]) -> Result<LogConfig, ConfigError> {
 fn accepts(name: &str, value: &str) -> bool {
     match config(&[(name, value)]) {
         Ok(config) => {
-            let def = TopicConfigDef::find(name).unwrap();
-            let shown = def.value_in(&config);
+            let shown = Table::Topic.find(name).unwrap().canonical(value);
             let again = self::config(&[(name, &shown)]).unwrap();
             assert_eq!(again, config, "{name}={value} is shown as {shown:?}");
             true
@@ -28,55 +64,55 @@ fn accepts(name: &str, value: &str) -> bool {
     }
 }
 
-type Row = (&'static str, ConfigKind, &'static str, &'static [&'static str], &'static [&'static str]);
+type Row = (&'static str, Kind, &'static str, &'static [&'static str], &'static [&'static str]);
 
 /// Kafka 4.4's topic settings: name, default, values that are legal, values that are not.
 #[rustfmt::skip]
 const KAFKA: [Row; 37] = [
-    ("cleanup.policy", ConfigKind::List, "delete", &["compact", "delete", "compact,delete", "delete , compact", "", "delete,delete"], &["Delete", "keep", "compact,", "compact;delete"]),
-    ("compression.type", ConfigKind::String, "producer", &["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"], &["none", "GZIP", "", "brotli"]),
-    ("compression.gzip.level", ConfigKind::Int, "-1", &["-1", "1", "9"], &["-2", "0", "10", ""]),
-    ("compression.lz4.level", ConfigKind::Int, "9", &["1", "17"], &["0", "18", "-1"]),
-    ("compression.zstd.level", ConfigKind::Int, "3", &["-131072", "22", "0"], &["-131073", "23"]),
-    ("delete.retention.ms", ConfigKind::Long, "86400000", &["0", "9223372036854775807"], &["-1", "9223372036854775808", "1.5"]),
-    ("errors.deadletterqueue.group.enable", ConfigKind::Boolean, "false", &["false", "true"], &["no"]),
-    ("file.delete.delay.ms", ConfigKind::Long, "60000", &["0"], &["-1"]),
-    ("flush.messages", ConfigKind::Long, "9223372036854775807", &["1"], &["0"]),
-    ("flush.ms", ConfigKind::Long, "9223372036854775807", &["0"], &["-1"]),
-    ("follower.replication.throttled.replicas", ConfigKind::List, "", &["*", "0:1", "0:1,1:2", ""], &["0", "0:", ":1", "a:b", "-1:0", "+1:0", "0:1,*", "0:99999999999"]),
-    ("index.interval.bytes", ConfigKind::Int, "4096", &["0", "2147483647"], &["-1", "2147483648"]),
-    ("leader.replication.throttled.replicas", ConfigKind::List, "", &["*", "3:4"], &["3-4"]),
-    ("local.retention.bytes", ConfigKind::Long, "-2", &["-2"], &["-3", "x"]),
-    ("local.retention.ms", ConfigKind::Long, "-2", &["-2"], &["-3", "x"]),
-    ("max.compaction.lag.ms", ConfigKind::Long, "9223372036854775807", &["1"], &["0"]),
-    ("max.decompressed.message.bytes", ConfigKind::Int, "2147483639", &["1", "2147483639"], &["0", "2147483640"]),
-    ("max.message.bytes", ConfigKind::Int, "1048588", &["0", "2147483647"], &["-1", "2147483648"]),
-    ("message.timestamp.after.max.ms", ConfigKind::Long, "3600000", &["0", "9223372036854775807"], &["-1"]),
-    ("message.timestamp.before.max.ms", ConfigKind::Long, "9223372036854775807", &["0"], &["-1"]),
-    ("message.timestamp.type", ConfigKind::String, "CreateTime", &["CreateTime", "LogAppendTime"], &["createtime", ""]),
-    ("min.cleanable.dirty.ratio", ConfigKind::Double, "0.5", &["0", "1", "0.25", "5e-1"], &["-0.1", "1.01", "NaN", "half", ""]),
-    ("min.compaction.lag.ms", ConfigKind::Long, "0", &["0", "9223372036854775807"], &["-1"]),
-    ("min.insync.replicas", ConfigKind::Int, "1", &["1", " 2 "], &["0", "-1"]),
-    ("preallocate", ConfigKind::Boolean, "false", &["true", "False"], &["yes", "1", ""]),
-    ("remote.copy.lag.bytes", ConfigKind::Long, "-1", &["-1"], &["-2", "x"]),
-    ("remote.copy.lag.ms", ConfigKind::Long, "0", &["0"], &["-2", "x"]),
-    ("remote.log.copy.disable", ConfigKind::Boolean, "false", &["false"], &["no"]),
-    ("remote.log.delete.on.disable", ConfigKind::Boolean, "false", &["false"], &["no"]),
-    ("remote.storage.enable", ConfigKind::Boolean, "false", &["FALSE"], &["no"]),
-    ("retention.bytes", ConfigKind::Long, "-1", &["-9223372036854775808", "-1", "0", "9223372036854775807"], &["all"]),
-    ("retention.ms", ConfigKind::Long, "604800000", &["-1", "0", "9223372036854775807"], &["-2"]),
-    ("segment.bytes", ConfigKind::Int, "1073741824", &["1048576", "2147483647"], &["1048575", "2147483648"]),
-    ("segment.index.bytes", ConfigKind::Int, "10485760", &["4", "2147483647"], &["3"]),
-    ("segment.jitter.ms", ConfigKind::Long, "0", &["0"], &["-1"]),
-    ("segment.ms", ConfigKind::Long, "604800000", &["1"], &["0"]),
-    ("unclean.leader.election.enable", ConfigKind::Boolean, "false", &["true", "false"], &["on"]),
+    ("cleanup.policy", Kind::List, "delete", &["compact", "delete", "compact,delete", "delete , compact", "", "delete,delete"], &["Delete", "keep", "compact,", "compact;delete"]),
+    ("compression.type", Kind::String, "producer", &["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"], &["none", "GZIP", "", "brotli"]),
+    ("compression.gzip.level", Kind::Int, "-1", &["-1", "1", "9"], &["-2", "0", "10", ""]),
+    ("compression.lz4.level", Kind::Int, "9", &["1", "17"], &["0", "18", "-1"]),
+    ("compression.zstd.level", Kind::Int, "3", &["-131072", "22", "0"], &["-131073", "23"]),
+    ("delete.retention.ms", Kind::Long, "86400000", &["0", "9223372036854775807"], &["-1", "9223372036854775808", "1.5"]),
+    ("errors.deadletterqueue.group.enable", Kind::Boolean, "false", &["false", "true"], &["no"]),
+    ("file.delete.delay.ms", Kind::Long, "60000", &["0"], &["-1"]),
+    ("flush.messages", Kind::Long, "9223372036854775807", &["1"], &["0"]),
+    ("flush.ms", Kind::Long, "9223372036854775807", &["0"], &["-1"]),
+    ("follower.replication.throttled.replicas", Kind::List, "", &["*", "0:1", "0:1,1:2", ""], &["0", "0:", ":1", "a:b", "-1:0", "+1:0", "0:1,*", "0:99999999999"]),
+    ("index.interval.bytes", Kind::Int, "4096", &["0", "2147483647"], &["-1", "2147483648"]),
+    ("leader.replication.throttled.replicas", Kind::List, "", &["*", "3:4"], &["3-4"]),
+    ("local.retention.bytes", Kind::Long, "-2", &["-2"], &["-3", "x"]),
+    ("local.retention.ms", Kind::Long, "-2", &["-2"], &["-3", "x"]),
+    ("max.compaction.lag.ms", Kind::Long, "9223372036854775807", &["1"], &["0"]),
+    ("max.decompressed.message.bytes", Kind::Int, "2147483639", &["1", "2147483639"], &["0", "2147483640"]),
+    ("max.message.bytes", Kind::Int, "1048588", &["0", "2147483647"], &["-1", "2147483648"]),
+    ("message.timestamp.after.max.ms", Kind::Long, "3600000", &["0", "9223372036854775807"], &["-1"]),
+    ("message.timestamp.before.max.ms", Kind::Long, "9223372036854775807", &["0"], &["-1"]),
+    ("message.timestamp.type", Kind::String, "CreateTime", &["CreateTime", "LogAppendTime"], &["createtime", ""]),
+    ("min.cleanable.dirty.ratio", Kind::Double, "0.5", &["0", "1", "0.25", "5e-1"], &["-0.1", "1.01", "NaN", "half", ""]),
+    ("min.compaction.lag.ms", Kind::Long, "0", &["0", "9223372036854775807"], &["-1"]),
+    ("min.insync.replicas", Kind::Int, "1", &["1", " 2 "], &["0", "-1"]),
+    ("preallocate", Kind::Boolean, "false", &["true", "False"], &["yes", "1", ""]),
+    ("remote.copy.lag.bytes", Kind::Long, "-1", &["-1"], &["-2", "x"]),
+    ("remote.copy.lag.ms", Kind::Long, "0", &["0"], &["-2", "x"]),
+    ("remote.log.copy.disable", Kind::Boolean, "false", &["false"], &["no"]),
+    ("remote.log.delete.on.disable", Kind::Boolean, "false", &["false"], &["no"]),
+    ("remote.storage.enable", Kind::Boolean, "false", &["FALSE"], &["no"]),
+    ("retention.bytes", Kind::Long, "-1", &["-9223372036854775808", "-1", "0", "9223372036854775807"], &["all"]),
+    ("retention.ms", Kind::Long, "604800000", &["-1", "0", "9223372036854775807"], &["-2"]),
+    ("segment.bytes", Kind::Int, "1073741824", &["1048576", "2147483647"], &["1048575", "2147483648"]),
+    ("segment.index.bytes", Kind::Int, "10485760", &["4", "2147483647"], &["3"]),
+    ("segment.jitter.ms", Kind::Long, "0", &["0"], &["-1"]),
+    ("segment.ms", Kind::Long, "604800000", &["1"], &["0"]),
+    ("unclean.leader.election.enable", Kind::Boolean, "false", &["true", "false"], &["on"]),
 ];
 
 #[test]
 fn every_setting_of_kafka_has_its_type_default_and_bounds() {
     for (name, kind, default, legal, illegal) in KAFKA {
-        let def = TopicConfigDef::find(name).unwrap_or_else(|| panic!("{name} is missing"));
-        assert_eq!((def.kind(), def.default), (kind, default), "{name}");
+        let def = Table::Topic.find(name).unwrap_or_else(|| panic!("{name} is missing"));
+        assert_eq!((def.kind, def.default), (kind, Some(default)), "{name}");
         assert!(accepts(name, default), "{name}={default}");
         for value in legal {
             assert!(accepts(name, value), "{name}={value}");
@@ -87,64 +123,39 @@ fn every_setting_of_kafka_has_its_type_default_and_bounds() {
     }
 }
 
-/// The settings that Kafka lacks, each with a value other than its default.
-const OTHERS: [(&str, &str); 6] = [
-    ("confluent.key.schema.validation", "true"),
-    ("confluent.key.subject.name.strategy", "io.confluent.kafka.serializers.subject.RecordNameStrategy"),
-    ("confluent.value.schema.validation", "true"),
-    (
-        "confluent.value.subject.name.strategy",
-        "io.confluent.kafka.serializers.subject.TopicRecordNameStrategy",
-    ),
-    ("klamm.value.schema.decoding", "true"),
-    ("write.caching", "true"),
+/// The settings that Kafka lacks.
+const OTHERS: [&str; 6] = [
+    "confluent.key.schema.validation",
+    "confluent.key.subject.name.strategy",
+    "confluent.value.schema.validation",
+    "confluent.value.subject.name.strategy",
+    "klamm.value.schema.decoding",
+    "write.caching",
 ];
 
 #[test]
 fn the_table_has_kafkas_settings_and_the_others_in_order() {
-    let names: Vec<_> = definitions().iter().map(|def| def.name).collect();
+    let names: Vec<_> = public_settings().map(|setting| setting.name).collect();
     assert!(names.is_sorted_by(|a, b| a < b));
-    let mut wanted: Vec<_> = KAFKA.iter().map(|row| row.0).chain(OTHERS.map(|(name, _)| name)).collect();
+    let mut wanted: Vec<_> = KAFKA.iter().map(|row| row.0).chain(OTHERS).collect();
     wanted.sort_unstable();
     assert_eq!(names, wanted);
-    assert!(definitions().iter().all(|def| def.doc.len() > 30 && !def.allowed().is_empty()));
 }
 
 #[test]
-fn the_defaults_of_the_struct_are_those_of_the_table() {
-    let defaults = LogConfig::default();
-    for def in definitions() {
-        assert_eq!(def.value_in(&defaults), def.default, "{}", def.name);
+fn each_setting_has_a_field_that_holds_all_its_values() {
+    let values = generated_values(300);
+    for setting in public_settings() {
+        let name = setting.name;
+        assert_eq!(config(&[(name, setting.default.unwrap())]), Ok(LogConfig::default()), "{name}");
+        let valid = values.iter().filter(|value| setting.parse(value).is_ok());
+        let configs: Vec<_> = valid.map(|value| config(&[(name, value)]).expect(value)).collect();
+        assert!(configs.iter().any(|config| *config != LogConfig::default()), "{name} has no effect");
     }
-    assert_eq!(config(&[]).unwrap(), defaults);
-    let texts: Vec<_> = definitions().iter().map(|def| (def.name, def.default)).collect();
-    assert_eq!(config(&texts).unwrap(), defaults);
 }
 
 #[test]
-fn each_setting_changes_its_own_field() {
-    let of_kafka = [
-        ("segment.bytes", "2097152"),
-        ("max.message.bytes", "7"),
-        ("retention.ms", "-1"),
-        ("retention.bytes", "9"),
-        ("flush.messages", "3"),
-        ("local.retention.bytes", "-1"),
-        ("local.retention.ms", "1000"),
-        ("remote.copy.lag.bytes", "5"),
-        ("remote.copy.lag.ms", "-1"),
-        ("remote.log.copy.disable", "true"),
-        ("remote.log.delete.on.disable", "true"),
-        ("remote.storage.enable", "true"),
-        ("leader.replication.throttled.replicas", "1:2"),
-    ];
-    for (name, value) in of_kafka.into_iter().chain(OTHERS) {
-        let changed = config(&[(name, value)]).unwrap();
-        for def in definitions() {
-            let wanted = if def.name == name { value } else { def.default };
-            assert_eq!(def.value_in(&changed), wanted, "{} after {name}={value}", def.name);
-        }
-    }
+fn negative_limits_and_an_empty_policy_keep_all_records() {
     let all = config(&[("retention.bytes", "-7"), ("cleanup.policy", ""), ("retention.ms", "0")]).unwrap();
     assert_eq!((all.retention_bytes, all.retention_ms), (None, Some(0)));
     assert_eq!(all.cleanup_policy, CleanupPolicy { delete: false, compact: false });
@@ -164,7 +175,7 @@ fn an_unknown_name_is_answered_with_the_nearest_known_one() {
     assert_eq!(nearest(""), None);
     let long = "x".repeat(100_000);
     let Err(ConfigError::UnknownName { name, nearest: None }) = config(&[(&long, "")]) else { panic!() };
-    assert_eq!(name.len(), ConfigError::TEXT_LEN_MAX);
+    assert_eq!(name.len(), ValueError::TEXT_LEN_MAX);
     let text = config(&[("segment.byte", "1")]).unwrap_err().to_string();
     assert_eq!(text, "unknown topic setting segment.byte, did you mean segment.bytes?");
 }
@@ -174,11 +185,11 @@ fn an_invalid_value_is_reported_with_the_allowed_ones() {
     let text = |name, value| config(&[(name, value)]).unwrap_err().to_string();
     assert_eq!(
         text("segment.bytes", "12"),
-        "invalid value \"12\" for segment.bytes: must be an integer of 32 bits, at least 1048576"
+        "invalid value \"12\" for segment.bytes: must be from 1048576 to 2147483647"
     );
     assert_eq!(
         text("compression.lz4.level", "18"),
-        "invalid value \"18\" for compression.lz4.level: must be an integer from 1 to 17"
+        "invalid value \"18\" for compression.lz4.level: must be from 1 to 17"
     );
     assert!(text("compression.type", "none").ends_with("zstd, lz4, snappy, gzip, producer"));
 }
@@ -218,7 +229,7 @@ fn level_bounds_agree_with_the_codecs() {
     for (name, codec) in [("gzip", Codec::Gzip), ("lz4", Codec::Lz4), ("zstd", Codec::Zstd)] {
         let name = format!("compression.{name}.level");
         let (least, default, most) = codec.levels().unwrap();
-        assert_eq!(TopicConfigDef::find(&name).unwrap().default, default.to_string());
+        assert_eq!(Table::Topic.find(&name).unwrap().default.unwrap(), default.to_string());
         for level in [least - 1, least, 0, 1, default, most, most + 1] {
             assert_eq!(
                 accepts(&name, &level.to_string()),
@@ -250,7 +261,7 @@ fn broker_properties_give_the_defaults_the_finer_unit_first() {
 
 #[test]
 fn broker_names_are_kafkas() {
-    let name = |topic| TopicConfigDef::find(topic).unwrap().broker_synonyms.first().map(|s| s.name);
+    let name = |topic| topic_synonyms(topic).first().map(|s| s.name);
     for (topic, broker) in [
         ("cleanup.policy", "log.cleanup.policy"),
         ("delete.retention.ms", "log.cleaner.delete.retention.ms"),
@@ -318,7 +329,7 @@ fn what_is_in_force_and_does_not_read_leaves_the_rest_alone() {
 #[test]
 fn commas_with_nothing_between_them_throttle_nothing() {
     for text in ["", ",", "0:1,", "*"] {
-        assert_eq!(LogConfig::check("leader.replication.throttled.replicas", text), Ok(()), "{text:?}");
+        assert!(accepts("leader.replication.throttled.replicas", text), "{text:?}");
     }
-    assert!(LogConfig::check("cleanup.policy", ",").is_err());
+    assert!(!accepts("cleanup.policy", ","));
 }

@@ -28,15 +28,7 @@ pub struct RemoteConfig {
 
 impl Default for RemoteConfig {
     fn default() -> Self {
-        Self {
-            storage_enable: false,
-            copy_disable: false,
-            delete_on_disable: false,
-            local_retention_ms: AS_TOTAL,
-            local_retention_bytes: AS_TOTAL,
-            copy_lag_ms: 0,
-            copy_lag_bytes: AS_LOCAL,
-        }
+        LogConfig::default().remote
     }
 }
 

@@ -9,7 +9,7 @@ use klamm_config::{
 };
 use klamm_control::{ConfigSchema, ConfigValueError};
 use klamm_kafka_api::is_internal;
-use klamm_log::{ConfigError, LogConfig, RemoteConflict};
+use klamm_log::{LogConfig, RemoteConflict};
 use klamm_metadata::{
     ConfigResource, DELETION_VERSION, MetadataImage, REMOTE_STORAGE_ENABLE, TopicImage, VALIDATION_VERSION,
     validation_switch,
@@ -161,15 +161,7 @@ impl ConfigSchema for TableSchema {
             DynamicError::NotDynamic { name, .. } => ConfigValueError::NotDynamic { key: name.to_owned() },
             DynamicError::CapitalLetters { name } => ConfigValueError::CapitalLetters { key: name },
             DynamicError::BadValue(bad) => bad_value(bad),
-        })?;
-        let read = match resource {
-            ConfigResource::Topic(_) => LogConfig::check(key, value),
-            ConfigResource::Broker(_) | ConfigResource::BrokerDefault => {
-                LogConfig::check_broker_property(key, value)
-            }
-            _ => Ok(()),
-        };
-        read.map_err(|error| by_log(key, value, error))
+        })
     }
 
     /// The minimum compaction lag must not exceed the maximum; each is the topic's value or else the node's
@@ -270,21 +262,10 @@ fn bad_value(error: ValueError) -> ConfigValueError {
     ConfigValueError::BadValue { key: name.to_owned(), value, allowed: format!("it must be {allowed}") }
 }
 
-/// Converts the error with which the log's configuration has rejected a value. The log must accept a value as
-/// well as the table, or the setting would have no effect.
-fn by_log(key: &str, value: &str, error: ConfigError) -> ConfigValueError {
-    let (value, allowed) = match error {
-        ConfigError::InvalidValue { value, allowed, .. } => (value, format!("it must be {allowed}")),
-        other => (value.to_owned(), other.to_string()),
-    };
-    ConfigValueError::BadValue { key: key.to_owned(), value, allowed }
-}
-
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
 
-    use klamm_config::topic_synonyms;
     use klamm_types::TopicName;
 
     use super::*;
@@ -310,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_log_would_not_read_is_refused() {
+    fn only_a_cleanup_policy_may_not_have_empty_items() {
         let schema = TableSchema::new(Arc::default());
         for value in [",", "compact,", "delete,,compact"] {
             let rejected = schema.validate(&topic(), "cleanup.policy", value);
@@ -392,22 +373,5 @@ mod tests {
         settings.set("log.cleanup.policy", "compact").unwrap();
         let schema = TableSchema::new(Arc::new(settings));
         assert_eq!(schema.default_value(&topic(), "cleanup.policy").as_deref(), Some("compact"));
-    }
-
-    /// The log reads the settings that the table lets through, by the same names, defaults and synonyms.
-    #[test]
-    fn the_log_and_the_table_agree() {
-        let ours: Vec<_> = Table::Topic.settings().iter().filter(|setting| !setting.internal).collect();
-        let of_log = klamm_log::definitions();
-        assert_eq!(
-            ours.iter().map(|setting| setting.name).collect::<Vec<_>>(),
-            of_log.iter().map(|def| def.name).collect::<Vec<_>>()
-        );
-        for (setting, def) in ours.iter().zip(of_log) {
-            assert_eq!(setting.default, Some(def.default), "{}", def.name);
-            let ours: Vec<_> = topic_synonyms(def.name).iter().map(|s| (s.name, s.factor)).collect();
-            let theirs: Vec<_> = def.broker_synonyms.iter().map(|s| (s.name, s.millis)).collect();
-            assert_eq!(ours, theirs, "{}", def.name);
-        }
     }
 }
