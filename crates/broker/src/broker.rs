@@ -24,13 +24,12 @@ use futures_util::future::BoxFuture;
 use klamm_log::{LogError, ManagerError};
 use klamm_metadata::{Endpoint, FeatureRange, IncarnationId};
 use klamm_rpc::{ChannelPool, Deadline, KnownQuorum, NodeAddress};
-use klamm_types::{DurationCounts, Timestamp};
+use klamm_types::{AlarmCode, DurationCounts, Timestamp};
 use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use crate::alarms::AlarmCode;
 use crate::backup::{BackupStatus, Backups};
 use crate::clock::Clock;
 use crate::config::BrokerConfig;

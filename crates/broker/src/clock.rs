@@ -7,10 +7,8 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use klamm_log::{DeletionTime, HIGH_WATERMARK_FILE};
 use klamm_metadata::{AgreedClock, ClockFault};
-use klamm_types::Timestamp;
+use klamm_types::{Alarm, AlarmCode, Timestamp};
 use tokio::time::Instant;
-
-use crate::alarms::{Alarm, AlarmCode};
 
 /// A broker's clock. Cheap to copy; all copies agree.
 #[derive(Clone, Copy, Debug)]
@@ -110,7 +108,7 @@ impl Clock {
         };
         let fault = clock.fault(self.now(), Self::own_wall());
         let message = fault.map(describe_fault).or_else(|| controller_error_ms.map(of_controller))?;
-        Some(Alarm { code: AlarmCode::ClockDisagrees, message })
+        Some(Alarm::new(AlarmCode::ClockDisagrees, message))
     }
 
     /// The machine's clock in milliseconds since 1970, however wrong it is.

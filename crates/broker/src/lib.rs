@@ -21,12 +21,11 @@
 //! | `replica_manager` | creates and removes replicas as the metadata says |
 //! | `tier`, `replication::fetcher`, `storage::moves`, `peers`, `controller::lifecycle` | serve replicas |
 //! | `partition`, `metadata`, `controller::client` | one replica; the cluster's metadata |
-//! | `storage::{log_dirs, disks, cleaner}`, `alarms`, `clock`, `metrics` | logs, disks and shared types |
+//! | `storage::{log_dirs, disks, cleaner}`, `clock`, `metrics` | logs, disks and shared types |
 //!
 //! A [`PartitionHandle`] is one replica of one partition: its state machine, its log, and its pending
 //! requests. Callers run it inline under its lock. No call waits for a disk's sync or for another node.
 
-pub mod alarms;
 pub mod backup;
 mod blocking;
 pub mod broker;

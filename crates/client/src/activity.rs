@@ -10,11 +10,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
-use klamm_protocol::ApiRequest;
 use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use klamm_protocol::messages::describe_configs_response::DescribeConfigsResourceResult as Entry;
 use klamm_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use klamm_protocol::messages::{DescribeConfigsRequest, ListOffsetsRequest};
+use klamm_protocol::{ApiRequest, PrivateResource};
 use klamm_types::BrokerId;
 use tokio::time::timeout;
 
@@ -23,7 +23,6 @@ use crate::cluster::Cluster;
 use crate::connection::Connection;
 use crate::view::TopicView;
 
-const TRAFFIC_RESOURCE: i8 = 121;
 const BROKER_KEY: &str = "@broker";
 /// How long a broker may take for one response.
 pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -199,7 +198,7 @@ impl ActivityReader {
         keys.retain(|broker, _| !self.refusals.contains_key(broker));
         let request = |(broker, keys): (BrokerId, Vec<String>)| {
             let resource = DescribeConfigsResource {
-                resource_type: TRAFFIC_RESOURCE,
+                resource_type: PrivateResource::Traffic.code(),
                 resource_name: broker.to_string(),
                 configuration_keys: Some(keys),
             };

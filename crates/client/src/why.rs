@@ -8,7 +8,6 @@ mod causes;
 mod effects;
 mod facts;
 mod mirrors;
-mod subject;
 mod syncs;
 
 use std::collections::BTreeSet;

@@ -21,14 +21,25 @@ pub enum TopicProblem {
     IllegalName { name: String },
     #[error("the name of the topic {topic} does not begin with {prefix:?} ({BROKER_PREFIX})")]
     WrongPrefix { topic: TopicName, prefix: String },
-    #[error(
-        "the topic {topic} does not exist; `klamm topic create {topic} --config {TOPIC_ENABLE}=true` creates it"
-    )]
+    #[error("the topic {topic} does not exist; `{}` creates it", enabling("create", topic))]
     Missing { topic: TopicName },
-    #[error(
-        "the topic {topic} does not accept dead letters; `klamm topic alter {topic} --config {TOPIC_ENABLE}=true` allows them"
-    )]
+    #[error("the topic {topic} does not accept dead letters; `{}` allows them", enabling("alter", topic))]
     NotEnabled { topic: TopicName },
+}
+
+impl TopicProblem {
+    /// The command that solves the problem, unless the operator has to choose another name.
+    pub fn command(&self) -> Option<String> {
+        match self {
+            Self::IllegalName { .. } | Self::WrongPrefix { .. } => None,
+            Self::Missing { topic } => Some(enabling("create", topic)),
+            Self::NotEnabled { topic } => Some(enabling("alter", topic)),
+        }
+    }
+}
+
+fn enabling(verb: &str, topic: &TopicName) -> String {
+    format!("klamm topic {verb} {topic} --config {TOPIC_ENABLE}=true")
 }
 
 /// Checks the dead-letter topic `name`. `is_enabled` is its [`TOPIC_ENABLE`], or `None` if it does not exist.

@@ -50,6 +50,7 @@
     )
 )]
 
+pub mod alarms;
 mod api_key;
 mod apis;
 mod error;
@@ -58,6 +59,7 @@ mod header;
 #[path = "generated/mod.rs"]
 pub mod messages;
 mod payload;
+mod private_resource;
 mod reader;
 mod record;
 pub mod records;
@@ -72,6 +74,7 @@ pub use header::{HeaderError, RequestHead, decode_response_header, encode_respon
 pub use klamm_types::ErrorCode;
 pub use messages::{ApiKey, Request, Response};
 pub use payload::{External, Payload, Records};
+pub use private_resource::{PrivateResource, ResourcePermission};
 pub use reader::{Budget, Reader};
 pub use record::{RecordKey, RecordValue};
 pub use uuid::Uuid;

@@ -1,4 +1,5 @@
-//! The vocabulary of Klamm: separate types for ids, offsets, epochs and timestamps, and the error codes of Kafka.
+//! The vocabulary of Klamm: separate types for ids, offsets, epochs and timestamps, the alarms of brokers, and
+//! the error codes of Kafka.
 //!
 //! **For:** every number with a meaning that crosses a crate border. Arithmetic on these types is named and
 //! checked, so that an offset cannot be added to a partition id, and an epoch cannot go backwards by accident. It
@@ -12,6 +13,8 @@
 //! bound is called `last`.
 
 mod address;
+mod alarm;
+mod alarm_code;
 mod backoff;
 mod durations;
 mod epoch;
@@ -27,6 +30,8 @@ mod time;
 mod topic;
 
 pub use address::{NodeAddress, ParseAddressError, format_address};
+pub use alarm::{Alarm, AlarmFields, AlarmFilter};
+pub use alarm_code::{AlarmCode, AlarmScope, AlarmSeverity, StalledWork};
 pub use backoff::Backoff;
 pub use durations::{DurationCounts, DurationHistogram};
 pub use epoch::{BrokerEpoch, CoordinatorEpoch, LeaderEpoch, PartitionEpoch, ProducerEpoch};

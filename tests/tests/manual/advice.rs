@@ -7,8 +7,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use klamm_broker::alarms::AlarmCode;
 use klamm_tests::tools::workspace;
+use klamm_types::{AlarmCode, AlarmSeverity};
 
 use crate::pages::Page;
 
@@ -108,9 +108,22 @@ fn bad_advice_is_found_across_lines_but_not_in_comments() {
 }
 
 #[test]
-fn each_alarm_has_a_section() {
-    let page = Page::read("docs/operate/findings.md").text;
+fn each_alarm_has_its_section_page_and_metric() {
+    let findings = Page::read("docs/operate/findings.md").text;
+    let metrics = Page::read("docs/reference/metrics.md").text;
     for code in AlarmCode::ALL {
-        assert!(page.contains(&format!("\n### {}\n", code.name())), "{}", code.name());
+        assert!(findings.contains(&format!("\n### {}\n", code.name())), "{code:?} has no section");
+        assert!(workspace().join(code.page()).is_file(), "{} does not exist", code.page());
+        if let Some(metric) = code.metric() {
+            assert!(metrics.contains(&format!("`{metric}`")), "{metric} does not exist");
+        }
     }
+}
+
+#[test]
+fn the_critical_alert_leaves_out_exactly_the_warnings() {
+    let warnings = AlarmCode::ALL.iter().filter(|code| code.severity() == AlarmSeverity::Warning);
+    let names = Vec::from_iter(warnings.map(|code| code.name())).join("|");
+    let rule = format!("klamm_broker_active_alarms{{code!~\"{names}\"}} > 0");
+    assert!(Page::read("deploy/monitoring/alerts.yml").text.contains(&rule), "{rule}");
 }

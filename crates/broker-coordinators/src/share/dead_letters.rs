@@ -15,7 +15,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use klamm_broker::StartingBroker;
-use klamm_broker::alarms::{Alarm, AlarmCode};
 use klamm_broker::clock::Clock;
 use klamm_broker::controller::client::{ControllerApi as _, ControllerClient, ControllerError};
 use klamm_broker::metrics::Counter;
@@ -29,7 +28,9 @@ use klamm_pb::controller::v1::submit_request::Change;
 use klamm_pb::controller::v1::{ConfigEntry, CreateTopics, NewTopic};
 use klamm_pb::share::v1 as pb;
 use klamm_rpc::{Deadline, TrafficClass};
-use klamm_types::{Backoff, ErrorCode, PartitionId, TopicId, TopicName};
+use klamm_types::{
+    Alarm, AlarmCode, AlarmFields, Backoff, ErrorCode, PartitionId, TopicId, TopicName, TopicPartition,
+};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -78,15 +79,25 @@ impl DeadLetterError {
     fn needs_operator(&self) -> bool {
         matches!(self, Self::Topic(_))
     }
+
+    fn alarm(&self, group: &str, partition: &TopicPartition) -> Alarm {
+        let message = format!("dead letters of share group {group:?} for {partition} are waiting: {self}");
+        let fields = AlarmFields {
+            partition: Some(partition.clone()),
+            offsets: None,
+            group: Some(group.to_owned()),
+            command: if let Self::Topic(problem) = self { problem.command() } else { None },
+        };
+        Alarm { code: AlarmCode::DeadLettersFailing, message, fields }
+    }
 }
 
 /// A write that has failed and is being repeated.
 struct Failure {
     key: ShareKey,
     since: Instant,
-    /// The text of the alarm. It is empty until the failure has lasted for [`ALARM_AFTER`], or needs an
-    /// operator.
-    message: String,
+    /// There is no alarm until the failure has lasted for [`ALARM_AFTER`], or needs an operator.
+    alarm: Option<Alarm>,
 }
 
 struct Shared {
@@ -121,14 +132,14 @@ struct FailureSlot<'a> {
 impl FailureSlot<'_> {
     /// Records a failure. Returns whether it raises the alarm or changes the alarm's text, and so should be
     /// logged.
-    fn set(&self, message: &str, needs_operator: bool) -> bool {
+    fn set(&self, alarm: Alarm, needs_operator: bool) -> bool {
         let mut failures = self.failures.lock();
-        let new = || Failure { key: self.key.clone(), since: Instant::now(), message: String::new() };
+        let new = || Failure { key: self.key.clone(), since: Instant::now(), alarm: None };
         let failure = failures.entry(self.write).or_insert_with(new);
         let is_lasting = needs_operator || failure.since.elapsed() >= ALARM_AFTER;
-        let has_new_cause = is_lasting && failure.message != message;
+        let has_new_cause = is_lasting && failure.alarm.as_ref() != Some(&alarm);
         if has_new_cause {
-            message.clone_into(&mut failure.message);
+            failure.alarm = Some(alarm);
         }
         has_new_cause
     }
@@ -195,10 +206,9 @@ impl DeadLetters {
                 }
                 Err(error) => {
                     let group = &*key.group;
-                    let partition = format!("{source}-{}", key.partition);
-                    let message =
-                        format!("dead letters of share group {group:?} for {partition} are waiting: {error}");
-                    if slot.set(&message, error.needs_operator()) {
+                    let partition = TopicPartition::new(source, key.partition);
+                    if slot.set(error.alarm(group, &partition), error.needs_operator()) {
+                        let partition = partition.to_string();
                         tracing::warn!(group, partition, %error, "cannot write dead letters; retrying");
                     }
                     // The topic's limit may have been raised.
@@ -216,23 +226,22 @@ impl DeadLetters {
         self.0.written.get()
     }
 
-    /// An alarm for each group and topic, about its oldest write that keeps failing. `klamm why` finds the
-    /// group and the topic in the text.
+    /// An alarm for each group and topic, about its oldest write that keeps failing.
     pub fn alarms(&self) -> Vec<Alarm> {
         let failures = self.0.failures.lock();
         let mut oldest = BTreeMap::new();
-        for Failure { key, message, .. } in failures.values().filter(|failure| !failure.message.is_empty()) {
-            oldest.entry((&key.group, key.topic_id)).or_insert((message, 0)).1 += 1;
+        for Failure { key, alarm, .. } in failures.values() {
+            let Some(alarm) = alarm else { continue };
+            oldest.entry((&key.group, key.topic_id)).or_insert((alarm, 0)).1 += 1;
         }
-        let message = |(message, count): (&String, usize)| match count {
-            1 => message.clone(),
-            _ => format!("{message} ({count} writes for this topic are failing)"),
+        let counted = |(alarm, count): (&Alarm, usize)| match count {
+            1 => alarm.clone(),
+            _ => Alarm {
+                message: format!("{} ({count} writes for this topic are failing)", alarm.message),
+                ..alarm.clone()
+            },
         };
-        oldest
-            .into_values()
-            .map(message)
-            .map(|message| Alarm { code: AlarmCode::DeadLettersFailing, message })
-            .collect()
+        oldest.into_values().map(counted).collect()
     }
 
     /// Writes the first pending letters, and returns their number. If the topic's leader names a lower limit

@@ -2,11 +2,10 @@
 //!
 //! Alarms are derived from the state of the parts on each request, so an alarm ends when its cause does.
 
-use klamm_types::Timestamp;
+use klamm_types::{Alarm, AlarmCode, Timestamp};
 
 use super::Broker;
 use super::defaults_alarm::differing_defaults;
-use crate::alarms::{Alarm, AlarmCode};
 use crate::partition::PartitionHandle;
 use crate::replica_manager::ReplicaManager;
 use crate::tier::TierService;
@@ -70,7 +69,7 @@ fn missing_store(replicas: &ReplicaManager) -> Option<Alarm> {
         "has a replica of the tiered partition {partition} and no object store; set klamm.remote.url as on the other \
          brokers, and restart it"
     );
-    Some(Alarm { code: AlarmCode::TieringFails, message })
+    Some(Alarm::new(AlarmCode::TieringFails, message))
 }
 
 fn halted_follower(replica: &PartitionHandle) -> Option<Alarm> {
@@ -82,5 +81,5 @@ fn halted_follower(replica: &PartitionHandle) -> Option<Alarm> {
         "broker {leader} leads {partition} and lacks committed records that this replica has; if its disk was \
          restored from a copy, stop it, move its directory {partition} out of log.dirs and start it"
     );
-    Some(Alarm { code: AlarmCode::LeaderLacksRecords, message })
+    Some(Alarm::new(AlarmCode::LeaderLacksRecords, message).with_partition(partition.clone()))
 }

@@ -1,7 +1,8 @@
 //! How long changes of the metadata have been without a backup, as a gauge and as an alarm.
 
+use klamm_types::{Alarm, AlarmCode};
+
 use super::Broker;
-use crate::alarms::{Alarm, AlarmCode};
 
 /// The number of backup intervals for which backups must fail before they raise an alarm.
 const LATE_INTERVALS: i64 = 2;
@@ -18,12 +19,11 @@ impl Broker {
         let failure = self.backup_status()?.failure?;
         let interval_ms = self.replicas().tier()?.limits().backup_interval_ms;
         let age_ms = self.backup_age_ms();
-        (failure.is_lasting() || age_ms >= interval_ms.saturating_mul(LATE_INTERVALS)).then(|| Alarm {
-            code: AlarmCode::BackupLate,
-            message: format!(
-                "changes of the metadata have had no backup for {} s: {failure}",
-                age_ms / 1_000
-            ),
+        (failure.is_lasting() || age_ms >= interval_ms.saturating_mul(LATE_INTERVALS)).then(|| {
+            Alarm::new(
+                AlarmCode::BackupLate,
+                format!("changes of the metadata have had no backup for {} s: {failure}", age_ms / 1_000),
+            )
         })
     }
 }

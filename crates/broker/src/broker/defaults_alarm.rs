@@ -2,9 +2,7 @@
 //! controller's.
 
 use klamm_metadata::{ConfigResource, DefaultsOwner, DeletionDefaults, MetadataImage, UncleanDefault};
-use klamm_types::BrokerId;
-
-use crate::alarms::{Alarm, AlarmCode};
+use klamm_types::{Alarm, AlarmCode, BrokerId};
 
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
@@ -35,7 +33,7 @@ pub(super) fn differing_defaults(
              the same value",
             own.get(name)?
         );
-        Some(Alarm { code: AlarmCode::DefaultsDiffer, message })
+        Some(Alarm::new(AlarmCode::DefaultsDiffer, message))
     };
     let longer = image.defaults_for(broker, file).beyond(own);
     longer
@@ -53,7 +51,7 @@ fn lower_min_isr(image: &MetadataImage, file: DeletionDefaults) -> Option<Alarm>
         "has {MIN_INSYNC_REPLICAS}={lowest}, which is lower than the controller's, so it acknowledges records with \
          fewer copies; give all nodes the same value"
     );
-    (file.min_insync_replicas() == Some(lowest)).then_some(Alarm { code: AlarmCode::DefaultsDiffer, message })
+    (file.min_insync_replicas() == Some(lowest)).then_some(Alarm::new(AlarmCode::DefaultsDiffer, message))
 }
 
 fn unclean_election(image: &MetadataImage, file: DeletionDefaults) -> Option<Alarm> {
@@ -65,5 +63,5 @@ fn unclean_election(image: &MetadataImage, file: DeletionDefaults) -> Option<Ala
         "has {UNCLEAN_ELECTION}={own}, but the active controller has {UNCLEAN_ELECTION}={of_controller}, so 'false' \
          holds and no unclean election is automatic; give all nodes the same value, or set it for the whole cluster"
     );
-    Some(Alarm { code: AlarmCode::DefaultsDiffer, message })
+    Some(Alarm::new(AlarmCode::DefaultsDiffer, message))
 }

@@ -12,12 +12,11 @@ use futures_util::stream::FuturesUnordered;
 use klamm_pb::replication::v1 as pb;
 use klamm_rpc::stubs::replication::v1::replication_client::ReplicationClient;
 use klamm_rpc::{ResponseTimes, RpcError, TrafficClass};
-use klamm_types::{BrokerEpoch, BrokerId, Timestamp};
+use klamm_types::{Alarm, AlarmCode, BrokerEpoch, BrokerId, Timestamp};
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior};
 
 use crate::Clock;
-use crate::alarms::{Alarm, AlarmCode};
 use crate::blocking::run_blocking;
 use crate::partition::{PartitionHandle, SessionLease};
 use crate::peers::BrokerPeers;
@@ -64,7 +63,7 @@ impl PeerLinks {
     pub(crate) fn alarms(&self) -> Vec<Alarm> {
         let dead = self.0.borrow();
         let messages = dead.values().filter_map(|link| link.alarm.clone());
-        messages.map(|message| Alarm { code: AlarmCode::PeerUnreachable, message }).collect()
+        messages.map(|message| Alarm::new(AlarmCode::PeerUnreachable, message)).collect()
     }
 }
 

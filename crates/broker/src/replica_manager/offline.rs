@@ -5,10 +5,9 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use klamm_metadata::MetadataImage;
 use klamm_pb::controller::v1 as pb;
-use klamm_types::{LeaderEpoch, LeaderEpochCache, PartitionId, TopicId};
+use klamm_types::{Alarm, AlarmCode, LeaderEpoch, LeaderEpochCache, PartitionId, TopicId, TopicPartition};
 
 use super::{Hosted, ReplicaManager};
-use crate::alarms::{Alarm, AlarmCode};
 
 /// The most leader epochs in the report of a log.
 const RECENT_EPOCHS_MAX: usize = 8;
@@ -142,9 +141,9 @@ impl ReplicaManager {
         let hosted = self.hosted.read();
         let offline = hosted.iter().filter(|(_, replica)| replica.is_offline());
         let alarms = offline.filter_map(|(&(topic, partition), _)| {
-            let name = &image.topics.topic(topic)?.name;
-            let message = format!("the replica of {name}-{partition} is offline; the broker's log says why");
-            Some(Alarm { code: AlarmCode::ReplicaOffline, message })
+            let at = TopicPartition::new(image.topics.topic(topic)?.name.clone(), partition);
+            let message = format!("the replica of {at} is offline; the broker's log says why");
+            Some(Alarm::new(AlarmCode::ReplicaOffline, message).with_partition(at))
         });
         alarms.collect()
     }

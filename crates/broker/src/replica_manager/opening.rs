@@ -9,10 +9,9 @@ use std::sync::Arc;
 use klamm_log::{Log, LogConfig, ManagerError};
 use klamm_metadata::{MetadataImage, PartitionRegistration, ReplicaChange};
 use klamm_replica::{FoundLog, Opening};
-use klamm_types::{Offset, TopicPartition};
+use klamm_types::{Alarm, AlarmCode, Offset, TopicPartition};
 
 use super::ReplicaManager;
-use crate::alarms::{Alarm, AlarmCode};
 use crate::partition::{PartitionHandle, Setup};
 
 impl ReplicaManager {
@@ -157,7 +156,7 @@ impl ReplicaManager {
              If it is not wanted or cannot return, `klamm partition elect {first} --unclean` elects the longest log, \
              and loses the records that this one lacks"
         );
-        Some(Alarm { code: AlarmCode::OnlyCopyMissing, message })
+        Some(Alarm::new(AlarmCode::OnlyCopyMissing, message))
     }
 
     /// One alarm for all logs that are set aside. It names the largest.
@@ -174,6 +173,6 @@ impl ReplicaManager {
              -stray out of the log directory, and keep them until you know that the current replicas have their records, \
              or that their topics were deleted on purpose"
         );
-        Some(Alarm { code: AlarmCode::StrayLogs, message })
+        Some(Alarm::new(AlarmCode::StrayLogs, message))
     }
 }

@@ -3,11 +3,11 @@
 
 use std::sync::atomic::Ordering;
 
+use klamm_types::{Alarm, AlarmCode};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::ReplicaManager;
-use crate::alarms::{Alarm, AlarmCode};
 
 #[derive(Debug, Default)]
 pub(crate) struct StoreWatch {
@@ -24,7 +24,7 @@ impl StoreWatch {
             "cannot read the object store, although other brokers can, so it leads a tiered partition only if no \
              other replica can; compare its klamm.remote.* settings, mounts and routes with theirs: {failure}"
         );
-        Some(Alarm { code: AlarmCode::BrokerLacksStore, message })
+        Some(Alarm::new(AlarmCode::BrokerLacksStore, message))
     }
 }
 

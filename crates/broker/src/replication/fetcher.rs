@@ -30,14 +30,13 @@ use std::time::Duration;
 use foldhash::{HashMap, HashMapExt as _};
 use klamm_replica::{FetchId, FollowerFetch};
 use klamm_rpc::{ChannelPool, NodeAddress, NodeIdentity};
-use klamm_types::{BrokerEpoch, BrokerId};
+use klamm_types::{Alarm, AlarmCode, BrokerEpoch, BrokerId};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::alarms::{Alarm, AlarmCode};
 use crate::partition::{FollowerFetches, PartitionHandle};
 use crate::supervision::essential;
 
@@ -213,9 +212,8 @@ impl ReplicaFetchers {
         let sessions: Vec<_> = self.shared.sessions().by_stream.clone().into_iter().collect();
         let failures =
             sessions.iter().filter_map(|((leader, _), session)| Some((leader, session.lasting_failure()?)));
-        let alarm = |(leader, reason)| Alarm {
-            code: AlarmCode::FetchFailing,
-            message: format!("cannot fetch from broker {leader}: {reason}"),
+        let alarm = |(leader, reason)| {
+            Alarm::new(AlarmCode::FetchFailing, format!("cannot fetch from broker {leader}: {reason}"))
         };
         failures.collect::<BTreeMap<_, _>>().into_iter().map(alarm).collect()
     }

@@ -20,12 +20,11 @@ use klamm_log::{
     Aborted, Candidate, CleanableRange, Cleaner, CleanerSchedule, CleaningError, Log, LogConfig, LogError,
     LogManager, LogMove, Throttle, Uncleanable,
 };
-use klamm_types::{BrokerId, Offset, Timestamp, TopicPartition};
+use klamm_types::{Alarm, AlarmCode, BrokerId, Offset, Timestamp, TopicPartition};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
 pub use config::CleanerConfig;
 
-use crate::alarms::{Alarm, AlarmCode};
 use crate::clock::Clock;
 use crate::deletion_log;
 use crate::metrics::BrokerMetrics;
@@ -178,18 +177,21 @@ impl LogCleaner {
             drop(state);
             return Vec::from_iter(self.alarm_without_threads());
         }
-        let alarm = |Uncleanable { partition, reason, .. }: &Uncleanable| match reason.as_str() {
-            AWAITS_REPAIR => None,
-            PANICKED => Some(Alarm {
-                code: AlarmCode::CleanerPanicked,
-                message: format!("{partition} is not compacted, since {PANICKED}; the log has the place"),
-            }),
-            _ => Some(Alarm {
-                code: AlarmCode::CompactionFails,
-                message: format!(
-                    "{partition} cannot be compacted, so it grows and keeps deleted values: {reason}"
+        let alarm = |Uncleanable { partition, reason, .. }: &Uncleanable| {
+            let (code, message) = match reason.as_str() {
+                AWAITS_REPAIR => return None,
+                PANICKED => (
+                    AlarmCode::CleanerPanicked,
+                    format!("{partition} is not compacted, since {PANICKED}; the log has the place"),
                 ),
-            }),
+                _ => (
+                    AlarmCode::CompactionFails,
+                    format!(
+                        "{partition} cannot be compacted, so it grows and keeps deleted values: {reason}"
+                    ),
+                ),
+            };
+            Some(Alarm::new(code, message).with_partition(partition.clone()))
         };
         state.uncleanable.values().filter_map(alarm).collect()
     }
@@ -202,7 +204,7 @@ impl LogCleaner {
             "compacts neither {partition} nor any other replica; set log.cleaner.enable=true, and log.cleaner.threads \
              to 1 or more"
         );
-        Some(Alarm { code: AlarmCode::CompactionFails, message })
+        Some(Alarm::new(AlarmCode::CompactionFails, message))
     }
 }
 

@@ -11,10 +11,9 @@ use klamm_log::{
 };
 use klamm_metadata::DirectoryId;
 use klamm_replica::DiskHealth;
-use klamm_types::{BrokerEpoch, DurationCounts, Timestamp};
+use klamm_types::{Alarm, AlarmCode, BrokerEpoch, DurationCounts, Timestamp};
 use tokio::sync::watch;
 
-use crate::alarms::{Alarm, AlarmCode};
 use crate::config::BrokerConfig;
 use crate::storage::cordon;
 use crate::storage::disks::{self, Disk};
@@ -173,7 +172,7 @@ impl LogDirs {
     pub(crate) fn disk_alarms(&self) -> impl Iterator<Item = Alarm> {
         self.disks.iter().filter_map(|disk| {
             let code = if disk.health().is_demoted() { AlarmCode::DiskDemoted } else { AlarmCode::DiskHung };
-            Some(Alarm { code, message: disk.problem()? })
+            Some(Alarm::new(code, disk.problem()?))
         })
     }
 

@@ -44,13 +44,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_log::{CleaningError, DamagedRange, LogDir, RepairError, Repaired};
-use klamm_types::{PartitionId, TopicId};
+use klamm_types::{Alarm, AlarmCode, PartitionId, TopicId};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::alarms::{Alarm, AlarmCode};
 use crate::blocking::run_blocking;
 use crate::clock::Clock;
 use crate::partition::PartitionHandle;
@@ -313,5 +312,12 @@ fn alarm(partition: &PartitionHandle, damage: &[DamagedRange], error: Option<&Re
         ),
         Some(error) => (AlarmCode::LogDamaged, format!("the repair has failed and is tried again: {error}")),
     };
-    Alarm { code, message: format!("the log of {name} is damaged{place}; {state}") }
+    let message = format!("the log of {name} is damaged{place}; {state}");
+    let alarm = Alarm::new(code, message).with_partition(name.clone());
+    match error {
+        Some(RepairError::NoSoundCopy(range) | RepairError::PeersUnavailable(range)) => {
+            alarm.with_offsets(range.start..range.end)
+        }
+        _ => alarm,
+    }
 }

@@ -6,9 +6,9 @@
 use std::time::Duration;
 
 use klamm_tier::{Call, FailingCall, TierLimits};
+use klamm_types::{Alarm, AlarmCode};
 
 use super::{Tier, millis};
-use crate::alarms::{Alarm, AlarmCode};
 
 /// The longest pause between two attempts while it is not known whether a failure lasts.
 const EARLY_PAUSE_MS_MAX: i64 = 5_000;
@@ -49,10 +49,8 @@ fn alarm(failing: &FailingCall) -> Alarm {
     };
     let FailingCall { key, error, .. } = failing;
     let seconds = failing.duration().as_secs();
-    Alarm {
+    Alarm::new(
         code,
-        message: format!(
-            "has failed to {verb} the object store for {seconds} s, so {effect}: {key}: {error}"
-        ),
-    }
+        format!("has failed to {verb} the object store for {seconds} s, so {effect}: {key}: {error}"),
+    )
 }

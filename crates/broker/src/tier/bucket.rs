@@ -22,7 +22,7 @@ use klamm_metadata::{MetadataImage, TiersImage};
 use klamm_tier::backup::BackupName;
 use klamm_tier::ownership::{Grace, Owner};
 use klamm_tier::segment::PartitionKey;
-use klamm_types::{Offset, QuorumId, TierPointer, Timestamp};
+use klamm_types::{Alarm, AlarmCode, Offset, QuorumId, TierPointer, Timestamp};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -32,7 +32,6 @@ pub(crate) use self::survey::{Contest, Surveyed};
 use super::error::BucketError;
 use super::host::TierHost;
 use super::{Tier, millis};
-use crate::alarms::{Alarm, AlarmCode};
 use crate::clock::Clock;
 use crate::controller::client::ControllerClient;
 use crate::metadata::MetadataCache;
@@ -271,7 +270,7 @@ impl Bucket {
             "{cause}, so nothing is deleted from the object store; `klamm tier claim` shows what this cluster would \
              delete, and asks before it lets that begin"
         );
-        Some(Alarm { code: AlarmCode::StoreContested, message })
+        Some(Alarm::new(AlarmCode::StoreContested, message))
     }
 
     /// Writes marks, and surveys the bucket after [`Self::find_backup`] and while it is contested. Never

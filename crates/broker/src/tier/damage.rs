@@ -15,7 +15,7 @@ use klamm_log::LogManager;
 use klamm_metadata::MetadataImage;
 use klamm_tier::RemoteError;
 use klamm_tier::segment::PartitionKey;
-use klamm_types::{Offset, TierPointer};
+use klamm_types::{Alarm, AlarmCode, Offset, TierPointer, TopicPartition};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, sleep_until};
@@ -23,7 +23,6 @@ use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, sleep_until};
 use super::damage_file::{self, KnownRanges};
 use super::host::TierHost;
 use super::{Tier, millis, random};
-use crate::alarms::{Alarm, AlarmCode};
 use crate::blocking::run_blocking;
 
 /// How often a broker that starts looks whether it has the current metadata.
@@ -47,11 +46,10 @@ impl DamageWatch {
         let image = self.host.image();
         let alarm = |(key, place): (&PartitionKey, &String)| {
             let topic = &image.topics.topic(key.topic)?.name;
-            let message = format!(
-                "the object store cannot serve {topic}-{} {place}; `klamm tier verify {topic}` lists all damage",
-                key.partition
-            );
-            Some(Alarm { code: AlarmCode::ObjectDamaged, message })
+            let at = TopicPartition::new(topic.clone(), key.partition);
+            let command = format!("klamm tier verify {topic}");
+            let message = format!("the object store cannot serve {at} {place}; `{command}` lists all damage");
+            Some(Alarm::new(AlarmCode::ObjectDamaged, message).with_partition(at).with_command(command))
         };
         self.damage.lock().iter().filter_map(alarm).collect()
     }

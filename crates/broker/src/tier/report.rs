@@ -5,10 +5,9 @@ use std::collections::BTreeMap;
 use klamm_replica::tier::{TierSegment, TierStatus, TierTask, TierView};
 use klamm_tier::TierLimits;
 use klamm_tier::segment::PartitionKey;
-use klamm_types::{Offset, Timestamp, TopicPartition};
+use klamm_types::{Alarm, AlarmCode, Offset, Timestamp, TopicPartition};
 use parking_lot::Mutex;
 
-use crate::alarms::{Alarm, AlarmCode};
 use crate::metrics::Counter;
 
 /// For how many task intervals a replica must keep failing before an alarm is raised.
@@ -193,7 +192,7 @@ impl Reports {
                 others(failing.count()),
                 failure.reason
             );
-            alarms.push(Alarm { code: AlarmCode::TieringFails, message });
+            alarms.push(Alarm::new(AlarmCode::TieringFails, message));
         }
         if let Some((report, backlog)) = late.clone().max_by_key(|(_, backlog)| backlog.overdue_ms(now)) {
             let message = format!(
@@ -203,7 +202,7 @@ impl Reports {
                 others(late.count()),
                 cause_of_delay(backlog, limits)
             );
-            alarms.push(Alarm { code: AlarmCode::UploadsLate, message });
+            alarms.push(Alarm::new(AlarmCode::UploadsLate, message));
         }
         alarms
     }
@@ -219,7 +218,9 @@ fn gap_alarm(partition: &TopicPartition, backlog: &Backlog) -> Option<Alarm> {
         gap.end.0 - 1,
         gap.end
     );
-    Some(Alarm { code: AlarmCode::TieredGap, message })
+    Some(
+        Alarm::new(AlarmCode::TieredGap, message).with_partition(partition.clone()).with_offsets(gap.clone()),
+    )
 }
 
 fn cause_of_delay(backlog: &Backlog, limits: &TierLimits) -> String {

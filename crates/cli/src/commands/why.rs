@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use klamm_client::why::{Facts, Finding, MANUAL_PAGE, Severity, SyncBound};
 use klamm_client::{Admin, TopicView};
-use klamm_types::{BrokerId, TopicName, TopicPartition};
+use klamm_types::{AlarmCode, BrokerId, TopicName, TopicPartition};
 use serde::Serialize;
 
 use crate::clock::{duration, now, shown};
@@ -170,8 +170,7 @@ async fn concerning(
         Arc::new(TopicView { name: topic.name.clone(), partitions, ..**topic })
     };
     let topics = topics.iter().map(narrow).filter(|topic| !topic.partitions.is_empty()).collect();
-    let mut facts = Facts::collect(admin, topics, 0, now()).await?;
-    facts.drop_unrelated_alarms(group);
+    let facts = Facts::collect_about(admin, topics, group, now()).await?;
     let replicas = || facts.topics.iter().flat_map(|topic| &topic.partitions).flat_map(|view| &view.replicas);
     let mut findings = facts.findings();
     findings.retain(|finding| {
@@ -205,5 +204,13 @@ fn print(finding: &Finding, out: &mut impl Write) -> io::Result<()> {
         writeln!(out, "  advice    {}", printable(&finding.advice))?;
     }
     writeln!(out, "  command   {}", printable(&finding.command))?;
-    writeln!(out, "  manual    {MANUAL_PAGE}#{}", printable(&finding.code))
+    let alarm = AlarmCode::from_name(&finding.code);
+    if let Some(metric) = alarm.and_then(AlarmCode::metric) {
+        writeln!(out, "  metric    {metric}")?;
+    }
+    writeln!(out, "  manual    {MANUAL_PAGE}#{}", printable(&finding.code))?;
+    if let Some(page) = alarm.map(AlarmCode::page).filter(|page| *page != MANUAL_PAGE) {
+        writeln!(out, "  see also  {page}")?;
+    }
+    Ok(())
 }

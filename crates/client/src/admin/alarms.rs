@@ -1,16 +1,17 @@
 //! Describes the active alarms of brokers. This is Klamm's own use of DescribeConfigs.
 
+mod legacy;
+
 use futures_util::future::join_all;
-use klamm_protocol::ErrorCode;
+use klamm_protocol::alarms::{decode_fields, encode_filter};
 use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use klamm_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use klamm_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
-use klamm_types::{BrokerId, Timestamp};
+use klamm_protocol::{ErrorCode, PrivateResource};
+use klamm_types::{Alarm, AlarmCode, AlarmFields, AlarmFilter, AlarmSeverity, BrokerId, Timestamp};
 
 use super::Admin;
 use crate::error::{ApiError, ClientError};
-
-/// The resource type under which a broker lists its alarms.
-const BROKER_ALARMS_RESOURCE: i8 = 107;
 
 /// A lasting fault that a broker sees.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,6 +21,8 @@ pub struct BrokerAlarm {
     pub message: String,
     /// Since when the broker has had alarms of this kind, at least.
     pub since: Option<Timestamp>,
+    pub severity: AlarmSeverity,
+    pub fields: AlarmFields,
 }
 
 /// The result for each broker.
@@ -28,18 +31,58 @@ pub type BrokerAlarms = Vec<(BrokerId, Result<Vec<BrokerAlarm>, ClientError>)>;
 impl BrokerAlarm {
     /// Requests the alarms of `brokers`, in parallel. Apache Kafka's brokers and older ones of Klamm have none.
     pub async fn of_brokers(admin: &Admin, brokers: &[BrokerId]) -> BrokerAlarms {
-        join_all(brokers.iter().map(|id| async { (*id, request_alarms(admin, *id).await) })).await
+        Self::matching(admin, brokers, None).await
+    }
+
+    /// Like [`of_brokers`](Self::of_brokers), without the alarms that `filter` rules out. A broker lists a
+    /// limited number with each code, and counts the others in one alarm without fields.
+    pub async fn matching(admin: &Admin, brokers: &[BrokerId], filter: Option<&AlarmFilter>) -> BrokerAlarms {
+        join_all(brokers.iter().map(|id| async move { (*id, request_alarms(admin, *id, filter).await) }))
+            .await
+    }
+
+    /// Returns `None` for a code of a later release.
+    pub fn known_code(&self) -> Option<AlarmCode> {
+        AlarmCode::from_name(&self.code)
+    }
+
+    pub(crate) fn matches(&self, filter: &AlarmFilter) -> bool {
+        self.known_code().is_none_or(|code| filter.matches(code, &self.fields))
+    }
+
+    pub(crate) fn from_entry(entry: DescribeConfigsResourceResult) -> Self {
+        let message = entry.value.unwrap_or_default();
+        let (severity, fields) = decode_fields(&entry.synonyms).unwrap_or_else(|| {
+            let code = AlarmCode::from_name(&entry.name);
+            (code.map_or(AlarmSeverity::AtRisk, AlarmCode::severity), legacy::fields(code, &message))
+        });
+        let since = entry.documentation.and_then(|text| text.parse().ok()).map(Timestamp);
+        Self { code: entry.name, message, since, severity, fields }
     }
 }
 
-async fn request_alarms(admin: &Admin, broker: BrokerId) -> Result<Vec<BrokerAlarm>, ClientError> {
+impl From<Alarm> for BrokerAlarm {
+    fn from(Alarm { code, message, fields }: Alarm) -> Self {
+        Self { code: code.name().to_owned(), message, since: None, severity: code.severity(), fields }
+    }
+}
+
+async fn request_alarms(
+    admin: &Admin,
+    broker: BrokerId,
+    filter: Option<&AlarmFilter>,
+) -> Result<Vec<BrokerAlarm>, ClientError> {
     let resource = DescribeConfigsResource {
-        resource_type: BROKER_ALARMS_RESOURCE,
+        resource_type: PrivateResource::Alarms.code(),
         resource_name: broker.to_string(),
-        configuration_keys: None,
+        configuration_keys: filter.map(encode_filter),
     };
-    let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
-    Ok(alarms(admin.cluster.broker(broker).await?.call(&request).await?)?)
+    let request =
+        DescribeConfigsRequest { resources: vec![resource], include_synonyms: true, ..Default::default() };
+    let mut alarms = alarms(admin.cluster.broker(broker).await?.call(&request).await?)?;
+    // A broker up to release 0.4.0 ignores the filter.
+    alarms.retain(|alarm| filter.is_none_or(|filter| alarm.matches(filter)));
+    Ok(alarms)
 }
 
 fn alarms(response: DescribeConfigsResponse) -> Result<Vec<BrokerAlarm>, ApiError> {
@@ -50,12 +93,7 @@ fn alarms(response: DescribeConfigsResponse) -> Result<Vec<BrokerAlarm>, ApiErro
             continue;
         }
         ApiError::check(result.error_code, result.error_message.as_deref())?;
-        let entries = result.configs.into_iter();
-        alarms.extend(entries.map(|entry| BrokerAlarm {
-            code: entry.name,
-            message: entry.value.unwrap_or_default(),
-            since: entry.documentation.and_then(|text| text.parse().ok()).map(Timestamp),
-        }));
+        alarms.extend(result.configs.into_iter().map(BrokerAlarm::from_entry));
     }
     Ok(alarms)
 }

@@ -14,15 +14,12 @@ use klamm_protocol::messages::incremental_alter_configs_request::{AlterConfigsRe
 use klamm_protocol::messages::{
     AddRaftVoterRequest, DescribeConfigsRequest, DescribeConfigsResponse, IncrementalAlterConfigsRequest,
 };
-use klamm_protocol::{ErrorCode, Uuid};
+use klamm_protocol::{ErrorCode, PrivateResource, Uuid};
 use klamm_types::{BrokerId, NodeAddress};
 use prost::Message as _;
 
 use super::Admin;
 use crate::error::{ApiError, ClientError};
-
-/// The resource type of the planner in the requests about settings.
-const PLANNER_RESOURCE: i8 = 109;
 
 /// A goal by its key, with its new value, or `None` to withdraw it. `klamm_metadata::Goal` has the keys and values.
 pub type GoalChange = (String, Option<String>);
@@ -42,7 +39,7 @@ impl PlannerAdmin {
             .iter()
             .map(|(key, value)| value.as_ref().map_or_else(|| key.clone(), |value| format!("{key}={value}")));
         let resource = DescribeConfigsResource {
-            resource_type: PLANNER_RESOURCE,
+            resource_type: PrivateResource::Plan.code(),
             resource_name: moves_max.to_string(),
             configuration_keys: Some(keys.collect()),
         };
@@ -59,8 +56,11 @@ impl PlannerAdmin {
             value: value.clone(),
         };
         let configs = changes.iter().map(config).collect();
-        let resource =
-            AlterConfigsResource { resource_type: PLANNER_RESOURCE, resource_name: String::new(), configs };
+        let resource = AlterConfigsResource {
+            resource_type: PrivateResource::Plan.code(),
+            resource_name: String::new(),
+            configs,
+        };
         let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
         self.0
             .look_up(&request, |response| {

@@ -8,22 +8,18 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use klamm_protocol::messages::describe_configs_response::DescribeConfigsResourceResult as Entry;
 use klamm_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use klamm_protocol::messages::{
     DescribeConfigsRequest, DescribeConfigsResponse, IncrementalAlterConfigsRequest,
 };
+use klamm_protocol::{ErrorCode, PrivateResource};
 use klamm_types::{BrokerId, Offset, PartitionId, TopicName, TopicPartition};
 use tokio::time::timeout;
 
 use super::Admin;
 use crate::error::{ApiError, ClientError};
-
-const STATUS_RESOURCE: i8 = 110;
-const VERIFY_RESOURCE: i8 = 111;
-const CLAIM_RESOURCE: i8 = 117;
 
 /// A tiered partition, as its leader sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -137,7 +133,7 @@ impl TierAdmin {
         topics: &BTreeSet<String>,
     ) -> Result<Vec<(TopicPartition, PartitionTiers)>, ClientError> {
         let resource = |topic: &String| DescribeConfigsResource {
-            resource_type: STATUS_RESOURCE,
+            resource_type: PrivateResource::TierStatus.code(),
             resource_name: topic.clone(),
             configuration_keys: None,
         };
@@ -149,7 +145,7 @@ impl TierAdmin {
     /// Has a broker read the next objects of a partition from `start` on, and compare them with their checksums.
     pub async fn verify(&self, at: &TopicPartition, start: Offset) -> Result<VerifiedPart, ClientError> {
         let resource = DescribeConfigsResource {
-            resource_type: VERIFY_RESOURCE,
+            resource_type: PrivateResource::TierVerify.code(),
             resource_name: at.topic.to_string(),
             configuration_keys: Some(vec![at.partition.to_string(), start.to_string()]),
         };
@@ -160,7 +156,7 @@ impl TierAdmin {
     /// Has a broker compare the store with the metadata. Returns `None` if the store is this cluster's alone.
     pub async fn preview_claim(&self) -> Result<Option<ClaimPreview>, ClientError> {
         let resource = DescribeConfigsResource {
-            resource_type: CLAIM_RESOURCE,
+            resource_type: PrivateResource::StoreClaim.code(),
             resource_name: String::new(),
             configuration_keys: None,
         };
@@ -173,7 +169,7 @@ impl TierAdmin {
         let claim =
             AlterableConfig { name: "claim".to_owned(), config_operation: 0, value: Some("true".to_owned()) };
         let resource = AlterConfigsResource {
-            resource_type: CLAIM_RESOURCE,
+            resource_type: PrivateResource::StoreClaim.code(),
             resource_name: String::new(),
             configs: vec![claim],
         };

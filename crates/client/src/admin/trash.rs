@@ -2,19 +2,18 @@
 
 use std::str::FromStr;
 
-use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use klamm_protocol::messages::describe_configs_response::DescribeConfigsResourceResult as Entry;
 use klamm_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use klamm_protocol::messages::{
     DescribeConfigsRequest, DescribeConfigsResponse, IncrementalAlterConfigsRequest,
 };
+use klamm_protocol::{ErrorCode, PrivateResource};
 use klamm_types::{BrokerId, Timestamp, TopicId};
 
 use super::Admin;
 use crate::error::{ApiError, ClientError};
 
-const TRASH_RESOURCE: i8 = 115;
 const RETENTION: &str = "/retention.ms";
 
 /// The deleted topics that the client may describe.
@@ -72,7 +71,7 @@ impl TrashAdmin {
     /// its upgrade is not complete.
     pub async fn list(&self) -> Result<Result<Trash, String>, ClientError> {
         let resource = DescribeConfigsResource {
-            resource_type: TRASH_RESOURCE,
+            resource_type: PrivateResource::Trash.code(),
             resource_name: String::new(),
             configuration_keys: None,
         };
@@ -107,8 +106,11 @@ impl TrashAdmin {
         };
         let entries = entries.iter().map(|(name, value)| set(name, (*value).to_owned()));
         let configs = entries.chain([set("id", id.to_string())]).collect();
-        let resource =
-            AlterConfigsResource { resource_type: TRASH_RESOURCE, resource_name: name.to_owned(), configs };
+        let resource = AlterConfigsResource {
+            resource_type: PrivateResource::Trash.code(),
+            resource_name: name.to_owned(),
+            configs,
+        };
         let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
         let response = self.0.change(&request).await?;
         let result = response.responses.first().ok_or_else(malformed)?;

@@ -6,18 +6,15 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use klamm_protocol::messages::describe_configs_response::DescribeConfigsResourceResult as Entry;
 use klamm_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
+use klamm_protocol::{ErrorCode, PrivateResource};
 use klamm_types::{BrokerId, MirrorState, Offset, PartitionId, TopicId, TopicName};
 use tokio::time::timeout;
 
 use super::{MirrorAdmin, MirrorTopic, malformed};
 use crate::error::{ApiError, ClientError};
-
-const TOPICS_RESOURCE: i8 = 118;
-const LAG_RESOURCE: i8 = 119;
 
 /// A partition that is further behind its source is [lagging](MirrorHealth::Lagging).
 pub const LAG_MAX: Duration = Duration::from_secs(60);
@@ -122,7 +119,10 @@ impl MirrorAdmin {
     /// The topics that are or were mirrors, by name, as far as the user may describe them. Apache Kafka and older
     /// versions of Klamm have none.
     pub async fn topics(&self) -> Result<Vec<MirrorTopic>, ClientError> {
-        let entries = self.0.look_up(&describe(TOPICS_RESOURCE), |response| Ok(entries(response)?)).await?;
+        let entries = self
+            .0
+            .look_up(&describe(PrivateResource::MirrorTopics.code()), |response| Ok(entries(response)?))
+            .await?;
         let topics: Option<Vec<_>> = entries.into_iter().map(topic_of).collect();
         let mut topics = topics.ok_or_else(malformed)?;
         topics.sort_unstable_by(|a, b| a.name.cmp(&b.name));
@@ -160,7 +160,8 @@ impl MirrorAdmin {
     }
 
     async fn led_partitions(&self, broker: BrokerId) -> Result<Vec<(String, MirrorPartition)>, ClientError> {
-        let response = self.0.cluster().broker(broker).await?.call(&describe(LAG_RESOURCE)).await?;
+        let response =
+            self.0.cluster().broker(broker).await?.call(&describe(PrivateResource::MirrorLag.code())).await?;
         Ok(entries(response)?.into_iter().filter_map(|entry| partition_of(broker, entry)).collect())
     }
 }

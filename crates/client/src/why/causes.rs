@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use klamm_types::{BrokerId, Timestamp};
+use klamm_types::{AlarmCode, AlarmScope, AlarmSeverity, BrokerId, Timestamp};
 
 use super::facts::{BrokerFacts, Missing};
 use super::{Facts, Finding, Severity, advice};
@@ -10,11 +10,6 @@ use crate::status::DiskSpace;
 use crate::{BrokerAlarm, BrokerDescription, LogDirDescription};
 
 pub(super) const NO_QUORUM: &str = "no-quorum";
-/// The alarms that both ends of a link raise. They become one finding for all brokers, and the first alarm hides the
-/// second, which it explains.
-const LINK_ALARMS: [&str; 2] = ["peer-unreachable", "fetch-failing"];
-/// The alarms that mean that consumers cannot read some records.
-const FAILING_ALARMS: [&str; 3] = ["no-sound-copy", "object-damaged", "store-unreadable"];
 const AWAIT_HEALTH: &str = "klamm cluster health --wait 600";
 
 pub(super) fn find(facts: &Facts) -> Vec<Finding> {
@@ -141,14 +136,18 @@ fn of_broker(id: BrokerId, broker: &BrokerFacts, store_fault: Option<&BrokerAlar
     let mut findings: Vec<_> = broker.dirs.iter().filter_map(|dir| of_dir(id, dir, store_fault)).collect();
     let has_failed_dir = broker.dirs.iter().any(|dir| dir.error.is_some());
     let mut by_code: BTreeMap<&str, Vec<&BrokerAlarm>> = BTreeMap::new();
-    for alarm in broker.alarms.iter().filter(|alarm| !LINK_ALARMS.contains(&alarm.code.as_str())) {
-        if !(has_failed_dir && alarm.code == "replica-offline") {
+    for alarm in broker
+        .alarms
+        .iter()
+        .filter(|alarm| alarm.known_code().map(AlarmCode::scope) != Some(AlarmScope::Link))
+    {
+        if !(has_failed_dir && alarm.code == AlarmCode::ReplicaOffline.name()) {
             by_code.entry(&alarm.code).or_default().push(alarm);
         }
     }
     // A broker that raises `no-sound-copy` also raises `log-damaged`, which says less.
-    if by_code.contains_key("no-sound-copy") {
-        by_code.remove("log-damaged");
+    if by_code.contains_key(AlarmCode::NoSoundCopy.name()) {
+        by_code.remove(AlarmCode::LogDamaged.name());
     }
     findings.extend(
         by_code
@@ -183,23 +182,28 @@ fn of_dir(id: BrokerId, dir: &LogDirDescription, store_fault: Option<&BrokerAlar
     })
 }
 
+/// The alarms about links become one finding for all brokers. The first code in the table hides the later
+/// ones, which it explains.
 fn broken_links(facts: &Facts) -> Option<Finding> {
     let brokers = || facts.brokers.iter().filter_map(|(id, seen)| Some((*id, seen.as_ref().ok()?)));
     let alarms = || brokers().flat_map(|(id, broker)| broker.alarms.iter().map(move |alarm| (id, alarm)));
-    LINK_ALARMS
-        .into_iter()
-        .find_map(|code| of_alarms(&alarms().filter(|(_, alarm)| alarm.code == code).collect::<Vec<_>>()))
+    AlarmCode::ALL.iter().filter(|code| code.scope() == AlarmScope::Link).find_map(|code| {
+        of_alarms(&alarms().filter(|(_, alarm)| alarm.code == code.name()).collect::<Vec<_>>())
+    })
 }
 
-/// Merges alarms with the same code into one finding. It suggests a harmless command of the first alarm, if any.
+/// Merges alarms with the same code into one finding. It suggests the command of the first alarm, if any.
 fn of_alarms(alarms: &[(BrokerId, &BrokerAlarm)]) -> Option<Finding> {
     let line = |(id, alarm): &(BrokerId, &BrokerAlarm)| format!("broker {id}: {}", alarm.message);
     let (first, others) = alarms.split_first()?;
-    let code = first.1.code.as_str();
-    let command = advice::harmless_command(&first.1.message).unwrap_or(AWAIT_HEALTH);
-    let finding = Finding::new(code, line(first), command).advising(advice::for_alarm(code));
+    let advice = first.1.known_code().map_or("", advice::for_alarm);
+    let command = first.1.fields.command.as_deref().unwrap_or(AWAIT_HEALTH);
+    let finding = Finding::new(&first.1.code, line(first), command).advising(advice);
     Some(Finding {
-        severity: if FAILING_ALARMS.contains(&code) { Severity::Failing } else { Severity::AtRisk },
+        severity: match first.1.severity {
+            AlarmSeverity::Failing => Severity::Failing,
+            AlarmSeverity::AtRisk | AlarmSeverity::Warning => Severity::AtRisk,
+        },
         since: alarms.iter().filter_map(|(_, alarm)| alarm.since).min(),
         evidence: others.iter().map(line).collect(),
         nodes: alarms.iter().map(|(id, _)| *id).collect(),

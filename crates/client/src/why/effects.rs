@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use klamm_types::{BrokerId, PartitionId};
+use klamm_types::{AlarmCode, BrokerId, PartitionId, StalledWork};
 
 use super::{Facts, Finding, Severity};
 use crate::status::PartitionState;
@@ -11,24 +11,14 @@ use crate::{BlockedPartition, PartitionView};
 
 /// How many partitions one line names.
 const NAMED_MAX: usize = 3;
-/// The codes of faults that keep replicas out of sync.
-const REPLICA_FAULTS: [&str; 15] = [
-    "broker-down",
-    "broker-fenced",
-    "broker-unreachable",
-    "disk-failed",
-    "disk-full",
-    "disk-hung",
-    "disk-demoted",
-    "replica-offline",
-    "only-copy-missing",
-    "broker-lacks-store",
-    "leader-lacks-records",
-    "leader-awaits-store",
-    "log-damaged",
-    "peer-unreachable",
-    "fetch-failing",
-];
+/// The findings that keep replicas out of sync and come from no alarm.
+const NODE_FAULTS: [&str; 5] =
+    ["broker-down", "broker-fenced", "broker-unreachable", "disk-failed", "disk-full"];
+
+fn stalls_replication(finding: &Finding) -> bool {
+    NODE_FAULTS.contains(&finding.code.as_str())
+        || AlarmCode::from_name(&finding.code).is_some_and(|code| code.stalls(StalledWork::Replication))
+}
 
 /// The number of partitions in one state, and the names of the first few.
 #[derive(Default)]
@@ -83,9 +73,7 @@ impl Lacking {
 
 pub(super) fn attach(facts: &Facts, findings: &mut Vec<Finding>) {
     for (broker, lacking) in lacking_by_broker(facts) {
-        let explains = |finding: &Finding| {
-            finding.nodes.contains(&broker) && REPLICA_FAULTS.contains(&finding.code.as_str())
-        };
+        let explains = |finding: &Finding| finding.nodes.contains(&broker) && stalls_replication(finding);
         let cause = findings.iter().position(explains);
         // Without a leader or a controller no replica can rejoin, so the running brokers are not the cause.
         let cannot_rejoin = lacking.by_state.keys().all(|state| *state == PartitionState::Offline);
@@ -93,9 +81,9 @@ pub(super) fn attach(facts: &Facts, findings: &mut Vec<Finding>) {
             Some(position) => lacking.add_to(&mut findings[position]),
             None if findings.first().is_some_and(|first| first.code == super::causes::NO_QUORUM) => {}
             None if cannot_rejoin
-                && findings.iter().any(|finding| {
-                    REPLICA_FAULTS.contains(&finding.code.as_str()) || finding.code == "partition-offline"
-                }) => {}
+                && findings
+                    .iter()
+                    .any(|finding| stalls_replication(finding) || finding.code == "partition-offline") => {}
             None => findings.push(without_cause(facts, broker, lacking, cannot_rejoin)),
         }
     }
@@ -174,8 +162,7 @@ fn attach_blocked(blocked: &[BlockedPartition], findings: &mut Vec<Finding>) {
         let line = format!("{}-{} cannot move: {}{others}", first.topic, first.partition_id, first.message);
         let nodes = || first.broker_id.iter().chain(&first.leaving).copied().map(BrokerId);
         let explains = |finding: &&mut Finding| {
-            REPLICA_FAULTS.contains(&finding.code.as_str())
-                && nodes().any(|node| finding.nodes.contains(&node))
+            stalls_replication(finding) && nodes().any(|node| finding.nodes.contains(&node))
         };
         if let Some(cause) = findings.iter_mut().find(explains) {
             cause.evidence.push(line);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use klamm_types::{BrokerId, Timestamp};
+use klamm_types::{AlarmCode, AlarmFilter, AlarmScope, BrokerId, Timestamp, TopicName, TopicPartition};
 use tokio::time::{Instant, timeout_at};
 
 use crate::mirror::{MirrorAdmin, MirrorStatus};
@@ -68,6 +68,28 @@ impl Facts {
         moves_max: u32,
         now: Timestamp,
     ) -> Result<Self, ClientError> {
+        Self::collect_matching(admin, topics, None, moves_max, now).await
+    }
+
+    /// Like [`collect`](Self::collect), without the alarms about other partitions than those of `topics`, and
+    /// about other groups than `group`.
+    pub async fn collect_about(
+        admin: &Admin,
+        topics: Vec<Arc<TopicView>>,
+        group: Option<&str>,
+        now: Timestamp,
+    ) -> Result<Self, ClientError> {
+        let filter = alarm_filter(&topics, group);
+        Self::collect_matching(admin, topics, Some(&filter), 0, now).await
+    }
+
+    async fn collect_matching(
+        admin: &Admin,
+        topics: Vec<Arc<TopicView>>,
+        filter: Option<&AlarmFilter>,
+        moves_max: u32,
+        now: Timestamp,
+    ) -> Result<Self, ClientError> {
         let cluster = admin.describe_cluster().await?;
         let deadline = Instant::now() + PATIENCE;
         // A broker responds in order on each connection. These requests get their own, since they may wait for a
@@ -78,8 +100,8 @@ impl Facts {
         let for_topics = apart();
         let for_mirrors = MirrorAdmin::new(apart());
         let unfenced = cluster.brokers.iter().filter(|broker| !broker.is_fenced);
-        let brokers =
-            unfenced.map(async |broker| (broker.id, see(deadline, of_broker(admin, broker.id)).await));
+        let brokers = unfenced
+            .map(async |broker| (broker.id, see(deadline, of_broker(admin, broker.id, filter)).await));
         let lacking =
             topics.iter().filter(|topic| topic.partitions.iter().any(|one| one.is_under_replicated()));
         let lacking: Vec<_> = lacking.take(TOPICS_MAX).map(|topic| lacking_partitions(topic)).collect();
@@ -131,10 +153,25 @@ async fn see<T>(deadline: Instant, request: impl Future<Output = Result<T, Clien
     }
 }
 
-async fn of_broker(admin: &Admin, id: BrokerId) -> Result<BrokerFacts, ClientError> {
-    let alarms = BrokerAlarm::of_brokers(admin, &[id]).await.remove(0).1?;
+pub(super) fn alarm_filter(topics: &[Arc<TopicView>], group: Option<&str>) -> AlarmFilter {
+    let mut filter = AlarmFilter { group: group.map(str::to_owned), ..AlarmFilter::default() };
+    for topic in topics {
+        let Ok(name) = TopicName::new(&topic.name) else { continue };
+        let partitions =
+            topic.partitions.iter().map(|view| TopicPartition::new(name.clone(), view.partition));
+        filter.partitions.extend(partitions);
+    }
+    filter
+}
+
+async fn of_broker(
+    admin: &Admin,
+    id: BrokerId,
+    filter: Option<&AlarmFilter>,
+) -> Result<BrokerFacts, ClientError> {
+    let alarms = BrokerAlarm::matching(admin, &[id], filter).await.remove(0).1?;
     // A hung disk may block this request, and its alarm says more than the directories would.
-    if alarms.iter().any(|alarm| alarm.code.starts_with("disk-")) {
+    if alarms.iter().any(|alarm| alarm.known_code().map(AlarmCode::scope) == Some(AlarmScope::Disk)) {
         return Ok(BrokerFacts { alarms, dirs: Vec::new() });
     }
     Ok(BrokerFacts { alarms, dirs: admin.describe_log_dirs(&[id], Some(&[])).await.remove(0).1? })

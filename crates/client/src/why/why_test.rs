@@ -2,9 +2,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use klamm_protocol::Uuid;
-use klamm_types::{LeaderEpoch, Offset, PartitionId, TopicName, TopicPartition};
+use klamm_protocol::alarms::encode_fields;
+use klamm_protocol::messages::describe_configs_response::DescribeConfigsResourceResult as Entry;
+use klamm_types::{AlarmFields, AlarmSeverity, LeaderEpoch, Offset, PartitionId, TopicName, TopicPartition};
 
-use super::facts::{BrokerFacts, Missing};
+use super::facts::{BrokerFacts, Missing, alarm_filter};
 use super::*;
 use crate::{
     BlockedPartition, BrokerAlarm, BrokerDescription, ClusterDescription, FollowerLags, LogDirDescription,
@@ -87,12 +89,14 @@ fn broker(facts: &mut Facts, id: i32) -> &mut BrokerFacts {
     facts.brokers.get_mut(&BrokerId(id)).unwrap().as_mut().unwrap()
 }
 
+fn entry(code: &str, message: &str) -> Entry {
+    Entry { name: code.to_owned(), value: Some(message.to_owned()), ..Entry::default() }
+}
+
+/// Adds an alarm without fields, as a broker of release 0.4.0 sends it.
 fn alarm(facts: &mut Facts, id: i32, code: &str, message: &str) {
-    broker(facts, id).alarms.push(BrokerAlarm {
-        code: code.to_owned(),
-        message: message.to_owned(),
-        since: Some(Timestamp(id.into())),
-    });
+    let entry = Entry { documentation: Some(id.to_string()), ..entry(code, message) };
+    broker(facts, id).alarms.push(BrokerAlarm::from_entry(entry));
 }
 
 fn full_dir() -> LogDirDescription {
@@ -174,7 +178,22 @@ fn a_cut_is_one_finding_for_both_ends() {
 }
 
 #[test]
-fn an_alarm_brings_its_command_only_if_that_deletes_nothing() {
+fn an_alarm_with_fields_is_judged_by_them_and_not_by_its_text() {
+    for (code, sent, shown) in [
+        ("overloaded", AlarmSeverity::Warning, Severity::AtRisk),
+        ("of-a-later-release", AlarmSeverity::Failing, Severity::Failing),
+    ] {
+        let fields = AlarmFields { command: Some("klamm quota list".to_owned()), ..AlarmFields::default() };
+        let entry = Entry { synonyms: encode_fields(sent, fields), ..entry(code, "see `klamm topic list`") };
+        let mut facts = facts(&[1, 2, 3]);
+        broker(&mut facts, 2).alarms.push(BrokerAlarm::from_entry(entry));
+        let expected = Finding::new(code, "broker 2: see `klamm topic list`".to_owned(), "klamm quota list");
+        assert_eq!(facts.findings(), [Finding { severity: shown, ..expected.on(BrokerId(2)) }]);
+    }
+}
+
+#[test]
+fn an_older_alarm_brings_its_command_only_if_that_deletes_nothing() {
     let command = |message: &str| {
         let mut facts = facts(&[1, 2, 3]);
         alarm(&mut facts, 2, "any", message);
@@ -257,7 +276,8 @@ fn alarms_about_other_groups_and_partitions_are_dropped() {
     ] {
         let mut facts = facts(&[1, 2, 3]);
         alarm(&mut facts, 1, code, &message);
-        facts.drop_unrelated_alarms(group);
+        let filter = alarm_filter(&facts.topics, group);
+        broker(&mut facts, 1).alarms.retain(|alarm| alarm.matches(&filter));
         assert_eq!(codes(&facts), Vec::from_iter(is_kept.then_some(code)), "{message}");
     }
 }

@@ -5,7 +5,7 @@ use klamm_security::{
     AclEntry, Authorizer, Operation, PatternType, Permission, ResourcePattern, ResourceType,
 };
 
-use klamm_protocol::ErrorCode;
+use klamm_protocol::{ErrorCode, PrivateResource};
 
 use super::*;
 
@@ -478,7 +478,7 @@ async fn share_state_needs_the_permission_of_a_broker() {
 
 #[tokio::test]
 async fn the_plan_needs_describe_on_the_cluster_and_a_goal_alter() {
-    let resource_type = crate::handlers::configs::plan::RESOURCE_TYPE;
+    let resource_type = PrivateResource::Plan.code();
     let plan = |_| DescribeConfigsRequest {
         resources: vec![describe_configs_request::DescribeConfigsResource {
             resource_type,
@@ -511,7 +511,7 @@ async fn an_undelete_under_another_name_needs_the_permissions_for_a_copy() {
     let request = |key: &str, value: &str| {
         let config =
             AlterableConfig { name: key.to_owned(), config_operation: 0, value: Some(value.to_owned()) };
-        let resource_type = crate::handlers::configs::trash::RESOURCE_TYPE;
+        let resource_type = PrivateResource::Trash.code();
         let resource =
             AlterConfigsResource { resource_type, resource_name: "old".to_owned(), configs: vec![config] };
         IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false }
@@ -549,7 +549,7 @@ async fn the_trash_lists_only_topics_that_the_client_may_describe() {
     }
     let request = |_| DescribeConfigsRequest {
         resources: vec![describe_configs_request::DescribeConfigsResource {
-            resource_type: crate::handlers::configs::trash::RESOURCE_TYPE,
+            resource_type: PrivateResource::Trash.code(),
             resource_name: String::new(),
             configuration_keys: None,
         }],
@@ -564,7 +564,6 @@ async fn the_trash_lists_only_topics_that_the_client_may_describe() {
 
 #[tokio::test]
 async fn mirrors_need_alter_for_appends_and_describe_for_their_listing() {
-    use crate::handlers::configs::mirrors::TOPICS_RESOURCE_TYPE;
     let mut records = vec![allowed(ResourceType::Topic, "t", Operation::Write)];
     let secret = klamm_types::TopicName::new("secret").unwrap();
     records.push(MetadataRecord::TopicCreated { id: klamm_types::TopicId([201; 16]), name: secret.clone() });
@@ -590,7 +589,7 @@ async fn mirrors_need_alter_for_appends_and_describe_for_their_listing() {
     whole.sweep(append, check).await;
     let list = |_| DescribeConfigsRequest {
         resources: vec![describe_configs_request::DescribeConfigsResource {
-            resource_type: TOPICS_RESOURCE_TYPE,
+            resource_type: PrivateResource::MirrorTopics.code(),
             resource_name: String::new(),
             configuration_keys: None,
         }],

@@ -2,6 +2,7 @@
 
 use klamm_broker_coordinators::ShareOffset;
 use klamm_coordinator::group::{GroupRequest, GroupResponse, ShareRequest, ShareResponse};
+use klamm_protocol::PrivateResource;
 use klamm_types::{LeaderEpoch, Offset, PartitionId};
 
 use super::*;
@@ -125,7 +126,7 @@ async fn a_share_group_does_not_disclose_its_topics() {
 async fn records_in_flight_are_counted_only_for_users_who_may_describe_the_cluster() {
     let request = |_| DescribeConfigsRequest {
         resources: vec![describe_configs_request::DescribeConfigsResource {
-            resource_type: crate::handlers::configs::share_records::RESOURCE_TYPE,
+            resource_type: PrivateResource::ShareRecords.code(),
             resource_name: "1".to_owned(),
             configuration_keys: Some(vec!["g".to_owned()]),
         }],

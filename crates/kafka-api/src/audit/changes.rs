@@ -5,13 +5,13 @@
 use std::any::Any;
 use std::fmt::Display;
 
+use klamm_protocol::PrivateResource;
 use klamm_protocol::messages::create_acls_request::AclCreation;
 use klamm_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use klamm_protocol::messages::*;
 use klamm_security::{Operation, PatternType, Permission, ResourceType};
 
 use super::shortened;
-use crate::handlers::configs::trash;
 
 /// How many resources of one request are listed.
 pub(super) const RESOURCES_MAX: usize = 1_000;
@@ -39,7 +39,7 @@ changes! { |request|
         settings(of.resource_type, &of.resource_name, of.configs.iter().map(|config| &config.name))
     });
     IncrementalAlterConfigsRequest unless validate_only => request.resources.iter().map(|of| match of.resource_type {
-        trash::RESOURCE_TYPE => trash_change(of),
+        kind if kind == PrivateResource::Trash.code() => trash_change(of),
         kind => settings(kind, &of.resource_name, of.configs.iter().map(|config| &config.name)),
     });
     CreateAclsRequest => request.creations.iter().map(created_acl);

@@ -1,5 +1,6 @@
 //! Requests for the settings of topics, groups, brokers and metrics subscriptions.
 
+use std::iter;
 use std::sync::Arc;
 
 use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -9,14 +10,13 @@ use klamm_protocol::messages::{
     IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, alter_configs_response,
     incremental_alter_configs_response,
 };
+use klamm_protocol::{PrivateResource, ResourcePermission};
 use klamm_security::{Operation, ResourcePattern, ResourceType};
 
 use super::{
     AccessCheck, Authorize, CLUSTER_DENIED, Decision, GROUP_DENIED, TOPIC_DENIED, message, remove_denied,
 };
-use crate::handlers::configs::{
-    alarms, mirrors, plan, schema_marks, share_records, store_claim, tiers, traffic, trash,
-};
+use crate::handlers::configs::{schema_marks, traffic, trash};
 
 /// Kafka's numbers of resource types in these requests.
 const TOPIC: i8 = 2;
@@ -33,8 +33,9 @@ fn is_registry_address(resource: &DescribeConfigsResource) -> bool {
 /// Whether the resource lists the topics that hold schemas, the deleted ones, or mirrors. A client gets those that it
 /// may describe.
 fn is_topic_list(kind: i8, name: &str) -> bool {
-    let is_of_mirrors = matches!(kind, mirrors::TOPICS_RESOURCE_TYPE | mirrors::LAG_RESOURCE_TYPE);
-    (is_of_mirrors || matches!(kind, schema_marks::RESOURCE_TYPE | trash::RESOURCE_TYPE)) && name.is_empty()
+    use ResourcePermission::{TopicOrVisibleEntries, VisibleEntries};
+    name.is_empty()
+        && matches!(permission(Operation::DescribeConfigs, kind), VisibleEntries | TopicOrVisibleEntries)
 }
 
 /// Whether the client may erase the topic `name`, or bring it back under each of `new_names`. Another name is like a
@@ -68,53 +69,53 @@ fn limit_traffic(access: &AccessCheck, resource: &mut DescribeConfigsResource) {
     }
 }
 
-fn is_allowed(access: &AccessCheck, operation: Operation, kind: i8, name: &str) -> bool {
-    match kind {
-        TOPIC => access.topic(operation, name),
-        GROUP => access.group(operation, name),
-        // The same permission as for the other requests of `klamm cluster health`.
-        alarms::RESOURCE_TYPE | share_records::RESOURCE_TYPE | plan::RESOURCE_TYPE
-            if operation == Operation::DescribeConfigs =>
-        {
-            access.cluster(Operation::Describe)
-        }
-        // The status of the tiers reveals little more than ListOffsets, so it needs the same permission.
-        tiers::STATUS_RESOURCE_TYPE if operation == Operation::DescribeConfigs => {
-            access.topic(Operation::Describe, name)
-        }
-        // A verification reads from the object store, and no quota limits that.
-        tiers::VERIFY_RESOURCE_TYPE => access.cluster(Operation::Alter),
-        // A claim lets this cluster delete objects that another one has written, and describing it lists the
-        // store.
-        store_claim::RESOURCE_TYPE => access.cluster(Operation::Alter),
-        // The same permission as for reassignments and for changes of the voters.
-        plan::RESOURCE_TYPE => access.cluster(Operation::Alter),
-        schema_marks::RESOURCE_TYPE if operation == Operation::DescribeConfigs => {
+/// What a resource needs that is neither a topic nor a group.
+fn permission(operation: Operation, kind: i8) -> ResourcePermission {
+    match PrivateResource::from_code(kind) {
+        Some(private) if operation == Operation::DescribeConfigs => private.describe_permission(),
+        Some(private) => private.alter_permission(),
+        None => ResourcePermission::ClusterConfigs,
+    }
+}
+
+/// `new_names` are those under which a change of the trash brings a topic back.
+fn is_allowed<'a>(
+    access: &AccessCheck,
+    operation: Operation,
+    kind: i8,
+    name: &str,
+    new_names: impl Iterator<Item = &'a str>,
+) -> bool {
+    match permission(operation, kind) {
+        _ if kind == TOPIC => access.topic(operation, name),
+        _ if kind == GROUP => access.group(operation, name),
+        ResourcePermission::ClusterConfigs => access.cluster(operation),
+        ResourcePermission::DescribeCluster => access.cluster(Operation::Describe),
+        ResourcePermission::AlterCluster => access.cluster(Operation::Alter),
+        ResourcePermission::DescribeTopic => access.topic(Operation::Describe, name),
+        ResourcePermission::VisibleEntries | ResourcePermission::VisibleKeys => true,
+        ResourcePermission::TopicOrVisibleEntries => {
             name.is_empty() || access.topic(Operation::Describe, name)
         }
         // Backups wait until a topic that is marked as holding schemas is copied. So marking a new topic
         // needs a permission on the cluster, besides the permission to write to the topic.
-        schema_marks::RESOURCE_TYPE => {
+        ResourcePermission::WriteSchemas => {
             let is_known = schema_marks::topics(&access.cluster, &access.image).contains(name);
             access.topic(Operation::Write, name) && (is_known || access.cluster(operation))
         }
-        trash::RESOURCE_TYPE | traffic::RESOURCE_TYPE if operation == Operation::DescribeConfigs => true,
-        mirrors::TOPICS_RESOURCE_TYPE | mirrors::LAG_RESOURCE_TYPE
-            if operation == Operation::DescribeConfigs =>
-        {
-            true
-        }
-        _ => access.cluster(operation),
+        ResourcePermission::DeleteTopic => may_change_trash(access, name, new_names),
     }
 }
 
 /// The error for a denied resource of this type.
 fn code_of(kind: i8) -> i16 {
+    use ResourcePermission::{DeleteTopic, DescribeTopic, WriteSchemas};
+    let is_of_topic =
+        |operation| matches!(permission(operation, kind), DescribeTopic | WriteSchemas | DeleteTopic);
     match kind {
-        TOPIC | tiers::STATUS_RESOURCE_TYPE | schema_marks::RESOURCE_TYPE | trash::RESOURCE_TYPE => {
-            TOPIC_DENIED
-        }
+        TOPIC => TOPIC_DENIED,
         GROUP => GROUP_DENIED,
+        _ if is_of_topic(Operation::DescribeConfigs) || is_of_topic(Operation::AlterConfigs) => TOPIC_DENIED,
         _ => CLUSTER_DENIED,
     }
 }
@@ -123,10 +124,18 @@ impl Authorize for DescribeConfigsRequest {
     fn authorize(&mut self, access: &Arc<AccessCheck>) -> Decision<DescribeConfigsResponse> {
         let denied = remove_denied(&mut self.resources, |one| {
             is_registry_address(one)
-                || is_allowed(access, Operation::DescribeConfigs, one.resource_type, &one.resource_name)
+                || is_allowed(
+                    access,
+                    Operation::DescribeConfigs,
+                    one.resource_type,
+                    &one.resource_name,
+                    iter::empty(),
+                )
         });
-        for one in self.resources.iter_mut().filter(|one| one.resource_type == traffic::RESOURCE_TYPE) {
-            limit_traffic(access, one);
+        for one in &mut self.resources {
+            if permission(Operation::DescribeConfigs, one.resource_type) == ResourcePermission::VisibleKeys {
+                limit_traffic(access, one);
+            }
         }
         let lists_topics =
             self.resources.iter().any(|one| is_topic_list(one.resource_type, &one.resource_name));
@@ -138,7 +147,7 @@ impl Authorize for DescribeConfigsRequest {
             for list in
                 response.results.iter_mut().filter(|one| is_topic_list(one.resource_type, &one.resource_name))
             {
-                let is_trash = list.resource_type == trash::RESOURCE_TYPE;
+                let is_trash = list.resource_type == PrivateResource::Trash.code();
                 list.configs.retain(|entry| {
                     (is_trash && entry.name == trash::RETENTION) || access.sees_topic(&entry.name)
                 });
@@ -159,12 +168,9 @@ macro_rules! alter {
         $(impl Authorize for $request {
             fn authorize(&mut self, access: &Arc<AccessCheck>) -> Decision<$response> {
                 let denied = remove_denied(&mut self.resources, |one| {
-                    if one.resource_type == trash::RESOURCE_TYPE {
-                        let undeletes = one.configs.iter().filter(|config| config.name == trash::UNDELETE);
-                        let new_names = undeletes.filter_map(|config| config.value.as_deref());
-                        return may_change_trash(access, &one.resource_name, new_names);
-                    }
-                    is_allowed(access, Operation::AlterConfigs, one.resource_type, &one.resource_name)
+                    let undeletes = one.configs.iter().filter(|config| config.name == trash::UNDELETE);
+                    let names = undeletes.filter_map(|config| config.value.as_deref());
+                    is_allowed(access, Operation::AlterConfigs, one.resource_type, &one.resource_name, names)
                 });
                 Decision::without(denied, |response: &mut $response, denied| {
                     response.responses.extend(denied.into_iter().map(|one| {
@@ -189,6 +195,15 @@ alter! {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_private_types_keep_their_released_numbers_and_errors() {
+        let all = |is_wanted: fn(i8) -> bool| Vec::from_iter((0..=i8::MAX).filter(|kind| is_wanted(*kind)));
+        let private = all(|kind| PrivateResource::from_code(kind).is_some());
+        assert_eq!(private, [107, 108, 109, 110, 111, 112, 115, 117, 118, 119, 121]);
+        assert_eq!(all(|kind| code_of(kind) == TOPIC_DENIED), [TOPIC, 110, 112, 115]);
+        assert_eq!(all(|kind| is_topic_list(kind, "")), [112, 115, 118, 119]);
+    }
 
     #[test]
     fn only_the_address_of_the_registry_needs_no_permission() {

@@ -14,6 +14,7 @@ use serde_json::Value;
 
 mod client_files;
 mod console_tools;
+mod damage;
 mod failover;
 mod fixture;
 mod groups;
@@ -35,7 +36,10 @@ struct Cluster {
 
 impl Cluster {
     fn start() -> Self {
-        let home = tempfile::tempdir().unwrap();
+        Self::start_in(tempfile::tempdir().unwrap())
+    }
+
+    fn start_in(home: tempfile::TempDir) -> Self {
         let settings =
             [("offsets.topic.num.partitions", "1"), ("share.coordinator.state.topic.num.partitions", "1")];
         Self { node: SingleNode::start(klamm(), &home.path().join("data"), &settings).unwrap(), home }

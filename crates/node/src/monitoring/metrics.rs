@@ -16,7 +16,6 @@ mod transactions;
 use std::fmt;
 use std::sync::Arc;
 
-use klamm_broker::alarms::AlarmCode;
 use klamm_broker::broker::Broker;
 use klamm_broker::controller::lifecycle::BrokerPhase;
 use klamm_broker::partition::ReplicaLag;
@@ -26,7 +25,7 @@ use klamm_controller::{ControllerMetrics, ControllerStatus, QuorumRole};
 use klamm_kafka_api::{ClientMetrics, SchemaValidation, SocketServer};
 use klamm_metadata::{MetadataProvenance, SnapshotWriter};
 use klamm_registry::Monitor;
-use klamm_types::{DurationCounts, ErrorCode};
+use klamm_types::{AlarmCode, DurationCounts, ErrorCode};
 use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::text::encode;

@@ -7,11 +7,11 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use klamm_broker::alarms::{Alarm, AlarmCode};
 use klamm_config::keys;
 use klamm_kafka_api::{BoxFuture, SchemaSource};
 use klamm_registry::Catalog;
 use klamm_schema::{Checker, LookupError, Purpose, SchemaId};
+use klamm_types::{Alarm, AlarmCode};
 use parking_lot::Mutex;
 use tokio::sync::SetOnce;
 use tokio::time::{Instant, timeout};
@@ -54,7 +54,7 @@ impl BrokerSchemas {
         let is_over = since.elapsed() > ALARM_TIME || self.catalog.get().is_some_and(Catalog::is_current);
         let message =
             format!("refuses records for validated topics, since it cannot read the schemas: {reason}");
-        (!is_over).then_some(Alarm { code: AlarmCode::SchemasUnreadable, message })
+        (!is_over).then_some(Alarm::new(AlarmCode::SchemasUnreadable, message))
     }
 
     async fn read_to_end(&self) -> Result<(), String> {

@@ -5,12 +5,11 @@
 use std::collections::BTreeSet;
 
 use klamm_client::{ApiError, ClientError, Cluster};
-use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use klamm_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use klamm_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
+use klamm_protocol::{ErrorCode, PrivateResource};
 
-pub(crate) const RESOURCE_TYPE: i8 = 112;
 /// The topic that Confluent's registry and Karapace use by default.
 pub(crate) const DEFAULT_TOPIC: &str = "_schemas";
 
@@ -31,7 +30,7 @@ pub async fn schema_topics(cluster: &Cluster) -> Result<BTreeSet<String>, Client
 
 pub(crate) fn request(topic: &str) -> DescribeConfigsRequest {
     let resource = DescribeConfigsResource {
-        resource_type: RESOURCE_TYPE,
+        resource_type: PrivateResource::SchemaMarks.code(),
         resource_name: topic.to_owned(),
         configuration_keys: None,
     };

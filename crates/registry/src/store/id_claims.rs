@@ -12,7 +12,7 @@ use std::time::Duration;
 use klamm_client::{ApiError, ClientError, NodeAddress};
 use klamm_protocol::messages::IncrementalAlterConfigsRequest;
 use klamm_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use klamm_protocol::{ErrorCode, Uuid};
+use klamm_protocol::{ErrorCode, PrivateResource, Uuid};
 use klamm_types::TopicId;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
@@ -161,7 +161,7 @@ impl IdClaims {
         };
         let claims = ids.iter().map(|(context, id)| set(context, id.to_string()));
         let resource = AlterConfigsResource {
-            resource_type: marks::RESOURCE_TYPE,
+            resource_type: PrivateResource::SchemaMarks.code(),
             resource_name: self.partition.topic().to_owned(),
             configs: claims.chain([set("topic.id", TopicId::from(topic_id).to_string())]).collect(),
         };

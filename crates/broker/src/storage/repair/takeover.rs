@@ -19,14 +19,13 @@ use futures_util::FutureExt as _;
 use klamm_log::{Agreement, CutState, CutStateError, Log, LogError, ReadError, TakeoverError};
 use klamm_tier::segment::{PartitionKey, Selection};
 use klamm_tier::{Remote, RemoteError, RemoteRead, with_retries};
-use klamm_types::{PartitionId, TierPointer, Timestamp, TopicId};
+use klamm_types::{Alarm, AlarmCode, PartitionId, TierPointer, Timestamp, TopicId};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::Instant;
 
 use super::{RETRY_PAUSE_MAX, Shared, TICK, key};
-use crate::alarms::{Alarm, AlarmCode};
 use crate::blocking::run_blocking;
 use crate::partition::{PartitionHandle, Progress, Takeover};
 
@@ -83,7 +82,7 @@ impl Takeovers {
         let reason = error.as_deref().unwrap_or("it is reading them");
         let name = partition.partition();
         let message = format!("{name} has no leader until it gets its tiered records: {reason}");
-        Some(Alarm { code: AlarmCode::LeaderAwaitsStore, message })
+        Some(Alarm::new(AlarmCode::LeaderAwaitsStore, message).with_partition(name.clone()))
     }
 
     /// Records the start of an attempt. Returns false if one is running, or the next one is not due.

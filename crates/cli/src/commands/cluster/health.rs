@@ -9,7 +9,7 @@ use klamm_client::{
     Admin, BrokerAlarm, BrokerAlarms, ClientError, ClusterDescription, ConfigEntry, LogDirDescription,
     LogDirs, QuorumDescription, Reassignment, TopicSummary,
 };
-use klamm_types::BrokerId;
+use klamm_types::{AlarmSeverity, BrokerId};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
@@ -159,12 +159,10 @@ impl Seen {
         let mut problems = Vec::new();
         for (broker, alarms) in &self.alarms {
             match alarms {
-                // `defaults-differ` is left out. A rolling change of the brokers' files waits for health
-                // after each broker, and the defaults differ until it ends.
                 Ok(alarms) => problems.extend(
                     alarms
                         .iter()
-                        .filter(|alarm| alarm.code != "defaults-differ")
+                        .filter(|alarm| alarm.severity != AlarmSeverity::Warning)
                         .map(|alarm| format!("broker {broker}: {} [{}]", alarm.message, alarm.code)),
                 ),
                 Err(_) if is_listed(*broker) => {}
@@ -245,7 +243,7 @@ fn print(args: &HealthArgs, row: &HealthRow, stdout: &mut impl Write) -> std::io
 #[cfg(test)]
 mod tests {
     use klamm_client::BrokerDescription;
-    use klamm_types::Offset;
+    use klamm_types::{Alarm, AlarmCode, Offset};
 
     use super::*;
 
@@ -290,13 +288,14 @@ mod tests {
     }
 
     #[test]
-    fn an_alarm_of_a_broker_is_a_problem() {
-        let alarm = BrokerAlarm {
-            code: "replica-offline".to_owned(),
-            message: "t-0 is offline".to_owned(),
-            since: None,
-        };
-        let seen = Seen { alarms: vec![(BrokerId(2), Ok(vec![alarm]))], ..seen(false, Vec::new()) };
+    fn an_alarm_of_a_broker_is_a_problem_unless_it_is_a_warning() {
+        let alarms = [
+            (AlarmCode::DefaultsDiffer, "has another retention"),
+            (AlarmCode::ReplicaOffline, "t-0 is offline"),
+            (AlarmCode::Overloaded, "is busy"),
+        ];
+        let alarms = alarms.map(|(code, message)| BrokerAlarm::from(Alarm::new(code, message.to_owned())));
+        let seen = Seen { alarms: vec![(BrokerId(2), Ok(alarms.into()))], ..seen(false, Vec::new()) };
         assert_eq!(seen.classify(None).problems, ["broker 2: t-0 is offline [replica-offline]"]);
     }
 

@@ -5,15 +5,15 @@ use std::fmt;
 use std::io::Write;
 use std::str::FromStr;
 
-use klamm_client::{BrokerAlarm, ClientError, ConfigOperation, ConfigResource};
-use klamm_types::{TopicId, TopicPartition};
+use klamm_client::{BrokerAlarm, BrokerAlarms, ClientError, ConfigOperation, ConfigResource};
+use klamm_types::{AlarmCode, AlarmFilter, TopicId, TopicPartition};
 use serde::Serialize;
 
 use crate::commands::config::change;
 use crate::exit::{Exit, Failure};
 use crate::input::ask::ConfirmArgs;
 use crate::input::places::{PartitionArg, known_topic};
-use crate::output::rows;
+use crate::output::{rows, say};
 use crate::session::{ConnectArgs, FormatArgs, block_on};
 
 /// The setting of all brokers that lists the accepted losses.
@@ -80,6 +80,12 @@ pub(super) fn run(args: &AcceptLossArgs, stdout: &mut impl Write) -> Result<Exit
     let Offsets { start, end } = args.offsets;
     let (topic, alarms) = block_on(look(args))?;
     let lost = lost_within(args.offsets, at, &alarms)?;
+    let is_unchecked = lost.is_empty() && !is_complete(&alarms);
+    if is_unchecked {
+        say(&format!(
+            "the offsets cannot be checked, because a broker of {at} has not listed all its alarms"
+        ));
+    }
     if !args.dry_run {
         let question =
             format!("give up the records {start}..{end} of {at} that no running replica can read?");
@@ -106,7 +112,8 @@ pub(super) fn run(args: &AcceptLossArgs, stdout: &mut impl Write) -> Result<Exit
         done: !args.dry_run,
     };
     let cells = |row: &AcceptedRow| {
-        let lost = if row.lost.is_empty() { "none reported".to_owned() } else { row.lost.join(",") };
+        let none = if is_unchecked { "unknown" } else { "none reported" };
+        let lost = if row.lost.is_empty() { none.to_owned() } else { row.lost.join(",") };
         [row.topic.clone(), row.partition.to_string(), args.offsets.to_string(), lost]
     };
     let accepted = if args.dry_run { "WOULD ACCEPT" } else { "ACCEPTED LOSS" };
@@ -121,7 +128,7 @@ pub(super) fn run(args: &AcceptLossArgs, stdout: &mut impl Write) -> Result<Exit
 
 /// The topic's id, and the alarms of the partition's replicas. The loss is stored with the id, so that it does not
 /// apply to a later topic of the same name.
-async fn look(args: &AcceptLossArgs) -> Result<(TopicId, Vec<BrokerAlarm>), Failure> {
+async fn look(args: &AcceptLossArgs) -> Result<(TopicId, BrokerAlarms), Failure> {
     let PartitionArg(at) = &args.partition;
     let admin = args.connect.admin().await?;
     let view = known_topic(admin.cluster(), &at.topic).await?;
@@ -130,24 +137,34 @@ async fn look(args: &AcceptLossArgs) -> Result<(TopicId, Vec<BrokerAlarm>), Fail
     let brokers = admin.describe_cluster().await?.brokers;
     let running = brokers.iter().filter(|broker| !broker.is_fenced).map(|broker| broker.id);
     let replicas: Vec<_> = running.filter(|broker| partition.replicas.contains(broker)).collect();
-    let alarms = BrokerAlarm::of_brokers(&admin, &replicas).await;
-    Ok((
-        TopicId(view.topic_id.0),
-        alarms.into_iter().filter_map(|(_, alarms)| alarms.ok()).flatten().collect(),
-    ))
+    let filter = AlarmFilter { partitions: [at.clone()].into(), group: None };
+    Ok((TopicId(view.topic_id.0), BrokerAlarm::matching(&admin, &replicas, Some(&filter)).await))
 }
 
-/// The ranges within `accepted` for which `alarms` suggest this command. Fails if they suggest only others, since a
+fn about_damage(alarms: &BrokerAlarms) -> impl Iterator<Item = &BrokerAlarm> {
+    let all = alarms.iter().flat_map(|(_, alarms)| alarms.iter().flatten());
+    all.filter(|alarm| matches!(alarm.known_code(), Some(AlarmCode::LogDamaged | AlarmCode::NoSoundCopy)))
+}
+
+/// Whether each running replica has said what it lacks. A broker up to release 0.4.0 may have counted the
+/// partition's alarm among many, instead of listing it.
+fn is_complete(alarms: &BrokerAlarms) -> bool {
+    alarms.iter().all(|(_, alarms)| alarms.is_ok())
+        && about_damage(alarms).all(|alarm| alarm.fields.partition.is_some())
+}
+
+/// The ranges within `accepted` that no running replica can read. Fails if `alarms` report only others, since a
 /// replica gives up a range whole or not at all.
 fn lost_within(
     accepted: Offsets,
     at: &TopicPartition,
-    alarms: &[BrokerAlarm],
+    alarms: &BrokerAlarms,
 ) -> Result<Vec<String>, Failure> {
-    let command = format!("accept-loss {at} --offsets ");
-    let suggested =
-        |alarm: &BrokerAlarm| alarm.message.split_once(&command)?.1.split('`').next()?.parse().ok();
-    let reported: BTreeSet<Offsets> = alarms.iter().filter_map(suggested).collect();
+    let reported: BTreeSet<_> = about_damage(alarms)
+        .filter(|alarm| alarm.fields.partition.as_ref() == Some(at))
+        .filter_map(|alarm| alarm.fields.offsets.as_ref())
+        .map(|offsets| Offsets { start: offsets.start.0, end: offsets.end.0 })
+        .collect();
     let within = reported.iter().filter(|lost| accepted.start <= lost.start && lost.end <= accepted.end);
     let within: Vec<_> = within.map(ToString::to_string).collect();
     match reported.first() {
@@ -155,7 +172,7 @@ fn lost_within(
             message: format!(
                 "{at} has no sound copy of the offsets {lost}, and {accepted} does not include them all"
             ),
-            hint: "give --offsets as `klamm cluster health` shows them",
+            hint: "give --offsets as `klamm why TOPIC-N` shows them",
         }),
         _ => Ok(within),
     }
@@ -163,6 +180,8 @@ fn lost_within(
 
 #[cfg(test)]
 mod tests {
+    use klamm_types::{Alarm, BrokerId, Offset};
+
     use super::*;
 
     #[test]
@@ -174,13 +193,27 @@ mod tests {
     }
 
     #[test]
+    fn damage_that_an_older_broker_only_counts_is_unknown() {
+        let counted = |code| {
+            vec![(BrokerId(1), Ok(vec![Alarm::new(code, "5 more alarms of this kind".to_owned()).into()]))]
+        };
+        assert!(!is_complete(&counted(AlarmCode::NoSoundCopy)));
+        assert!(is_complete(&counted(AlarmCode::CompactionFails)));
+    }
+
+    #[test]
     fn offsets_that_would_have_no_effect_are_refused() {
-        let alarms =
-            ["t-1 --offsets 3..6", "t-1 --offsets 3..6", "t-11 --offsets 0..1"].map(|args| BrokerAlarm {
-                code: "no-sound-copy".to_owned(),
-                since: None,
-                message: format!("restore the segment, or run `klamm partition accept-loss {args}`"),
-            });
+        let alarms = [
+            (AlarmCode::NoSoundCopy, "t-1", 3, 6),
+            (AlarmCode::LogDamaged, "t-1", 3, 6),
+            (AlarmCode::TieredGap, "t-1", 0, 1),
+            (AlarmCode::NoSoundCopy, "t-11", 0, 1),
+        ];
+        let alarms = alarms.map(|(code, at, start, end)| {
+            let alarm = Alarm::new(code, String::new()).with_offsets(Offset(start)..Offset(end));
+            BrokerAlarm::from(alarm.with_partition(TopicPartition::parse_dir_name(at).unwrap()))
+        });
+        let alarms = vec![(BrokerId(1), Ok(alarms.into()))];
         let lost = |partition: &str, offsets: &str| {
             let at = TopicPartition::parse_dir_name(partition).unwrap();
             lost_within(offsets.parse().unwrap(), &at, &alarms).map_err(|error| error.to_string())

@@ -9,7 +9,7 @@ use klamm_client::shell::quoted;
 use klamm_client::why::{Finding, Severity};
 use klamm_client::{Admin, ClientError, GroupDescription, GroupMember, PartitionLag, ShareGroup, TopicView};
 use klamm_protocol::ErrorCode;
-use klamm_types::Timestamp;
+use klamm_types::{AlarmCode, Timestamp};
 use tokio::time::{sleep, timeout};
 
 use super::{concerning, topic};
@@ -76,7 +76,7 @@ pub(super) async fn findings(
         findings.extend(behind(&group, &unread, now()).or_else(|| without_commits(&group, &lags)));
     }
     // The alarm of a broker names the same cause.
-    if findings.iter().all(|finding| finding.code != "dead-letters-failing") {
+    if findings.iter().all(|finding| finding.code != AlarmCode::DeadLettersFailing.name()) {
         findings.extend(dead_letters);
     }
     Ok(findings)

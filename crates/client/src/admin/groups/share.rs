@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
-use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };
@@ -17,15 +16,13 @@ use klamm_protocol::messages::{
     DescribeShareGroupOffsetsResponse, ShareGroupDescribeRequest, ShareGroupDescribeResponse,
     ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
 };
+use klamm_protocol::{ErrorCode, PrivateResource};
 use klamm_types::{BrokerId, Offset, TopicPartition};
 
 use super::description::not_found;
 use super::{Admin, CommittedOffset, GroupDescription, GroupMember, PerPartition, outcomes, partition};
 use crate::admin::partitions::by_topic;
 use crate::error::{ApiError, ClientError};
-
-/// Klamm's own resource type in DescribeConfigs, under which a broker counts the records of share partitions.
-const SHARE_RECORDS_RESOURCE: i8 = 108;
 
 #[derive(Clone, Copy, Debug)]
 pub struct ShareGroup<'a> {
@@ -169,7 +166,7 @@ impl<'a> ShareGroup<'a> {
         broker: BrokerId,
     ) -> Result<BTreeMap<TopicPartition, ShareRecords>, ClientError> {
         let resource = DescribeConfigsResource {
-            resource_type: SHARE_RECORDS_RESOURCE,
+            resource_type: PrivateResource::ShareRecords.code(),
             resource_name: broker.to_string(),
             configuration_keys: Some(vec![self.id.to_owned()]),
         };

@@ -5,12 +5,10 @@
 use std::collections::BTreeMap;
 
 use klamm_broker::Broker;
-use klamm_broker::alarms::{Alarm, AlarmCode};
+use klamm_protocol::alarms::encode_fields;
 use klamm_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
-use klamm_types::Timestamp;
+use klamm_types::{Alarm, AlarmCode, AlarmFilter, AlarmSeverity, Timestamp};
 
-/// The resource type, with a broker's id as the name. Kafka's own types are powers of two.
-pub(crate) const RESOURCE_TYPE: i8 = 107;
 /// How many alarms with one code are listed. One more entry counts the others.
 const LISTED_MAX: usize = 20;
 
@@ -41,23 +39,32 @@ impl Alarms for Vec<Alarm> {
     }
 }
 
-/// One entry for each alarm: its code is the name, its message the value, and its start in milliseconds the documentation.
-pub(crate) fn entries(alarms: &dyn Alarms) -> Vec<DescribeConfigsResourceResult> {
-    let mut by_code: BTreeMap<AlarmCode, Vec<String>> = BTreeMap::new();
-    for Alarm { code, message } in alarms.active() {
-        by_code.entry(code).or_default().push(message);
+/// One [entry](klamm_protocol::alarms) for each alarm that `filter` selects. The filter comes before the
+/// limit, so a client can get the alarms of any partition.
+pub(crate) fn entries(
+    alarms: &dyn Alarms,
+    filter: Option<&AlarmFilter>,
+    with_fields: bool,
+) -> Vec<DescribeConfigsResourceResult> {
+    let mut by_code: BTreeMap<AlarmCode, Vec<Alarm>> = BTreeMap::new();
+    for alarm in alarms.active() {
+        let is_wanted = filter.is_none_or(|filter| filter.matches(alarm.code, &alarm.fields));
+        if is_wanted && (with_fields || is_for_older_clients(alarm.code)) {
+            by_code.entry(alarm.code).or_default().push(alarm);
+        }
     }
     let mut entries = Vec::new();
-    for (code, mut messages) in by_code {
-        messages.sort_unstable();
-        if messages.len() > LISTED_MAX {
-            let others = messages.split_off(LISTED_MAX).len();
-            messages.push(format!("{others} more alarms of this kind"));
+    for (code, mut alike) in by_code {
+        alike.sort_unstable_by(|one, other| one.message.cmp(&other.message));
+        if alike.len() > LISTED_MAX {
+            let others = alike.split_off(LISTED_MAX).len();
+            alike.push(Alarm::new(code, format!("{others} more alarms of this kind")));
         }
-        entries.extend(messages.into_iter().map(|message| DescribeConfigsResourceResult {
+        entries.extend(alike.into_iter().map(|alarm| DescribeConfigsResourceResult {
             name: code.name().to_owned(),
-            value: Some(message),
+            value: Some(alarm.message),
             read_only: true,
+            synonyms: if with_fields { encode_fields(code.severity(), alarm.fields) } else { Vec::new() },
             documentation: alarms.since(code).map(|since| since.0.to_string()),
             ..DescribeConfigsResourceResult::default()
         }));
@@ -65,19 +72,63 @@ pub(crate) fn entries(alarms: &dyn Alarms) -> Vec<DescribeConfigsResourceResult>
     entries
 }
 
+/// `klamm cluster health` of release 0.4.0 knows only one warning. It would fail on any other, and so block a
+/// rolling restart.
+fn is_for_older_clients(code: AlarmCode) -> bool {
+    code.severity() != AlarmSeverity::Warning || code == AlarmCode::DefaultsDiffer
+}
+
 #[cfg(test)]
 mod tests {
+    use klamm_protocol::alarms::{decode_fields, decode_filter, encode_filter};
+    use klamm_types::{Offset, TopicPartition};
+
     use super::*;
+
+    fn partition(index: i64) -> TopicPartition {
+        TopicPartition::parse_dir_name(&format!("t-{index}")).unwrap()
+    }
+
+    fn damaged(index: i64) -> Alarm {
+        let alarm = Alarm::new(AlarmCode::NoSoundCopy, format!("log {index:04}"));
+        alarm.with_partition(partition(index)).with_offsets(Offset(index)..Offset(index + 2))
+    }
 
     #[test]
     fn many_alarms_of_one_kind_are_counted_instead_of_listed() {
-        let alarm = |index| Alarm { code: AlarmCode::ReplicaOffline, message: format!("t-{index:04}") };
-        let listed = entries(&(0..1000).map(alarm).collect::<Vec<_>>());
+        let listed = entries(&(0..1000).map(damaged).collect::<Vec<_>>(), None, true);
         assert_eq!(listed.len(), LISTED_MAX + 1);
         assert_eq!(
             (listed[0].name.as_str(), listed[0].value.as_deref()),
-            ("replica-offline", Some("t-0000"))
+            ("no-sound-copy", Some("log 0000"))
         );
         assert_eq!(listed[LISTED_MAX].value.as_deref(), Some("980 more alarms of this kind"));
+    }
+
+    #[test]
+    fn a_filter_finds_its_partition_beyond_the_limit_and_keeps_the_alarms_of_the_broker() {
+        let overloaded = Alarm::new(AlarmCode::Overloaded, "busy".to_owned()).with_command("klamm top");
+        let alarms: Vec<_> = (0..25).map(damaged).chain([overloaded.clone()]).collect();
+        for index in 0..25 {
+            let filter = AlarmFilter { partitions: [partition(index)].into(), group: Some("a=b".to_owned()) };
+            assert_eq!(decode_filter(&encode_filter(&filter)).as_ref(), Some(&filter));
+            let listed = entries(&alarms, Some(&filter), true);
+            assert_eq!(
+                Vec::from_iter(listed.iter().map(|entry| decode_fields(&entry.synonyms).unwrap())),
+                [
+                    (AlarmSeverity::Failing, damaged(index).fields),
+                    (AlarmSeverity::Warning, overloaded.fields.clone())
+                ]
+            );
+        }
+    }
+
+    #[test]
+    fn an_older_client_gets_no_fields_and_no_warning_that_it_would_take_for_a_fault() {
+        let warning = |code| Alarm::new(code, String::new());
+        let alarms = vec![damaged(0), warning(AlarmCode::Overloaded), warning(AlarmCode::DefaultsDiffer)];
+        let listed = entries(&alarms, None, false);
+        let listed: Vec<_> = listed.iter().map(|entry| (entry.name.as_str(), entry.synonyms.len())).collect();
+        assert_eq!(listed, [("defaults-differ", 0), ("no-sound-copy", 0)]);
     }
 }

@@ -16,14 +16,13 @@ use klamm_pb::controller::v1::submit_request::Change;
 use klamm_pb::controller::v1::submit_response::Outcome;
 use klamm_pb::controller::v1::{AlterConfigs, AlterResource, AlteredResource, ConfigOperation};
 use klamm_pb::metadata::v1::ResourceType;
-use klamm_protocol::ErrorCode;
+use klamm_protocol::{ErrorCode, PrivateResource};
 use klamm_types::TopicName;
 
 use crate::client_metrics::subscriptions;
 use crate::handlers::cluster::Cluster;
 use crate::handlers::cluster::controller_request::{ApiError, item_result, submit};
 use crate::handlers::configs::log_levels::LogLevels;
-use crate::handlers::configs::plan;
 use crate::handlers::configs::resource::{ResourceKind, broker_of};
 use crate::handlers::configs::schema_marks;
 use crate::handlers::configs::store_claim;
@@ -104,11 +103,11 @@ impl ConfigChanges {
         for change in changes {
             let Some(times) = times.remove(&(change.kind, change.name.clone())) else { continue };
             let (kind, name) = (change.kind, change.name.clone());
-            if kind == store_claim::RESOURCE_TYPE {
+            if kind == PrivateResource::StoreClaim.code() {
                 outcomes.push((kind, name, self.claim_store(&change, validate_only).await));
                 continue;
             }
-            if kind == trash::RESOURCE_TYPE && !change.replace_all && times == 1 {
+            if kind == PrivateResource::Trash.code() && !change.replace_all && times == 1 {
                 outcomes.push((kind, name, self.change_trash(&change, validate_only).await));
                 continue;
             }
@@ -155,12 +154,12 @@ impl ConfigChanges {
             return invalid("Each resource must appear at most once.".to_owned());
         }
         check_keys(&change.operations)?;
-        if change.kind == plan::RESOURCE_TYPE && !change.replace_all {
+        if change.kind == PrivateResource::Plan.code() && !change.replace_all {
             let operations = change.operations.into_iter().map(operation).collect::<Result<_, _>>()?;
             let resource_type = ResourceType::Planner.into();
             return Ok(Some(AlterResource { resource_type, operations, ..AlterResource::default() }));
         }
-        if change.kind == schema_marks::RESOURCE_TYPE && !change.replace_all {
+        if change.kind == PrivateResource::SchemaMarks.code() && !change.replace_all {
             let wanted = change.operations.into_iter().map(operation).collect::<Result<Vec<_>, _>>()?;
             return schema_marks::change(&change.name, &wanted).map(Some);
         }

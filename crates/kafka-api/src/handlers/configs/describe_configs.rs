@@ -9,12 +9,13 @@ use std::sync::Arc;
 
 use klamm_broker::backup::Backups;
 use klamm_broker_coordinators::SharePartitions;
+use klamm_protocol::alarms::decode_filter;
 use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use klamm_protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
 };
 use klamm_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
-use klamm_protocol::{ErrorCode, VersionRange};
+use klamm_protocol::{ErrorCode, PrivateResource, VersionRange};
 use klamm_types::TopicName;
 
 use crate::dispatch::context::RequestContext;
@@ -31,7 +32,7 @@ use crate::handlers::configs::schema_marks;
 use crate::handlers::configs::share_records;
 use crate::handlers::configs::store_claim;
 use crate::handlers::configs::tiers;
-use crate::handlers::configs::traffic::{self, Traffic};
+use crate::handlers::configs::traffic::Traffic;
 use crate::handlers::configs::trash;
 use crate::handlers::configs::view::{ConfigView, Detail, log_level};
 use crate::handlers::records::data_plane::DataPlane;
@@ -106,24 +107,68 @@ impl DescribeConfigsHandler {
                 invalid("Group name must not be empty".to_owned())
             }
             Some(ResourceKind::Group) => Ok(view.group(name, detail)),
-            None if kind == alarms::RESOURCE_TYPE && name == self.cluster.broker.to_string() => {
-                Ok(alarms::entries(&*self.alarms))
-            }
-            None if kind == schema_marks::RESOURCE_TYPE => {
-                Ok(schema_marks::entries(&self.cluster, view.image(), name))
-            }
-            None if kind == trash::RESOURCE_TYPE && name.is_empty() => trash::entries(view.image()),
-            None => match &self.plane {
-                Some(plane) if kind == tiers::STATUS_RESOURCE_TYPE => tiers::status(plane, name),
-                Some(plane) if kind == mirrors::TOPICS_RESOURCE_TYPE && name.is_empty() => {
-                    Ok(mirrors::topics(plane))
-                }
-                Some(plane) if kind == mirrors::LAG_RESOURCE_TYPE && name.is_empty() => {
-                    Ok(mirrors::lags(plane))
-                }
-                _ => invalid(format!("Unsupported resource type: {kind}")),
-            },
+            None => invalid(format!("Unsupported resource type: {kind}")),
         }
+    }
+
+    /// Describes a private resource that needs no waiting. Returns `None` if this broker has no such resource.
+    fn private_entries(
+        &self,
+        view: &ConfigView,
+        resource: &mut DescribeConfigsResource,
+        detail: Detail,
+    ) -> Option<Result<Entries, ApiError>> {
+        let name = resource.resource_name.as_str();
+        let keys = resource.configuration_keys.as_deref().unwrap_or_default();
+        let is_own = || name == self.cluster.broker.to_string();
+        Some(match PrivateResource::from_code(resource.resource_type)? {
+            PrivateResource::Alarms if is_own() => {
+                let filter = decode_filter(keys);
+                // The codes beside a filter are for older brokers, and must not hide newer codes.
+                resource.configuration_keys.take_if(|_| filter.is_some());
+                Ok(alarms::entries(&*self.alarms, filter.as_ref(), detail.synonyms))
+            }
+            PrivateResource::ShareRecords if is_own() => {
+                Ok(share_records::entries(self.share_partitions.as_ref()?, keys))
+            }
+            PrivateResource::TierStatus => tiers::status(self.plane.as_ref()?, name),
+            PrivateResource::SchemaMarks => Ok(schema_marks::entries(&self.cluster, view.image(), name)),
+            PrivateResource::Trash if name.is_empty() => trash::entries(view.image()),
+            PrivateResource::MirrorTopics if name.is_empty() => Ok(mirrors::topics(self.plane.as_ref()?)),
+            PrivateResource::MirrorLag if name.is_empty() => Ok(mirrors::lags(self.plane.as_ref()?)),
+            _ => return None,
+        })
+    }
+
+    /// Takes and describes a private resource that takes long, and so must be the only one of its request.
+    fn describe_slow(
+        &self,
+        resources: &mut Vec<DescribeConfigsResource>,
+    ) -> Option<PendingResponse<DescribeConfigsResponse>> {
+        let [only] = &resources[..] else { return None };
+        Some(match PrivateResource::from_code(only.resource_type)? {
+            PrivateResource::Plan => {
+                let cluster = Arc::clone(&self.cluster);
+                let resource = resources.pop()?;
+                PendingResponse::later(
+                    async move { response(vec![plan::describe(&cluster, resource).await]) },
+                )
+            }
+            PrivateResource::StoreClaim => {
+                let backups = self.backups.clone();
+                let resource = resources.pop()?;
+                PendingResponse::later(async move {
+                    response(vec![store_claim::describe(backups.as_deref(), resource).await])
+                })
+            }
+            PrivateResource::TierVerify => {
+                let plane = self.plane.clone()?;
+                let resource = resources.pop()?;
+                PendingResponse::later(async move { response(vec![tiers::verify(&plane, resource).await]) })
+            }
+            PrivateResource::Traffic => self.traffic.clone()?.describe(resources.pop()?),
+            _ => return None,
+        })
     }
 
     /// `name` must be the id of this broker.
@@ -164,18 +209,13 @@ impl DescribeConfigsHandler {
     fn result(
         &self,
         view: &ConfigView,
-        resource: DescribeConfigsResource,
+        mut resource: DescribeConfigsResource,
         detail: Detail,
     ) -> DescribeConfigsResult {
+        let private = self.private_entries(view, &mut resource, detail);
         let DescribeConfigsResource { resource_type, resource_name, configuration_keys } = resource;
-        let is_share =
-            resource_type == share_records::RESOURCE_TYPE && resource_name == self.cluster.broker.to_string();
-        let mut entries = match &self.share_partitions {
-            Some(partitions) if is_share => {
-                Ok(share_records::entries(partitions, configuration_keys.as_deref().unwrap_or_default()))
-            }
-            _ => self.entries(view, resource_type, &resource_name, detail),
-        };
+        let mut entries =
+            private.unwrap_or_else(|| self.entries(view, resource_type, &resource_name, detail));
         // An empty list requests all settings, as a missing one does.
         let wanted = configuration_keys.filter(|keys| !keys.is_empty());
         if let (Ok(entries), Some(wanted)) = (&mut entries, wanted) {
@@ -208,44 +248,13 @@ impl Handler for DescribeConfigsHandler {
             documentation: request.include_documentation && context.version >= 3,
         };
         let mut resources = request.resources;
-        // A plan and a check of remote objects take long, so they must be requested alone.
-        let is_alone = resources.len() == 1;
-        if let Some(resource) =
-            resources.pop_if(|resource| is_alone && resource.resource_type == plan::RESOURCE_TYPE)
-        {
-            let cluster = Arc::clone(&self.cluster);
-            return PendingResponse::later(async move {
-                let results = vec![plan::describe(&cluster, resource).await];
-                Response::Message(DescribeConfigsResponse { throttle_time_ms: 0, results })
-            });
-        }
-        if let Some(resource) =
-            resources.pop_if(|resource| is_alone && resource.resource_type == store_claim::RESOURCE_TYPE)
-        {
-            let backups = self.backups.clone();
-            return PendingResponse::later(async move {
-                let results = vec![store_claim::describe(backups.as_deref(), resource).await];
-                Response::Message(DescribeConfigsResponse { throttle_time_ms: 0, results })
-            });
-        }
-        if let Some(plane) = self.plane.clone()
-            && let Some(resource) =
-                resources.pop_if(|resource| is_alone && resource.resource_type == tiers::VERIFY_RESOURCE_TYPE)
-        {
-            return PendingResponse::later(async move {
-                let results = vec![tiers::verify(&plane, resource).await];
-                Response::Message(DescribeConfigsResponse { throttle_time_ms: 0, results })
-            });
-        }
-        if let Some(traffic) = &self.traffic
-            && let Some(resource) =
-                resources.pop_if(|resource| is_alone && resource.resource_type == traffic::RESOURCE_TYPE)
-        {
-            return traffic.clone().describe(resource);
-        }
-        let results = self.results(&view, resources, detail);
-        PendingResponse::ready(Response::Message(DescribeConfigsResponse { throttle_time_ms: 0, results }))
+        self.describe_slow(&mut resources)
+            .unwrap_or_else(|| PendingResponse::ready(response(self.results(&view, resources, detail))))
     }
+}
+
+fn response(results: Vec<DescribeConfigsResult>) -> Response<DescribeConfigsResponse> {
+    Response::Message(DescribeConfigsResponse { throttle_time_ms: 0, results })
 }
 
 fn too_much(resource: DescribeConfigsResource) -> DescribeConfigsResult {

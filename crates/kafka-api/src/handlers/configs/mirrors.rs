@@ -10,12 +10,6 @@ use klamm_protocol::messages::describe_configs_response::DescribeConfigsResource
 
 use crate::handlers::records::data_plane::DataPlane;
 
-/// Has an entry for each topic that is or was a mirror. The entry's field `documentation` names the source.
-pub(crate) const TOPICS_RESOURCE_TYPE: i8 = 118;
-/// Has an entry for each mirrored partition that this broker leads. If copying fails, the entry's field
-/// `documentation` has the reason.
-pub(crate) const LAG_RESOURCE_TYPE: i8 = 119;
-
 fn entry(topic: &TopicImage, value: String, documentation: Option<String>) -> Entry {
     Entry {
         name: topic.name.to_string(),

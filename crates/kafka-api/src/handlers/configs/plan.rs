@@ -18,9 +18,6 @@ use prost::Message as _;
 use crate::handlers::cluster::Cluster;
 use crate::handlers::cluster::controller_request::{ApiError, code_and_message};
 
-/// The resource type. In DescribeConfigs, the name is the most moves to list, and the keys are changes of goals to
-/// assume: `KEY=VALUE`, or `KEY` for its deletion.
-pub(crate) const RESOURCE_TYPE: i8 = 109;
 /// The time limit for the controller; the request does not have one.
 const TIMEOUT: Duration = Duration::from_secs(4);
 /// The bytes of the plan in one entry. As text they fit into a string of the protocol.

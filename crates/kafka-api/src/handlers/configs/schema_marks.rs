@@ -21,7 +21,6 @@ use klamm_types::{SCHEMA_ID_MAX, TopicName};
 use crate::handlers::cluster::Cluster;
 use crate::handlers::cluster::controller_request::ApiError;
 
-pub(crate) const RESOURCE_TYPE: i8 = 112;
 const FLOOR: &str = "floor";
 const TOPIC_ID: &str = "topic.id";
 /// The most entries in one change.

@@ -9,9 +9,6 @@ use std::collections::HashSet;
 use klamm_broker_coordinators::{SharePartitionView, SharePartitions};
 use klamm_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 
-/// The resource type, with a broker's id as the name and the ids of groups as the keys.
-pub(crate) const RESOURCE_TYPE: i8 = 108;
-
 /// One entry for each loaded share partition of `groups`, named after its group. The value has the partition
 /// and the numbers of acquired, waiting and archiving records, separated by spaces. Waiting records cannot
 /// be delivered until a delay has passed, and archiving ones wait for their dead letters.

@@ -12,7 +12,6 @@ use klamm_protocol::messages::describe_configs_response::{
 
 use crate::handlers::cluster::controller_request::{ApiError, code_and_message};
 
-pub(crate) const RESOURCE_TYPE: i8 = 117;
 /// The only key that can be set.
 pub(crate) const CLAIM: &str = "claim";
 

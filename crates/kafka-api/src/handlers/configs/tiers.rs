@@ -21,11 +21,6 @@ use crate::handlers::cluster::controller_request::{ApiError, code_and_message};
 use crate::handlers::records::data_plane::DataPlane;
 use crate::handlers::records::fetch::sessions::TopicKey;
 
-/// Has an entry for each tiered partition that this broker leads, named by its number.
-pub(crate) const STATUS_RESOURCE_TYPE: i8 = 110;
-/// Checks the next part of a partition's objects. The keys are the partition's number and the offset to begin at.
-pub(crate) const VERIFY_RESOURCE_TYPE: i8 = 111;
-
 type Entries = Vec<DescribeConfigsResourceResult>;
 
 fn entry(name: impl ToString, value: String) -> DescribeConfigsResourceResult {

@@ -19,8 +19,6 @@ use crate::dispatch::table::{PendingResponse, Response};
 use crate::handlers::records::data_plane::DataPlane;
 use crate::server::blocking::spawn_for_client;
 
-/// The resource must be the only one of its request. Its name is ignored.
-pub(crate) const RESOURCE_TYPE: i8 = 121;
 /// The key for the totals of the broker. No topic can have this name.
 pub(crate) const BROKER_KEY: &str = "@broker";
 

@@ -22,7 +22,6 @@ use klamm_types::TopicId;
 use crate::handlers::cluster::Cluster;
 use crate::handlers::cluster::controller_request::{ApiError, submit};
 
-pub(crate) const RESOURCE_TYPE: i8 = 115;
 /// The name of the entry with the grace. No topic can have it.
 pub(crate) const RETENTION: &str = "/retention.ms";
 pub(crate) const UNDELETE: &str = "undelete";

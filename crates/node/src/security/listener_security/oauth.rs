@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
 
-use klamm_broker::alarms::{Alarm, AlarmCode};
 use klamm_broker::broker::Broker;
 use klamm_config::{Key, keys};
 use klamm_kafka_api::ListenerSecurity;
@@ -13,6 +12,7 @@ use klamm_security::Secret;
 use klamm_security::oauth::{ClaimRules, KeySet, KeySetError, TokenValidator};
 use klamm_security::sasl::SaslMechanism;
 use klamm_security::tls::{HttpsTrust, Store, describe};
+use klamm_types::{Alarm, AlarmCode};
 use tokio::time::Instant;
 use ureq::Agent;
 
@@ -94,7 +94,7 @@ pub(crate) fn watch_issuer_keys(broker: &Broker, listener: &str, security: &List
     let Some(validator) = security.sasl.as_ref().and_then(|sasl| sasl.config.oauth.clone()) else { return };
     let message =
         format!("listener {listener} accepts no token, since it cannot load {URL}; the log has the reason");
-    let alarm = Alarm { code: AlarmCode::IssuerKeysMissing, message };
+    let alarm = Alarm::new(AlarmCode::IssuerKeysMissing, message);
     broker.add_alarm_source(move || (!validator.has_keys()).then(|| alarm.clone()));
 }
 

@@ -4,13 +4,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use klamm_broker::alarms::{Alarm, AlarmCode};
 use klamm_broker::metadata::{ClusterMetadata, ImageFile};
 use klamm_config::store_setting;
 use klamm_kafka_api::{KeyStores, ListenerSecurity};
 use klamm_log::fs::RealFs;
 use klamm_metadata::{ConfigResource, MetadataImage};
 use klamm_security::tls::{ServerTls, TlsSettings, expiry_error, expiry_warning};
+use klamm_types::{Alarm, AlarmCode};
 use rustls::pki_types::{CertificateDer, UnixTime};
 
 use crate::error::NodeError;
@@ -119,7 +119,7 @@ impl Renewal {
     /// restart that replaces it waits until the cluster is healthy.
     pub(crate) fn expiry_alarm(&self) -> Option<Alarm> {
         let message = self.about_certificates(expiry_error).join("; ");
-        (!message.is_empty()).then_some(Alarm { code: AlarmCode::CertificateExpired, message })
+        (!message.is_empty()).then_some(Alarm::new(AlarmCode::CertificateExpired, message))
     }
 
     fn about_certificates(&self, check: fn(&CertificateDer<'_>, UnixTime) -> Option<String>) -> Vec<String> {
