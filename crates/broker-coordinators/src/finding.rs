@@ -44,7 +44,7 @@ impl<S: Shard> Finder<'_, S> {
         key: &str,
         deadline: Deadline,
     ) -> Result<BrokerId, CoordinatorError> {
-        let mut pauses = Backoff::new(PAUSES.0, PAUSES.1);
+        let mut pauses = klamm_rpc::jittered(Backoff::new(PAUSES.0, PAUSES.1));
         loop {
             let leadership = self.leadership(key, deadline).await?;
             if self.topic.confirmations.is_recent(leadership) {

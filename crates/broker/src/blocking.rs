@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::{JoinError, JoinHandle};
 
 /// Runs `work` on a blocking thread. It fails like `spawn_blocking`: after a panic, or if the runtime shuts
@@ -18,6 +19,15 @@ pub(crate) async fn run_blocking<T: Send + 'static>(
     spawn_boxed(Box::new(move || *slot.lock() = Some(work()))).await?;
     let value = result.lock().take();
     Ok(value.expect("a task that ends without an error has stored its result"))
+}
+
+/// Runs `work`, which may wait for a disk, on this thread. A worker of a runtime first passes its other tasks to
+/// another thread.
+pub(crate) fn block_in_place<T>(work: impl FnOnce() -> T) -> T {
+    match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
+        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
+        _ => work(),
+    }
 }
 
 fn spawn_boxed(work: Box<dyn FnOnce() + Send>) -> JoinHandle<()> {

@@ -74,8 +74,11 @@ pub struct BrokerOptions {
     pub channels: ChannelPool,
     /// Connections to controllers, whose listener may demand other credentials.
     pub controller_channels: ChannelPool,
-    /// The runtime for heartbeats, metadata and proposals, separate so that the data path cannot starve it.
+    /// The runtime for metadata and proposals, separate so that the data path cannot starve it.
     pub control: Handle,
+    /// The runtime for pings, heartbeats and confirmations, which neither clients nor metadata can delay. It must
+    /// have one thread.
+    pub liveness: Handle,
 }
 
 /// Why a broker did not start.
@@ -138,7 +141,6 @@ pub struct Broker {
     clock: Clock,
     lease: SessionLease,
     isolation: watch::Receiver<Isolation>,
-    is_blocked: watch::Receiver<bool>,
     backups: Option<(Arc<Backups>, watch::Receiver<BackupStatus>)>,
     shutdown: CancellationToken,
     loader: tokio::sync::Mutex<Option<oneshot::Receiver<LoaderFault>>>,
@@ -228,10 +230,10 @@ impl Broker {
         reporter.start()
     }
 
-    /// Whether the broker is fenced because a hung disk blocks the threads that serve clients. Their
+    /// Whether the broker is fenced because the threads that serve clients stand still. The clients'
     /// connections must then be closed from another runtime.
     pub fn is_blocked(&self) -> watch::Receiver<bool> {
-        self.is_blocked.clone()
+        self.lifecycle.fenced_for_standstill()
     }
 
     /// The uploads and deletions in the object store; `None` if the broker has no store.

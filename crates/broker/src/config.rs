@@ -29,6 +29,9 @@ pub struct BrokerConfig {
     pub flush_threads_per_dir: usize,
     /// How many files of logs may be open.
     pub open_files_max: usize,
+    /// The memory for records on their way to and from all other brokers, in bytes. Each of these brokers takes
+    /// at least 6 MiB, and with `None` up to 21 MiB.
+    pub replication_buffer_bytes: Option<usize>,
     /// `log.retention.check.interval.ms`, in milliseconds.
     pub retention_interval_ms: i64,
     /// `log.flush.offset.checkpoint.interval.ms`, in milliseconds.
@@ -54,6 +57,7 @@ impl BrokerConfig {
             recovery_threads_per_dir: 2,
             flush_threads_per_dir: 16,
             open_files_max: 8192,
+            replication_buffer_bytes: None,
             retention_interval_ms: 300_000,
             checkpoint_interval_ms: 60_000,
             high_watermark_interval_ms: 5_000,

@@ -43,6 +43,7 @@ impl BrokerPeers {
         for address in self.other_active().iter().filter_map(|peer| self.address(peer.0)) {
             self.channels.forget(&address, TrafficClass::Control);
             self.channels.forget(&address, TrafficClass::Bulk);
+            self.channels.forget(&address, TrafficClass::Confirmation);
         }
     }
 }

@@ -14,6 +14,29 @@ const PAUSE_MAX: Duration = Duration::from_secs(18);
 const RARE_FACTOR: u32 = 6;
 /// How often a pause looks for faults.
 const STEP: Duration = Duration::from_secs(1);
+/// A scan that has taken longer than this does mass work, such as retention in all logs at once.
+const MASS_WORK_AFTER: Duration = Duration::from_millis(500);
+/// The bounds of one rest of such a scan.
+const RESTS: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(500));
+
+/// Makes mass work rest for as long as it has worked. On a busy disk or CPU each step takes longer, and so does the
+/// rest. The work never stops, since it frees the disk.
+#[derive(Default)]
+pub(crate) struct DutyCycle {
+    /// The end of the last rest, counted from the start of the scan.
+    rested_until: Duration,
+}
+
+impl DutyCycle {
+    /// The rest that is due when the scan has run for `elapsed`.
+    pub(crate) fn rest_at(&mut self, elapsed: Duration) -> Option<Duration> {
+        let rest = elapsed.saturating_sub(self.rested_until.max(MASS_WORK_AFTER)).min(RESTS.1);
+        (rest >= RESTS.0).then(|| {
+            self.rested_until = elapsed + rest;
+            rest
+        })
+    }
+}
 
 /// The pauses of one scan that would otherwise run every second.
 #[derive(Default)]
@@ -51,6 +74,20 @@ pub(crate) fn pause_for(replicas: usize) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_long_scan_rests_and_for_as_long_as_it_works() {
+        let millis_for = |steps| {
+            let mut duty = DutyCycle::default();
+            let mut elapsed = Duration::ZERO;
+            for _ in 0..steps {
+                elapsed += Duration::from_millis(1);
+                elapsed += duty.rest_at(elapsed).unwrap_or_default();
+            }
+            elapsed.as_millis()
+        };
+        assert_eq!([500, 10_500].map(millis_for), [500, 20_500]);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_fault_during_a_scan_or_after_it_ends_one_pause() {

@@ -4,4 +4,5 @@ pub(crate) mod clocks;
 pub(crate) mod cluster_control;
 pub(crate) mod defaults;
 pub(crate) mod liveness;
+pub(crate) mod renewals;
 pub(crate) mod stopping;

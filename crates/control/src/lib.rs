@@ -42,6 +42,7 @@ pub use brokers::cluster_control::{
 };
 pub use brokers::defaults::DefaultsControl;
 pub use brokers::liveness::{Evidence, Liveness, Suspicion};
+pub use brokers::renewals::{BrokerCondition, Renewals};
 pub use brokers::stopping::{StopCheck, StopRequests, Voters};
 pub use config::{ControlConfig, ControlConfigError};
 pub use configuration_control::{

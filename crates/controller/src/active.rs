@@ -7,7 +7,8 @@
 //!                                       the response is sent (even if the decision had no records)
 //! ```
 //!
-//! `latest` is the newest metadata image. It includes entries that are appended but not committed.
+//! `latest` is the newest metadata image. It includes entries that are appended but not committed. Routine
+//! heartbeats change no metadata, and bypass this task (`heartbeats.rs`).
 //!
 //! # Invariants
 //! - Requests are handled only after all entries up to the first one of this leader's term are applied:
@@ -24,6 +25,7 @@ mod cluster_clock;
 mod controller;
 mod deferred_responses;
 mod handle;
+mod heartbeats;
 mod leadership;
 mod quorum;
 mod sessions;
@@ -33,6 +35,7 @@ mod trash_log;
 pub(crate) use cluster_clock::ClockReport;
 pub(crate) use controller::{ActiveController, leader_location};
 pub(crate) use handle::{ControllerHandle, DecisionContext};
+pub(crate) use heartbeats::Heartbeat;
 pub(crate) use quorum::{LAG_MAX, QuorumView, ReplicaView, VoterChange};
 pub(crate) use sessions::SessionEvent;
 pub(crate) use settings::ActiveSettings;

@@ -97,8 +97,8 @@ impl AutoJoin {
     }
 
     async fn ask_until_added(&self, own: &NodeAddress) {
-        let mut search_pauses = SEARCH_PAUSES;
-        let mut refusal_pauses = REFUSAL_PAUSES;
+        let mut search_pauses = klamm_rpc::jittered(SEARCH_PAUSES);
+        let mut refusal_pauses = klamm_rpc::jittered(REFUSAL_PAUSES);
         let mut last_logged = Instant::now();
         loop {
             let pause = match self.attempt(own).await {

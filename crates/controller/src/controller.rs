@@ -11,6 +11,7 @@ use klamm_metadata::MetadataImage;
 use klamm_rpc::{Deadline, LogLimiter, NodeAddress, NodeIdentity};
 use klamm_types::BrokerEpoch;
 use openraft::{Config, Instant as _, SnapshotPolicy};
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -22,10 +23,9 @@ use crate::auto_join::AutoJoin;
 use crate::clock::Clock;
 use crate::controller::last_brokers::{LastBrokers, have_all_stopped};
 use crate::controller::tasks::ControllerTasks;
-use crate::detection::{LeaderWatch, is_refused_twice};
+use crate::detection::{LeaderWatch, ROUND_TRIP_MAX, is_refused_twice};
 use crate::discovery::discover_voters;
 use crate::error::StartError;
-use crate::last_contact::LastContact;
 use crate::metrics::{ControllerMetrics, ElectionCounter};
 use crate::options::{ControllerOptions, RaftTiming, raft_id};
 use crate::raft::transport::{CallTimeouts, RaftTransport};
@@ -36,7 +36,9 @@ use crate::raft::{
 use crate::service::{self, ServiceDependencies};
 use crate::status::{ControllerStatus, QuorumRole};
 use crate::voter_recovery::damaged_store::open_or_set_aside;
-use crate::voter_recovery::{self, VoterRecovery, VoterRecoveryOutcome, VoterRecoveryState};
+use crate::voter_recovery::{
+    self, VoterRecovery, VoterRecoveryOutcome, VoterRecoveryState, VoterRecoveryWatch,
+};
 
 /// How long the next founder waits for the previous one to create the quorum.
 const FOUNDING_STAGGER: Duration = Duration::from_millis(200);
@@ -77,7 +79,6 @@ impl Controller {
         options.validate()?;
         let identity = identity(&options);
         let dead_leader = Arc::new(DeadLeader::default());
-        let responses = Arc::new(LastContact::default());
         let transport = transport(&options, &identity, &dead_leader);
         let (mut store, snapshots) = open_or_set_aside(&mut options, &transport).await?;
         addresses::check(&options, &mut store, &snapshots).await?;
@@ -98,23 +99,16 @@ impl Controller {
             status: status_sender.clone(),
             leading: None,
         };
-        let watch_task = LeaderWatch {
-            raft: raft.clone(),
-            transport: transport.clone(),
-            dead_leader: Arc::clone(&dead_leader),
-            responses: Arc::clone(&responses),
-            response_times: parking_lot::Mutex::default(),
-            silence: options.leader_silence(),
-            this: raft_id(options.node_id.0),
-            recovery_state: recovery_state.clone(),
-        };
+        let watch_task = leader_watch(&options, &raft, &transport, &recovery_state);
+        let responses = Arc::clone(&watch_task.responses);
+        let response_times = Arc::clone(&watch_task.response_times);
         let own = OwnState { reader: reader.clone(), lost, recovery_state: recovery_sender };
         let recovery = voter_recovery(&options, &raft, &transport, own, status_sender.clone());
         let auto_join = AutoJoin::new(&options, &raft, &transport, &status).run(recovery_state.clone());
         let parts = ControllerTasks { status: status_sender.clone() };
         let tasks = vec![
             parts.spawn("the active controller", active.run(mailboxes, shutdown.clone())),
-            parts.spawn("the watch on the leader", watch_task.run()),
+            parts.spawn_on(&options.liveness_runtime(), "the watch on the leader", watch_task.run()),
             parts.spawn("the recovery of the voter", recover_voter(recovery, status_sender.clone())),
             parts.spawn("the quorum's id", settle(identity.clone(), committed.clone(), parts.status.clone())),
             parts.spawn("the status", report(raft.clone(), committed.clone(), status_sender.clone())),
@@ -137,6 +131,7 @@ impl Controller {
             dead_leader,
             contact: Arc::default(),
             responses,
+            response_times,
             recovery_state,
             lease: lease * 2,
             leader_silence: options.leader_silence(),
@@ -217,7 +212,7 @@ impl Controller {
         // The successor may be stopping as well.
         let exited = async {
             tokio::time::sleep(SUCCESSOR_INTERVAL).await;
-            while !is_refused_twice(&address).await {
+            while !is_refused_twice(&address, ROUND_TRIP_MAX).await {
                 tokio::time::sleep(SUCCESSOR_INTERVAL).await;
             }
         };
@@ -234,7 +229,7 @@ impl Drop for Controller {
         self.tasks.iter().for_each(JoinHandle::abort);
         // Raft ends when its core notices this, or with the runtime.
         let raft = self.raft.clone();
-        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
+        if let Ok(runtime) = Handle::try_current() {
             runtime.spawn(async move { raft.shutdown().await });
         }
     }
@@ -247,7 +242,9 @@ async fn start_raft(
     (store, machine): (LogStore, MetadataStateMachine),
 ) -> Result<Raft, StartError> {
     let (this, config) = (raft_id(options.node_id.0), Arc::new(raft_config(options, recovery_state)?));
-    let raft = Raft::new(this, config, transport, store, machine).await;
+    // Raft's tasks run on the runtime that creates it.
+    let started = options.liveness_runtime().spawn(Raft::new(this, config, transport, store, machine)).await;
+    let raft = started.map_err(|error| StartError::Raft { reason: error.to_string() })?;
     raft.map_err(|error| StartError::Raft { reason: error.to_string() })
 }
 
@@ -260,6 +257,24 @@ fn state_machine(
     let elections = Arc::new(ElectionCounter::new(options.election_observer.clone()));
     let machine = MetadataStateMachine::new(Arc::clone(snapshots), sender, Arc::clone(&elections));
     (machine, committed.clone(), ControllerMetrics { committed, elections })
+}
+
+fn leader_watch(
+    options: &ControllerOptions,
+    raft: &Raft,
+    transport: &RaftTransport,
+    recovery_state: &VoterRecoveryWatch,
+) -> LeaderWatch {
+    LeaderWatch {
+        raft: raft.clone(),
+        transport: transport.clone(),
+        dead_leader: Arc::clone(&transport.dead_leader),
+        responses: Arc::default(),
+        response_times: Arc::default(),
+        silence: options.leader_silence(),
+        this: raft_id(options.node_id.0),
+        recovery_state: recovery_state.clone(),
+    }
 }
 
 fn identity(options: &ControllerOptions) -> NodeIdentity {
@@ -314,7 +329,7 @@ fn transport(
 ) -> RaftTransport {
     RaftTransport {
         identity: identity.clone(),
-        channels: options.channels.clone(),
+        channels: options.channels.clone().running_on(&options.liveness_runtime(), &Handle::current()),
         timeouts: call_timeouts(options.timing),
         dead_leader: Arc::clone(dead_leader),
         foreign: Arc::new(LogLimiter::new(FOREIGN_INTERVAL)),
@@ -323,7 +338,7 @@ fn transport(
 
 fn call_timeouts(timing: RaftTiming) -> CallTimeouts {
     let election = timing.election_timeout_max();
-    CallTimeouts { short: election / 2, append: election * 4 }
+    CallTimeouts { short: election * 2, append: election * 4 }
 }
 
 fn active_settings(options: &ControllerOptions) -> ActiveSettings {

@@ -8,6 +8,6 @@ mod contact;
 mod leader_watch;
 mod probe;
 
-pub(crate) use contact::is_acknowledged_within;
+pub(crate) use contact::{is_acknowledged_within, until_acknowledged};
 pub(crate) use leader_watch::LeaderWatch;
-pub(crate) use probe::{Probe, is_refused_twice, probe, probe_dying};
+pub(crate) use probe::{Probe, ROUND_TRIP_MAX, is_refused_twice, probe, probe_dying};

@@ -47,7 +47,7 @@ pub(crate) async fn discover_voters(
     on_awaited: impl Fn(Vec<String>),
 ) -> BTreeMap<u64, ControllerNode> {
     let this = raft_id(transport.identity.node_id().0);
-    let mut pauses = Backoff::between_nodes();
+    let mut pauses = klamm_rpc::jittered(Backoff::between_nodes());
     let mut last_logged = Instant::now();
     loop {
         // An error means that Raft has stopped, which stops the node.
@@ -94,7 +94,7 @@ pub(crate) async fn ask_for_voters(
         "the metadata log is damaged or lost; asking controller.quorum.bootstrap.servers for the voters"
     );
     let started = Instant::now();
-    let mut pauses = Backoff::between_nodes();
+    let mut pauses = klamm_rpc::jittered(Backoff::between_nodes());
     while started.elapsed() < START_PATIENCE {
         let responses = join_all(servers.addresses.iter().map(|address| identify(transport, address))).await;
         let has_quorum = responses.iter().flatten().any(|response| !response.voters.is_empty());

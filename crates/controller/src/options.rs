@@ -9,6 +9,7 @@ use klamm_control::{ConfigSchema, ControlConfig, ControlConfigError};
 use klamm_log::LogDir;
 use klamm_rpc::{ChannelPool, KnownQuorum, NodeAddress};
 use klamm_types::BrokerId;
+use tokio::runtime::Handle;
 
 use crate::metrics::ElectionObserver;
 
@@ -111,6 +112,9 @@ pub struct ControllerOptions {
     pub schema: Arc<dyn ConfigSchema + Send + Sync>,
     /// Connections to other nodes, shared within the process.
     pub channels: ChannelPool,
+    /// The runtime for Raft and for the watch on its leader, which decisions must not delay. Default: the runtime
+    /// that starts the controller and makes the decisions.
+    pub liveness: Option<Handle>,
     /// `inter.broker.listener.name`: the listener on which brokers are probed. If it is unset, or a broker
     /// has no such listener, all addresses of the broker are probed; some of them may lead elsewhere from
     /// here.
@@ -190,6 +194,7 @@ impl ControllerOptions {
             control: ControlConfig::default(),
             schema,
             channels: ChannelPool::default(),
+            liveness: None,
             inter_broker_listener: None,
             timing: RaftTiming::default(),
             segment_bytes: 64 << 20,
@@ -199,6 +204,10 @@ impl ControllerOptions {
             leaderless_election_interval: Duration::from_secs(5),
             election_observer: None,
         }
+    }
+
+    pub(crate) fn liveness_runtime(&self) -> Handle {
+        self.liveness.clone().unwrap_or_else(Handle::current)
     }
 
     /// How long a leader of the quorum may be unresponsive before it is replaced; `None` if only Raft's

@@ -32,12 +32,17 @@ use klamm_rpc::stubs::metadata::v1::metadata_feed_server::MetadataFeedServer;
 use klamm_rpc::stubs::raft::v1::discovery_server::DiscoveryServer;
 use klamm_rpc::stubs::raft::v1::raft_server::RaftServer;
 use klamm_rpc::{NodeIdentity, TrafficClass};
+use klamm_types::ResponseTimes;
+use parking_lot::Mutex;
 use tokio::sync::watch;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+use tonic::Status;
 use tonic::service::Routes;
 
+use crate::ControllerError;
 use crate::active::ControllerHandle;
-use crate::detection::is_acknowledged_within;
+use crate::detection::until_acknowledged;
 use crate::last_contact::LastContact;
 use crate::options::BootstrapServers;
 use crate::raft::transport::RaftTransport;
@@ -65,6 +70,8 @@ pub(crate) struct ServiceDependencies {
     pub(crate) contact: Arc<LastContact>,
     /// When the leader last responded to a call of this node.
     pub(crate) responses: Arc<LastContact>,
+    /// How long these responses have taken.
+    pub(crate) response_times: Arc<Mutex<ResponseTimes>>,
     /// Which votes this node may give after it may have lost state.
     pub(crate) recovery_state: VoterRecoveryWatch,
     /// How long a controller may serve committed metadata without contact to the quorum.
@@ -74,10 +81,21 @@ pub(crate) struct ServiceDependencies {
 }
 
 impl ServiceDependencies {
-    /// Whether this leader has heard from a quorum so recently that it cannot have been replaced as
-    /// unresponsive.
-    fn is_confirmed_leader(&self) -> bool {
-        self.leader_silence.is_none_or(|silence| is_acknowledged_within(&self.raft, silence * 2 / 3))
+    /// Waits until a quorum confirms that this leader had not been replaced at `at`. Fails if it steps down first.
+    async fn until_confirmed(&self, at: Instant) -> Result<(), Status> {
+        let slack = self.leader_silence.map_or(self.lease, |silence| silence * 2 / 3);
+        let mut status = self.status.clone();
+        let is_confirmed = tokio::select! {
+            biased;
+            is_confirmed = until_acknowledged(&self.raft, at, slack) => is_confirmed,
+            _ = status.wait_for(|status| !status.is_active) => false,
+        };
+        if is_confirmed { Ok(()) } else { Err(self.not_active()) }
+    }
+
+    /// The status that a controller returns while it is not active.
+    fn not_active(&self) -> Status {
+        ControllerError::NotActive { hint: self.status.borrow().leader.clone() }.into()
     }
 }
 

@@ -62,7 +62,7 @@ pub use flush::group_flush::{GroupFlush, LeftOver};
 pub use flush::journal::{JOURNAL_FILE, Journal, JournalLimits, JournalReplay};
 pub use flush::state::FlushListener;
 pub use log::{Log, ProducerLimits};
-pub use manager::{Deleted, Revival, TrashedLog};
+pub use manager::{Deleted, Revival, TickObserver, TrashedLog};
 pub use manager::{
     DirContent, DirStart, HIGH_WATERMARK_FILE, LogManager, LogMove, LogStart, METADATA_DIR, ManagerError,
     ManagerOptions, MoveError, MoveProgress, MoveStep, StartReport, Stray, make_log_dir,

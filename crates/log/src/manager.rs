@@ -43,8 +43,8 @@ pub use strays::Stray;
 pub use trash::{Revival, TrashedLog};
 
 use deletion::DeletedDir;
-pub use housekeeping::Deleted;
 use housekeeping::Schedule;
+pub use housekeeping::{Deleted, TickObserver};
 use strays::Strays;
 
 /// The settings of a [`LogManager`].

@@ -3,6 +3,7 @@
 use klamm_broker::storage::cleaner;
 use klamm_broker::supervision::report_panic;
 
+pub(crate) const LIVENESS_THREAD: &str = "klamm-liveness";
 pub(crate) const CONTROL_THREAD: &str = "klamm-control";
 pub(crate) const DATA_THREAD: &str = "klamm-data";
 
@@ -10,7 +11,8 @@ pub(crate) const DATA_THREAD: &str = "klamm-data";
 /// ends one task, see [`essential`](klamm_broker::supervision::essential). In a flush it takes the log
 /// directory out of service, and in a write the partition. In the cleaner it marks the log as uncleanable. In
 /// the schema registry it fails one request, and in the object store one call.
-const SURVIVORS: [&str; 7] = [
+const SURVIVORS: [&str; 8] = [
+    LIVENESS_THREAD,
     CONTROL_THREAD,
     DATA_THREAD,
     klamm_registry::THREAD_NAME,

@@ -28,7 +28,7 @@ use crate::error::{ForeignDirectories, NodeError};
 use crate::monitoring::admin_http::{AdminListener, NodeView};
 use crate::monitoring::metrics::{BrokerView, ControllerView, Observed};
 use crate::monitoring::telemetry::Telemetry;
-use crate::panics::{self, CONTROL_THREAD, DATA_THREAD};
+use crate::panics::{self, CONTROL_THREAD, DATA_THREAD, LIVENESS_THREAD};
 use crate::registry::RunningRegistry;
 use crate::roles::broker::{BrokerRole, BrokerStart, Runtimes};
 use crate::roles::controller::{ControllerRole, ControllerStart};
@@ -48,8 +48,8 @@ use klamm_broker::controller::client::{ControllerClient, ControllerClientConfig}
 use klamm_rpc::NodeIdentity;
 use start_log::{log_settings, warn_of_open_listeners, warn_of_temporary_dirs};
 
-/// Threads for the quorum, the broker's session and the admin listener. They have little to do, and must
-/// never wait for those that serve clients.
+/// Threads for the controller's decisions, the metadata and the admin listener. They must never wait for those
+/// that serve clients.
 const CONTROL_THREADS: usize = 2;
 /// Threads that may wait for disks at a time. Those beyond the share of clients are left to the node's own
 /// work.
@@ -106,11 +106,16 @@ pub fn run(sources: &Sources, options: ServerOptions) -> Result<(), NodeError> {
         keep_to_owner(dir);
     }
     let tier = tier.map(|tier| TierConfig { place: birthmark::place(&config), ..tier });
+    let liveness = runtime(LIVENESS_THREAD, 1)?;
     let control = runtime(CONTROL_THREAD, CONTROL_THREADS)?;
     let threads = config.worker_threads.unwrap_or_else(cores);
     let data = runtime(DATA_THREAD, threads)?;
     let shutdown_timeout = config.shutdown_timeout;
-    let runtimes = Runtimes { control: control.handle().clone(), data: data.handle().clone() };
+    let runtimes = Runtimes {
+        liveness: liveness.handle().clone(),
+        control: control.handle().clone(),
+        data: data.handle().clone(),
+    };
     let formatted = identity.formatted.clone();
     let node = Node {
         config,
@@ -128,6 +133,7 @@ pub fn run(sources: &Sources, options: ServerOptions) -> Result<(), NodeError> {
     let outcome = control.block_on(node.live(shutdown_timeout));
     data.shutdown_timeout(RUNTIME_TIMEOUT);
     control.shutdown_timeout(RUNTIME_TIMEOUT);
+    liveness.shutdown_timeout(RUNTIME_TIMEOUT);
     if let Err(NodeError::ForeignCluster { directories: ForeignDirectories::TakenBack, .. }) = &outcome {
         take_back(&*fs, &formatted);
     }
@@ -350,6 +356,7 @@ impl Node {
         let audit = audit::open(&self.config)?;
         if self.config.roles.controller {
             let start = ControllerStart {
+                liveness: self.runtimes.liveness.clone(),
                 config: &self.config,
                 derived: &self.derived,
                 cluster_id,

@@ -41,6 +41,10 @@ const RELAPSE: u64 = 10 * PROBATION;
 const RELAPSES_MAX: u32 = 5;
 /// Another broker's disk counts as faster only if it is this many times as fast.
 const PEER_FACTOR: u64 = 10;
+/// While this many samples of the window were late, the process waits for the CPU. A sync then takes several periods of
+/// its CPU quota on any disk, so a slow one must take `BUSY_FACTOR` times as long (2 s).
+const LATE_SAMPLES_MAX: u32 = 10;
+const BUSY_FACTOR: u64 = 8;
 
 /// What a disk did since the previous sample.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -111,6 +115,8 @@ pub struct DiskMonitor {
     synced_at: u64,
     /// The samples of the window that had syncs: their time, and the mean duration.
     syncs: VecDeque<(u64, u64)>,
+    /// A bit for each sample of the window, which is set if the sample was late. The lowest is the newest.
+    late_samples: u64,
     demoted_for: Option<DiskSymptom>,
     symptom_at: u64,
     returned_at: Option<u64>,
@@ -125,6 +131,7 @@ impl DiskMonitor {
             oldest_call: 0,
             synced_at: 0,
             syncs: VecDeque::new(),
+            late_samples: 0,
             demoted_for: None,
             symptom_at: 0,
             returned_at: None,
@@ -139,6 +146,7 @@ impl DiskMonitor {
 
     pub fn on_sample(&mut self, sample: DiskSample) {
         self.now += 1;
+        self.late_samples = (self.late_samples << 1) & ((1 << WINDOW) - 1);
         self.oldest_call = sample.oldest_call;
         if let Some(micros) = sample.sync_micros {
             self.synced_at = self.now;
@@ -156,6 +164,11 @@ impl DiskMonitor {
             self.demoted_for = None;
             self.returned_at = Some(self.now);
         }
+    }
+
+    /// The last sample was late, because the process had to wait for the CPU.
+    pub fn on_late_sample(&mut self) {
+        self.late_samples |= 1;
     }
 
     /// Whether the caller should write and sync a small file, unless it is still doing so.
@@ -217,7 +230,8 @@ impl DiskMonitor {
         if self.is_hung() {
             return Some(DiskSymptom::Hung);
         }
-        let limit = self.interval_ms * 1_000;
+        let factor = if self.late_samples.count_ones() >= LATE_SAMPLES_MAX { BUSY_FACTOR } else { 1 };
+        let limit = self.interval_ms * 1_000 * factor;
         let mut slow = self.syncs.iter().filter(|(_, micros)| *micros > limit);
         let first = slow.next()?.0;
         let span = slow.next_back()?.0 - first;

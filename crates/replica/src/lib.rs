@@ -12,7 +12,7 @@
 //! see [`Event`].
 //!
 //! Smaller machines stand beside it: [`Suspension`] for a replica whose step is stuck on a hung disk,
-//! [`DiskMonitor`], which judges a disk, and those of [`tier`] and [`mirror`].
+//! [`DiskMonitor`], which judges a disk, and those of [`silence`], [`tier`] and [`mirror`].
 //!
 //! # Picture
 //! ```text
@@ -41,6 +41,7 @@ mod opening;
 mod partition;
 mod registration;
 mod replica;
+pub mod silence;
 mod suspension;
 pub mod tier;
 mod truncation;

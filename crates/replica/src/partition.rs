@@ -11,11 +11,12 @@ use crate::event::{AppendRequest, FetchedRecords, FlushToken, TieredStart};
 use crate::log_position::LogPosition;
 use crate::registration::{BrokerState, Durability, LeaderRecovery, Registration, ReplicaConfig};
 
-/// The wait before attempt number `failures` + 1, in milliseconds: 5, 10, 20 ... 200.
+/// The wait before attempt number `failures` + 1, in milliseconds: 5, 10, 20 and so on. It has no jitter, because the
+/// retries of many partitions share one message if they are due together.
 pub(crate) fn backoff_ms(failures: u32) -> i64 {
     let mut backoff = Backoff::between_nodes();
-    // The pauses reach their limit well before the 16th.
-    for _ in 1..failures.min(16) {
+    // The pauses reach their ceiling before the 64th.
+    for _ in 1..failures.min(64) {
         backoff.next_pause();
     }
     i64::try_from(backoff.next_pause().as_millis()).unwrap_or(i64::MAX)

@@ -6,6 +6,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use std::{fmt, io};
 
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::Uri;
 use hyper_util::rt::TokioIo;
@@ -98,7 +99,7 @@ impl LinkTls {
                 stream.write_all(&own).await?;
                 stream.flush().await?;
             }
-            io::Result::Ok(Link { stream, peer: LinkPeer { address, node } })
+            io::Result::Ok(Link { stream, peer: LinkPeer { address, node }, unread: Bytes::new() })
         };
         timeout(HANDSHAKE_TIMEOUT, accepting).await?
     }
@@ -141,14 +142,28 @@ async fn expect_proof(stream: &mut (impl AsyncRead + Unpin), expected: &[u8]) ->
     if proof == expected { Ok(()) } else { Err(io::Error::other("the other node has another password")) }
 }
 
-pub(crate) trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin {}
+pub(crate) trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin {
+    fn socket(&mut self) -> &mut TcpStream;
+}
 
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> ByteStream for T {}
+impl ByteStream for TcpStream {
+    fn socket(&mut self) -> &mut TcpStream {
+        self
+    }
+}
+
+impl ByteStream for tokio_rustls::server::TlsStream<TcpStream> {
+    fn socket(&mut self) -> &mut TcpStream {
+        self.get_mut().0
+    }
+}
 
 /// An accepted connection of another node, ready for HTTP/2.
 pub struct Link {
     pub(crate) stream: Box<dyn ByteStream>,
     pub(crate) peer: LinkPeer,
+    /// What has been read from `stream`, and must still be passed to HTTP/2.
+    pub(crate) unread: Bytes,
 }
 
 impl fmt::Debug for Link {
@@ -162,7 +177,11 @@ impl From<TcpStream> for Link {
         // Otherwise small responses wait for the acknowledgement of the previous packet. If setting the option fails,
         // the connection is dead, and the first read will report it.
         let _ = socket.set_nodelay(true);
-        Self { peer: LinkPeer { address: socket.peer_addr().ok(), node: None }, stream: Box::new(socket) }
+        Self {
+            peer: LinkPeer { address: socket.peer_addr().ok(), node: None },
+            stream: Box::new(socket),
+            unread: Bytes::new(),
+        }
     }
 }
 

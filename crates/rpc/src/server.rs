@@ -1,6 +1,7 @@
 //! Serves calls of other nodes on connections that the caller has accepted.
 
 pub(crate) mod first_bytes;
+pub(crate) mod link_router;
 pub(crate) mod rejection_log;
 
 use std::io;
@@ -8,6 +9,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt};
@@ -134,13 +136,14 @@ fn builder(config: &ServerConfig) -> Server {
 struct Severable {
     stream: Box<dyn ByteStream>,
     peer: LinkPeer,
+    unread: Bytes,
     cut: Pin<Box<WaitForCancellationFutureOwned>>,
     is_cut: bool,
 }
 
 impl Severable {
-    fn new(Link { stream, peer }: Link, cut: CancellationToken) -> Self {
-        Self { stream, peer, cut: Box::pin(cut.cancelled_owned()), is_cut: false }
+    fn new(Link { stream, peer, unread }: Link, cut: CancellationToken) -> Self {
+        Self { stream, peer, unread, cut: Box::pin(cut.cancelled_owned()), is_cut: false }
     }
 
     fn check(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
@@ -156,6 +159,11 @@ impl AsyncRead for Severable {
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         self.check(cx)?;
+        if !self.unread.is_empty() {
+            let count = self.unread.len().min(buf.remaining());
+            buf.put_slice(&self.unread.split_to(count));
+            return Poll::Ready(Ok(()));
+        }
         Pin::new(&mut self.stream).poll_read(cx, buf)
     }
 }

@@ -8,14 +8,16 @@ use std::time::Duration;
 pub enum TrafficClass {
     /// Consensus between controllers.
     Raft,
-    /// Heartbeats, metadata, requests to the active controller.
+    /// Metadata, and requests to the active controller.
     Control,
     /// Other calls with large messages.
     Bulk,
     /// Replication of partitions.
     Replication,
-    /// Pings between brokers. They share no connection, and so no task, with calls that client load could delay.
-    Ping,
+    /// Pings, heartbeats and reports of dead brokers. All of its messages are small.
+    Liveness,
+    /// The leader epochs with which brokers confirm each other while no controller answers.
+    Confirmation,
 }
 
 /// Limits that follow from what a connection carries.
@@ -35,12 +37,16 @@ pub struct TrafficLimits {
     pub keep_alive_timeout: Duration,
 }
 
+/// The longest HTTP/2 frame that the caller accepts on an urgent connection. The server recognises such a connection
+/// by this value, and a server of an older release sees an ordinary setting.
+pub(crate) const URGENT_FRAME_BYTES_MAX: u32 = 48 << 10;
+
 const MIB: u32 = 1 << 20;
 /// The keep-alive interval of `Bulk` connections. It is short because clients wait for their calls, and only
 /// sent bytes reveal that a connection is dead.
 const PROBE_INTERVAL: Duration = Duration::from_millis(400);
-/// The keep-alive interval of `Control` connections. It is just above the default interval of heartbeats, so
-/// that these normally make pings unnecessary.
+/// The keep-alive interval of `Control` connections. It is just above the interval of an idle metadata feed,
+/// whose messages normally make pings unnecessary.
 const CONTROL_INTERVAL: Duration = Duration::from_millis(550);
 /// The keep-alive interval of connections whose users send something themselves. It is just below the
 /// server's interval, so that only one side pings.
@@ -48,7 +54,14 @@ const QUIET_INTERVAL: Duration = Duration::from_millis(1_900);
 
 impl TrafficClass {
     /// All traffic classes.
-    pub const ALL: [Self; 5] = [Self::Raft, Self::Control, Self::Bulk, Self::Replication, Self::Ping];
+    pub const ALL: [Self; 6] =
+        [Self::Raft, Self::Control, Self::Bulk, Self::Replication, Self::Liveness, Self::Confirmation];
+
+    /// Whether a late message of this class can be mistaken for a failure. Both ends run such connections on a
+    /// thread that does no work for clients and none that grows with the metadata.
+    pub const fn is_urgent(self) -> bool {
+        matches!(self, Self::Raft | Self::Liveness | Self::Confirmation)
+    }
 
     pub const fn limits(self) -> TrafficLimits {
         match self {
@@ -57,7 +70,7 @@ impl TrafficClass {
                 keep_alive_timeout: Duration::from_millis(2_450),
                 ..Self::Raft.limits()
             },
-            Self::Raft | Self::Ping => TrafficLimits {
+            Self::Raft | Self::Liveness | Self::Confirmation => TrafficLimits {
                 message_bytes_max: 64 * MIB as usize,
                 stream_window_bytes: 4 * MIB,
                 connection_window_bytes: 8 * MIB,

@@ -25,6 +25,7 @@ mod mirror;
 mod mutants;
 mod offset;
 mod random;
+mod response_times;
 mod tier;
 mod time;
 mod topic;
@@ -45,6 +46,7 @@ pub use mirror::{
 pub use mutants::is_chosen_mutant;
 pub use offset::Offset;
 pub use random::{SplitMix64, XorShift64};
+pub use response_times::ResponseTimes;
 pub use tier::{SegmentName, SegmentRef, TierPointer};
 pub use time::Timestamp;
 pub use topic::{TopicName, TopicNameError, TopicPartition};

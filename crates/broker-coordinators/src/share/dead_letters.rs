@@ -176,7 +176,7 @@ impl DeadLetters {
         let write = self.0.writes.fetch_add(1, Ordering::Relaxed);
         let slot = FailureSlot { failures: &self.0.failures, write, key };
         let mut pending = PendingLetters::new(ranges);
-        let mut pauses = Backoff::new(PAUSES.0, PAUSES.1);
+        let mut pauses = klamm_rpc::jittered(Backoff::new(PAUSES.0, PAUSES.1));
         let mut bytes_max = BATCH_BYTES_MAX;
         while !pending.is_empty() {
             let applied_offset = self.0.peers.metadata.applied_offset();

@@ -16,7 +16,7 @@ use klamm_coordinator::transaction::{
 use klamm_metadata::{MetadataImage, PartitionRegistration};
 use klamm_pb::transaction::v1 as pb;
 use klamm_rpc::{Deadline, TrafficClass};
-use klamm_types::{BrokerId, CoordinatorEpoch, LeaderEpoch, TopicId, TopicPartition};
+use klamm_types::{Backoff, BrokerId, CoordinatorEpoch, LeaderEpoch, TopicId, TopicPartition};
 
 use super::{Marker, MarkerOutcome, Transactions};
 use crate::forwarding::call_broker;
@@ -27,8 +27,9 @@ const IDLE_INTERVAL: Duration = Duration::from_millis(500);
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a leader may take for its markers.
 const SEND_TIMEOUT: Duration = Duration::from_secs(10);
-/// The pause before a marker is sent again.
-const RETRY_PAUSE: Duration = Duration::from_millis(20);
+/// The pauses before markers are sent to a leader again.
+const RETRY_PAUSES: Backoff =
+    Backoff::new(Duration::from_millis(20), Duration::from_millis(20)).slowing_to(Duration::from_millis(200));
 /// The most partitions in one request.
 const PARTITIONS_MAX: usize = 10_000;
 /// The most requests in flight per [`MarkerQueue`]. With only one, each marker would wait for earlier ones to
@@ -195,6 +196,7 @@ pub(crate) struct MarkerSender {
     reports: FuturesUnordered<BoxFuture<'static, Decision>>,
     sending: FuturesUnordered<BoxFuture<'static, Delivery>>,
     attempts: Attempts,
+    retry_pauses: BTreeMap<BrokerId, Backoff>,
     interval: Duration,
     /// Whether a marker may have to wait for a request in flight.
     has_waiting_markers: bool,
@@ -208,6 +210,7 @@ impl MarkerSender {
             reports: FuturesUnordered::new(),
             sending: FuturesUnordered::new(),
             attempts: Attempts::default(),
+            retry_pauses: BTreeMap::new(),
             interval: IDLE_INTERVAL,
             has_waiting_markers: false,
         }
@@ -249,6 +252,9 @@ impl MarkerSender {
         self.interval = if pending.is_empty() { IDLE_INTERVAL } else { CHECK_INTERVAL };
         self.written.retain(&open);
         self.attempts.retain(&open);
+        if self.attempts.failed.is_empty() {
+            self.retry_pauses.clear();
+        }
         self.has_waiting_markers = false;
         let mut batches: BTreeMap<MarkerQueue, Vec<MarkerBatch>> = BTreeMap::new();
         for (epoch, pending) in pending {
@@ -261,7 +267,18 @@ impl MarkerSender {
                 lost_requests: self.attempts.lost_requests.get(&queue.leader).copied().unwrap_or(0),
             };
             let delivery = deliver(self.transactions.clone(), Arc::clone(&image), queue, generation, batches);
-            self.sending.push(Box::pin(delivery));
+            let pause = queue.is_retry.then(|| {
+                self.retry_pauses
+                    .entry(queue.leader)
+                    .or_insert_with(|| klamm_rpc::jittered(RETRY_PAUSES))
+                    .next_pause()
+            });
+            self.sending.push(Box::pin(async move {
+                if let Some(pause) = pause {
+                    tokio::time::sleep(pause).await;
+                }
+                delivery.await
+            }));
         }
     }
 
@@ -355,10 +372,7 @@ async fn deliver(
     generation: MarkerGeneration,
     batches: Vec<MarkerBatch>,
 ) -> Delivery {
-    let MarkerQueue { leader, is_retry } = queue;
-    if is_retry {
-        tokio::time::sleep(RETRY_PAUSE).await;
-    }
+    let leader = queue.leader;
     let sender = transactions.peers.identity.node_id();
     let markers = || batches.iter().flat_map(|batch| batch.partitions.iter().map(move |one| (batch, one)));
     let results = if leader == sender {

@@ -67,7 +67,10 @@ impl StartingBroker {
         Box::pin(Self::open_replicas(fs, options))
     }
 
-    async fn open_replicas(fs: Arc<dyn LogFs>, options: BrokerOptions) -> Result<Self, BrokerStartError> {
+    async fn open_replicas(fs: Arc<dyn LogFs>, mut options: BrokerOptions) -> Result<Self, BrokerStartError> {
+        options.channels = options.channels.running_on(&options.liveness, &Handle::current());
+        options.controller_channels =
+            options.controller_channels.running_on(&options.liveness, &options.control);
         let clock = Clock::start_in_cluster(&options.config.log_dirs);
         let dirs = open_dirs(Arc::clone(&fs), options.config.clone(), clock).await?;
         let directory = dirs.registration_id().ok_or(BrokerStartError::NoDirectoryId)?;
@@ -156,11 +159,12 @@ impl StartingBroker {
         links.start_reporters(&options.control, &lifecycle, &mut tasks, &shutdown);
         let producer_ids = links.start_producer_ids(&lifecycle, &mut tasks);
         links.start_peer_watches(&options, &lifecycle, &lease, &mut tasks);
-        let isolation = links.start_silence_watch(&options, &lifecycle, lease.clone(), &mut tasks);
-        let is_blocked = links.start_disk_watch(&options, &lifecycle, &mut tasks);
+        let hosted = Arc::clone(&links.replicas);
+        let service = ReplicaService::new(links.identity.clone(), hosted, options.silence_timeout_ms);
+        let isolation = links.start_silence_watch(&options, &lifecycle, &service, &mut tasks);
+        links.start_disk_watch(&options, &lifecycle, &mut tasks);
         let peers = links.peers(&options);
-        let Links { identity, clock, controller, metadata, replicas, .. } = links;
-        let service = ReplicaService::new(identity, Arc::clone(&replicas) as _, options.silence_timeout_ms);
+        let Links { clock, controller, metadata, replicas, .. } = links;
         let repairs = Repairs::start(Arc::clone(&replicas), peers.clone(), clock);
         let tiering = replicas.tier().map(|tier| {
             TierService::new(TierSetup {
@@ -198,7 +202,6 @@ impl StartingBroker {
             clock,
             lease,
             isolation,
-            is_blocked,
             backups,
             shutdown,
             loader: tokio::sync::Mutex::new(Some(loader)),
@@ -252,7 +255,7 @@ impl Links {
         directory: DirectoryId,
         lease: SessionLease,
     ) -> BrokerLifecycle {
-        let _on_control = options.control.enter();
+        let _entered = options.liveness.enter();
         BrokerLifecycle::start(LifecycleOptions {
             facts: facts(options, directory, self.replicas.log_dirs()),
             defaults: options.config.deletion_defaults(),
@@ -311,7 +314,8 @@ fn fetchers(
     metadata: &Arc<MetadataCache>,
     controller: &ControllerClient,
 ) -> ReplicaFetchers {
-    let peers = MetadataPeers::new(Arc::clone(metadata), &options.inter_broker_listener, controller.clone());
+    let peers = MetadataPeers::new(Arc::clone(metadata), &options.inter_broker_listener, controller.clone())
+        .with_buffer_limit(options.config.replication_buffer_bytes);
     let tier = options.config.tier.as_ref();
     let peers = peers.skipping_tiered(tier.is_some_and(|tier| tier.limits.follower_starts_at_tiered_end));
     let identity = controller.identity().clone();

@@ -9,7 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_pb::controller::v1 as pb;
-use klamm_rpc::{ChannelPool, Deadline, NodeAddress, NodeIdentity, RpcError, TrafficClass};
+use klamm_rpc::{
+    ChannelPool, Deadline, NodeAddress, NodeIdentity, RetryBudget, RpcError, TrafficClass, jittered,
+};
 use klamm_types::{Backoff, ErrorCode, Offset};
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -21,6 +23,12 @@ pub use requests::{ControllerRequest, Repeat};
 
 /// How many hints are followed at once before a pause.
 const FOLLOWS_MAX: u32 = 3;
+/// The longest pause between attempts in a long outage. A broker must find a new controller within its session.
+const PAUSE_MAX: Duration = Duration::from_millis(250);
+/// All calls together may retry this often at once, and then once in each interval.
+const RETRY_BUDGET: (u32, Duration) = (500, Duration::from_millis(5));
+/// The pauses beyond that budget, and after a controller has said that it is overloaded.
+const OVERLOAD_PAUSES: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(2));
 
 /// Settings of a [`ControllerClient`].
 #[derive(Clone, Debug)]
@@ -98,13 +106,22 @@ pub struct ControllerClient {
     active: Arc<watch::Sender<Option<NodeAddress>>>,
     /// The last controller that has refused this node as one of another quorum.
     foreign: Arc<Mutex<Option<NodeAddress>>>,
+    retries: Arc<RetryBudget>,
 }
 
 impl ControllerClient {
     /// A client that looks for the active controller at the addresses of `config`.
     pub fn new(config: ControllerClientConfig, pool: ChannelPool) -> Self {
         let quorum = Arc::new(Mutex::new(Quorum::new(config.quorum.clone())));
-        Self { config: Arc::new(config), pool, quorum, active: Arc::default(), foreign: Arc::default() }
+        let retries = Arc::new(RetryBudget::new(RETRY_BUDGET.0, RETRY_BUDGET.1));
+        Self {
+            config: Arc::new(config),
+            retries,
+            pool,
+            quorum,
+            active: Arc::default(),
+            foreign: Arc::default(),
+        }
     }
 
     /// The identity that this node sends with its calls.
@@ -114,18 +131,20 @@ impl ControllerClient {
 }
 
 impl ControllerClient {
-    /// The controller to ask now, and a channel to it. Callers open long-lived streams themselves.
-    pub(crate) fn target(&self) -> Result<(NodeAddress, Channel), RpcError> {
-        self.target_other_than(&[])
+    /// The controller to ask now, and a channel to it for heartbeats. Callers open long-lived streams themselves.
+    pub(crate) fn session_target(&self) -> Result<(NodeAddress, Channel), RpcError> {
+        let address = self.lock().target().clone();
+        let channel = self.channel(&address, TrafficClass::Liveness)?;
+        Ok((address, channel))
     }
 
-    /// Like [`target`](Self::target), but none of `avoided` if there is another controller.
+    /// The controller to ask now, but none of `avoided` if there is another, and a channel to it for the metadata.
     pub(crate) fn target_other_than(
         &self,
         avoided: &[NodeAddress],
     ) -> Result<(NodeAddress, Channel), RpcError> {
         let address = self.lock().target_other_than(avoided).clone();
-        let channel = self.channel(&address)?;
+        let channel = self.channel(&address, TrafficClass::Control)?;
         Ok((address, channel))
     }
 
@@ -134,7 +153,8 @@ impl ControllerClient {
     /// controller.
     pub(crate) fn on_failure(&self, address: &NodeAddress, error: &RpcError) -> bool {
         if matches!(error, RpcError::TimedOut) {
-            self.pool.forget(address, TrafficClass::Control);
+            self.pool.on_timeout(address, TrafficClass::Control);
+            self.pool.on_timeout(address, TrafficClass::Liveness);
         }
         if matches!(error, RpcError::ForeignQuorum { .. }) {
             *self.foreign.lock() = Some(address.clone());
@@ -175,16 +195,16 @@ impl ControllerClient {
 
     /// The pauses between attempts to find the active controller.
     pub(crate) fn backoff(&self) -> Backoff {
-        Backoff::new(self.config.pauses.0, self.config.pauses.1)
+        jittered(Backoff::new(self.config.pauses.0, self.config.pauses.1).slowing_to(PAUSE_MAX))
     }
 
     fn lock(&self) -> parking_lot::MutexGuard<'_, Quorum> {
         self.quorum.lock()
     }
 
-    fn channel(&self, address: &NodeAddress) -> Result<Channel, RpcError> {
+    fn channel(&self, address: &NodeAddress, class: TrafficClass) -> Result<Channel, RpcError> {
         let invalid = |error: klamm_rpc::AddressError| RpcError::Unreachable { reason: error.to_string() };
-        self.pool.channel(address, TrafficClass::Control).map_err(invalid)
+        self.pool.channel(address, class).map_err(invalid)
     }
 
     /// Sends `request` to the active controller until it responds, `timeout` has passed, or the request must
@@ -199,6 +219,7 @@ impl ControllerClient {
     ) -> Result<R::Output, ControllerError> {
         let deadline = Deadline::after(timeout);
         let mut backoff = self.backoff();
+        let mut overload_pauses = jittered(OVERLOAD_PAUSES);
         let mut follows = 0;
         let mut foreign = Vec::new();
         let repeat = request.repeat();
@@ -236,7 +257,13 @@ impl ControllerClient {
             }
             // Pause if two nodes keep referring to each other.
             follows = if is_named { (follows + 1) % FOLLOWS_MAX } else { 0 };
-            let pause = if follows > 0 { Duration::ZERO } else { backoff.next_pause() };
+            let pause = if matches!(error, RpcError::Overloaded { .. }) || !self.retries.try_take() {
+                overload_pauses.next_pause()
+            } else if follows > 0 {
+                Duration::ZERO
+            } else {
+                backoff.next_pause()
+            };
             if deadline.remaining() <= pause {
                 let unknown = in_doubt.map(|cause| ControllerError::OutcomeUnknown { cause });
                 return Err(unknown.unwrap_or(ControllerError::NotFound { last: error }));
@@ -258,7 +285,7 @@ impl ControllerClient {
             Repeat::AfterFailover | Repeat::IfWithoutEffect => deadline,
         };
         request.address(self.config.identity.caller(), millis(deadline.remaining()));
-        let call = deadline.run(R::send(self.channel(address)?, deadline.request(request.clone())));
+        let call = deadline.run(R::send(self.channel(address, R::CLASS)?, deadline.request(request.clone())));
         if repeat != Repeat::AfterFailover {
             return call.await;
         }
@@ -298,7 +325,7 @@ impl ControllerClient {
     ) -> Result<R::Response, RpcError> {
         let deadline = Deadline::after(self.config.attempt_timeout);
         request.address(self.config.identity.caller(), millis(deadline.remaining()));
-        deadline.run(R::send(self.channel(address)?, deadline.request(request))).await
+        deadline.run(R::send(self.channel(address, R::CLASS)?, deadline.request(request))).await
     }
 }
 

@@ -83,10 +83,14 @@ impl IsrProposer {
     /// lost.
     pub async fn run(self: Arc<Self>, client: ControllerClient, shutdown: impl Future<Output = ()>) {
         let bring = async {
+            let mut pauses = client.backoff();
             loop {
                 self.proposed.notified().await;
                 for (broker_epoch, proposed) in self.take() {
-                    bring(&client, broker_epoch, proposed).await;
+                    match bring(&client, broker_epoch, proposed).await {
+                        true => pauses.reset(),
+                        false => tokio::time::sleep(pauses.next_pause()).await,
+                    }
                 }
             }
         };
@@ -152,19 +156,23 @@ impl Drop for Batch {
     }
 }
 
-async fn bring(client: &ControllerClient, broker_epoch: BrokerEpoch, batch: Batch) {
+/// Sends one request, and passes on its result. Returns whether the controller has decided on it.
+async fn bring(client: &ControllerClient, broker_epoch: BrokerEpoch, batch: Batch) -> bool {
     let request = pb::AlterPartitionRequest {
         caller: None,
         broker_epoch: broker_epoch.0,
         proposals: batch.0.iter().map(to_pb).collect(),
     };
-    match client.call(request, REQUEST_TIMEOUT).await {
+    let result = client.call(request, REQUEST_TIMEOUT).await;
+    let is_decided = result.is_ok();
+    match result {
         Ok(answers) => batch.answer(answers),
         Err(error) => {
             debug!(%error, proposals = batch.0.len(), "ISR proposals failed at the controller");
             batch.answer_all(&undecided(&error));
         }
     }
+    is_decided
 }
 
 /// The response for each proposal of a request that failed as a whole.

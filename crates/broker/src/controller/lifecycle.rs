@@ -104,9 +104,13 @@ struct RequestedTransitions {
     fence: bool,
     /// Another reason for a fence: a hung disk blocks the broker.
     is_blocked: bool,
+    /// A third reason: its threads make no progress.
+    is_hung: bool,
     shutdown: bool,
     /// Asks not to be unfenced, and not to be protected from the reports of other brokers.
     hears_no_peer: bool,
+    /// Asks for more time, because the process waits for the CPU.
+    is_busy: bool,
 }
 
 /// The task that registers the broker and maintains its session. Clones refer to the same task.
@@ -120,6 +124,8 @@ struct Shared {
     state: watch::Sender<BrokerState>,
     requested: watch::Sender<RequestedTransitions>,
     contact: watch::Sender<ControllerContact>,
+    /// See [`BrokerLifecycle::fenced_for_standstill`].
+    is_fenced_for_standstill: watch::Sender<bool>,
     rejection: std::sync::OnceLock<ControllerError>,
     task: parking_lot::Mutex<Option<JoinHandle<()>>>,
 }
@@ -147,6 +153,7 @@ impl BrokerLifecycle {
         let shared = Arc::new(Shared {
             state: watch::Sender::new(state),
             requested: watch::Sender::default(),
+            is_fenced_for_standstill: watch::Sender::default(),
             contact: watch::Sender::new(ControllerContact {
                 at: Instant::now(),
                 session_timeout: SESSION_TIMEOUT_DEFAULT,
@@ -203,6 +210,26 @@ impl BrokerLifecycle {
         self.shared
             .requested
             .send_if_modified(|requested| std::mem::replace(&mut requested.is_blocked, value) != value);
+    }
+
+    /// Sets whether the broker should be fenced because it makes no progress. Returns whether that is a change.
+    pub(crate) fn set_hung(&self, value: bool) -> bool {
+        self.shared
+            .requested
+            .send_if_modified(|requested| std::mem::replace(&mut requested.is_hung, value) != value)
+    }
+
+    /// Whether the broker is fenced, and is blocked or hung. Its clients must then be disconnected. Before the fence,
+    /// they would find no new leaders.
+    pub(crate) fn fenced_for_standstill(&self) -> watch::Receiver<bool> {
+        self.shared.is_fenced_for_standstill.subscribe()
+    }
+
+    /// Sets whether the process waits for the CPU. Returns whether that is a change.
+    pub(crate) fn set_busy(&self, value: bool) -> bool {
+        self.shared
+            .requested
+            .send_if_modified(|requested| std::mem::replace(&mut requested.is_busy, value) != value)
     }
 
     /// Sets whether all pings to other brokers are late. The controller learns of a change at once.
@@ -266,6 +293,9 @@ impl Shared {
     }
 
     fn set(&self, phase: BrokerPhase, epoch: BrokerEpoch) {
+        let RequestedTransitions { is_blocked, is_hung, .. } = *self.requested.borrow();
+        let is_fenced = phase == BrokerPhase::Fenced && (is_blocked || is_hung);
+        self.is_fenced_for_standstill.send_if_modified(|was| std::mem::replace(was, is_fenced) != is_fenced);
         self.state.send_if_modified(|state| {
             let new = BrokerState { phase, epoch };
             let old = std::mem::replace(state, new);

@@ -71,7 +71,7 @@ impl OfflineReporter {
     }
 
     async fn report(&self) {
-        let mut backoff = Backoff::new(PAUSES.0, PAUSES.1);
+        let mut backoff = klamm_rpc::jittered(Backoff::new(PAUSES.0, PAUSES.1));
         let mut full = BTreeMap::new();
         loop {
             let outcome = self.look().await;

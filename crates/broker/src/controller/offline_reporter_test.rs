@@ -80,6 +80,7 @@ pub(crate) async fn start(controller: &FakeController, disk: &MemoryFs) -> Broke
         channels: ChannelPool::default(),
         controller_channels: ChannelPool::default(),
         control: tokio::runtime::Handle::current(),
+        liveness: tokio::runtime::Handle::current(),
     };
     crate::StartingBroker::open(Arc::new(disk.clone()), options).await.unwrap().start()
 }

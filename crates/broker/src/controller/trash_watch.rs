@@ -121,7 +121,7 @@ impl TrashWatch {
             replicas.give_up_trashed(topic);
             for (dir, _) in logs.directories().into_iter().filter(|(dir, _)| !dir.is_avoided()) {
                 // The next tick repeats a removal that has failed, and logs the error.
-                _ = logs.remove_due(dir, replicas.context.clock.wall());
+                _ = logs.remove_due(dir, replicas.context.clock.wall(), &mut ());
             }
         };
         _ = run_blocking(remove).await;

@@ -74,8 +74,7 @@ impl PartitionTimers {
                 if let Some(partition) = entry.partition.upgrade() {
                     partition.submit(Input::TimerExpired(entry.at));
                 }
-                // The timers of all partitions may be due at once, and the thread also serves clients and
-                // pings.
+                // The timers of all partitions may be due at once, and the thread also serves clients.
                 tokio::task::coop::consume_budget().await;
             }
             let earlier = self.0.earlier.notified();

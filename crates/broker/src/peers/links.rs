@@ -5,14 +5,15 @@
 //! broker, and an alarm shows.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use klamm_pb::replication::v1 as pb;
 use klamm_rpc::stubs::replication::v1::replication_client::ReplicationClient;
-use klamm_rpc::{ResponseTimes, RpcError, TrafficClass};
-use klamm_types::{Alarm, AlarmCode, BrokerEpoch, BrokerId, Timestamp};
+use klamm_rpc::{RpcError, TrafficClass};
+use klamm_types::{Alarm, AlarmCode, BrokerEpoch, BrokerId, ResponseTimes, Timestamp};
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior};
 
@@ -25,7 +26,7 @@ use crate::scan_pause::pause_for;
 /// The time between two pings of a broker.
 const PING_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a ping may take on a short link without losses.
-pub(crate) const PING_TIMEOUT: Duration = Duration::from_secs(1);
+const PING_TIMEOUT: Duration = Duration::from_secs(1);
 /// A link is dead when its pings have failed for this long.
 const DEAD_AFTER_MS: i64 = 1_000;
 /// A dead link raises an alarm when its pings have failed for this long. A broker that has died is fenced by
@@ -123,7 +124,7 @@ pub(crate) struct LinkMonitor {
     pub(crate) clock: Clock,
     pub(crate) lease: SessionLease,
     /// Returns the replicas of this broker.
-    pub(crate) partitions: Box<dyn Fn() -> Vec<PartitionHandle> + Send + Sync>,
+    pub(crate) partitions: Arc<dyn Fn() -> Vec<PartitionHandle> + Send + Sync>,
     /// `klamm.broker.silence.timeout.ms`: how long pings must fail before the replicas learn of a dead link.
     /// With `None` they never do, and followers leave in-sync sets only after `replica.lag.time.max.ms`.
     pub(crate) silence_timeout_ms: Option<u32>,
@@ -236,12 +237,16 @@ impl LinkMonitor {
                 links.iter().filter(|(_, link)| counts(link)).map(|(broker, _)| *broker).collect();
             if unreachable != informed || !unreachable.is_empty() && Instant::now() >= repeat_at {
                 informed.clone_from(&unreachable);
-                let partitions = (self.partitions)();
-                repeat_at = Instant::now() + pause_for(partitions.len());
+                let partitions = Arc::clone(&self.partitions);
                 // A partition may be locked by a write that waits for its disk.
-                let inform = move || partitions.iter().for_each(|it| it.set_unreachable(&unreachable));
-                if let Err(error) = run_blocking(inform).await {
-                    tracing::error!(%error, "cannot pass dead links on to the replicas");
+                let inform = move || {
+                    let partitions = partitions();
+                    partitions.iter().for_each(|it| it.set_unreachable(&unreachable));
+                    partitions.len()
+                };
+                match run_blocking(inform).await {
+                    Ok(count) => repeat_at = Instant::now() + pause_for(count),
+                    Err(error) => tracing::error!(%error, "cannot pass dead links on to the replicas"),
                 }
             }
             tokio::select! {
@@ -266,9 +271,9 @@ pub(crate) async fn ping(
         let request = pb::PingRequest { cluster_id, from_broker: identity.node_id().0 };
         async move { ReplicationClient::new(channel).ping(request).await }
     };
-    let pinging = channels.call_hedged(&address, TrafficClass::Ping, hedge_interval, call);
+    let pinging = channels.call_hedged(&address, TrafficClass::Liveness, hedge_interval, call);
     let Ok(response) = tokio::time::timeout(timeout, pinging).await else {
-        channels.forget(&address, TrafficClass::Ping);
+        channels.on_timeout(&address, TrafficClass::Liveness);
         return Err(RpcError::TimedOut);
     };
     response

@@ -2,9 +2,10 @@
 //!
 //! Each broker pings a few others. It reports one that does not respond, and the controller fences that one
 //! if it misses its heartbeats too. A broker that may have been fenced in this way stops leading by itself:
-//! if it was paused for the silence timeout, or if none of the others responds.
+//! if it was paused for the silence timeout, or if neither the others nor a controller respond. The rules are in
+//! [`klamm_replica::silence`].
 
-mod detector;
+mod progress;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,8 +14,10 @@ use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use klamm_metadata::MetadataImage;
 use klamm_pb::controller::v1::{DeathEvidence, ReportDeathRequest};
-use klamm_rpc::{NodeAddress, RpcError};
-use klamm_types::BrokerId;
+use klamm_pb::replication::v1 as pb;
+use klamm_replica::silence::{Action, PeerId, PingResponse, SilenceDetector};
+use klamm_rpc::{NodeAddress, RpcError, jittered};
+use klamm_types::{Backoff, BrokerId};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -25,16 +28,17 @@ use crate::controller::client::ControllerClient;
 use crate::controller::lifecycle::BrokerLifecycle;
 use crate::partition::SessionLease;
 use crate::peers::BrokerPeers;
-use crate::peers::links::{PING_TIMEOUT, ping};
+use crate::peers::links::ping;
 
-pub use detector::Isolation;
-use detector::{Action, PeerId, SilenceDetector};
+pub use klamm_replica::silence::Isolation;
+pub(crate) use progress::ProgressProbe;
 
 /// How many brokers each one pings, so that the cost per broker does not grow with the cluster.
 const PEERS_MAX: usize = 4;
-/// The bounds of the pause between two reports to a controller. A controller that takes over needs the report
+/// The pauses between the reports to a controller. A controller that takes over needs the report
 /// at once. The pause grows with the age of the report: the controller probably still hears the broker.
-const REPORT_PAUSES: (Duration, Duration) = (Duration::from_millis(15), Duration::from_secs(1));
+const REPORT_PAUSES: Backoff =
+    Backoff::new(Duration::from_millis(20), Duration::from_millis(20)).slowing_to(Duration::from_secs(1));
 
 pub(crate) struct SilenceWatch {
     pub(crate) controller: ControllerClient,
@@ -43,32 +47,39 @@ pub(crate) struct SilenceWatch {
     pub(crate) lease: SessionLease,
     pub(crate) lifecycle: BrokerLifecycle,
     pub(crate) isolation: watch::Sender<Isolation>,
+    pub(crate) progress: ProgressProbe,
+    /// What this broker responds to pings.
+    pub(crate) own_response: watch::Sender<pb::PingResponse>,
 }
 
 /// The calls in progress. Dropping them ends them.
 #[derive(Default)]
 struct Calls {
-    /// Each yields the peer's silence timeout and the time that it took, or nothing after an error.
-    pings: JoinSet<(PeerId, Option<(u32, Duration)>)>,
+    /// Each yields the peer's response and the time that it took, or nothing after an error.
+    pings: JoinSet<(PeerId, Option<(pb::PingResponse, Duration)>)>,
     reports: BTreeMap<PeerId, DropGuard>,
 }
 
 impl SilenceWatch {
     /// Runs until it is dropped. It must share its runtime with the heartbeats, so that it stalls when they
     /// do.
-    pub(crate) async fn run(self, timeout_ms: u32) {
+    pub(crate) async fn run(mut self, timeout_ms: u32) {
         let mut detector = SilenceDetector::new(timeout_ms);
         let mut calls = Calls::default();
         loop {
             // Responses are collected here, which saves a wake-up for each.
             while let Some(ended) = calls.pings.try_join_next() {
                 match ended {
-                    Ok((peer, Some((timeout_ms, took)))) => {
-                        if timeout_ms > 0 && !detector.may_report(peer) {
+                    Ok((peer, Some((response, took)))) => {
+                        let pb::PingResponse { silence_timeout_ms, is_busy, stalled_ms } = response;
+                        if silence_timeout_ms > 0 && !detector.may_report(peer) {
                             tracing::debug!(broker = %peer.0, "broker responds to pings; it is reported if it stops");
                         }
-                        detector.on_response(peer, timeout_ms);
-                        detector.note_response_time(peer, took);
+                        detector.on_response(
+                            peer,
+                            PingResponse { silence_timeout_ms, is_busy, stalled_ms },
+                            took,
+                        );
                     }
                     Ok((peer, None)) => detector.on_error(peer, self.clock.now()),
                     // The panic is passed on, because the peer of a lost ping would never be pinged again.
@@ -80,10 +91,13 @@ impl SilenceWatch {
             let applied = self.brokers.metadata.applied_offset();
             let watched = peers(&self.brokers.metadata.image(), self.brokers.identity.node_id());
             let now = self.clock.now();
+            detector.on_renewed(self.lease.renewed_at());
+            detector.maybe_sample_progress(now, || self.progress.sample());
             for action in detector.tick(now, &watched) {
                 self.carry_out(action, &detector, &mut calls);
             }
             self.lease.limit(detector.lease_limit());
+            self.publish_own_state(&detector);
             self.lifecycle.set_hears_no_peer(detector.hears_no_peer(now));
             calls.reports.retain(|peer, _| detector.is_silent(*peer));
             // If a controller has renewed the lease, then it is the others that are cut off.
@@ -96,16 +110,37 @@ impl SilenceWatch {
         }
     }
 
+    fn publish_own_state(&self, detector: &SilenceDetector) {
+        let PingResponse { silence_timeout_ms, is_busy, stalled_ms } = detector.own_response();
+
+        self.own_response.send_replace(pb::PingResponse { silence_timeout_ms, is_busy, stalled_ms });
+        match (self.lifecycle.set_busy(is_busy), is_busy) {
+            (true, true) => tracing::info!(
+                silence_timeout_ms,
+                "this process waits for the CPU; other brokers give it more time"
+            ),
+            (true, false) => tracing::info!("this process no longer waits for the CPU"),
+            (false, _) => {}
+        }
+        let is_hung = detector.is_hung();
+        match (self.lifecycle.set_hung(is_hung), is_hung) {
+            (true, true) => {
+                tracing::warn!(stalled_ms, "this broker makes no progress; it is fenced until it does");
+            }
+            (true, false) => tracing::info!("this broker no longer counts as hung"),
+            (false, _) => {}
+        }
+    }
+
     fn carry_out(&self, action: Action, detector: &SilenceDetector, calls: &mut Calls) {
         match action {
             Action::Ping(peer) => {
                 let brokers = self.brokers.clone();
-                let times = detector.response_times(peer).cloned().unwrap_or_default();
+                let (hedge_interval, timeout) = detector.ping_timeouts(peer);
                 calls.pings.spawn(async move {
                     let begin = Instant::now();
-                    let result =
-                        ping(&brokers, peer.0, times.hedge_interval(), times.patience(PING_TIMEOUT)).await;
-                    (peer, result.ok().map(|response| (response.silence_timeout_ms, begin.elapsed())))
+                    let result = ping(&brokers, peer.0, hedge_interval, timeout).await;
+                    (peer, result.ok().map(|response| (response, begin.elapsed())))
                 });
             }
             Action::Suspect((broker, epoch)) => self.brokers.metadata.suspect_silent(broker, epoch),
@@ -142,7 +177,6 @@ fn peers(image: &MetadataImage, me: BrokerId) -> Vec<PeerId> {
 /// Reports a silent broker again and again to all controllers, because the active controller may be on that
 /// broker's node.
 async fn report(controller: ControllerClient, (broker, epoch): PeerId) {
-    let begin = Instant::now();
     let request = ReportDeathRequest {
         caller: None,
         broker_id: broker.0,
@@ -151,9 +185,10 @@ async fn report(controller: ControllerClient, (broker, epoch): PeerId) {
     };
     let (controller, request) = (&controller, &request);
     let report_to = |address: NodeAddress| async move {
+        let mut pauses = jittered(REPORT_PAUSES);
         // A controller that does not know this evidence rejects it as invalid.
         while !matches!(controller.call_at(&address, request.clone()).await, Err(RpcError::Invalid { .. })) {
-            tokio::time::sleep((begin.elapsed() / 20).clamp(REPORT_PAUSES.0, REPORT_PAUSES.1)).await;
+            tokio::time::sleep(pauses.next_pause()).await;
         }
     };
     join_all(controller.controllers().into_iter().map(report_to)).await;

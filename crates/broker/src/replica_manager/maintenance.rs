@@ -5,15 +5,15 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use klamm_log::{Deleted, ForgottenProducers, LogDir, LogError, Removal};
+use klamm_log::{Deleted, ForgottenProducers, LogDir, LogError, Removal, TickObserver};
 use klamm_types::TopicPartition;
 use tokio::task::coop::consume_budget;
-use tokio::time::{Interval, MissedTickBehavior};
+use tokio::time::{Instant, Interval, MissedTickBehavior};
 
 use super::ReplicaManager;
 use crate::blocking::run_blocking;
 use crate::deletion_log;
-use crate::scan_pause::ScanPause;
+use crate::scan_pause::{DutyCycle, ScanPause};
 use crate::storage::log_dirs::LogDirs;
 
 /// The interval of log maintenance.
@@ -23,6 +23,33 @@ fn ticks() -> Interval {
     let mut ticks = tokio::time::interval(TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     ticks
+}
+
+/// Logs and paces one round of maintenance of a log directory.
+struct DirTick {
+    producers: ForgottenProducers,
+    began: Instant,
+    duty: DutyCycle,
+}
+
+impl TickObserver for DirTick {
+    fn on_deleted(&mut self, partition: &TopicPartition, deleted: Deleted) {
+        match deleted {
+            Deleted::Records(Removal { reason, offsets, bytes, .. }) => {
+                deletion_log::note(partition, reason.name(), offsets, Some(bytes));
+            }
+            Deleted::Producers(ForgottenProducers { expired, evicted }) => {
+                self.producers.expired += expired;
+                self.producers.evicted += evicted;
+            }
+        }
+    }
+
+    fn between_logs(&mut self) {
+        if let Some(rest) = self.duty.rest_at(self.began.elapsed()) {
+            std::thread::sleep(rest);
+        }
+    }
 }
 
 impl ReplicaManager {
@@ -49,7 +76,7 @@ impl ReplicaManager {
             let mut lacks_room = false;
             let mut is_leaderless = false;
             for partition in self.partitions() {
-                // The thread also serves clients and pings.
+                // The thread also serves clients.
                 consume_budget().await;
                 partition.run_maintenance();
                 lacks_room |= partition.lacks_room();
@@ -128,19 +155,14 @@ impl ReplicaManager {
 
     fn maintain_dir(&self, dir: &Arc<LogDir>) -> Result<(), LogError> {
         let expiration_ms = self.deletion_defaults(&self.image()).producer_id_expiration_ms();
-        let mut producers = ForgottenProducers::default();
-        let mut log = |partition: &TopicPartition, deleted| match deleted {
-            Deleted::Records(Removal { reason, offsets, bytes, .. }) => {
-                deletion_log::note(partition, reason.name(), offsets, Some(bytes));
-            }
-            Deleted::Producers(ForgottenProducers { expired, evicted }) => {
-                producers.expired += expired;
-                producers.evicted += evicted;
-            }
+        let mut tick = DirTick {
+            producers: ForgottenProducers::default(),
+            began: Instant::now(),
+            duty: DutyCycle::default(),
         };
         let time = self.context.clock.deletion_time();
-        let result = self.logs().tick_dir(dir, time, expiration_ms.unwrap_or(0), &mut log);
-        deletion_log::note_producers(dir.path(), producers);
+        let result = self.logs().tick_dir(dir, time, expiration_ms.unwrap_or(0), &mut tick);
+        deletion_log::note_producers(dir.path(), tick.producers);
         result
     }
 

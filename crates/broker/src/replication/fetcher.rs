@@ -8,7 +8,7 @@
 //! ```
 //!
 //! A fetch remains pending until it gets a response or is cancelled or replaced. If the stream breaks, the
-//! session reconnects after 5, 10 ... 200 ms and sends it again. So a partition does not have to retry by
+//! session reconnects after growing pauses and sends it again. So a partition does not have to retry by
 //! itself when its leader has died. Resending is safe, because the log does not change while a fetch is
 //! pending.
 //!
@@ -68,6 +68,11 @@ pub trait Peers: Send + Sync + fmt::Debug {
     /// lacks.
     fn skips_tiered(&self) -> bool {
         false
+    }
+
+    /// How many bytes one leader may send ahead, if the memory is limited.
+    fn window_bytes_max(&self) -> Option<u32> {
+        None
     }
 
     /// Whether a move adds this broker's replica of `partition`.

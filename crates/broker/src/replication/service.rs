@@ -14,6 +14,7 @@
 mod lags;
 mod logs;
 mod reader;
+mod responses;
 mod session;
 
 use std::fmt;
@@ -27,13 +28,14 @@ use klamm_rpc::stubs::replication::v1::replication_server::{Replication, Replica
 use klamm_rpc::{LinkPeer, NodeIdentity, TrafficClass, status};
 use klamm_types::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionId, TopicId};
 use parking_lot::Mutex;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
+use crate::blocking::run_blocking;
 use crate::partition::PartitionHandle;
 use crate::replica_manager::ReplicaManager;
 use crate::replication::fetcher::throttle::{self, Throttle};
@@ -142,7 +144,7 @@ pub struct ReplicaService {
 #[derive(Debug)]
 struct Shared {
     identity: NodeIdentity,
-    silence_timeout_ms: Option<u32>,
+    ping_response: watch::Sender<pb::PingResponse>,
     context: Arc<Context>,
     shutdown: CancellationToken,
     sessions: Mutex<JoinSet<()>>,
@@ -159,12 +161,20 @@ impl ReplicaService {
         let context = Arc::new(Context { me: identity.node_id(), hosted, throttle: Throttle::new() });
         let shared = Shared {
             identity,
-            silence_timeout_ms,
+            ping_response: watch::Sender::new(pb::PingResponse {
+                silence_timeout_ms: silence_timeout_ms.unwrap_or(0),
+                ..Default::default()
+            }),
             context,
             shutdown: CancellationToken::new(),
             sessions: Mutex::default(),
         };
         Self { shared: Arc::new(shared) }
+    }
+
+    /// The response to pings, which the silence watch keeps current.
+    pub(crate) fn ping_response(&self) -> watch::Sender<pb::PingResponse> {
+        self.shared.ping_response.clone()
     }
 
     /// The gRPC service for the node's server.
@@ -200,6 +210,21 @@ fn check_opening(
     Ok((from, bytes_max.max(1)))
 }
 
+/// The leader epochs of the partitions of which both brokers have a replica.
+fn shared_leader_epochs(image: &MetadataImage, brokers: [BrokerId; 2]) -> Vec<pb::PartitionLeaderEpoch> {
+    let mut listed = Vec::new();
+    for (topic, id, partition) in image.topics.partitions() {
+        if brokers.iter().all(|broker| partition.replicas.contains(broker)) {
+            listed.push(pb::PartitionLeaderEpoch {
+                topic_id: Bytes::copy_from_slice(&topic.id.0),
+                partition_id: id.0,
+                leader_epoch: partition.leader_epoch.0,
+            });
+        }
+    }
+    listed
+}
+
 #[tonic::async_trait]
 impl Replication for ReplicaService {
     type FetchStream = ReceiverStream<Result<pb::FetchResponse, Status>>;
@@ -226,9 +251,7 @@ impl Replication for ReplicaService {
     async fn ping(&self, request: Request<pb::PingRequest>) -> Result<Response<pb::PingResponse>, Status> {
         let (peer, request) = LinkPeer::split(request);
         self.shared.identity.admit_node(peer, &request.cluster_id, request.from_broker)?;
-        Ok(Response::new(pb::PingResponse {
-            silence_timeout_ms: self.shared.silence_timeout_ms.unwrap_or(0),
-        }))
+        Ok(Response::new(*self.shared.ping_response.borrow()))
     }
 
     async fn cleaned_offsets(
@@ -253,15 +276,10 @@ impl Replication for ReplicaService {
         let metadata_offset = image.provenance.last_offset.0;
         let mut partitions = Vec::new();
         if request.known_offset != Some(metadata_offset) {
-            for (topic, id, partition) in image.topics.partitions() {
-                if partition.replicas.contains(&caller) && partition.replicas.contains(me) {
-                    partitions.push(pb::PartitionLeaderEpoch {
-                        topic_id: Bytes::copy_from_slice(&topic.id.0),
-                        partition_id: id.0,
-                        leader_epoch: partition.leader_epoch.0,
-                    });
-                }
-            }
+            // This thread also answers pings, and there may be a great many partitions.
+            let brokers = [caller, *me];
+            let listed = run_blocking(move || shared_leader_epochs(&image, brokers)).await;
+            partitions = listed.map_err(|error| Status::internal(error.to_string()))?;
         }
         Ok(Response::new(pb::ListLeaderEpochsResponse { broker_epoch, metadata_offset, partitions }))
     }

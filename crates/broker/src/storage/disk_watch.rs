@@ -13,18 +13,19 @@ use klamm_rpc::stubs::replication::v1::replication_client::ReplicationClient;
 use klamm_rpc::{Deadline, RpcError, TrafficClass};
 use klamm_types::BrokerId;
 use tokio::runtime::Handle;
-use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::MissedTickBehavior;
 use tracing::{info, warn};
 
 use super::disks::Disk;
 use crate::ReplicaManager;
-use crate::controller::lifecycle::{BrokerLifecycle, BrokerPhase};
+use crate::controller::lifecycle::BrokerLifecycle;
 use crate::peers::BrokerPeers;
 
 /// How long another broker may take to probe its disks.
 const COMPARISON_TIMEOUT: Duration = Duration::from_secs(1);
+/// A sample that is later than this has waited for the CPU.
+const SAMPLE_SLACK: Duration = Duration::from_millis(25);
 /// After this many samples the runtime of the clients, or a change of the metadata, counts as stuck.
 const STANDSTILL_SAMPLES_MAX: u64 = 8;
 
@@ -34,8 +35,6 @@ pub(crate) struct DiskWatch {
     pub(crate) lifecycle: BrokerLifecycle,
     /// The runtime that serves clients and followers. This task must run on another one.
     pub(crate) data: Handle,
-    /// Whether the broker is fenced because a disk blocks it.
-    pub(crate) is_blocked: watch::Sender<bool>,
 }
 
 /// Notices that a hung disk has blocked the runtime of the clients, or the application of the metadata. Both
@@ -64,8 +63,8 @@ impl DiskWatch {
         let mut comparison = None;
         loop {
             tokio::select! {
-                _ = samples.tick() => {
-                    let wanted = disk.take_sample();
+                due = samples.tick() => {
+                    let wanted = disk.take_sample(due.elapsed() > SAMPLE_SLACK);
                     if wanted.probe {
                         probe.get_or_insert_with(|| Box::pin(Arc::clone(disk).probe()));
                     }
@@ -126,8 +125,8 @@ impl DiskWatch {
             cluster_id: identity.cluster_id().to_owned(),
             from_broker: identity.node_id().0,
         };
-        // Only the connections for pings are run by this runtime, which a disk cannot block.
-        let channel = channels.channel(&self.brokers.address(broker)?, TrafficClass::Ping).ok()?;
+        // A disk cannot block the thread that runs this connection.
+        let channel = channels.channel(&self.brokers.address(broker)?, TrafficClass::Liveness).ok()?;
         let mut client = ReplicationClient::new(channel);
         match Deadline::after(COMPARISON_TIMEOUT).run(client.measure_disks(request)).await {
             Ok(response) => Some(response.sync_micros),
@@ -163,9 +162,6 @@ impl DiskWatch {
                 _ => {}
             }
             self.lifecycle.set_blocked(is_blocked);
-            // Clients are disconnected only once the broker is fenced, since they find no new leaders before.
-            let is_fenced = is_blocked && self.lifecycle.state().phase == BrokerPhase::Fenced;
-            self.is_blocked.send_if_modified(|was| std::mem::replace(was, is_fenced) != is_fenced);
         }
     }
 }

@@ -122,6 +122,11 @@ impl Disk {
         self.hangs_in_writes.load(Ordering::Relaxed)
     }
 
+    /// Whether a write or sync may be in progress. They are not tracked if demotion is turned off.
+    pub(crate) fn may_have_calls(&self) -> bool {
+        self.monitor.is_none() || !self.calls.is_empty()
+    }
+
     /// The threads on which the partitions of this disk must write, if it has any.
     pub(crate) fn threads(&self) -> Option<&DiskThreads> {
         self.threads.as_ref()
@@ -133,11 +138,14 @@ impl Disk {
     }
 
     /// Gives the monitor a sample of the calls to this disk.
-    pub(super) fn take_sample(&self) -> Wanted {
+    pub(super) fn take_sample(&self, is_late: bool) -> Wanted {
         let Some(monitor) = &self.monitor else { return Wanted::default() };
         let (sample, oldest_write) = self.calls.sample();
         let mut monitor = monitor.lock();
         monitor.on_sample(sample);
+        if is_late {
+            monitor.on_late_sample();
+        }
         let hangs = monitor.health().is_hung() && oldest_write >= WRITE_SAMPLES_MAX;
         self.hangs_in_writes.store(hangs, Ordering::Relaxed);
         Wanted { probe: monitor.wants_probe(), comparison: monitor.wants_comparison() }

@@ -50,6 +50,8 @@ const FENCING_WINDOW_MS: i64 = 1_000;
 const PEER_REPORT_MS: i64 = 1_000;
 /// How late a heartbeat of a healthy broker may be.
 const HEARTBEAT_SLACK_MS: u32 = 100;
+/// The heartbeats of a busy broker count as missed after this many times the usual silence.
+const BUSY_FACTOR: i64 = 2;
 /// A broker's session timeout is at least its longest recent pause times this factor.
 const PAUSE_FACTOR: i64 = 4;
 /// How long a broker counts as newly registered. A client that failed to connect before may wait up to ten
@@ -78,6 +80,8 @@ struct Session {
     /// Whether the last heartbeat shows that the broker can be reached. False if this controller has had none
     /// yet.
     is_heard: bool,
+    /// Whether its process waits for the CPU, according to the last heartbeat.
+    is_busy: bool,
     /// The last time at which the broker was known to be cut off from this controller or from all other
     /// brokers.
     cut_off_at: Option<Timestamp>,
@@ -102,6 +106,7 @@ impl Session {
             registered: None,
             last_heartbeat: now,
             is_heard: false,
+            is_busy: false,
             cut_off_at: None,
             applied: Offset(-1),
             pauses: VecDeque::new(),
@@ -200,6 +205,10 @@ impl Liveness {
         }
     }
 
+    pub(crate) fn set_busy(&mut self, broker: BrokerId, is_busy: bool) {
+        self.sessions.entry(broker).and_modify(|session| session.is_busy = is_busy);
+    }
+
     /// After how many milliseconds without a heartbeat a report fences a broker; `None` if reports are
     /// ignored.
     fn overdue_ms(&self) -> Option<i64> {
@@ -286,6 +295,7 @@ impl Liveness {
         if !self.is_witness(image, reporter, overdue, now) {
             return Suspicion::None;
         }
+        let overdue = if session.is_busy { overdue * BUSY_FACTOR } else { overdue };
         // A reporter that receives nothing reports all other brokers. So a broker that has merely not found
         // this controller yet counts as missed at once only if the reporter's heartbeats arrive.
         let is_reporter_heard = self.sessions.get(&reporter).is_some_and(|reporter| reporter.is_heard);
@@ -350,7 +360,9 @@ impl Liveness {
         let gap = now.millis_since(self.last_tick);
         if gap > i64::from(self.config.tick_gap_max_ms) {
             for session in self.sessions.values_mut() {
-                session.last_heartbeat = session.last_heartbeat.plus_millis(gap).min(now);
+                // A heartbeat may have been recorded since the caller read the time.
+                let extended = session.last_heartbeat.plus_millis(gap).min(now);
+                session.last_heartbeat = session.last_heartbeat.max(extended);
             }
         }
         self.last_tick = self.last_tick.max(now);
@@ -395,6 +407,11 @@ impl Liveness {
     /// The metadata offset that `broker` last reported as applied.
     pub fn applied(&self, broker: BrokerId) -> Option<Offset> {
         self.sessions.get(&broker).map(|session| session.applied)
+    }
+
+    /// The epoch of the session of `broker`, which may have expired.
+    pub(crate) fn epoch(&self, broker: BrokerId) -> Option<BrokerEpoch> {
+        self.sessions.get(&broker).map(|session| session.epoch)
     }
 
     pub(crate) fn shutdown_offset(&self, broker: BrokerId) -> Option<Offset> {

@@ -15,6 +15,7 @@ mod offline;
 mod placement;
 mod planner;
 mod reassignments;
+mod renewals;
 mod restore;
 mod retention;
 mod schema_marks;

@@ -1,9 +1,13 @@
 //! Appends decided entries, each at the offset that the decision assumed.
 
+use std::time::Duration;
+
 use klamm_metadata::{BATCH_BYTES_MAX, MetadataDelta, MetadataImage, MetadataRecord, encode_batch};
 use klamm_types::Offset;
+use tokio::time::Instant;
 
 use crate::ControllerError;
+use crate::detection::until_acknowledged;
 use crate::raft::{CommittedLeaderId, ENTRY_BYTES_MAX, EncodedRecords, LogId, Raft, provenance_of};
 
 /// The end of the log, including uncommitted entries, as the leader of one term knows it.
@@ -61,6 +65,12 @@ impl Appender {
         records: &[MetadataRecord],
         encoded: EncodedRecords,
     ) -> Result<(), NotAppended> {
+        // openraft rejects a write while its last acknowledgement is older than this (`docs/protocol/check_quorum.md`).
+        // On a long link between busy nodes that happens for moments, and must not abort a decision.
+        let lease = Duration::from_millis(self.raft.config().election_timeout_max);
+        let _ =
+            tokio::time::timeout(lease / 2, until_acknowledged(&self.raft, Instant::now(), lease * 7 / 8))
+                .await;
         let expected = LogId { leader_id: CommittedLeaderId::new(self.term), index: self.next_index };
         let write = self.raft.write(encoded).with_leader(expected.leader_id);
         write.await.map_err(|_| NotAppended::StaleImage)?;

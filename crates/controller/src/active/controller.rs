@@ -18,7 +18,7 @@ use super::sessions::SessionEvent;
 use super::settings::ActiveSettings;
 use crate::ControllerError;
 use crate::clock::{Clock, wall_clock};
-use crate::detection::{Probe, is_acknowledged_within, probe_dying};
+use crate::detection::{Probe, ROUND_TRIP_MAX, is_acknowledged_within, probe_dying};
 use crate::raft::{LogId, Raft, ServerMetrics, WatchReceiver as _};
 use crate::status::ControllerStatus;
 
@@ -113,12 +113,13 @@ impl ActiveController {
             return;
         }
         let appender = Appender::new(self.raft.clone(), term, committed);
-        let mut leading = Leadership::new(term, appender, &self.settings, self.now());
+        let mut leading = Leadership::new(term, appender, &self.settings, self.clock);
         if leading.bootstrap(&self.settings.control).await.is_err() {
             return;
         }
         tracing::info!(term, end = %leading.appender.next_offset(), "became the active controller");
         let unfenced = leading.unfenced();
+        self.handle.share_heartbeats(&leading.heartbeats);
         self.leading = Some(leading);
         self.status.send_modify(|status| status.is_active = true);
         self.finish_voter_change().await;
@@ -242,14 +243,15 @@ impl ActiveController {
         tokio::spawn(async move {
             tokio::time::sleep(Duration::from_millis(wait)).await;
             let end = Instant::now() + lasts;
-            let mut found = probe_dying(&order.addresses).await;
+            let mut found = probe_dying(&order.addresses, Duration::ZERO).await;
             while found != Probe::Refused && Instant::now() < end {
                 tracing::debug!(broker = %order.broker, ?found, "probing broker again");
                 if found == Probe::Silent {
                     let _ = handle.evidence(order.broker, order.epoch, Evidence::ProbeUnanswered);
                 }
                 tokio::time::sleep(PROBE_AGAIN).await;
-                found = probe_dying(&order.addresses).await;
+                // On a long link, a refusal comes too late for the first probe.
+                found = probe_dying(&order.addresses, ROUND_TRIP_MAX).await;
             }
             if found == Probe::Refused {
                 // If the mailbox is full, the session timeout will detect it.
@@ -307,10 +309,11 @@ impl ActiveController {
         }
     }
 
-    fn describe(&self, reply: oneshot::Sender<Result<QuorumView, ControllerError>>) {
-        let answer = match &self.leading {
+    fn describe(&mut self, reply: oneshot::Sender<Result<QuorumView, ControllerError>>) {
+        let answer = match &mut self.leading {
             None => Err(self.not_active()),
             Some(leading) => {
+                leading.sync_renewals(self.clock.now());
                 let metrics = self.raft.metrics();
                 let mut view = view(&metrics.borrow_watched(), &leading.caught_up, wall_clock());
                 let end = view.high_watermark;
@@ -319,7 +322,8 @@ impl ActiveController {
                 let observers =
                     brokers.filter(|broker| !voters.contains(&u64::from(broker.0.unsigned_abs())));
                 view.observers.extend(observers.map(|broker| {
-                    broker_view(broker, leading.liveness.applied(broker), leading.heard.of(broker), end)
+                    let heard = leading.heartbeats.lock().heard.of(broker);
+                    broker_view(broker, leading.liveness.applied(broker), heard, end)
                 }));
                 Ok(view)
             }

@@ -1,16 +1,19 @@
 //! The handle for sending requests to the active controller.
 
+use std::sync::{Arc, Weak};
+
 use klamm_control::planner::Planner;
 use klamm_control::{
     ConfigSchema, ControlConfig, ControlResult, Evidence, Liveness, LogReports, Randomness, StopRequests,
 };
 use klamm_metadata::{MetadataImage, MetadataRecord};
 use klamm_types::{BrokerEpoch, BrokerId, Offset, Timestamp};
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::cluster_clock::ClusterClock;
+use super::heartbeats::Heartbeats;
 use super::quorum::{QuorumView, VoterChange};
-use super::sessions::{LastHeard, SessionEvent};
+use super::sessions::SessionEvent;
 use crate::ControllerError;
 
 /// The queue length for heartbeats and registrations.
@@ -28,8 +31,7 @@ pub(crate) struct DecisionContext<'a> {
     pub(crate) config: &'a ControlConfig,
     pub(crate) schema: &'a dyn ConfigSchema,
     pub(crate) liveness: &'a mut Liveness,
-    /// When each broker last sent a heartbeat.
-    pub(crate) heard: &'a mut LastHeard,
+    pub(crate) heartbeats: &'a Mutex<Heartbeats>,
     /// Brokers' reports about the logs of partitions without a possible leader.
     pub(crate) log_reports: &'a mut LogReports,
     pub(crate) planner: &'a mut Planner,
@@ -43,7 +45,6 @@ pub(crate) struct DecisionContext<'a> {
     pub(crate) agreed_time: Option<Timestamp>,
     /// The time for timestamps: this node's clock, unless the brokers' clocks outvote it.
     pub(crate) wall: Timestamp,
-    pub(crate) clocks: &'a mut ClusterClock,
 }
 
 /// Sends the response once it is committed, with the last offset that it depends on.
@@ -86,6 +87,8 @@ pub(crate) struct ControllerHandle {
     changes: mpsc::Sender<Command>,
     /// Has a receiver for each open session stream.
     open_sessions: watch::Sender<()>,
+    /// The leadership owns these, so they end with it.
+    heartbeats: Arc<Mutex<Weak<Mutex<Heartbeats>>>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -100,9 +103,18 @@ impl ControllerHandle {
         let (changes, changes_mails) = mpsc::channel(CHANGES_LEN);
         let open_sessions = watch::Sender::new(());
         (
-            Self { lifecycle, changes, open_sessions },
+            Self { lifecycle, changes, open_sessions, heartbeats: Arc::default() },
             Mailboxes { lifecycle: lifecycle_mails, changes: changes_mails },
         )
+    }
+
+    /// `None` unless this controller is active.
+    pub(crate) fn heartbeats(&self) -> Option<Arc<Mutex<Heartbeats>>> {
+        self.heartbeats.lock().upgrade()
+    }
+
+    pub(super) fn share_heartbeats(&self, heartbeats: &Arc<Mutex<Heartbeats>>) {
+        *self.heartbeats.lock() = Arc::downgrade(heartbeats);
     }
 
     fn send(&self, urgency: Urgency, command: Command) -> Result<(), ControllerError> {

@@ -1,6 +1,7 @@
 //! The state of an active controller, from taking over until it steps down.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
 
 use klamm_control::planner::{Planner, Step, reason_name};
 use klamm_control::{
@@ -10,17 +11,18 @@ use klamm_control::{
 use klamm_metadata::{MetadataImage, MetadataRecord};
 use klamm_rpc::NodeAddress;
 use klamm_types::{BrokerEpoch, BrokerId, Offset, QuorumId, Timestamp};
+use parking_lot::Mutex;
 
 use super::appender::{Appender, NotAppended};
-use super::cluster_clock::ClusterClock;
 use super::deferred_responses::DeferredResponses;
 use super::handle::{DecisionContext, PreparedEntries, Request};
+use super::heartbeats::Heartbeats;
 use super::quorum::{CaughtUp, QuorumView};
-use super::sessions::{LastHeard, Sessions};
+use super::sessions::Sessions;
 use super::settings::ActiveSettings;
 use super::trash_log::log_trash_changes;
 use crate::ControllerError;
-use crate::clock::SystemRandomness;
+use crate::clock::{Clock, SystemRandomness};
 
 /// The state of one leadership.
 pub(crate) struct Leadership {
@@ -29,8 +31,7 @@ pub(crate) struct Leadership {
     pub(crate) deferred: DeferredResponses,
     pub(crate) sessions: Sessions,
     pub(crate) liveness: Liveness,
-    pub(crate) heard: LastHeard,
-    clocks: ClusterClock,
+    pub(crate) heartbeats: Arc<Mutex<Heartbeats>>,
     /// The last offset of the image on which `release_defaults` last ran.
     defaults_offset: Option<Offset>,
     log_reports: LogReports,
@@ -82,7 +83,8 @@ pub(crate) struct ProbeOrder {
 }
 
 impl Leadership {
-    pub(crate) fn new(term: u64, appender: Appender, settings: &ActiveSettings, now: Timestamp) -> Self {
+    pub(crate) fn new(term: u64, appender: Appender, settings: &ActiveSettings, clock: Clock) -> Self {
+        let now = clock.now();
         let liveness = Liveness::take_over(appender.latest(), &settings.control, now);
         Self {
             term,
@@ -90,8 +92,7 @@ impl Leadership {
             deferred: DeferredResponses::default(),
             sessions: Sessions::default(),
             liveness,
-            heard: LastHeard::default(),
-            clocks: ClusterClock::new(settings.node_id),
+            heartbeats: Heartbeats::new(term, settings.node_id, clock),
             defaults_offset: None,
             log_reports: LogReports::default(),
             caught_up: CaughtUp::default(),
@@ -112,12 +113,17 @@ impl Leadership {
 
     /// The time for deletions; `None` if nothing may be deleted by time.
     pub(crate) fn agreed_time(&self) -> Option<Timestamp> {
-        self.clocks.agreed()
+        self.heartbeats.lock().clocks.agreed()
     }
 
     /// The time for timestamps: this node's clock, unless the brokers' clocks outvote it.
     pub(crate) fn wall(&self) -> Timestamp {
-        self.clocks.wall()
+        self.heartbeats.lock().clocks.wall()
+    }
+
+    /// Must precede each use of `liveness`, which lacks the heartbeats that the session streams have answered.
+    pub(crate) fn sync_renewals(&mut self, now: Timestamp) {
+        self.heartbeats.lock().renewals.sync(&mut self.liveness, self.appender.latest(), now);
     }
 
     /// Whether `committed` ends with an entry of this leadership. Then everything before it is committed,
@@ -183,15 +189,15 @@ impl Leadership {
         settings: &ActiveSettings,
         now: Timestamp,
     ) -> Option<PreparedEntries> {
+        self.sync_renewals(now);
         let mut context = DecisionContext {
             agreed_time: self.agreed_time(),
             wall: self.wall(),
-            clocks: &mut self.clocks,
+            heartbeats: &self.heartbeats,
             image: self.appender.latest(),
             config: &settings.control,
             schema: settings.schema.as_ref(),
             liveness: &mut self.liveness,
-            heard: &mut self.heard,
             log_reports: &mut self.log_reports,
             planner: &mut self.planner,
             stops: &mut self.stops,
@@ -256,6 +262,7 @@ impl Leadership {
         self.maybe_start_timeline().await?;
         self.release_defaults(&settings.control).await?;
         let control = &settings.control;
+        self.sync_renewals(now);
         let silent = Self::cluster(&self.appender, control, now).fence_silent(&mut self.liveness);
         for broker in self.carry_out(silent).await?.into_iter().flatten() {
             tracing::warn!(%broker, "broker fenced: no heartbeat within its session timeout");
@@ -340,7 +347,17 @@ impl Leadership {
         now: Timestamp,
     ) -> Result<Option<ProbeOrder>, StaleImage> {
         let image = self.appender.latest();
-        match self.liveness.on_evidence(image, broker, epoch, evidence, now) {
+        // The lock ensures that no heartbeat renews the lease after the broker was found dead.
+        let suspicion = {
+            let renewals = &mut self.heartbeats.lock().renewals;
+            renewals.sync(&mut self.liveness, image, now);
+            let suspicion = self.liveness.on_evidence(image, broker, epoch, evidence, now);
+            if suspicion == Suspicion::Dead {
+                renewals.revoke(broker);
+            }
+            suspicion
+        };
+        match suspicion {
             Suspicion::None => {}
             Suspicion::TooManyDown => {
                 tracing::warn!(

@@ -11,7 +11,7 @@ use klamm_types::BrokerEpoch;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::detection::{Probe, probe};
+use crate::detection::{Probe, ROUND_TRIP_MAX, probe};
 use crate::status::ControllerStatus;
 
 /// How often the wait looks at the clock and at the leader.
@@ -57,7 +57,7 @@ impl LastBrokers {
                 Err(_) => {
                     leader = self.status.borrow().leader.clone().unwrap_or(leader);
                     // The leader may have exited before it reported its last commit.
-                    if probe(&leader.address).await == Probe::Refused {
+                    if probe(&leader.address, ROUND_TRIP_MAX).await == Probe::Refused {
                         return;
                     }
                 }

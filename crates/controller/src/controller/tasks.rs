@@ -1,6 +1,7 @@
 //! Runs the tasks of a controller and reports if one of them fails.
 
 use futures_util::future::BoxFuture;
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
@@ -21,6 +22,17 @@ impl ControllerTasks {
         work: impl Future<Output = ()> + Send + 'static,
     ) -> JoinHandle<()> {
         self.spawn_boxed(part, Box::pin(work))
+    }
+
+    /// Like [`spawn`](Self::spawn), on another runtime.
+    pub(crate) fn spawn_on(
+        &self,
+        runtime: &Handle,
+        part: &'static str,
+        work: impl Future<Output = ()> + Send + 'static,
+    ) -> JoinHandle<()> {
+        let _entered = runtime.enter();
+        self.spawn(part, work)
     }
 
     /// The box lets all tasks share one copy of tokio's code for a task.

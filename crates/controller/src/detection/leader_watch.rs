@@ -15,8 +15,8 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use klamm_pb::raft::v1 as pb;
 use klamm_rpc::stubs::raft::v1::raft_client::RaftClient;
-use klamm_rpc::{ResponseTimes, TrafficClass};
-use klamm_types::Backoff;
+use klamm_rpc::{TrafficClass, jittered};
+use klamm_types::{Backoff, ResponseTimes};
 use openraft::raft::VoteRequest;
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -48,7 +48,7 @@ pub(crate) struct LeaderWatch {
     pub(crate) dead_leader: Arc<DeadLeader>,
     /// When the leader last responded to a call of this task.
     pub(crate) responses: Arc<LastContact>,
-    pub(crate) response_times: Mutex<ResponseTimes>,
+    pub(crate) response_times: Arc<Mutex<ResponseTimes>>,
     /// See [`ControllerOptions::leader_silence`](crate::ControllerOptions::leader_silence).
     pub(crate) silence: Option<Duration>,
     pub(crate) this: u64,
@@ -73,7 +73,7 @@ impl LeaderWatch {
     /// Watches the current leader until Raft stops.
     pub(crate) async fn run(self) {
         let mut metrics = self.raft.server_metrics();
-        let mut pauses = Backoff::between_nodes();
+        let mut pauses = jittered(Backoff::between_nodes());
         // The leader that was found dead last, and the one that was watched last.
         let (mut dead, mut watched): (Option<Leader>, Option<Leader>) = (None, None);
         // The term whose leader was logged as unresponsive last.
@@ -111,7 +111,7 @@ impl LeaderWatch {
             if ended {
                 pauses.reset();
             }
-            if is_refused_twice(&leader.address()).await {
+            if is_refused_twice(&leader.address(), self.round_trip()).await {
                 // Without a quorum the same dead leader is detected repeatedly; log it once.
                 if dead.as_ref() != Some(&leader) {
                     tracing::info!(
@@ -130,7 +130,9 @@ impl LeaderWatch {
     /// Takes part in an election that has stalled after the death of `former`. A candidate that cannot win
     /// may have raised the term before this node noticed the death, or just after a successor was elected.
     async fn resume_election(&self, former: &Leader) {
-        if !self.is_replaced_within(ATTEMPT, former.term).await && is_refused_twice(&former.address()).await {
+        if !self.is_replaced_within(ATTEMPT, former.term).await
+            && is_refused_twice(&former.address(), self.round_trip()).await
+        {
             self.replace(former).await;
         }
     }
@@ -187,6 +189,10 @@ impl LeaderWatch {
         );
     }
 
+    fn round_trip(&self) -> Duration {
+        self.response_times.lock().round_trip()
+    }
+
     /// The leader, if it is another node.
     fn leader(&self, metrics: &ServerMetrics) -> Option<Leader> {
         let id = metrics.current_leader.filter(|leader| *leader != self.this)?;
@@ -230,27 +236,35 @@ impl LeaderWatch {
         let stagger = STAGGER * u32::try_from(rank).unwrap_or(u32::MAX);
         let (mut pause, mut attempt) = (stagger, ATTEMPT);
         let (mut seen_term, mut has_yielded) = (leader.term, false);
+        let mut round_trip = self.round_trip();
         while started.elapsed() < PATIENCE {
             if self.is_replaced_within(pause, leader.term).await
-                || (failure == Failure::Exited && probe(&leader.address()).await == Probe::Answered)
+                || (failure == Failure::Exited
+                    && probe(&leader.address(), self.round_trip()).await == Probe::Answered)
             {
                 return;
             }
             let vote = self.raft.server_metrics().borrow_watched().vote;
             let candidate = vote.leader_id.term > seen_term && vote.leader_id.voted_for != self.this;
             seen_term = seen_term.max(vote.leader_id.term);
+            let asked = Instant::now();
             let could_win = !candidate
                 && self.recovery_state.get().may_become_candidate()
                 && self.would_win(leader, &membership).await;
+            if could_win {
+                round_trip = asked.elapsed();
+            }
             // Followers notice a silence at different times, so their turns can coincide. The higher id then
             // waits once.
-            let yields = could_win && !has_yielded && self.dead_leader.granted_to_lower_id.is_within(ATTEMPT);
+            let yields = could_win
+                && !has_yielded
+                && self.dead_leader.granted_to_lower_id.is_within(ATTEMPT + round_trip * 2);
             has_yielded |= yields;
             let stands = could_win && !yields;
             if stands && self.raft.trigger().elect(false).await.is_err() {
                 return;
             }
-            pause = attempt + stagger;
+            pause = attempt + stagger + round_trip;
             // A refused pre-vote has interrupted nothing. The other voter may notice the silence a moment
             // later.
             if candidate || stands {

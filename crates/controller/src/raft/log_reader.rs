@@ -31,6 +31,12 @@ impl LogReader {
         self.shared.last_log_id()
     }
 
+    /// Reads on a blocking thread, because clients' records may have pushed the log out of the page cache.
+    async fn entries(&self, bounds: (Bound<u64>, Bound<u64>), bytes_max: usize) -> io::Result<Vec<Entry>> {
+        let shared = Arc::clone(&self.shared);
+        Ok(tokio::task::spawn_blocking(move || shared.entries(bounds, bytes_max)).await??)
+    }
+
     /// The index of the oldest entry in the log, or of the next one if the log is empty. `None` if it cannot
     /// be determined.
     pub fn first_index(&self) -> Option<u64> {
@@ -45,7 +51,7 @@ impl RaftLogReader<TypeConfig> for LogReader {
         range: RB,
     ) -> Result<Vec<Entry>, io::Error> {
         let bounds = (range.start_bound().cloned(), range.end_bound().cloned());
-        Ok(self.shared.entries(bounds, usize::MAX)?)
+        self.entries(bounds, usize::MAX).await
     }
 
     /// The last saved vote, which is on disk.
@@ -56,7 +62,7 @@ impl RaftLogReader<TypeConfig> for LogReader {
     /// The entry `start`, and about one mebibyte of the following ones.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
         let bounds = (Bound::Included(start), Bound::Excluded(end));
-        let entries = self.shared.entries(bounds, LIMITED_BYTES)?;
+        let entries = self.entries(bounds, LIMITED_BYTES).await?;
         if start < end && entries.first().is_none_or(|first| first.log_id.index != start) {
             return Err(LogStoreError::NotHeld { index: start }.into());
         }

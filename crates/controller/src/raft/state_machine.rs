@@ -20,6 +20,9 @@ use super::snapshot_store::{Snapshot, SnapshotStore, SnapshotStoreError};
 use super::types::{AppliedEntry, EncodedRecords, Entry, EntryPayload, LogId, TypeConfig};
 use crate::metrics::ElectionCounter;
 
+/// A longer entry is applied on a blocking thread, because the thread of Raft also answers pings.
+const INLINE_BYTES_MAX: usize = 4 << 10;
+
 /// Why a committed entry cannot be applied. The node must stop.
 #[derive(Clone, PartialEq, Debug, thiserror::Error)]
 pub enum ApplyError {
@@ -32,6 +35,7 @@ pub enum ApplyError {
 }
 
 /// The committed image, and the channel that publishes it.
+#[derive(Clone)]
 pub(crate) struct MetadataStateMachine {
     image: MetadataImage,
     last_applied: Option<LogId>,
@@ -116,7 +120,17 @@ impl RaftStateMachine<TypeConfig> for MetadataStateMachine {
         while let Some(next) = entries.next().await {
             let (entry, responder) = next?;
             let index = entry.log_id.index;
-            self.apply_entry(entry).map_err(|error| {
+            let is_long =
+                matches!(&entry.payload, EntryPayload::Normal(records) if records.0.len() > INLINE_BYTES_MAX);
+            let applied = if is_long {
+                let mut next = self.clone();
+                let applying = tokio::task::spawn_blocking(move || next.apply_entry(entry).map(|()| next));
+                applying.await?.map(|next| *self = next)
+            } else {
+                tokio::task::coop::consume_budget().await;
+                self.apply_entry(entry)
+            };
+            applied.map_err(|error| {
                 tracing::error!(%error, "cannot apply the metadata log");
                 io::Error::other(error)
             })?;

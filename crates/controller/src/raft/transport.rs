@@ -12,6 +12,7 @@ use klamm_pb::raft::v1 as pb;
 use klamm_rpc::stubs::raft::v1::raft_client::RaftClient;
 use klamm_rpc::{
     AddressError, ChannelPool, Deadline, LogLimiter, NodeAddress, NodeIdentity, RpcError, TrafficClass,
+    jittered,
 };
 use klamm_types::Backoff as Pauses;
 use openraft::OptionalSend;
@@ -36,7 +37,7 @@ const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(120);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct CallTimeouts {
-    /// For votes and the start of a transfer.
+    /// For votes and the start of a transfer. On a long link, it must leave time to connect.
     pub(crate) short: Duration,
     /// For appends, which wait for a disk, and for heartbeats, whose late responses still count.
     pub(crate) append: Duration,
@@ -68,6 +69,11 @@ impl RaftNetworkFactory<TypeConfig> for RaftTransport {
 
     async fn new_client(&mut self, target: u64, node: &ControllerNode) -> Connection {
         self.connection(target, node, TrafficClass::Raft)
+    }
+
+    /// Heartbeats must not wait behind megabytes of entries. Votes cannot, since a candidate sends no entries.
+    async fn new_heartbeat_client(&mut self, target: u64, node: &ControllerNode) -> Connection {
+        self.connection(target, node, TrafficClass::Liveness)
     }
 
     async fn new_snapshot_client(&mut self, target: u64, node: &ControllerNode) -> Connection {
@@ -123,7 +129,7 @@ impl Connection {
     /// call creates a new one.
     fn failed(&self, error: &RpcError) -> RPCError<TypeConfig> {
         if matches!(error, RpcError::TimedOut) {
-            self.transport.channels.forget(&self.address, self.traffic_class);
+            self.transport.channels.on_timeout(&self.address, self.traffic_class);
         }
         match error {
             RpcError::TimedOut | RpcError::Lost { .. } => RPCError::Network(NetworkError::new(error)),
@@ -283,7 +289,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
     }
 
     fn backoff(&self) -> Option<Backoff> {
-        let mut pauses = Pauses::between_nodes();
+        let mut pauses = jittered(Pauses::between_nodes());
         Some(Backoff::new(std::iter::from_fn(move || Some(pauses.next_pause()))))
     }
 }

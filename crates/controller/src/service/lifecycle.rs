@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use futures_util::{FutureExt as _, Stream};
+use futures_util::{Stream, StreamExt as _};
 use klamm_control::{
-    ClusterControl, ControlResult, DefaultsControl, Evidence, HeartbeatRequest, HeartbeatResponse, LostLog,
-    LostLogs, OfflineReplica, OfflineReport, Recovered, RecoveryKind, RecoveryVerdict, RegisterRequest,
-    ReplicationControl, StoreReport,
+    BrokerCondition, ClusterControl, ControlResult, DefaultsControl, Evidence, HeartbeatRequest,
+    HeartbeatResponse, LostLog, LostLogs, OfflineReplica, OfflineReport, Recovered, RecoveryKind,
+    RecoveryVerdict, RegisterRequest, ReplicationControl, StoreReport,
 };
 use klamm_metadata::{
     DeletionDefaults, DirectoryId, IncarnationId, RecordError, endpoint_from_pb, feature_from_pb,
@@ -22,14 +22,13 @@ use klamm_types::{
     BrokerEpoch, BrokerId, EpochEntry, LeaderEpoch, LeaderEpochCache, Offset, PartitionId, Timestamp, TopicId,
 };
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::ServiceDependencies;
 use super::request_error::to_request_error;
-use crate::ControllerError;
-use crate::active::{ClockReport, SessionEvent};
-use crate::raft::WatchReceiver as _;
+use crate::active::{ClockReport, Heartbeat, SessionEvent};
 
 /// How many responses may wait for a broker that does not read them.
 const RESPONSES_AHEAD: usize = 4;
@@ -95,7 +94,10 @@ impl BrokerLifecycle for LifecycleService {
             rejections: self.rejections.clone(),
         };
         tokio::spawn(session.run(heartbeats, responses));
-        Ok(Response::new(Box::pin(ReceiverStream::new(stream))))
+        let dependencies = Arc::clone(&self.dependencies);
+        let confirmed =
+            ReceiverStream::new(stream).then(move |next| confirm(Arc::clone(&dependencies), next));
+        Ok(Response::new(Box::pin(confirmed)))
     }
 
     async fn report_death(
@@ -105,16 +107,18 @@ impl BrokerLifecycle for LifecycleService {
         let (peer, message) = LinkPeer::split(request);
         let reporter = self.dependencies.admit(peer, message.caller.as_ref())?;
         let evidence = match message.evidence() {
-            // This controller may be the one that is cut off.
-            pb::DeathEvidence::PeerUnresponsive if !self.dependencies.is_confirmed_leader() => {
-                return Err(not_active(&self.dependencies));
-            }
             pb::DeathEvidence::PeerUnresponsive => Evidence::Unresponsive { reporter },
             pb::DeathEvidence::PeerStreamEnded => Evidence::PeerStreamEnded,
             pb::DeathEvidence::Unspecified => return Err(Status::invalid_argument("unknown evidence")),
         };
         if !self.dependencies.status.borrow().is_active {
-            return Err(not_active(&self.dependencies));
+            return Err(self.dependencies.not_active());
+        }
+        // This controller may be the one that is cut off. The wait is limited, since the report gets stale.
+        if let (Evidence::Unresponsive { .. }, Some(silence)) = (evidence, self.dependencies.leader_silence) {
+            let confirmed =
+                tokio::time::timeout(silence, self.dependencies.until_confirmed(Instant::now())).await;
+            confirmed.map_err(|_| self.dependencies.not_active())??;
         }
         let (broker, epoch) = (BrokerId(message.broker_id), BrokerEpoch(message.broker_epoch));
         self.dependencies.handle.evidence(broker, epoch, evidence)?;
@@ -196,23 +200,18 @@ fn log_recovered(Recovered { partition, leader, log_end_offset, kind }: &Recover
     }
 }
 
-/// The status that a controller returns while it is not active.
-fn not_active(dependencies: &ServiceDependencies) -> Status {
-    ControllerError::NotActive { hint: dependencies.status.borrow().leader.clone() }.into()
-}
+/// The time at which a heartbeat arrived and its response, or the status that ends the stream.
+type Unconfirmed = Result<(Instant, pb::HeartbeatResponse), Status>;
 
 /// Delays the response to a heartbeat while this controller may have been replaced. It would extend the lease
 /// of a broker that the successor has fenced.
-async fn until_confirmed(dependencies: &ServiceDependencies) -> Result<(), Status> {
-    let (mut metrics, mut status) = (dependencies.raft.metrics(), dependencies.status.clone());
-    while !dependencies.is_confirmed_leader() {
-        tokio::select! {
-            biased;
-            () = status.wait_for(|status| !status.is_active).map(drop) => return Err(not_active(dependencies)),
-            changed = metrics.changed() => changed.map_err(|_| not_active(dependencies))?,
-        }
-    }
-    Ok(())
+async fn confirm(
+    dependencies: Arc<ServiceDependencies>,
+    next: Unconfirmed,
+) -> Result<pb::HeartbeatResponse, Status> {
+    let (arrived, response) = next?;
+    dependencies.until_confirmed(arrived).await?;
+    Ok(response)
 }
 
 /// A decision whose result may be an error. Errors too must wait until the image that they are based on is
@@ -239,7 +238,7 @@ impl Session {
     async fn run(
         mut self,
         mut heartbeats: Streaming<pb::HeartbeatRequest>,
-        responses: mpsc::Sender<Result<pb::HeartbeatResponse, Status>>,
+        responses: mpsc::Sender<Unconfirmed>,
     ) {
         let _open = self.dependencies.handle.hold_session();
         let mut status = self.dependencies.status.clone();
@@ -249,7 +248,7 @@ impl Session {
                 // End the stream when this controller steps down, or the broker would learn of that only with
                 // its next heartbeat.
                 _ = status.wait_for(|status| !status.is_active), if self.opened.is_some() => {
-                    break Some(not_active(&self.dependencies));
+                    break Some(self.dependencies.not_active());
                 }
                 () = responses.closed() => break None,
             };
@@ -259,9 +258,10 @@ impl Session {
                 Ok(None) => break None,
                 Err(end) => break malformed(&end),
             };
+            let arrived = Instant::now();
             match self.on_heartbeat(heartbeat).await {
                 Ok(response) => {
-                    if responses.send(Ok(response)).await.is_err() {
+                    if responses.send(Ok((arrived, response))).await.is_err() {
                         break None;
                     }
                 }
@@ -281,10 +281,8 @@ impl Session {
     }
 
     async fn on_heartbeat(&mut self, message: pb::HeartbeatRequest) -> Result<pb::HeartbeatResponse, Status> {
-        use pb::heartbeat_response::Result as R;
         let broker = self.dependencies.admit(self.peer, message.caller.as_ref())?;
         let epoch = BrokerEpoch(message.broker_epoch);
-        let hears_no_peer = message.hears_no_peer;
         let request = HeartbeatRequest {
             broker,
             epoch,
@@ -301,8 +299,36 @@ impl Session {
             self.dependencies.handle.session(SessionEvent::Opened { broker, epoch, stream: self.number })?;
             self.opened = Some((broker, epoch));
         }
+        let wall = message.wall_time_ms.map(Timestamp);
+        let condition = BrokerCondition { hears_no_peer: message.hears_no_peer, is_busy: message.is_busy };
+        let heartbeat = Heartbeat { request, condition, wall };
+        let defaults = message.deletion_defaults.as_deref().map(DeletionDefaults::parse);
+        let result = match self.try_renew(&heartbeat).filter(|_| defaults.is_none()) {
+            Some(accepted) => pb::heartbeat_response::Result::Accepted(accepted),
+            None => self.decide(heartbeat, defaults).await?,
+        };
+        Ok(pb::HeartbeatResponse { sequence: message.sequence, result: Some(result) })
+    }
+
+    /// Answers a routine heartbeat at once.
+    fn try_renew(&self, heartbeat: &Heartbeat) -> Option<pb::HeartbeatAccepted> {
+        let committed = self.dependencies.committed.borrow().clone();
+        let (response, clocks) =
+            self.dependencies.handle.heartbeats()?.lock().try_renew(&committed, heartbeat)?;
+        Some(accepted(response, clocks, committed.provenance.last_offset))
+    }
+
+    /// Passes a heartbeat that may change the metadata to the active controller.
+    async fn decide(
+        &self,
+        heartbeat: Heartbeat,
+        defaults: Option<DeletionDefaults>,
+    ) -> Result<pb::heartbeat_response::Result, Status> {
+        use pb::heartbeat_response::Result as R;
+        let Heartbeat { request, condition, .. } = heartbeat;
+        let HeartbeatRequest { broker, epoch, .. } = request;
         // The other brokers must know these values before this one is unfenced and leads.
-        if let Some(file) = message.deletion_defaults.as_deref().map(DeletionDefaults::parse) {
+        if let Some(file) = defaults {
             let handle = &self.dependencies.handle;
             handle
                 .lifecycle(move |context| DefaultsControl::new(context.image).report(broker, epoch, file))
@@ -311,27 +337,22 @@ impl Session {
                 .lifecycle(|context| DefaultsControl::new(context.image).follow_files(context.config))
                 .await?;
         }
-        let wall = message.wall_time_ms.map(Timestamp);
         let decided = self.dependencies.handle.lifecycle(move |context| {
-            context.heard.note(broker, context.wall);
             let control =
                 ClusterControl::new(context.image, context.config, context.next_offset, context.now);
-            let decided = match hears_no_peer {
+            let decided = match condition.hears_no_peer {
                 true => control.heartbeat_of_isolated(context.liveness, &request),
                 false => control.heartbeat(context.liveness, &request),
             };
             outcome(decided.map(|result| {
-                let clocks = context.clocks.on_heartbeat(context.image, broker, wall);
+                let clocks = context.heartbeats.lock().on_accepted(context.image, &heartbeat);
                 result.map(|response| (response, clocks))
             }))
         });
-        let (offset, outcome) = decided.await?;
-        until_confirmed(&self.dependencies).await?;
-        let result = match outcome {
-            Ok((response, clocks)) => R::Accepted(accepted(response, clocks, offset)),
-            Err(error) => R::Refusal(to_request_error(&error)),
-        };
-        Ok(pb::HeartbeatResponse { sequence: message.sequence, result: Some(result) })
+        Ok(match decided.await? {
+            (offset, Ok((response, clocks))) => R::Accepted(accepted(response, clocks, offset)),
+            (_, Err(error)) => R::Refusal(to_request_error(&error)),
+        })
     }
 }
 

@@ -61,10 +61,15 @@ impl RaftService {
             id.and_then(node)
         };
         // The leader watch calls the leader every third of `silence`, so two thirds mean a missed response.
-        let is_silent = |silence: Duration| !self.dependencies.responses.is_within(silence * 2 / 3);
+        // A distant or busy leader gets as much more time as it gets from that watch.
+        let times = self.dependencies.response_times.lock().clone();
+        let is_silent =
+            |silence: Duration| !self.dependencies.responses.is_within(times.patience(silence * 2 / 3));
         match leader {
             Some(_) if self.dependencies.leader_silence.is_some_and(is_silent) => true,
-            Some(node) => probe(&NodeAddress::new(node.host, node.port)).await == Probe::Refused,
+            Some(node) => {
+                probe(&NodeAddress::new(node.host, node.port), times.round_trip()).await == Probe::Refused
+            }
             // There is no leader, so there is no lease to respect.
             None => true,
         }

@@ -86,7 +86,7 @@ impl VoterRecovery {
     /// Asks the other voters until it is clear what this node may have lost, and recovers it.
     async fn recall(&self, at_start: VoterRecoveryState) -> Result<VoterRecoveryOutcome, VoterRecoveryError> {
         let mut others = BTreeMap::new();
-        let mut pauses = Backoff::between_nodes();
+        let mut pauses = klamm_rpc::jittered(Backoff::between_nodes());
         let mut last_logged = Instant::now();
         loop {
             let own = remembered(&self.raft).await?;

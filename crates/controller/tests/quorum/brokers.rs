@@ -129,6 +129,7 @@ async fn hold_session(
                     want_shutdown: false,
                     sequence,
                     hears_no_peer: false,
+                    is_busy: false,
                     ..Default::default()
                 };
                 if heartbeats.send(heartbeat).await.is_err() {

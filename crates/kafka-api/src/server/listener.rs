@@ -51,6 +51,8 @@ pub struct Listener {
     address: SocketAddr,
     name: Arc<str>,
     sorter: Option<Arc<dyn ProtocolRouter>>,
+    /// See [`Self::accepting_on`].
+    accept_runtime: Option<Handle>,
     security: Arc<ListenerSecurity>,
 }
 
@@ -104,6 +106,7 @@ impl Listener {
             address: local,
             name: LISTENER_NAME_DEFAULT.into(),
             sorter: None,
+            accept_runtime: None,
             security: Arc::default(),
         })
     }
@@ -119,6 +122,7 @@ impl Listener {
             address,
             name: LISTENER_NAME_DEFAULT.into(),
             sorter: None,
+            accept_runtime: None,
             security: Arc::default(),
         })
     }
@@ -146,6 +150,15 @@ impl Listener {
         self
     }
 
+    /// Accepts and sorts connections on `runtime`, so that those of the other protocol do not wait for the threads
+    /// that serve clients. Only for a [shared](Self::shared) listener.
+    pub fn accepting_on(self, runtime: &Handle) -> Result<Self, ListenerError> {
+        let _entered = runtime.enter();
+        let socket = self.socket.into_std().and_then(TcpListener::from_std);
+        let socket = socket.map_err(|source| ListenerError::Bind { address: self.address, source })?;
+        Ok(Self { socket, accept_runtime: Some(runtime.clone()), ..self })
+    }
+
     /// The bound address, with the port that was selected.
     pub fn address(&self) -> SocketAddr {
         self.address
@@ -165,9 +178,11 @@ impl Listener {
             shutdown: shutdown.clone(),
             closing: shutdown.child_token(),
             connections: JoinSet::new(),
+            sorting: JoinSet::new(),
             backoff: Backoff::new(BACKOFF_MIN, BACKOFF_MAX),
             drain_max,
         };
+        let runtime = self.accept_runtime.as_ref().unwrap_or(runtime);
         RunningListener {
             address,
             shutdown: shutdown.drop_guard(),
@@ -208,6 +223,8 @@ struct Acceptor {
     /// Closes the current connections: at the shutdown, or when the broker is isolated.
     closing: CancellationToken,
     connections: JoinSet<()>,
+    /// Each task yields its connection if that is a client's.
+    sorting: JoinSet<Option<Served>>,
     backoff: Backoff,
     drain_max: Duration,
 }
@@ -226,6 +243,7 @@ impl Acceptor {
                     }
                 }
                 Some(ended) = self.connections.join_next() => self.on_ended(ended),
+                Some(sorted) = self.sorting.join_next() => self.on_sorted(sorted),
                 accepted = accept_one(&self.server, &self.socket, self.sorter.is_some(), &mut self.backoff) => {
                     self.on_accepted(accepted);
                 }
@@ -245,22 +263,26 @@ impl Acceptor {
             session: Arc::default(),
         };
         let security = self.security.clone();
-        let (server, shutdown) = (self.server.clone(), self.closing.clone());
         match (slots, &self.sorter) {
-            (Slots::Client(slots), _) => {
-                self.connections.spawn_on(
-                    serve(server, Served { socket, peer, slots, security }, shutdown),
-                    &self.runtime,
-                );
-            }
+            (Slots::Client(slots), _) => self.start_serving(Served { socket, peer, slots, security }),
             (Slots::Unsorted(slot), Some(sorter)) => {
-                let sorting =
-                    sort(server, sorter.clone(), Unsorted { socket, slot, peer, security }, shutdown);
-                self.connections.spawn_on(sorting, &self.runtime);
+                let unsorted = Unsorted { socket, slot, peer, security };
+                self.sorting.spawn(sort(self.server.clone(), sorter.clone(), unsorted, self.runtime.clone()));
             }
             // Only listeners with a sorter accept unsorted connections.
             (Slots::Unsorted(_), None) => {}
         }
+    }
+
+    fn on_sorted(&mut self, sorted: Result<Option<Served>, JoinError>) {
+        match sorted {
+            Ok(Some(served)) => self.start_serving(served),
+            ended => self.on_ended(ended.map(drop)),
+        }
+    }
+
+    fn start_serving(&mut self, served: Served) {
+        self.connections.spawn_on(serve(self.server.clone(), served, self.closing.clone()), &self.runtime);
     }
 
     fn on_ended(&mut self, ended: Result<(), JoinError>) {
@@ -268,8 +290,8 @@ impl Acceptor {
     }
 
     async fn drain(self) -> usize {
-        let Self { server, socket, mut connections, drain_max, .. } = self;
-        drop(socket);
+        let Self { server, socket, sorting, mut connections, drain_max, .. } = self;
+        drop((socket, sorting));
         let all_ended = async {
             while let Some(ended) = connections.join_next().await {
                 note_panic(&server, ended);
@@ -379,23 +401,27 @@ struct Unsorted {
     security: Arc<ListenerSecurity>,
 }
 
-/// Determines the protocol of a connection, and serves it if that is Kafka.
+/// Determines the protocol of a connection, and moves it to the runtime of the clients if that is Kafka.
 async fn sort(
     server: Arc<SocketServer>,
     sorter: Arc<dyn ProtocolRouter>,
     Unsorted { socket, slot: unsorted, peer, security }: Unsorted,
-    shutdown: CancellationToken,
-) {
-    let sorted = tokio::select! {
+    runtime: Handle,
+) -> Option<Served> {
+    let socket = tokio::select! {
         biased;
-        () = shutdown.cancelled() => None,
-        sorted = sorter.sort(socket) => sorted,
-        () = unsorted.displaced() => return server.metrics.refused_full(),
+        sorted = sorter.sort(socket) => Some(sorted?),
+        () = unsorted.displaced() => None,
     };
-    let Some(socket) = sorted else { return };
-    let Some(slot) = server.try_connection_slot() else { return server.metrics.refused_full() };
-    let Some(address) = address_slot(&server, peer.address) else { return };
-    serve(server, Served { socket, peer, slots: (slot, address), security }, shutdown).await;
+    let Some((socket, slot)) = socket.zip(server.try_connection_slot()) else {
+        server.metrics.refused_full();
+        return None;
+    };
+    let slots = (slot, address_slot(&server, peer.address)?);
+    let _entered = runtime.enter();
+    let moved = socket.into_std().and_then(TcpStream::from_std);
+    let socket = moved.inspect_err(|error| tracing::debug!(%error, "cannot register a connection")).ok()?;
+    Some(Served { socket, peer, slots, security })
 }
 
 /// Whether `accept` failed only for the client that was about to connect, so that others can be accepted at once.

@@ -105,13 +105,19 @@ impl LogManager {
     }
 
     /// Removes the directories in `log_dir` of partitions that were deleted long enough ago.
-    pub(super) fn remove_deleted_dirs(&self, log_dir: &LogDir, now: Timestamp) -> Result<(), LogError> {
+    pub(super) fn remove_deleted_dirs(
+        &self,
+        log_dir: &LogDir,
+        now: Timestamp,
+        mut after_each: impl FnMut(),
+    ) -> Result<(), LogError> {
         // The lock is not held meanwhile, since the disk may hang.
         let due: Vec<_> = self.deleted.lock().extract_if(.., |dir| dir.is_due(log_dir, now)).collect();
         let mut result = Ok(());
         for dir in due {
             let removed = remove_dir_all(self.fs.as_ref(), &dir.path);
             result = result.and(removed.inspect_err(|_| self.deleted.lock().push(dir)));
+            after_each();
         }
         result
     }

@@ -26,6 +26,16 @@ pub enum Deleted {
     Producers(ForgottenProducers),
 }
 
+/// What the periodic work calls while it runs.
+pub trait TickObserver {
+    fn on_deleted(&mut self, _partition: &TopicPartition, _deleted: Deleted) {}
+
+    /// Called after the work for each log, while no log is locked. It may sleep to let other work use the disk.
+    fn between_logs(&mut self) {}
+}
+
+impl TickObserver for () {}
+
 /// When each kind of work was last done.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Schedule {
@@ -70,19 +80,18 @@ impl LogManager {
     /// Returns the first error, after all work that does not depend on the failed step. A directory with a
     /// failed disk is out of service.
     pub fn tick(&self, now: Timestamp) -> Result<(), LogError> {
-        let tick = |managed: &ManagedDir| self.tick_dir(&managed.dir, now.into(), 0, &mut |_, _| {});
+        let tick = |managed: &ManagedDir| self.tick_dir(&managed.dir, now.into(), 0, &mut ());
         self.dirs.iter().map(tick).fold(Ok(()), Result::and)
     }
 
     /// Does the work of [`tick`](Self::tick) for one directory. If each directory has its own thread, a hung
-    /// disk does not delay the others. Producers are kept for at least `producer_expiration_ms`, and
-    /// `on_deleted` is called for what expires.
+    /// disk does not delay the others. Producers are kept for at least `producer_expiration_ms`.
     pub fn tick_dir(
         &self,
         dir: &Arc<LogDir>,
         time: DeletionTime,
         producer_expiration_ms: i64,
-        on_deleted: &mut dyn FnMut(&TopicPartition, Deleted),
+        observer: &mut dyn TickObserver,
     ) -> Result<(), LogError> {
         let now = time.wall;
         let expiration_ms = self.options.producers.expiration_ms.max(producer_expiration_ms);
@@ -99,22 +108,25 @@ impl LogManager {
             schedule.was_undated = time.agreed.is_none();
         }
         let mut read_budget = RETENTION_READ_BYTES_MAX;
-        let mut result = self.remove_due(dir, now);
+        let mut result = self.remove_due(dir, now, observer);
         if dir.check().is_ok() {
             managed.dir.doubt_room();
             let logs = self.logs_in(&managed.dir);
             for log in &logs {
                 self.schedule_disk_work(managed.flusher.queue(), log, checkpoints, now);
                 if retention {
-                    on_deleted(log.partition(), Deleted::Producers(log.expire_producers(time, &producers)));
+                    observer.on_deleted(
+                        log.partition(),
+                        Deleted::Producers(log.expire_producers(time, &producers)),
+                    );
                     let removals = log.remove_expired(time, &mut read_budget);
-                    removals
-                        .iter()
-                        .flatten()
-                        .for_each(|removal| on_deleted(log.partition(), Deleted::Records(removal.clone())));
+                    removals.iter().flatten().for_each(|removal| {
+                        observer.on_deleted(log.partition(), Deleted::Records(removal.clone()));
+                    });
                     result = result.and(removals.map(drop));
                 }
                 result = result.and(log.remove_deleted(now).map(drop));
+                observer.between_logs();
             }
             if retention {
                 result = result.and(managed.journal.erase_old_frames().map_err(LogError::from));
@@ -136,14 +148,19 @@ impl LogManager {
     }
 
     /// Removes the directories in `dir` of partitions that were deleted long enough ago. Each tick does this.
-    pub fn remove_due(&self, dir: &Arc<LogDir>, now: Timestamp) -> Result<(), LogError> {
+    pub fn remove_due(
+        &self,
+        dir: &Arc<LogDir>,
+        now: Timestamp,
+        observer: &mut dyn TickObserver,
+    ) -> Result<(), LogError> {
         let Some(managed) = self.managed(dir).filter(|_| self.has_dirs_to_remove(dir, now)) else {
             return Ok(());
         };
         // Update the checkpoints before the removal: a partition that has an entry and no directory looks lost
         // after a crash. The error is ignored, because the removal must free its space on a full disk too.
         _ = self.write_checkpoints(managed);
-        self.remove_deleted_dirs(dir, now)
+        self.remove_deleted_dirs(dir, now, || observer.between_logs())
     }
 
     /// Queues the disk work that is due for a log: the flush that its topic's settings require, and one of

@@ -44,7 +44,9 @@ const PATIENCE: Duration = Duration::from_secs(10);
 /// The runtimes for the parts of a broker.
 #[derive(Clone, Debug)]
 pub(crate) struct Runtimes {
-    /// For the session with the controller, which client load must not delay.
+    /// For pings, heartbeats and Raft, which no other work may delay. It has one thread.
+    pub(crate) liveness: Handle,
+    /// For the metadata, which client load must not delay.
     pub(crate) control: Handle,
     /// For clients and replication.
     pub(crate) data: Handle,
@@ -98,7 +100,8 @@ impl BrokerRole {
     pub(crate) async fn start(start: BrokerStart<'_>) -> Result<Self, NodeError> {
         let BrokerStart { config, derived, cluster_id, known_quorum, runtimes, links, audit, tier, .. } =
             start;
-        let bound = BoundSockets::bind(config, derived.socket_server.listen_backlog, links.clone()).await?;
+        let backlog = derived.socket_server.listen_backlog;
+        let bound = BoundSockets::bind(config, backlog, links.clone(), &runtimes.liveness).await?;
         let known_controllers = KnownControllers::new(&config.log_dirs[0], config.quorum.addresses.clone());
         let options = BrokerOptions {
             config: BrokerConfig { tier, ..derived::broker(config, cluster_id, start.open_files_max) },
@@ -114,6 +117,7 @@ impl BrokerRole {
             channels: links.channels(&config.listeners.inter_broker),
             controller_channels: links.channels(&config.listeners.to_controllers),
             control: runtimes.control,
+            liveness: runtimes.liveness,
         };
         let mut starting = StartingBroker::open(start.fs, options).await?;
         let coordinators =

@@ -8,12 +8,10 @@ use klamm_broker::supervision::essential;
 use klamm_kafka_api::{
     BoxFuture, Drained, Listener, ListenerSecurity, ProtocolRouter, RunningListener, SocketServer,
 };
-use klamm_rpc::{Link, Protocol, ServerConfig, first_bytes, serve};
+use klamm_rpc::{LinkRouter, Protocol, first_bytes};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
-use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
-use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::service::Routes;
 
@@ -25,15 +23,14 @@ use crate::settings::endpoint::Endpoint;
 use crate::settings::node_config::NodeConfig;
 use crate::tasks;
 
-/// Connections of other brokers that wait to be served.
-const INCOMING_MAX: usize = 64;
-
 /// Bound sockets. Clients can connect, and wait until the sockets are served.
 #[derive(Debug)]
 pub(crate) struct BoundSockets {
     /// With the name of the listener, which may have several.
     sockets: Vec<(String, TcpListener, SocketAddr)>,
     inter_broker: String,
+    /// The runtime that accepts the connections of the inter-broker listener, and serves the urgent ones.
+    liveness: Handle,
     links: Arc<NodeLinks>,
 }
 
@@ -55,6 +52,7 @@ impl BoundSockets {
         config: &NodeConfig,
         backlog: u32,
         links: Arc<NodeLinks>,
+        liveness: &Handle,
     ) -> Result<Self, NodeError> {
         let mut sockets = Vec::new();
         for endpoint in &config.listeners.clients {
@@ -65,7 +63,12 @@ impl BoundSockets {
                 sockets.push((name.clone(), socket, local));
             }
         }
-        Ok(Self { sockets, inter_broker: config.listeners.inter_broker.clone(), links })
+        Ok(Self {
+            sockets,
+            inter_broker: config.listeners.inter_broker.clone(),
+            liveness: liveness.clone(),
+            links,
+        })
     }
 
     /// The port of a listener; 0 if there is no such listener.
@@ -84,29 +87,29 @@ impl BoundSockets {
         routes: Routes,
         runtime: &Handle,
     ) -> Result<ServedListeners, NodeError> {
-        let (sender, incoming) = mpsc::channel(INCOMING_MAX);
         let shutdown = CancellationToken::new();
-        let until_shutdown = shutdown.clone().cancelled_owned();
+        let (router, ended) = LinkRouter::start(&routes, &self.liveness, runtime, &shutdown);
         let server = async move {
-            let incoming = ReceiverStream::new(incoming);
-            if let Err(error) = serve(routes, incoming, until_shutdown, ServerConfig::default()).await {
+            if let Err(error) = ended.await {
                 tracing::error!(%error, "cannot serve requests from other brokers");
             }
         };
         let serving = tasks::spawn_on(runtime, Box::pin(essential("the server for other brokers", server)));
         let mut running = Vec::new();
         for (name, socket, _) in self.sockets {
+            let unusable = |source| NodeError::Listener { name: name.clone(), source };
             let listener = Listener::of_socket(socket_server.clone(), socket);
-            let listener = listener.map_err(|source| NodeError::Listener { name: name.clone(), source })?;
+            let listener = listener.map_err(unusable)?;
             let security = security.get(&name).cloned().unwrap_or_default();
             let mut listener = listener.named(&name).secured(security);
             if name == self.inter_broker {
                 let sorter = BrokerSorter {
-                    calls: sender.clone(),
+                    router: router.clone(),
                     links: self.links.clone(),
                     listener: name.as_str().into(),
                 };
-                listener = listener.shared(Arc::new(sorter));
+                listener =
+                    listener.shared(Arc::new(sorter)).accepting_on(&self.liveness).map_err(unusable)?;
             }
             running.push((name, listener.start(runtime)));
         }
@@ -161,21 +164,19 @@ impl ServedCalls {
 /// Hands connections of other brokers to their server.
 #[derive(Clone)]
 struct BrokerSorter {
-    calls: mpsc::Sender<std::io::Result<Link>>,
+    router: LinkRouter,
     links: Arc<NodeLinks>,
     listener: Arc<str>,
 }
 
 impl ProtocolRouter for BrokerSorter {
     fn sort(&self, socket: TcpStream) -> BoxFuture<Option<TcpStream>> {
-        let Self { calls, links, listener } = self.clone();
+        let Self { router, links, listener } = self.clone();
         Box::pin(async move {
             match first_bytes(&socket, FIRST_BYTES_TIMEOUT).await {
                 Ok(Protocol::Kafka) => Some(socket),
                 Ok(protocol) => {
-                    let link = links.accept(socket, protocol, &listener).await?;
-                    // An error means that the server has stopped.
-                    drop(calls.send(Ok(link)).await);
+                    router.route(links.accept(socket, protocol, &listener).await?).await;
                     None
                 }
                 Err(error) => {

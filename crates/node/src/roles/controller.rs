@@ -14,15 +14,14 @@ use klamm_log::fs::LogFs;
 use klamm_log::fs::descriptors::is_reserved;
 use klamm_log::{FileCache, LogDir};
 use klamm_rpc::{
-    Deadline, KnownQuorum, Link, LogLimiter, NodeAddress, Protocol, ServerConfig, first_bytes,
-    likely_protocol, serve,
+    Deadline, KnownQuorum, LinkRouter, LogLimiter, NodeAddress, Protocol, first_bytes, likely_protocol,
 };
 use klamm_security::audit::AuditLog;
 use klamm_types::{BrokerEpoch, BrokerId};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{mpsc, watch};
+use tokio::runtime::Handle;
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
-use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::error::NodeError;
@@ -61,6 +60,8 @@ pub(crate) struct ControllerStart<'a> {
     pub(crate) fs: Arc<dyn LogFs>,
     pub(crate) links: Arc<NodeLinks>,
     pub(crate) audit: Option<AuditLog>,
+    /// The runtime for Raft and heartbeats.
+    pub(crate) liveness: Handle,
 }
 
 /// A controller that runs and is served.
@@ -76,7 +77,7 @@ pub(crate) struct ControllerRole {
 impl ControllerRole {
     /// Binds the controller's listeners and starts it. Must be called on its runtime.
     pub(crate) async fn start(start: ControllerStart<'_>) -> Result<Self, NodeError> {
-        let ControllerStart { config, derived, cluster_id, known_quorum, fs, links, audit } = start;
+        let ControllerStart { config, derived, cluster_id, known_quorum, fs, links, audit, liveness } = start;
         let mut sockets = Vec::new();
         for endpoint in &config.listeners.controller {
             let Endpoint { name, host, port } = endpoint;
@@ -100,6 +101,7 @@ impl ControllerRole {
         options.control = derived.control.clone();
         options.timing = derived.timing;
         options.channels = links.channels(&config.listeners.to_controllers);
+        options.liveness = Some(liveness.clone());
         options.quorum = known_quorum;
         options.inter_broker_listener = Some(config.listeners.inter_broker.clone());
         options.leader_rebalance_enabled = settings.get(keys::AUTO_LEADER_REBALANCE_ENABLE);
@@ -108,22 +110,22 @@ impl ControllerRole {
         }
         let controller = Controller::start(options).await?;
         let shutdown = CancellationToken::new();
-        let mut serving = Vec::new();
+        let (router, ended) =
+            LinkRouter::start(&controller.routes(), &liveness, &Handle::current(), &shutdown);
+        let server = async move {
+            if let Err(error) = ended.await {
+                tracing::error!(%error, "cannot serve the controller listener");
+            }
+        };
+        let mut serving = vec![tasks::spawn_essential("the controller's server", Box::pin(server))];
         let mut addresses = Vec::new();
+        let _entered = liveness.enter();
         for (socket, listener) in sockets {
             addresses.extend(socket.local_addr());
-            let (sender, incoming) = mpsc::channel(UNSORTED_MAX);
-            let accepting = accept(socket, listener, links.clone(), sender, shutdown.clone());
+            let moved = socket.into_std().and_then(TcpListener::from_std);
+            let socket = moved.map_err(|source| NodeError::System { what: "register a socket", source })?;
+            let accepting = accept(socket, listener, links.clone(), router.clone(), shutdown.clone());
             serving.push(tasks::spawn_essential("the controller listener", Box::pin(accepting)));
-            let until_shutdown = shutdown.clone().cancelled_owned();
-            let routes = controller.routes();
-            let server = async move {
-                let incoming = ReceiverStream::new(incoming);
-                if let Err(error) = serve(routes, incoming, until_shutdown, ServerConfig::default()).await {
-                    tracing::error!(%error, "cannot serve the controller listener");
-                }
-            };
-            serving.push(tasks::spawn_essential("the controller's server", Box::pin(server)));
         }
         Ok(Self { controller, addresses, shutdown: shutdown.drop_guard(), serving })
     }
@@ -206,7 +208,7 @@ async fn accept(
     socket: TcpListener,
     listener: Arc<str>,
     links: Arc<NodeLinks>,
-    sender: mpsc::Sender<std::io::Result<Link>>,
+    router: LinkRouter,
     shutdown: CancellationToken,
 ) {
     let unsorted = PendingConnections::new(UNSORTED_MAX);
@@ -218,27 +220,26 @@ async fn accept(
             accepted = accept_one(&socket) => accepted,
         };
         let Some((stream, peer)) = accepted else { continue };
-        let (sender, links, strangers) = (sender.clone(), links.clone(), Arc::clone(&strangers));
+        let (router, links, strangers) = (router.clone(), links.clone(), Arc::clone(&strangers));
         let (pending, listener) = (unsorted.enter(), listener.clone());
-        let authenticate = async move {
+        let hand_over = async move {
             match first_bytes(&stream, FIRST_BYTES_TIMEOUT).await {
                 Ok(Protocol::Kafka) => log_wrong_protocol(&stream, peer, &strangers),
-                Ok(protocol) => return links.accept(stream, protocol, &listener).await,
+                Ok(protocol) => {
+                    if let Some(link) = links.accept(stream, protocol, &listener).await {
+                        router.route(link).await;
+                    }
+                }
                 Err(error) => {
                     tracing::debug!(%peer, %error, "closed a connection to the controller listener");
                 }
             }
-            None
         };
         tasks::spawn(Box::pin(async move {
-            let link = tokio::select! {
+            tokio::select! {
                 biased;
-                link = authenticate => link,
-                () = pending.displaced() => None,
-            };
-            if let Some(link) = link {
-                // An error means that the server has stopped.
-                drop(sender.send(Ok(link)).await);
+                () = hand_over => {}
+                () = pending.displaced() => {}
             }
         }));
     }

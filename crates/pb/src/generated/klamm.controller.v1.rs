@@ -113,6 +113,9 @@ pub struct HeartbeatRequest {
     /// The defaults of the broker's file that delete, as NAME=VALUE;NAME=VALUE. Sent until its metadata has them.
     #[prost(string, optional, tag = "10")]
     pub deletion_defaults: ::core::option::Option<::prost::alloc::string::String>,
+    /// Its process waits for the CPU, so its heartbeats count as missed only after twice the silence timeout.
+    #[prost(bool, tag = "11")]
+    pub is_busy: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HeartbeatResponse {

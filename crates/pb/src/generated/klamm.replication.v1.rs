@@ -427,6 +427,12 @@ pub struct PingResponse {
     /// reported as unresponsive then. 0 if it must not be reported.
     #[prost(uint32, tag = "1")]
     pub silence_timeout_ms: u32,
+    /// Its process waits for the CPU. `silence_timeout_ms` is then twice the configured one.
+    #[prost(bool, tag = "3")]
+    pub is_busy: bool,
+    /// For how long its threads for clients or metadata have made no progress. Another thread responds to pings.
+    #[prost(uint32, tag = "4")]
+    pub stalled_ms: u32,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]

@@ -137,3 +137,19 @@ fn a_demotion_keeps_the_minimum_in_sync() {
     assert_eq!([2, 1].map(|in_sync| dead.should_leave(in_sync, 2)), [true, false]);
     assert!(dead.should_stay_out(1, 2));
 }
+
+#[test]
+fn syncs_that_wait_for_the_cpu_do_not_make_a_disk_slow() {
+    let symptom = |millis: u64, is_late| {
+        let mut monitor = DiskMonitor::new(3_000);
+        for _ in 0..WINDOW {
+            monitor.on_sample(DiskSample { oldest_call: 0, sync_micros: Some(millis * 1_000) });
+            if is_late {
+                monitor.on_late_sample();
+            }
+        }
+        monitor.health().symptom
+    };
+    assert_eq!(symptom(500, true), None);
+    assert_eq!([symptom(500, false), symptom(2_500, true)], [Some(DiskSymptom::Slow); 2]);
+}

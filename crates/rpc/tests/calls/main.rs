@@ -14,8 +14,8 @@ use klamm_pb::controller::v1 as pb;
 use klamm_rpc::stubs::controller::v1::partition_control_client::PartitionControlClient;
 use klamm_rpc::stubs::controller::v1::partition_control_server::{PartitionControl, PartitionControlServer};
 use klamm_rpc::{
-    ChannelPool, Deadline, LinkPeer, NodeAddress, NodeIdentity, RpcError, ServeError, ServerConfig,
-    TrafficClass, serve,
+    ChannelPool, Deadline, LinkPeer, LinkRouter, NodeAddress, NodeIdentity, RpcError, ServeError,
+    ServerConfig, TrafficClass, serve,
 };
 use klamm_types::{BrokerId, ErrorCode};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -391,4 +391,52 @@ async fn a_shutdown_does_not_wait_for_calls_without_end() {
     tokio::time::timeout(PATIENCE, node.stop()).await.unwrap();
     let outcome = waiting.await.unwrap();
     assert!(outcome.is_err(), "{outcome:?}");
+}
+
+#[tokio::test]
+async fn only_urgent_calls_are_served_while_the_other_runtime_stands_still() {
+    let other = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let controller = Controller { identity: NodeIdentity::new("ours", BrokerId(1)), waiting: Arc::default() };
+    let routes = Routes::new(PartitionControlServer::new(controller));
+    let shutdown = tokio_util::sync::CancellationToken::new();
+    let (router, _servers) =
+        LinkRouter::start(&routes, &tokio::runtime::Handle::current(), other.handle(), &shutdown);
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = NodeAddress::new("127.0.0.1", listener.local_addr().unwrap().port());
+    let mut waiting = Vec::new();
+    for class in TrafficClass::ALL {
+        let address = address.clone();
+        let call =
+            tokio::spawn(async move { ask(&ChannelPool::default(), &address, class, 7, soon()).await });
+        router.route(listener.accept().await.unwrap().0.into()).await;
+        match class.is_urgent() {
+            true => assert_eq!(call.await.unwrap(), Ok(7)),
+            false => waiting.push(call),
+        }
+    }
+    assert!(!waiting.iter().any(JoinHandle::is_finished));
+    let served =
+        tokio::task::spawn_blocking(move || other.block_on(futures_util::future::try_join_all(waiting)));
+    assert_eq!(served.await.unwrap().unwrap(), [Ok(7), Ok(7), Ok(7)]);
+}
+
+#[tokio::test]
+async fn a_node_that_is_slow_to_respond_gets_few_new_connections() {
+    let node = Node::start().await;
+    let pool = ChannelPool::default();
+    let call = |channel| async {
+        let request = pb::AllocateProducerIdsRequest { caller: caller("ours"), broker_epoch: 1 };
+        let response = PartitionControlClient::new(channel).allocate_producer_ids(request).await;
+        tokio::time::sleep(Duration::from_millis(10)).await;
+        response
+    };
+    let begin = tokio::time::Instant::now();
+    for _ in 0..20 {
+        pool.call_hedged(&node.address, TrafficClass::Liveness, Duration::from_millis(1), call)
+            .await
+            .unwrap();
+        pool.on_timeout(&node.address, TrafficClass::Liveness);
+    }
+    let budget = 5 + 3 * (begin.elapsed().as_secs() + 1);
+    assert!((2..=budget).contains(&(node.connections() as u64)), "{}", node.connections());
 }

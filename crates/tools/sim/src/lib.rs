@@ -14,11 +14,12 @@
 //! must be in sync and equal (liveness).
 //!
 //! [`run_mistakes`] runs a second, smaller world, in which an operator makes mistakes, and [`run_mirrors`] a
-//! third, in which a partition mirrors another cluster.
+//! third, in which a partition mirrors another cluster. In that of [`run_detection`], slow nodes watch each other.
 
 mod broker;
 mod bucket;
 mod chance;
+mod detection;
 mod disk;
 mod hosted;
 mod message;
@@ -36,4 +37,6 @@ mod transactions;
 mod world;
 
 pub use outcome::Outcome;
-pub use runner::{Totals, Violation, run_mirrors, run_mistakes, run_seed, run_seeds, trace_of};
+pub use runner::{
+    Totals, Violation, run_detection, run_mirrors, run_mistakes, run_seed, run_seeds, trace_of,
+};

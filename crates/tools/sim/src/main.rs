@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::Parser;
-use klamm_sim::{run_mirrors, run_mistakes, run_seed, run_seeds, trace_of};
+use klamm_sim::{run_detection, run_mirrors, run_mistakes, run_seed, run_seeds, trace_of};
 
 // Deep scenarios allocate many small things.
 #[global_allocator]
@@ -18,6 +18,9 @@ struct Arguments {
     /// Runs the campaign in which a partition mirrors another cluster
     #[arg(long, conflicts_with_all = ["seed", "mistakes"])]
     mirrors: bool,
+    /// Runs the campaign in which slow nodes on slow links watch each other
+    #[arg(long, conflicts_with_all = ["seed", "mistakes", "mirrors"])]
+    detection: bool,
     /// How many seeds to run
     #[arg(long, value_name = "N", default_value_t = 1_000)]
     seeds: u64,
@@ -50,10 +53,11 @@ fn main() -> ExitCode {
             eprintln!("{done} seeds");
         }
     };
-    let Arguments { mistakes, mirrors, first, seeds, threads, violations, .. } = arguments;
+    let Arguments { mistakes, mirrors, detection, first, seeds, threads, violations, .. } = arguments;
     let totals = match mistakes {
         true => run_mistakes(first..first + seeds, threads, violations),
         false if mirrors => run_mirrors(first..first + seeds, threads, violations),
+        false if detection => run_detection(first..first + seeds, threads, violations),
         false => run_seeds(first, seeds, threads, violations, &progress),
     };
     println!(
@@ -70,6 +74,7 @@ fn main() -> ExitCode {
         let options = match mistakes {
             true => "--mistakes --seeds 1 --first",
             false if mirrors => "--mirrors --seeds 1 --first",
+            false if detection => "--detection --seeds 1 --first",
             false => "--trace --seed",
         };
         println!("  replay: cargo run --release -p klamm-sim -- {options} {}", violation.seed);

@@ -1,6 +1,6 @@
 //! Runs a few seeds, and checks that a run depends only on its seed.
 
-use klamm_sim::{run_mirrors, run_mistakes, run_seed, run_seeds, trace_of};
+use klamm_sim::{run_detection, run_mirrors, run_mistakes, run_seed, run_seeds, trace_of};
 
 #[test]
 fn the_same_seed_gives_the_same_trace() {
@@ -44,6 +44,13 @@ fn a_mirror_equals_its_source_and_loses_no_new_record() {
     assert_eq!(totals.violations, []);
     assert!(totals.acknowledged > 1_000, "the runs get somewhere: {totals:?}");
     assert_eq!(run_mirrors(0..2, 1, 1), run_mirrors(0..2, 1, 1));
+}
+
+#[test]
+fn slow_nodes_and_links_cause_no_fence_and_hide_no_fault() {
+    let totals = run_detection(0..100, 2, 1);
+    assert_eq!((totals.violations, totals.runs), (Vec::new(), 100));
+    assert_eq!(run_detection(0..2, 1, 1), run_detection(0..2, 1, 1));
 }
 
 #[cfg(debug_assertions)]

@@ -62,7 +62,7 @@ async fn abandoned(served: &ServedPartition) {
 /// Makes the share partition active. Returns a write that leaves the stored state as it is.
 async fn load(served: &ServedPartition) -> Result<StateWrite, ShareError> {
     let service = &served.service;
-    let mut backoff = Backoff::between_nodes();
+    let mut backoff = klamm_rpc::jittered(Backoff::between_nodes());
     let (ticket, stored) = loop {
         let ticket = served.lock().last_ticket;
         match service.store.read(&served.key, served.leader_epoch).await {
@@ -132,7 +132,7 @@ async fn reset_offset(served: &ServedPartition) -> Result<Offset, ShareError> {
             OffsetQuery::At(served.service.clock.wall().plus_millis(-age_ms).max(Timestamp(0)))
         }
     };
-    let mut backoff = Backoff::between_nodes();
+    let mut backoff = klamm_rpc::jittered(Backoff::between_nodes());
     loop {
         // The end is read before the search, so that no record is skipped that arrives during it.
         let end_offset = served.end_offset(ReadIsolation::ReadUncommitted);
@@ -293,7 +293,7 @@ fn is_unused(state: &State) -> bool {
 /// Repeats a write until it commits or is fenced. Returns `ticket`, which is the last ticket that the write
 /// confirms.
 async fn write_state(served: &ServedPartition, write: StateWrite, ticket: u64) -> Result<u64, ShareError> {
-    let mut backoff = Backoff::between_nodes();
+    let mut backoff = klamm_rpc::jittered(Backoff::between_nodes());
     loop {
         served.service.metrics.state_writes.add(1);
         let Err(error) = served.service.store.write(&served.key, write.clone()).await else {

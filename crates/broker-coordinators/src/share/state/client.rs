@@ -98,7 +98,7 @@ impl ShareStateClient {
     async fn execute(&self, key: &ShareKey, operation: StateOperation) -> Result<StateOutcome, StateError> {
         let deadline = Deadline::after(self.local.write_timeout);
         let text = key.to_string();
-        let mut pauses = Backoff::new(PAUSES.0, PAUSES.1);
+        let mut pauses = klamm_rpc::jittered(Backoff::new(PAUSES.0, PAUSES.1));
         let attempts = async {
             loop {
                 match self.attempt(key, &text, &operation, deadline).await {

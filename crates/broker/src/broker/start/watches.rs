@@ -11,7 +11,8 @@ use crate::broker::BrokerOptions;
 use crate::controller::lifecycle::{BrokerLifecycle, ConfirmationTask};
 use crate::partition::SessionLease;
 use crate::peers::links::LinkMonitor;
-use crate::peers::silence::{Isolation, SilenceWatch};
+use crate::peers::silence::{Isolation, ProgressProbe, SilenceWatch};
+use crate::replication::service::ReplicaService;
 use crate::storage::disk_watch::DiskWatch;
 use crate::supervision::essential;
 
@@ -30,34 +31,38 @@ impl Links {
             brokers: brokers.clone(),
             clock,
             lease: lease.clone(),
-            partitions: Box::new(move || replicas.partitions()),
+            partitions: Arc::new(move || replicas.partitions()),
             silence_timeout_ms: options.silence_timeout_ms,
         };
-        tasks.spawn_on(essential("the link monitor", async move { monitor.run().await }), &options.control);
+        tasks.spawn_on(essential("the link monitor", async move { monitor.run().await }), &options.liveness);
         let confirmations =
             ConfirmationTask { brokers, clock, lease: lease.clone(), lifecycle: lifecycle.clone() };
         let confirming = async move { confirmations.run().await };
-        tasks.spawn_on(essential("the confirmation of leaders", confirming), &options.control);
+        tasks.spawn_on(essential("the confirmation of leaders", confirming), &options.liveness);
     }
 
     pub(super) fn start_silence_watch(
         &self,
         options: &BrokerOptions,
         lifecycle: &BrokerLifecycle,
-        lease: SessionLease,
+        service: &ReplicaService,
         tasks: &mut JoinSet<()>,
     ) -> watch::Receiver<Isolation> {
         let (isolation, receiver) = watch::channel(Isolation::None);
+        let disks = self.replicas.log_dirs().disks().to_vec();
+        let waits_for_disk = move || disks.iter().any(|disk| disk.may_have_calls());
         let watch = SilenceWatch {
             controller: self.controller.clone(),
             brokers: self.peers(options),
             clock: self.clock,
-            lease,
+            lease: self.replicas.context.lease.clone(),
             lifecycle: lifecycle.clone(),
             isolation,
+            progress: ProgressProbe::new(vec![Handle::current(), options.control.clone()], waits_for_disk),
+            own_response: service.ping_response(),
         };
         if let Some(timeout_ms) = options.silence_timeout_ms {
-            tasks.spawn_on(essential("the silence watch", watch.run(timeout_ms)), &options.control);
+            tasks.spawn_on(essential("the silence watch", watch.run(timeout_ms)), &options.liveness);
         }
         receiver
     }
@@ -67,16 +72,13 @@ impl Links {
         options: &BrokerOptions,
         lifecycle: &BrokerLifecycle,
         tasks: &mut JoinSet<()>,
-    ) -> watch::Receiver<bool> {
-        let (is_blocked, receiver) = watch::channel(false);
+    ) {
         let watch = DiskWatch {
             replicas: Arc::clone(&self.replicas),
             brokers: self.peers(options),
             lifecycle: lifecycle.clone(),
             data: Handle::current(),
-            is_blocked,
         };
         tasks.spawn_on(essential("the disk watch", watch.run()), &options.control);
-        receiver
     }
 }

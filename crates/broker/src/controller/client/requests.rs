@@ -34,6 +34,7 @@ pub trait ControllerRequest: Clone + Send + Sync + 'static {
     type Output;
 
     const REPEAT: Repeat;
+    const CLASS: TrafficClass = TrafficClass::Control;
 
     /// When this particular request may be sent again.
     fn repeat(&self) -> Repeat {
@@ -250,6 +251,8 @@ impl ControllerRequest for pb::ReportLogsRequest {
 /// Reports evidence that another broker is dead. The caller may ignore an error, since the controller also
 /// detects dead brokers itself.
 impl ControllerRequest for pb::ReportDeathRequest {
+    const CLASS: TrafficClass = TrafficClass::Liveness;
+
     type Output = ();
 
     method!(BrokerLifecycleClient::report_death -> pb::ReportDeathResponse, Always);

@@ -8,12 +8,13 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use klamm_pb::replication::v1 as pb;
 use klamm_rpc::stubs::replication::v1::replication_client::ReplicationClient;
-use klamm_rpc::{Deadline, TrafficClass};
-use klamm_types::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionId, TopicId};
+use klamm_rpc::{Deadline, TrafficClass, jittered};
+use klamm_types::{Backoff, BrokerEpoch, BrokerId, LeaderEpoch, PartitionId, TopicId};
 use tokio::time::MissedTickBehavior;
 
 use super::{BrokerLifecycle, BrokerPhase};
 use crate::Clock;
+use crate::blocking::run_blocking;
 use crate::partition::{PeerEpochs, SessionLease};
 use crate::peers::BrokerPeers;
 
@@ -68,14 +69,14 @@ impl ConfirmationTask {
             tokio::select! {
                 Some((broker, answer)) = questions.next() => {
                     asked.remove(&broker);
-                    answers.extend(Option::zip(Some(broker), answer));
+                    answers.insert(broker, answer);
                 }
                 _ = ticks.tick() => {
                     let image = self.brokers.metadata.image();
                     for broker in image.cluster.brokers().map(|broker| broker.id) {
                         if broker != self.brokers.identity.node_id() && asked.insert(broker) {
                             let known = answers.get(&broker).cloned();
-                            questions.push(async move { (broker, self.ask(broker, known).await) });
+                            questions.push(async move { (broker, self.ask_until_answered(broker, known).await) });
                         }
                     }
                 }
@@ -83,10 +84,20 @@ impl ConfirmationTask {
         }
     }
 
+    async fn ask_until_answered(&self, broker: BrokerId, known: Option<PeerEpochs>) -> PeerEpochs {
+        let mut pauses = jittered(Backoff::new(ASK_INTERVAL, ASK_INTERVAL * 2));
+        loop {
+            match self.ask(broker, known.clone()).await {
+                Some(answer) => return answer,
+                None => tokio::time::sleep(pauses.next_pause()).await,
+            }
+        }
+    }
+
     async fn ask(&self, broker: BrokerId, known: Option<PeerEpochs>) -> Option<PeerEpochs> {
         let BrokerPeers { identity, channels, .. } = &self.brokers;
-        let channel = channels.channel(&self.brokers.address(broker)?, TrafficClass::Control).ok()?;
-        let limit = TrafficClass::Control.limits().message_bytes_max;
+        let channel = channels.channel(&self.brokers.address(broker)?, TrafficClass::Confirmation).ok()?;
+        let limit = TrafficClass::Confirmation.limits().message_bytes_max;
         let mut client = ReplicationClient::new(channel).max_decoding_message_size(limit);
         let request = pb::ListLeaderEpochsRequest {
             cluster_id: identity.cluster_id().to_owned(),
@@ -104,7 +115,9 @@ impl ConfirmationTask {
         };
         let leader_epochs = match known.filter(|known| known.metadata_offset == metadata_offset) {
             Some(known) => known.leader_epochs,
-            None => Arc::new(partitions.iter().filter_map(entry).collect()),
+            None => {
+                run_blocking(move || Arc::new(partitions.iter().filter_map(entry).collect())).await.ok()?
+            }
         };
         Some(PeerEpochs { asked_at, broker_epoch: BrokerEpoch(broker_epoch), metadata_offset, leader_epochs })
     }

@@ -13,6 +13,9 @@ pub(super) const OUTSTANDING_MAX: usize = 4;
 const CHANGE_GAP_MS: i64 = 20;
 /// The interval of heartbeats during a controlled shutdown.
 const SHUTDOWN_GAP_MS: i64 = 50;
+/// The interval of heartbeats while no other broker responds. The broker then keeps its lease only as long as
+/// the last renewal is recent.
+const ISOLATED_GAP_MS: i64 = 100;
 /// The bounds of a heartbeat's timeout, after which its stream is closed. The timeout is a third of the
 /// session, which leaves time for two more attempts.
 const SILENCE_MS: (i64, i64) = (300, 1_000);
@@ -99,6 +102,9 @@ impl Session {
         let mut gap = self.interval_ms;
         if requested.shutdown {
             gap = gap.min(SHUTDOWN_GAP_MS);
+        }
+        if requested.hears_no_peer {
+            gap = gap.min(ISOLATED_GAP_MS);
         }
         if applied != said.applied || requested != said.requested {
             gap = gap.min(CHANGE_GAP_MS);

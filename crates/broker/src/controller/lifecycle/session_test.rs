@@ -2,8 +2,14 @@ use super::*;
 
 const WELL: HeartbeatResponse =
     HeartbeatResponse { fenced: false, may_shut_down: false, session_timeout_ms: 3_000 };
-const CALM: RequestedTransitions =
-    RequestedTransitions { fence: false, is_blocked: false, shutdown: false, hears_no_peer: false };
+const CALM: RequestedTransitions = RequestedTransitions {
+    fence: false,
+    is_blocked: false,
+    is_hung: false,
+    is_busy: false,
+    shutdown: false,
+    hears_no_peer: false,
+};
 const LEAVING: RequestedTransitions = RequestedTransitions { shutdown: true, ..CALM };
 
 fn session() -> Session {

@@ -77,7 +77,7 @@ impl<'a> SessionStreams<'a> {
         let client = &self.options.client;
         let mut backoff = client.backoff();
         loop {
-            let (address, channel) = match client.target() {
+            let (address, channel) = match client.session_target() {
                 Ok(target) => target,
                 Err(error) => {
                     debug!(%error, "cannot reach a controller for the session");
@@ -179,10 +179,11 @@ impl<'a> SessionStreams<'a> {
             caller: Some(caller),
             broker_epoch: self.epoch,
             applied_offset: applied.0,
-            want_fence: requested.fence || requested.is_blocked,
+            want_fence: requested.fence || requested.is_blocked || requested.is_hung,
             want_shutdown: requested.shutdown,
             sequence,
             hears_no_peer: requested.hears_no_peer,
+            is_busy: requested.is_busy,
             wall_time_ms: Some(Clock::own_wall().0),
             deletion_defaults,
         };

@@ -16,6 +16,9 @@ use crate::partition::PartitionHandle;
 
 /// How long to try to report a dead broker. After that, its session with the controller has expired anyway.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
+/// What a leader buffers for one follower: the messages that are being read, waiting and being encoded.
+const SEND_BUFFER_BYTES: usize = 5 << 20;
+const WINDOW_BYTES_MIN: usize = 1 << 20;
 const SKIPS_TIERED: &str = "follower.fetch.last.tiered.offset.enable";
 
 /// Finds other brokers in the newest metadata, and reports to the active controller if one may be dead.
@@ -28,6 +31,7 @@ pub struct MetadataPeers {
     runtime: Handle,
     /// `follower.fetch.last.tiered.offset.enable` in the broker's own settings.
     skips_tiered: bool,
+    buffer_bytes: Option<usize>,
 }
 
 impl MetadataPeers {
@@ -40,7 +44,14 @@ impl MetadataPeers {
             controller,
             runtime: Handle::current(),
             skips_tiered: false,
+            buffer_bytes: None,
         }
+    }
+
+    /// Sets [`BrokerConfig::replication_buffer_bytes`](crate::BrokerConfig::replication_buffer_bytes).
+    #[must_use]
+    pub fn with_buffer_limit(self, buffer_bytes: Option<usize>) -> Self {
+        Self { buffer_bytes, ..self }
     }
 
     /// Sets the value of `follower.fetch.last.tiered.offset.enable` that applies unless the metadata has one.
@@ -73,6 +84,13 @@ impl Peers for MetadataPeers {
                 tracing::debug!(%broker, %error, "cannot report the lost broker to the controller");
             }
         });
+    }
+
+    fn window_bytes_max(&self) -> Option<u32> {
+        // A connection keeps its window, so the first one leaves room for a third broker.
+        let others = self.metadata.image().cluster.brokers().count().max(3) - 1;
+        let window = (self.buffer_bytes? / others).saturating_sub(SEND_BUFFER_BYTES);
+        u32::try_from(window.max(WINDOW_BYTES_MIN)).ok()
     }
 
     fn is_added_here(&self, partition: &PartitionHandle) -> bool {

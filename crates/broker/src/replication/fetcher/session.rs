@@ -277,7 +277,12 @@ pub(crate) struct SessionTask {
 
 impl SessionTask {
     pub(crate) fn new(session: Arc<Session>, context: Arc<Context>) -> Self {
-        Self { session, context, backoff: Backoff::between_nodes(), leader_incarnation: None }
+        Self {
+            session,
+            context,
+            backoff: klamm_rpc::jittered(Backoff::between_nodes()),
+            leader_incarnation: None,
+        }
     }
 
     pub(crate) async fn run(mut self, shutdown: CancellationToken) {
@@ -363,6 +368,7 @@ impl SessionTask {
         let Context { identity, config, channels, peers, .. } = &*self.context;
         let leader = self.session.leader;
         let address = peers.replication_address(leader).ok_or(StreamError::NoAddress)?;
+        let channels = channels.clone().with_window_limit(peers.window_bytes_max().unwrap_or(u32::MAX));
         let limit = TrafficClass::Replication.limits().message_bytes_max;
         let mut client = ReplicationClient::new(channels.channel(&address, TrafficClass::Replication)?)
             .max_decoding_message_size(limit)
@@ -380,7 +386,7 @@ impl SessionTask {
             Ok(Err(status)) => Err(StreamError::NotOpened(RpcError::from(status))),
             Err(_) => {
                 // The connection may be dead, so the next attempt opens a new one.
-                channels.forget(&address, TrafficClass::Replication);
+                channels.on_timeout(&address, TrafficClass::Replication);
                 Err(StreamError::OpeningTimedOut)
             }
         }
@@ -410,7 +416,7 @@ impl SessionTask {
         }
         for answer in message.answers {
             self.on_answer(answer)?;
-            // A message may create a thousand files, and the thread also serves clients and pings.
+            // A message may create a thousand files, and the thread also serves clients.
             tokio::task::coop::consume_budget().await;
         }
         Ok(())

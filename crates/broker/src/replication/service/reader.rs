@@ -1,12 +1,14 @@
 //! Reading batches for followers, into buffers that are used again.
 
 use std::collections::VecDeque;
+use std::io::ErrorKind;
 
 use bytes::Bytes;
 use klamm_log::{LogSlice, ReadError};
 use klamm_record::Batches;
 use klamm_replica::{FetchBounds, FetchError, FollowerFetch};
 
+use crate::blocking::block_in_place;
 use crate::partition::PartitionHandle;
 
 /// How many buffers are kept: those of the messages that wait for the transport, and the one being made.
@@ -87,7 +89,7 @@ impl BatchReader {
     /// The bytes of the slice, without the batch at the end that the limit of the read has cut off.
     fn fill(&mut self, slice: &LogSlice) -> Result<Bytes, ReadError> {
         let mut buffer = self.free_buffer();
-        slice.read_into(&mut buffer)?;
+        read_slice(slice, &mut buffer)?;
         let mut batches = Batches::new(&buffer);
         while batches.next().is_some_and(|batch| batch.is_ok()) {}
         let end = batches.position();
@@ -109,6 +111,17 @@ impl BatchReader {
             self.given.pop_front();
         }
         Vec::new()
+    }
+}
+
+/// Reads the slice into `buffer`. If the page cache lacks a part of it, the thread's other tasks do not wait for the disk.
+fn read_slice(slice: &LogSlice, buffer: &mut Vec<u8>) -> Result<(), ReadError> {
+    let Some(file) = slice.file().as_std_file() else { return slice.read_into(buffer) };
+    buffer.resize(slice.len(), 0);
+    match klamm_os::read_cached(file, buffer, slice.position()) {
+        Ok(count) if count == slice.len() => Ok(()),
+        Err(error) if error.kind() == ErrorKind::Unsupported => slice.read_into(buffer),
+        _ => block_in_place(|| slice.read_into(buffer)),
     }
 }
 

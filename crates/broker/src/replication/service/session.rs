@@ -18,11 +18,13 @@ use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
 
+use crate::blocking::block_in_place;
 use crate::partition::{Interest, PartitionHandle, WakeTarget, Watch};
-use crate::replication::fetcher::wire::{PartitionKey, continued, fetch_error_to_pb, fetch_from_pb};
+use crate::replication::fetcher::wire::{PartitionKey, continued, fetch_from_pb};
 
 use super::Context;
 use super::reader::{BatchReader, read_state};
+use super::responses::{continuation_after, records, rejected, response};
 
 /// A message is sent when its batches have this many bytes. A batch that is larger is sent in parts of this
 /// size.
@@ -34,6 +36,8 @@ const PARTITION_BYTES_MAX: usize = TrafficClass::Bulk.limits().stream_window_byt
 const MESSAGE_ROOM_MIN: usize = 64 << 10;
 /// The maximum number of responses per message.
 const ANSWERS_MAX: usize = 1024;
+/// After a failover or retention, all partitions may change at once. The task lets others run after this many.
+const CHECKS_PER_TURN: usize = 1024;
 /// No more requests are read while this many responses wait for the transport.
 const ANSWERS_WAITING_MAX: usize = 1 << 16;
 /// How long a response without records may wait to be sent together with others. Only consumers that read
@@ -48,7 +52,7 @@ const RELEASE_INTERVAL: Duration = Duration::from_secs(5);
 /// The partitions of a session that have changed.
 #[derive(Debug, Default)]
 struct ChangedPartitions {
-    keys: Mutex<Vec<PartitionKey>>,
+    keys: Mutex<VecDeque<PartitionKey>>,
     notify: Notify,
 }
 
@@ -63,7 +67,7 @@ struct PartitionWaker {
 impl WakeTarget for PartitionWaker {
     fn wake(&self) {
         if self.armed.swap(false, Ordering::AcqRel) {
-            self.changed.keys.lock().push(self.key);
+            self.changed.keys.lock().push_back(self.key);
             self.changed.notify.notify_one();
         }
     }
@@ -130,8 +134,12 @@ pub(super) struct FollowerSession {
     answers: VecDeque<pb::PartitionResponse>,
     /// Partitions with something to read, oldest first.
     readable: VecDeque<PartitionKey>,
+    /// Whether one of these is read below its high watermark, where the page cache may lack the files.
+    has_backlog: bool,
+    /// How many fetches were checked since the task last let others run.
+    checks: usize,
     /// Partitions with new bounds to send, and how long that may wait.
-    lingering: Vec<PartitionKey>,
+    lingering: VecDeque<PartitionKey>,
     linger_until: Option<Instant>,
     rest: Option<Remaining>,
     reader: BatchReader,
@@ -156,7 +164,9 @@ impl FollowerSession {
             changed: Arc::default(),
             answers: VecDeque::new(),
             readable: VecDeque::new(),
-            lingering: Vec::new(),
+            has_backlog: false,
+            checks: 0,
+            lingering: VecDeque::new(),
             linger_until: None,
             rest: None,
             reader: BatchReader::default(),
@@ -196,6 +206,10 @@ impl FollowerSession {
                 let _ = responses.send(Err(status)).await;
                 return;
             }
+            if self.checks >= CHECKS_PER_TURN {
+                self.checks = 0;
+                tokio::task::yield_now().await;
+            }
             let linger_until = self.linger_until;
             outcome = tokio::select! {
                 biased;
@@ -220,7 +234,11 @@ impl FollowerSession {
                 }
                 permit = responses.reserve(), if self.has_answers() => match permit {
                     Ok(permit) => {
-                        let response = self.next_response();
+                        let response = match self.has_backlog {
+                            true => block_in_place(|| self.next_response()),
+                            false => self.next_response(),
+                        };
+                        self.has_backlog &= !self.readable.is_empty();
                         if !response.answers.is_empty() {
                             permit.send(Ok(response));
                         }
@@ -333,15 +351,20 @@ impl FollowerSession {
     }
 
     fn on_changed(&mut self) {
-        let keys = std::mem::take(&mut *self.changed.keys.lock());
+        let keys = take_turn(&mut self.changed.keys.lock());
+        if keys.len() == CHECKS_PER_TURN {
+            self.changed.notify.notify_one();
+        }
         for key in keys {
             self.recheck(key);
         }
     }
 
     fn on_lingered(&mut self) {
-        self.linger_until = None;
-        for key in std::mem::take(&mut self.lingering) {
+        let keys = take_turn(&mut self.lingering);
+        self.checks += keys.len();
+        self.linger_until = (!self.lingering.is_empty()).then(|| Instant::now() + BOUNDS_LINGER);
+        for key in keys {
             let Some(followed) = self.followed.get_mut(&key) else { continue };
             let Some(pending) = followed.fetch.filter(|_| !followed.queued) else { continue };
             match followed.partition.check_follower_fetch(&pending.fetch) {
@@ -366,6 +389,8 @@ impl FollowerSession {
     fn on_checked(&mut self, key: PartitionKey, checked: Result<FetchBounds, FetchError>) {
         let Some(followed) = self.followed.get_mut(&key) else { return };
         let Some(pending) = followed.fetch else { return };
+        self.checks += 1;
+        let is_behind = checked.as_ref().is_ok_and(|bounds| pending.fetch.offset < bounds.high_watermark);
         match checked.map(|bounds| readiness(&bounds, &pending.fetch)) {
             Err(rejection) => {
                 let answer = rejected(pending.id, rejection);
@@ -383,6 +408,7 @@ impl FollowerSession {
             }
             Ok(FetchReadiness::Records) => {
                 followed.queued = true;
+                self.has_backlog |= is_behind;
                 self.readable.push_back(key);
             }
             Ok(FetchReadiness::Bounds) => self.linger(key),
@@ -392,7 +418,7 @@ impl FollowerSession {
 
     /// Looks at the partition again a little later.
     fn linger(&mut self, key: PartitionKey) {
-        self.lingering.push(key);
+        self.lingering.push_back(key);
         self.linger_until.get_or_insert_with(|| Instant::now() + BOUNDS_LINGER);
     }
 
@@ -563,33 +589,9 @@ fn readiness(bounds: &FetchBounds, fetch: &FollowerFetch) -> FetchReadiness {
     FetchReadiness::Nothing
 }
 
-/// The position after `batches`, if they reach the log end. A follower with a backlog sets its own pace.
-fn continuation_after(batches: &[u8], bounds: &FetchBounds) -> Option<pb::Continuation> {
-    let last = Batches::new(batches).map_while(Result::ok).last()?;
-    let offset = last.header().next_offset();
-    let continuation = pb::Continuation { offset: offset.0, last_epoch: last.header().leader_epoch().0 };
-    (offset >= bounds.log_end_offset).then_some(continuation)
-}
-
-fn records(batches: Bytes, bounds: &FetchBounds, removed_end: Offset) -> pb::FetchedRecords {
-    pb::FetchedRecords {
-        batches,
-        high_watermark: bounds.high_watermark.0,
-        log_start_offset: bounds.log_start_offset.0,
-        log_end_offset: Some(bounds.log_end_offset.0),
-        continues: false,
-        removed_end: removed_end.0,
-        continuation: None,
-    }
-}
-
-fn response(fetch_id: u64, records: pb::FetchedRecords) -> pb::PartitionResponse {
-    pb::PartitionResponse { fetch_id, outcome: Some(pb::partition_response::Outcome::Records(records)) }
-}
-
-fn rejected(fetch_id: u64, rejection: FetchError) -> pb::PartitionResponse {
-    let outcome = pb::partition_response::Outcome::Refusal(fetch_error_to_pb(rejection));
-    pb::PartitionResponse { fetch_id, outcome: Some(outcome) }
+/// Takes the oldest keys, as many as one turn handles.
+fn take_turn(keys: &mut VecDeque<PartitionKey>) -> Vec<PartitionKey> {
+    keys.drain(..keys.len().min(CHECKS_PER_TURN)).collect()
 }
 
 async fn sleep_until(deadline: Option<Instant>) {

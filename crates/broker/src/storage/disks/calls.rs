@@ -63,6 +63,10 @@ impl DiskCalls {
         Pending(self, call)
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.lock().pending.is_empty()
+    }
+
     /// Takes a sample. Also returns how many samples have seen the oldest write.
     pub(super) fn sample(&self) -> (DiskSample, u64) {
         let mut state = self.0.lock();

@@ -7,7 +7,8 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use parking_lot::{Condvar, Mutex};
-use tokio::runtime::{Handle, RuntimeFlavor};
+
+use crate::blocking::block_in_place;
 
 /// The bounds of the number of threads, which is otherwise that of the cores.
 const THREADS: (usize, usize) = (2, 8);
@@ -88,12 +89,8 @@ pub(crate) fn wait_unless<T>(
     if let Some(done) = attempt(WAIT_STEP) {
         return Some(done);
     }
-    let mut wait = || {
+    block_in_place(|| {
         let mut steps = (1..).take_while(|step| *step < WAIT_STEPS_MIN || !is_hung());
         steps.find_map(|_| attempt(WAIT_STEP))
-    };
-    match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
-        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(wait),
-        _ => wait(),
-    }
+    })
 }

@@ -92,6 +92,12 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         work: Work::Simulation(&["--mirrors", "--seeds", "10000"]),
     },
     Campaign {
+        name: "detection-seeds",
+        what: "10,000 simulated faults among slow nodes on slow links",
+        minutes: 2,
+        work: Work::Simulation(&["--detection", "--seeds", "10000"]),
+    },
+    Campaign {
         name: "mistake-seeds",
         what: "10,000 simulated sequences of operators' mistakes",
         minutes: 2,

@@ -16,10 +16,7 @@ const PATIENCE_MAX: Duration = Duration::from_millis(2_500);
 #[derive(Clone, Default, Debug)]
 pub struct ResponseTimes {
     samples: VecDeque<Duration>,
-    /// The round trip of the link.
-    shortest: Duration,
-    /// The shorter of the last two times. If the route gets longer, this shows it much sooner than
-    /// `shortest`.
+    /// The shorter of the last two times.
     recent: Duration,
     /// The longest time apart from the outliers.
     long: Duration,
@@ -34,14 +31,18 @@ impl ResponseTimes {
         self.samples.push_back(took);
         let mut sorted = Vec::from(self.samples.clone());
         sorted.sort_unstable();
-        self.shortest = sorted.first().copied().unwrap_or_default();
         self.long = sorted.iter().rev().nth(OUTLIERS).copied().unwrap_or_default();
+    }
+
+    /// How long a response takes at present.
+    pub fn round_trip(&self) -> Duration {
+        self.recent
     }
 
     /// How long to wait before a call is repeated on a new connection. After this time a packet of the call
     /// was probably lost, or its connection is dead.
     pub fn hedge_interval(&self) -> Duration {
-        RETRANSMISSION + self.shortest * 2
+        RETRANSMISSION + self.round_trip() * 2
     }
 
     /// `timeout`, raised for a link that is long or loses packets. TCP doubles its pause with each loss, so three losses

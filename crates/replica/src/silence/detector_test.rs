@@ -3,6 +3,10 @@ use super::*;
 const TWO: PeerId = (BrokerId(2), BrokerEpoch(20));
 const THREE: PeerId = (BrokerId(3), BrokerEpoch(30));
 
+fn calm(silence_timeout_ms: u32) -> PingResponse {
+    PingResponse { silence_timeout_ms, ..PingResponse::default() }
+}
+
 /// A detector with two peers that have both responded, and a clock.
 struct Watch {
     detector: SilenceDetector,
@@ -21,10 +25,12 @@ impl Watch {
     fn run_until(&mut self, end: i64, responsive: &[PeerId]) -> Vec<(i64, Action)> {
         let mut seen = Vec::new();
         while self.now.0 < end {
-            responsive.iter().for_each(|peer| self.detector.on_response(*peer, 600));
+            responsive.iter().for_each(|peer| self.detector.on_response(*peer, calm(600), Duration::ZERO));
             for action in self.detector.tick(self.now, &[TWO, THREE]) {
                 match action {
-                    Action::Ping(peer) if responsive.contains(&peer) => self.detector.on_response(peer, 600),
+                    Action::Ping(peer) if responsive.contains(&peer) => {
+                        self.detector.on_response(peer, calm(600), Duration::ZERO)
+                    }
                     Action::Ping(_) => {}
                     other => seen.push((self.now.0, other)),
                 }
@@ -100,8 +106,8 @@ fn a_refused_connection_is_no_silence_but_a_timeout_is() {
 fn only_a_peer_that_has_agreed_is_reported_and_not_before_its_own_timeout() {
     let mut watch = Watch { detector: SilenceDetector::new(600), now: Timestamp(0) };
     assert_eq!(watch.run_until(5_000, &[]), [], "they have never responded");
-    watch.detector.on_response(TWO, 0);
-    watch.detector.on_response(THREE, 2_000);
+    watch.detector.on_response(TWO, calm(0), Duration::ZERO);
+    watch.detector.on_response(THREE, calm(2_000), Duration::ZERO);
     assert_eq!(
         watch.run_until(9_000, &[]),
         [(6_500, Action::Suspect(THREE)), (7_000, Action::Report(THREE))]
@@ -129,7 +135,56 @@ fn the_end_of_an_isolation_withdraws_the_reports_about_the_other_peers() {
 fn a_peer_on_a_lossy_link_is_reported_later() {
     let mut watch = Watch::new();
     for millis in [80, 360, 360, 80, 360] {
-        watch.detector.note_response_time(TWO, Duration::from_millis(millis));
+        watch.detector.on_response(TWO, calm(600), Duration::from_millis(millis));
     }
     assert_eq!(watch.run_until(9_000, &[THREE]).last(), Some(&(3_160, Action::Report(TWO))));
+}
+
+#[test]
+fn silent_peers_end_the_lease_only_once_the_controller_is_silent_too() {
+    let mut watch = Watch::new();
+    while watch.now.0 < 5_000 {
+        watch.detector.on_renewed(watch.now);
+        assert!(
+            watch.run_until(watch.now.0 + 100, &[]).iter().all(|(_, action)| *action != Action::Isolated)
+        );
+    }
+    assert_eq!(watch.run_until(9_000, &[]), [(5_100, Action::Isolated)]);
+}
+
+#[test]
+fn a_busy_broker_announces_its_longer_timeout_before_it_relies_on_it() {
+    let mut watch = Watch::new();
+    let mut tick = |late| {
+        let now = watch.now.plus_millis(late);
+        watch.now = now;
+        assert_eq!(watch.run_until(now.0 + 1, &[TWO, THREE]), []);
+        (
+            watch.detector.own_response().silence_timeout_ms,
+            watch.detector.lease_limit().unwrap().millis_since(now),
+        )
+    };
+    assert_eq!([90, 90, 90].map(&mut tick), [(600, 600), (600, 600), (1_200, 600)]);
+    assert_eq!([300, 300, 1_000].map(&mut tick), [(1_200, 600), (1_200, 1_200), (1_200, 1_200)]);
+    assert_eq!([0; 120].map(&mut tick).last(), Some(&(600, 600)));
+}
+
+#[test]
+fn stalled_threads_are_hung_soon_only_if_they_do_no_work_and_the_peers_do_better() {
+    let hung_after = |cpu_micros, waits_for_disk, do_peers_stall| {
+        let Watch { mut detector, now } = Watch::new();
+        (200..60_000).step_by(200).find(|millis: &u32| {
+            let sample = ProgressSample { has_progressed: false, cpu_micros, waits_for_disk };
+            detector.maybe_sample_progress(now.plus_millis((*millis).into()), || sample);
+            let response = PingResponse { stalled_ms: if do_peers_stall { *millis } else { 0 }, ..calm(600) };
+            for peer in [TWO, THREE] {
+                detector.on_response(peer, response, Duration::ZERO);
+            }
+            detector.is_hung()
+        })
+    };
+    assert_eq!(hung_after(1_000, false, false), Some(1_800));
+    assert_eq!(hung_after(10_000, false, false), Some(30_000));
+    assert_eq!(hung_after(0, true, false), Some(30_000));
+    assert_eq!(hung_after(0, false, true), None);
 }

@@ -1,0 +1,38 @@
+//! Builds the response to the fetch of one partition.
+
+use bytes::Bytes;
+use klamm_pb::replication::v1 as pb;
+use klamm_record::Batches;
+use klamm_replica::{FetchBounds, FetchError};
+use klamm_types::Offset;
+
+use crate::replication::fetcher::wire::fetch_error_to_pb;
+
+/// The position after `batches`, if they reach the log end. A follower with a backlog sets its own pace.
+pub(super) fn continuation_after(batches: &[u8], bounds: &FetchBounds) -> Option<pb::Continuation> {
+    let last = Batches::new(batches).map_while(Result::ok).last()?;
+    let offset = last.header().next_offset();
+    let continuation = pb::Continuation { offset: offset.0, last_epoch: last.header().leader_epoch().0 };
+    (offset >= bounds.log_end_offset).then_some(continuation)
+}
+
+pub(super) fn records(batches: Bytes, bounds: &FetchBounds, removed_end: Offset) -> pb::FetchedRecords {
+    pb::FetchedRecords {
+        batches,
+        high_watermark: bounds.high_watermark.0,
+        log_start_offset: bounds.log_start_offset.0,
+        log_end_offset: Some(bounds.log_end_offset.0),
+        continues: false,
+        removed_end: removed_end.0,
+        continuation: None,
+    }
+}
+
+pub(super) fn response(fetch_id: u64, records: pb::FetchedRecords) -> pb::PartitionResponse {
+    pb::PartitionResponse { fetch_id, outcome: Some(pb::partition_response::Outcome::Records(records)) }
+}
+
+pub(super) fn rejected(fetch_id: u64, rejection: FetchError) -> pb::PartitionResponse {
+    let outcome = pb::partition_response::Outcome::Refusal(fetch_error_to_pb(rejection));
+    pb::PartitionResponse { fetch_id, outcome: Some(outcome) }
+}

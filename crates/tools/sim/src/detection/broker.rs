@@ -1,0 +1,160 @@
+//! A broker's thread for pings and heartbeats, around the real detector.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use klamm_control::{BrokerCondition, ControlConfig, Evidence, HeartbeatRequest};
+use klamm_metadata::MetadataImage;
+use klamm_replica::silence::{Action, PeerId, ProgressSample, SilenceDetector};
+use klamm_types::{BrokerEpoch, BrokerId, Timestamp};
+
+use super::machines::{CONTROLLER, Fault, Machines, Message};
+
+const NEVER: Timestamp = Timestamp(-10_000);
+const REPORT_INTERVAL_MS: i64 = 20;
+
+pub(super) struct Broker {
+    pub(super) id: BrokerId,
+    epoch: BrokerEpoch,
+    detector: SilenceDetector,
+    watched: Vec<PeerId>,
+    /// When each pending ping was sent.
+    pings: BTreeMap<PeerId, Timestamp>,
+    reported_at: Timestamp,
+    /// When the last heartbeat was sent, and its flags.
+    last_heartbeat: (Timestamp, [bool; 3]),
+    hears_no_peer: bool,
+    session_until: Timestamp,
+    interrupted_at: Timestamp,
+    /// The CPU time of the other threads since the last sample.
+    cpu_micros: u64,
+    /// When these threads get to the task that shows their progress.
+    queued_until: Timestamp,
+}
+
+impl Broker {
+    pub(super) fn new(id: BrokerId, image: &MetadataImage) -> Self {
+        Self {
+            id,
+            epoch: image.cluster.broker(id).expect("it is registered").epoch,
+            detector: SilenceDetector::new(ControlConfig::default().silence_timeout_ms.expect("a default")),
+            watched: Vec::new(),
+            pings: BTreeMap::new(),
+            reported_at: NEVER,
+            last_heartbeat: (NEVER, [false; 3]),
+            hears_no_peer: false,
+            session_until: NEVER,
+            interrupted_at: NEVER,
+            cpu_micros: 0,
+            queued_until: NEVER,
+        }
+    }
+
+    pub(super) fn has_lease(&self, now: Timestamp) -> bool {
+        now < self.session_until && self.detector.lease_limit().is_none_or(|limit| now < limit)
+    }
+
+    /// Runs for a millisecond. The timer comes before the messages, which is the worse order after a pause.
+    pub(super) fn step(&mut self, machines: &mut Machines, image: &MetadataImage) {
+        let now = machines.now;
+        self.cpu_micros += if machines.is_overloaded(self.id) { 800 } else { 0 };
+        if self.detector.next_tick().is_none_or(|at| at <= now) {
+            self.tick(machines, image);
+        }
+        while let Some(message) = machines.receive(self.id) {
+            self.on_message(message, machines);
+        }
+        if now.millis_since(self.reported_at) >= REPORT_INTERVAL_MS {
+            self.reported_at = now;
+            for peer in self.watched.iter().filter(|peer| self.detector.is_silent(**peer)) {
+                machines.send(
+                    self.id,
+                    CONTROLLER,
+                    Message::Evidence(*peer, Evidence::Unresponsive { reporter: self.id }),
+                );
+            }
+        }
+        let flags @ [want_fence, hears_no_peer, is_busy] =
+            [self.detector.is_hung(), self.hears_no_peer, self.detector.own_response().is_busy];
+        let interval_ms = if hears_no_peer { 100 } else { 500 };
+        if now.millis_since(self.last_heartbeat.0) >= interval_ms || flags != self.last_heartbeat.1 {
+            self.last_heartbeat = (now, flags);
+            let condition = BrokerCondition { hears_no_peer, is_busy };
+            let applied = image.provenance.last_offset;
+            let request = HeartbeatRequest {
+                broker: self.id,
+                epoch: self.epoch,
+                applied,
+                want_fence,
+                want_shutdown: false,
+            };
+            machines.send(self.id, CONTROLLER, Message::Heartbeat { request, condition, sent: now });
+        }
+    }
+
+    fn tick(&mut self, machines: &mut Machines, image: &MetadataImage) {
+        let now = machines.now;
+        self.detector.maybe_sample_progress(now, || {
+            // The queues of an overloaded broker are seconds long.
+            let is_queued = machines.is_overloaded(self.id) && now < self.queued_until;
+            if !is_queued {
+                self.queued_until = now.plus_millis(machines.draw(0, 4_000));
+            }
+            let has_progressed = !is_queued && !machines.has(self.id, Fault::Hung);
+            ProgressSample {
+                has_progressed,
+                cpu_micros: std::mem::take(&mut self.cpu_micros),
+                waits_for_disk: false,
+            }
+        });
+        self.pings.retain(|peer, sent| {
+            let is_pending = since(now, *sent) < self.detector.ping_timeouts(*peer).1;
+            if !is_pending {
+                self.detector.on_error(*peer, now);
+            }
+            is_pending
+        });
+        let others = image.cluster.brokers().filter(|broker| broker.is_active() && broker.id != self.id);
+        self.watched = others.map(|broker| (broker.id, broker.epoch)).collect();
+        for action in self.detector.tick(now, &self.watched) {
+            match action {
+                Action::Ping(peer) => {
+                    self.pings.insert(peer, now);
+                    machines.send(self.id, peer.0, Message::Ping { from: self.id, sent: now });
+                }
+                Action::Paused { since } => (self.interrupted_at, self.session_until) = (since, NEVER),
+                Action::Isolated => (self.interrupted_at, self.session_until) = (now, NEVER),
+                Action::Suspect(_) | Action::Report(_) => {}
+            }
+        }
+        self.hears_no_peer = self.detector.hears_no_peer(now);
+    }
+
+    fn on_message(&mut self, message: Message, machines: &mut Machines) {
+        match message {
+            Message::Ping { from, sent } => {
+                let response = self.detector.own_response();
+                machines.send(
+                    self.id,
+                    from,
+                    Message::PingResponse { from: (self.id, self.epoch), sent, response },
+                );
+            }
+            Message::PingResponse { from, sent, response } if self.pings.get(&from) == Some(&sent) => {
+                self.pings.remove(&from);
+                self.detector.on_response(from, response, since(machines.now, sent));
+            }
+            Message::HeartbeatResponse { response, .. } if response.fenced => self.session_until = NEVER,
+            Message::HeartbeatResponse { sent, response } if sent >= self.interrupted_at => {
+                self.session_until =
+                    self.session_until.max(sent.plus_millis(response.session_timeout_ms.into()));
+                self.detector.on_renewed(sent);
+            }
+            _ => {}
+        }
+    }
+}
+
+fn since(now: Timestamp, earlier: Timestamp) -> Duration {
+    Duration::from_millis(now.millis_since(earlier).unsigned_abs())
+}
