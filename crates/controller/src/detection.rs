@@ -10,4 +10,4 @@ mod probe;
 
 pub(crate) use contact::{is_acknowledged_within, until_acknowledged};
 pub(crate) use leader_watch::LeaderWatch;
-pub(crate) use probe::{Probe, ROUND_TRIP_MAX, is_refused_twice, probe, probe_dying};
+pub(crate) use probe::{Probe, ROUND_TRIP_MAX, is_refused_twice, probe, probe_any, probe_dying};

@@ -112,7 +112,6 @@ impl SilenceWatch {
 
     fn publish_own_state(&self, detector: &SilenceDetector) {
         let PingResponse { silence_timeout_ms, is_busy, stalled_ms } = detector.own_response();
-
         self.own_response.send_replace(pb::PingResponse { silence_timeout_ms, is_busy, stalled_ms });
         match (self.lifecycle.set_busy(is_busy), is_busy) {
             (true, true) => tracing::info!(

@@ -18,7 +18,7 @@ use super::sessions::SessionEvent;
 use super::settings::ActiveSettings;
 use crate::ControllerError;
 use crate::clock::{Clock, wall_clock};
-use crate::detection::{Probe, ROUND_TRIP_MAX, is_acknowledged_within, probe_dying};
+use crate::detection::{Probe, ROUND_TRIP_MAX, is_acknowledged_within, probe_any, probe_dying};
 use crate::raft::{LogId, Raft, ServerMetrics, WatchReceiver as _};
 use crate::status::ControllerStatus;
 
@@ -210,6 +210,7 @@ impl ActiveController {
         match event {
             SessionEvent::Opened { broker, epoch, stream } => {
                 leading.sessions.open(broker, epoch, stream);
+                leading.probes.retain(|id, probe| (*id, probe.0) != (broker, epoch));
                 self.on_evidence(broker, epoch, Evidence::Reconnected).await;
             }
             SessionEvent::Ended { broker, epoch, stream } => {
@@ -235,12 +236,15 @@ impl ActiveController {
 
     /// Probes a broker in a task of its own, at most for the length of a session, and reports a refused
     /// connection as evidence. A successful connection proves nothing, since a new process may listen on the
-    /// port; a live broker opens a new stream.
-    fn probe(&self, order: ProbeOrder) {
+    /// port; a live broker opens a new stream, which ends the probe.
+    fn probe(&mut self, order: ProbeOrder) {
+        let Some(leading) = &mut self.leading else { return };
+        let stop = CancellationToken::new();
+        leading.probes.insert(order.broker, (order.epoch, stop.clone().drop_guard()));
         let handle = self.handle.clone();
         let wait = u64::try_from(order.at.millis_since(self.now())).unwrap_or(0);
         let lasts = Duration::from_millis(u64::from(self.settings.control.session_timeout_ms));
-        tokio::spawn(async move {
+        tokio::spawn(stop.run_until_cancelled_owned(async move {
             tokio::time::sleep(Duration::from_millis(wait)).await;
             let end = Instant::now() + lasts;
             let mut found = probe_dying(&order.addresses, Duration::ZERO).await;
@@ -251,13 +255,13 @@ impl ActiveController {
                 }
                 tokio::time::sleep(PROBE_AGAIN).await;
                 // On a long link, a refusal comes too late for the first probe.
-                found = probe_dying(&order.addresses, ROUND_TRIP_MAX).await;
+                found = probe_any(&order.addresses, ROUND_TRIP_MAX).await;
             }
             if found == Probe::Refused {
                 // If the mailbox is full, the session timeout will detect it.
                 let _ = handle.evidence(order.broker, order.epoch, Evidence::ProbeRefused);
             }
-        });
+        }));
     }
 
     /// Changes the voters. Nothing else is appended meanwhile, so that the offsets of entries stay

@@ -1,5 +1,6 @@
 //! The state of an active controller, from taking over until it steps down.
 
+use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
@@ -12,6 +13,7 @@ use klamm_metadata::{MetadataImage, MetadataRecord};
 use klamm_rpc::NodeAddress;
 use klamm_types::{BrokerEpoch, BrokerId, Offset, QuorumId, Timestamp};
 use parking_lot::Mutex;
+use tokio_util::sync::DropGuard;
 
 use super::appender::{Appender, NotAppended};
 use super::deferred_responses::DeferredResponses;
@@ -30,6 +32,8 @@ pub(crate) struct Leadership {
     pub(crate) appender: Appender,
     pub(crate) deferred: DeferredResponses,
     pub(crate) sessions: Sessions,
+    /// The newest probe of each broker, with the epoch that it is about. Removing one ends it.
+    pub(crate) probes: BTreeMap<BrokerId, (BrokerEpoch, DropGuard)>,
     pub(crate) liveness: Liveness,
     pub(crate) heartbeats: Arc<Mutex<Heartbeats>>,
     /// The last offset of the image on which `release_defaults` last ran.
@@ -91,6 +95,7 @@ impl Leadership {
             appender,
             deferred: DeferredResponses::default(),
             sessions: Sessions::default(),
+            probes: BTreeMap::new(),
             liveness,
             heartbeats: Heartbeats::new(term, settings.node_id, clock),
             defaults_offset: None,

@@ -168,7 +168,9 @@ impl LeaderWatch {
                 () = sleep_while_running(patience) => return,
             }
             self.response_times.lock().note(begin.elapsed());
-            tokio::time::sleep(silence / 3).await;
+            // A leader that is slow to respond gets fewer calls.
+            let pause = silence / 3 + self.round_trip().min(silence / 3);
+            tokio::time::sleep(pause).await;
         }
     }
 
@@ -286,6 +288,9 @@ impl LeaderWatch {
         let state =
             self.raft.with_raft_state(|state| (*state.vote_ref(), state.log_ids.last().copied())).await;
         let Ok((vote, last_log_id)) = state else { return false };
+        if vote.is_committed() && vote.leader_id.term > leader.term {
+            return false;
+        }
         let next_term = vote.leader_id.term.saturating_add(1);
         let request = VoteRequest::new(new_vote(next_term, self.this, false), last_log_id);
         let others = membership.voter_ids().filter(|voter| *voter != self.this && *voter != leader.id);

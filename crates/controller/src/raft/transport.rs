@@ -253,6 +253,12 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         request: VoteRequest<TypeConfig>,
         _: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
+        // On a long link, openraft's timer expires in the middle of the election that the leader watch holds. A
+        // second election would depose its winner.
+        if self.transport.dead_leader.is_before(request.vote.leader_id.term) {
+            let reason = std::io::Error::other("the leader watch holds an election");
+            return Err(RPCError::Unreachable(Unreachable::new(&reason)));
+        }
         self.ask_vote(&request, true, false).await
     }
 

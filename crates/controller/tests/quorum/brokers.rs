@@ -129,7 +129,6 @@ async fn hold_session(
                     want_shutdown: false,
                     sequence,
                     hears_no_peer: false,
-                    is_busy: false,
                     ..Default::default()
                 };
                 if heartbeats.send(heartbeat).await.is_err() {

@@ -10,6 +10,8 @@ use super::progress::{ProgressMonitor, ProgressSample};
 
 /// The time between two pings of a broker.
 const PING_INTERVAL_MS: i64 = 100;
+/// The same while one of the two is busy. With a tenth of a core, pings are much of the work.
+const BUSY_PING_INTERVAL_MS: i64 = 300;
 /// The time between two ticks while a ping is late.
 const ALERT_TICK_MS: i64 = 10;
 /// The time between two ticks while it is unclear whether this process is busy.
@@ -154,7 +156,8 @@ impl SilenceDetector {
         for &id in watched {
             let peer = self.peers.entry(id).or_default();
             peer.is_either_busy = peer.last_response.is_busy || self.busyness.since().is_some();
-            let is_due = peer.last_ping.is_none_or(|last| now.millis_since(last) >= PING_INTERVAL_MS);
+            let interval_ms = if peer.is_either_busy { BUSY_PING_INTERVAL_MS } else { PING_INTERVAL_MS };
+            let is_due = peer.last_ping.is_none_or(|last| now.millis_since(last) >= interval_ms);
             if is_due && !peer.is_ping_pending {
                 (peer.last_ping, peer.is_ping_pending) = (Some(now), true);
                 peer.waiting_since.get_or_insert(now);

@@ -135,7 +135,10 @@ impl Session {
     /// When to give up the stream if there is no response; `None` if no heartbeat is outstanding.
     pub(super) fn silent_at(&self) -> Option<Timestamp> {
         let patience = (self.timeout_ms / 3).clamp(SILENCE_MS.0, SILENCE_MS.1);
-        self.outstanding.front().map(|oldest| oldest.at.plus_millis(patience))
+        let oldest = self.outstanding.front()?;
+        // A busy broker is late itself, and a new stream would only be more work.
+        let factor = if oldest.heartbeat.requested.is_busy { 2 } else { 1 };
+        Some(oldest.at.plus_millis(patience * factor))
     }
 
     /// Handles a response; `None` if it does not belong to the oldest outstanding heartbeat.
