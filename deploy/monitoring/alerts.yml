@@ -107,6 +107,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refuses connections, as it has all that it may have"
           runbook: "docs/operate/monitoring.md#klammconnectionsrefused"
+      - alert: KlammOverloaded
+        expr: max without (resource) (klamm_overloaded) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is at its limit, and slows down its largest clients"
+          runbook: "docs/operate/monitoring.md#klammoverloaded"
       - alert: KlammGroupFallsBehind
         expr: >-
           sum by (group) (klamm_group_lag) > 1000

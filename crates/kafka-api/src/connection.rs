@@ -1,51 +1,58 @@
 //! One client connection: reads requests, and sends the responses in request order.
 //!
 //! ```text
-//!  socket --RequestReader--> frame --memory--> dispatch --> handler --> EncodedResponseFuture
+//!  socket --RequestReader--> frame -permits--> dispatch --> handler --> EncodedResponseFuture
 //!                                          |  accepted              |  done, in any order
 //!                              next frame <+                        v
 //!                                              socket <--ResponseWriter-- responses in order
 //! ```
 //!
-//! All of this runs in one task. It reads only while the connection is within its limits (requests in flight, bytes
-//! of unsent responses) and memory is free. It writes whenever the socket accepts bytes. After the end of input, an
+//! All of this runs in the turns of one task. It reads only while the connection is within its limits (requests in flight,
+//! bytes of unsent responses) and no request waits. It writes whenever the socket accepts bytes. After the end of input, an
 //! invalid request or a shutdown it stops reading, answers the requests that it has accepted, and closes.
 
 pub(crate) mod deadlines;
 pub(crate) mod file_payload;
 mod full_window;
+mod read_state;
+mod request_permits;
 pub(crate) mod request_reader;
 pub(crate) mod response_writer;
 pub(crate) mod transport;
+mod unsent;
 
-use std::future::Future;
-use std::pin::{Pin, pin};
+use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures_util::future::FutureExt;
 use futures_util::stream::{FuturesOrdered, StreamExt};
-use klamm_protocol::FrameError;
+use klamm_protocol::{ApiKey, FrameError};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::connection::deadlines::{ProgressWindow, Timer};
 use crate::connection::full_window::FullWindow;
-use crate::connection::request_reader::{Frame, ReadOutcome, RequestReader};
+use crate::connection::read_state::{ReadReady, ReadState};
+use crate::connection::request_permits::{Permitted, RequestPermits, Waiting};
+use crate::connection::request_reader::{ReadOutcome, RequestReader};
 use crate::connection::response_writer::ResponseWriter;
-use crate::connection::transport::Transport;
+use crate::connection::transport::{Transport, is_abandoned};
+use crate::connection::unsent::{QueuedResponse, Unsent};
 use crate::dispatch::context::Peer;
-use crate::dispatch::responder::{EncodeResult, EncodedResponseFuture};
-use crate::dispatch::table::{BoxFuture, Dispatched, ServedVersion};
-use crate::dispatch::{decode_bytes_of, dispatch, key_of};
+use crate::dispatch::responder::EncodeResult;
+use crate::dispatch::table::Dispatched;
+use crate::dispatch::{client_id_of, dispatch, key_of};
 use crate::errors::{CloseCause, RequestError};
 use crate::login::limits::LoginTracker;
+use crate::scheduling::accounts::ClientName;
+use crate::scheduling::client::Client;
+use crate::scheduling::memory::MemoryPermit;
+use crate::scheduling::write_window::PendingWrites;
 use crate::server::config::as_u64;
 use crate::server::live_transports::LiveTransport;
-use crate::server::memory::{Acquire, MemoryPermit};
 use crate::server::metrics::Served;
+use crate::server::socket_buffers::{Direction, SocketBuffer};
 use crate::server::socket_server::SocketServer;
 
 /// How long an idle connection keeps its read buffer.
@@ -55,88 +62,22 @@ const BUFFER_KEPT: Duration = Duration::from_secs(1);
 const LINGER: Duration = Duration::from_millis(500);
 const LINGER_BYTES_MAX: usize = 1 << 20;
 
-/// What the reading side of a connection waits for.
-enum ReadState {
-    Bytes,
-    /// Memory for the next read.
-    ReadMemory(Acquire),
-    /// Memory to decode this request.
-    DecodeMemory(Acquire, Option<Frame>),
-    /// The handler, which must fix the order of the last request before the next one is read.
-    Order(BoxFuture<()>),
-}
-
-/// The result of waiting for a [`ReadState`].
-enum ReadReady {
-    Readable(std::io::Result<()>),
-    ReadMemory(MemoryPermit),
-    DecodeMemory(MemoryPermit),
-    Ordered,
-}
-
-impl ReadState {
-    async fn ready(&mut self, socket: &Transport) -> ReadReady {
-        match self {
-            Self::Bytes => ReadReady::Readable(socket.readable().await),
-            Self::ReadMemory(acquire) => ReadReady::ReadMemory(acquire.await),
-            Self::DecodeMemory(acquire, _) => ReadReady::DecodeMemory(acquire.await),
-            Self::Order(accepted) => {
-                accepted.await;
-                ReadReady::Ordered
-            }
-        }
-    }
-}
-
-/// A response whose bytes are added to `ready_bytes` once it is ready. They are subtracted as they are sent.
-struct QueuedResponse {
-    response: EncodedResponseFuture,
-    served: Option<ServedVersion>,
-    arrived: Instant,
-    ready_bytes: Arc<AtomicUsize>,
-}
-
-impl QueuedResponse {
-    /// A response that is ready already is counted here and not when it is polled. Otherwise many responses would be
-    /// produced for a client that reads none, before the first one is polled.
-    fn new(
-        response: EncodedResponseFuture,
-        served: Option<ServedVersion>,
-        ready_bytes: &Arc<AtomicUsize>,
-    ) -> Self {
-        if let EncodedResponseFuture::Now(Some(Ok(Some(encoded)))) = &response {
-            ready_bytes.fetch_add(encoded.len(), Ordering::Relaxed);
-        }
-        Self { response, served, arrived: Instant::now(), ready_bytes: ready_bytes.clone() }
-    }
-}
-
-impl Future for QueuedResponse {
-    type Output = (Option<Served>, EncodeResult);
-
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        let is_counted = matches!(self.response, EncodedResponseFuture::Now(_));
-        let polled = Pin::new(&mut self.response).poll(context);
-        if let (false, Poll::Ready(Ok(Some(encoded)))) = (is_counted, &polled) {
-            self.ready_bytes.fetch_add(encoded.len(), Ordering::Relaxed);
-        }
-        let served = |version| Served { version, duration: self.arrived.elapsed() };
-        polled.map(|encoded| (self.served.map(served), encoded))
-    }
-}
-
 /// The state of one connection, owned by its task.
 pub(crate) struct Connection {
     server: Arc<SocketServer>,
     socket: LiveTransport,
     peer: Peer,
+    client: Arc<Client>,
+    receive_buffer: SocketBuffer,
+    send_buffer: SocketBuffer,
     reader: RequestReader,
+    permits: RequestPermits,
+    writes: PendingWrites,
     read_state: ReadState,
     responses: FuturesOrdered<QueuedResponse>,
     writer: ResponseWriter,
     window: FullWindow,
-    /// Bytes of responses that are ready but not sent, including those that wait for an earlier response.
-    ready_bytes: Arc<AtomicUsize>,
+    unsent: Unsent,
     /// Why the connection accepts no more requests, and until when it waits for pending responses.
     closing: Option<(CloseCause, Instant)>,
     /// Whether any response bytes were sent.
@@ -153,7 +94,7 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    pub(crate) fn new(server: Arc<SocketServer>, socket: Transport, peer: Peer) -> Self {
+    pub(crate) fn new(server: Arc<SocketServer>, socket: Transport, peer: Peer, client: Arc<Client>) -> Self {
         let now = Instant::now();
         let login_time = Duration::from_millis(server.config.request_read_timeout_ms);
         Self {
@@ -161,13 +102,18 @@ impl Connection {
             login: LoginTracker::new(peer.address.ip()),
             reader: RequestReader::new(server.config.request_bytes_max, &server.request_memory),
             socket: server.transports.register(peer.connection, socket),
+            receive_buffer: SocketBuffer::new(Direction::Receive, &server.socket_memory),
+            send_buffer: SocketBuffer::new(Direction::Send, &server.socket_memory),
+            permits: RequestPermits::new(client.path()),
+            writes: PendingWrites::default(),
+            unsent: Unsent::new(&server.response_memory),
             server,
             peer,
+            client,
             read_state: ReadState::Bytes,
             responses: FuturesOrdered::new(),
             writer: ResponseWriter::default(),
             window: FullWindow::default(),
-            ready_bytes: Arc::default(),
             closing: None,
             has_answered: false,
             last_active: now,
@@ -188,12 +134,17 @@ impl Connection {
         // Registered once: all connections of a listener wait in the same list.
         let mut cancelled = pin!(shutdown.cancelled());
         let cause = loop {
-            self.dispatch_buffered_requests();
-            self.arm_timer();
+            let has_more = self.dispatch_buffered_requests();
+            let now = Instant::now();
+            if self.client.is_turn_over(now) {
+                tokio::task::yield_now().await;
+            }
+            self.arm_timer(now);
             if let Some(cause) = self.finished() {
                 break cause;
             }
-            let (may_write, is_read_pending) = (self.may_write(), self.is_read_pending());
+            let may_write = self.may_write();
+            let is_read_pending = self.is_read_pending();
             let is_open = self.closing.is_none();
             let may_send = self.may_send();
             let stop = tokio::select! {
@@ -209,6 +160,7 @@ impl Connection {
                     loaded.and_then(|()| self.write())
                 }
                 Some(response) = self.responses.next(), if may_write => self.on_response(response),
+                () = std::future::ready(()), if has_more => Ok(()),
                 ready = self.read_state.ready(&self.socket), if is_read_pending => self.on_read_ready(ready),
                 () = self.timer.fired() => self.on_timer(),
             };
@@ -233,7 +185,7 @@ impl Connection {
             // Other connections wait for the reserve, so the request that holds it is read to its end.
             && (self.muted_until.is_none() || self.reader.is_on_reserve())
             && self.responses.len() < config.requests_in_flight_max
-            && self.ready_bytes.load(Ordering::Relaxed) < config.responses_queued_bytes_max
+            && self.unsent.bytes() < as_u64(config.responses_queued_bytes_max)
     }
 
     /// Whether ready responses may be passed to the writer: not while it holds too many unread bytes.
@@ -253,7 +205,7 @@ impl Connection {
     fn is_read_pending(&self) -> bool {
         match self.read_state {
             ReadState::Bytes => self.may_read(),
-            ReadState::ReadMemory(_) | ReadState::DecodeMemory(..) | ReadState::Order(_) => true,
+            ReadState::Memory(..) | ReadState::Permit(..) | ReadState::Order(_) => true,
         }
     }
 
@@ -277,30 +229,44 @@ impl Connection {
             self.closing = Some((cause, Instant::now() + drain));
             self.peer.end.end();
             self.reader.release();
-            if matches!(self.read_state, ReadState::ReadMemory(_) | ReadState::DecodeMemory(..)) {
+            if matches!(self.read_state, ReadState::Memory(..) | ReadState::Permit(..)) {
                 self.read_state = ReadState::Bytes;
             }
         }
         Ok(())
     }
 
-    fn dispatch_buffered_requests(&mut self) {
-        while matches!(self.read_state, ReadState::Bytes) && self.may_read() {
-            let frame = match self.reader.next_frame() {
-                Ok(Some(frame)) => frame,
-                Ok(None) => return self.apply_login_limits(),
-                Err(error) => return self.reject(RequestError::from(error)),
-            };
-            let bytes = as_u64(decode_bytes_of(&self.server.table, &frame.bytes));
-            let pool = &self.server.decode_memory;
-            match pool.take(bytes.min(pool.capacity())).try_now() {
-                Ok(decoded) => self.dispatch(frame, decoded),
-                Err(waiting) => {
-                    self.server.metrics.memory_waited();
-                    self.read_state = ReadState::DecodeMemory(waiting, Some(frame));
+    /// Returns whether the turn has ended while more requests may be buffered.
+    fn dispatch_buffered_requests(&mut self) -> bool {
+        while self.is_reading() {
+            match self.reader.next_frame() {
+                Ok(Some(frame)) => {
+                    self.maybe_name_client(&frame.bytes);
+                    let request = self.permits.begin(&self.server, frame);
+                    self.dispatch_or_wait(request);
                 }
+                Ok(None) => {
+                    self.apply_login_limits();
+                    break;
+                }
+                Err(error) => self.reject(RequestError::from(error)),
+            }
+            if !self.reader.is_between_frames() && self.client.is_turn_over(Instant::now()) {
+                return true;
             }
         }
+        false
+    }
+
+    /// The first request after the login decides with which connections this one shares the broker.
+    fn maybe_name_client(&mut self, frame: &[u8]) {
+        if self.client.is_named() || self.peer.session.login_bytes_max().is_some() {
+            return;
+        }
+        let user = Some(self.peer.session.principal().name().into());
+        let name = ClientName { listener: self.peer.listener.clone(), user, client_id: client_id_of(frame) };
+        self.client.set_name(&self.server.accounts, name);
+        self.permits = RequestPermits::new(self.client.path());
     }
 
     /// A client that has not logged in must not hold much request memory.
@@ -320,25 +286,34 @@ impl Connection {
         let _: Result<(), CloseCause> = self.close(cause.into());
     }
 
-    fn dispatch(&mut self, frame: Frame, decoded: MemoryPermit) {
-        if let Err(cause) = self.try_dispatch(frame, decoded) {
-            self.reject(cause);
+    fn dispatch_or_wait(&mut self, request: Result<Permitted, Box<Waiting>>) {
+        match request.map(|request| self.dispatch(request)) {
+            Ok(Ok(())) => {}
+            Ok(Err(cause)) => self.reject(cause),
+            Err(waiting) => self.read_state = ReadState::Permit(waiting, Instant::now()),
         }
     }
 
-    fn try_dispatch(&mut self, frame: Frame, decoded: MemoryPermit) -> Result<(), CloseCause> {
+    fn dispatch(&mut self, request: Permitted) -> Result<(), CloseCause> {
+        let contention = self.client.take_contention();
+        if is_abandoned(self.socket.socket(), contention.waited) && request.needs_its_client() {
+            return Err(CloseCause::Abandoned);
+        }
+        let Permitted { frame, room, decoded } = request;
+        let key = key_of(&frame.bytes);
         self.login.before_request(&self.server.logins)?;
         if self.server.rejects(&frame.bytes) {
             return Err(CloseCause::Isolated);
         }
-        self.window.on_request(key_of(&frame.bytes), frame.bytes.len());
+        self.window.on_request(key, frame.bytes.len());
         let Dispatched { accepted, response, served } =
-            dispatch(&self.server.table, &self.peer, frame, decoded)?;
+            dispatch(&self.server.table, &self.peer, frame, decoded, contention)?;
         self.server.metrics.request_received();
         // Before the response is queued: a client above its limit must not see its login succeed.
         self.login.update(&self.server.logins, &self.peer.session)?;
         self.maybe_mute();
-        self.responses.push_back(QueuedResponse::new(response, served, &self.ready_bytes));
+        self.responses.push_back(QueuedResponse::new(response, served, &self.unsent));
+        self.writes.on_request(room.filter(|_| key == Some(ApiKey::Produce)));
         if let Some(accepted) = accepted {
             self.read_state = ReadState::Order(accepted);
         }
@@ -355,25 +330,26 @@ impl Connection {
         match ready {
             ReadReady::Readable(readable) => {
                 readable?;
-                match self.reader.acquire().try_now() {
+                let acquired = self.reader.acquire(self.client.path()).try_now();
+                if acquired.as_ref().map_or(true, MemoryPermit::is_on_reserve) {
+                    self.server.metrics.memory_waited();
+                }
+                match acquired {
                     Ok(permit) => self.read(permit),
                     Err(waiting) => {
-                        self.server.metrics.memory_waited();
-                        self.read_state = ReadState::ReadMemory(waiting);
+                        self.read_state = ReadState::Memory(waiting, Instant::now());
                         Ok(())
                     }
                 }
             }
-            ReadReady::ReadMemory(permit) => {
-                self.read_state = ReadState::Bytes;
-                self.read(permit)
-            }
-            ReadReady::DecodeMemory(decoded) => {
-                if let ReadState::DecodeMemory(_, Some(frame)) =
-                    std::mem::replace(&mut self.read_state, ReadState::Bytes)
-                {
-                    self.dispatch(frame, decoded);
-                }
+            ReadReady::Granted(permit, waited) => {
+                self.client.on_waited(waited);
+                let ReadState::Permit(waiting, _) = std::mem::replace(&mut self.read_state, ReadState::Bytes)
+                else {
+                    return self.read(permit);
+                };
+                let request = self.permits.resume(&self.server, *waiting, permit);
+                self.dispatch_or_wait(request);
                 Ok(())
             }
             ReadReady::Ordered => {
@@ -391,6 +367,9 @@ impl Connection {
             ReadOutcome::Arrived(count) => {
                 let now = Instant::now();
                 self.server.metrics.read(as_u64(count));
+                self.client.on_read(as_u64(count));
+                let arriving = count.max(self.reader.declared_len());
+                self.receive_buffer.on_bytes(arriving, self.socket.socket(), &self.server.config);
                 self.last_active = now;
                 if let Some(window) = self.request_window.as_mut().filter(|_| !self.reader.is_on_reserve()) {
                     window.moved(now, count);
@@ -405,6 +384,7 @@ impl Connection {
         let mut next = Some(response);
         let now = Instant::now();
         while let Some((served, response)) = next {
+            self.writes.on_response(now, &self.server.write_window);
             self.window.on_response(now, served.as_ref().map_or(Duration::ZERO, |served| served.duration));
             if let Ok(response) = &response {
                 let errors = response.as_ref().map_or(&[][..], |response| response.encoded.errors());
@@ -429,13 +409,19 @@ impl Connection {
     }
 
     fn write(&mut self) -> Result<(), CloseCause> {
+        if let Some(size) =
+            self.send_buffer.on_bytes(self.writer.len(), self.socket.socket(), &self.server.config)
+        {
+            self.writer.limit_copies(size);
+        }
         let written = self.writer.write(&self.socket)?;
         self.socket.flush()?;
         if written > 0 {
             self.has_answered = true;
             let now = Instant::now();
             self.server.metrics.written(as_u64(written));
-            self.ready_bytes.fetch_sub(written, Ordering::Relaxed);
+            self.client.on_written(as_u64(written));
+            self.unsent.on_sent(as_u64(written));
             self.last_active = now;
             if let Some(window) = &mut self.response_window {
                 window.moved(now, written);
@@ -463,8 +449,7 @@ impl Connection {
     }
 
     /// Opens and closes the progress windows, and sets the timer to the next deadline.
-    fn arm_timer(&mut self) {
-        let now = Instant::now();
+    fn arm_timer(&mut self, now: Instant) {
         let config = &self.server.config;
         if self.is_reading() && !self.reader.is_between_frames() {
             let length = Duration::from_millis(config.request_read_timeout_ms);
@@ -487,6 +472,9 @@ impl Connection {
             self.login_deadline,
             self.idle_end(),
             self.buffer_end(),
+            self.reader.deadline(),
+            self.writes.deadline(),
+            self.unsent.deadline(),
         ];
         self.timer.arm(now, deadlines);
     }
@@ -494,7 +482,8 @@ impl Connection {
     fn on_timer(&mut self) -> Result<(), CloseCause> {
         let now = Instant::now();
         let is_over = |end: Option<Instant>| end.is_some_and(|end| end <= now);
-        if is_over(self.response_window.as_ref().map(ProgressWindow::ends)) {
+        if is_over(self.response_window.as_ref().map(ProgressWindow::ends)) || self.unsent.blocks_others(now)
+        {
             return Err(CloseCause::SlowReader);
         }
         if self.closing.as_ref().is_some_and(|(_, end)| *end <= now) {
@@ -518,6 +507,10 @@ impl Connection {
         if is_over(self.idle_end()) {
             return Err(CloseCause::Idle);
         }
+        if is_over(self.reader.deadline()) {
+            self.reader.return_unfilled_memory();
+        }
+        self.writes.expire(now);
         if is_over(self.buffer_end()) {
             self.reader.release();
         }

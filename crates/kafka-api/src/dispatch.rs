@@ -13,18 +13,29 @@ use crate::dispatch::responder::EncodedResponseFuture;
 use crate::dispatch::table::{ApiTable, Dispatched};
 use crate::errors::{RequestError, ResponseError};
 use crate::handlers::cluster::api_versions::answer_to_unknown_version;
+use crate::scheduling::client::Contention;
+use crate::scheduling::memory::MemoryPermit;
 use crate::server::config::decode_bytes;
-use crate::server::memory::MemoryPermit;
 
 /// The most bytes that decoding may allocate for a request that keeps its frame, whatever its length.
 const KEPT_DECODE_BYTES_MAX: usize = 1 << 20;
 /// Extra bytes for decoding the Produce request of a mirror's copier. It has at most a hundred partitions,
 /// often without records, and those take up to four times their encoded length in memory.
 const RECORDLESS_BYTES_MAX: usize = 16 << 10;
+/// How much of a client id is kept for as long as its connection lasts.
+const CLIENT_ID_BYTES_MAX: usize = 255;
 
 /// The API of a request, before it is decoded.
 pub(crate) fn key_of(frame: &[u8]) -> Option<ApiKey> {
     frame.first_chunk().and_then(|code| ApiKey::from_code(i16::from_be_bytes(*code)))
+}
+
+/// The beginning of a request's client id, which follows the API, its version and the correlation id.
+pub(crate) fn client_id_of(frame: &[u8]) -> Box<str> {
+    let id = frame.get(8..).and_then(<[u8]>::split_first_chunk).and_then(|(len, rest)| {
+        rest.get(..usize::try_from(i16::from_be_bytes(*len)).ok()?.min(CLIENT_ID_BYTES_MAX))
+    });
+    String::from_utf8_lossy(id.unwrap_or_default()).into()
 }
 
 /// How many bytes may be allocated to decode `frame`.
@@ -49,6 +60,7 @@ pub(crate) fn dispatch(
     peer: &Peer,
     frame: Frame,
     decoded: MemoryPermit,
+    contention: Contention,
 ) -> Result<Dispatched, RequestError> {
     let decoded_bytes = usize::try_from(decoded.bytes()).unwrap_or(usize::MAX);
     let budget = Budget::new(decoded_bytes, Budget::REQUEST_ELEMENTS_MAX);
@@ -87,6 +99,7 @@ pub(crate) fn dispatch(
         client_id: client_id.map(Into::into),
         access: None,
         quota: None,
+        contention,
         memory: RequestMemory::new(kept, decoded),
     };
     let dispatched = table.call(context, reader);

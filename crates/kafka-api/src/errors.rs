@@ -82,6 +82,8 @@ pub enum CloseCause {
     Client,
     #[error("closed by the client in the middle of a request")]
     ClientWithinRequest,
+    #[error("closed by the client while it waited for the broker")]
+    Abandoned,
     #[error("socket error: {0}")]
     Socket(#[from] io::Error),
     /// Records of a response cannot be read: the disk or the object store failed, or they were truncated in the meantime.

@@ -7,8 +7,8 @@
 //! **Called by:** `node`, which builds the table, chooses the runtime and starts listeners. **Calls:** `protocol`
 //! and `security`, and from the handlers mainly `broker` and `broker-coordinators`.
 //!
-//! - A declared length allocates nothing: memory grows with the bytes that arrive. It is charged to one budget before
-//!   it is allocated.
+//! - Clients that ask for more than the broker has wait in a fair order, behind its own work (`scheduling.rs`).
+//! - A declared length alone allocates nothing, and a client that stops sending keeps only the memory that it has filled.
 //! - A client that holds resources must make progress: send its request, read its responses, or be idle between
 //!   requests for no longer than the idle time. A deferred request (a long poll) holds its connection open and little
 //!   else.
@@ -43,6 +43,7 @@ mod fixtures;
 mod handlers;
 mod login;
 mod quotas;
+mod scheduling;
 mod schema_validation;
 mod server;
 
@@ -66,10 +67,11 @@ pub use klamm_protocol::ApiKey;
 pub use login::handshake::HandshakeError;
 pub use login::session::{ListenerSasl, ListenerSecurity, ListenerTls};
 pub use quotas::ThrottleTime;
+pub use scheduling::accounts::{ClientName, Usage};
 pub use schema_validation::{RefusalReason, SchemaSource, SchemaValidation};
 pub use server::blocking::CLIENT_BLOCKING_THREADS_MAX;
 pub use server::config::{AddressLimits, ConfigError, SocketServerConfig};
 pub use server::listener::{Drained, Listener, ProtocolRouter, RunningListener};
 pub use server::metrics::{SocketServerCounts, SocketServerMetrics};
 pub use server::pending_connections::{PendingConnection, PendingConnections};
-pub use server::socket_server::{MemoryUse, SocketServer};
+pub use server::socket_server::{MemoryUse, SocketServer, WaitTimes};

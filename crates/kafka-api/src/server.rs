@@ -4,10 +4,11 @@ pub(crate) mod blocking;
 pub(crate) mod config;
 pub(crate) mod listener;
 pub(crate) mod live_transports;
-pub(crate) mod memory;
 pub(crate) mod metrics;
+mod new_client;
 pub(crate) mod open_connections;
 pub(crate) mod pending_connections;
+pub(crate) mod socket_buffers;
 pub(crate) mod socket_server;
 #[cfg(test)]
 pub(crate) mod socket_test;

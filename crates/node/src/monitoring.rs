@@ -2,4 +2,5 @@
 
 pub(crate) mod admin_http;
 pub(crate) mod metrics;
+pub(crate) mod overload;
 pub(crate) mod telemetry;

@@ -108,8 +108,7 @@ pub fn run(sources: &Sources, options: ServerOptions) -> Result<(), NodeError> {
     let tier = tier.map(|tier| TierConfig { place: birthmark::place(&config), ..tier });
     let liveness = runtime(LIVENESS_THREAD, 1)?;
     let control = runtime(CONTROL_THREAD, CONTROL_THREADS)?;
-    let threads = config.worker_threads.unwrap_or_else(cores);
-    let data = runtime(DATA_THREAD, threads)?;
+    let data = runtime(DATA_THREAD, derived.socket_server.threads)?;
     let shutdown_timeout = config.shutdown_timeout;
     let runtimes = Runtimes {
         liveness: liveness.handle().clone(),
@@ -142,10 +141,6 @@ pub fn run(sources: &Sources, options: ServerOptions) -> Result<(), NodeError> {
         Err(error) => tracing::error!(%error, "stopped"),
     }
     outcome
-}
-
-fn cores() -> usize {
-    std::thread::available_parallelism().map_or(2, std::num::NonZero::get)
 }
 
 fn runtime(name: &'static str, threads: usize) -> Result<Runtime, NodeError> {
@@ -383,6 +378,7 @@ impl Node {
                 socket_server: broker.socket_server().clone(),
                 client_metrics: broker.client_metrics.clone(),
                 validation: broker.validation.clone(),
+                overload: broker.overload.clone(),
             });
             started.broker = Some(broker);
         }

@@ -6,6 +6,7 @@ pub(crate) mod endpoint;
 pub(crate) mod error;
 mod images;
 pub(crate) mod listener_settings;
+pub(crate) mod memory;
 pub(crate) mod node_config;
 pub(crate) mod origin;
 pub(crate) mod schema;

@@ -21,9 +21,12 @@ use std::time::Duration;
 
 #[cfg(test)]
 mod contract_test;
+mod limits;
 #[cfg(target_os = "linux")]
 mod linux;
 mod portable;
+
+pub use limits::ResourceLimits;
 
 /// Calls the function of this system. Without debug assertions, the choice is made at compile time.
 macro_rules! dispatch {

@@ -91,6 +91,11 @@ impl FrameDecoder {
         &mut self.buffer
     }
 
+    /// The bytes that were not returned as frames yet.
+    pub fn received(&self) -> &[u8] {
+        &self.buffer
+    }
+
     /// How many bytes the frame under way still needs, its prefix included; 0 if it is complete.
     pub fn missing(&self) -> usize {
         let whole = match self.buffer.first_chunk::<PREFIX_LEN>() {

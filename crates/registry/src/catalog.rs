@@ -25,6 +25,7 @@ const ENTRY_BYTES: usize = 32 << 10;
 pub struct Catalog {
     store: Store,
     cache: Mutex<Cache>,
+    cached_bytes_max: usize,
 }
 
 /// Parsed schemas by their id.
@@ -54,7 +55,13 @@ impl Catalog {
     }
 
     pub(crate) fn new(store: Store) -> Self {
-        Self { store, cache: Mutex::default() }
+        Self { store, cache: Mutex::default(), cached_bytes_max: CACHED_BYTES_MAX }
+    }
+
+    /// Lowers the memory for parsed schemas to at most `bytes`.
+    #[must_use]
+    pub fn caching_at_most(self, bytes: usize) -> Self {
+        Self { cached_bytes_max: bytes.min(CACHED_BYTES_MAX), ..self }
     }
 
     /// Checks in memory that `id` is registered under `subject`.
@@ -105,7 +112,8 @@ impl Catalog {
                 tracing::warn!(id, pattern, others = others.len(), "a pattern of a schema cannot be checked");
             }
         }
-        self.cache.lock().insert(id, Entry { content, checker: checker.clone(), bytes, last_use: 0 });
+        let entry = Entry { content, checker: checker.clone(), bytes, last_use: 0 };
+        self.cache.lock().insert(id, entry, self.cached_bytes_max);
         checker
     }
 
@@ -133,10 +141,10 @@ impl Cache {
     }
 
     /// Makes room by dropping the schemas that were not used for the longest time.
-    fn insert(&mut self, id: u32, entry: Entry) {
+    fn insert(&mut self, id: u32, entry: Entry, bytes_max: usize) {
         self.bytes -= self.entries.remove(&id).map_or(0, |replaced| replaced.bytes);
         self.bytes += entry.bytes;
-        while self.bytes > CACHED_BYTES_MAX
+        while self.bytes > bytes_max
             && let Some((&unused, _)) = self.entries.iter().min_by_key(|(_, entry)| entry.last_use)
         {
             self.bytes -= self.entries.remove(&unused).map_or(0, |dropped| dropped.bytes);

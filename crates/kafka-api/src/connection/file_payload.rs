@@ -40,6 +40,14 @@ impl FilePayloads {
         Payload::External(external)
     }
 
+    pub(crate) fn bytes(&self) -> usize {
+        let len = |stored: &Stored| match stored {
+            Stored::Local(slice) => slice.len(),
+            Stored::Remote(range) => range.size(),
+        };
+        self.0.iter().map(len).sum()
+    }
+
     pub(crate) fn get(&self, token: u64) -> Option<&Stored> {
         self.0.get(usize::try_from(token).ok()?)
     }

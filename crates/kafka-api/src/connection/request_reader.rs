@@ -1,23 +1,34 @@
-//! Reads the requests of a connection. Memory for bytes is acquired before they are read.
+//! Reads the requests of a connection.
+//!
+//! While memory is plentiful, small requests share one buffer, so that one read gets many. A large request gets a buffer
+//! of its own, and so does any incomplete one while memory is tight. The memory for that is acquired before it is read.
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::{BufMut, Bytes};
 use klamm_protocol::{FrameDecoder, FrameError, FrameLimits};
 use tokio::io::Interest;
 use tokio::net::TcpStream;
+use tokio::time::Instant;
 
+use crate::connection::deadlines::ProgressWindow;
 use crate::connection::transport::Transport;
+use crate::scheduling::fair_queue::{Flow, SharePath};
+use crate::scheduling::memory::{Acquire, MemoryPermit, MemoryPool};
 use crate::server::config::as_u64;
-use crate::server::memory::{Acquire, MemoryPermit, MemoryPool};
 
 /// The size of the length field before each frame.
 const PREFIX_LEN: usize = 4;
-
-/// The largest read buffer that is kept once it is empty. A larger one was allocated for a single large request. If
-/// it were kept, small requests would reuse it for as long as the client keeps sending.
-const BUFFER_BYTES_KEPT_MAX: usize = 2 << 20;
+/// A connection gets this much without waiting, as much as the first buffer of a [`FrameDecoder`] has. So a heartbeat
+/// never waits for the memory of producers.
+const FIRST_LEN: usize = 4 << 10;
+/// After its first bytes, a request gets its memory up to this size at once. If many requests had only a part of
+/// theirs when the memory runs out, they could only finish one at a time.
+const AHEAD_LEN_MAX: usize = 2 << 20;
+/// A client that makes no progress for this long loses the memory that it has not filled.
+const AHEAD_TIME: Duration = Duration::from_secs(2);
 
 /// A client that sends no more than this usually waits for the response. One that sends more, such as a producer, has
 /// often sent further requests by the time that these are handled.
@@ -29,11 +40,50 @@ pub(crate) struct RequestReader {
     decoder: FrameDecoder,
     limits: FrameLimits,
     pool: Arc<MemoryPool>,
-    /// Covers the decoder's buffer.
+    flow: Flow,
+    /// While this is `Some`, the decoder has no buffer.
+    single: Option<SingleRequest>,
+    /// Covers the buffer in use.
     held: MemoryPermit,
-    /// The capacity of the decoder's buffer, and how many bytes in it are not yet returned as frames.
-    capacity: usize,
-    len: usize,
+}
+
+/// A request with a buffer of its own.
+#[derive(Debug)]
+struct SingleRequest {
+    /// What has arrived, beginning with the length field.
+    bytes: Vec<u8>,
+    whole_len: usize,
+    /// Open while the buffer has room.
+    progress: Option<ProgressWindow>,
+    /// Its client has been slow, so the buffer grows only with the bytes that arrive.
+    is_slow: bool,
+}
+
+impl SingleRequest {
+    /// The size that the buffer needs for the next read.
+    fn next_capacity(&self) -> usize {
+        let len = self.bytes.len();
+        let wanted = match len {
+            _ if len < self.bytes.capacity() => self.bytes.capacity(),
+            ..FIRST_LEN => FIRST_LEN,
+            _ if self.is_slow => len.saturating_mul(2),
+            _ => len.saturating_mul(2).max(AHEAD_LEN_MAX),
+        };
+        wanted.min(self.whole_len)
+    }
+
+    fn read(&mut self, socket: &Transport, held: &mut MemoryPermit) -> io::Result<usize> {
+        let capacity = if held.is_on_reserve() { self.whole_len } else { self.next_capacity() };
+        let room = capacity.saturating_sub(self.bytes.len());
+        held.cover(as_u64(capacity));
+        self.bytes.reserve_exact(room);
+        let now = Instant::now();
+        let progress = self.progress.get_or_insert_with(|| ProgressWindow::open(now, AHEAD_TIME));
+        let count = read_once(socket, &mut (&mut self.bytes).limit(room))?;
+        progress.moved(now, count);
+        self.progress.take_if(|_| count == room);
+        Ok(count)
+    }
 }
 
 /// A received request without its length field, and the memory that it occupies.
@@ -61,22 +111,38 @@ impl RequestReader {
             decoder: FrameDecoder::new(limits),
             limits,
             pool: pool.clone(),
+            flow: Flow::default(),
+            single: None,
             held: MemoryPermit::none(pool),
-            capacity: 0,
-            len: 0,
         }
     }
 
-    /// Acquires the memory that the next read may need beyond what is held. It depends on the bytes that have
-    /// arrived, never on the length that the client declares.
-    pub(crate) fn acquire(&self) -> Acquire {
-        let spare = self.capacity.saturating_sub(self.len);
-        if self.held.is_on_reserve() || spare >= self.limits.grant {
-            return self.pool.take(0);
+    /// Acquires the memory that the next read needs beyond what is held. [`Self::next_frame`] must have returned
+    /// `None` since the last read.
+    pub(crate) fn acquire(&mut self, path: SharePath) -> Acquire {
+        if self.single.is_none() && (self.declared_len() > self.limits.grant || self.pool.is_tight()) {
+            self.leave_shared_buffer();
         }
-        let doubled = if self.len == 0 { 0 } else { self.capacity.saturating_mul(2) };
-        let bound = doubled.max(self.len.saturating_add(self.limits.grant));
-        self.pool.take(as_u64(bound).saturating_sub(self.held.bytes()))
+        let capacity = self.single.as_ref().map_or(0, SingleRequest::next_capacity);
+        if capacity <= FIRST_LEN || self.held.is_on_reserve() {
+            return Acquire::Granted(Some(MemoryPermit::none(&self.pool)));
+        }
+        self.flow.path = path;
+        self.pool.take(as_u64(capacity).saturating_sub(self.held.bytes()), &mut self.flow)
+    }
+
+    fn leave_shared_buffer(&mut self) {
+        let bytes = self.decoder.received().to_vec();
+        let whole_len = self.declared_len().saturating_add(PREFIX_LEN);
+        match bytes.len() {
+            0 => self.release(),
+            1..PREFIX_LEN => {}
+            len => {
+                self.decoder = FrameDecoder::new(self.limits);
+                self.held.shrink_to(as_u64(len));
+                self.single = Some(SingleRequest { bytes, whole_len, progress: None, is_slow: false });
+            }
+        }
     }
 
     /// Reads once. `permit` is the result of [`Self::acquire`].
@@ -85,57 +151,58 @@ impl RequestReader {
     /// Any error of the socket except `WouldBlock`.
     pub(crate) fn read(&mut self, socket: &Transport, permit: MemoryPermit) -> io::Result<ReadOutcome> {
         self.held.merge(permit);
-        // A connection on reserve memory reads only its current request. Further bytes would keep the pool overdrawn.
-        let most = if self.held.is_on_reserve() { self.decoder.missing().max(1) } else { usize::MAX };
-        let buffer = self.decoder.buffer();
-        self.capacity = buffer.capacity();
-        self.held.cover(as_u64(self.capacity));
-        let read = match socket {
-            Transport::Plain(socket) => read_plain(socket, &mut buffer.limit(most)),
-            Transport::Tls(_) => socket.try_read_buf(&mut buffer.limit(most)),
+        let read = if let Some(single) = &mut self.single {
+            single.read(socket, &mut self.held)
+        } else {
+            let buffer = self.decoder.buffer();
+            // The permit never shrinks with the buffer's capacity, since frames that are cut off keep the allocation.
+            self.held.cover(as_u64(buffer.capacity()));
+            read_once(socket, buffer)
         };
-        let outcome = match read {
-            Ok(0) => ReadOutcome::End,
-            Ok(count) => {
-                self.len = self.len.saturating_add(count);
-                ReadOutcome::Arrived(count)
-            }
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => ReadOutcome::NotYet,
-            Err(error) => return Err(error),
-        };
-        self.held.shrink_to(as_u64(self.capacity));
-        if self.len == 0 && self.held.is_on_reserve() {
-            self.release();
+        match read {
+            Ok(0) => Ok(ReadOutcome::End),
+            Ok(count) => Ok(ReadOutcome::Arrived(count)),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(ReadOutcome::NotYet),
+            Err(error) => Err(error),
         }
-        Ok(outcome)
     }
 
     /// The next complete request, or `None` if more bytes are needed.
     pub(crate) fn next_frame(&mut self) -> Result<Option<Frame>, FrameError> {
-        let Some(bytes) = self.decoder.next_frame()? else {
-            return Ok(None);
-        };
-        let len = bytes.len().saturating_add(PREFIX_LEN);
-        let is_large = self.capacity > BUFFER_BYTES_KEPT_MAX;
-        self.len = self.len.saturating_sub(len);
-        self.capacity = self.capacity.saturating_sub(len);
-        let was_on_reserve = self.held.is_on_reserve();
-        let memory = self.held.split(as_u64(len));
-        // The rest of the buffer shares its allocation with the frame, and would keep all of it in memory.
-        if (was_on_reserve || is_large) && self.len == 0 {
-            self.release();
+        if let Some(single) = self.single.take_if(|single| single.bytes.len() == single.whole_len) {
+            let memory = std::mem::replace(&mut self.held, MemoryPermit::none(&self.pool));
+            return Ok(Some(Frame { bytes: Bytes::from(single.bytes).slice(PREFIX_LEN..), memory }));
         }
-        Ok(Some(Frame { bytes, memory }))
+        Ok(self
+            .decoder
+            .next_frame()?
+            .map(|bytes| Frame { memory: self.pool.charge(as_u64(bytes.len())), bytes }))
     }
 
     /// The length that a partly received request declares; 0 if that has not arrived yet.
     pub(crate) fn declared_len(&self) -> usize {
-        self.len.saturating_add(self.decoder.missing()).saturating_sub(PREFIX_LEN)
+        let in_decoder = || self.decoder.received().len().saturating_add(self.decoder.missing());
+        self.single.as_ref().map_or_else(in_decoder, |single| single.whole_len).saturating_sub(PREFIX_LEN)
     }
 
     /// Whether no request is partly received.
     pub(crate) fn is_between_frames(&self) -> bool {
-        self.decoder.is_between_frames()
+        self.single.is_none() && self.decoder.is_between_frames()
+    }
+
+    /// When [`Self::return_unfilled_memory`] must be called.
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        let single = self.single.as_ref().filter(|single| !single.is_slow)?;
+        single.progress.as_ref().map(ProgressWindow::ends)
+    }
+
+    /// A slow client keeps only the memory that it has filled, so a declared length alone holds none for long.
+    pub(crate) fn return_unfilled_memory(&mut self) {
+        let Some(single) = &mut self.single else { return };
+        single.is_slow = true;
+        single.bytes.shrink_to_fit();
+        self.held.shrink_to(as_u64(single.bytes.capacity()));
+        self.held.maybe_leave_reserve();
     }
 
     /// Whether the current request is on reserve memory. It must then arrive within a single read timeout, since
@@ -146,15 +213,21 @@ impl RequestReader {
 
     /// Whether a buffer is held although no request is arriving.
     pub(crate) fn has_spare_memory(&self) -> bool {
-        self.is_between_frames() && self.capacity > 0
+        self.is_between_frames() && self.held.bytes() > 0
     }
 
     /// Frees the buffer. Must be called only between frames, or if the received bytes are no longer needed.
     pub(crate) fn release(&mut self) {
         self.decoder = FrameDecoder::new(self.limits);
         self.held = MemoryPermit::none(&self.pool);
-        self.capacity = 0;
-        self.len = 0;
+        self.single = None;
+    }
+}
+
+fn read_once(socket: &Transport, buffer: &mut impl BufMut) -> io::Result<usize> {
+    match socket {
+        Transport::Plain(socket) => read_plain(socket, buffer),
+        Transport::Tls(_) => socket.try_read_buf(buffer),
     }
 }
 

@@ -36,6 +36,8 @@ const ZERO_COPY_LEN_MIN: usize = 128 << 10;
 const ZERO_COPY_LEN_MAX: usize = 1 << 20;
 /// The most bytes per blocking read from the disk.
 const LOAD_LEN: usize = 512 << 10;
+/// A write ends after this many bytes, so that the connection's turn can end.
+const WRITE_LEN_MAX: usize = 2 << 20;
 
 /// The smallest page size of memory and of the page cache. It only aligns copies, so larger pages do no harm.
 const PAGE_LEN: usize = 4096;
@@ -71,8 +73,10 @@ impl Scratch {
         found + (wanted + PAGE_LEN - at) % PAGE_LEN
     }
 
-    fn room_from(&mut self, start: usize) -> &mut [u8] {
-        self.bytes.get_mut(start..).unwrap_or_default()
+    /// The room from `start` on, within the first `len_max` bytes of the pages.
+    fn room_from(&mut self, start: usize, len_max: usize) -> &mut [u8] {
+        let end = self.bytes.len().min(self.first_page + len_max);
+        self.bytes.get_mut(start..end).unwrap_or_default()
     }
 }
 
@@ -117,6 +121,8 @@ pub(crate) struct ResponseWriter {
     len: usize,
     /// A read of the first bytes of the front piece, if one is in progress.
     loading: Option<JoinHandle<io::Result<Piece>>>,
+    /// The most file bytes that are read at a time, if that is less than usual.
+    copy_len_max: Option<usize>,
 }
 
 /// The result of one write.
@@ -192,6 +198,12 @@ impl ResponseWriter {
         Ok(())
     }
 
+    /// Bytes from the disk and encrypted ones stay in memory until the socket takes them. This keeps them in proportion
+    /// to a send buffer of `size` bytes.
+    pub(crate) fn limit_copies(&mut self, size: usize) {
+        self.copy_len_max = Some(size.clamp(4 * PAGE_LEN, LOAD_LEN));
+    }
+
     /// The number of unsent bytes.
     pub(crate) fn len(&self) -> usize {
         self.len
@@ -227,11 +239,11 @@ impl ResponseWriter {
         Ok(())
     }
 
-    /// Writes until everything is sent, the socket accepts no more, or the disk must be read. Returns how many bytes
+    /// Writes until everything or [`WRITE_LEN_MAX`] is sent, the socket accepts no more, or the disk must be read. Returns how many bytes
     /// the socket accepted.
     pub(crate) fn write(&mut self, socket: &Transport) -> Result<usize, CloseCause> {
         let mut total: usize = 0;
-        while self.is_ready() {
+        while self.is_ready() && total < WRITE_LEN_MAX {
             match self.send_file(socket).map_or_else(|| self.send_pieces(socket), Ok)? {
                 Step::Sent(taken) => {
                     self.advance(taken);
@@ -316,7 +328,7 @@ impl ResponseWriter {
                 }
                 scratch.prepare();
                 let start = scratch.place_for(filled, range.position());
-                let room = scratch.room_from(start);
+                let room = scratch.room_from(start, self.copy_len_max.unwrap_or(LOAD_LEN));
                 if room.is_empty() {
                     return Ok(Gathered::pieces(count));
                 }
@@ -347,7 +359,8 @@ impl ResponseWriter {
         self.loading = match self.pieces.front() {
             Some(Piece::File(range)) => {
                 let range = range.clone();
-                Some(spawn_for_client(move || range.load(LOAD_LEN).map(|bytes| Piece::Memory(bytes.into()))))
+                let len = self.copy_len_max.unwrap_or(LOAD_LEN);
+                Some(spawn_for_client(move || range.load(len).map(|bytes| Piece::Memory(bytes.into()))))
             }
             Some(Piece::Remote(range)) => {
                 let reloading = range.clone().reload();

@@ -5,11 +5,14 @@
 
 use std::cell::RefCell;
 use std::io::{self, BufRead as _, IoSlice, Write as _};
+use std::time::Duration;
 
 use bytes::BufMut;
+use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 use rustix::net::Shutdown;
 use rustls::ServerConnection;
+use tokio::io::Interest;
 use tokio::net::TcpStream;
 
 /// The most plaintext in a record of TLS.
@@ -18,6 +21,8 @@ const RECORD_LEN: usize = 16 << 10;
 const READ_LEN: usize = 128 << 10;
 /// Encrypted bytes that may wait for the socket.
 const WRITE_BUFFER_LEN: usize = 256 << 10;
+/// After a wait of this length, a client that has closed its side is taken to have given up.
+const ABANDONED_AFTER: Duration = Duration::from_millis(250);
 
 thread_local! {
     /// Holds encrypted bytes on their way into a session, which by itself reads only 4 to 18 KiB per system call.
@@ -170,7 +175,7 @@ impl Transport {
         Self::Tls(Box::new(TlsTransport { socket, session }))
     }
 
-    fn socket(&self) -> &TcpStream {
+    pub(crate) fn socket(&self) -> &TcpStream {
         match self {
             Self::Plain(socket) => socket,
             Self::Tls(transport) => &transport.socket,
@@ -260,6 +265,12 @@ impl Transport {
         // This fails only if the connection is gone already.
         drop(self.socket().set_zero_linger());
     }
+}
+
+/// Whether a client that has `waited` for the broker has given up, even if some of its bytes are unread.
+pub(crate) fn is_abandoned(socket: &TcpStream, waited: Duration) -> bool {
+    waited >= ABANDONED_AFTER
+        && matches!(socket.ready(Interest::READABLE).now_or_never(), Some(Ok(ready)) if ready.is_read_closed())
 }
 
 #[cfg(test)]

@@ -10,7 +10,8 @@ use parking_lot::Mutex;
 use crate::authorization::access_check::AccessCheck;
 use crate::login::session::Session;
 use crate::quotas::request_quota::RequestQuota;
-use crate::server::memory::MemoryPermit;
+use crate::scheduling::client::Contention;
+use crate::scheduling::memory::MemoryPermit;
 
 /// Identifies a connection within one server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -116,7 +117,16 @@ pub struct RequestContext {
     pub(crate) access: Option<Arc<AccessCheck>>,
     /// `None` if no quota applies to the request.
     pub(crate) quota: Option<Arc<RequestQuota>>,
+    pub(crate) contention: Contention,
     pub memory: RequestMemory,
+}
+
+impl RequestContext {
+    /// How many bytes of records a fetch may return, by its quota and by the load of the broker.
+    pub(crate) fn fetch_bytes_max(&self) -> usize {
+        let within_quota = self.quota.as_ref().map_or(usize::MAX, |quota| quota.fetch_bytes_max());
+        within_quota.min(self.contention.fetch_bytes_max())
+    }
 }
 
 /// The part of the request memory that one request holds until its response is ready.

@@ -8,6 +8,7 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use klamm_protocol::{ApiKey, ApiMessage, EncodeError, Encoded, Writer, encode_response_header};
 use tokio::time::Instant;
@@ -61,6 +62,8 @@ pub(crate) struct Responder {
     correlation_id: i32,
     memory: RequestMemory,
     quota: Option<Arc<RequestQuota>>,
+    /// The throttle time that the load of the broker requires.
+    throttle_min: Duration,
     /// Since when the handler runs. This is measured only for a request with a quota.
     busy_since: Option<Instant>,
     audited: Option<Box<AuditedChange>>,
@@ -75,8 +78,18 @@ impl Responder {
         if let Some(quota) = &quota {
             quota.on_request(request_bytes);
         }
-        let mut responder =
-            Self { key, version, correlation_id, memory, quota, busy_since: None, audited: None };
+        let has_records = matches!(key, ApiKey::Produce | ApiKey::Fetch | ApiKey::ShareFetch);
+        let throttle_min = if has_records { context.contention.throttle_time() } else { Duration::ZERO };
+        let mut responder = Self {
+            key,
+            version,
+            correlation_id,
+            memory,
+            quota,
+            throttle_min,
+            busy_since: None,
+            audited: None,
+        };
         responder.start_timer();
         responder
     }
@@ -163,9 +176,8 @@ impl Responder {
 
     /// Counts a response of this length towards the quotas. Returns the throttle time.
     fn count(&self, bytes: usize) -> i32 {
-        self.quota
-            .as_ref()
-            .map_or(0, |quota| quota.on_response(bytes).as_millis().try_into().unwrap_or(i32::MAX))
+        let by_quota = self.quota.as_ref().map_or(Duration::ZERO, |quota| quota.on_response(bytes));
+        by_quota.max(self.throttle_min).as_millis().try_into().unwrap_or(i32::MAX)
     }
 
     fn start_timer(&mut self) {

@@ -18,7 +18,7 @@ use crate::login::session::{ListenerSecurity, ListenerTls, Session};
 use crate::server::pending_connections::PendingConnections;
 
 /// How long a client may take for the TLS handshake.
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Why a connection did not begin.
 #[derive(Debug, thiserror::Error)]

@@ -1,8 +1,7 @@
 //! Runs the blocking work of clients on a share of the runtime's blocking threads.
 //!
 //! Followers truncate their logs on the same threads, and the broker opens logs and applies metadata there. Without a
-//! share, that work would queue behind any number of reads from cold files and large compressed batches. The share
-//! also bounds the memory for decompression, which each thread needs for itself.
+//! share, that work would queue behind any number of reads from cold files and large compressed batches.
 
 use std::panic::resume_unwind;
 use std::sync::Arc;
@@ -38,6 +37,24 @@ pub(crate) async fn run_with_permits<T: Send + 'static>(
         spawn_for_client(move || work(permits)).await.ok()
     });
     running.await.ok()?
+}
+
+/// Like [`spawn_for_client`], for work that needs one of `threads` too. The result is `None` after a panic.
+pub(crate) fn spawn_limited<T: Send + 'static, W: FnOnce() -> T + Send + 'static>(
+    threads: Arc<Semaphore>,
+    work: W,
+) -> impl Future<Output = Option<T>> + use<T, W> {
+    let spawn = |permit| {
+        spawn_for_client(move || {
+            let _permit = permit;
+            Some(work())
+        })
+    };
+    let running = match threads.clone().try_acquire_owned() {
+        Ok(permit) => spawn(permit),
+        Err(_) => tokio::spawn(async move { spawn(threads.acquire_owned().await.ok()?).await.ok()? }),
+    };
+    async move { running.await.ok()? }
 }
 
 fn spawn_within<T: Send + 'static>(

@@ -10,6 +10,8 @@ use klamm_protocol::Budget;
 
 /// The lower bound of `socket.request.max.bytes`.
 const REQUEST_BYTES_MIN: usize = 4 << 10;
+/// Requests that are larger than the shared memory arrive one at a time, on the reserve.
+const SHARED_BYTES_MIN: u64 = 8 << 20;
 /// The upper bound of our own timeouts: one hour.
 const TIMEOUT_MS_MAX: u64 = 3_600_000;
 
@@ -56,6 +58,20 @@ pub struct SocketServerConfig {
     /// Ours: how long requests in progress may take once their connection accepts no more: after the client closed
     /// its side or sent an invalid request, or when the listener shuts down. From 1 to 3,600,000; 10,000 by default.
     pub drain_timeout_ms: u64,
+    /// `socket.send.buffer.bytes`, if it is set. Otherwise the kernel and [`Self::socket_memory_bytes`] decide.
+    pub send_buffer_bytes: Option<usize>,
+    /// `socket.receive.buffer.bytes`, if it is set.
+    pub receive_buffer_bytes: Option<usize>,
+    /// The most of [`Self::queued_request_bytes_max`] that is set aside for decoded requests.
+    pub decode_memory_bytes: u64,
+    /// The memory for unsent responses, without the records in files.
+    pub response_memory_bytes: u64,
+    /// The memory by which the kernel's buffers of all sockets may grow.
+    pub socket_memory_bytes: u64,
+    /// The fixed part of the write window.
+    pub write_window_bytes_min: u64,
+    /// The number of threads that run the connections.
+    pub threads: usize,
 }
 
 impl Default for SocketServerConfig {
@@ -74,6 +90,13 @@ impl Default for SocketServerConfig {
             request_read_timeout_ms: 30_000,
             response_write_timeout_ms: 600_000,
             drain_timeout_ms: 10_000,
+            send_buffer_bytes: None,
+            receive_buffer_bytes: None,
+            decode_memory_bytes: as_u64(Budget::REQUEST_BYTES_MAX),
+            response_memory_bytes: 512 << 20,
+            socket_memory_bytes: 1 << 30,
+            write_window_bytes_min: 16 << 20,
+            threads: 2,
         }
     }
 }
@@ -104,15 +127,14 @@ pub struct ConfigError {
 }
 
 impl SocketServerConfig {
-    /// The part of the request memory for decoded requests, in bytes: enough for any single request.
+    /// The part of the request memory for decoded requests, in bytes. A request that needs more is refused.
     pub(crate) fn decoded_bytes_max(&self) -> u64 {
-        as_u64(decode_bytes(self.request_bytes_max))
+        as_u64(decode_bytes(self.request_bytes_max)).min(self.decode_memory_bytes)
     }
 
-    /// The reserve for the one connection that may finish its request when all other memory is used up, in bytes. It
-    /// is twice the largest request because buffers grow by doubling.
+    /// The reserve for the one connection that may finish its request when all other memory is used up, in bytes.
     pub(crate) fn reserve_bytes(&self) -> u64 {
-        as_u64(self.request_bytes_max).saturating_mul(2).saturating_add(128 << 10)
+        as_u64(self.request_bytes_max).saturating_add(128 << 10)
     }
 
     /// The memory that the frames of all connections share.
@@ -122,12 +144,14 @@ impl SocketServerConfig {
             .saturating_sub(self.decoded_bytes_max())
     }
 
-    /// The smallest valid [`Self::queued_request_bytes_max`] for this [`Self::request_bytes_max`]: three of the
-    /// largest requests, and the largest one decoded.
+    /// The [`Self::queued_request_bytes_max`] that leaves `shared` bytes for the frames of all connections.
+    pub fn queued_request_bytes_with(&self, shared: u64) -> u64 {
+        shared.saturating_add(self.reserve_bytes()).saturating_add(self.decoded_bytes_max())
+    }
+
+    /// The smallest valid [`Self::queued_request_bytes_max`] for this [`Self::request_bytes_max`].
     pub fn queued_request_bytes_min(&self) -> u64 {
-        self.reserve_bytes()
-            .saturating_add(as_u64(self.request_bytes_max))
-            .saturating_add(self.decoded_bytes_max())
+        self.queued_request_bytes_with(as_u64(self.request_bytes_max).min(SHARED_BYTES_MIN))
     }
 
     pub fn validate(&self) -> Result<(), ConfigError> {
@@ -191,7 +215,7 @@ mod tests {
             ("connections.max.idle.ms", |config| config.connections_idle_max_ms = 0),
             ("max.connections", |config| config.connections_max = 0),
             ("max.connections.per.ip", |config| config.connections_per_ip_max = 1 << 31),
-            ("queued.max.request.bytes", |config| config.queued_request_bytes_max = 300 << 20),
+            ("queued.max.request.bytes", |config| config.queued_request_bytes_max = 170 << 20),
             ("socket.listen.backlog.size", |config| config.listen_backlog = 0),
             ("requests.in.flight.max", |config| config.requests_in_flight_max = 1_001),
             ("responses.queued.max.bytes", |config| config.responses_queued_bytes_max = 0),

@@ -7,7 +7,6 @@ use std::{fmt, io};
 
 use klamm_broker::supervision::essential;
 use klamm_log::fs::descriptors::is_reserved;
-use klamm_protocol::FrameError;
 use klamm_types::Backoff;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::runtime::Handle;
@@ -16,14 +15,12 @@ use tokio::task::{JoinError, JoinHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use crate::connection::Connection;
 use crate::connection::transport::Transport;
 use crate::dispatch::context::{ClientSoftware, ConnectionEnd, Peer};
 use crate::dispatch::table::BoxFuture;
-use crate::errors::{CloseCause, ListenerError, RequestError};
-use crate::login::handshake::secure;
+use crate::errors::ListenerError;
 use crate::login::session::ListenerSecurity;
-use crate::quotas::Admission;
+use crate::server::new_client::serve_client;
 use crate::server::open_connections::ConnectionSlot;
 use crate::server::pending_connections::PendingConnection;
 use crate::server::socket_server::SocketServer;
@@ -437,100 +434,6 @@ fn is_about_one_client(error: &io::Error) -> bool {
 
 async fn serve(server: Arc<SocketServer>, served: Served, shutdown: CancellationToken) {
     let Served { socket, peer, slots, security } = served;
-    server.metrics.opened();
-    let securing = async {
-        if server.rejects_all() {
-            Transport::Plain(socket).reset();
-            return Err(CloseCause::Isolated);
-        }
-        apply_connection_quotas(&server, peer.address).await?;
-        // Checked here as well to save the TLS handshake. The delay keeps the client from reconnecting at once.
-        if let Some(sasl) = security.sasl.as_ref().filter(|_| server.logins.blocks(peer.address.ip())) {
-            sleep(sasl.failure_delay).await;
-            return Err(CloseCause::LoginFailureRate);
-        }
-        secure(socket, &security, &peer, &server.handshakes).await.map_err(CloseCause::from)
-    };
-    let stopping = async {
-        shutdown.cancelled().await;
-        // If the cause is the broker's isolation, the handshake may finish, so that the connection can then
-        // be ended with a TCP reset.
-        if server.rejects_all() {
-            std::future::pending::<()>().await;
-        }
-    };
-    let secured = tokio::select! {
-        biased;
-        () = stopping => Err(CloseCause::Shutdown),
-        secured = securing => secured,
-    };
-    let cause = match secured {
-        Ok((transport, session)) => {
-            let peer = Peer { session: Arc::new(session), ..peer.clone() };
-            Connection::new(server.clone(), transport, peer).run(shutdown).await
-        }
-        Err(cause) => cause,
-    };
-    server.metrics.closed(&cause);
-    report(&server, &peer, &cause);
+    serve_client(server, socket, peer, security, shutdown).await;
     drop(slots);
-}
-
-/// Runs before the TLS handshake, which is the expensive part of a new connection.
-async fn apply_connection_quotas(server: &SocketServer, address: SocketAddr) -> Result<(), CloseCause> {
-    let (delay, outcome) =
-        match server.table.quotas.as_ref().map(|quotas| quotas.admit_connection(address.ip())) {
-            None | Some(Admission::ServeAfter(Duration::ZERO)) => return Ok(()),
-            Some(Admission::ServeAfter(delay)) => (delay, Ok(())),
-            Some(Admission::CloseAfter(delay)) => (delay, Err(CloseCause::ConnectionRate)),
-        };
-    sleep(delay).await;
-    outcome
-}
-
-fn report(server: &SocketServer, peer: &Peer, cause: &CloseCause) {
-    let connection = peer.connection.get();
-    let is_first = |kind| server.is_first_rejection(peer.address.ip(), kind);
-    match cause {
-        // The first bytes of a TLS handshake, read as the length of a request.
-        CloseCause::Rejected(RequestError::Frame(FrameError::TooLong {
-            len: 0x1603_0000..0x1604_0000,
-            ..
-        })) if is_first("unexpected TLS") => {
-            tracing::warn!(
-                connection, peer = %peer.address, listener = %peer.listener,
-                "closed connection: the client uses TLS, and the listener does not; check its security.protocol"
-            );
-        }
-        CloseCause::Rejected(error) if is_first("request") => {
-            tracing::warn!(connection, peer = %peer.address, %error, "closed connection: invalid request");
-        }
-        CloseCause::Handshake(error)
-            if server.logged.is_first(peer.address.ip(), error.kind(), &error.to_string()) =>
-        {
-            tracing::warn!(
-                connection, peer = %peer.address, listener = %peer.listener, %error,
-                "closed connection: TLS could not begin"
-            );
-        }
-        CloseCause::LoginFailureRate if is_first("failed logins") => {
-            tracing::warn!(connection, peer = %peer.address, "closed connection: {cause}");
-        }
-        CloseCause::PrincipalConnections(_) if is_first("principal") => {
-            tracing::warn!(connection, peer = %peer.address, "closed connection: {cause}");
-        }
-        CloseCause::Unanswerable(error) => {
-            tracing::warn!(
-                connection, peer = %peer.address, %error,
-                "closed connection: response could not be sent"
-            );
-        }
-        CloseCause::Unreadable(error) => {
-            tracing::warn!(
-                connection, peer = %peer.address, %error,
-                "closed connection in the middle of a response: records could not be read"
-            );
-        }
-        cause => tracing::debug!(connection, peer = %peer.address, %cause, "connection closed"),
-    }
 }

@@ -66,6 +66,8 @@ counters! {
     closed_refused,
     /// Connections that the client closed in the middle of a request.
     closed_within_request,
+    /// Connections whose waiting login or request was dropped because the client had closed them.
+    closed_abandoned,
     /// Connections closed because a response could not be encoded, or because a handler closed them.
     closed_unanswerable,
     /// Connections closed after `connections.max.idle.ms`.
@@ -136,6 +138,7 @@ impl SocketServerMetrics {
         match cause {
             CloseCause::Client | CloseCause::Shutdown | CloseCause::Isolated => {}
             CloseCause::ClientWithinRequest => add(&self.closed_within_request, 1),
+            CloseCause::Abandoned => add(&self.closed_abandoned, 1),
             CloseCause::Socket(_) => add(&self.closed_socket, 1),
             CloseCause::Unreadable(_) => add(&self.closed_unreadable, 1),
             CloseCause::Rejected(_)

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 use klamm_broker::Isolation;
 use klamm_protocol::ApiKey;
@@ -16,12 +17,17 @@ use crate::dispatch::context::ConnectionId;
 use crate::dispatch::key_of;
 use crate::dispatch::table::ApiTable;
 use crate::login::limits::LoginLimits;
+use crate::scheduling::accounts::{Accounts, ClientName, Usage};
+use crate::scheduling::logins::Logins;
+use crate::scheduling::memory::MemoryPool;
+use crate::scheduling::turns::Turns;
+use crate::scheduling::write_window::WriteWindow;
 use crate::server::config::{AddressLimits, ConfigError, SocketServerConfig};
 use crate::server::live_transports::LiveTransports;
-use crate::server::memory::MemoryPool;
 use crate::server::metrics::{RequestCounts, SocketServerCounts, SocketServerMetrics};
 use crate::server::open_connections::{ConnectionSlot, OpenConnections};
 use crate::server::pending_connections::PendingConnections;
+use crate::server::socket_buffers::SocketMemory;
 
 /// Connections whose protocol is not known yet.
 const UNSORTED_CONNECTIONS_MAX: usize = 1 << 10;
@@ -38,6 +44,12 @@ pub struct SocketServer {
     /// For decoded requests. A separate pool prevents a deadlock: a request that has arrived completely never waits
     /// for memory held by requests that are still arriving.
     pub(crate) decode_memory: Arc<MemoryPool>,
+    pub(crate) response_memory: Arc<MemoryPool>,
+    pub(crate) socket_memory: SocketMemory,
+    pub(crate) write_window: WriteWindow,
+    pub(crate) turns: Arc<Turns>,
+    pub(crate) login_queue: Logins,
+    pub(crate) accounts: Accounts,
     pub(crate) metrics: SocketServerMetrics,
     pub(crate) request_counts: RequestCounts,
     connections: Arc<Semaphore>,
@@ -64,6 +76,15 @@ pub struct MemoryUse {
     pub limit: u64,
 }
 
+/// How long all connections together have waited since the start, by what they waited for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct WaitTimes {
+    pub logins: Duration,
+    pub turns: Duration,
+    pub writes: Duration,
+    pub memory: Duration,
+}
+
 impl SocketServer {
     pub fn new(config: SocketServerConfig, table: ApiTable) -> Result<Arc<Self>, ConfigError> {
         config.validate()?;
@@ -72,6 +93,12 @@ impl SocketServer {
         Ok(Arc::new(Self {
             request_memory: MemoryPool::new(shared, true),
             decode_memory: MemoryPool::new(decoded, false),
+            response_memory: MemoryPool::new(config.response_memory_bytes, false),
+            socket_memory: SocketMemory::new(config.socket_memory_bytes),
+            write_window: WriteWindow::new(config.write_window_bytes_min),
+            turns: Turns::new(config.threads),
+            login_queue: Logins::new(config.threads),
+            accounts: Accounts::default(),
             metrics: SocketServerMetrics::default(),
             request_counts: RequestCounts::of(&table),
             connections: Arc::new(Semaphore::new(config.connections_max.min(Semaphore::MAX_PERMITS))),
@@ -157,6 +184,21 @@ impl SocketServer {
             used_peak: requests.used_peak().saturating_add(decoded.used_peak()),
             limit: self.config.queued_request_bytes_max,
         }
+    }
+
+    pub fn wait_times(&self) -> WaitTimes {
+        let pools = [&self.request_memory, &self.decode_memory, &self.response_memory];
+        WaitTimes {
+            logins: self.login_queue.wait_time(),
+            turns: self.turns.wait_time(),
+            writes: self.write_window.wait_time(),
+            memory: pools.into_iter().map(|pool| pool.wait_time()).sum(),
+        }
+    }
+
+    /// What each client has taken since the last call.
+    pub fn take_usage(&self) -> Vec<(ClientName, Usage)> {
+        self.accounts.take_usage()
     }
 
     /// Waits until `max.connections` allows another connection.

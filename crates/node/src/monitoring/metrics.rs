@@ -4,6 +4,7 @@ mod front;
 mod groups;
 mod host;
 mod mirrors;
+mod overload;
 mod partitions;
 mod registry;
 mod samples;
@@ -40,6 +41,7 @@ use self::host::StartTime;
 use self::samples::{Samples, as_gauge};
 pub use self::tool::ToolView;
 use crate::monitoring::admin_http::NodeView;
+use crate::monitoring::overload::Overload;
 
 /// The sources of a broker's metrics.
 #[derive(Clone)]
@@ -49,6 +51,7 @@ pub(crate) struct BrokerView {
     pub(crate) socket_server: Arc<SocketServer>,
     pub(crate) client_metrics: Option<Arc<ClientMetrics>>,
     pub(crate) validation: Arc<SchemaValidation>,
+    pub(crate) overload: Overload,
 }
 
 /// The sources of a controller's metrics.
@@ -244,7 +247,7 @@ impl Collector for NodeCollector {
             of_controller(&status, &mut samples)?;
             of_cluster(&metrics, &mut samples)?;
         }
-        if let Some(BrokerView { broker, coordinators, socket_server, validation, .. }) = broker {
+        if let Some(BrokerView { broker, coordinators, socket_server, validation, overload, .. }) = broker {
             of_broker(&broker, &mut samples)?;
             samples.alarms(&broker)?;
             of_followers(&broker, &mut samples)?;
@@ -262,6 +265,7 @@ impl Collector for NodeCollector {
             transactions::write_transactions(&broker, coordinator, &self.held, &mut samples)?;
             share_state::write_share_state(&coordinators, &mut samples)?;
             front::write_socket_server(&socket_server, &mut samples)?;
+            overload::write_overload(&socket_server, &overload, &mut samples)?;
         }
         schema_registry.map_or(Ok(()), |monitor| registry::write_samples(monitor.samples(), &mut samples))
     }

@@ -29,6 +29,7 @@ const ALARM_TIME: Duration = Duration::from_secs(60);
 #[derive(Debug)]
 pub(crate) struct BrokerSchemas {
     config: NodeConfig,
+    cache_bytes: usize,
     /// The names and addresses of the node's listeners, once it has started.
     listeners: SetOnce<Vec<(String, SocketAddr)>>,
     catalog: OnceLock<Catalog>,
@@ -37,14 +38,20 @@ pub(crate) struct BrokerSchemas {
 }
 
 impl BrokerSchemas {
-    pub(crate) fn new(config: NodeConfig) -> Self {
-        Self { config, listeners: SetOnce::new(), catalog: OnceLock::new(), failure: Mutex::default() }
+    pub(crate) fn new(config: NodeConfig, cache_bytes: usize) -> Self {
+        Self {
+            config,
+            cache_bytes,
+            listeners: SetOnce::new(),
+            catalog: OnceLock::new(),
+            failure: Mutex::default(),
+        }
     }
 
     /// Must be called once, when the node's listeners are open and its registry runs, if it has one.
     pub(crate) fn start(&self, listeners: Vec<(String, SocketAddr)>, registry: Option<&RunningRegistry>) {
         if let Some(registry) = registry {
-            drop(self.catalog.set(registry.server.catalog()));
+            drop(self.catalog.set(registry.server.catalog().caching_at_most(self.cache_bytes)));
         }
         drop(self.listeners.set(listeners));
     }
@@ -76,7 +83,7 @@ impl BrokerSchemas {
         Ok(self.catalog.get_or_init(|| {
             let topic = self.config.settings.get(keys::KLAMM_REGISTRY_TOPIC);
             tracing::info!(topic, "reading the schemas to validate records");
-            Catalog::open(brokers.resolve(listeners), security, topic)
+            Catalog::open(brokers.resolve(listeners), security, topic).caching_at_most(self.cache_bytes)
         }))
     }
 

@@ -22,6 +22,7 @@ use tokio::sync::watch;
 use tokio_util::sync::DropGuard;
 
 use crate::error::NodeError;
+use crate::monitoring::overload::Overload;
 use crate::monitoring::telemetry::Telemetry;
 use crate::registry::BrokerSchemas;
 use crate::roles::address_limits::LimitUpdater;
@@ -35,6 +36,7 @@ use crate::security::refresh::keep_fresh;
 use crate::settings::derived;
 use crate::settings::derived::DerivedSettings;
 use crate::settings::listener_settings::ListenerSettings;
+use crate::settings::memory::MemoryShare;
 use crate::settings::node_config::NodeConfig;
 use crate::storage::known_controllers::KnownControllers;
 
@@ -75,6 +77,7 @@ pub(crate) struct BrokerRole {
     pub(crate) client_metrics: Option<Arc<ClientMetrics>>,
     pub(crate) schemas: Arc<BrokerSchemas>,
     pub(crate) validation: Arc<SchemaValidation>,
+    pub(crate) overload: Overload,
     data: Handle,
     bound: Option<BoundSockets>,
     served: Option<ServedListeners>,
@@ -127,7 +130,8 @@ impl BrokerRole {
             tokio::task::block_in_place(|| security(config, &broker, &known_quorum, audit.as_ref()))?;
         let renewal = Arc::new(Renewal::new(config, broker.metadata().clone(), &security, links));
         let (schemas, validation) = schema_validation(config, derived, &runtimes.data);
-        add_alarm_sources(&broker, &coordinators, renewal.clone(), schemas.clone());
+        let overload = Overload::default();
+        add_alarm_sources(&broker, &coordinators, renewal.clone(), schemas.clone(), overload.clone());
         let client_metrics = ClientMetrics::new(&config.settings);
         let socket_server = socket_server(HandlerDependencies {
             config,
@@ -153,6 +157,7 @@ impl BrokerRole {
             client_metrics,
             schemas,
             validation,
+            overload,
             data: runtimes.data,
             bound: Some(bound),
             served: None,
@@ -225,7 +230,7 @@ impl BrokerRole {
         Ok(())
     }
 
-    /// Reports the broker's load to the controller, and stores the voters that it learns of. Never completes.
+    /// Reports the broker's load to the controller and to operators, and stores the voters that it learns of. Never completes.
     pub(crate) async fn report_loads(&self, fs: &Arc<dyn LogFs>) {
         let produce_durations = || {
             self.socket_server
@@ -246,8 +251,10 @@ impl BrokerRole {
                 }
             });
         };
-        self.broker.report_loads(produce_durations, on_voters).await;
-        std::future::pending::<()>().await;
+        tokio::join!(
+            self.broker.report_loads(produce_durations, on_voters),
+            self.overload.watch(&self.broker, &self.socket_server)
+        );
     }
 
     /// The bound client listeners; empty before [`Self::serve`] has returned.
@@ -308,7 +315,8 @@ fn schema_validation(
     derived: &DerivedSettings,
     data: &Handle,
 ) -> (Arc<BrokerSchemas>, Arc<SchemaValidation>) {
-    let schemas = Arc::new(BrokerSchemas::new(config.clone()));
+    let schemas =
+        Arc::new(BrokerSchemas::new(config.clone(), derived.memory.share_len(MemoryShare::Schemas)));
     let request_bytes = usize::try_from(derived.socket_server.shared_request_bytes()).unwrap_or(usize::MAX);
     let validation = SchemaValidation::new(schemas.clone(), data.metrics().num_workers(), request_bytes);
     (schemas, Arc::new(validation))
@@ -319,11 +327,13 @@ fn add_alarm_sources(
     coordinators: &Coordinators,
     renewal: Arc<Renewal>,
     schemas: Arc<BrokerSchemas>,
+    overload: Overload,
 ) {
     let dead_letters = coordinators.dead_letters.clone();
     broker.add_alarm_source(move || dead_letters.alarms());
     broker.add_alarm_source(move || renewal.expiry_alarm());
     broker.add_alarm_source(move || schemas.alarm());
+    broker.add_alarm_source(move || overload.alarm());
 }
 
 fn endpoints(config: &NodeConfig, bound: &BoundSockets) -> Vec<Endpoint> {

@@ -4,7 +4,8 @@ use klamm_config::keys;
 
 use crate::security::node_links::NodeLinks;
 use crate::security::open_listeners;
-use crate::settings::derived::DerivedSettings;
+use crate::settings::derived::{DerivedSettings, available_cores};
+use crate::settings::memory::MemoryShare;
 use crate::settings::node_config::NodeConfig;
 use crate::settings::sources::LoadedSettings;
 
@@ -36,6 +37,37 @@ pub(super) fn log_settings(config: &NodeConfig, loaded: &LoadedSettings, derived
     let roles = config.roles;
     let version = env!("CARGO_PKG_VERSION");
     tracing::info!(%node_id, broker = roles.broker, controller = roles.controller, version, "starting");
+    if roles.broker {
+        log_budget(config, derived);
+    }
+}
+
+fn log_budget(config: &NodeConfig, derived: &DerivedSettings) {
+    let server = &derived.socket_server;
+    let share_mib = |share| derived.memory.share(share) >> 20;
+    let compaction = config.settings.unsigned(keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE);
+    let remote_cache = config.settings.unsigned(keys::KLAMM_REMOTE_CACHE_BYTES);
+    tracing::info!(
+        total_mib = derived.memory.bytes >> 20,
+        requests_mib = server.queued_request_bytes_max >> 20,
+        largest_request_mib = server.request_bytes_max >> 20,
+        responses_mib = share_mib(MemoryShare::Responses),
+        socket_buffers_mib = share_mib(MemoryShare::SocketBuffers),
+        replication_mib = share_mib(MemoryShare::Replication),
+        compaction_mib = compaction >> 20,
+        remote_cache_mib = remote_cache >> 20,
+        codec_threads = derived.data.codec_threads,
+        cores = available_cores(),
+        "memory budget"
+    );
+    if server.queued_request_bytes_max.saturating_add(compaction).saturating_add(remote_cache)
+        > derived.memory.bytes / 4 * 3
+    {
+        tracing::warn!(
+            "the settings allow more memory than this node has; remove or lower socket.request.max.bytes, \
+             queued.max.request.bytes, log.cleaner.dedupe.buffer.size and klamm.remote.cache.bytes"
+        );
+    }
 }
 
 pub(super) fn warn_of_open_listeners(config: &NodeConfig, links: &NodeLinks) {

@@ -14,6 +14,7 @@ use crate::security::node_links::NodeLinks;
 use crate::security::open_listeners;
 use crate::settings::derived::DerivedSettings;
 use crate::settings::listener_settings::ListenerSettings;
+use crate::settings::memory::fit_defaults;
 use crate::settings::node_config::{InitialControllers, NodeConfig};
 use crate::settings::sources::{LoadedSettings, Sources};
 use crate::settings::tier;
@@ -37,6 +38,7 @@ impl CheckedSettings {
     pub fn read(sources: &Sources) -> Result<Self, NodeError> {
         let mut loaded = sources.load()?;
         tier::imply_switch(&mut loaded.settings);
+        fit_defaults(&mut loaded.settings);
         let mut config = NodeConfig::new(&loaded)?;
         InitialControllers::apply_stored(&mut config)?;
         tier::check(&loaded, config.roles)?;

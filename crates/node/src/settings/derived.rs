@@ -16,18 +16,25 @@ use klamm_coordinator::share::state::StateConfig;
 use klamm_coordinator::transaction::TransactionConfig;
 use klamm_kafka_api::{DataConfig, SocketServerConfig};
 use klamm_log::{ConfigError as LogConfigError, LogConfig};
+use klamm_os::ResourceLimits;
 
 use crate::settings::error::ConfigError;
+use crate::settings::memory::{MemoryBudget, MemoryShare};
 use crate::settings::node_config::NodeConfig;
 use crate::settings::origin::Origin;
 use crate::settings::sources::LoadedSettings;
 
-/// The value of `queued.max.request.bytes` if it is -1 or 0, in bytes.
+/// The value of `queued.max.request.bytes` if it is -1 or 0 and the node has enough memory, in bytes.
 const QUEUED_BYTES_DEFAULT: u64 = 512 << 20;
+/// The fixed part of the write window for each core: about what a core replicates in a tenth of a second.
+const WRITE_WINDOW_BYTES_PER_CORE: f64 = (8 << 20) as f64;
+/// The most that a codec takes for an ordinary batch: the window of zstd up to level 19.
+const CODEC_BYTES: usize = 8 << 20;
 
 /// The settings that the parts of a node have, all of them checked.
 #[derive(Clone, Debug)]
 pub struct DerivedSettings {
+    pub(crate) memory: MemoryBudget,
     /// Settings of the client listeners.
     pub socket_server: SocketServerConfig,
     /// Settings of the handlers for records.
@@ -50,7 +57,8 @@ impl DerivedSettings {
     /// If a setting has a value that its component does not support.
     pub fn new(loaded: &LoadedSettings) -> Result<Self, ConfigError> {
         let settings = &loaded.settings;
-        let socket_server = socket_server(settings);
+        let memory = MemoryBudget::of(settings);
+        let socket_server = socket_server(settings, memory);
         socket_server.validate().map_err(|error| {
             let problem = format!("is {}, it must be from {} to {}", error.value, error.min, error.max);
             loaded.unfit(socket_server_setting(error.name), problem)
@@ -62,8 +70,9 @@ impl DerivedSettings {
         check_log_defaults(loaded)?;
         let election_timeout = u32::try_from(settings.unsigned(keys::CONTROLLER_QUORUM_ELECTION_TIMEOUT_MS));
         Ok(Self {
+            memory,
+            data: data(settings, memory, socket_server.threads),
             socket_server,
-            data: data(settings),
             control,
             timing: RaftTiming::of_election_timeout(election_timeout.unwrap_or(u32::MAX)),
             fetcher: FetcherConfig {
@@ -104,7 +113,7 @@ fn check_log_defaults(loaded: &LoadedSettings) -> Result<(), ConfigError> {
 fn bounded(loaded: &LoadedSettings) -> Vec<(Origin, Notice)> {
     const MAINTENANCE: &str = "log maintenance runs once a second";
     const ELECTION: &str = "less than 100 is taken as 100: heartbeats need time within it";
-    const QUEUED: &str = "there is always a limit, here 536870912 or what a few of the longest requests take";
+    const QUEUED: &str = "there is always a limit, which follows from the node's memory budget";
     let lowest = [
         (
             keys::CONTROLLER_QUORUM_ELECTION_TIMEOUT_MS,
@@ -154,7 +163,22 @@ impl Bounded for usize {
     const MOST: Self = Self::MAX;
 }
 
-fn socket_server(settings: &ServerSettings) -> SocketServerConfig {
+/// How many threads of this process can run at once.
+fn parallelism() -> usize {
+    std::thread::available_parallelism().map_or(2, std::num::NonZero::get)
+}
+
+/// The processor time that this process may use, in cores.
+pub(crate) fn available_cores() -> f64 {
+    let whole = parallelism() as f64;
+    // The standard library rounds a quota down, and also knows to which processors the process is bound.
+    ResourceLimits::of_process().cores.filter(|quota| *quota < whole + 1.0).unwrap_or(whole)
+}
+
+fn socket_server(settings: &ServerSettings, memory: MemoryBudget) -> SocketServerConfig {
+    let given_size =
+        |key| settings.given(key).map(|_| number::<usize>(settings, key)).filter(|size| *size > 0);
+    let write_window = (available_cores().clamp(0.25, 2.0) * WRITE_WINDOW_BYTES_PER_CORE) as u64;
     let mut socket_server = SocketServerConfig {
         request_bytes_max: number(settings, keys::SOCKET_REQUEST_MAX_BYTES),
         // -1 means never, which the socket server represents by the largest number.
@@ -170,13 +194,26 @@ fn socket_server(settings: &ServerSettings) -> SocketServerConfig {
         request_read_timeout_ms: settings.unsigned(keys::KLAMM_CONNECTION_READ_TIMEOUT_MS),
         response_write_timeout_ms: settings.unsigned(keys::KLAMM_CONNECTION_WRITE_TIMEOUT_MS),
         drain_timeout_ms: settings.unsigned(keys::KLAMM_CONNECTION_DRAIN_TIMEOUT_MS),
+        send_buffer_bytes: given_size(keys::SOCKET_SEND_BUFFER_BYTES),
+        receive_buffer_bytes: given_size(keys::SOCKET_RECEIVE_BUFFER_BYTES),
+        decode_memory_bytes: memory.share(MemoryShare::DecodedRequests),
+        response_memory_bytes: memory.share(MemoryShare::Responses),
+        socket_memory_bytes: memory.share(MemoryShare::SocketBuffers),
+        // Records in the window are dirty pages of the page cache, for which a container pays.
+        write_window_bytes_min: write_window.min(memory.bytes / 32),
+        threads: given_size(keys::KLAMM_WORKER_THREADS).unwrap_or_else(parallelism),
         ..SocketServerConfig::default()
     };
     let given = settings.get(keys::QUEUED_MAX_REQUEST_BYTES);
     socket_server.queued_request_bytes_max = match u64::try_from(given) {
         Ok(bytes) if bytes > 0 => bytes,
         // Kafka takes -1 and 0 for no limit, but here a default limit applies.
-        Ok(_) | Err(_) => QUEUED_BYTES_DEFAULT.max(socket_server.queued_request_bytes_min()),
+        Ok(_) | Err(_) => {
+            let within_budget = socket_server.queued_request_bytes_with(memory.share(MemoryShare::Requests));
+            let usual =
+                socket_server.queued_request_bytes_with(settings.unsigned(keys::SOCKET_REQUEST_MAX_BYTES));
+            within_budget.min(QUEUED_BYTES_DEFAULT.max(usual))
+        }
     };
     socket_server
 }
@@ -193,11 +230,17 @@ fn socket_server_setting(name: &'static str) -> &'static str {
     }
 }
 
-fn data(settings: &ServerSettings) -> DataConfig {
+fn data(settings: &ServerSettings, memory: MemoryBudget, threads: usize) -> DataConfig {
+    let codec_memory = memory.share_len(MemoryShare::Codecs);
+    let codec_threads = (codec_memory / CODEC_BYTES).clamp(2, 2 * threads);
     DataConfig {
         fetch_bytes_max: number(settings, keys::FETCH_MAX_BYTES),
         fetch_sessions_max: number(settings, keys::MAX_INCREMENTAL_FETCH_SESSION_CACHE_SLOTS),
-        ..DataConfig::default()
+        fetch_session_bytes_max: memory
+            .share_len(MemoryShare::FetchSessions)
+            .min(DataConfig::default().fetch_session_bytes_max),
+        codec_threads,
+        codec_bytes_max: (codec_memory / codec_threads).max(CODEC_BYTES) as u64,
     }
 }
 
@@ -457,11 +500,23 @@ mod tests {
     }
 
     #[test]
+    fn the_limits_of_clients_follow_the_memory_budget_and_the_given_settings() {
+        let server = |bytes, given: &[&str]| socket_server(&load(given).settings, MemoryBudget { bytes });
+        let large = server(8 << 30, &["socket.receive.buffer.bytes=-1"]);
+        assert_eq!(large.queued_request_bytes_max, QUEUED_BYTES_DEFAULT);
+        assert_eq!((large.send_buffer_bytes, large.receive_buffer_bytes), (None, None));
+        let small = server(128 << 20, &["socket.send.buffer.bytes=102400", "klamm.worker.threads=7"]);
+        assert_eq!(small.shared_request_bytes(), 16 << 20);
+        assert_eq!((small.send_buffer_bytes, small.threads), (Some(102_400), 7));
+        assert_eq!(server(64 << 20, &[]).validate(), Ok(()));
+    }
+
+    #[test]
     fn what_is_never_in_kafka_is_never_here() {
         let derived = DerivedSettings::new(&load(&["connections.max.idle.ms=-1"])).unwrap();
         assert_eq!(derived.socket_server.connections_idle_max_ms, i64::MAX.unsigned_abs());
         let derived = DerivedSettings::new(&load(&["queued.max.request.bytes=0"])).unwrap();
-        assert!(derived.socket_server.queued_request_bytes_max >= QUEUED_BYTES_DEFAULT);
+        assert_eq!(derived.socket_server, DerivedSettings::new(&load(&[])).unwrap().socket_server);
         let derived = DerivedSettings::new(&load(&["broker.session.timeout.ms=20000"])).unwrap();
         assert_eq!(derived.control.session_timeout_max_ms, 20_000);
     }

@@ -90,8 +90,6 @@ pub struct NodeConfig {
     pub log_level: String,
     /// `klamm.shutdown.timeout.ms`.
     pub shutdown_timeout: Duration,
-    /// `klamm.worker.threads`; `None` is one for each core.
-    pub worker_threads: Option<usize>,
     /// All settings, for the parts of the node that read their own.
     pub settings: Arc<ServerSettings>,
     jaas_sections: logins::JaasSections,
@@ -135,7 +133,6 @@ impl NodeConfig {
         let metadata_dir = metadata_dir.or_else(|| log_dirs.first().cloned()).unwrap_or_default();
         let json = settings.get(keys::KLAMM_LOG_FORMAT) == "json";
         let has_store = settings.given(keys::KLAMM_REMOTE_URL).is_some();
-        let threads = usize::try_from(settings.get(keys::KLAMM_WORKER_THREADS)).unwrap_or(0);
         Ok(Self {
             node_id,
             roles,
@@ -152,7 +149,6 @@ impl NodeConfig {
             log_format: if json { LogFormat::Json } else { LogFormat::Text },
             log_level: settings.get(keys::KLAMM_LOG_LEVEL),
             shutdown_timeout: Duration::from_millis(settings.unsigned(keys::KLAMM_SHUTDOWN_TIMEOUT_MS)),
-            worker_threads: (threads > 0).then_some(threads),
             settings: Arc::new(settings.clone()),
         })
     }

@@ -24,7 +24,7 @@ fn error_of(more: &[&str]) -> String {
 
 #[test]
 fn a_combined_node_is_read() {
-    let config = load(&ALONE, &["log.dirs=/a,/b", "broker.rack=r1", "klamm.worker.threads=2"]).unwrap();
+    let config = load(&ALONE, &["log.dirs=/a,/b", "broker.rack=r1"]).unwrap();
     assert_eq!(config.node_id, BrokerId(1));
     assert_eq!(config.roles, Roles { broker: true, controller: true });
     assert_eq!(config.listeners.clients.len(), 1);
@@ -34,7 +34,6 @@ fn a_combined_node_is_read() {
     assert_eq!(config.quorum.addresses, [klamm_types::NodeAddress::new("127.0.0.1", 9093)]);
     assert_eq!(config.metadata_dir, PathBuf::from("/a"));
     assert_eq!(config.rack.as_deref(), Some("r1"));
-    assert_eq!(config.worker_threads, Some(2));
     let usual = AdminAddress { host: "127.0.0.1".to_owned(), port: 9190, is_default: true };
     assert_eq!(config.admin, Some(usual));
 }

@@ -147,6 +147,17 @@ impl<'a> Decompressor<'a> {
     }
 }
 
+/// Whether the decompression of zstd frames would take more than `bytes` for its window. This takes about that much
+/// itself at most. For the windows of the usual levels, it reads only headers.
+pub fn fills_zstd_window_over(input: &[u8], bytes: u64) -> bool {
+    let decompress = || {
+        let mut decompressor = Decompressor::new(Codec::Zstd, input, bytes)?;
+        while decompressor.advance()? {}
+        Ok(())
+    };
+    zstd::widest_window(input) > bytes && matches!(decompress(), Err(CodecError::OutputLimit { .. }))
+}
+
 /// An error of a block decoder: [`CodecError`] without the fields that all decoders share.
 enum Fault {
     Corrupt(usize),

@@ -63,7 +63,10 @@ async fn replication_recovery_and_compaction_need_no_memory_of_clients() {
 
     let stalled = exhaust_memory(&cluster).await;
     let mut waiting = Socket::open(&cluster.endpoint(1)).await;
-    waiting.write(&encoded(0, &ApiVersionsRequest::default())).await;
+    // Only the first bytes of a request need no memory of the pool.
+    waiting.call(0, &ApiVersionsRequest::default()).await;
+    let topics = metadata_of("t").topics.map(|topic| vec![topic[0].clone(); 4_000]);
+    waiting.write(&encoded(12, &MetadataRequest { topics, ..MetadataRequest::default() })).await;
     cluster.node(2).restart().unwrap();
     wait_for_isr(&mut observer, 2).await;
     enable_compaction(&mut observer).await;
@@ -71,7 +74,7 @@ async fn replication_recovery_and_compaction_need_no_memory_of_clients() {
 
     assert!(waiting.0.try_read(&mut [0]).is_err(), "the memory of clients was not exhausted");
     drop(stalled);
-    assert!(waiting.response::<ApiVersionsRequest>(0).await.is_some());
+    assert!(waiting.response::<MetadataRequest>(12).await.is_some());
 }
 
 /// Sends node 1 more unfinished requests than it has memory for.

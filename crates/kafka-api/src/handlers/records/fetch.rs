@@ -78,8 +78,7 @@ impl Handler for FetchHandler {
             Err(code) => return PendingResponse::ready(Response::Message(response::top_level_error(code))),
         };
         let FetchPlan { context: session, selections } = plan;
-        let within_quota = context.quota.as_ref().map_or(usize::MAX, |quota| quota.fetch_bytes_max());
-        let limits = limits.within(self.plane.config.fetch_bytes_max.min(within_quota));
+        let limits = limits.within(self.plane.config.fetch_bytes_max.min(context.fetch_bytes_max()));
         let reader = Reader { rack, listener: Arc::clone(&context.listener), access: context.access.clone() };
         let search = Search::new(&self.plane, selections, limits, reader);
         let deferred = search.len();

@@ -39,7 +39,7 @@ use klamm_protocol::messages::produce_request::{PartitionProduceData, TopicProdu
 use klamm_protocol::messages::produce_response::BatchIndexAndErrorMessage;
 use klamm_protocol::messages::{ProduceRequest, ProduceResponse};
 use klamm_protocol::{ErrorCode, Uuid, VersionRange};
-use klamm_record::{BatchHeader, Codec, ValidationError};
+use klamm_record::{BatchHeader, Codec, HEADER_LEN, ValidationError, fills_zstd_window_over};
 use klamm_schema::Budget;
 use klamm_types::{TopicId, TopicName};
 use parking_lot::Mutex;
@@ -54,7 +54,7 @@ use crate::handlers::records::fetch::sessions::{PartitionKey, TopicKey};
 use crate::handlers::records::partition_errors::append_code;
 use crate::handlers::records::produce::rejected_sequences::{Sequenced, comes_again};
 use crate::schema_validation::batch::Need;
-use crate::server::blocking::spawn_for_client;
+use crate::server::blocking::spawn_limited;
 use transactional::{Admissions, Questions};
 use validated::{Unchecked, need_of};
 
@@ -294,9 +294,11 @@ impl Job {
     /// Writes the batches on a thread that may block. The connection reads its next request only after that.
     fn append_aside(self, acks: Acks, request: ProduceRequest) -> PendingResponse<ProduceResponse> {
         let (writing, accepted) = until_written();
-        let appending = spawn_for_client(move || self.append_staged(acks, request, writing));
+        let appending = spawn_limited(self.plane.codec_threads.clone(), move || {
+            self.append_staged(acks, request, writing)
+        });
         let done = async move {
-            let Ok((job, appends, writing)) = appending.await else { return Response::CloseConnection };
+            let Some((job, appends, writing)) = appending.await else { return Response::CloseConnection };
             job.finish(acks, appends, writing).await
         };
         PendingResponse::staged(accepted, done)
@@ -314,9 +316,10 @@ impl Job {
         let done = async move {
             self.admit_confirmed(questions).await;
             let takes_long = self.takes_long(&request);
+            let threads = self.plane.codec_threads.clone();
             let append = move || self.append_staged(acks, request, writing);
-            let appended = if takes_long { spawn_for_client(append).await } else { Ok(append()) };
-            let Ok((job, appends, writing)) = appended else { return Response::CloseConnection };
+            let appended = if takes_long { spawn_limited(threads, append).await } else { Some(append()) };
+            let Some((job, appends, writing)) = appended else { return Response::CloseConnection };
             job.finish(acks, appends, writing).await
         };
         PendingResponse::staged(accepted, done)
@@ -423,6 +426,14 @@ impl Job {
             let is_zstd = header.attributes().compression() == Ok(Codec::Zstd);
             if is_zstd && self.context.version < ZSTD_SINCE {
                 return Err(ErrorCode::UnsupportedCompressionType.into());
+            }
+            let payload = records.get(HEADER_LEN..).unwrap_or_default();
+            if is_zstd && fills_zstd_window_over(payload, self.plane.config.codec_bytes_max) {
+                let message = "the broker lacks the memory to decompress this batch; lower the level of zstd or the size of batches";
+                return Err(Failure {
+                    message: Some(message.to_owned()),
+                    ..ErrorCode::MessageTooLarge.into()
+                });
             }
         }
         let is_transactional =

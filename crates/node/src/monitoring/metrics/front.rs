@@ -38,6 +38,11 @@ pub(super) fn write_socket_server(
         ("front_bytes_out", "Bytes sent to clients", counts.bytes_out),
         ("front_memory_waits", "Times that a connection waited for memory", counts.memory_waits),
         ("front_closed_refused", "Connections closed because of an invalid request", counts.closed_refused),
+        (
+            "front_closed_abandoned",
+            "Connections whose client gave up while it waited",
+            counts.closed_abandoned,
+        ),
         ("front_closed_idle", "Connections that were idle for too long", counts.closed_idle),
         (
             "front_closed_slow_request",

@@ -1,6 +1,9 @@
 //! zstd frames.
 
-use zstd::zstd_safe::{DCtx, DParameter, InBuffer, OutBuffer, ResetDirective, SafeResult};
+use zstd::zstd_safe::{
+    DCtx, DParameter, InBuffer, OutBuffer, ResetDirective, SafeResult, find_frame_compressed_size,
+    get_frame_content_size,
+};
 
 use super::{CodecError, Piece};
 use crate::compression::Codec;
@@ -8,6 +11,22 @@ use crate::compression::Codec;
 /// The maximum window of a frame as a power of two: 128 MiB, which level 22 uses and the reference decoder accepts by
 /// default.
 const WINDOW_LOG_MAX: u32 = 27;
+
+const MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
+/// A frame with this flag has no window descriptor, and its window is its whole content.
+const SINGLE_SEGMENT: u8 = 0x20;
+
+/// The largest window that a frame of `input` declares (RFC 8878, 3.1.1.1.2), up to and including the first invalid one.
+pub(super) fn widest_window(input: &[u8]) -> u64 {
+    let frames =
+        std::iter::successors(Some(input), |rest| rest.get(find_frame_compressed_size(rest).ok()?..));
+    let window = |frame: &[u8]| match frame.strip_prefix(&MAGIC)? {
+        [flags, ..] if flags & SINGLE_SEGMENT != 0 => get_frame_content_size(frame).ok()?,
+        [_, descriptor, ..] => Some((8 + u64::from(descriptor & 7)) << (7 + (descriptor >> 3))),
+        _ => None,
+    };
+    frames.filter_map(window).max().unwrap_or(0)
+}
 
 /// The state of the library: about 160 KiB of tables, and the window of the last frames.
 pub(super) struct Context(DCtx<'static>);
@@ -67,6 +86,33 @@ impl<'a> Decoder<'a> {
             if read == 0 && !self.between_frames {
                 return Err(CodecError::Truncated { codec: Codec::Zstd });
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write as _;
+
+    use crate::fills_zstd_window_over;
+
+    fn frame(window_log: u32, len: usize) -> Vec<u8> {
+        let mut encoder = zstd::Encoder::new(Vec::new(), 1).unwrap();
+        encoder.window_log(window_log).unwrap();
+        encoder.write_all(&vec![0; len]).unwrap();
+        encoder.finish().unwrap()
+    }
+
+    #[test]
+    fn only_a_wide_window_with_much_content_takes_much_memory() {
+        let narrow = frame(18, 1 << 20);
+        let wide = frame(19, 1 << 20);
+        let single_segment = zstd::bulk::compress(&vec![0; 1 << 19], 3).unwrap();
+        for harmless in [&narrow, &frame(27, 1 << 18), &Vec::new()] {
+            assert!(!fills_zstd_window_over(harmless, 1 << 18));
+        }
+        for large in [&wide[..], &wide[..wide.len() - 1], &single_segment, &[narrow, wide.clone()].concat()] {
+            assert!(fills_zstd_window_over(large, 1 << 18));
         }
     }
 }

@@ -205,8 +205,10 @@ impl ShareFetchHandler {
             1 => AcquireMode::RecordLimit,
             _ => return Err(invalid("ShareAcquireMode must be 0 (batch_optimized) or 1 (record_limit)")),
         };
-        let within_quota = context.quota.as_ref().map_or(usize::MAX, |quota| quota.fetch_bytes_max());
-        let bytes_max = usize::try_from(max_bytes).unwrap_or(0).min(self.0.fetch_bytes_max).min(within_quota);
+        let bytes_max = usize::try_from(max_bytes)
+            .unwrap_or(0)
+            .min(self.0.fetch_bytes_max)
+            .min(context.fetch_bytes_max());
         Ok(FetchLimits {
             mode,
             records_max: u64::try_from(max_records).unwrap_or(0),

@@ -1,34 +1,42 @@
-//! The memory budget for requests, granted in the order in which connections request it.
+//! A budget of bytes, which waiting connections get in a fair order.
 
-use std::collections::VecDeque;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
+use super::fair_queue::{FairQueue, Flow};
+use super::wait_time::WaitTime;
+
+/// Larger amounts leave the last eighth of a pool free, so that a small one need not wait until they are returned.
+const SMALL_BYTES_MAX: i64 = 64 << 10;
+/// What a quiet connection can save up.
+const CREDIT_BYTES: u64 = 128 << 10;
+
 /// A number of bytes that many connections share.
 ///
-/// A connection that cannot get its bytes waits in a queue. Memory is acquired as bytes arrive, so when the pool is
+/// A connection that cannot get its bytes waits in a queue. A slow request gets memory as it arrives, so when the pool is
 /// exhausted, many connections may each hold part of a request, and none of them could finish. Therefore the first in
 /// the queue may exceed the capacity and finish its request on the *reserve*. Only one connection at a time can do
 /// so: the reserve is free again when that request is dropped.
 #[derive(Debug)]
 pub(crate) struct MemoryPool {
-    /// The limit for all connections together, without the reserve.
-    capacity: i64,
     has_reserve: bool,
     state: Mutex<State>,
 }
 
 #[derive(Debug)]
 struct State {
-    /// Negative by the number of bytes taken from the reserve.
-    available: i64,
+    /// The limit for all connections together, without the reserve.
+    capacity: i64,
+    used: i64,
     reserve_taken: bool,
-    waiting: VecDeque<Waiter>,
+    waiting: FairQueue<Waiter>,
+    wait_time: WaitTime,
     used_peak: i64,
 }
 
@@ -41,34 +49,68 @@ struct Waiter {
 impl MemoryPool {
     /// With `has_reserve`, the first in the queue waits at most until the reserve is free.
     pub(crate) fn new(capacity: u64, has_reserve: bool) -> Arc<Self> {
-        let capacity = signed(capacity);
-        let state =
-            State { available: capacity, reserve_taken: false, waiting: VecDeque::new(), used_peak: 0 };
-        Arc::new(Self { capacity, has_reserve, state: Mutex::new(state) })
+        let state = State {
+            capacity: signed(capacity),
+            used: 0,
+            reserve_taken: false,
+            waiting: FairQueue::new(CREDIT_BYTES),
+            wait_time: WaitTime::default(),
+            used_peak: 0,
+        };
+        Arc::new(Self { has_reserve, state: Mutex::new(state) })
     }
 
     /// Acquires `bytes` at once, or waits until they are free.
-    pub(crate) fn take(self: &Arc<Self>, bytes: u64) -> Acquire {
+    pub(crate) fn take(self: &Arc<Self>, bytes: u64, flow: &mut Flow) -> Acquire {
+        let cost = bytes;
         let bytes = signed(bytes);
         let mut state = self.lock();
         // Grant zero bytes at once, or the connection on the reserve could queue behind those waiting for it.
-        if bytes == 0 || (state.waiting.is_empty() && bytes <= state.available) {
-            state.take(self.capacity, bytes);
+        if bytes == 0 || (state.waiting.is_empty() && state.has_room(bytes)) {
+            state.take(bytes);
             return Acquire::Granted(Some(self.permit(bytes, false)));
         }
-        let (granted, receiver) = oneshot::channel();
-        state.waiting.push_back(Waiter { bytes, granted });
+        let (granted, mut receiver) = oneshot::channel();
+        state.waiting.push(flow, cost, Waiter { bytes, granted });
+        state.on_queue_changed();
         drop(state);
         self.grant();
-        Acquire::Waiting(receiver)
+        match receiver.try_recv() {
+            Ok(permit) => Acquire::Granted(Some(permit)),
+            Err(_) => Acquire::Waiting(receiver),
+        }
     }
 
-    pub(crate) fn capacity(&self) -> u64 {
-        self.capacity.unsigned_abs()
+    /// Counts bytes that are allocated already, even beyond the capacity.
+    pub(crate) fn charge(self: &Arc<Self>, bytes: u64) -> MemoryPermit {
+        let mut permit = MemoryPermit::none(self);
+        permit.cover(bytes);
+        permit
+    }
+
+    pub(crate) fn set_capacity(self: &Arc<Self>, capacity: u64) {
+        self.lock().capacity = signed(capacity);
+        self.grant();
+    }
+
+    /// Whether more than half is in use.
+    pub(crate) fn is_tight(&self) -> bool {
+        let state = self.lock();
+        state.used > state.capacity / 2
+    }
+
+    pub(crate) fn has_waiters(self: &Arc<Self>) -> bool {
+        // This also removes those that are gone.
+        self.grant();
+        !self.lock().waiting.is_empty()
+    }
+
+    pub(crate) fn wait_time(&self) -> Duration {
+        self.lock().wait_time.total()
     }
 
     pub(crate) fn used(&self) -> u64 {
-        (self.capacity - self.lock().available).max(0).unsigned_abs()
+        self.lock().used.max(0).unsigned_abs()
     }
 
     pub(crate) fn used_peak(&self) -> u64 {
@@ -89,11 +131,11 @@ impl MemoryPool {
             return;
         }
         let mut state = self.lock();
-        state.available = state.available.saturating_add(bytes);
+        state.used = state.used.saturating_sub(bytes);
         state.reserve_taken &= !reserve;
-        let somebody_waits = !state.waiting.is_empty();
+        let has_waiters = !state.waiting.is_empty();
         drop(state);
-        if somebody_waits {
+        if has_waiters {
             self.grant();
         }
     }
@@ -111,25 +153,40 @@ impl MemoryPool {
 
     fn next_grant(self: &Arc<Self>) -> Option<(Waiter, MemoryPermit)> {
         let mut state = self.lock();
-        while state.waiting.front().is_some_and(|waiter| waiter.granted.is_closed()) {
-            state.waiting.pop_front();
+        while state.waiting.first().is_some_and(|waiter| waiter.granted.is_closed()) {
+            state.pop();
         }
-        let bytes = state.waiting.front()?.bytes;
-        let on_reserve = bytes > state.available;
+        let bytes = state.waiting.first()?.bytes;
+        let on_reserve = !state.has_room(bytes);
         if on_reserve && (state.reserve_taken || !self.has_reserve) {
             return None;
         }
-        let waiter = state.waiting.pop_front()?;
+        let waiter = state.pop()?;
         state.reserve_taken |= on_reserve;
-        state.take(self.capacity, bytes);
+        state.take(bytes);
         Some((waiter, self.permit(bytes, on_reserve)))
     }
 }
 
 impl State {
-    fn take(&mut self, capacity: i64, bytes: i64) {
-        self.available = self.available.saturating_sub(bytes);
-        self.used_peak = self.used_peak.max(capacity.saturating_sub(self.available));
+    fn has_room(&self, bytes: i64) -> bool {
+        let kept_free = if bytes > SMALL_BYTES_MAX && self.used > 0 { self.capacity / 8 } else { 0 };
+        self.used.saturating_add(bytes) <= self.capacity - kept_free
+    }
+
+    fn take(&mut self, bytes: i64) {
+        self.used = self.used.saturating_add(bytes);
+        self.used_peak = self.used_peak.max(self.used);
+    }
+
+    fn pop(&mut self) -> Option<Waiter> {
+        let waiter = self.waiting.pop();
+        self.on_queue_changed();
+        waiter
+    }
+
+    fn on_queue_changed(&mut self) {
+        self.wait_time.set_len(self.waiting.len());
     }
 }
 
@@ -201,11 +258,11 @@ impl MemoryPermit {
         self.on_reserve |= std::mem::take(&mut other.on_reserve);
     }
 
-    /// Extends the permit to `bytes` without waiting: on the reserve, and when allocations are rounded up.
+    /// Extends the permit to `bytes` without waiting.
     pub(crate) fn cover(&mut self, bytes: u64) {
         let more = signed(bytes).saturating_sub(self.bytes);
         if more > 0 {
-            self.pool.lock().take(self.pool.capacity, more);
+            self.pool.lock().take(more);
             self.bytes = self.bytes.saturating_add(more);
         }
     }
@@ -219,11 +276,12 @@ impl MemoryPermit {
         }
     }
 
-    /// Moves up to `bytes`, and the reserve if it is held, into a new permit.
-    pub(crate) fn split(&mut self, bytes: u64) -> Self {
-        let moved = signed(bytes).min(self.bytes);
-        self.bytes = self.bytes.saturating_sub(moved);
-        self.pool.permit(moved, std::mem::take(&mut self.on_reserve))
+    /// Frees the reserve for others if the pool has room for large amounts again.
+    pub(crate) fn maybe_leave_reserve(&mut self) {
+        if self.on_reserve && self.pool.lock().has_room(SMALL_BYTES_MAX + 1) {
+            self.on_reserve = false;
+            self.pool.give_back(0, true);
+        }
     }
 }
 
@@ -239,6 +297,10 @@ mod tests {
 
     use super::*;
 
+    fn take(pool: &Arc<MemoryPool>, bytes: u64) -> Acquire {
+        pool.take(bytes, &mut Flow::default())
+    }
+
     fn poll(acquire: &mut Acquire) -> Option<MemoryPermit> {
         match Pin::new(acquire).poll(&mut Context::from_waker(Waker::noop())) {
             Poll::Ready(permit) => Some(permit),
@@ -247,29 +309,28 @@ mod tests {
     }
 
     #[test]
-    fn first_come_first_served_even_if_a_later_one_would_fit() {
+    fn small_amounts_pass_a_large_one_only_up_to_their_share() {
         let pool = MemoryPool::new(100, false);
-        let held = pool.take(80).try_now().unwrap();
-        let mut large = pool.take(50);
-        let mut small = pool.take(10);
-        assert!(poll(&mut large).is_none() && poll(&mut small).is_none());
+        let held = take(&pool, 80).try_now().unwrap();
+        let mut large = take(&pool, 50);
+        let mut quiet = Flow::new([1; 3]);
+        assert_eq!((0..).take_while(|_| pool.take(10, &mut quiet).try_now().is_ok()).count(), 5);
+        assert!(poll(&mut large).is_none());
         drop(held);
-        let (large, small) = (poll(&mut large).unwrap(), poll(&mut small).unwrap());
-        assert_eq!((large.bytes(), small.bytes(), pool.used()), (50, 10, 60));
-        drop((large, small));
-        assert_eq!((pool.used(), pool.used_peak()), (0, 80));
+        assert_eq!(poll(&mut large).unwrap().bytes(), 50);
+        assert_eq!((pool.used(), pool.used_peak()), (0, 90));
     }
 
     #[test]
     fn a_dropped_waiter_leaves_the_queue_and_an_unclaimed_permit_is_returned() {
         let pool = MemoryPool::new(100, false);
-        let held = pool.take(100).try_now().unwrap();
-        let first = pool.take(60);
-        let mut second = pool.take(70);
+        let held = take(&pool, 100).try_now().unwrap();
+        let first = take(&pool, 60);
+        let mut second = take(&pool, 70);
         drop(first);
         drop(held);
         let taken = poll(&mut second).unwrap();
-        let granted_unseen = pool.take(20);
+        let granted_unseen = take(&pool, 20);
         assert_eq!(pool.used(), 90);
         drop(granted_unseen);
         drop(taken);
@@ -279,18 +340,15 @@ mod tests {
     #[test]
     fn one_at_a_time_finishes_on_the_reserve() {
         let pool = MemoryPool::new(100, true);
-        let partial = [pool.take(50).try_now().unwrap(), pool.take(50).try_now().unwrap()];
-        let mut waiting = [pool.take(30), pool.take(30)];
+        let partial = [take(&pool, 50).try_now().unwrap(), take(&pool, 50).try_now().unwrap()];
+        let mut waiting = [take(&pool, 30), take(&pool, 30)];
         let mut lucky = poll(&mut waiting[0]).unwrap();
         assert!(lucky.is_on_reserve());
         assert!(poll(&mut waiting[1]).is_none(), "the reserve is taken");
         lucky.cover(500);
         assert_eq!(pool.used(), 600);
-        let frame = lucky.split(500);
-        assert!(frame.is_on_reserve() && !lucky.is_on_reserve());
-        drop(lucky);
         assert!(poll(&mut waiting[1]).is_none(), "the request on the reserve is still there");
-        drop(frame);
+        drop(lucky);
         let next = poll(&mut waiting[1]).unwrap();
         assert!(next.is_on_reserve());
         drop((next, partial));
@@ -300,9 +358,9 @@ mod tests {
     #[test]
     fn nothing_is_free_even_behind_a_line() {
         let pool = MemoryPool::new(10, false);
-        let held = pool.take(10).try_now().unwrap();
-        let waiting = pool.take(1);
-        assert_eq!(pool.take(0).try_now().unwrap().bytes(), 0);
+        let held = take(&pool, 10).try_now().unwrap();
+        let waiting = take(&pool, 1);
+        assert_eq!(take(&pool, 0).try_now().unwrap().bytes(), 0);
         drop((held, waiting));
     }
 
@@ -310,14 +368,12 @@ mod tests {
     fn a_permit_shrinks_grows_and_merges() {
         let pool = MemoryPool::new(100, false);
         let mut permit = MemoryPermit::none(&pool);
-        permit.merge(pool.take(40).try_now().unwrap());
+        permit.merge(take(&pool, 40).try_now().unwrap());
         permit.shrink_to(10);
         permit.shrink_to(30);
         assert_eq!((permit.bytes(), pool.used()), (10, 10));
         permit.cover(25);
         permit.cover(5);
         assert_eq!((permit.bytes(), pool.used()), (25, 25));
-        let part = permit.split(100);
-        assert_eq!((part.bytes(), permit.bytes()), (25, 0));
     }
 }

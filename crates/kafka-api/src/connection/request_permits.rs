@@ -1,0 +1,133 @@
+//! Gets what a received request needs before it is handled.
+//!
+//! A Produce request needs room in the write window, and a request whose response may be large needs room for that.
+//! After that, each request needs memory to be decoded.
+
+use klamm_protocol::messages::ProduceRequest;
+use klamm_protocol::{ApiKey, ApiMessage as _, Budget, Reader, RequestHead};
+
+use crate::connection::request_reader::Frame;
+use crate::dispatch::{decode_bytes_of, key_of};
+use crate::scheduling::fair_queue::{Flow, SharePath};
+use crate::scheduling::memory::{Acquire, MemoryPermit};
+use crate::server::config::as_u64;
+use crate::server::socket_server::SocketServer;
+
+/// The size of a response is not known before it is made. Until then it counts as this much.
+const RESPONSE_BYTES_ASSUMED: u64 = 256 << 10;
+
+/// A request that may be handled.
+pub(crate) struct Permitted {
+    pub(crate) frame: Frame,
+    /// Its room in the write window, or among the responses.
+    pub(crate) room: Option<MemoryPermit>,
+    pub(crate) decoded: MemoryPermit,
+}
+
+/// A request that waits for a permit.
+pub(crate) struct Waiting {
+    pub(crate) acquire: Acquire,
+    frame: Frame,
+    stage: Stage,
+}
+
+enum Stage {
+    Room,
+    Decoding { room: Option<MemoryPermit> },
+}
+
+/// The flows of one connection.
+#[derive(Debug)]
+pub(crate) struct RequestPermits {
+    writes: Flow,
+    responses: Flow,
+    decoding: Flow,
+}
+
+impl RequestPermits {
+    pub(crate) fn new(path: SharePath) -> Self {
+        let flow = Flow::new(path);
+        Self { writes: flow, responses: flow, decoding: flow }
+    }
+
+    pub(crate) fn begin(&mut self, server: &SocketServer, frame: Frame) -> Result<Permitted, Box<Waiting>> {
+        let room = match key_of(&frame.bytes) {
+            Some(ApiKey::Produce) => server.write_window.enter(as_u64(frame.bytes.len()), &mut self.writes),
+            Some(key) if may_have_large_response(key) => {
+                server.response_memory.take(RESPONSE_BYTES_ASSUMED, &mut self.responses)
+            }
+            _ => return self.decode(server, frame, None),
+        };
+        match room.try_now() {
+            Ok(room) => self.decode(server, frame, Some(room)),
+            Err(acquire) => Err(Box::new(Waiting { acquire, frame, stage: Stage::Room })),
+        }
+    }
+
+    /// Goes on with the permit that `waiting` has got.
+    pub(crate) fn resume(
+        &mut self,
+        server: &SocketServer,
+        waiting: Waiting,
+        permit: MemoryPermit,
+    ) -> Result<Permitted, Box<Waiting>> {
+        match waiting.stage {
+            Stage::Room => self.decode(server, waiting.frame, Some(permit)),
+            Stage::Decoding { room } => Ok(Permitted { frame: waiting.frame, room, decoded: permit }),
+        }
+    }
+
+    fn decode(
+        &mut self,
+        server: &SocketServer,
+        frame: Frame,
+        room: Option<MemoryPermit>,
+    ) -> Result<Permitted, Box<Waiting>> {
+        let bytes =
+            as_u64(decode_bytes_of(&server.table, &frame.bytes)).min(server.config.decoded_bytes_max());
+        match server.decode_memory.take(bytes, &mut self.decoding).try_now() {
+            Ok(decoded) => Ok(Permitted { frame, room, decoded }),
+            Err(acquire) => {
+                server.metrics.memory_waited();
+                Err(Box::new(Waiting { acquire, frame, stage: Stage::Decoding { room } }))
+            }
+        }
+    }
+}
+
+/// Whether a small request can have a large response in memory. The records of Fetch stay in their files.
+fn may_have_large_response(key: ApiKey) -> bool {
+    matches!(
+        key,
+        ApiKey::Metadata
+            | ApiKey::DescribeTopicPartitions
+            | ApiKey::DescribeConfigs
+            | ApiKey::DescribeLogDirs
+            | ApiKey::DescribeAcls
+            | ApiKey::DescribeProducers
+            | ApiKey::DescribeGroups
+            | ApiKey::ConsumerGroupDescribe
+            | ApiKey::ShareGroupDescribe
+            | ApiKey::StreamsGroupDescribe
+            | ApiKey::ListGroups
+            | ApiKey::ListTransactions
+            | ApiKey::OffsetFetch
+            | ApiKey::ShareFetch
+    )
+}
+
+impl Permitted {
+    /// Whether the request is useless once its client has closed the connection. A producer without a response sends
+    /// its records again. But one with `acks=0` may close right after its last request, as may a consumer after a commit.
+    pub(crate) fn needs_its_client(&self) -> bool {
+        let bytes = usize::try_from(self.decoded.bytes()).unwrap_or(usize::MAX);
+        let mut reader = Reader::shared(&self.frame.bytes, Budget::new(bytes, Budget::REQUEST_ELEMENTS_MAX));
+        match RequestHead::decode(&mut reader).map(|head| (head.key, head.version)) {
+            Ok((ApiKey::Fetch, _)) => true,
+            Ok((ApiKey::Produce, version)) => {
+                ProduceRequest::decode_whole(version, reader).is_ok_and(|request| request.acks != 0)
+            }
+            _ => false,
+        }
+    }
+}

@@ -1,0 +1,20 @@
+//! Decides which client goes on when the broker cannot serve all at once.
+//!
+//! | a connection waits for | before it | file |
+//! | --- | --- | --- |
+//! | its place among the logins | begins a TLS handshake or a SASL login | `logins.rs` |
+//! | a turn on a thread | does anything | `turns.rs` |
+//! | memory | reads or decodes a request, or makes a large response | `memory.rs` |
+//! | room in the write window | appends records | `write_window.rs` |
+//!
+//! Nothing waits while a resource is free. Otherwise `fair_queue.rs` gives the order, except among logins. A
+//! connection that waits reads no further request, so TCP slows its client down.
+
+pub(crate) mod accounts;
+pub(crate) mod client;
+pub(crate) mod fair_queue;
+pub(crate) mod logins;
+pub(crate) mod memory;
+pub(crate) mod turns;
+mod wait_time;
+pub(crate) mod write_window;

@@ -1,0 +1,204 @@
+//! The order in which waiting connections get a resource. This has no clock and no I/O.
+//!
+//! Listeners get equal shares. So do the users of a listener, the client ids of a user, and the connections of a
+//! client id. A crowd therefore competes mostly with itself.
+//!
+//! The method is self-clocked fair queueing. Each entry has a virtual time at which it would be done if all were served
+//! together at their shares, and the earliest goes first. A connection that has used less than its share keeps a
+//! limited credit, which puts it at the front even if its names are those of the crowd.
+
+use std::collections::hash_map::Entry;
+use std::collections::{BTreeMap, HashMap};
+
+/// Numbers for a connection's listener, for its user on that listener, and for its client id under that user.
+pub(crate) type SharePath = [u64; 3];
+
+/// What one connection has had from one queue.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Flow {
+    pub(crate) path: SharePath,
+    /// The virtual time of its last entry. A new flow has no credit, or a stream of new ones could starve the others.
+    finish: Option<i128>,
+}
+
+impl Flow {
+    pub(crate) fn new(path: SharePath) -> Self {
+        Self { path, finish: None }
+    }
+}
+
+/// The fields are in the order in which they decide.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Rank {
+    finish: i128,
+    weighted_cost: i128,
+    arrival: u64,
+}
+
+#[derive(Debug)]
+pub(crate) struct FairQueue<T> {
+    /// The most that a flow can save up, in the unit of the costs.
+    credit: u64,
+    /// The virtual time of the entry that was served last.
+    now: i128,
+    arrivals: u64,
+    entries: BTreeMap<Rank, (SharePath, T)>,
+    /// For each level of the paths: how many children of a node have an entry.
+    children: [HashMap<u64, u32>; 3],
+}
+
+impl<T> FairQueue<T> {
+    pub(crate) fn new(credit: u64) -> Self {
+        Self { credit, now: 0, arrivals: 0, entries: BTreeMap::new(), children: Default::default() }
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.entries.len()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    /// Adds an entry. A flow has at most one at a time.
+    pub(crate) fn push(&mut self, flow: &mut Flow, cost: u64, item: T) {
+        let divisor = self.join(flow.path);
+        let earliest = self.now.saturating_sub(divisor.saturating_mul(self.credit.into()));
+        let start = flow.finish.map_or(self.now, |finish| finish.max(earliest));
+        let weighted_cost = divisor.saturating_mul(cost.max(1).into());
+        let finish = start.saturating_add(weighted_cost);
+        flow.finish = Some(finish);
+        self.arrivals += 1;
+        let rank = Rank { finish: finish.max(self.now), weighted_cost, arrival: self.arrivals };
+        self.entries.insert(rank, (flow.path, item));
+    }
+
+    pub(crate) fn first(&self) -> Option<&T> {
+        self.entries.first_key_value().map(|(_, (_, item))| item)
+    }
+
+    pub(crate) fn pop(&mut self) -> Option<T> {
+        let (rank, (path, item)) = self.entries.pop_first()?;
+        self.now = rank.finish;
+        self.leave(path);
+        Some(item)
+    }
+
+    /// Counts a connection as waiting. Its share is that of its listener, divided by the result.
+    fn join(&mut self, path: SharePath) -> i128 {
+        let mut divisor = 1;
+        let mut is_new_child = true;
+        for (level, node) in self.children.iter_mut().zip(path).rev() {
+            let count = level.entry(node).or_default();
+            *count += u32::from(is_new_child);
+            is_new_child &= *count == 1;
+            divisor *= i128::from(*count);
+        }
+        divisor
+    }
+
+    fn leave(&mut self, path: SharePath) {
+        for (level, node) in self.children.iter_mut().zip(path).rev() {
+            let Entry::Occupied(mut count) = level.entry(node) else { return };
+            if *count.get() > 1 {
+                *count.get_mut() -= 1;
+                return;
+            }
+            count.remove();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const CREDIT: u64 = 64;
+
+    /// Connections that ask again as soon as they are served.
+    struct Crowd {
+        queue: FairQueue<usize>,
+        flows: Vec<(Flow, u64)>,
+        served: Vec<u64>,
+    }
+
+    impl Crowd {
+        fn new(members: impl IntoIterator<Item = (SharePath, u64)>) -> Self {
+            let mut flows: Vec<_> = members.into_iter().map(|(path, cost)| (Flow::new(path), cost)).collect();
+            let mut queue = FairQueue::new(CREDIT);
+            for (index, (flow, cost)) in flows.iter_mut().enumerate() {
+                queue.push(flow, *cost, index);
+            }
+            Self { queue, served: vec![0; flows.len()], flows }
+        }
+
+        /// Serves one entry, and returns whether it was a member's.
+        fn step(&mut self) -> bool {
+            let index = self.queue.pop().unwrap();
+            let Some((flow, cost)) = self.flows.get_mut(index) else { return false };
+            self.served[index] += *cost;
+            self.queue.push(flow, *cost, index);
+            true
+        }
+
+        fn run(&mut self, steps: usize) {
+            assert!((0..steps).all(|_| self.step()));
+        }
+
+        /// How many members are served before an entry of another flow.
+        fn ahead_of(&mut self, flow: &mut Flow, cost: u64) -> usize {
+            self.queue.push(flow, cost, usize::MAX);
+            (0..).take_while(|_| self.step()).count()
+        }
+
+        fn percent(&self, member: usize) -> f64 {
+            (100.0 * self.served[member] as f64 / self.served.iter().sum::<u64>() as f64).round()
+        }
+    }
+
+    #[test]
+    fn each_level_is_shared_equally_whatever_the_sizes_and_numbers() {
+        let others = [([2, 20, 200], 30), ([1, 11, 110], 500), ([1, 10, 101], 70), ([1, 10, 102], 900)];
+        let mut crowd = Crowd::new(others.into_iter().chain([([1, 10, 100], 100); 50]));
+        crowd.run(100_000);
+        assert_eq!([0, 1, 2, 3].map(|member| crowd.percent(member)), [50.0, 25.0, 8.0, 8.0]);
+    }
+
+    #[test]
+    fn a_quiet_connection_goes_first_whatever_the_names_of_the_crowd() {
+        let paths: [fn(u64) -> SharePath; 3] = [|_| [1, 1, 1], |n| [1, 1, 2 + n], |n| [1, 2 + n, 2 + n]];
+        for path in paths {
+            let mut crowd = Crowd::new((0..400).map(|member| (path(member), 900)));
+            let mut quiet = Flow::new([1, 1, 1]);
+            assert!(crowd.ahead_of(&mut quiet, 1) <= 1);
+            for _ in 0..20 {
+                crowd.run(50);
+                assert_eq!([16, 1, 16].map(|cost| crowd.ahead_of(&mut quiet, cost)), [0; 3]);
+            }
+        }
+    }
+
+    #[test]
+    fn a_long_rest_saves_only_the_credit() {
+        let mut crowd = Crowd::new([([1, 1, 1], 1)]);
+        let mut rested = Flow::new([2, 2, 2]);
+        crowd.ahead_of(&mut rested, 1);
+        crowd.run(10_000);
+        assert_eq!((0..).take_while(|_| crowd.ahead_of(&mut rested, 1) == 0).count() as u64, CREDIT);
+    }
+
+    #[test]
+    fn a_stream_of_new_connections_starves_no_old_one() {
+        let mut crowd = Crowd::new([([1, 1, 1], 100)]);
+        let served: usize = (0..1_000).map(|_| crowd.ahead_of(&mut Flow::new([2, 2, 2]), 1)).sum();
+        assert_eq!(served, 10);
+    }
+
+    #[test]
+    fn an_empty_queue_remembers_no_client() {
+        let mut crowd = Crowd::new((0..60).map(|n| ([n % 2, n % 6, n % 12], n)));
+        crowd.run(500);
+        while crowd.queue.pop().is_some() {}
+        assert!(crowd.queue.children.iter().all(HashMap::is_empty));
+    }
+}

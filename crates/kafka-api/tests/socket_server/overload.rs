@@ -1,0 +1,82 @@
+//! What happens to clients that have to wait for others.
+
+use std::time::Duration;
+
+use klamm_kafka_api::SocketServerConfig;
+use klamm_protocol::messages::{MetadataResponse, ProduceResponse};
+
+use crate::harness::{Client, TestServer, config, eventually, produce, script};
+
+/// A server whose memory is held by two large requests, until the gate `hold` opens.
+fn full_server() -> (TestServer, [Client; 2]) {
+    let test = TestServer::start(config());
+    let holders = [1, 2].map(|count| {
+        let mut holder = test.connect();
+        holder.send(&produce(1, Some("hold"), 800 << 10));
+        eventually("the request is held", || test.stage.entered().len() == count);
+        holder
+    });
+    (test, holders)
+}
+
+fn until_waited(test: &TestServer, time: Duration) {
+    eventually("the client has waited", || test.server.wait_times().memory > time);
+}
+
+#[test]
+fn a_small_request_passes_and_a_client_that_has_waited_is_throttled() {
+    let (test, _holders) = full_server();
+    let mut waiting = test.connect();
+    waiting.send(&produce(1, None, 20 << 10));
+    until_waited(&test, Duration::from_secs(2));
+    let mut quiet = test.connect();
+    quiet.send(&produce(1, None, 100));
+    assert_eq!(quiet.answer::<ProduceResponse>(9, 5).throttle_time_ms, 0);
+    test.stage.open("hold");
+    assert!(waiting.answer::<ProduceResponse>(9, 5).throttle_time_ms > 0);
+    waiting.send(&produce(1, None, 20 << 10));
+    assert_eq!(waiting.answer::<ProduceResponse>(9, 5).throttle_time_ms, 0);
+    let named = test.server.take_usage().into_iter().find(|(name, _)| &*name.client_id == "tests").unwrap();
+    assert_eq!(named.0.user.as_deref(), Some("ANONYMOUS"));
+    assert!(named.1.bytes_in > 20 << 10 && named.1.bytes_out > 0, "{named:?}");
+}
+
+#[test]
+fn the_write_of_a_client_that_has_given_up_is_dropped_unless_it_expects_no_response() {
+    for (acks, handled, abandoned) in [(-1, 2, 1), (0, 3, 0)] {
+        let (test, holders) = full_server();
+        test.connect().send(&produce(acks, None, 20 << 10));
+        until_waited(&test, Duration::from_secs(1));
+        test.stage.open("hold");
+        drop(holders);
+        test.assert_nothing_left();
+        assert_eq!((test.stage.entered().len(), test.counts().closed_abandoned), (handled, abandoned));
+    }
+}
+
+#[test]
+fn a_client_that_stops_sending_keeps_only_what_it_has_filled_and_can_go_on() {
+    let test = TestServer::start(config());
+    let request = produce(1, None, 700 << 10);
+    let mut slow = test.connect();
+    slow.send(&request[..10_000]);
+    eventually("the rest is returned", || test.server.memory().used == 10_000);
+    assert!(test.server.memory().used_peak >= 700 << 10);
+    slow.send(&request[10_000..]);
+    assert!(slow.frame().is_some());
+}
+
+#[test]
+fn large_responses_are_made_only_as_fast_as_clients_read_them() {
+    let config = SocketServerConfig { response_memory_bytes: 256 << 10, socket_memory_bytes: 0, ..config() };
+    let test = TestServer::start(config);
+    let [mut first, mut second] = [test.connect(), test.connect()];
+    first.send(&script("large:3000000", 1));
+    eventually("the first response is made", || test.counts().responses_sent == 1);
+    second.send(&script("large:3000000", 2));
+    until_waited(&test, Duration::ZERO);
+    test.assert_serves();
+    assert_eq!(test.stage.entered().len(), 1);
+    assert_eq!(first.answer::<MetadataResponse>(12, 1).brokers.len(), 100);
+    assert_eq!(second.answer::<MetadataResponse>(12, 2).brokers.len(), 100);
+}
