@@ -107,7 +107,11 @@ impl BrokerRole {
         let bound = BoundSockets::bind(config, backlog, links.clone(), &runtimes.liveness).await?;
         let known_controllers = KnownControllers::new(&config.log_dirs[0], config.quorum.addresses.clone());
         let options = BrokerOptions {
-            config: BrokerConfig { tier, ..derived::broker(config, cluster_id, start.open_files_max) },
+            config: BrokerConfig {
+                tier,
+                replication_buffer_bytes: Some(derived.memory.share_len(MemoryShare::Replication)),
+                ..derived::broker(config, cluster_id, start.open_files_max)
+            },
             quorum: tokio::task::block_in_place(|| known_controllers.addresses()),
             known_quorum: known_quorum.clone(),
             inter_broker_listener: config.listeners.inter_broker.clone(),
