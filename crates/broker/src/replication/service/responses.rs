@@ -3,10 +3,32 @@
 use bytes::Bytes;
 use klamm_pb::replication::v1 as pb;
 use klamm_record::Batches;
-use klamm_replica::{FetchBounds, FetchError};
+use klamm_replica::{FetchBounds, FetchError, FollowerFetch};
 use klamm_types::Offset;
 
 use crate::replication::fetcher::wire::fetch_error_to_pb;
+
+/// What a response to a fetch could contain now.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum FetchReadiness {
+    Records,
+    /// A higher high watermark or log start that the follower can take over without records.
+    Bounds,
+    Nothing,
+}
+
+/// Compares the bounds with what the follower already has according to its fetch.
+pub(super) fn readiness(bounds: &FetchBounds, fetch: &FollowerFetch) -> FetchReadiness {
+    if bounds.log_end_offset > fetch.offset {
+        return FetchReadiness::Records;
+    }
+    let high_watermark = bounds.high_watermark.min(fetch.flushed_offset).max(fetch.high_watermark);
+    let log_start_offset = bounds.log_start_offset.min(high_watermark);
+    if high_watermark > fetch.high_watermark || log_start_offset > fetch.log_start_offset {
+        return FetchReadiness::Bounds;
+    }
+    FetchReadiness::Nothing
+}
 
 /// The position after `batches`, if they reach the log end. A follower with a backlog sets its own pace.
 pub(super) fn continuation_after(batches: &[u8], bounds: &FetchBounds) -> Option<pb::Continuation> {

@@ -24,7 +24,7 @@ use crate::replication::fetcher::wire::{PartitionKey, continued, fetch_from_pb};
 
 use super::Context;
 use super::reader::{BatchReader, read_state};
-use super::responses::{continuation_after, records, rejected, response};
+use super::responses::{FetchReadiness, continuation_after, readiness, records, rejected, response};
 
 /// A message is sent when its batches have this many bytes. A batch that is larger is sent in parts of this
 /// size.
@@ -93,15 +93,6 @@ struct PendingFetch {
     skips_tiered: bool,
     /// How many more responses the leader may send before the follower's next fetch renews this number.
     credits: u32,
-}
-
-/// What a response to a fetch could contain now.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum FetchReadiness {
-    Records,
-    /// A higher high watermark or log start that the follower can take over without records.
-    Bounds,
-    Nothing,
 }
 
 /// The rest of a response that is sent in parts.
@@ -574,19 +565,6 @@ impl FollowedPartition {
         let watch = partition.watch_with(Interest::Anything, Arc::clone(&waker) as Arc<dyn WakeTarget>);
         Self { partition, fetch: None, queued: false, waker, _watch: watch }
     }
-}
-
-/// Compares the bounds with what the follower already has according to its fetch.
-fn readiness(bounds: &FetchBounds, fetch: &FollowerFetch) -> FetchReadiness {
-    if bounds.log_end_offset > fetch.offset {
-        return FetchReadiness::Records;
-    }
-    let high_watermark = bounds.high_watermark.min(fetch.flushed_offset).max(fetch.high_watermark);
-    let log_start_offset = bounds.log_start_offset.min(high_watermark);
-    if high_watermark > fetch.high_watermark || log_start_offset > fetch.log_start_offset {
-        return FetchReadiness::Bounds;
-    }
-    FetchReadiness::Nothing
 }
 
 /// Takes the oldest keys, as many as one turn handles.
