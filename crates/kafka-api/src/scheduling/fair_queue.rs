@@ -25,6 +25,12 @@ impl Flow {
     pub(crate) fn new(path: SharePath) -> Self {
         Self { path, finish: None }
     }
+
+    /// The flow was served while no other one waited. It gets its full credit, and so stays ahead of a crowd that
+    /// arrives later.
+    pub(crate) fn on_served_at_once(&mut self) {
+        self.finish = Some(i128::MIN);
+    }
 }
 
 /// The fields are in the order in which they decide.
@@ -176,6 +182,13 @@ mod tests {
                 assert_eq!([16, 1, 16].map(|cost| crowd.ahead_of(&mut quiet, cost)), [0; 3]);
             }
         }
+    }
+
+    #[test]
+    fn a_connection_from_calm_times_goes_before_new_ones_whose_cost_is_not_known_yet() {
+        let mut quiet = Flow::new([1, 1, 1]);
+        quiet.on_served_at_once();
+        assert_eq!(Crowd::new([([1, 1, 1], 1); 400]).ahead_of(&mut quiet, 10), 0);
     }
 
     #[test]

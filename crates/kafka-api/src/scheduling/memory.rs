@@ -68,6 +68,9 @@ impl MemoryPool {
         // Grant zero bytes at once, or the connection on the reserve could queue behind those waiting for it.
         if bytes == 0 || (state.waiting.is_empty() && state.has_room(bytes)) {
             state.take(bytes);
+            if state.waiting.is_empty() {
+                flow.on_served_at_once();
+            }
             return Acquire::Granted(Some(self.permit(bytes, false)));
         }
         let (granted, mut receiver) = oneshot::channel();

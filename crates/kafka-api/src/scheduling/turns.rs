@@ -24,7 +24,7 @@ use super::wait_time::WaitTime;
 
 const SLICE: Duration = Duration::from_millis(2);
 /// What a quiet connection can save up. It also covers a turn during which the system has stopped the thread.
-const CREDIT: Duration = Duration::from_millis(4);
+const CREDIT: Duration = Duration::from_millis(10);
 /// The least that a turn costs.
 const COST_MIN: Duration = Duration::from_micros(20);
 /// With this many waiting connections for each thread, the broker is crowded.
@@ -126,6 +126,7 @@ impl Turns {
     fn enter(self: &Arc<Self>, flow: &mut Flow, cost: u64) -> Option<oneshot::Receiver<Grant>> {
         let mut state = self.state.lock();
         if state.waiting.is_empty() && state.yielding < self.threads {
+            flow.on_served_at_once();
             return None;
         }
         let (grant, granted) = oneshot::channel();

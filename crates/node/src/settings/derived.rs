@@ -212,7 +212,7 @@ fn socket_server(settings: &ServerSettings, memory: MemoryBudget) -> SocketServe
             let within_budget = socket_server.queued_request_bytes_with(memory.share(MemoryShare::Requests));
             let usual =
                 socket_server.queued_request_bytes_with(settings.unsigned(keys::SOCKET_REQUEST_MAX_BYTES));
-            within_budget.min(QUEUED_BYTES_DEFAULT.max(usual))
+            within_budget.min(QUEUED_BYTES_DEFAULT.max(usual)).max(socket_server.queued_request_bytes_min())
         }
     };
     socket_server
@@ -506,7 +506,7 @@ mod tests {
         assert_eq!(large.queued_request_bytes_max, QUEUED_BYTES_DEFAULT);
         assert_eq!((large.send_buffer_bytes, large.receive_buffer_bytes), (None, None));
         let small = server(128 << 20, &["socket.send.buffer.bytes=102400", "klamm.worker.threads=7"]);
-        assert_eq!(small.shared_request_bytes(), 16 << 20);
+        assert_eq!(small.shared_request_bytes(), 8 << 20);
         assert_eq!((small.send_buffer_bytes, small.threads), (Some(102_400), 7));
         assert_eq!(server(64 << 20, &[]).validate(), Ok(()));
     }
