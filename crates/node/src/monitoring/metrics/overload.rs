@@ -34,10 +34,12 @@ pub(super) fn write_overload(
     let help = "Part of an overloaded broker that each of its three largest clients takes";
     let mut family =
         samples.encoder.encode_descriptor("overload_client_share", help, None, MetricType::Gauge)?;
-    for client in report.iter().flat_map(|report| &report.clients) {
-        let user = client.user.as_deref().unwrap_or_default();
-        let labels = [("user", user), ("client_id", client.client_id.as_deref().unwrap_or("*"))];
-        ConstGauge::new(client.share).encode(family.encode_family(&labels)?)?;
+    for (index, rank) in ["1", "2", "3"].into_iter().enumerate() {
+        let client = report.as_ref().and_then(|report| report.clients.get(index));
+        let user = client.and_then(|client| client.user.as_deref()).unwrap_or_default();
+        let client_id = client.map_or("", |client| client.client_id.as_deref().unwrap_or("*"));
+        let labels = [("rank", rank), ("user", user), ("client_id", client_id)];
+        ConstGauge::new(client.map_or(0.0, |client| client.share)).encode(family.encode_family(&labels)?)?;
     }
     Ok(())
 }
