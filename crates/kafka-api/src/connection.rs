@@ -61,6 +61,8 @@ const BUFFER_KEPT: Duration = Duration::from_secs(1);
 /// sent. Unread bytes would cause a reset, which destroys responses in transit.
 const LINGER: Duration = Duration::from_millis(500);
 const LINGER_BYTES_MAX: usize = 1 << 20;
+/// After a wait of this length, a producer's socket counts as busy.
+const BACKLOG_WAIT: Duration = Duration::from_millis(50);
 
 /// The state of one connection, owned by its task.
 pub(crate) struct Connection {
@@ -185,7 +187,7 @@ impl Connection {
             // Other connections wait for the reserve, so the request that holds it is read to its end.
             && (self.muted_until.is_none() || self.reader.is_on_reserve())
             && self.responses.len() < config.requests_in_flight_max
-            && self.unsent.bytes() < as_u64(config.responses_queued_bytes_max)
+            && self.unsent.allows_more(as_u64(config.responses_queued_bytes_max))
     }
 
     /// Whether ready responses may be passed to the writer: not while it holds too many unread bytes.
@@ -295,19 +297,26 @@ impl Connection {
     }
 
     fn dispatch(&mut self, request: Permitted) -> Result<(), CloseCause> {
-        let contention = self.client.take_contention();
+        let contention = self.client.contention();
         if is_abandoned(self.socket.socket(), contention.waited) && request.needs_its_client() {
             return Err(CloseCause::Abandoned);
         }
         let Permitted { frame, room, decoded } = request;
         let key = key_of(&frame.bytes);
+        if key == Some(ApiKey::Produce) {
+            self.client.on_produced(as_u64(frame.bytes.len()));
+            // Even small requests pile up in the socket of a producer that has to wait.
+            if contention.is_crowded || contention.waited >= BACKLOG_WAIT {
+                self.receive_buffer.on_busy(self.socket.socket(), &self.server.config);
+            }
+        }
         self.login.before_request(&self.server.logins)?;
         if self.server.rejects(&frame.bytes) {
             return Err(CloseCause::Isolated);
         }
         self.window.on_request(key, frame.bytes.len());
         let Dispatched { accepted, response, served } =
-            dispatch(&self.server.table, &self.peer, frame, decoded, contention)?;
+            dispatch(&self.server.table, &self.peer, frame, decoded, &self.client)?;
         self.server.metrics.request_received();
         // Before the response is queued: a client above its limit must not see its login succeed.
         self.login.update(&self.server.logins, &self.peer.session)?;
@@ -367,7 +376,6 @@ impl Connection {
             ReadOutcome::Arrived(count) => {
                 let now = Instant::now();
                 self.server.metrics.read(as_u64(count));
-                self.client.on_read(as_u64(count));
                 let arriving = count.max(self.reader.declared_len());
                 self.receive_buffer.on_bytes(arriving, self.socket.socket(), &self.server.config);
                 self.last_active = now;
@@ -389,6 +397,8 @@ impl Connection {
             if let Ok(response) = &response {
                 let errors = response.as_ref().map_or(&[][..], |response| response.encoded.errors());
                 self.server.request_counts.count(served, errors);
+                self.client
+                    .on_fetched(response.as_ref().map_or(0, |response| as_u64(response.files.bytes())));
             }
             match response {
                 Ok(Some(encoded)) => self.writer.push(encoded).map(|()| self.server.metrics.response_sent()),
@@ -420,7 +430,6 @@ impl Connection {
             self.has_answered = true;
             let now = Instant::now();
             self.server.metrics.written(as_u64(written));
-            self.client.on_written(as_u64(written));
             self.unsent.on_sent(as_u64(written));
             self.last_active = now;
             if let Some(window) = &mut self.response_window {

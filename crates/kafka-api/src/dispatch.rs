@@ -5,6 +5,8 @@ pub(crate) mod responder;
 pub(crate) mod response;
 pub(crate) mod table;
 
+use std::sync::Arc;
+
 use klamm_protocol::{ApiKey, Budget, HeaderError, Reader, RequestHead, Writer};
 
 use crate::connection::request_reader::Frame;
@@ -13,7 +15,7 @@ use crate::dispatch::responder::EncodedResponseFuture;
 use crate::dispatch::table::{ApiTable, Dispatched};
 use crate::errors::{RequestError, ResponseError};
 use crate::handlers::cluster::api_versions::answer_to_unknown_version;
-use crate::scheduling::client::Contention;
+use crate::scheduling::client::Client;
 use crate::scheduling::memory::MemoryPermit;
 use crate::server::config::decode_bytes;
 
@@ -60,7 +62,7 @@ pub(crate) fn dispatch(
     peer: &Peer,
     frame: Frame,
     decoded: MemoryPermit,
-    contention: Contention,
+    client: &Arc<Client>,
 ) -> Result<Dispatched, RequestError> {
     let decoded_bytes = usize::try_from(decoded.bytes()).unwrap_or(usize::MAX);
     let budget = Budget::new(decoded_bytes, Budget::REQUEST_ELEMENTS_MAX);
@@ -99,7 +101,8 @@ pub(crate) fn dispatch(
         client_id: client_id.map(Into::into),
         access: None,
         quota: None,
-        contention,
+        client: client.clone(),
+        contention: client.take_contention(),
         memory: RequestMemory::new(kept, decoded),
     };
     let dispatched = table.call(context, reader);

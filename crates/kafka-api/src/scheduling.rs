@@ -6,12 +6,14 @@
 //! | a turn on a thread | does anything | `turns.rs` |
 //! | memory | reads or decodes a request, or makes a large response | `memory.rs` |
 //! | room in the write window | appends records | `write_window.rs` |
+//! | a thread for codecs | appends large compressed batches | `codec_threads.rs` |
 //!
 //! Nothing waits while a resource is free. Otherwise `fair_queue.rs` gives the order, except among logins. A
 //! connection that waits reads no further request, so TCP slows its client down.
 
 pub(crate) mod accounts;
 pub(crate) mod client;
+pub(crate) mod codec_threads;
 pub(crate) mod fair_queue;
 pub(crate) mod logins;
 pub(crate) mod memory;

@@ -13,7 +13,7 @@ use crate::scheduling::memory::{Acquire, MemoryPermit};
 use crate::server::config::as_u64;
 use crate::server::socket_server::SocketServer;
 
-/// The size of a response is not known before it is made. Until then it counts as this much.
+/// The size of a response is not known before it is made. It is begun only if there is room for this much.
 const RESPONSE_BYTES_ASSUMED: u64 = 256 << 10;
 
 /// A request that may be handled.
@@ -53,8 +53,11 @@ impl RequestPermits {
     pub(crate) fn begin(&mut self, server: &SocketServer, frame: Frame) -> Result<Permitted, Box<Waiting>> {
         let room = match key_of(&frame.bytes) {
             Some(ApiKey::Produce) => server.write_window.enter(as_u64(frame.bytes.len()), &mut self.writes),
-            Some(key) if may_have_large_response(key) => {
-                server.response_memory.take(RESPONSE_BYTES_ASSUMED, &mut self.responses)
+            Some(key)
+                if may_have_large_response(key)
+                    || (key == ApiKey::Metadata && names_no_topics(&frame.bytes)) =>
+            {
+                server.response_memory.take_part(RESPONSE_BYTES_ASSUMED, &mut self.responses)
             }
             _ => return self.decode(server, frame, None),
         };
@@ -99,8 +102,7 @@ impl RequestPermits {
 fn may_have_large_response(key: ApiKey) -> bool {
     matches!(
         key,
-        ApiKey::Metadata
-            | ApiKey::DescribeTopicPartitions
+        ApiKey::DescribeTopicPartitions
             | ApiKey::DescribeConfigs
             | ApiKey::DescribeLogDirs
             | ApiKey::DescribeAcls
@@ -111,9 +113,17 @@ fn may_have_large_response(key: ApiKey) -> bool {
             | ApiKey::StreamsGroupDescribe
             | ApiKey::ListGroups
             | ApiKey::ListTransactions
-            | ApiKey::OffsetFetch
             | ApiKey::ShareFetch
     )
+}
+
+/// Whether a Metadata request asks for all topics. Producers and consumers name theirs, and must not wait for tools.
+fn names_no_topics(frame: &[u8]) -> bool {
+    let mut reader = Reader::new(frame, Budget::for_request(frame.len()));
+    let Ok(head) = RequestHead::decode(&mut reader) else { return false };
+    // The body begins with the list of topics. It is empty in version 0, and null in later ones, which are compact from 9 on.
+    let body = frame.get(reader.position()..).unwrap_or_default();
+    matches!((head.version, body), (0, [0, 0, 0, 0, ..]) | (1..=8, [0xff, ..]) | (9.., [0, ..]))
 }
 
 impl Permitted {

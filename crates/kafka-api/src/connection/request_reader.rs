@@ -128,7 +128,11 @@ impl RequestReader {
             return Acquire::Granted(Some(MemoryPermit::none(&self.pool)));
         }
         self.flow.path = path;
-        self.pool.take(as_u64(capacity).saturating_sub(self.held.bytes()), &mut self.flow)
+        let bytes = as_u64(capacity).saturating_sub(self.held.bytes());
+        match self.single.as_ref().is_some_and(|single| !single.is_slow && single.whole_len == capacity) {
+            true => self.pool.take(bytes, &mut self.flow),
+            false => self.pool.take_part(bytes, &mut self.flow),
+        }
     }
 
     fn leave_shared_buffer(&mut self) {

@@ -448,7 +448,7 @@ mod tests {
             [Piece::File(range), Piece::Memory(Bytes::from_static(b"end"))]
         });
         let pieces: VecDeque<_> = pieces.collect();
-        ResponseWriter { len: pieces.iter().map(Piece::len).sum(), pieces, loading: None }
+        ResponseWriter { len: pieces.iter().map(Piece::len).sum(), pieces, ..ResponseWriter::default() }
     }
 
     async fn drain(mut writer: ResponseWriter, socket: Transport) -> Result<(), CloseCause> {
@@ -531,7 +531,8 @@ mod tests {
         }
         assert!(ranges[0].cached().is_some() && ranges[1].cached().is_none());
         let pieces: VecDeque<_> = ranges.into_iter().map(Piece::Remote).collect();
-        let mut writer = ResponseWriter { len: pieces.iter().map(Piece::len).sum(), pieces, loading: None };
+        let mut writer =
+            ResponseWriter { len: pieces.iter().map(Piece::len).sum(), pieces, ..ResponseWriter::default() };
         writer.advance(7);
         let (drained, received) = transfer(writer).await;
         drained.unwrap();
@@ -545,7 +546,7 @@ mod tests {
         for (filled, position) in [(0, 0), (0, 1), (0, 4095), (100, 50), (5000, 12_345), (9000, 1 << 40)] {
             let start = scratch.place_for(filled, position);
             assert!(start >= filled && start - filled < 2 * PAGE_LEN, "{start} for {filled}");
-            let address = scratch.room_from(start).as_ptr().addr();
+            let address = scratch.room_from(start, LOAD_LEN).as_ptr().addr();
             assert_eq!(address % PAGE_LEN, (position % 4096) as usize);
         }
     }

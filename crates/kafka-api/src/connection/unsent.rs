@@ -42,6 +42,7 @@ struct Charge {
     /// The memory is free once this many bytes are sent.
     end: u64,
     deadline: Instant,
+    was_tight: bool,
     _memory: MemoryPermit,
 }
 
@@ -51,10 +52,11 @@ impl Unsent {
         Self(Arc::new(Mutex::new(state)))
     }
 
-    /// The bytes in memory and in files, including responses that wait for an earlier one.
-    pub(crate) fn bytes(&self) -> u64 {
+    /// Whether the connection may make further responses. `bytes_max` includes the bytes in files, and the responses
+    /// that wait for an earlier one. While memory is tight, a client must first read what it has.
+    pub(crate) fn allows_more(&self, bytes_max: u64) -> bool {
         let state = self.0.lock();
-        state.ready - state.sent
+        state.ready - state.sent < bytes_max && state.charges.back().is_none_or(|charge| !charge.was_tight)
     }
 
     pub(crate) fn on_sent(&self, bytes: u64) {
@@ -86,7 +88,12 @@ impl Unsent {
         if state.uncharged > UNCHARGED_BYTES_MAX {
             let memory = state.pool.charge(std::mem::take(&mut state.uncharged));
             let deadline = Instant::now() + HOLD_MAX;
-            state.charges.push_back(Charge { end: state.ready, deadline, _memory: memory });
+            state.charges.push_back(Charge {
+                end: state.ready,
+                deadline,
+                was_tight: state.pool.is_tight(),
+                _memory: memory,
+            });
         }
     }
 }
@@ -144,12 +151,12 @@ mod tests {
         (4..30_000).for_each(|_| writer.int8(0));
         unsent.on_ready(&writer.finish().unwrap().into());
         unsent.on_sent(29_999);
-        assert_eq!((unsent.bytes(), pool.used()), (1, 30_000));
+        assert_eq!((unsent.allows_more(100), pool.used()), (false, 30_000));
         assert!(!unsent.blocks_others(Instant::now() + 10 * HOLD_MAX));
         let waiting = pool.take(1, &mut Flow::default()).try_now().unwrap_err();
         assert!(!unsent.blocks_others(Instant::now()));
         assert!(unsent.blocks_others(unsent.deadline().unwrap()));
         unsent.on_sent(1);
-        assert!(waiting.now_or_never().is_some() && unsent.deadline().is_none());
+        assert!(waiting.now_or_never().is_some() && unsent.allows_more(100));
     }
 }

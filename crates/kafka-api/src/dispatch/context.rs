@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use crate::authorization::access_check::AccessCheck;
 use crate::login::session::Session;
 use crate::quotas::request_quota::RequestQuota;
-use crate::scheduling::client::Contention;
+use crate::scheduling::client::{Client, Contention};
 use crate::scheduling::memory::MemoryPermit;
 
 /// Identifies a connection within one server.
@@ -117,6 +117,7 @@ pub struct RequestContext {
     pub(crate) access: Option<Arc<AccessCheck>>,
     /// `None` if no quota applies to the request.
     pub(crate) quota: Option<Arc<RequestQuota>>,
+    pub(crate) client: Arc<Client>,
     pub(crate) contention: Contention,
     pub memory: RequestMemory,
 }

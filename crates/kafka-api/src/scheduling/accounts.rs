@@ -26,7 +26,9 @@ pub struct ClientName {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
     pub thread_time: Duration,
+    /// The bytes of Produce requests.
     pub bytes_in: u64,
+    /// The bytes of fetched records.
     pub bytes_out: u64,
 }
 

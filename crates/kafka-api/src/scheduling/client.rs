@@ -5,10 +5,12 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use rustix::time::{ClockId, clock_gettime};
 use tokio::time::Instant;
 
 use super::accounts::{Account, Accounts, ClientName};
-use super::fair_queue::SharePath;
+use super::codec_threads::CodecThreads;
+use super::fair_queue::{Flow, SharePath};
 
 /// A client is not throttled for a shorter wait. A failover can hold up the write window for this long.
 const WAIT_TOLERATED: Duration = Duration::from_secs(1);
@@ -37,12 +39,14 @@ impl Contention {
     }
 }
 
-/// One connection. Only its own task uses this.
+/// One connection.
 #[derive(Debug)]
 pub(crate) struct Client {
     unnamed: Arc<Account>,
     named: OnceLock<Arc<Account>>,
     turn: Mutex<Turn>,
+    codec_threads: CodecThreads,
+    codec_flow: Mutex<Flow>,
 }
 
 #[derive(Debug, Default)]
@@ -52,9 +56,15 @@ struct Turn {
 }
 
 impl Client {
-    pub(crate) fn new(accounts: &Accounts, listener: Arc<str>) -> Self {
+    pub(crate) fn new(accounts: &Accounts, listener: Arc<str>, codec_threads: CodecThreads) -> Self {
         let unnamed = accounts.open(ClientName { listener, user: None, client_id: Box::default() });
-        Self { unnamed, named: OnceLock::new(), turn: Mutex::default() }
+        Self {
+            unnamed,
+            named: OnceLock::new(),
+            turn: Mutex::default(),
+            codec_threads,
+            codec_flow: Mutex::default(),
+        }
     }
 
     pub(crate) fn is_named(&self) -> bool {
@@ -79,17 +89,38 @@ impl Client {
         self.turn.lock().contention.waited += time;
     }
 
-    /// The contention of the request that is handled now.
+    /// Runs `work` on one of the [`CodecThreads`], and counts its time.
+    pub(crate) fn spawn_codec<T: Send + 'static, W: FnOnce() -> T + Send + 'static>(
+        self: Arc<Self>,
+        work: W,
+    ) -> impl Future<Output = Option<T>> {
+        let client = self.clone();
+        let mut flow = self.codec_flow.lock();
+        flow.path = self.path();
+        self.codec_threads.spawn(&mut flow, move || {
+            let before = thread_processor_time();
+            let output = work();
+            client.on_thread_time(nanos(thread_processor_time().saturating_sub(before)));
+            output
+        })
+    }
+
+    /// The contention of the request that is handled next.
+    pub(crate) fn contention(&self) -> Contention {
+        self.turn.lock().contention
+    }
+
+    /// Like [`Self::contention`], and begins to count for the request after it.
     pub(crate) fn take_contention(&self) -> Contention {
         let contention = &mut self.turn.lock().contention;
         Contention { waited: std::mem::take(&mut contention.waited), ..*contention }
     }
 
-    pub(crate) fn on_read(&self, bytes: u64) {
+    pub(crate) fn on_produced(&self, bytes: u64) {
         self.account().bytes_in.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    pub(crate) fn on_written(&self, bytes: u64) {
+    pub(crate) fn on_fetched(&self, bytes: u64) {
         self.account().bytes_out.fetch_add(bytes, Ordering::Relaxed);
     }
 
@@ -99,11 +130,19 @@ impl Client {
         turn.contention = Contention { waited: turn.contention.waited + contention.waited, ..contention };
     }
 
-    pub(super) fn on_turn_ended(&self, nanos: u64) {
+    pub(super) fn on_thread_time(&self, nanos: u64) {
         self.account().thread_nanos.fetch_add(nanos, Ordering::Relaxed);
     }
 
     fn account(&self) -> &Account {
         self.named.get().unwrap_or(&self.unnamed)
     }
+}
+
+pub(super) fn thread_processor_time() -> Duration {
+    Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default()
+}
+
+pub(super) fn nanos(time: Duration) -> u64 {
+    u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }

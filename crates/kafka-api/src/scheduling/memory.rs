@@ -12,8 +12,8 @@ use tokio::sync::oneshot;
 use super::fair_queue::{FairQueue, Flow};
 use super::wait_time::WaitTime;
 
-/// Larger amounts leave the last eighth of a pool free, so that a small one need not wait until they are returned.
-const SMALL_BYTES_MAX: i64 = 64 << 10;
+/// A pool of this size keeps an eighth for small amounts, so that they need not wait until large ones are returned.
+const LANE_FROM_CAPACITY: i64 = 1 << 20;
 /// What a quiet connection can save up.
 const CREDIT_BYTES: u64 = 128 << 10;
 
@@ -34,6 +34,8 @@ struct State {
     /// The limit for all connections together, without the reserve.
     capacity: i64,
     used: i64,
+    /// The part of `used` that has passed the queue.
+    lane_used: i64,
     reserve_taken: bool,
     waiting: FairQueue<Waiter>,
     wait_time: WaitTime,
@@ -52,6 +54,7 @@ impl MemoryPool {
         let state = State {
             capacity: signed(capacity),
             used: 0,
+            lane_used: 0,
             reserve_taken: false,
             waiting: FairQueue::new(CREDIT_BYTES),
             wait_time: WaitTime::default(),
@@ -62,6 +65,15 @@ impl MemoryPool {
 
     /// Acquires `bytes` at once, or waits until they are free.
     pub(crate) fn take(self: &Arc<Self>, bytes: u64, flow: &mut Flow) -> Acquire {
+        self.acquire(bytes, flow, true)
+    }
+
+    /// Like [`Self::take`], for the beginning of something larger. It never counts as a small amount.
+    pub(crate) fn take_part(self: &Arc<Self>, bytes: u64, flow: &mut Flow) -> Acquire {
+        self.acquire(bytes, flow, false)
+    }
+
+    fn acquire(self: &Arc<Self>, bytes: u64, flow: &mut Flow, is_whole: bool) -> Acquire {
         let cost = bytes;
         let bytes = signed(bytes);
         let mut state = self.lock();
@@ -72,6 +84,16 @@ impl MemoryPool {
                 flow.on_served_at_once();
             }
             return Acquire::Granted(Some(self.permit(bytes, false)));
+        }
+        if is_whole && bytes <= state.lane() / 4 && state.lane_used + bytes <= state.lane() {
+            state.take(bytes);
+            state.lane_used += bytes;
+            return Acquire::Granted(Some(MemoryPermit {
+                pool: self.clone(),
+                bytes,
+                in_lane: bytes,
+                on_reserve: false,
+            }));
         }
         let (granted, mut receiver) = oneshot::channel();
         state.waiting.push(flow, cost, Waiter { bytes, granted });
@@ -126,15 +148,16 @@ impl MemoryPool {
     }
 
     fn permit(self: &Arc<Self>, bytes: i64, on_reserve: bool) -> MemoryPermit {
-        MemoryPermit { pool: self.clone(), bytes, on_reserve }
+        MemoryPermit { pool: self.clone(), bytes, in_lane: 0, on_reserve }
     }
 
-    fn give_back(self: &Arc<Self>, bytes: i64, reserve: bool) {
+    fn give_back(self: &Arc<Self>, bytes: i64, in_lane: i64, reserve: bool) {
         if bytes == 0 && !reserve {
             return;
         }
         let mut state = self.lock();
         state.used = state.used.saturating_sub(bytes);
+        state.lane_used -= in_lane;
         state.reserve_taken &= !reserve;
         let has_waiters = !state.waiting.is_empty();
         drop(state);
@@ -172,9 +195,15 @@ impl MemoryPool {
 }
 
 impl State {
+    fn lane(&self) -> i64 {
+        if self.capacity >= LANE_FROM_CAPACITY { self.capacity / 8 } else { 0 }
+    }
+
     fn has_room(&self, bytes: i64) -> bool {
-        let kept_free = if bytes > SMALL_BYTES_MAX && self.used > 0 { self.capacity / 8 } else { 0 };
-        self.used.saturating_add(bytes) <= self.capacity - kept_free
+        match self.used - self.lane_used {
+            0 => bytes <= self.capacity,
+            used => used.saturating_add(bytes) <= self.capacity - self.lane(),
+        }
     }
 
     fn take(&mut self, bytes: i64) {
@@ -237,6 +266,8 @@ impl Future for Acquire {
 pub(crate) struct MemoryPermit {
     pool: Arc<MemoryPool>,
     bytes: i64,
+    /// The part of `bytes` that has passed the queue.
+    in_lane: i64,
     on_reserve: bool,
 }
 
@@ -258,6 +289,7 @@ impl MemoryPermit {
     /// Takes over the bytes of another permit.
     pub(crate) fn merge(&mut self, mut other: Self) {
         self.bytes = self.bytes.saturating_add(std::mem::take(&mut other.bytes));
+        self.in_lane += std::mem::take(&mut other.in_lane);
         self.on_reserve |= std::mem::take(&mut other.on_reserve);
     }
 
@@ -275,22 +307,24 @@ impl MemoryPermit {
         let excess = self.bytes.saturating_sub(signed(bytes));
         if excess > 0 {
             self.bytes = self.bytes.saturating_sub(excess);
-            self.pool.give_back(excess, false);
+            let in_lane = excess.min(self.in_lane);
+            self.in_lane -= in_lane;
+            self.pool.give_back(excess, in_lane, false);
         }
     }
 
-    /// Frees the reserve for others if the pool has room for large amounts again.
+    /// Frees the reserve for others if the pool is within its capacity again.
     pub(crate) fn maybe_leave_reserve(&mut self) {
-        if self.on_reserve && self.pool.lock().has_room(SMALL_BYTES_MAX + 1) {
+        if self.on_reserve && self.pool.lock().has_room(0) {
             self.on_reserve = false;
-            self.pool.give_back(0, true);
+            self.pool.give_back(0, 0, true);
         }
     }
 }
 
 impl Drop for MemoryPermit {
     fn drop(&mut self) {
-        self.pool.give_back(self.bytes, self.on_reserve);
+        self.pool.give_back(self.bytes, self.in_lane, self.on_reserve);
     }
 }
 
@@ -322,6 +356,18 @@ mod tests {
         drop(held);
         assert_eq!(poll(&mut large).unwrap().bytes(), 50);
         assert_eq!((pool.used(), pool.used_peak()), (0, 90));
+    }
+
+    #[test]
+    fn an_eighth_stays_free_for_small_amounts_even_if_the_pool_is_overdrawn() {
+        let pool = MemoryPool::new(8 << 20, false);
+        let _overdrawn = pool.charge(9 << 20);
+        assert!(pool.take_part(1, &mut Flow::default()).try_now().is_err());
+        for _ in 0..2 {
+            let small: Vec<_> = std::iter::from_fn(|| take(&pool, 256 << 10).try_now().ok()).collect();
+            assert_eq!(small.len(), 4);
+        }
+        assert!(take(&pool, 257 << 10).try_now().is_err());
     }
 
     #[test]

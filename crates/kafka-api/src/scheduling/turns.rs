@@ -13,11 +13,10 @@ use std::task::Poll;
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
-use rustix::time::{ClockId, clock_gettime};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::client::{Client, Contention};
+use super::client::{Client, Contention, nanos, thread_processor_time};
 use super::fair_queue::{FairQueue, Flow};
 use super::logins::Login;
 use super::wait_time::WaitTime;
@@ -100,7 +99,7 @@ impl Turns {
             client.on_turn_begun(meter.began + SLICE, contention);
             let polled = poll_fn(|context| Poll::Ready(work.as_mut().poll(context))).await;
             let cost = nanos(meter.cost());
-            client.on_turn_ended(cost);
+            client.on_thread_time(cost);
             let yielding = self.spend(cost);
             login = login.filter(|_| !client.is_named());
             unpaid = login.as_mut().map_or(cost, |login| login.on_turn_ended(cost));
@@ -189,18 +188,10 @@ impl Meter {
     }
 }
 
-fn thread_processor_time() -> Duration {
-    Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default()
-}
-
 /// Completes at the next poll of the task, for which the last poll of the work has registered it.
 async fn until_woken() {
     let mut is_woken = false;
     poll_fn(|_| if std::mem::replace(&mut is_woken, true) { Poll::Ready(()) } else { Poll::Pending }).await;
-}
-
-fn nanos(time: Duration) -> u64 {
-    u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]

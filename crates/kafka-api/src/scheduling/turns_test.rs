@@ -9,6 +9,7 @@ use tokio::task::{JoinSet, yield_now};
 
 use super::*;
 use crate::scheduling::accounts::Accounts;
+use crate::scheduling::codec_threads::CodecThreads;
 use crate::scheduling::logins::Logins;
 
 const CROWD: usize = 300;
@@ -27,7 +28,7 @@ impl Bed {
     }
 
     async fn serve(&self, login: Option<Login>, work: impl Future<Output = ()> + Send) {
-        let client = Client::new(&self.accounts, "CLIENTS".into());
+        let client = Client::new(&self.accounts, "CLIENTS".into(), CodecThreads::new(1));
         self.turns.run(&client, login, pin!(work)).await;
     }
 

@@ -39,24 +39,6 @@ pub(crate) async fn run_with_permits<T: Send + 'static>(
     running.await.ok()?
 }
 
-/// Like [`spawn_for_client`], for work that needs one of `threads` too. The result is `None` after a panic.
-pub(crate) fn spawn_limited<T: Send + 'static, W: FnOnce() -> T + Send + 'static>(
-    threads: Arc<Semaphore>,
-    work: W,
-) -> impl Future<Output = Option<T>> + use<T, W> {
-    let spawn = |permit| {
-        spawn_for_client(move || {
-            let _permit = permit;
-            Some(work())
-        })
-    };
-    let running = match threads.clone().try_acquire_owned() {
-        Ok(permit) => spawn(permit),
-        Err(_) => tokio::spawn(async move { spawn(threads.acquire_owned().await.ok()?).await.ok()? }),
-    };
-    async move { running.await.ok()? }
-}
-
 fn spawn_within<T: Send + 'static>(
     threads: &'static Semaphore,
     work: impl FnOnce() -> T + Send + 'static,

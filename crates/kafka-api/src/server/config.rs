@@ -72,6 +72,8 @@ pub struct SocketServerConfig {
     pub write_window_bytes_min: u64,
     /// The number of threads that run the connections.
     pub threads: usize,
+    /// How many requests may decompress or compress large batches at a time.
+    pub codec_threads: usize,
 }
 
 impl Default for SocketServerConfig {
@@ -97,6 +99,7 @@ impl Default for SocketServerConfig {
             socket_memory_bytes: 1 << 30,
             write_window_bytes_min: 16 << 20,
             threads: 2,
+            codec_threads: 4,
         }
     }
 }

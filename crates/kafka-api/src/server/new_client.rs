@@ -34,7 +34,8 @@ pub(super) async fn serve_client(
     server.metrics.opened();
     let cause = match unless_stopped(&server, &shutdown, admit(&server, &socket, &peer, &security)).await {
         Ok(login) => {
-            let client = Arc::new(Client::new(&server.accounts, peer.listener.clone()));
+            let client =
+                Arc::new(Client::new(&server.accounts, peer.listener.clone(), server.codec_threads.clone()));
             let work = async {
                 let securing = async { Ok(secure(socket, &security, &peer, &server.handshakes).await?) };
                 let (transport, session) = match unless_stopped(&server, &shutdown, Box::pin(securing)).await

@@ -18,7 +18,7 @@ const BUSY_BYTES: usize = 32 << 10;
 const TUNED_BYTES: u64 = 4 << 20;
 /// The size with which Linux begins to receive (`net.ipv4.tcp_rmem`). With less, it drops bytes that it has invited.
 const BYTES_MIN: u64 = 128 << 10;
-/// A buffer takes at most this part of what is free, so that later ones get some too.
+/// In the second half, a buffer takes at most this part of what is free, so that later ones get some too.
 const PARTS_OF_FREE: u64 = 32;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,18 +27,23 @@ pub(crate) enum Direction {
     Send,
 }
 
-/// The bytes of the budget that no buffer has.
+/// The budget of all buffers.
 #[derive(Clone, Debug)]
-pub(crate) struct SocketMemory(Arc<Mutex<u64>>);
+pub(crate) struct SocketMemory {
+    bytes: u64,
+    free: Arc<Mutex<u64>>,
+}
 
 impl SocketMemory {
     pub(crate) fn new(bytes: u64) -> Self {
-        Self(Arc::new(Mutex::new(bytes)))
+        Self { bytes, free: Arc::new(Mutex::new(bytes)) }
     }
 
+    /// The kernel tunes the buffers in the first half of the budget.
     fn take(&self) -> u64 {
-        let mut free = self.0.lock();
-        let taken = (*free / PARTS_OF_FREE).min(TUNED_BYTES);
+        let mut free = self.free.lock();
+        let is_plentiful = *free >= self.bytes / 2 + TUNED_BYTES;
+        let taken = if is_plentiful { TUNED_BYTES } else { (*free / PARTS_OF_FREE).min(TUNED_BYTES) };
         *free -= taken;
         taken
     }
@@ -65,7 +70,12 @@ impl SocketBuffer {
         socket: &TcpStream,
         config: &SocketServerConfig,
     ) -> Option<usize> {
-        if bytes < BUSY_BYTES || self.taken.is_some() {
+        if bytes < BUSY_BYTES { None } else { self.on_busy(socket, config) }
+    }
+
+    /// Like [`Self::on_bytes`], whatever the number of bytes.
+    pub(crate) fn on_busy(&mut self, socket: &TcpStream, config: &SocketServerConfig) -> Option<usize> {
+        if self.taken.is_some() {
             return None;
         }
         let taken = *self.taken.insert(self.memory.take());
@@ -88,7 +98,7 @@ impl SocketBuffer {
 impl Drop for SocketBuffer {
     fn drop(&mut self) {
         if let Some(taken) = self.taken {
-            *self.memory.0.lock() += taken;
+            *self.memory.free.lock() += taken;
         }
     }
 }
@@ -116,7 +126,7 @@ mod tests {
         assert!(total <= BUDGET + 1_000 * BYTES_MIN, "{total}");
         assert_eq!(buffer().on_bytes(BUSY_BYTES - 1, &socket, &config), None);
         drop(buffers);
-        assert_eq!(*memory.0.lock(), BUDGET);
+        assert_eq!(*memory.free.lock(), BUDGET);
         let config = SocketServerConfig { send_buffer_bytes: Some(20_000), ..config };
         assert_eq!(buffer().on_bytes(BUSY_BYTES, &socket, &config), Some(20_000));
         assert!((20_000..=40_000).contains(&socket_send_buffer_size(&socket).unwrap()));

@@ -18,6 +18,7 @@ use crate::dispatch::key_of;
 use crate::dispatch::table::ApiTable;
 use crate::login::limits::LoginLimits;
 use crate::scheduling::accounts::{Accounts, ClientName, Usage};
+use crate::scheduling::codec_threads::CodecThreads;
 use crate::scheduling::logins::Logins;
 use crate::scheduling::memory::MemoryPool;
 use crate::scheduling::turns::Turns;
@@ -48,6 +49,7 @@ pub struct SocketServer {
     pub(crate) socket_memory: SocketMemory,
     pub(crate) write_window: WriteWindow,
     pub(crate) turns: Arc<Turns>,
+    pub(crate) codec_threads: CodecThreads,
     pub(crate) login_queue: Logins,
     pub(crate) accounts: Accounts,
     pub(crate) metrics: SocketServerMetrics,
@@ -97,6 +99,7 @@ impl SocketServer {
             socket_memory: SocketMemory::new(config.socket_memory_bytes),
             write_window: WriteWindow::new(config.write_window_bytes_min),
             turns: Turns::new(config.threads),
+            codec_threads: CodecThreads::new(config.codec_threads),
             login_queue: Logins::new(config.threads),
             accounts: Accounts::default(),
             metrics: SocketServerMetrics::default(),
@@ -190,7 +193,7 @@ impl SocketServer {
         let pools = [&self.request_memory, &self.decode_memory, &self.response_memory];
         WaitTimes {
             logins: self.login_queue.wait_time(),
-            turns: self.turns.wait_time(),
+            turns: self.turns.wait_time() + self.codec_threads.wait_time(),
             writes: self.write_window.wait_time(),
             memory: pools.into_iter().map(|pool| pool.wait_time()).sum(),
         }

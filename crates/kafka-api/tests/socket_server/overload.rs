@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use klamm_kafka_api::SocketServerConfig;
-use klamm_protocol::messages::{MetadataResponse, ProduceResponse};
+use klamm_protocol::messages::{MetadataRequest, MetadataResponse, ProduceResponse};
 
-use crate::harness::{Client, TestServer, config, eventually, produce, script};
+use crate::harness::{Client, TestServer, config, eventually, produce, request, script};
 
 /// A server whose memory is held by two large requests, until the gate `hold` opens.
 fn full_server() -> (TestServer, [Client; 2]) {
@@ -27,25 +27,25 @@ fn until_waited(test: &TestServer, time: Duration) {
 fn a_small_request_passes_and_a_client_that_has_waited_is_throttled() {
     let (test, _holders) = full_server();
     let mut waiting = test.connect();
-    waiting.send(&produce(1, None, 20 << 10));
+    waiting.send(&produce(1, None, 40 << 10));
     until_waited(&test, Duration::from_secs(2));
     let mut quiet = test.connect();
-    quiet.send(&produce(1, None, 100));
+    quiet.send(&produce(1, None, 20 << 10));
     assert_eq!(quiet.answer::<ProduceResponse>(9, 5).throttle_time_ms, 0);
     test.stage.open("hold");
     assert!(waiting.answer::<ProduceResponse>(9, 5).throttle_time_ms > 0);
-    waiting.send(&produce(1, None, 20 << 10));
+    waiting.send(&produce(1, None, 40 << 10));
     assert_eq!(waiting.answer::<ProduceResponse>(9, 5).throttle_time_ms, 0);
     let named = test.server.take_usage().into_iter().find(|(name, _)| &*name.client_id == "tests").unwrap();
     assert_eq!(named.0.user.as_deref(), Some("ANONYMOUS"));
-    assert!(named.1.bytes_in > 20 << 10 && named.1.bytes_out > 0, "{named:?}");
+    assert!(named.1.bytes_in > 40 << 10, "{named:?}");
 }
 
 #[test]
 fn the_write_of_a_client_that_has_given_up_is_dropped_unless_it_expects_no_response() {
     for (acks, handled, abandoned) in [(-1, 2, 1), (0, 3, 0)] {
         let (test, holders) = full_server();
-        test.connect().send(&produce(acks, None, 20 << 10));
+        test.connect().send(&produce(acks, None, 40 << 10));
         until_waited(&test, Duration::from_secs(1));
         test.stage.open("hold");
         drop(holders);
@@ -71,12 +71,14 @@ fn large_responses_are_made_only_as_fast_as_clients_read_them() {
     let config = SocketServerConfig { response_memory_bytes: 256 << 10, socket_memory_bytes: 0, ..config() };
     let test = TestServer::start(config);
     let [mut first, mut second] = [test.connect(), test.connect()];
-    first.send(&script("large:3000000", 1));
+    first.send(&[script("large:3000000", 1), script("next", 4)].concat());
     eventually("the first response is made", || test.counts().responses_sent == 1);
-    second.send(&script("large:3000000", 2));
+    second.send(&request(12, 2, &MetadataRequest { topics: None, ..MetadataRequest::default() }));
     until_waited(&test, Duration::ZERO);
-    test.assert_serves();
-    assert_eq!(test.stage.entered().len(), 1);
+    let mut named = test.connect();
+    named.send(&script("now", 3));
+    named.scripted_answer(3);
+    assert_eq!(test.stage.entered(), ["large:3000000", "now"]);
     assert_eq!(first.answer::<MetadataResponse>(12, 1).brokers.len(), 100);
-    assert_eq!(second.answer::<MetadataResponse>(12, 2).brokers.len(), 100);
+    assert_eq!([second.scripted_answer(2), first.scripted_answer(4)], ["", "next"]);
 }

@@ -49,9 +49,10 @@ impl Overload {
         };
         let mut detector = Detector::new(read());
         let mut topics_before = BTreeMap::new();
+        let mut cores = available_cores();
         loop {
             sleep(READING_INTERVAL).await;
-            match detector.on_reading(read()) {
+            match detector.on_reading(read(), cores) {
                 Verdict::Unchanged => {}
                 Verdict::Suspected => {
                     server.take_usage();
@@ -64,7 +65,8 @@ impl Overload {
                         (topic.clone(), bytes.saturating_sub(earlier.get(topic).copied().unwrap_or(0)))
                     });
                     // A container's quota can change while it runs.
-                    let report = Arc::new(Report::new(&period, available_cores(), clients, growth.collect()));
+                    cores = available_cores();
+                    let report = Arc::new(Report::new(&period, cores, clients, growth.collect()));
                     if self.0.lock().replace(report.clone()).is_none() {
                         tracing::warn!("this broker {report}");
                     }

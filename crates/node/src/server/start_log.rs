@@ -56,7 +56,7 @@ fn log_budget(config: &NodeConfig, derived: &DerivedSettings) {
         replication_mib = share_mib(MemoryShare::Replication),
         compaction_mib = compaction >> 20,
         remote_cache_mib = remote_cache >> 20,
-        codec_threads = derived.data.codec_threads,
+        codec_threads = server.codec_threads,
         cores = available_cores(),
         "memory budget"
     );

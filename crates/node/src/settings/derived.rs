@@ -71,7 +71,7 @@ impl DerivedSettings {
         let election_timeout = u32::try_from(settings.unsigned(keys::CONTROLLER_QUORUM_ELECTION_TIMEOUT_MS));
         Ok(Self {
             memory,
-            data: data(settings, memory, socket_server.threads),
+            data: data(settings, memory, socket_server.codec_threads),
             socket_server,
             control,
             timing: RaftTiming::of_election_timeout(election_timeout.unwrap_or(u32::MAX)),
@@ -178,6 +178,7 @@ pub(crate) fn available_cores() -> f64 {
 fn socket_server(settings: &ServerSettings, memory: MemoryBudget) -> SocketServerConfig {
     let given_size =
         |key| settings.given(key).map(|_| number::<usize>(settings, key)).filter(|size| *size > 0);
+    let threads = given_size(keys::KLAMM_WORKER_THREADS).unwrap_or_else(parallelism);
     let write_window = (available_cores().clamp(0.25, 2.0) * WRITE_WINDOW_BYTES_PER_CORE) as u64;
     let mut socket_server = SocketServerConfig {
         request_bytes_max: number(settings, keys::SOCKET_REQUEST_MAX_BYTES),
@@ -201,7 +202,8 @@ fn socket_server(settings: &ServerSettings, memory: MemoryBudget) -> SocketServe
         socket_memory_bytes: memory.share(MemoryShare::SocketBuffers),
         // Records in the window are dirty pages of the page cache, for which a container pays.
         write_window_bytes_min: write_window.min(memory.bytes / 32),
-        threads: given_size(keys::KLAMM_WORKER_THREADS).unwrap_or_else(parallelism),
+        threads,
+        codec_threads: (memory.share_len(MemoryShare::Codecs) / CODEC_BYTES).clamp(2, 2 * threads),
         ..SocketServerConfig::default()
     };
     let given = settings.get(keys::QUEUED_MAX_REQUEST_BYTES);
@@ -230,16 +232,14 @@ fn socket_server_setting(name: &'static str) -> &'static str {
     }
 }
 
-fn data(settings: &ServerSettings, memory: MemoryBudget, threads: usize) -> DataConfig {
+fn data(settings: &ServerSettings, memory: MemoryBudget, codec_threads: usize) -> DataConfig {
     let codec_memory = memory.share_len(MemoryShare::Codecs);
-    let codec_threads = (codec_memory / CODEC_BYTES).clamp(2, 2 * threads);
     DataConfig {
         fetch_bytes_max: number(settings, keys::FETCH_MAX_BYTES),
         fetch_sessions_max: number(settings, keys::MAX_INCREMENTAL_FETCH_SESSION_CACHE_SLOTS),
         fetch_session_bytes_max: memory
             .share_len(MemoryShare::FetchSessions)
             .min(DataConfig::default().fetch_session_bytes_max),
-        codec_threads,
         codec_bytes_max: (codec_memory / codec_threads).max(CODEC_BYTES) as u64,
     }
 }

@@ -63,9 +63,9 @@ async fn replication_recovery_and_compaction_need_no_memory_of_clients() {
 
     let stalled = exhaust_memory(&cluster).await;
     let mut waiting = Socket::open(&cluster.endpoint(1)).await;
-    // Only the first bytes of a request need no memory of the pool.
+    // Small requests have memory of their own, so only a large one waits.
     waiting.call(0, &ApiVersionsRequest::default()).await;
-    let topics = metadata_of("t").topics.map(|topic| vec![topic[0].clone(); 4_000]);
+    let topics = metadata_of("t").topics.map(|topic| vec![topic[0].clone(); 15_000]);
     waiting.write(&encoded(12, &MetadataRequest { topics, ..MetadataRequest::default() })).await;
     cluster.node(2).restart().unwrap();
     wait_for_isr(&mut observer, 2).await;

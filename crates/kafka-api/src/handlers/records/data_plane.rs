@@ -8,7 +8,6 @@ use klamm_broker::{PartitionHandle, PartitionUnavailable, ReplicaManager};
 use klamm_metadata::{MetadataImage, TopicImage};
 use klamm_protocol::ErrorCode;
 use klamm_types::{LeaderEpoch, PartitionId, TopicName};
-use tokio::sync::Semaphore;
 
 use crate::handlers::cluster::Cluster;
 use crate::handlers::records::fetch::closest_replica::ReplicaSelector;
@@ -29,9 +28,6 @@ pub struct DataConfig {
     pub fetch_sessions_max: usize,
     /// The approximate limit on the memory of all fetch sessions, in bytes; 64 MiB by default.
     pub fetch_session_bytes_max: usize,
-    /// How many requests may decompress or compress large batches at a time. Each needs the memory of a codec, and
-    /// takes processor time from the threads that serve the other clients.
-    pub codec_threads: usize,
     /// A batch is refused if its decompression would take more memory than this.
     pub codec_bytes_max: u64,
 }
@@ -42,7 +38,6 @@ impl Default for DataConfig {
             fetch_bytes_max: 55 << 20,
             fetch_sessions_max: 1000,
             fetch_session_bytes_max: 64 << 20,
-            codec_threads: 4,
             codec_bytes_max: u64::MAX,
         }
     }
@@ -53,7 +48,6 @@ pub struct DataPlane {
     pub(crate) config: DataConfig,
     pub(crate) replicas: Arc<ReplicaManager>,
     pub(crate) sessions: FetchSessions,
-    pub(crate) codec_threads: Arc<Semaphore>,
     /// Rejected batches that their producers will resend.
     pub(crate) rejected: RejectedSequences,
     pub(crate) schemas: Arc<SchemaValidation>,
@@ -85,7 +79,6 @@ impl DataPlane {
             config,
             replicas,
             sessions,
-            codec_threads: Arc::new(Semaphore::new(config.codec_threads)),
             rejected: RejectedSequences::default(),
             schemas,
             cluster,

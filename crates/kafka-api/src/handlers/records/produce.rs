@@ -54,7 +54,6 @@ use crate::handlers::records::fetch::sessions::{PartitionKey, TopicKey};
 use crate::handlers::records::partition_errors::append_code;
 use crate::handlers::records::produce::rejected_sequences::{Sequenced, comes_again};
 use crate::schema_validation::batch::Need;
-use crate::server::blocking::spawn_limited;
 use transactional::{Admissions, Questions};
 use validated::{Unchecked, need_of};
 
@@ -294,9 +293,8 @@ impl Job {
     /// Writes the batches on a thread that may block. The connection reads its next request only after that.
     fn append_aside(self, acks: Acks, request: ProduceRequest) -> PendingResponse<ProduceResponse> {
         let (writing, accepted) = until_written();
-        let appending = spawn_limited(self.plane.codec_threads.clone(), move || {
-            self.append_staged(acks, request, writing)
-        });
+        let appending =
+            self.context.client.clone().spawn_codec(move || self.append_staged(acks, request, writing));
         let done = async move {
             let Some((job, appends, writing)) = appending.await else { return Response::CloseConnection };
             job.finish(acks, appends, writing).await
@@ -316,9 +314,9 @@ impl Job {
         let done = async move {
             self.admit_confirmed(questions).await;
             let takes_long = self.takes_long(&request);
-            let threads = self.plane.codec_threads.clone();
+            let client = self.context.client.clone();
             let append = move || self.append_staged(acks, request, writing);
-            let appended = if takes_long { spawn_limited(threads, append).await } else { Some(append()) };
+            let appended = if takes_long { client.spawn_codec(append).await } else { Some(append()) };
             let Some((job, appends, writing)) = appended else { return Response::CloseConnection };
             job.finish(acks, appends, writing).await
         };

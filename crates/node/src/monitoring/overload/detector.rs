@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use klamm_kafka_api::WaitTimes;
 
-/// An interval is busy if this many connections wait on average.
+/// An interval is busy if this many connections wait on average, or if the node uses all its cores.
 const WAITING_MIN: f64 = 4.0;
 /// A report covers this many busy intervals, so a burst causes none.
 const BUSY_INTERVALS: u32 = 4;
@@ -60,6 +60,10 @@ impl Reading {
         (logins + turns + writes + memory).div_duration_f64(self.time)
     }
 
+    pub(super) fn has_queue(&self) -> bool {
+        self.waiting() >= WAITING_MIN
+    }
+
     pub(super) fn cores_used(&self) -> f64 {
         self.processor_time.div_duration_f64(self.time)
     }
@@ -101,9 +105,9 @@ impl Detector {
         Self { last: first, period: None, calm_intervals: 0 }
     }
 
-    pub(super) fn on_reading(&mut self, reading: Reading) -> Verdict {
+    pub(super) fn on_reading(&mut self, reading: Reading, cores: f64) -> Verdict {
         let interval = reading.since(&std::mem::replace(&mut self.last, reading));
-        if interval.waiting() < WAITING_MIN {
+        if !interval.has_queue() && interval.cores_used() < PROCESSORS_FULL * cores {
             self.calm_intervals = self.calm_intervals.saturating_add(1);
             let ended = self.period.take_if(|_| self.calm_intervals >= CALM_INTERVALS);
             return ended.map_or(Verdict::Unchanged, |_| Verdict::Calm);
@@ -125,14 +129,17 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    /// One letter for the verdict after each second, in which that many connections wait.
+    /// One letter for the verdict after each second, in which that many connections wait, or `P` uses the core.
     fn verdicts(waiting: &str) -> String {
         let mut reading = Reading::default();
         let mut detector = Detector::new(reading);
         let verdict = |digit: char| {
             reading.time += SECOND;
-            reading.waits.turns += digit.to_digit(10).unwrap() * SECOND;
-            match detector.on_reading(reading) {
+            match digit.to_digit(10) {
+                Some(count) => reading.waits.turns += count * SECOND,
+                None => reading.processor_time += SECOND,
+            }
+            match detector.on_reading(reading, 1.0) {
                 Verdict::Unchanged => '.',
                 Verdict::Suspected => 's',
                 Verdict::Overloaded(_) => 'O',
@@ -143,8 +150,9 @@ mod tests {
     }
 
     #[test]
-    fn only_a_lasting_queue_is_an_overload() {
+    fn only_a_lasting_shortage_is_an_overload() {
         assert_eq!(verdicts("3333333333"), "..........");
+        assert_eq!(verdicts("PPPPP00"), "s...O.c");
         assert_eq!(verdicts("9999009999"), "s....cs...");
         assert_eq!(verdicts("9999990999000"), "s...O....O.c.");
     }

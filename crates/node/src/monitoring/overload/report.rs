@@ -42,6 +42,8 @@ pub(crate) struct TopClient {
     client_ids: u32,
     /// Its part of what all clients take of the scarce resource.
     pub(crate) share: f64,
+    /// The sum of the squares of the shares of its client ids.
+    squared_shares: f64,
     /// These are for each second.
     thread_time: f64,
     bytes_in: f64,
@@ -57,7 +59,11 @@ impl Report {
     ) -> Self {
         let resource = period.scarce_resource(cores);
         let clients = top_clients(period, clients);
-        let quota = clients.first().and_then(|client| client.quota(is_short_of_bytes(period)));
+        // Without a queue, the broker's own work may be what takes the processors.
+        let is_cause =
+            |client: &&TopClient| period.has_queue() || client.thread_time >= SHARE_MIN * period.cores_used();
+        let quota =
+            clients.first().filter(is_cause).and_then(|client| client.quota(waits_for_writes(period)));
         topics.sort_by_key(|(_, bytes)| Reverse(*bytes));
         let least = topics.iter().map(|(_, bytes)| *bytes as f64).sum::<f64>() * SHARE_MIN / 10.0;
         let named = topics.into_iter().take(NAMED_MAX).filter(|(_, bytes)| *bytes as f64 > least);
@@ -66,14 +72,14 @@ impl Report {
     }
 }
 
-/// Whether most connections wait in a queue that is shared by bytes, and not by the time of threads.
-fn is_short_of_bytes(period: &Reading) -> bool {
-    period.waits.writes + period.waits.memory > period.waits.turns + period.waits.logins
+/// Whether most connections wait for the write window, or for the memory of the requests in front of it.
+fn waits_for_writes(period: &Reading) -> bool {
+    let waits = period.waits;
+    !waits.writes.is_zero() && waits.writes + waits.memory > waits.turns + waits.logins
 }
 
 fn top_clients(period: &Reading, clients: Vec<(ClientName, Usage)>) -> Vec<TopClient> {
-    let weight = |usage: &Usage| match is_short_of_bytes(period) {
-        true if period.waits.writes.is_zero() => (usage.bytes_in + usage.bytes_out) as f64,
+    let weight = |usage: &Usage| match waits_for_writes(period) {
         true => usage.bytes_in as f64,
         false => usage.thread_time.as_secs_f64(),
     };
@@ -86,6 +92,7 @@ fn top_clients(period: &Reading, clients: Vec<(ClientName, Usage)>) -> Vec<TopCl
         let group = grouped.entry((user, client_id)).or_default();
         group.client_ids += 1;
         group.share += share;
+        group.squared_shares += share * share;
         group.thread_time += usage.thread_time.as_secs_f64() / seconds;
         group.bytes_in += usage.bytes_in as f64 / seconds;
         group.bytes_out += usage.bytes_out as f64 / seconds;
@@ -101,19 +108,20 @@ impl TopClient {
     fn quota(&self, by_bytes: bool) -> Option<String> {
         let user = self.user.as_deref()?;
         let (client_id, parts) = match self.client_id.as_deref() {
-            None => ("*", self.client_ids),
+            // This counts the large client ids, and nearly ignores those that only send heartbeats.
+            None => ("*", (self.share * self.share / self.squared_shares).round()),
             // No quota can name these two.
-            Some("" | "*") => ("*", 1),
-            Some(client_id) => (client_id, 1),
+            Some("" | "*") => ("*", 1.0),
+            Some(client_id) => (client_id, 1.0),
         };
         let bytes = self.bytes_in.max(self.bytes_out);
-        let part = QUOTA_PART / f64::from(parts);
+        let part = QUOTA_PART / parts;
         let quota = if !by_bytes && bytes < BYTES_PER_THREAD_SECOND_MIN * self.thread_time {
             // The quota counts only the time of handlers, which is at most about half of that of the turns.
             format!("request_percentage={:.2}", (50.0 * self.thread_time * part).max(0.01))
         } else {
             let side = if self.bytes_in >= self.bytes_out { "producer" } else { "consumer" };
-            format!("{side}_byte_rate={:.0}000", (bytes * part / 1e3).ceil())
+            format!("{side}_byte_rate={:.0}000", (bytes * part / 1e3).round().max(1.0))
         };
         Some(format!("klamm quota set {quota} --user={} --client={}", word(user), word(client_id)))
     }

@@ -1,0 +1,69 @@
+//! Shares the threads on which large batches are decompressed and compressed.
+//!
+//! They are few, since each needs the memory of a codec and takes processor time from the threads that run the turns.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::fair_queue::Flow;
+use super::memory::{MemoryPermit, MemoryPool};
+use crate::server::blocking::spawn_for_client;
+use crate::server::config::as_u64;
+
+/// What one thread counts as in the pool. The credit of a quiet connection then lasts for a few requests.
+const COST: u64 = 16 << 10;
+
+#[derive(Clone, Debug)]
+pub(crate) struct CodecThreads(Arc<MemoryPool>);
+
+impl CodecThreads {
+    pub(crate) fn new(threads: usize) -> Self {
+        Self(MemoryPool::new(COST * as_u64(threads), false))
+    }
+
+    pub(crate) fn wait_time(&self) -> Duration {
+        self.0.wait_time()
+    }
+
+    /// Runs `work` even if the result is never polled. The result is `None` after a panic.
+    pub(super) fn spawn<T: Send + 'static, W: FnOnce() -> T + Send + 'static>(
+        &self,
+        flow: &mut Flow,
+        work: W,
+    ) -> impl Future<Output = Option<T>> + use<T, W> {
+        let spawn = |permit: MemoryPermit| {
+            spawn_for_client(move || {
+                let _permit = permit;
+                Some(work())
+            })
+        };
+        let running = match self.0.take(COST, flow).try_now() {
+            Ok(permit) => spawn(permit),
+            Err(waiting) => tokio::spawn(async move { spawn(waiting.await).await.ok()? }),
+        };
+        async move { running.await.ok()? }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn another_client_passes_the_batches_of_a_crowd() {
+        let threads = CodecThreads::new(1);
+        let (release, released) = std::sync::mpsc::channel::<()>();
+        let _first = threads.spawn(&mut Flow::default(), move || released.recv());
+        let done = Arc::new(AtomicUsize::new(0));
+        let spawn = |path| {
+            let done = done.clone();
+            threads.spawn(&mut Flow::new(path), move || done.fetch_add(1, Ordering::Relaxed))
+        };
+        let _crowd: Vec<_> = (0..50).map(|_| spawn([1, 1, 1])).collect();
+        let quiet = spawn([1, 1, 2]);
+        drop(release);
+        assert_eq!(quiet.await, Some(2));
+    }
+}
