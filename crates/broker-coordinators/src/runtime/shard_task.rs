@@ -255,9 +255,12 @@ impl<'a, S: Shard> ShardTask<'a, S> {
 
     fn on_changed(&mut self) {
         self.advance();
+        // A shard that is not active drops them, or it would keep the name of every topic that ever existed.
+        // It starts with the newest image.
+        let changes = self.host.take_topic_changes();
         let Phase::Active(active) = &mut self.phase else { return };
         active.on_partition_changed();
-        if let Some(changes) = self.host.take_topic_changes() {
+        if let Some(changes) = changes {
             active.on_topics_changed(&changes);
         }
         active.on_time();

@@ -82,7 +82,7 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
     Campaign {
         name: "churn",
         what: "3,000 short-lived topics, groups and producers leave no memory behind",
-        minutes: 5,
+        minutes: 15,
         work: with_nodes(&["overload"], &["leave_no_memory_behind"]),
     },
     Campaign {
