@@ -3,12 +3,6 @@ use klamm_types::SplitMix64;
 
 use super::*;
 
-#[path = "comparison_test.rs"]
-mod comparison;
-#[allow(dead_code, unreachable_pub, reason = "only the comparison still uses the log's own definitions")]
-#[path = "definitions.rs"]
-mod definitions;
-
 fn public_settings() -> impl Iterator<Item = &'static Setting> {
     Table::Topic.settings().iter().filter(|setting| !setting.internal)
 }
