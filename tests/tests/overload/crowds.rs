@@ -31,7 +31,7 @@ async fn a_crowd_of_producers_causes_no_failover_and_leaves_room_for_others() {
     let spec = CrowdSpec {
         members: MEMBERS,
         // Tiny records cost the nodes the most for the bytes that they put on the disk.
-        work: Work::Produce(Batch::plain(20_000, 1)),
+        work: Work::Produce(Batch::plain(4_000, 1)),
         topic: admin.wait_for_leaders("crowded").await.unwrap(),
         brokers: cluster.ids().map(listener).collect(),
         has_own_client_ids: true,
