@@ -65,7 +65,7 @@ impl Appender {
         records: &[MetadataRecord],
         encoded: EncodedRecords,
     ) -> Result<(), NotAppended> {
-        // openraft rejects a write while its last acknowledgement is older than this (`docs/protocol/check_quorum.md`).
+        // openraft rejects a write while its last acknowledgement is older than this (its page `check_quorum`).
         // On a long link between busy nodes that happens for moments, and must not abort a decision.
         let lease = Duration::from_millis(self.raft.config().election_timeout_max);
         let _ =

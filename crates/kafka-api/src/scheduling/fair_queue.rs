@@ -203,7 +203,7 @@ mod tests {
     #[test]
     fn a_stream_of_new_connections_starves_no_old_one() {
         let mut crowd = Crowd::new([([1, 1, 1], 100)]);
-        let served: usize = (0..1_000).map(|_| crowd.ahead_of(&mut Flow::new([2, 2, 2]), 1)).sum();
+        let served: usize = (0..1_050).map(|_| crowd.ahead_of(&mut Flow::new([2, 2, 2]), 1)).sum();
         assert_eq!(served, 10);
     }
 

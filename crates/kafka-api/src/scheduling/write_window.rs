@@ -107,13 +107,15 @@ mod tests {
         std::iter::from_fn(enter).map(|permit| writes.on_request(Some(permit))).count()
     }
 
-    /// The size of the window after ten rounds, in each of which all requests are answered after `latency`.
+    /// The size of the window after ten rounds, in each of which the requests are answered one by one within `latency`.
     async fn settle(window: &WriteWindow, latency: impl Fn(u32) -> Duration) -> usize {
         let mut writes = PendingWrites::default();
         for _ in 0..10 {
             let count = fill(window, &mut writes);
-            tokio::time::advance(latency(count as u32)).await;
-            (0..count).for_each(|_| writes.on_response(Instant::now(), window));
+            for _ in 0..count {
+                tokio::time::advance(latency(count as u32) / count as u32).await;
+                writes.on_response(Instant::now(), window);
+            }
         }
         fill(window, &mut writes)
     }

@@ -106,12 +106,9 @@ impl BrokerRole {
         let backlog = derived.socket_server.listen_backlog;
         let bound = BoundSockets::bind(config, backlog, links.clone(), &runtimes.liveness).await?;
         let known_controllers = KnownControllers::new(&config.log_dirs[0], config.quorum.addresses.clone());
+        let broker_config = derived::broker(config, derived.memory, cluster_id, start.open_files_max);
         let options = BrokerOptions {
-            config: BrokerConfig {
-                tier,
-                replication_buffer_bytes: Some(derived.memory.share_len(MemoryShare::Replication)),
-                ..derived::broker(config, cluster_id, start.open_files_max)
-            },
+            config: BrokerConfig { tier, ..broker_config },
             quorum: tokio::task::block_in_place(|| known_controllers.addresses()),
             known_quorum: known_quorum.clone(),
             inter_broker_listener: config.listeners.inter_broker.clone(),
@@ -134,8 +131,7 @@ impl BrokerRole {
             tokio::task::block_in_place(|| security(config, &broker, &known_quorum, audit.as_ref()))?;
         let renewal = Arc::new(Renewal::new(config, broker.metadata().clone(), &security, links));
         let (schemas, validation) = schema_validation(config, derived, &runtimes.data);
-        let overload = Overload::default();
-        add_alarm_sources(&broker, &coordinators, renewal.clone(), schemas.clone(), overload.clone());
+        let overload = add_alarm_sources(&broker, &coordinators, renewal.clone(), schemas.clone());
         let client_metrics = ClientMetrics::new(&config.settings);
         let socket_server = socket_server(HandlerDependencies {
             config,
@@ -326,18 +322,21 @@ fn schema_validation(
     (schemas, Arc::new(validation))
 }
 
+/// Returns the source of the alarm about overload, which the caller must keep current.
 fn add_alarm_sources(
     broker: &Broker,
     coordinators: &Coordinators,
     renewal: Arc<Renewal>,
     schemas: Arc<BrokerSchemas>,
-    overload: Overload,
-) {
+) -> Overload {
     let dead_letters = coordinators.dead_letters.clone();
     broker.add_alarm_source(move || dead_letters.alarms());
     broker.add_alarm_source(move || renewal.expiry_alarm());
     broker.add_alarm_source(move || schemas.alarm());
-    broker.add_alarm_source(move || overload.alarm());
+    let overload = Overload::default();
+    let source = overload.clone();
+    broker.add_alarm_source(move || source.alarm());
+    overload
 }
 
 fn endpoints(config: &NodeConfig, bound: &BoundSockets) -> Vec<Endpoint> {

@@ -423,7 +423,12 @@ fn silence_timeout_ms(settings: &ServerSettings) -> Option<u32> {
 const HANG_TIMEOUT_LEAST_MS: u32 = 120;
 
 /// The settings of the broker of a node.
-pub(crate) fn broker(config: &NodeConfig, cluster_id: &str, open_files_max: usize) -> BrokerConfig {
+pub(crate) fn broker(
+    config: &NodeConfig,
+    memory: MemoryBudget,
+    cluster_id: &str,
+    open_files_max: usize,
+) -> BrokerConfig {
     let settings = &config.settings;
     BrokerConfig {
         properties: settings.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
@@ -433,6 +438,7 @@ pub(crate) fn broker(config: &NodeConfig, cluster_id: &str, open_files_max: usiz
             .map(|millis| millis.max(HANG_TIMEOUT_LEAST_MS)),
         recovery_threads_per_dir: number(settings, keys::NUM_RECOVERY_THREADS_PER_DATA_DIR),
         open_files_max,
+        replication_buffer_bytes: Some(memory.share_len(MemoryShare::Replication)),
         retention_interval_ms: settings.get(keys::LOG_RETENTION_CHECK_INTERVAL_MS),
         checkpoint_interval_ms: settings.get(keys::LOG_FLUSH_OFFSET_CHECKPOINT_INTERVAL_MS),
         high_watermark_interval_ms: settings.get(keys::REPLICA_HIGH_WATERMARK_CHECKPOINT_INTERVAL_MS),

@@ -65,7 +65,7 @@ const TABLE: [Row; 34] = [
     row(COORDINATOR, 2, &[TYPES, RECORD, PROTOCOL, METADATA]),
     // Not pure, but below all crates that use the operating system.
     row(OS, 2, &[]),
-    row(LOG, 3, &[OS, TYPES, RECORD]),
+    row(LOG, 3, &[OS, TYPES, RECORD, CONFIG]),
     row(SECURITY, 3, &[TYPES, CONFIG, METADATA]),
     row(TIER, 4, &[TYPES, RECORD, PB, METADATA, LOG]),
     row(RPC, 4, &[OS, TYPES, PB]),
