@@ -6,9 +6,12 @@
 //! The method is self-clocked fair queueing. Each entry has a virtual time at which it would be done if all were served
 //! together at their shares, and the earliest goes first. A connection that has used less than its share keeps a
 //! limited credit, which puts it at the front even if its names are those of the crowd.
+//!
+//! An equal share of a small node among hundreds is less than even a quiet client needs. So up to a quarter of the
+//! resource goes to entries that are expected to be *short*, the shortest first.
 
 use std::collections::hash_map::Entry;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// Numbers for a connection's listener, for its user on that listener, and for its client id under that user.
 pub(crate) type SharePath = [u64; 3];
@@ -19,11 +22,13 @@ pub(crate) struct Flow {
     pub(crate) path: SharePath,
     /// The virtual time of its last entry. A new flow has no credit, or a stream of new ones could starve the others.
     finish: Option<i128>,
+    /// The expected cost of its next entry, if that is short.
+    pub(crate) short_cost: Option<u64>,
 }
 
 impl Flow {
     pub(crate) fn new(path: SharePath) -> Self {
-        Self { path, finish: None }
+        Self { path, finish: None, short_cost: None }
     }
 
     /// The flow was served while no other one waited. It gets its full credit, and so stays ahead of a crowd that
@@ -42,20 +47,39 @@ struct Rank {
 }
 
 #[derive(Debug)]
+struct Queued<T> {
+    path: SharePath,
+    cost: u64,
+    short_cost: Option<u64>,
+    item: T,
+}
+
+#[derive(Debug)]
 pub(crate) struct FairQueue<T> {
     /// The most that a flow can save up, in the unit of the costs.
     credit: u64,
     /// The virtual time of the entry that was served last.
     now: i128,
     arrivals: u64,
-    entries: BTreeMap<Rank, (SharePath, T)>,
+    entries: BTreeMap<Rank, Queued<T>>,
+    /// The short entries by their expected cost, and how much they may take out of order.
+    short: BTreeSet<(u64, Rank)>,
+    short_allowance: i128,
     /// For each level of the paths: how many children of a node have an entry.
     children: [HashMap<u64, u32>; 3],
 }
 
 impl<T> FairQueue<T> {
     pub(crate) fn new(credit: u64) -> Self {
-        Self { credit, now: 0, arrivals: 0, entries: BTreeMap::new(), children: Default::default() }
+        Self {
+            credit,
+            now: 0,
+            arrivals: 0,
+            entries: BTreeMap::new(),
+            short: BTreeSet::new(),
+            short_allowance: credit.into(),
+            children: Default::default(),
+        }
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -70,24 +94,41 @@ impl<T> FairQueue<T> {
     pub(crate) fn push(&mut self, flow: &mut Flow, cost: u64, item: T) {
         let divisor = self.join(flow.path);
         let earliest = self.now.saturating_sub(divisor.saturating_mul(self.credit.into()));
-        let start = flow.finish.map_or(self.now, |finish| finish.max(earliest));
+        // An entry that was served out of order leaves no debt.
+        let start = flow.finish.map_or(self.now, |finish| finish.clamp(earliest, self.now));
         let weighted_cost = divisor.saturating_mul(cost.max(1).into());
         let finish = start.saturating_add(weighted_cost);
         flow.finish = Some(finish);
         self.arrivals += 1;
         let rank = Rank { finish: finish.max(self.now), weighted_cost, arrival: self.arrivals };
-        self.entries.insert(rank, (flow.path, item));
+        self.short.extend(flow.short_cost.map(|cost| (cost, rank)));
+        self.entries.insert(rank, Queued { path: flow.path, cost, short_cost: flow.short_cost, item });
     }
 
     pub(crate) fn first(&self) -> Option<&T> {
-        self.entries.first_key_value().map(|(_, (_, item))| item)
+        self.entries.get(&self.next_rank()?).map(|entry| &entry.item)
     }
 
     pub(crate) fn pop(&mut self) -> Option<T> {
-        let (rank, (path, item)) = self.entries.pop_first()?;
-        self.now = rank.finish;
+        let rank = self.next_rank()?;
+        let is_in_order = self.entries.keys().next() == Some(&rank);
+        let Queued { path, cost, short_cost, item } = self.entries.remove(&rank)?;
+        if is_in_order {
+            self.now = rank.finish;
+            self.short_allowance = (self.short_allowance + i128::from(cost / 3)).min(self.credit.into());
+        } else {
+            self.short_allowance -= i128::from(cost);
+        }
+        if let Some(cost) = short_cost {
+            self.short.remove(&(cost, rank));
+        }
         self.leave(path);
         Some(item)
+    }
+
+    fn next_rank(&self) -> Option<Rank> {
+        let shortest = self.short.first().filter(|_| self.short_allowance > 0).map(|(_, rank)| rank);
+        shortest.or(self.entries.keys().next()).copied()
     }
 
     /// Counts a connection as waiting. Its share is that of its listener, divided by the result.
@@ -189,6 +230,16 @@ mod tests {
         let mut quiet = Flow::new([1, 1, 1]);
         quiet.on_served_at_once();
         assert_eq!(Crowd::new([([1, 1, 1], 1); 400]).ahead_of(&mut quiet, 10), 0);
+    }
+
+    #[test]
+    fn short_entries_get_a_quarter_beside_a_crowd_of_any_size() {
+        let mut crowd = Crowd::new([([1, 1, 1], 30); 400]);
+        crowd.run(2_000);
+        let mut short = Flow { short_cost: Some(10), ..Flow::new([1, 1, 1]) };
+        let others: usize = (0..1_000).map(|_| crowd.ahead_of(&mut short, 10)).sum();
+        assert!((900..=1_000).contains(&others), "{others}");
+        assert!(crowd.queue.short.is_empty());
     }
 
     #[test]

@@ -92,14 +92,17 @@ impl Turns {
     ) -> T {
         let mut flow = Flow::default();
         let mut unpaid = login.as_ref().map_or(0, Login::take_debt);
+        let mut usual_cost = nanos(SLICE);
         loop {
             flow.path = client.path();
+            flow.short_cost = Some(usual_cost).filter(|cost| *cost < nanos(SLICE) / 2);
             let contention = self.wait_for_turn(&mut flow, unpaid.max(nanos(COST_MIN))).await;
             let meter = Meter::start(contention.waited >= SLICE || login.is_some());
             client.on_turn_begun(meter.began + SLICE, contention);
             let polled = poll_fn(|context| Poll::Ready(work.as_mut().poll(context))).await;
             let cost = nanos(meter.cost());
             client.on_thread_time(cost);
+            usual_cost = usual_cost.saturating_mul(7).saturating_add(cost) / 8;
             let yielding = self.spend(cost);
             login = login.filter(|_| !client.is_named());
             unpaid = login.as_mut().map_or(cost, |login| login.on_turn_ended(cost));

@@ -162,7 +162,9 @@ impl fmt::Display for Report {
             Resource::Replication => f.write_str("what its disks and its followers can store")?,
             Resource::Memory => f.write_str("its memory for requests and responses")?,
         }
-        write!(f, ", and {:.0} connections wait", self.period.waiting())?;
+        if self.period.has_queue() {
+            write!(f, ", and {:.0} connections wait", self.period.waiting())?;
+        }
         for (index, client) in self.clients.iter().enumerate() {
             write!(f, "{} {client}", if index == 0 { ". Most goes to" } else { ", then to" })?;
         }
