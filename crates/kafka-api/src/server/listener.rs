@@ -410,10 +410,12 @@ async fn sort(
         sorted = sorter.sort(socket) => Some(sorted?),
         () = unsorted.displaced() => None,
     };
-    let Some((socket, slot)) = socket.zip(server.try_connection_slot()) else {
+    let slot = socket.as_ref().and_then(|_| server.try_connection_slot());
+    // The refusal is counted before the socket is closed.
+    if slot.is_none() {
         server.metrics.refused_full();
-        return None;
-    };
+    }
+    let (socket, slot) = socket.zip(slot)?;
     let slots = (slot, address_slot(&server, peer.address)?);
     let _entered = runtime.enter();
     let moved = socket.into_std().and_then(TcpStream::from_std);

@@ -29,7 +29,7 @@ impl Watch {
             for action in self.detector.tick(self.now, &[TWO, THREE]) {
                 match action {
                     Action::Ping(peer) if responsive.contains(&peer) => {
-                        self.detector.on_response(peer, calm(600), Duration::ZERO)
+                        self.detector.on_response(peer, calm(600), Duration::ZERO);
                     }
                     Action::Ping(_) => {}
                     other => seen.push((self.now.0, other)),
