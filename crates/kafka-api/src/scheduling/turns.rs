@@ -3,7 +3,7 @@
 //! A *turn* is one poll of a connection's task. Whenever turns add up to a time slice, the task of the last one yields.
 //! tokio resumes it only after it has run the other ready tasks and polled the sockets (`task::yield_now`). While as
 //! many tasks yield as there are threads, no turn begins: a connection that is woken only enters the queue. So
-//! replication waits for about one time slice, however many clients have work.
+//! replication waits for only a few turns, however many clients have work.
 
 use std::future::{Future, poll_fn};
 use std::pin::Pin;
@@ -148,9 +148,11 @@ impl Turns {
         Some(Yielding(self))
     }
 
-    /// Wakes one connection for each thread. The others stay in the queue, where a later one can still pass them.
+    /// Of a crowd, this wakes one connection for each thread. The others stay in the queue, where a later one can still
+    /// pass them. A few are all woken, or each would wait for a further round of the broker's own tasks.
     fn grant(self: &Arc<Self>, mut state: MutexGuard<'_, State>) {
-        while state.granted < self.threads
+        let crowd = CROWD_PER_THREAD * self.threads;
+        while (state.granted < self.threads || state.granted + state.waiting.len() <= crowd)
             && state.yielding < self.threads
             && let Some(next) = state.waiting.pop()
         {
@@ -158,7 +160,7 @@ impl Turns {
             state.wait_time.set_len(len);
             if !next.is_closed() {
                 state.granted += 1;
-                let grant = Grant { turns: self.clone(), is_crowded: len >= CROWD_PER_THREAD * self.threads };
+                let grant = Grant { turns: self.clone(), is_crowded: len >= crowd };
                 // A grant that cannot be sent is dropped, which takes the lock.
                 MutexGuard::unlocked(&mut state, || drop(next.send(grant)));
             }
