@@ -34,10 +34,15 @@ async fn a_crowd_of_producers_causes_no_failover_and_leaves_room_for_others() {
         work: Work::Produce(Batch::plain(4_000, 1)),
         topic: admin.wait_for_leaders("crowded").await.unwrap(),
         brokers: cluster.ids().map(listener).collect(),
-        has_own_client_ids: true,
+        has_own_client_ids: false,
         login: None,
         ramp_up: Duration::ZERO,
     };
+    let calm = Instant::now();
+    let running = wait_for("the quiet clients run", PATIENCE, async || {
+        quiet.were_served(calm, PATIENCE).then_some(()).ok_or_else(|| "no record has arrived".to_owned())
+    });
+    running.await.unwrap();
     let crowd = Crowd::start(spec).unwrap();
 
     let late = Instant::now() + LOAD_TIME_MIN;
