@@ -220,7 +220,9 @@ async fn accept(
             accepted = accept_one(&socket) => accepted,
         };
         let Some((stream, peer)) = accepted else { continue };
-        let (router, links, strangers) = (router.clone(), links.clone(), Arc::clone(&strangers));
+        let router = router.clone();
+        let links = links.clone();
+        let strangers = Arc::clone(&strangers);
         let (pending, listener) = (unsorted.enter(), listener.clone());
         let hand_over = async move {
             match first_bytes(&stream, FIRST_BYTES_TIMEOUT).await {
