@@ -6,8 +6,7 @@
 //! [`TierService`] runs a `replica_task` for each tiered replica. Its other tasks delete the objects of
 //! deleted topics (`deleted_topics`), track damaged objects (`damage`), retry failed calls to the object
 //! store (`access`), check that this cluster may use the bucket (`bucket`), and send new pointers to the
-//! controller (`proposer`). A partition's *pointer* is its record in the metadata that says which offsets the
-//! object store has.
+//! controller (`proposer`).
 
 mod access;
 pub(crate) mod bucket;

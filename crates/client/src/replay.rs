@@ -1,8 +1,8 @@
 //! Sends the records that a share group has given up back to their partitions, each at most once.
 //!
 //! A transaction would not do, because a share group also gets aborted records by default. So a run first
-//! *claims* a batch of records in the [journal], with a new producer id. The first claim of a record wins.
-//! Then the run sends the batch as the first and only one of that producer, and closes the claim.
+//! claims a batch of records in the [journal], with a new producer id. The first claim of a record wins. Then
+//! the run sends the batch as the first and only one of that producer, and closes the claim.
 //!
 //! Any run may finish an open claim, whether its owner was killed or is still at work. It sends the batch
 //! with the same producer id, so the leader drops a second copy. A leader forgets idle producers, so

@@ -1,6 +1,6 @@
 //! Decides which replicas move, and where to (`docs/internals/protocols/planner.md`).
 //!
-//! An operator states *goals*: drain a broker, change a replication factor, balance the cluster. The active
+//! An operator states goals: drain a broker, change a replication factor, balance the cluster. The active
 //! controller calls [`Planner::step`] regularly. Each step builds a `Layout` of the cluster, applies the
 //! rules of `rules.rs` to it, and starts the resulting moves as ordinary reassignments. [`Planner::forecast`]
 //! applies the same rules without limits, to show all moves that are still to come.
@@ -138,8 +138,7 @@ fn cancel_unwanted(draft: &mut Draft, situation: &Situation<'_>, layout: &Layout
     draft.records.len()
 }
 
-/// Removes as many pins as fit into one log entry. A partition is *pinned* if an operator has chosen its
-/// replicas, and balancing then leaves it alone. When none is left, the goal "unpin and balance" becomes
+/// Removes as many pins as fit into one log entry. When none is left, the goal "unpin and balance" becomes
 /// "balance".
 fn unpin(draft: &mut Draft, control: ReplicationControl<'_>) {
     if !draft.records.is_empty() {

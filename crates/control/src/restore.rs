@@ -7,8 +7,7 @@
 //! Even the broker's image may lack the last changes. So epochs and producer ids jump ahead, and each
 //! partition gets its leader by a comparison of the replicas' logs (`election`).
 //!
-//! Histories are compared by their *timelines*: each active controller and each restore starts one, with a
-//! random id.
+//! Histories are compared by their timelines.
 
 mod election;
 mod from_backup;

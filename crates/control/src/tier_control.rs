@@ -5,8 +5,7 @@
 //! there. An upload counts only once its pointer is in the metadata log. Only the current leader can commit a
 //! pointer, and only as the successor of the current one, so the object store needs no fencing of its own.
 //!
-//! A pointer with `is_copy` describes a mere backup, whose records the replicas keep too. A *tombstone* marks
-//! a deleted topic whose objects still have to be deleted.
+//! A pointer with `is_copy` describes a mere backup, whose records the replicas keep too.
 
 use std::collections::BTreeMap;
 

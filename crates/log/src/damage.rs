@@ -6,13 +6,12 @@
 //!   the scrub reaches the segment ─┘
 //! ```
 //!
-//! The *list* is the partition's file `segment-list`, which names the segments that the log must have. The
-//! *scrub* is a background task that reads all segments. An *export* reads a range for the object store.
+//! The *list* is the partition's file `segment-list`, which names the segments that the log must have.
 //!
 //! # The way of a damaged batch
 //! 1. **A check fails.** A read in a sealed segment or below the recovery point verifies the batches that it
 //!    serves ([`checked_read`]). It ends before an invalid batch, or fails if that batch is its first, and it
-//!    marks the segment as *suspect*. Compaction, an export and a replay of the producers mark segments too.
+//!    marks the segment as suspect. Compaction, an export and a replay of the producers mark segments too.
 //!    When a log is opened, every segment that differs from the [`segment_list`] is examined at once
 //!    ([`opening`]), and [recovery](crate::recovery) reports the damage in the tail.
 //! 2. **The segment is examined.** The broker sees [`LogReader::has_suspects`] and calls

@@ -1,8 +1,7 @@
 //! All logs of a node, in several directories.
 //!
-//! Besides the open logs, the manager keeps *strays* (logs that were set aside because they belong to no
-//! replica), the *trash* (logs of deleted topics that can still come back), and *moves* of logs between
-//! directories, which end with a *switch* to the copy.
+//! Besides the open logs, the manager keeps strays, the trash, and moves of logs between directories, which
+//! end with a *switch* to the copy.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

@@ -7,8 +7,7 @@
 //! Producers expire by the broker's time, because a backfill has old timestamps and must still be recognised
 //! when it retries (`producers-expire-by-broker-time`). A write only clears the producer's
 //! [`idle_since`](ProducerEntry::idle_since), and the next search for expired producers sets it. So appends,
-//! replication and replays need no clock. The expiry uses the *agreed time*, on which the nodes' clocks agree
-//! (`DeletionTime::agreed`).
+//! replication and replays need no clock. The expiry uses the agreed time (`DeletionTime::agreed`).
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 

@@ -1,9 +1,8 @@
 //! Reads a log by offset. No reader ever takes the writer's lock.
 //!
 //! Batches are checked for damage before they are served, except in the *tail*: the active segment from the
-//! recovery point on. A failed check marks the segment as *suspect*, so that it is examined later. An
-//! *outdated* log is an old copy of a compacted log, which may still have deleted values (see
-//! `damage::outdated`).
+//! recovery point on. A failed check marks the segment as suspect, so that it is examined later.
+//! `damage::outdated` describes outdated logs.
 
 mod empty_batches;
 pub(crate) mod offsets;

@@ -16,9 +16,8 @@
 //! it are not opened. The segment list is a file that names the segments which the log must have.
 //!
 //! **Torn tail or damage?** After a power cut, unflushed bytes may have any content. Such a *torn tail* is
-//! truncated, since it was never acknowledged. Damage below the *flush point*, the stored recovery point,
-//! affects acknowledged records. It is reported as a [`DamagedRange`], nothing is truncated, and the offsets
-//! are never reused.
+//! truncated, since it was never acknowledged. Damage below the flush point affects acknowledged records. It
+//! is reported as a [`DamagedRange`], nothing is truncated, and the offsets are never reused.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Copies ACLs and quotas from a mirror's source to this cluster, in *rounds* that repeat while the mirror
+//! Copies ACLs and quotas from a mirror's source to this cluster, in rounds that repeat while the mirror
 //! runs.
 //!
 //! The first round adds what this cluster lacks, and each later round repeats the source's changes. So this

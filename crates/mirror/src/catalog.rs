@@ -1,7 +1,7 @@
 //! Pairs each selected topic of the source with its copy, and finds the pairs that must not be copied.
 //!
-//! The *source* is the cluster that a mirror reads. A *copy* is the topic of the same name in this cluster
-//! ("here"), whose setting `klamm.mirror.source` says what it was copied from.
+//! A copy has the name of its source topic, and its setting `klamm.mirror.source` says what it was copied
+//! from.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

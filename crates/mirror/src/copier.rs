@@ -1,9 +1,9 @@
 //! The state machine that copies records: it decides what to survey, fetch and append next. It has no I/O and
-//! no clock. A *survey* compares a partition of the source with its copy, to find where copying continues.
+//! no clock. A survey finds where copying continues.
 //!
-//! Each broker of the source has a *lane*: a fetch session with one fetch pending. The next fetch leaves
-//! while the appends of the last response are still in flight; each append names the end that it expects, so
-//! none can follow a failed one.
+//! Each broker of the source has a lane, with one fetch pending. The next fetch leaves while the appends of
+//! the last response are still in flight; each append names the end that it expects, so none can follow a
+//! failed one.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;

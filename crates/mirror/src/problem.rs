@@ -1,6 +1,5 @@
-//! The reasons why a mirror does not copy a partition, each with its fix. The *source* is the cluster that is
-//! read, the *copy* is the topic in this cluster, and the *copier* is `klamm mirror run`. A *stopped* copy
-//! belongs to this cluster's producers.
+//! The reasons why a mirror does not copy a partition, each with its fix. A *stopped* copy belongs to this
+//! cluster's producers.
 
 use std::fmt;
 

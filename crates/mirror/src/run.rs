@@ -1,5 +1,5 @@
 //! `mirror run`: sends the requests with which the state machine in `copier` copies records, and repeats the
-//! *rounds* that copy topics, settings, ACLs, quotas and groups' offsets.
+//! rounds that copy topics, settings, ACLs, quotas and groups' offsets.
 //!
 //! Everything runs in one task. The work for a batch is to read its header, so one thread is enough for a
 //! network's speed.
@@ -43,7 +43,7 @@ enum Event {
 }
 
 /// The connections that carry records. A broker handles the requests of a connection in order, so these are
-/// apart from those of rounds and of *surveys*, which compare a partition with its copy.
+/// apart from those of rounds and surveys.
 struct Pipes {
     source: Cluster,
     target: Cluster,

@@ -1,8 +1,7 @@
 //! `mirror status`: compares both clusters partition by partition, and adds what the copiers (the processes
 //! of `mirror run`) have reported to the leaders of the copies.
 //!
-//! A *pair* is a topic of the source and its copy, and a *subject* is one of their partitions. A *tail* is
-//! the end of the source's log that a stopped copy lacks.
+//! A *pair* is a topic of the source and its copy.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

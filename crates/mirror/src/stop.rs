@@ -1,8 +1,8 @@
 //! `mirror stop`: the planned switch, which makes copies writable once they have everything that the source
 //! has.
 //!
-//! The stop repeats a *look*, a check of both clusters for obstacles such as lag or producers that still
-//! write to the source. If there is none, it sets the copies to `stopping`, in which their logs cannot
+//! The stop repeatedly checks both clusters for obstacles such as lag or producers that still write to the
+//! source (see `look`). If there is none, it sets the copies to `stopping`, in which their logs cannot
 //! change, looks again, and sets them to `stopped`. `steps` chooses each step.
 
 use std::sync::Arc;

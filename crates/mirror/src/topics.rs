@@ -135,8 +135,8 @@ pub(crate) async fn extend(
     Ok(has_changed)
 }
 
-/// Copies the settings of topics. It remembers the last *round* (call of `copy`) for each topic, to notice
-/// the settings that the source has removed.
+/// Copies the settings of topics. It remembers the last round (call of `copy`) for each topic, to notice the
+/// settings that the source has removed.
 #[derive(Debug, Default)]
 pub(crate) struct SettingsCopier(BTreeMap<String, LastRound>);
 

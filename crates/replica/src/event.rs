@@ -1,6 +1,5 @@
-//! The events that a replica handles. A replica is a state machine without I/O: its *caller*, the broker or a
-//! simulation, passes in these events and carries out the resulting effects (see `effect`). A *proposal* is a
-//! leader's request to the controller to change the in-sync set, like Kafka's AlterPartition.
+//! The events that a replica handles. The broker or a simulation passes in these events and carries out the
+//! resulting effects (see `effect`).
 
 use std::collections::BTreeSet;
 use std::hash::{Hash, Hasher};

@@ -1,5 +1,4 @@
-//! Decides what the leader of a mirrored partition does with a request of a *copier*: the client that
-//! `klamm mirror` runs to copy batches from a topic of another cluster, the *source*.
+//! Decides what the leader of a mirrored partition does with a request of a copier.
 //!
 //! Copiers keep no state, and several may run. Each request names the log end that its batches continue, and
 //! the leader compares that under the partition's lock. So a late or repeated request changes nothing.

@@ -3,11 +3,8 @@
 //! Each replica of a tiered partition has a [`Tiering`], and each broker has one [`TopicSweeper`] for deleted
 //! topics. `docs/internals/protocols/tiering.md` explains the rules.
 //!
-//! A partition's *pointer*, which is in the metadata, says which of its records the store has. Each change of
-//! the pointer increases its *sequence*. An object is *dead* once no current or later pointer needs it. To
-//! *trim* is to remove local segments that the store has. Dead objects are deleted (*collected*) only when a
-//! backup of the metadata has the pointer, and after the *grace*: the time for which a deletion can be
-//! undone, `klamm.trash.retention.ms`.
+//! Each change of a partition's pointer increases its sequence. Dead objects are deleted (*collected*) only
+//! when a backup of the metadata has the pointer, and after the grace.
 //!
 //! # Contract
 //! The caller polls a machine with a view of the current state: at every task interval, after every outcome,

@@ -1,8 +1,8 @@
 //! Names and lists the backups of the metadata, from which `klamm restore` rebuilds a cluster.
 //!
-//! `name.rs` has the keys of backups, and of *marks*, the empty objects beside them that show how far the
-//! metadata has come. `envelope.rs` has the format of a backup, and `schedule.rs` decides which broker makes
-//! one. `key_change.rs` decides when older backups are deleted after a change of the encryption key.
+//! `name.rs` has the keys of backups and of history marks. `envelope.rs` has the format of a backup, and
+//! `schedule.rs` decides which broker makes one. `key_change.rs` decides when older backups are deleted after
+//! a change of the encryption key.
 
 mod envelope;
 mod key_change;

@@ -5,8 +5,7 @@
 //! checked against its checksum when it arrives. A missing or altered object is an error for the offsets in
 //! it, and never makes a reader skip them.
 //!
-//! A read starts from the *pointer*, the partition's record in the metadata that names its newest remote
-//! segment and the offsets in the store.
+//! A read starts from the partition's pointer.
 
 mod load;
 mod parts;

@@ -15,8 +15,7 @@
 //! producers at the segment's end. The *manifest* lists the partition's remote segments, and refers to older
 //! manifests as *pages*. Each of these sections of the trailer has its own checksum, so a reader fetches only
 //! the one that it needs. The index follows the batches, so one call gets both of a small segment. The
-//! manifest comes last, where a reader finds it with only the *pointer*, the partition's record in the
-//! metadata that names its newest remote segment and the offsets in the store (`TierPointer`).
+//! manifest comes last, where a reader finds it with only the partition's pointer (`TierPointer`).
 
 mod chunk;
 mod encoding;

@@ -24,7 +24,7 @@ pub fn may_be_foreign(producer: ProducerId) -> bool {
 /// How far a mirror is on its way to an ordinary topic.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum MirrorState {
-    /// Only the *copier* writes: the client that `klamm mirror` runs to copy the source's batches.
+    /// Only the copier writes.
     Mirroring,
     /// The log does not change, so the topic can still go back to mirroring.
     Stopping,

@@ -1,8 +1,7 @@
 //! What the metadata log knows of a partition's records in the object store.
 //!
 //! Each tiered partition has a *pointer* (`TierPointer`), and an upload counts once the metadata has a
-//! pointer that names its segment. A remote segment is batches and then a *trailer*, which has their index
-//! and the list of the partition's remote segments.
+//! pointer that names its segment.
 
 use crate::{LeaderEpoch, Offset, Timestamp};
 

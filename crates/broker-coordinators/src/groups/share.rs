@@ -1,6 +1,6 @@
 //! Connects the group coordinator with the share coordinator: initializes, resets or deletes the stored state
-//! of a share group's partitions, and reads the group's offsets. The group's state machine (the *shard*)
-//! cannot make calls, so it only begins such a change and returns it as a `StateChange`.
+//! of a share group's partitions, and reads the group's offsets. The group's shard cannot make calls, so it
+//! only begins such a change and returns it as a `StateChange`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Runs the state machine of a coordinator (its *shard*) for one partition that this broker leads.
+//! Runs a coordinator's shard for one partition that this broker leads.
 //!
 //! Each request, timer or change of topics is one step, which changes the state at once. [`OpenAppend`]
 //! collects the records of several steps, and [`ActiveShard::flush`] appends them to the log. Responses are

@@ -157,8 +157,8 @@ impl Disk {
         }
     }
 
-    /// Makes [`health`](Self::health) show the monitor's verdict. Returns that, and the *probation*: the
-    /// milliseconds for which a demoted disk must work before it returns to service.
+    /// Makes [`health`](Self::health) show the monitor's verdict. Returns that, and the disk's probation in
+    /// milliseconds.
     pub(super) fn publish_health(&self) -> (DiskHealth, u64) {
         let verdict = self.monitor.as_ref().map(|monitor| {
             let monitor = monitor.lock();

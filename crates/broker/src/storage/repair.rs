@@ -4,12 +4,12 @@
 //! # The way of a damaged batch
 //!
 //! 1. **Detection.** A read checks the batch and fails. It may be the read of a consumer, a follower, the
-//!    cleaner or an upload, and the log marks the segment as *suspect*. Fetches do not check the active
-//!    segment from the recovery point on. Data that is never read is checked by the *scrub* (`scrub.rs`),
-//!    which examines the segments once per interval and skips those that were written recently.
+//!    cleaner or an upload, and the log marks the segment as suspect. Fetches do not check the active segment
+//!    from the recovery point on. Data that is never read is checked by the scrub (`scrub.rs`), which
+//!    examines the segments once per interval and skips those that were written recently.
 //! 2. **Examination.** The repair task of the log directory (`Shared::run_repairs`) looks for suspect
 //!    segments about once a second, or less often if the broker is idle or has very many replicas.
-//!    `Log::examine_suspects` reads them completely, and records the unreadable offsets as *damaged ranges*.
+//!    `Log::examine_suspects` reads them completely, and records the unreadable offsets as damaged ranges.
 //! 3. **Containment.** The replica keeps its role (ADR 19). Reads of a damaged range get a retriable error,
 //!    and the broker shows the alarm `log-damaged`. Other offsets are served, unless the damage may hide a
 //!    transaction marker from a `read_committed` consumer, or a tombstone from any reader of a compacted log

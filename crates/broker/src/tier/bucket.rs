@@ -1,15 +1,11 @@
 //! Checks who owns the bucket (a *survey*), and remembers what this cluster may do there.
 //!
-//! A *history* is one branch of the metadata log; a start from copied disks or a restore begins another.
 //! Uploads need the ownership, so that two clusters never write to one bucket. Deletions also need a
 //! *permit*: no other history uses the bucket, and a backup of the metadata says which objects a restore
-//! needs. Objects and backups stay for the *grace* (`klamm.trash.retention.ms`) after the metadata has
-//! stopped needing them. A partition's *pointer* is its record in the metadata that says which offsets the
-//! object store has.
+//! needs. Objects and backups stay for the grace after the metadata has stopped needing them.
 //!
-//! [`klamm_tier::ownership`] decides, and `survey.rs` makes the calls for that. `marks.rs` writes *marks*,
-//! empty objects that show how far a history has come. `traces.rs` records each broker's *place*, which
-//! identifies its disks and its controllers and so tells a cluster from its copy.
+//! [`klamm_tier::ownership`] decides, and `survey.rs` makes the calls for that. `marks.rs` writes the history
+//! marks. `traces.rs` records each broker's place, which tells a cluster from its copy.
 
 mod marks;
 pub(crate) mod reading;

@@ -5,8 +5,7 @@
 //! example because each has the store's directory on its own disk.
 //!
 //! A *suspect* is a range of offsets whose objects may be damaged. The reader of the store (`Remote`)
-//! collects the suspects, and this task checks them. A partition's *pointer* is its record in the metadata
-//! that says which offsets the object store has.
+//! collects the suspects, and this task checks them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

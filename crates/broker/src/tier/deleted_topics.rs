@@ -1,8 +1,7 @@
 //! Runs the [`TopicSweeper`], which deletes the objects of deleted topics.
 //!
-//! A deleted topic that may still have objects leaves a *tombstone* in the metadata. A *sweep* lists the
-//! topic's objects and deletes them. Once sweeps have found none for long enough, the controller is asked to
-//! remove the tombstone.
+//! A deleted topic that may still have objects leaves a tombstone in the metadata. Once sweeps have found
+//! none for long enough, the controller is asked to remove the tombstone.
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;

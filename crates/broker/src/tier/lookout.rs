@@ -2,8 +2,7 @@
 //! is a *look*, and its result is a `Sighting`, without which the replica drops nothing. It runs beside the
 //! replica's other tasks, so that a long upload does not keep local retention from freeing a full disk.
 //!
-//! A partition's *pointer* is its record in the metadata that says which offsets the object store has. A
-//! *deferred restart* is a follower's request to empty its log and continue at a later offset, which waits
+//! A *deferred restart* is a follower's request to empty its log and continue at a later offset, which waits
 //! for a look.
 
 use std::ops::Range;

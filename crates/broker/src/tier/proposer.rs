@@ -1,8 +1,7 @@
 //! Proposes new tier pointers to the active controller, those of many partitions in one request.
 //!
-//! A partition's *pointer* is its record in the metadata that says which offsets the object store has. An
-//! upload counts only once its pointer is committed. A *tombstone* is the record of a deleted topic that may
-//! still have objects; the topic is *cleared* when none is left.
+//! An upload counts only once its pointer is committed. A deleted topic is *cleared* when none of its objects
+//! is left.
 
 use std::sync::Arc;
 use std::time::Duration;

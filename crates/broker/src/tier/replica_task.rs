@@ -1,10 +1,9 @@
 //! The task of one tiered replica. It polls the replica's [`Tiering`] machine, runs the upload, retention,
 //! proposal or collection that the machine starts, and reports failures.
 //!
-//! A partition's *pointer* is its record in the metadata that says which offsets the object store has. An
-//! upload or retention yields a new pointer, a *proposal* asks the controller to commit it, and a
-//! *collection* deletes the objects that are no longer needed. A *look* checks that the store has the records
-//! that the replica is about to drop (`lookout.rs`).
+//! An upload or retention yields a new pointer, a proposal asks the controller to commit it, and a collection
+//! deletes the objects that are no longer needed. `lookout.rs` checks that the store has the records that the
+//! replica is about to drop.
 
 use std::sync::Arc;
 use std::time::Duration;

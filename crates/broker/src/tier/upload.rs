@@ -1,10 +1,8 @@
 //! Uploads a range of a log as one remote segment. The segment only counts once `proposer.rs` has had its
 //! pointer committed.
 //!
-//! A partition's *pointer* is its record in the metadata that says which offsets the object store has. A
-//! segment is stored as several objects, its *pieces*. It ends with a *trailer*, whose *manifest* lists the
-//! partition's remote segments and so extends the previous segment's manifest. Of a compacted topic the store
-//! has only a *copy* (`is_copy`), for a restore.
+//! The manifest of a new segment extends that of the previous one. Of a compacted topic the store has only a
+//! copy (`is_copy`), for a restore.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,10 +1,8 @@
 //! Builds the [`TierView`] of a replica, polls the state machine with it, and carries out the effects on the
 //! log. `replica_task.rs` runs this on a blocking thread.
 //!
-//! A partition's *pointer* is its record in the metadata that says which offsets the object store has. To
-//! *trim* is to apply local retention. A replica trims only records that it has *seen* in the store with its
-//! own calls (`lookout.rs`). In `TierMode::Copy` the store only has a backup of a compacted topic, and
-//! nothing is trimmed.
+//! A replica trims only records that it has *seen* in the store with its own calls (`lookout.rs`). In
+//! `TierMode::Copy` the store only has a backup of a compacted topic, and nothing is trimmed.
 
 use std::ops::Range;
 

@@ -1,9 +1,8 @@
 //! Reads the plan of Klamm's planner, changes its goals, and changes the voters of the quorum. Apache Kafka
 //! supports only the changes of voters.
 //!
-//! The planner is the part of the controller that moves replicas. A *goal* is what an operator asks of it,
-//! such as draining a broker. Plans and goals travel in DescribeConfigs and IncrementalAlterConfigs, under a
-//! resource type of their own.
+//! The planner is the part of the controller that moves replicas. Plans and goals travel in DescribeConfigs
+//! and IncrementalAlterConfigs, under a resource type of their own.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;

@@ -1,5 +1,5 @@
 //! Admin requests about tiered storage: they show which offsets are on the disks and in the object store,
-//! verify remote objects, and *claim* the store, which makes this cluster its only owner. This is Klamm's own
+//! verify remote objects, and claim the store, which makes this cluster its only owner. This is Klamm's own
 //! use of DescribeConfigs and IncrementalAlterConfigs.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -77,9 +77,7 @@ pub struct VerifiedPart {
 pub struct ClaimPreview {
     /// Why the cluster may not delete in the store.
     pub reason: String,
-    /// The number of backups of the metadata that other histories have made under the newest claim. A
-    /// *history* is one branch of a cluster's metadata; a start from copied disks or a restore begins
-    /// another.
+    /// The number of backups of the metadata that other histories have made under the newest claim.
     pub other_backups: u64,
     /// The key of the newest of them; empty if there is none.
     pub newest_other_backup: String,

@@ -117,7 +117,6 @@ impl LogWriter<'_> {
         count = count.min(segments.len() - 1);
         let (gone, kept) = segments.split_at(count);
         self.raise_log_start(kept[0].base_offset());
-        // A log is *trimmed* if it has removed local segments that the object store has.
         let was_trimmed = self.tiered.clear_trimmed_end();
         self.publish_segments(kept.to_vec());
         self.forget_bound_position();

@@ -1,7 +1,7 @@
 //! Checks the batches of a read before they are served (`reads-are-checked`).
 //!
-//! The check covers each batch's checksum, offsets and leader epoch. A failure marks the segment as
-//! *suspect*, so that the broker later reads all of it to find the damage (see the module `examine`).
+//! The check covers each batch's checksum, offsets and leader epoch. A failure marks the segment as suspect,
+//! so that the broker later reads all of it to find the damage (see the module `examine`).
 
 use std::cell::RefCell;
 use std::io;

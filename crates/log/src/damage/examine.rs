@@ -1,8 +1,7 @@
 //! Reads a whole segment to find out which of its offsets are damaged, and whether its indexes are right.
 //! This runs for suspect segments, when a log is opened, and in the scrub.
 //!
-//! A segment is *suspect* once a check of it has failed. The *scrub* is the background task that reads
-//! segments without such a reason.
+//! A segment is *suspect* once a check of it has failed.
 
 use std::io;
 use std::iter::Peekable;

@@ -1,9 +1,5 @@
 //! Compares the files of a log with its segment list, and examines those that differ. This is the last pass
 //! of [recovery](crate::recovery).
-//!
-//! The *segment list* is the partition's file that names the segments that the log must have. To *examine* a
-//! segment is to read all of it for damage, and a *suspect* segment waits for that. A *fingerprint* is the
-//! checksum of a segment's first batch.
 
 use std::sync::Arc;
 

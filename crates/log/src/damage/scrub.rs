@@ -1,4 +1,4 @@
-//! The *scrub* reads segments that no client reads, so that damage is found while other replicas still have a
+//! The scrub reads segments that no client reads, so that damage is found while other replicas still have a
 //! sound copy. A *round* of it goes once through all logs of a log directory.
 
 use std::num::NonZeroU64;

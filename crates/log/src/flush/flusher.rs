@@ -5,8 +5,6 @@
 //! flushes of different logs, those within the `JournalLimits`, share one sync of the directory's journal, on
 //! a thread of their own. And the other logs are synced in parallel, so that the file system commits them
 //! together: with 64 written files, 16 threads are 15 to 30 times faster than one.
-//!
-//! The *journal* is a file that takes a copy of the new bytes of many logs; see `flush::journal`.
 
 use std::collections::HashSet;
 use std::io;

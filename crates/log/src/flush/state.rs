@@ -1,7 +1,6 @@
 //! The state that the writer of a log shares with the threads that flush it.
 //!
-//! A flush either syncs the log's own files, or copies the new bytes into the *journal*, a file that the logs
-//! of a directory share (see `flush::journal`).
+//! A flush either syncs the log's own files, or copies the new bytes into the journal (see `flush::journal`).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU8, AtomicU64, Ordering};

@@ -1,7 +1,7 @@
 //! Checks one partition's directory for `log verify`: which files there are, and whether they agree.
 //!
 //! Two kinds of file are not Kafka's. `segment-list` names the segments that the log must have, and a
-//! `.local-start` file says that the segments below its offset were *trimmed*: left to the object store.
+//! `.local-start` file says that the segments below its offset were trimmed.
 //!
 //! `Settled` says which part of the log must be intact: a problem there is an error, and elsewhere only a
 //! note, since a crash may have caused it.

@@ -1,8 +1,8 @@
 //! Finds the log start and the local start. It also completes `restart_with_state`, which empties a log and
 //! continues it after the remote records, if a crash has interrupted that.
 //!
-//! The *local start* is the first offset on this disk. It is past the log start after *trimming*, the removal
-//! of segments that the object store has. A `.local-start` file and the file `segment-list` both record it.
+//! After trimming, the local start is past the log start. A `.local-start` file and the file `segment-list`
+//! both record it.
 
 use std::ops::Range;
 use std::sync::Arc;

@@ -1,9 +1,9 @@
-//! The second pass of recovery: finds the end of the log by reading the batches after the *flush point*,
-//! which is the stored recovery point. Invalid bytes that were never flushed are a torn write and are cut
-//! off; flushed ones are reported as damage.
+//! The second pass of recovery: finds the end of the log by reading the batches after the flush point.
+//! Invalid bytes that were never flushed are a torn write and are cut off; flushed ones are reported as
+//! damage.
 //!
-//! The *floor* is the segment in which reading begins. The *segment list* is a file that names the flushed,
-//! sealed segments, and so may show that more was flushed than the flush point says.
+//! The *floor* is the segment in which reading begins. The segment list may show that more was flushed than
+//! the flush point says.
 
 use std::io;
 use std::sync::Arc;
@@ -204,7 +204,7 @@ impl Walk<'_> {
         Ok(segments.len())
     }
 
-    /// Continues at `base`, which is *out of reach* of the previous segment: too far for its 31-bit relative
+    /// Continues at `base`, which is out of reach of the previous segment: too far for its 31-bit relative
     /// offsets. Nothing was lost in between, since such a segment is created only after everything before it
     /// is durable. But a gap below the flush point is damage.
     fn cross_gap(&mut self, base: Offset) {

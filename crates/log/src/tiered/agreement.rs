@@ -1,8 +1,7 @@
 //! Compares a log with the records that the object store has of its partition.
 //!
-//! The partition's `TierPointer` in the metadata describes those records, and the *tiered end* is the offset
-//! after the last of them. A replica may lead, or *trim* (delete local segments that the store has), only if
-//! its log agrees with the store.
+//! The partition's pointer describes those records. A replica may lead or trim only if its log agrees with
+//! the store.
 
 use klamm_types::{Offset, TierPointer};
 

@@ -1,6 +1,6 @@
 //! The file `<offset>.local-start`: the segments below this offset are absent on purpose, because they were
-//! *trimmed*, that is, left to the object store. The file also keeps the leader epochs and producers at that
-//! offset (a `CutState`), since the batches that they came from are not on the disk.
+//! trimmed. The file also keeps the leader epochs and producers at that offset (a `CutState`), since the
+//! batches that they came from are not on the disk.
 //!
 //! ```text
 //!   owner u32 | log start i64 | CRC-32C u32 of both | the CutState at the offset

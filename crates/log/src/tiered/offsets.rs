@@ -1,6 +1,5 @@
-//! Tracks which offsets of a log are *trimmed* (only in the object store), and which are being *exported*
-//! (read for an upload). Reads need the former, and compaction must respect the latter. The parent module
-//! lists the named invariants.
+//! Tracks which offsets of a log are trimmed, and which are being exported. Reads need the former, and
+//! compaction must respect the latter. The parent module lists the named invariants.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicI64, Ordering};

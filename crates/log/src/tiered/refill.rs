@@ -1,5 +1,5 @@
-//! Gets back records that this log has *trimmed* (left to the object store), after the store has discarded
-//! them. Other replicas may still have them on their disks.
+//! Gets back records that this log has trimmed, after the store has discarded them. Other replicas may still
+//! have them on their disks.
 //!
 //! The offsets become those of a lost first segment, which the [repair](crate::Log::repair) copies back like
 //! any other. The log keeps all its records meanwhile.

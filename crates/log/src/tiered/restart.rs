@@ -1,6 +1,6 @@
 //! Empties a log and continues it after records that the object store has, so that a replica need not copy
 //! them. The leader epochs and producers of the skipped records come from a `CutState`. *Remote* offsets are
-//! only in the store, and the *local start* is the first offset on the disk.
+//! only in the store.
 
 use klamm_types::{Offset, TierPointer, Timestamp};
 

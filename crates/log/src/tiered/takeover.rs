@@ -4,9 +4,9 @@
 //! Each step may be interrupted by a crash. The log then does not [continue](Log::continues_tiered) the
 //! tiered records, and the next election begins again.
 //!
-//! The partition's `TierPointer` in the metadata says which offsets the store has; they stop at the *tiered
-//! end*. A log that is behind or has diverged is emptied and continues there. Of a compacted log the store
-//! has only a *copy* for restores, which is appended to the emptied log instead.
+//! The store's offsets stop at the tiered end. A log that is behind or has diverged is emptied and continues
+//! there. Of a compacted log the store has only a copy for restores, which is appended to the emptied log
+//! instead.
 
 use klamm_record::{BatchError, BatchHeader, BuildError, EndTxnMarker, TransactionResult};
 use klamm_types::{CoordinatorEpoch, LeaderEpoch, MirrorState, Offset, TierPointer, Timestamp};

@@ -1,8 +1,8 @@
 //! Local retention, or *trimming*: removes old segments that the object store has. The broker calls it
 //! periodically on every replica.
 //!
-//! The partition's `TierPointer` in the metadata says which offsets the store has. The *local start* is the
-//! first offset left on the disk, and a file records it (see `local_start`).
+//! The partition's `TierPointer` in the metadata says which offsets the store has. A file records the new
+//! local start (see `local_start`).
 
 use std::ops::Range;
 

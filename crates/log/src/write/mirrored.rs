@@ -2,9 +2,7 @@
 //!
 //! The source has checked sequences, sizes and times already, so only the leader epoch of a batch changes.
 //!
-//! This is how a *mirror*, a topic that `klamm mirror` copies, gets its records. The source's offsets may
-//! have gaps. An offset is *out of reach* if it is too far from a segment's base offset for the 32 bits of an
-//! index entry.
+//! This is how a mirrored topic gets its records. The source's offsets may have gaps.
 
 use klamm_record::{BatchHeader, Batches, EndTxnMarker, RecordBatch, TransactionResult};
 use klamm_types::{CoordinatorEpoch, LeaderEpoch, Offset, Timestamp};

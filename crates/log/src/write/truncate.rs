@@ -24,8 +24,7 @@
 //! 8. Create the empty segment, sync the directory, and write `segment-list` again with the new start.
 //!
 //! `segment-list` names the segments that a log must have, and `.local-start` says which were left to the
-//! object store. The *fingerprint* is a batch's checksum, which reveals a segment of another log. The
-//! *journal* is the file in which a log directory makes small appends to many logs durable with one sync.
+//! object store.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

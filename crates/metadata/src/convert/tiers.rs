@@ -1,7 +1,4 @@
 //! Converts the pointers and tombstones of tiered storage to and from their protobuf messages.
-//!
-//! A *pointer* says which offsets of a partition the object store has, and names the newest remote segment. A
-//! *tombstone* stands for a deleted topic that may still have objects there.
 
 use klamm_pb::metadata::v1 as pb;
 use klamm_types::{

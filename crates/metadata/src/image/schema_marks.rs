@@ -1,7 +1,7 @@
 //! What the cluster remembers about schema registries outside their topics, so that it outlives a loss of the
 //! schemas: which topics hold schemas, and the highest ids that were given.
 //!
-//! These *marks* are stored beside the planner's goals, as settings of [`ConfigResource::Planner`]. Kafka's
+//! These marks are stored beside the planner's goals, as settings of [`ConfigResource::Planner`]. Kafka's
 //! tools neither list nor replace those, and nodes that do not know the keys keep them.
 //!
 //! | key | value |

@@ -1,7 +1,7 @@
 //! The position of one partition that is being copied: what has been fetched, sent and acknowledged.
 //!
-//! The copier fetches batches from the *source* cluster and appends them to the *copy* in this one. A cursor
-//! starts from a *survey*, which compares the two logs, and is dropped after an error.
+//! The copier fetches batches from the source cluster and appends them to the copy in this one. A cursor
+//! starts from a survey, and is dropped after an error.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! Decides from the bounds of two logs and the headers of their batches whether one is a copy of the other.
 //!
-//! A mirror copies a partition of the *source* cluster with the same offsets. Once the mirror is *stopped*,
-//! producers may write to the copy too. The *tail* is the end of the source's log that such a copy lacks.
+//! A mirror copies a partition of the source cluster with the same offsets. Once the mirror is *stopped*,
+//! producers may write to the copy too.
 
 use klamm_record::BatchHeader;
 use klamm_types::{LeaderEpoch, Offset, Timestamp};

@@ -4,7 +4,7 @@
 //! What the target already has is skipped, so an import can be repeated.
 //!
 //! The *source* is read and the *target* ("here") is changed. A registry accepts given ids and version
-//! numbers only for a subject in the mode `IMPORT`. A *context* is a namespace of subjects with its own ids.
+//! numbers only for a subject in the mode `IMPORT`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! Asks the brokers for the *marks* that their cluster keeps about registries: which topics hold schemas, and
+//! Asks the brokers for the marks that their cluster keeps about registries: which topics hold schemas, and
 //! the highest ids. This is Klamm's own use of DescribeConfigs, which `kafka-api` describes in
 //! `schema_marks.rs`.
 

@@ -1,7 +1,7 @@
 //! One request as a handler sees it: its parameters, its caller's rights, and access to a current state.
 //!
 //! The `State` has the schemas as far as this node has read the registry's topic. To *catch up* is to read
-//! that topic to its end. A *context* is a namespace of subjects, written as in `:.name:subject`.
+//! that topic to its end.
 
 use std::collections::BTreeSet;
 

@@ -1,8 +1,7 @@
 //! Handles `/config`, `/mode` and `/contexts`.
 //!
 //! A *config* has the compatibility level and other rules for new schemas. A *mode* says whether changes or
-//! imports are allowed. Each is set for a subject, a *context* (a namespace of subjects) or the whole
-//! registry.
+//! imports are allowed. Each is set for a subject, a context or the whole registry.
 
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;

@@ -2,7 +2,7 @@
 //! that another registry has left unfinished in the topic.
 //!
 //! A *soft* deletion hides a version but keeps serving its id, and a *hard* one removes it with tombstones.
-//! Registries have written the same key as different JSON, and each such *spelling* needs its own tombstone.
+//! Registries have written the same key as different JSON, and each such spelling needs its own tombstone.
 
 use std::collections::BTreeSet;
 

@@ -1,9 +1,7 @@
 //! Tracks the schema ids that must not be assigned again although the topic may have lost their schemas. The
 //! store learns them from the cluster (`store/id_claims.rs`), and from its own earlier copies of the topic.
 //!
-//! Each *context* (a namespace of subjects) has its own ids. To *claim* an id is to record it with the
-//! cluster's controller. A *mirror* is a topic that `klamm mirror` has copied from another cluster, its
-//! source.
+//! Each context has its own ids.
 //!
 //! An id above [`SCHEMA_ID_MAX`] is *stray*. Its schema is served, but new ids do not follow it. If a mistake has used
 //! up the ids below that limit, new schemas get the free ones above it, which are not claimed.

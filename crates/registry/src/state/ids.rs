@@ -1,7 +1,6 @@
 //! The schema ids of one context, with indexes that find an id by GUID or by fingerprint.
 //!
-//! A *context* is a namespace of subjects with its own ids. A GUID is the hash by which records may name a
-//! schema. A *fingerprint* is a looser hash that ignores layout, and finds the stored schemas that may equal
+//! A GUID is the hash by which records may name a schema. Fingerprints find the stored schemas that may equal
 //! a submitted one (see `content`).
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -81,7 +81,7 @@ impl Record {
     }
 }
 
-/// What a record is about. Registries write the same key as different JSON; each form is a *spelling*.
+/// What a record is about. Registries write the same key as different JSON (see `spellings`).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Key {
     Schema(Name, u32),

@@ -1,6 +1,5 @@
-//! Keeps a follower on a demoted disk out of the in-sync set, which it could only join by fetching. A disk is
-//! *demoted* when it has been found hung or slow (see `disk`). The gate is closed while the follower must
-//! stay out.
+//! Keeps a follower on a demoted disk out of the in-sync set, which it could only join by fetching. The gate
+//! is closed while the follower must stay out.
 
 use crate::effect::Effect;
 

@@ -1,6 +1,5 @@
-//! Tracks how far a mirrored partition (the *copy*) is behind its source. The leader learns this from the
-//! requests of the *copiers*, the clients that `klamm mirror` runs. So metrics and tools need no connection
-//! to the source.
+//! Tracks how far a mirrored partition (the copy) is behind its source. The leader learns this from the
+//! requests of the copiers. So metrics and tools need no connection to the source.
 
 use klamm_types::{Offset, Timestamp};
 

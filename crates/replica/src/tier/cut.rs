@@ -1,7 +1,6 @@
 //! Chooses the range of offsets for a leader's next upload. Such a range is called a cut.
 //!
-//! The *pointer* is the partition's record in the metadata that says which offsets the object store has. A
-//! tiered topic is uploaded segment by segment. Of a compacted topic the store has only a *copy* for
+//! A tiered topic is uploaded segment by segment. Of a compacted topic the store has only a *copy* for
 //! restores, which an upload extends or replaces.
 
 use std::ops::Range;

@@ -1,10 +1,5 @@
 //! The effects and tasks that [`Tiering`](super::Tiering) asks its caller for, and the outcomes of these
 //! tasks.
-//!
-//! The *pointer* is the partition's record in the metadata that says which offsets the object store has, and
-//! its *sequence* rises with each change. It names the newest remote segment, which ends with the *manifest*:
-//! the list of the partition's remote segments. An object is *dead* once no current or later pointer needs
-//! it.
 
 use std::ops::Range;
 

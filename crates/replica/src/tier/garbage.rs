@@ -1,15 +1,13 @@
 //! Decides when a leader lists its partition's objects in the store and deletes the dead ones.
 //!
-//! The *pointer* is the partition's record in the metadata that says what the store has, and its *sequence*
-//! rises with each change. Each object is named with the sequence for which it was uploaded. It is *dead* for
-//! a pointer that has reached this sequence and does not need the object.
+//! Each object is named with the sequence for which it was uploaded. It is *dead* for a pointer that has
+//! reached this sequence and does not need the object.
 //!
 //! An object that is dead for one pointer is dead for all later ones. So a *round* picks a pointer, waits
 //! until a backup of the metadata has it and running reads have ended, and then deletes what that pointer
-//! does not need. Deletions must also wait for the *grace*, the time for which they can be undone
-//! (`klamm.trash.retention.ms`): if the newest backup that is older than the grace has an earlier pointer,
-//! the round uses that pointer. The store keeps that backup, so restarts and changes of the leader do not
-//! begin the grace again.
+//! does not need. Deletions must also wait for the grace: if the newest backup that is older than the grace
+//! has an earlier pointer, the round uses that pointer. The store keeps that backup, so restarts and changes
+//! of the leader do not begin the grace again.
 
 use klamm_types::{Offset, TierPointer, Timestamp, mutant};
 

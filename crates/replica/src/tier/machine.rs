@@ -1,8 +1,6 @@
 //! The state machine that decides, for one replica of a tiered partition, what to upload, trim and delete.
 //!
-//! The parent module defines *pointer*, *sequence*, *trim* and *dead*. A *proposal* asks the controller to
-//! commit a new pointer, and a *manifest* is the list of remote segments that a pointer leads to. `garbage`
-//! explains *rounds* and *stray* objects, and `cut` the *copy* of a compacted log and its *revision*.
+//! `garbage` explains rounds and stray objects, and `cut` the copy of a compacted log and its revision.
 
 use std::ops::Range;
 

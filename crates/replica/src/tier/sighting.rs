@@ -1,9 +1,8 @@
 //! Decides whether a replica has seen enough of the object store to drop local records (`dropped-is-seen`).
 //!
-//! The partition's *pointer*, its record in the metadata of what the store has, only says that some leader
-//! has written objects somewhere. That leader may have had another directory or bucket, and objects may have
-//! been lost since. So each replica looks for the objects itself, right before it drops their records. What
-//! it finds is a *sighting*.
+//! The partition's pointer only says that some leader has written objects somewhere. That leader may have had
+//! another directory or bucket, and objects may have been lost since. So each replica looks for the objects
+//! itself, right before it drops their records. What it finds is a *sighting*.
 
 use std::ops::Range;
 

@@ -1,9 +1,8 @@
 //! Decides when a broker deletes the objects of deleted topics.
 //!
-//! A deleted topic that may have objects in the store leaves a *tombstone* in the metadata. Once a backup of
-//! the metadata has the tombstone, one broker *sweeps*: it lists the topic's prefix and deletes what it
-//! finds. It repeats that until the prefix has stayed empty for long enough, and then has the tombstone
-//! removed.
+//! A deleted topic that may have objects in the store leaves a tombstone in the metadata. Once a backup of
+//! the metadata has the tombstone, one broker sweeps: it lists the topic's prefix and deletes what it finds.
+//! It repeats that until the prefix has stayed empty for long enough, and then has the tombstone removed.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,4 @@
 //! The settings, the log and the metadata with which a [`Tiering`](super::Tiering) machine is polled.
-//!
-//! The *pointer* is the partition's record in the metadata that says which offsets the object store has. An
-//! object is *dead* once no current or later pointer needs it.
 
 use klamm_types::{LeaderEpoch, Offset, TierPointer, Timestamp};
 
@@ -131,9 +128,9 @@ pub struct TierView<'a> {
     /// The offset of the newest backup of the metadata; `None` if none is known. A backup counts only if no
     /// other cluster, and no clone of this one, used the bucket when it was looked up.
     pub backup_offset: Option<Offset>,
-    /// The partition's pointer in the newest backup that is older than the *grace*, the time for which
-    /// deletions can be undone (`klamm.trash.retention.ms`); `None` until it has been looked up. It is the
-    /// empty pointer if there is no such backup, and the current pointer if the grace is off.
+    /// The partition's pointer in the newest backup that is older than the grace; `None` until it has been
+    /// looked up. It is the empty pointer if there is no such backup, and the current pointer if the grace is
+    /// off.
     pub aged_pointer: Option<TierPointer>,
 }
 

@@ -1,6 +1,5 @@
-//! Changes a Protobuf descriptor so that the *pool*, the `DescriptorPool` of `prost-reflect` that resolves
-//! its names, accepts what `protoc` accepts, and remembers the original for the printer and for the
-//! registry's `format=serialized`.
+//! Changes a Protobuf descriptor so that the `DescriptorPool` of `prost-reflect` accepts what `protoc`
+//! accepts, and remembers the original for the printer and for the registry's `format=serialized`.
 //!
 //! The pool knows no editions, compares the names of proto3's fields more strictly than `protoc`, requires
 //! unique JSON names in proto2 too, and follows only one `import public`.

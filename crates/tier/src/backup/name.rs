@@ -1,6 +1,4 @@
-//! The object keys of metadata backups, claims and marks. A *claim* says which quorum owns the bucket (see
-//! `crate::ownership`). A *mark* is an empty object that shows how far the metadata has come. A *place*
-//! identifies the disks and controllers with which a broker has run.
+//! The object keys of metadata backups, claims and marks.
 //!
 //! | object | key |
 //! | --- | --- |
@@ -10,10 +8,9 @@
 //! | a mark | `cluster/<generation>-<quorum id>/<offset>-<position>-mark`, or `-claim` |
 //! | a broker's place | that of a mark, and [more](crate::ownership::PlaceMark) |
 //!
-//! The position is that of the [history](klamm_metadata::HistoryImage) of the metadata. It names a
-//! *timeline*, the records of one active controller under a random id, and counts those records. So two
-//! clusters that began as copies of the same disks never write the same key, and a listing shows which of
-//! them wrote each object.
+//! The position is that of the [history](klamm_metadata::HistoryImage) of the metadata. It names a timeline,
+//! and counts its records. So two clusters that began as copies of the same disks never write the same key,
+//! and a listing shows which of them wrote each object.
 
 use std::cmp::Ordering;
 use std::fmt;

@@ -3,9 +3,8 @@
 //!
 //! A *copy* is a cluster that was started from copies of another cluster's disks. If these were the very
 //! newest, the copy has all metadata that the bucket knows of, and a stopped original cannot object to it.
-//! But the copy's files are new, or its controllers have other addresses. So each broker records its *place*
-//! (hashes of its disks' creation times and of its controllers' addresses) in an empty object of the bucket,
-//! a *mark*. It does so once in each *timeline*, the metadata records of one active controller.
+//! But the copy's files are new, or its controllers have other addresses. So each broker records its place in
+//! the bucket, as a [`PlaceMark`]. It does so once in each timeline.
 //!
 //! One broker at a recorded place confirms the whole cluster: its mark shows the others that their timeline is
 //! the owner's. So brokers can be moved or replaced, but not all at once.

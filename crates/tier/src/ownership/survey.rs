@@ -1,11 +1,9 @@
 //! Decides, from a listing of the bucket's claims, backups and marks, whether a cluster may delete there, and
-//! which backups it must keep. There is no I/O here. A *claim* names the quorum that owns the bucket, a
-//! *backup* holds its metadata, and a *mark* is an empty object that shows how far that metadata has come.
+//! which backups it must keep. There is no I/O here.
 //!
 //! A cluster that starts from copies of disks, or from an old backup of its metadata, continues another
-//! *history* of the same quorum. Each backup and mark names the *position* that its history had reached: a
-//! *timeline* (the records of one active controller, under a random id) and a count of its records. A cluster
-//! whose metadata lacks such a position does not know which objects are needed, and deletes nothing
+//! history of the same quorum. Each backup and mark names the position that its history had reached. A
+//! cluster whose metadata lacks such a position does not know which objects are needed, and deletes nothing
 //! (invariant TIER-8). That also keeps the evidence in the bucket, until an operator's claim begins the next
 //! generation.
 

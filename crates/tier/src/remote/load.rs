@@ -1,8 +1,8 @@
 //! Fetches one part of a remote segment from the object store for the cache, and checks it.
 //!
 //! A *part* is a chunk (a run of batches), the index of the chunks, or the manifest (the list of all the
-//! partition's remote segments). The index and the manifest are in the *trailer*, which follows the batches.
-//! `crate::segment` has the layout.
+//! partition's remote segments). The index and the manifest are in the trailer. `crate::segment` has the
+//! layout.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -151,7 +151,7 @@ pub(super) async fn fetch_trailer(
     decoded.map_err(|source| RemoteError::damaged(partition, segment.name, segment.batches_len, source))
 }
 
-/// Fetches a range of a segment's bytes, at once from all objects (*pieces*) that hold some of it.
+/// Fetches a range of a segment's bytes, at once from all pieces that hold some of it.
 async fn fetch(
     store: &Store,
     partition: PartitionKey,

@@ -1,8 +1,6 @@
 //! Runs the two caches of segment parts, one for chunks and one for manifests and indexes. It starts their
 //! loads, wakes the readers, and keeps a chunk in the cache for as long as it is in use.
 //!
-//! A *chunk* is a run of batches in a remote segment. The segment's *trailer* has the index of its chunks and
-//! the *manifest*, which lists the partition's segments and refers to older manifests as *pages*.
 //! `crate::segment` has the layout.
 
 use std::collections::BTreeMap;

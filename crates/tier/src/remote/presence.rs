@@ -3,9 +3,8 @@
 //! The cache is not used: it has what this broker has uploaded or read earlier, perhaps in another bucket. A
 //! store writes an object completely or not at all, so reading its last byte shows that it is there.
 //!
-//! The check starts from the *pointer*, the partition's record in the metadata that names its newest remote
-//! segment and the offsets in the store. That segment's *manifest* lists the others, the older ones through
-//! *pages*. Each segment is stored as one or more objects, its *pieces* (see `crate::segment`).
+//! The check starts from the segment that the partition's pointer names. That segment's manifest lists the
+//! others, the older ones through pages.
 
 use std::ops::Range;
 

@@ -1,5 +1,4 @@
-//! Refers to the remote records of a response that its client has not read yet. They lie in a *chunk*, the
-//! run of batches that is fetched from the object store and cached as one unit.
+//! Refers to the remote records of a response that its client has not read yet. They lie in one chunk.
 
 use std::fmt;
 use std::ops::Range;

@@ -1,9 +1,7 @@
 //! Reads remote records by offset, and prefetches chunks for readers that continue where they stopped.
 //!
-//! A read starts from the *pointer*, the partition's record in the metadata that names its newest remote
-//! segment and the offsets in the store. That segment's *manifest*, or an older *page* of it, gives the
-//! segment with the offset. Its index then gives the *chunk*, the run of batches that is fetched and cached
-//! as one unit (see `crate::segment`).
+//! A read starts from the segment that the partition's pointer names. That segment's manifest, or an older
+//! page of it, gives the segment with the offset. Its index then gives the chunk (see `crate::segment`).
 
 use std::collections::HashMap;
 use std::mem;

@@ -1,7 +1,6 @@
-//! Finds remote records by their timestamps. The *manifest* (the list of a partition's remote segments, with
-//! older ones summarized in *pages*) and each segment's index have the largest timestamps. So only those
-//! *chunks* (runs of batches) are fetched that can have a match. `crate::segment` defines these terms and the
-//! pointer.
+//! Finds remote records by their timestamps. The manifest and each segment's index have the largest
+//! timestamps. So only those chunks are fetched that can have a match. `crate::segment` defines these terms
+//! and the pointer.
 
 use std::ops::Range;
 use std::sync::Arc;

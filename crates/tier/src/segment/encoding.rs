@@ -1,4 +1,4 @@
-//! Encodes and checks the sections of a remote segment's *trailer*: the index, the state and the manifest,
+//! Encodes and checks the sections of a remote segment's trailer: the index, the state and the manifest,
 //! which follow the batches. Numbers are big-endian.
 //!
 //! A section is its payload, then the payload's length (u32), the version (u16) and a CRC-32C (u32). The
@@ -25,8 +25,7 @@ pub enum FormatError {
     Truncated,
     #[error("the trailer has {len} bytes, which is more than the format allows")]
     TooLarge { len: usize },
-    /// The parts of the segment disagree with each other or with the *pointer*, which is the partition's
-    /// committed record of what it has in the object store (`TierPointer`).
+    /// The parts of the segment disagree with each other or with the partition's pointer.
     #[error("the trailer contradicts itself or the pointer")]
     Inconsistent,
     #[error("offset {offset} is out of order: expected {expected} or later")]

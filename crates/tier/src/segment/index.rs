@@ -1,5 +1,4 @@
-//! The index of a remote segment: its *chunks* (runs of batches that are fetched as one unit), and the
-//! aborted transactions that overlap it.
+//! The index of a remote segment: its chunks, and the aborted transactions that overlap it.
 
 use std::ops::Range;
 

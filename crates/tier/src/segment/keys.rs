@@ -1,7 +1,7 @@
 //! The keys of objects: `<topic id>/<partition>/<sequence>-<leader epoch>-<nonce>.<piece>`.
 //!
-//! A remote segment is stored as one or more objects, its *pieces*, which are numbered from 0. The sequence,
-//! the leader epoch and the nonce are its `SegmentName`, which is unique to one upload.
+//! The pieces of a remote segment are numbered from 0. The sequence, the leader epoch and the nonce are its
+//! `SegmentName`, which is unique to one upload.
 
 use std::fmt;
 use std::ops::Range;

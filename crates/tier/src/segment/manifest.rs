@@ -1,13 +1,12 @@
-//! The manifest: a list of the partition's remote segments. Each segment's *trailer*, the part after its
-//! batches, has the manifest as of its upload.
+//! The manifest: a list of the partition's remote segments. Each segment's trailer has the manifest as of its
+//! upload.
 //!
 //! A manifest names up to [`PAGE_SEGMENTS`] recent segments. When that list is full, the next manifest refers
-//! to it as a *page* and begins a new list. A page is thus the recent list of an earlier trailer. That
-//! trailer belongs to the page's last segment, so it exists as long as any segment of the page is kept.
+//! to it as a page and begins a new list. A page is thus the recent list of an earlier trailer. That trailer
+//! belongs to the page's last segment, so it exists as long as any segment of the page is kept.
 //!
-//! The *pointer* is the partition's record in the metadata that names its newest remote segment and the
-//! offsets in the store. Retention only raises the pointer's start and writes no manifest. Entries that end
-//! at or below that start do not count.
+//! Retention only raises the pointer's start and writes no manifest. Entries that end at or below that start
+//! do not count.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -1,8 +1,6 @@
 //! Applies retention to a tier pointer: it raises the pointer's start, and recomputes its totals.
 //!
-//! The *pointer* is the partition's record in the metadata that says which offsets are in the object store.
-//! The sizes and times of the segments come from the *manifest*, their list, in which a *page* summarizes
-//! many older ones (see `manifest.rs`).
+//! The sizes and times of the segments come from the manifest and its pages (see `manifest.rs`).
 
 use klamm_types::{Offset, TierPointer, Timestamp};
 

@@ -1,5 +1,5 @@
-//! The *trailer* of a remote segment, which follows its batches. It has the index of those batches, the log's
-//! state at their end, and the *manifest*, which lists the partition's remote segments.
+//! The trailer of a remote segment, which follows its batches. It has the index of those batches, the log's
+//! state at their end, and the manifest.
 
 use std::ops::Range;
 

@@ -1,8 +1,6 @@
 //! Turns batches into the objects of a remote segment, and computes the pointer that commits it.
 //!
-//! The *pointer* is the partition's record in the metadata that names its newest remote segment. A segment is
-//! *chunks* of batches, and then a *trailer* with their index and the *manifest*, the list of the partition's
-//! segments. Its bytes are cut into objects, the *pieces*. `crate::segment` has the layout.
+//! `crate::segment` has the layout.
 
 use std::mem;
 

@@ -1,10 +1,9 @@
-//! Acquires records of one share partition for a member's fetch. A *pass* alternates between two steps: under
+//! Acquires records of one share partition for a member's fetch. A pass alternates between two steps: under
 //! the partition's lock it acquires from the cached batches, and without the lock it reads more batches into
 //! the cache.
 //!
-//! A `Run` is the result of one read, and a record's *due time* is the earliest time at which it may be
-//! delivered (`batches.rs`). A member acquires nothing until the *ticket* of its `Lease` is confirmed, which
-//! proves that the loaded state is still valid (`served.rs`).
+//! A `Run` is the result of one read (`batches.rs`). A member acquires nothing until the ticket of its
+//! `Lease` is confirmed (`served.rs`).
 
 use std::ops::Range;
 use std::sync::Arc;

@@ -1,8 +1,7 @@
 //! A fetch of one member from several share partitions, and its wait for records.
 //!
 //! Each *source* of a fetch is a partition with the member's `Lease`, which keeps the share partition loaded.
-//! The lease yields records only once its *ticket* is confirmed, which proves that the loaded state is still
-//! valid (`served.rs`).
+//! The lease yields records only once its ticket is confirmed (`served.rs`).
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;

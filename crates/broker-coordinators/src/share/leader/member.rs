@@ -1,7 +1,7 @@
 //! The member of a share session, with the share partitions in which it may hold records.
 //!
-//! A `Lease` is the member's use of one share partition. Its *ticket* holds the member's records back until
-//! the share coordinator has confirmed that the loaded state is still valid (`served.rs`).
+//! A `Lease` is the member's use of one share partition. Its ticket holds the member's records back until the
+//! share coordinator has confirmed that the loaded state is still valid (`served.rs`).
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -6,10 +6,9 @@
 //!
 //! The same task restores the leader epochs of remote offsets if a replica has lost them.
 //!
-//! A partition's *pointer* is its record in the metadata that says which offsets the object store has. Each
-//! remote segment ends with a *trailer*, which has the log's leader epochs and producers at the segment's end
-//! (the `CutState`). Of a compacted topic the store has only a *copy* (`is_copy`), and its replicas keep all
-//! records on their disks.
+//! Each remote segment ends with a trailer, which has the log's leader epochs and producers at the segment's
+//! end (the `CutState`). Of a compacted topic the store has only a copy (`is_copy`), and its replicas keep
+//! all records on their disks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

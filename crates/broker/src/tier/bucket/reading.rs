@@ -1,8 +1,6 @@
 //! Reads the metadata in backups, and tells the histories that have written them apart.
 //!
-//! A *history* is one branch of the metadata log; a start from copied disks or a restore begins another. A
-//! backup's *position* says where its history ended when it was made. Each backup is written under a *claim*
-//! (its `owner`), the object that says which quorum may use the bucket.
+//! A backup's `owner` is the claim under which it was written.
 
 use std::io;
 

@@ -1,11 +1,7 @@
 //! Lists the bucket for a [`Survey`], which decides who owns it, and writes the claims and objections that
 //! follow.
 //!
-//! A *claim* is an object that says which quorum may use the bucket. A *history* is one branch of the
-//! metadata log; a start from copied disks or a restore begins another. A *mark* is an empty object that
-//! shows how far a history has come, and an *objection* is a mark that tells another history that this one
-//! also uses the bucket. A broker's *place* identifies its disks and its controllers, and so tells a cluster
-//! from its copy (`traces.rs`).
+//! An *objection* is a mark that tells another history that this one also uses the bucket.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

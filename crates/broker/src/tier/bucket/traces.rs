@@ -2,9 +2,8 @@
 //! restart, these show whether the cluster is a copy of the store's owner, and whether it has used a store
 //! before.
 //!
-//! A *place* is what a copy of a broker does not keep: the creation times of its disks, and its controller
-//! addresses. The *owner* is the cluster that has claimed the store. A `Mark` says how far this cluster's
-//! metadata log has come.
+//! The *owner* is the cluster that has claimed the store. A `Mark` says how far this cluster's metadata log
+//! has come.
 
 use std::time::Duration;
 

@@ -1,8 +1,7 @@
 //! `klamm tier claim`: decides that the object store is this cluster's, after showing what that deletes.
 //!
 //! A cluster stops deleting in the store when it may be a copy of the owner, or finds objects of another
-//! *history*: a branch of its metadata that began with copied disks or a restore. The *grace* is the time for
-//! which unneeded objects stay, `klamm.trash.retention.ms`.
+//! history.
 
 use std::io::Write;
 

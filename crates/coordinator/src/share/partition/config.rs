@@ -1,8 +1,4 @@
 //! The settings of a share group that its share partitions apply.
-//!
-//! A record's *due time* is the earliest time at which it may be delivered. *Pending* records are available,
-//! or wait for that time. *Held* records are locked by a member, or wait until their release is stored or
-//! their dead letter is written.
 
 use klamm_types::Timestamp;
 

@@ -1,9 +1,9 @@
 //! Acquires records for a member's fetch. The broker's service that owns the share partition reads the log,
 //! and shows the share partition one batch at a time.
 //!
-//! A *pass* is one member's walk over the partition, from the lowest offset up. It acquires *pending* records
-//! (unfinished ones that nothing holds) once they are *due*, which means that their delay or retry backoff is
-//! over. A pending record is *unread* until a pass has seen its batch and computed its due time.
+//! A pass walks over the partition from the lowest offset up. It acquires *pending* records (unfinished ones
+//! that nothing holds) once they are *due*, which means that their delay or retry backoff is over. A pending
+//! record is *unread* until a pass has seen its batch and computed its due time.
 
 use std::ops::Range;
 use std::sync::Arc;

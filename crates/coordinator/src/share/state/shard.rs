@@ -1,8 +1,8 @@
 //! The share coordinator's state machine for one partition of `__share_group_state`. It initializes, reads,
 //! writes and deletes the state of share partitions, and fences operations that come too late.
 //!
-//! The log has a snapshot of each state, followed by updates. A deletion with a time leaves a *deletion
-//! mark*: an empty snapshot that fences late initializations, until a tombstone replaces it (see `entry`).
+//! The log has a snapshot of each state, followed by updates. A deletion with a time leaves a deletion mark
+//! (see `entry`).
 
 use bytes::Bytes;
 use klamm_metadata::PersistentMap;

@@ -4,8 +4,6 @@
 //! Kafka has no request for the size of remote data, or to check it. So Klamm has resource types of its own
 //! for this, as it has for [alarms](super::alarms). The resource's name is that of the topic. Values are
 //! `NAME=VALUE` pairs, separated by spaces.
-//!
-//! A partition's *pointer* is its record in the metadata that says which offsets the object store has.
 
 use klamm_broker::PartitionHandle;
 use klamm_broker::partition::ReadFrom;

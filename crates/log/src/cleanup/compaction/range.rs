@@ -1,7 +1,4 @@
 //! Determines which part of a log can be compacted now, and how much of it is dirty.
-//!
-//! A *pass* is one run of the cleaner over a log. An *export* is the read of a range for an upload to the
-//! object store; a pass must not remove what an export still needs.
 
 use std::sync::Arc;
 

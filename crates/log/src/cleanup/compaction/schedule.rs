@@ -1,5 +1,4 @@
-//! Chooses the next log to compact, and when to retry one that failed. A *pass* is one run of the cleaner
-//! over a log.
+//! Chooses the next log to compact, and when to retry one that failed.
 
 use std::collections::BTreeMap;
 

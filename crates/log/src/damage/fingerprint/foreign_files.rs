@@ -1,6 +1,6 @@
 //! Finds the segments that were copied into a partition's directory from another log, so that recovery takes
-//! no offsets, epochs or producers from them. It compares the files with the segment list, which names the
-//! segments that the log must have, and with stored *fingerprints*, the checksums of segments' first batches.
+//! no offsets, epochs or producers from them. It compares the files with the segment list and with the stored
+//! fingerprints.
 //!
 //! An overwritten sealed segment is not looked for here, because its first read recognises it. So an ordinary
 //! start reads only one batch header of each log.

@@ -1,5 +1,5 @@
 //! The format of the journal, the file that holds copies of small appends until their segments are synced. A
-//! *reset* empties it by writing a header with a new salt. All numbers are big-endian.
+//! reset empties it by writing a header with a new salt. All numbers are big-endian.
 //!
 //! ```text
 //! file    header (512 bytes), frames

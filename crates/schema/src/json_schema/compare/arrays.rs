@@ -1,8 +1,8 @@
 //! Compares what two JSON schemas say about arrays: items, tuples, uniqueness and `contains`.
 //!
-//! The *reader* must accept every value that the *writer* allows. A `Node` is a subschema and a `Slot` is a
-//! keyword that leads to one (see `graph`); a `Writer` holds the nodes that all apply to one value. A *tuple*
-//! is the list of `prefixItems`, and a *tail* is the schema of the items after it.
+//! A `Node` is a subschema and a `Slot` is a keyword that leads to one (see `graph`); a `Writer` holds the
+//! nodes that all apply to one value. A *tuple* is the list of `prefixItems`, and a *tail* is the schema of
+//! the items after it.
 
 use super::writer::Writer;
 use super::{Comparison, Place, Problems};

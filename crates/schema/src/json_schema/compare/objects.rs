@@ -1,10 +1,9 @@
 //! Compares what two JSON schemas say about objects: properties, `required`, dependencies and
 //! `propertyNames`.
 //!
-//! The *reader* must accept every value that the *writer* allows. A `Node` is a subschema and a `Slot` is a
-//! keyword that leads to one (see `graph`); a `Writer` holds the nodes that all apply to one value. An object
-//! is *open* if it allows properties that it does not name, and its *rest* is the schema for those
-//! properties.
+//! A `Node` is a subschema and a `Slot` is a keyword that leads to one (see `graph`); a `Writer` holds the
+//! nodes that all apply to one value. An open object's *rest* is the schema for the properties that it does
+//! not name.
 
 use std::collections::BTreeSet;
 

@@ -1,8 +1,7 @@
 //! Compares the keywords of JSON Schema that have no subschemas: types, listed values, bounds, multiples and
 //! patterns.
 //!
-//! The *reader* must accept every value that the *writer* allows. A `Node` is a subschema (see `graph`), and
-//! a `Writer` holds the nodes that all apply to one value.
+//! A `Node` is a subschema (see `graph`), and a `Writer` holds the nodes that all apply to one value.
 
 use std::collections::BTreeSet;
 
