@@ -55,7 +55,7 @@ impl RecordReader {
             return written.map(|written| self.complete(RecordPlace::Line(number), written)).transpose();
         };
         let format = self.parser.line_format();
-        let text = format.map_or(Ok(&line[..]), |format| format.without_mark(number, &line));
+        let text = format.map_or(Ok(&line[..]), |format| format.without_bom(number, &line));
         let mut json = line.slice_ref(text.map_err(line_error)?);
         if !splitter.is_inside() && !format.is_some_and(LineArgs::is_json) {
             let Some(mut written) = self.parser.parse(number, &json).map_err(line_error)? else {

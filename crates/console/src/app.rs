@@ -210,7 +210,7 @@ impl App {
     /// The current metadata of a topic.
     pub(crate) async fn topic(&self, name: &str) -> Result<Topic, Failure> {
         let found = Topic::describe(self.cluster(), name).await?;
-        Ok(found.ok_or_else(|| Failure::no_topic(name))?.with_marks(self.admin()).await)
+        Ok(found.ok_or_else(|| Failure::no_topic(name))?.with_flags(self.admin()).await)
     }
 
     /// A topic that users may change. Internal topics are read-only.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_metadata::{
     ACL_VERSION, ConfigResource, Goal, METADATA_VERSION, MetadataRecord, PLANNER_LEVEL, SECURITY_LEVEL,
-    SchemaMark, is_network_acl, is_used_store_mark,
+    RegistryFact, is_network_acl, is_used_store_entry,
 };
 use klamm_types::{ErrorCode, mutant};
 
@@ -13,7 +13,7 @@ use crate::partitions::partition_change::Election;
 use crate::partitions::replication_control::{LeaderEligibility, is_unfenced};
 use crate::partitions::settings::{MIN_INSYNC_REPLICAS, min_insync_replicas};
 use crate::{
-    ControlConfig, ControlResult, HasErrorCode, ReplicationControl, mirrors, schema_marks, tier_control,
+    ControlConfig, ControlResult, HasErrorCode, ReplicationControl, mirrors, registry_facts, tier_control,
 };
 
 /// The longest value, as in Kafka.
@@ -209,8 +209,8 @@ impl<'a> ConfigurationControl<'a> {
                 {
                     return Err(ConfigError::NoNetworkAcls);
                 }
-                match SchemaMark::parse(key, value).filter(|_| *resource == ConfigResource::Planner) {
-                    Some(mark) => schema_marks::check(self.control.image, mark)?,
+                match RegistryFact::parse(key, value).filter(|_| *resource == ConfigResource::Planner) {
+                    Some(fact) => registry_facts::check(self.control.image, fact)?,
                     None => self.validate(resource, key, value).map_err(ConfigError::Rejected)?,
                 }
             }
@@ -279,7 +279,7 @@ impl<'a> ConfigurationControl<'a> {
             return Err(ConfigValueError::NotDynamic { key: key() });
         }
         if *resource == ConfigResource::Planner {
-            if is_used_store_mark(&key(), value) {
+            if is_used_store_entry(&key(), value) {
                 return Ok(());
             }
             let allowed = "that is no goal for the planner".to_owned();

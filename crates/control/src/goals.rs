@@ -2,10 +2,10 @@
 //! both change them.
 
 use klamm_metadata::{
-    ConfigResource, Goal, METADATA_VERSION, MetadataImage, MetadataRecord, PLANNER_LEVEL, PlannerMarks,
+    ConfigResource, Goal, METADATA_VERSION, MetadataImage, MetadataRecord, PLANNER_LEVEL, PlannerFlags,
 };
 
-/// Whether `metadata.version` is high enough to store goals and [`PlannerMarks`].
+/// Whether `metadata.version` is high enough to store goals and [`PlannerFlags`].
 pub fn is_available(image: &MetadataImage) -> bool {
     image.features.level(METADATA_VERSION) >= PLANNER_LEVEL
 }
@@ -24,8 +24,8 @@ pub(crate) fn withdraw(goal: Goal) -> MetadataRecord {
     MetadataRecord::ConfigChanged { resource: ConfigResource::Planner, key: goal.key(), value: None }
 }
 
-/// Returns the marks of a partition whose replicas an operator has chosen. The planner moves such a *pinned*
+/// Returns the flags of a partition whose replicas an operator has chosen. The planner moves such a *pinned*
 /// partition only if it must.
-pub(crate) fn pinned(image: &MetadataImage) -> PlannerMarks {
-    PlannerMarks { is_pinned: is_available(image), planned_move: None }
+pub(crate) fn pinned(image: &MetadataImage) -> PlannerFlags {
+    PlannerFlags { is_pinned: is_available(image), planned_move: None }
 }

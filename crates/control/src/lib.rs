@@ -30,7 +30,7 @@ mod partitions;
 pub mod planner;
 mod producer_id_control;
 mod restore;
-mod schema_marks;
+mod registry_facts;
 mod tier_control;
 mod topics;
 mod trash;

@@ -23,7 +23,7 @@ mod under_way;
 
 use std::collections::BTreeMap;
 
-use klamm_metadata::{Goal, MetadataRecord, MoveReason, NodeGoal, PlannerMarks};
+use klamm_metadata::{Goal, MetadataRecord, MoveReason, NodeGoal, PlannerFlags};
 use klamm_types::{BrokerId, PartitionId, Timestamp, TopicId};
 
 use self::layout::{Layout, Progress, Slots};
@@ -132,7 +132,7 @@ fn cancel_unwanted(draft: &mut Draft, situation: &Situation<'_>, layout: &Layout
     for located in unwanted.filter_map(|one| control.locate_id(one.planned.topic, one.planned.partition)) {
         // A move cannot be cancelled if only its new replicas are in sync.
         let target = cancelled(located.registration).ok();
-        let record = target.and_then(|target| control.change_to(located, target, located.registration.marks));
+        let record = target.and_then(|target| control.change_to(located, target, located.registration.planner_flags));
         record.into_iter().for_each(|record| draft.push(record));
     }
     draft.records.len()
@@ -144,10 +144,10 @@ fn unpin(draft: &mut Draft, control: ReplicationControl<'_>) {
     if !draft.records.is_empty() {
         return;
     }
-    let pinned = control.partitions().filter(|located| located.registration.marks.is_pinned);
+    let pinned = control.partitions().filter(|located| located.registration.planner_flags.is_pinned);
     for located in pinned.take(ENTRY_RECORDS_MAX) {
-        let marks = PlannerMarks { is_pinned: false, ..located.registration.marks };
-        let record = control.change_to(located, located.registration.as_ref().clone(), marks);
+        let planner_flags = PlannerFlags { is_pinned: false, ..located.registration.planner_flags };
+        let record = control.change_to(located, located.registration.as_ref().clone(), planner_flags);
         record.into_iter().for_each(|record| draft.push(record));
     }
     if draft.records.is_empty() {
@@ -159,8 +159,8 @@ fn start(draft: &mut Draft, control: ReplicationControl<'_>, planned: &Move) {
     let Some(located) = control.locate_id(planned.topic, planned.partition) else { return };
     let target = control.redirected(located.registration, &planned.to, true);
     let target = target.unwrap_or_else(|error| panic!("planned {planned:?}, which cannot be: {error}"));
-    let marks = PlannerMarks { planned_move: planned.reason, ..located.registration.marks };
-    control.change_to(located, target, marks).into_iter().for_each(|record| draft.push(record));
+    let planner_flags = PlannerFlags { planned_move: planned.reason, ..located.registration.planner_flags };
+    control.change_to(located, target, planner_flags).into_iter().for_each(|record| draft.push(record));
 }
 
 /// Removes the goals that are reached. For a node that is being removed, also removes its vote and then its

@@ -324,7 +324,7 @@ impl ReplicationControl<'_> {
                 return Err(TopicError::NoActiveReplica { partition });
             }
             partitions.push(PartitionRegistration {
-                marks: crate::goals::pinned(self.image),
+                planner_flags: crate::goals::pinned(self.image),
                 ..PartitionRegistration::new(replicas, isr)
             });
         }

@@ -4,7 +4,7 @@
 //! different images on two nodes at the same offset.
 
 pub(crate) mod history;
-mod marks;
+mod planner_flags;
 pub(crate) mod tiers;
 mod trash;
 
@@ -18,7 +18,7 @@ use prost::Message;
 
 use crate::{
     BrokerChanged, BrokerRegistration, ConfigResource, DirectoryId, Endpoint, FeatureRange, IncarnationId,
-    LeaderRecovery, MetadataRecord, PartitionChanged, PartitionError, PartitionRegistration, PlannerMarks,
+    LeaderRecovery, MetadataRecord, PartitionChanged, PartitionError, PartitionRegistration, PlannerFlags,
     ReplicasOffline, SecurityProtocol,
 };
 
@@ -32,7 +32,7 @@ const VERSION_1: u32 = 1;
 /// from `metadata.version` 2 on.
 const VERSION_2: u32 = 2;
 
-/// For partitions with an unverified ELR or the planner's marks, or a change of them. `control` allows that
+/// For partitions with an unverified ELR or the planner's flags, or a change of them. `control` allows that
 /// from `metadata.version` 8 on.
 const VERSION_3: u32 = 3;
 
@@ -174,10 +174,10 @@ fn version_of(record: &MetadataRecord) -> u32 {
     let (last_unclean_epoch, has_newest_field) = match record {
         MetadataRecord::PartitionCreated { registration, .. } => (
             registration.last_unclean_epoch,
-            !registration.unverified_elr.is_empty() || registration.marks != PlannerMarks::default(),
+            !registration.unverified_elr.is_empty() || registration.planner_flags != PlannerFlags::default(),
         ),
         MetadataRecord::PartitionChanged(change) => {
-            (change.last_unclean_epoch, change.unverified_elr.is_some() || change.marks.is_some())
+            (change.last_unclean_epoch, change.unverified_elr.is_some() || change.planner_flags.is_some())
         }
         _ => (None, false),
     };
@@ -385,7 +385,7 @@ fn to_partition(topic: TopicId, partition: PartitionId, r: &PartitionRegistratio
         partition_epoch: r.partition_epoch.0,
         recovery: recovery_to_pb(r.recovery).into(),
         last_unclean_epoch: r.last_unclean_epoch.map(|epoch| epoch.0),
-        marks: (r.marks != PlannerMarks::default()).then(|| marks::to_pb(r.marks)),
+        marks: (r.planner_flags != PlannerFlags::default()).then(|| planner_flags::to_pb(r.planner_flags)),
     }
 }
 
@@ -403,7 +403,7 @@ fn from_partition(message: pb::PartitionCreated) -> Result<MetadataRecord, Recor
         partition_epoch: PartitionEpoch(message.partition_epoch),
         recovery: recovery_from_pb(message.recovery)?,
         last_unclean_epoch: message.last_unclean_epoch.map(LeaderEpoch),
-        marks: message.marks.map(marks::from_pb).transpose()?.unwrap_or_default(),
+        planner_flags: message.marks.map(planner_flags::from_pb).transpose()?.unwrap_or_default(),
     };
     registration.check().map_err(RecordError::BadPartition)?;
     Ok(MetadataRecord::PartitionCreated {
@@ -430,7 +430,7 @@ fn to_partition_changed(change: &PartitionChanged) -> pb::PartitionChanged {
         partition_epoch: change.partition_epoch.0,
         recovery: change.recovery.map(|recovery| recovery_to_pb(recovery).into()),
         last_unclean_epoch: change.last_unclean_epoch.map(|epoch| epoch.0),
-        marks: change.marks.map(marks::to_pb),
+        marks: change.planner_flags.map(planner_flags::to_pb),
     }
 }
 
@@ -451,7 +451,7 @@ fn from_partition_changed(message: pb::PartitionChanged) -> Result<PartitionChan
         partition_epoch: PartitionEpoch(message.partition_epoch),
         recovery: message.recovery.map(recovery_from_pb).transpose()?,
         last_unclean_epoch: message.last_unclean_epoch.map(LeaderEpoch),
-        marks: message.marks.map(marks::from_pb).transpose()?,
+        planner_flags: message.marks.map(planner_flags::from_pb).transpose()?,
     })
 }
 

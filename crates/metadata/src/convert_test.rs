@@ -92,17 +92,17 @@ fn partition() -> impl Strategy<Value = PartitionRegistration> {
                 partition_epoch: PartitionEpoch(epoch),
                 recovery,
                 last_unclean_epoch: unclean.map(|epoch| LeaderEpoch(epoch.min(leader_epoch))),
-                marks: marks(epoch),
+                planner_flags: planner_flags(epoch),
             }
         },
     )
 }
 
-fn marks(seed: i32) -> crate::PlannerMarks {
+fn planner_flags(seed: i32) -> crate::PlannerFlags {
     use crate::MoveReason::{Balance, Disk, Drain, Factor, Rack, Rebuild};
     let reasons = [Drain, Rebuild, Factor, Rack, Disk, Balance];
     let planned_move = reasons.get(seed.unsigned_abs() as usize / 2 % 9).copied();
-    crate::PlannerMarks { is_pinned: seed % 2 == 0, planned_move }
+    crate::PlannerFlags { is_pinned: seed % 2 == 0, planned_move }
 }
 
 fn partition_changed() -> impl Strategy<Value = PartitionChanged> {
@@ -138,7 +138,7 @@ fn partition_changed() -> impl Strategy<Value = PartitionChanged> {
                     partition_epoch: PartitionEpoch(pe),
                     recovery,
                     last_unclean_epoch: unclean.map(LeaderEpoch),
-                    marks: (le % 2 == 0).then(|| marks(pe)),
+                    planner_flags: (le % 2 == 0).then(|| planner_flags(pe)),
                 }
             },
         )

@@ -267,7 +267,7 @@ fn loads_follow_the_partitions() {
     assert_eq!([load(delta.image(), 1), load(delta.image(), 3)], [(1, 0, 1), (1, 1, 0)]);
 }
 
-/// An offline mark ends with the replica, with the topic and with the broker's registration.
+/// An offline flag ends with the replica, with the topic and with the broker's registration.
 #[test]
 fn offline_replicas_go_with_what_they_are_of() {
     let mut delta = MetadataDelta::new(base());

@@ -53,14 +53,14 @@ pub use image::{
     supported_features, validation_switch,
 };
 pub use image::{DefaultsOwner, DeletionDefaults, UncleanDefault};
-pub use image::{Goal, MirrorSettings, NodeGoal, PLANNER_LEVEL, SchemaMark};
+pub use image::{Goal, MirrorSettings, NodeGoal, PLANNER_LEVEL, RegistryFact};
 pub use image::{HISTORY_LEVEL, HistoryImage, HistoryPosition, Timeline};
 pub use image::{REMOTE_STORAGE_ENABLE, TIER_LEVEL, TiersImage, is_always_copied, is_tiered};
 pub use image::{TrashImage, TrashedTopic};
-pub use image::{is_used_store_mark, store_mark_key, used_store_mark};
+pub use image::{is_used_store_entry, unreadable_store_key, used_store_entry};
 pub use local_changes::{DeletedReplica, LocalReplicaChanges, ReplicaChange};
 pub use partition::{
-    LeaderRecovery, MoveReason, PartitionChanged, PartitionError, PartitionRegistration, PlannerMarks,
+    LeaderRecovery, MoveReason, PartitionChanged, PartitionError, PartitionRegistration, PlannerFlags,
 };
 pub use persistent_map::PersistentMap;
 pub use planner_key::PlannerKey;

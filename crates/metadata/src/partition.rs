@@ -31,7 +31,7 @@ pub enum MoveReason {
 
 /// What the planner stores about a partition. It is the default value while `metadata.version` is below 8.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct PlannerMarks {
+pub struct PlannerFlags {
     /// Whether an operator has chosen the replicas. They then move only if their broker leaves.
     pub is_pinned: bool,
     /// The reason for the reassignment under way, if the planner has started it.
@@ -82,7 +82,7 @@ pub struct PartitionRegistration {
     /// lost, and a replica that was down must learn that, so this outlives `recovery`. `None` if there was
     /// none, or if `metadata.version` was below 2 then.
     pub last_unclean_epoch: Option<LeaderEpoch>,
-    pub marks: PlannerMarks,
+    pub planner_flags: PlannerFlags,
 }
 
 /// Why a registration is invalid.
@@ -131,7 +131,7 @@ impl PartitionRegistration {
             partition_epoch: PartitionEpoch(0),
             recovery: LeaderRecovery::Recovered,
             last_unclean_epoch: None,
-            marks: PlannerMarks::default(),
+            planner_flags: PlannerFlags::default(),
         }
     }
 
@@ -259,8 +259,8 @@ pub struct PartitionChanged {
     pub recovery: Option<LeaderRecovery>,
     /// See [`PartitionRegistration::last_unclean_epoch`]; it is never unset.
     pub last_unclean_epoch: Option<LeaderEpoch>,
-    /// See [`PartitionRegistration::marks`].
-    pub marks: Option<PlannerMarks>,
+    /// See [`PartitionRegistration::planner_flags`].
+    pub planner_flags: Option<PlannerFlags>,
 }
 
 impl PartitionChanged {
@@ -289,7 +289,7 @@ impl PartitionChanged {
             last_unclean_epoch: new
                 .last_unclean_epoch
                 .filter(|_| old.last_unclean_epoch != new.last_unclean_epoch),
-            marks: (old.marks != new.marks).then_some(new.marks),
+            planner_flags: (old.planner_flags != new.planner_flags).then_some(new.planner_flags),
         }
     }
 
@@ -309,7 +309,7 @@ impl PartitionChanged {
             partition_epoch: self.partition_epoch,
             recovery: self.recovery.unwrap_or(old.recovery),
             last_unclean_epoch: self.last_unclean_epoch.or(old.last_unclean_epoch),
-            marks: self.marks.unwrap_or(old.marks),
+            planner_flags: self.planner_flags.unwrap_or(old.planner_flags),
         }
     }
 }

@@ -7,7 +7,7 @@ use klamm_types::{
 
 use crate::{
     BrokerChanged, BrokerRegistration, ConfigResource, DefaultsOwner, DeletionDefaults, MetadataImage,
-    PartitionChanged, PartitionRegistration, SchemaMark, Timeline,
+    PartitionChanged, PartitionRegistration, RegistryFact, Timeline,
 };
 
 /// A record of the metadata log. An image changes only by replaying records in the order of the log.
@@ -129,9 +129,9 @@ impl MetadataRecord {
     }
 }
 
-impl From<SchemaMark<'_>> for MetadataRecord {
-    fn from(mark: SchemaMark<'_>) -> Self {
-        Self::ConfigChanged { resource: ConfigResource::Planner, key: mark.key(), value: Some(mark.value()) }
+impl From<RegistryFact<'_>> for MetadataRecord {
+    fn from(fact: RegistryFact<'_>) -> Self {
+        Self::ConfigChanged { resource: ConfigResource::Planner, key: fact.key(), value: Some(fact.value()) }
     }
 }
 

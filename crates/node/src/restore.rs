@@ -213,7 +213,7 @@ impl Restore {
             |topic: &TopicImage| topic.name.as_str() == own_topic || plan.image.is_schema_topic(&topic.name);
         let highest_ids = schema_ids::read_copies(&image, &remote, has_schemas).await?;
         let newest = plan.newest.as_ref().unwrap_or(&plan.image);
-        let image = with_records(image, schema_ids::marks(&plan.image, newest, highest_ids, lost_clusters))?;
+        let image = with_records(image, schema_ids::facts(&plan.image, newest, highest_ids, lost_clusters))?;
         let corrections = offsets::lower(&image, &remote, &self.target, plan.made_at).await?;
         Ok((with_pointers(image, corrections.pointers)?, corrections.lowered))
     }

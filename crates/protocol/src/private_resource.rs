@@ -75,7 +75,7 @@ private_resources! {
     TierVerify = 111, AlterCluster, AlterCluster;
     /// Without a name, an entry for each topic that holds schemas. With such a topic's name, the highest schema
     /// ids as numbers. Altering it claims ids.
-    SchemaMarks = 112, TopicOrVisibleEntries, WriteSchemas;
+    RegistryFacts = 112, TopicOrVisibleEntries, WriteSchemas;
     /// Pairs for each deleted topic. Altering it under a topic's name erases that topic or brings it back.
     Trash = 115, VisibleEntries, DeleteTopic;
     /// Lists the object store, and returns as pairs what a claim would change. Altering it makes the claim,

@@ -46,7 +46,7 @@ impl fmt::Debug for RegistryOptions {
 
 impl RegistryOptions {
     /// The topic that Confluent's registry and Karapace use by default.
-    pub const TOPIC: &'static str = crate::client::marks::DEFAULT_TOPIC;
+    pub const TOPIC: &'static str = crate::client::facts::DEFAULT_TOPIC;
 
     /// Returns options without TLS and logins, for a cluster that has neither.
     pub fn open(bootstrap: Vec<NodeAddress>) -> Self {

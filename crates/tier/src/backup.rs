@@ -12,7 +12,7 @@ mod schedule;
 pub use self::envelope::{Backup, BackupError, BackupKey, Header, header};
 pub use self::key_change::{KeyChange, Pruning};
 pub(crate) use self::name::PREFIX;
-pub use self::name::{BackupName, Mark, Owner};
+pub use self::name::{BackupName, HistoryMark, Owner};
 pub use self::schedule::BackupSchedule;
 use crate::store::{Store, StoreError};
 

@@ -17,7 +17,7 @@ use klamm_types::QuorumId;
 pub use self::place::{Place, PlaceMark, PlaceVerdict};
 pub use self::survey::{Claimant, Grace, Notice, Survey, Verdict, is_original};
 pub use crate::backup::Owner;
-use crate::backup::{self, BackupName, Mark};
+use crate::backup::{self, BackupName, HistoryMark};
 use crate::store::{Store, StoreError};
 
 /// Why a cluster may not write or delete now.
@@ -74,7 +74,7 @@ impl Ownership {
         let keys = objects.iter().map(|object| object.key.as_str());
         let mut backups: Vec<_> = keys.clone().filter_map(BackupName::parse).collect();
         backups.sort_unstable();
-        let marks = keys.clone().filter_map(Mark::parse).collect();
+        let marks = keys.clone().filter_map(HistoryMark::parse).collect();
         let places = keys.filter_map(PlaceMark::parse).collect();
         Ok(Survey { backups, marks, places, claims: self.claims().await?, ..Survey::default() })
     }

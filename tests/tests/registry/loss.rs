@@ -77,12 +77,12 @@ async fn take_over_an_id(cluster: &Cluster, terminal: &Terminal, id: u32) -> Sta
     let value = json!({"id": id, "schema": "\"int\""});
     terminal.klamm(&format!("topic produce meanings --key {key} --value {value}")).await.text();
     let registry = new_registry(cluster).await;
-    let marks = DescribeConfigsResource {
+    let facts = DescribeConfigsResource {
         resource_type: 112,
         resource_name: TOPIC.to_owned(),
         configuration_keys: None,
     };
-    let request = DescribeConfigsRequest { resources: vec![marks], ..DescribeConfigsRequest::default() };
+    let request = DescribeConfigsRequest { resources: vec![facts], ..DescribeConfigsRequest::default() };
     let client = cluster.client();
     let claimed = wait_for("the claim of an id in the topic", PATIENCE, async || {
         let entries = client.ask_any(&request, PATIENCE).await.unwrap().results.remove(0).configs;

@@ -112,13 +112,13 @@ impl OfflineReporter {
         }
         let (image, epoch) = (self.replicas.image(), self.replicas.broker_epoch());
         let full = self.replicas.take_full(&image, REPLICAS_MAX);
-        let marks = image.features.level(METADATA_VERSION) >= OFFLINE_REPLICAS_LEVEL;
-        if !marks {
+        let can_report = image.features.level(METADATA_VERSION) >= OFFLINE_REPLICAS_LEVEL;
+        if !can_report {
             self.lifecycle.set_wants_fence(self.replicas.log_dirs().has_failed());
         }
-        let unreported = if marks { self.replicas.take_unreported(&image, REPLICAS_MAX) } else { Vec::new() };
+        let unreported = if can_report { self.replicas.take_unreported(&image, REPLICAS_MAX) } else { Vec::new() };
         if unreported.is_empty() && full.is_empty() {
-            if !marks {
+            if !can_report {
                 return ReportOutcome::Settled;
             }
             // If the broker has registered again since this check, the new registration requests its own

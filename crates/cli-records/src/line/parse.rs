@@ -88,7 +88,7 @@ impl LineArgs {
     /// Reads line `number` (from 1) of an input that may be a file from an editor. `None` for a blank line that cannot
     /// be a record.
     pub(crate) fn read_input(&self, number: u64, line: &[u8]) -> Result<Option<WrittenRecord>, LineError> {
-        let line = self.without_mark(number, line)?;
+        let line = self.without_bom(number, line)?;
         if number == 1 && self.format.is_none() && !self.encodes_values {
             check_is_value(line)?;
         }
@@ -100,7 +100,7 @@ impl LineArgs {
 
     /// Removes the byte-order mark from the first line. With another record separator than the line end, the
     /// input is not taken for text.
-    pub(crate) fn without_mark<'a>(&self, number: u64, line: &'a [u8]) -> Result<&'a [u8], LineError> {
+    pub(crate) fn without_bom<'a>(&self, number: u64, line: &'a [u8]) -> Result<&'a [u8], LineError> {
         match line {
             _ if number > 1 || self.end() != b"\n" => Ok(line),
             [0xef, 0xbb, 0xbf, rest @ ..] => Ok(rest),

@@ -60,7 +60,7 @@ pub(crate) struct Shown {
     /// Four or eight bytes that are not text, as the big-endian integer that Kafka's serialisers write.
     pub(crate) integer: Option<i64>,
     /// The hits of a search in `text`, in any order.
-    marks: Vec<Range<usize>>,
+    highlights: Vec<Range<usize>>,
 }
 
 /// Lines of indented JSON. The lines of an object or array can be folded.
@@ -87,7 +87,7 @@ impl Shown {
             size: 0,
             is_cut: false,
             integer: None,
-            marks: Vec::new(),
+            highlights: Vec::new(),
         };
         let Some(bytes) = bytes else { return shown };
         shown.size = bytes.len() as u64;
@@ -180,11 +180,11 @@ impl Shown {
         shown
     }
 
-    pub(crate) fn marked(self, marks: Vec<Range<usize>>) -> Self {
-        Self { marks, ..self }
+    pub(crate) fn highlighted(self, highlights: Vec<Range<usize>>) -> Self {
+        Self { highlights, ..self }
     }
 
-    /// These parts of a long line of JSON, with their marks and without the quotes of strings.
+    /// These parts of a long line of JSON, with their highlights and without the quotes of strings.
     pub(crate) fn parts(&self, ranges: &[Range<usize>]) -> Self {
         let mut parts = Self { kind: "text", ..Self::of(None, None, None, 0) };
         for (index, range) in ranges.iter().enumerate() {
@@ -197,20 +197,20 @@ impl Shown {
 
     fn append(&mut self, other: &Self, range: Range<usize>) {
         let moved = |at: usize| self.text.len() + at.clamp(range.start, range.end) - range.start;
-        let marks = other.marks.iter().map(|mark| moved(mark.start)..moved(mark.end));
-        self.marks.extend(Vec::from_iter(marks.filter(|mark| !mark.is_empty())));
+        let highlights = other.highlights.iter().map(|highlight| moved(highlight.start)..moved(highlight.end));
+        self.highlights.extend(Vec::from_iter(highlights.filter(|highlight| !highlight.is_empty())));
         self.text.push_str(&other.text[range]);
     }
 
     /// The part of a long line that a list has room for, which includes the first hit.
     pub(crate) fn shortened(mut self) -> Self {
-        let first = self.marks.iter().map(|mark| mark.start).min().unwrap_or(0);
+        let first = self.highlights.iter().map(|highlight| highlight.start).min().unwrap_or(0);
         let back = |chars: usize| self.text[..first].char_indices().nth_back(chars).map(|(at, _)| at);
         let start = back(HIT_CHARS_MAX).and(back(CONTEXT_CHARS)).unwrap_or(0);
         let end =
             self.text[start..].char_indices().nth(LINE_CHARS).map_or(self.text.len(), |(at, _)| start + at);
         let text = std::mem::take(&mut self.text);
-        let long = Self { text, marks: std::mem::take(&mut self.marks), ..self.clone() };
+        let long = Self { text, highlights: std::mem::take(&mut self.highlights), ..self.clone() };
         self.text.push_str(if start == 0 { "" } else { "…" });
         self.append(&long, start..end);
         Self { is_cut: self.is_cut || end < long.text.len(), ..self }
@@ -219,15 +219,15 @@ impl Shown {
     /// The pieces of a line, each with whether it is a hit. Line ends and tabs are drawn as arrows.
     pub(crate) fn pieces(&self) -> Vec<(String, bool)> {
         let drawn = |range: Range<usize>| self.text[range].replace('\n', "↵").replace('\t', "⇥");
-        let mut marks = self.marks.clone();
-        marks.sort_by_key(|mark| mark.start);
+        let mut highlights = self.highlights.clone();
+        highlights.sort_by_key(|highlight| highlight.start);
         let mut pieces = Vec::new();
         let mut end = 0;
-        for mark in marks {
-            if mark.end > end {
-                let start = mark.start.max(end);
-                pieces.extend([(drawn(end..start), false), (drawn(start..mark.end), true)]);
-                end = mark.end;
+        for highlight in highlights {
+            if highlight.end > end {
+                let start = highlight.start.max(end);
+                pieces.extend([(drawn(end..start), false), (drawn(start..highlight.end), true)]);
+                end = highlight.end;
             }
         }
         pieces.push((drawn(end..self.text.len()), false));

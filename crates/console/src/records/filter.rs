@@ -109,37 +109,37 @@ impl Filter {
     }
 
     /// The hits in `text`, which displays the key or the value of a record. They may overlap.
-    pub(crate) fn marks(
+    pub(crate) fn highlights(
         &self,
         part: RecordPart,
         bytes: Option<&[u8]>,
         decoding: Option<&Decoding>,
         text: &str,
     ) -> Vec<Range<usize>> {
-        let mut marks = Vec::new();
+        let mut highlights = Vec::new();
         for Condition { field, matcher, .. } in self.conditions.iter().filter(|one| !one.is_negated) {
             match (field, part) {
                 (Field::Any, _) | (Field::Key, RecordPart::Key) | (Field::Value, RecordPart::Value)
                     if !matcher.takes_anything() && matcher.finds(bytes, decoding) =>
                 {
-                    marks.extend(matcher.marks(text));
+                    highlights.extend(matcher.highlights(text));
                 }
                 (Field::KeyPath(path), RecordPart::Key) | (Field::ValuePath(path), RecordPart::Value) => {
                     let is_hit =
                         |at: &Range<usize>| matcher.finds_in_json(&text[at.clone()], &JsonPath::default());
                     for at in path.ranges(text).into_iter().filter(is_hit) {
-                        let inside = matcher.marks(&text[at.clone()]).into_iter();
-                        marks.extend(inside.map(|hit| at.start + hit.start..at.start + hit.end));
+                        let inside = matcher.highlights(&text[at.clone()]).into_iter();
+                        highlights.extend(inside.map(|hit| at.start + hit.start..at.start + hit.end));
                     }
                 }
                 _ => {}
             }
         }
-        marks
+        highlights
     }
 
     /// Whether a condition has found something in this header.
-    pub(crate) fn marks_header(&self, header: &Header) -> bool {
+    pub(crate) fn highlights_header(&self, header: &Header) -> bool {
         self.conditions.iter().any(|one| !one.is_negated && one.finds_in_header(header))
     }
 }

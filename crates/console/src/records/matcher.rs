@@ -20,7 +20,7 @@ use crate::schemas::Decoding;
 /// The memory that a regular expression may take once compiled.
 const REGEX_BYTES_MAX: usize = 1 << 20;
 /// The most hits that are marked in one text. A list shows only its beginning.
-const MARKS_MAX: usize = 1_000;
+const HIGHLIGHTS_MAX: usize = 1_000;
 
 /// White space where a page adds it to JSON, in a text or in a regular expression.
 static LAYOUT: LazyLock<regex::Regex> = LazyLock::new(|| fixed_pattern(r"[:,\[{](\s|\\[sn])|\s[\]}]"));
@@ -94,10 +94,10 @@ impl Matcher {
     }
 
     /// The parts of a displayed text that are hits, given that [`Self::finds`] has found something in its bytes.
-    pub(crate) fn marks(&self, text: &str) -> Vec<Range<usize>> {
+    pub(crate) fn highlights(&self, text: &str) -> Vec<Range<usize>> {
         let found = match &self.test {
             Test::Matches(regex) => {
-                Vec::from_iter(regex.find_iter(text.as_bytes()).take(MARKS_MAX).map(|hit| hit.range()))
+                Vec::from_iter(regex.find_iter(text.as_bytes()).take(HIGHLIGHTS_MAX).map(|hit| hit.range()))
             }
             _ => Vec::new(),
         };

@@ -90,8 +90,8 @@ impl View {
         }
         let line = |part, bytes: Option<&[u8]>, decoding: Option<&Decoding>| {
             let line = Shown::long_line(bytes, decoding, usize::MAX);
-            let marks = self.filter.marks(part, bytes, decoding, &line.text);
-            line.marked(marks)
+            let highlights = self.filter.highlights(part, bytes, decoding, &line.text);
+            line.highlighted(highlights)
         };
         let key = line(RecordPart::Key, record.key.as_deref(), decodings.key.as_ref());
         let value = line(RecordPart::Value, record.value.as_deref(), decodings.value.as_ref());
@@ -109,7 +109,7 @@ impl View {
         });
         let cells = cells.collect();
         let hit = record.headers.iter().find(|header| {
-            self.filter.marks_header(header) && !self.columns.iter().any(|column| is_in(header, column))
+            self.filter.highlights_header(header) && !self.columns.iter().any(|column| is_in(header, column))
         });
         let header_hit = hit.map(|header| (Shown::line(Some(&header.0), None), self.header(header)));
         Row { key: key.shortened(), value: value.shortened(), header_hit, cells, ..row }
@@ -117,8 +117,8 @@ impl View {
 
     fn header(&self, header: &Header) -> Shown {
         let line = Shown::line(header.1.as_deref(), None);
-        let marks = Vec::from_iter(self.filter.marks_header(header).then_some(0..line.text.len()));
-        line.marked(marks)
+        let highlights = Vec::from_iter(self.filter.highlights_header(header).then_some(0..line.text.len()));
+        line.highlighted(highlights)
     }
 }
 

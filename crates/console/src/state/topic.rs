@@ -22,11 +22,11 @@ pub(crate) struct Topic {
     pub(crate) view: TopicView,
     /// Whether a registry keeps its schemas here. The topic then counts as internal.
     pub(crate) holds_schemas: bool,
-    /// Whether it has records in an object store. Only [`Self::with_marks`] finds this out.
+    /// Whether it has records in an object store. Only [`Self::with_flags`] finds this out.
     pub(crate) is_tiered: bool,
-    /// Whether only a mirror may write to it. Only [`Self::with_marks`] finds this out.
+    /// Whether only a mirror may write to it. Only [`Self::with_flags`] finds this out.
     pub(crate) is_mirror: bool,
-    /// Whether its `cleanup.policy` lacks `delete`. Only [`Self::with_marks`] finds this out.
+    /// Whether its `cleanup.policy` lacks `delete`. Only [`Self::with_flags`] finds this out.
     pub(crate) is_only_compacted: bool,
     /// A bit for each authorized operation; negative if the broker does not report them.
     operations: i32,
@@ -71,7 +71,7 @@ impl Topic {
     }
 
     /// Adds whether the topic is tiered, a mirror or only compacted, if the user may see its settings.
-    pub(crate) async fn with_marks(mut self, admin: &Admin) -> Self {
+    pub(crate) async fn with_flags(mut self, admin: &Admin) -> Self {
         if self.allows(Operation::DescribeConfigs) {
             let names = std::slice::from_ref(&self.view.name);
             let found = ConfigEntry::of_topics(admin, names, &[TIERED_SETTING, MIRROR_STATE, CLEANUP_POLICY])

@@ -109,7 +109,7 @@ impl PartitionChangeBuilder<'_> {
         target.replicas = replicas;
         target.adding.clear();
         target.removing.clear();
-        target.marks.planned_move = None;
+        target.planner_flags.planned_move = None;
         if target.leader.is_some_and(|leader| !target.isr.contains(&leader)) {
             target.leader = None;
         }

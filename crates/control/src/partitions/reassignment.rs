@@ -10,7 +10,7 @@
 
 use std::collections::BTreeSet;
 
-use klamm_metadata::{Goal, MetadataRecord, NodeGoal, PartitionRegistration, PlannerMarks};
+use klamm_metadata::{Goal, MetadataRecord, NodeGoal, PartitionRegistration, PlannerFlags};
 use klamm_types::{BrokerId, ErrorCode, TopicPartition};
 
 use crate::decision::draft::Draft;
@@ -107,20 +107,20 @@ impl ReplicationControl<'_> {
         Ok(())
     }
 
-    /// The record that gives a partition the replicas of `target`, and `marks`.
+    /// The record that gives a partition the replicas of `target`, and `planner_flags`.
     pub(crate) fn change_to(
         self,
         located: Located<'_>,
         target: PartitionRegistration,
-        marks: PlannerMarks,
+        planner_flags: PlannerFlags,
     ) -> Option<MetadataRecord> {
         let may_lead = |broker| self.image.cluster.is_active(broker);
         let may_stay = |broker| is_unfenced(self.image, broker);
         let mut builder =
             self.builder(located, &LeaderEligibility { may_lead: &may_lead, may_stay: &may_stay });
         builder.election = Election::Clean;
-        let planned_move = marks.planned_move.filter(|_| target.is_reassigning());
-        builder.target = PartitionRegistration { marks: PlannerMarks { planned_move, ..marks }, ..target };
+        let planned_move = planner_flags.planned_move.filter(|_| target.is_reassigning());
+        builder.target = PartitionRegistration { planner_flags: PlannerFlags { planned_move, ..planner_flags }, ..target };
         builder.build()
     }
 

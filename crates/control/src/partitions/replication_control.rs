@@ -36,7 +36,7 @@ impl Located<'_> {
     /// Whether the order of the replicas says who leads next, whatever the load. An operator may have put a
     /// distant replica last, and a move puts those last that it removes.
     pub(crate) fn keeps_replica_order(self) -> bool {
-        self.registration.marks.is_pinned || self.registration.is_reassigning()
+        self.registration.planner_flags.is_pinned || self.registration.is_reassigning()
     }
 }
 

@@ -3,7 +3,7 @@
 //! Such a broker neither uploads nor serves remote records. It still takes records and serves the local ones,
 //! so it is a better leader than none: it is elected last, and hands over only to a replica that can read.
 
-use klamm_metadata::{ConfigResource, MetadataRecord, is_always_copied, is_tiered, store_mark_key};
+use klamm_metadata::{ConfigResource, MetadataRecord, is_always_copied, is_tiered, unreadable_store_key};
 use klamm_types::{BrokerEpoch, BrokerId};
 
 use crate::decision::draft::Draft;
@@ -38,7 +38,7 @@ impl ReplicationControl<'_> {
         let is_marked = self.image.brokers_without_store().any(|marked| marked == broker);
         if is_marked == reads && goals::is_available(self.image) {
             let value = (!reads).then(|| "true".to_owned());
-            let key = store_mark_key(broker);
+            let key = unreadable_store_key(broker);
             draft.push(MetadataRecord::ConfigChanged { resource: ConfigResource::Planner, key, value });
         }
         let mut moved = 0;

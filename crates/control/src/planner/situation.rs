@@ -139,7 +139,7 @@ impl<'a> Situation<'a> {
         let rebuilt = image
             .topics
             .partitions()
-            .filter(|(_, _, known)| known.marks.planned_move == Some(MoveReason::Rebuild));
+            .filter(|(_, _, known)| known.planner_flags.planned_move == Some(MoveReason::Rebuild));
         let begun: BTreeSet<_> = rebuilt.flat_map(|(_, _, known)| known.removing.iter().copied()).collect();
         for broker in down {
             if begun.contains(&broker.id) || self.unchanged_for_ms(broker.id) >= after_ms {

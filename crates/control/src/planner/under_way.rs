@@ -108,7 +108,7 @@ impl UnderWay {
             partition: located.partition,
             from: without(&known.replicas, &known.adding),
             to: known.target_replicas(),
-            reason: known.marks.planned_move,
+            reason: known.planner_flags.planned_move,
             bytes: bytes.saturating_mul(known.adding.len() as u64),
             copied_bytes: copied.fold(0, u64::saturating_add),
         };
@@ -160,7 +160,7 @@ fn obstacle(situation: &Situation<'_>, located: Located<'_>) -> Option<Obstacle>
 }
 
 fn is_unwanted(situation: &Situation<'_>, topic: TopicId, known: &PartitionRegistration) -> bool {
-    let Some(reason) = known.marks.planned_move else { return false };
+    let Some(reason) = known.planner_flags.planned_move else { return false };
     let is_leaving = |broker: &BrokerId| situation.leaving.contains_key(broker);
     let has_reason = match reason {
         MoveReason::Drain | MoveReason::Rebuild => known.removing.iter().any(is_leaving),

@@ -135,7 +135,7 @@ fn make_lost(image: &MetadataImage, partition: &mut PartitionRegistration) {
         partition.replicas = others;
         partition.adding.clear();
         partition.removing.clear();
-        partition.marks = Default::default();
+        partition.planner_flags = Default::default();
     }
     let is_active = |broker: &BrokerId| image.cluster.is_active(*broker);
     let replicas = || partition.replicas.iter().copied();

@@ -18,7 +18,7 @@ mod reassignments;
 mod renewals;
 mod restore;
 mod retention;
-mod schema_marks;
+mod registry_facts;
 mod spread;
 mod tiers;
 mod topics;

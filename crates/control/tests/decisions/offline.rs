@@ -137,7 +137,7 @@ fn a_report_of_an_earlier_epoch_is_left_alone() {
     assert_eq!(cluster.commit(result), 0);
     assert_eq!(cluster.image, before);
     assert_eq!(cluster.lose(3, &[("t", 0)]), 1);
-    // Removing a replica also removes its offline mark.
+    // Removing a replica also removes its offline flag.
     cluster.reassign("t", Some(&[1, 2])).expect("it can be moved");
     assert!(cluster.image.offline.is_empty());
 }

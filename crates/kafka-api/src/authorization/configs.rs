@@ -16,7 +16,7 @@ use klamm_security::{Operation, ResourcePattern, ResourceType};
 use super::{
     AccessCheck, Authorize, CLUSTER_DENIED, Decision, GROUP_DENIED, TOPIC_DENIED, message, remove_denied,
 };
-use crate::handlers::configs::{schema_marks, traffic, trash};
+use crate::handlers::configs::{registry_facts, traffic, trash};
 
 /// Kafka's numbers of resource types in these requests.
 const TOPIC: i8 = 2;
@@ -100,7 +100,7 @@ fn is_allowed<'a>(
         // Backups wait until a topic that is marked as holding schemas is copied. So marking a new topic
         // needs a permission on the cluster, besides the permission to write to the topic.
         ResourcePermission::WriteSchemas => {
-            let is_known = schema_marks::topics(&access.cluster, &access.image).contains(name);
+            let is_known = registry_facts::topics(&access.cluster, &access.image).contains(name);
             access.topic(Operation::Write, name) && (is_known || access.cluster(operation))
         }
         ResourcePermission::DeleteTopic => may_change_trash(access, name, new_names),

@@ -10,7 +10,7 @@ pub(crate) mod log_levels;
 pub(crate) mod mirrors;
 pub(crate) mod plan;
 pub(crate) mod resource;
-pub(crate) mod schema_marks;
+pub(crate) mod registry_facts;
 pub(crate) mod share_records;
 pub(crate) mod store_claim;
 pub(crate) mod tiers;

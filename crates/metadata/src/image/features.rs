@@ -17,7 +17,7 @@ pub const METADATA_VERSION: &str = "metadata.version";
 /// | 4 | [`MetadataRecord::ReplicasOffline`](crate::MetadataRecord::ReplicasOffline) |
 /// | 5 | settings of users, ACLs, quotas and delegation tokens ([`ConfigResource::is_about_security`](crate::ConfigResource::is_about_security)) |
 /// | 6 and 7 | nothing: Kafka 4.4 has three levels more than 4.3, and clients see ours by Kafka's names |
-/// | 8 | the records that recovery from damage and loss needs, the planner's goals and marks, and tiered storage |
+/// | 8 | the records that recovery from damage and loss needs, the planner's goals and flags, and tiered storage |
 pub const METADATA_VERSION_LEVELS: (u16, u16) = (1, 8);
 
 /// The feature whose level determines which group protocols are allowed: 1 allows that of KIP-848.
@@ -69,7 +69,7 @@ pub const HISTORY_LEVEL: u16 = 8;
 pub const UNVERIFIED_ELR_LEVEL: u16 = 8;
 
 /// The level of `metadata.version` from which the planner's [goals](crate::Goal) and
-/// [marks](crate::PlannerMarks) can be stored.
+/// [flags](crate::PlannerFlags) can be stored.
 pub const PLANNER_LEVEL: u16 = 8;
 
 /// The level of `metadata.version` from which partitions can have [records in an object

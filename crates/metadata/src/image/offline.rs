@@ -51,7 +51,7 @@ impl OfflineReplicasImage {
         }
     }
 
-    /// Removes the offline marks of a broker. Returns their partitions.
+    /// Removes the offline flags of a broker. Returns their partitions.
     pub(crate) fn clear_broker(&mut self, broker: BrokerId) -> Vec<(TopicId, PartitionId)> {
         let cleared: Vec<_> = self.of_broker(broker).collect();
         for (topic, partition) in &cleared {

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
-use klamm_metadata::{MetadataImage, MetadataRecord, SchemaMark, TopicImage};
+use klamm_metadata::{MetadataImage, MetadataRecord, RegistryFact, TopicImage};
 use klamm_record::Batches;
 use klamm_tier::segment::{PartitionKey, Selection};
 use klamm_tier::{Remote, with_retries};
@@ -22,7 +22,7 @@ const IDS_SKIPPED: u32 = 1_000_000;
 /// The highest id by topic and context.
 type HighestIds = BTreeMap<(String, String), u32>;
 
-/// Reads the highest ids from the copies of the topics that `is_wanted`. A backup of 0.3.0 has no marks for
+/// Reads the highest ids from the copies of the topics that `is_wanted`. A backup of 0.3.0 has no facts for
 /// them, and neither have those of other registries.
 pub(super) async fn read_copies(
     image: &MetadataImage,
@@ -71,7 +71,7 @@ fn note(highest: &mut HighestIds, topic: &str, context: String, id: u32) {
 /// Returns the records that raise the ids. `lost_clusters` counts the one that made `backup`, and those
 /// that were restored since and may have given ids too. `newest` is the newest backup, which knows the ids
 /// that were given after an older one.
-pub(super) fn marks(
+pub(super) fn facts(
     backup: &MetadataImage,
     newest: &MetadataImage,
     mut highest: HighestIds,
@@ -79,19 +79,19 @@ pub(super) fn marks(
 ) -> Vec<MetadataRecord> {
     let floor = backup.schema_id_floor().max(newest.schema_id_floor());
     let skip = |id: u32| id.max(floor).saturating_add(IDS_SKIPPED.saturating_mul(lost_clusters));
-    let mut records = vec![SchemaMark::Floor(skip(floor)).into()];
+    let mut records = vec![RegistryFact::Floor(skip(floor)).into()];
     let mut stray = BTreeSet::new();
-    for mark in backup.schema_marks().chain(newest.schema_marks()) {
-        if let SchemaMark::HighestId { topic, context, id } = mark {
+    for fact in backup.registry_facts().chain(newest.registry_facts()) {
+        if let RegistryFact::HighestId { topic, context, id } = fact {
             note(&mut highest, topic, context.to_owned(), id);
             stray.extend((id > SCHEMA_ID_MAX).then_some((topic, context)));
         }
     }
     for ((topic, context), id) in &highest {
-        // The lost cluster has skipped as many ids for a stray mark.
+        // The lost cluster has skipped as many ids for a stray id.
         let gap =
             if stray.contains(&(topic.as_str(), context.as_str())) { klamm_registry::STRAY_GAP } else { 0 };
-        records.push(SchemaMark::HighestId { topic, context, id: skip(*id).saturating_add(gap) }.into());
+        records.push(RegistryFact::HighestId { topic, context, id: skip(*id).saturating_add(gap) }.into());
     }
     records
 }
@@ -109,7 +109,7 @@ mod tests {
     use crate::restore::plan::with_records;
 
     #[test]
-    fn each_lost_cluster_moves_the_ids_of_a_backup_without_marks() {
+    fn each_lost_cluster_moves_the_ids_of_a_backup_without_registry_facts() {
         let key = br#"{"keytype":"SCHEMA","subject":":.c:s","version":1,"magic":1}"#;
         let mut batch = BatchBuilder::new(Compression::NONE);
         for value in [Some(&br#"{"id":5000000}"#[..]), Some(br#"{"id":3}"#), Some(b"not JSON"), None] {
@@ -118,18 +118,18 @@ mod tests {
         let mut highest = HighestIds::new();
         note_batches(&mut highest, "t", &batch.build().unwrap()).unwrap();
         let expected = [
-            SchemaMark::Floor(2_000_000),
-            SchemaMark::HighestId { topic: "t", context: ".c", id: 7_000_000 },
+            RegistryFact::Floor(2_000_000),
+            RegistryFact::HighestId { topic: "t", context: ".c", id: 7_000_000 },
         ];
         let backup = MetadataImage::empty();
-        assert_eq!(marks(&backup, &backup, highest, 2), expected.map(MetadataRecord::from));
+        assert_eq!(facts(&backup, &backup, highest, 2), expected.map(MetadataRecord::from));
     }
 
     #[test]
-    fn a_stray_mark_gives_way_to_the_ids_that_the_lost_cluster_may_have_reached() {
-        let mark = |id| MetadataRecord::from(SchemaMark::HighestId { topic: "t", context: ".", id });
-        let backup = with_records(MetadataImage::empty(), vec![mark(2_147_483_647)]).unwrap();
+    fn a_stray_id_gives_way_to_the_ids_that_the_lost_cluster_may_have_reached() {
+        let fact = |id| MetadataRecord::from(RegistryFact::HighestId { topic: "t", context: ".", id });
+        let backup = with_records(MetadataImage::empty(), vec![fact(2_147_483_647)]).unwrap();
         let highest = HighestIds::from([(("t".to_owned(), ".".to_owned()), 5_000_000)]);
-        assert_eq!(marks(&backup, &backup, highest, 1)[1..], [mark(7_000_000)]);
+        assert_eq!(facts(&backup, &backup, highest, 1)[1..], [fact(7_000_000)]);
     }
 }

@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep};
 use super::error::StoreError;
 use super::local_copy::LocalCopy;
 use super::partition::{Leader, Partition};
-use crate::client::marks;
+use crate::client::facts;
 use crate::state::{ContextIds, GivenIds};
 
 /// How often the ids in the topic are compared with those that were claimed.
@@ -117,7 +117,7 @@ impl IdClaims {
 
     /// Claims those of `ids` that the cluster lacks, and returns whether it then knows all of them.
     /// `is_marked` says that an earlier review has marked the topic as one with schemas. Otherwise even an
-    /// empty claim is sent, to set that mark.
+    /// empty claim is sent, to record that fact.
     async fn claim_missing(
         &self,
         leader: &Leader,
@@ -140,8 +140,8 @@ impl IdClaims {
 
     /// Reads the cluster's highest ids, and passes them to the state.
     async fn learn(&self, leader: &Leader) -> Result<GivenIds, StoreError> {
-        let request = marks::request(self.partition.topic());
-        let entries = marks::entries(self.partition.call_about_ids(&leader.address, &request).await?)?;
+        let request = facts::request(self.partition.topic());
+        let entries = facts::entries(self.partition.call_about_ids(&leader.address, &request).await?)?;
         let mut highest: ContextIds =
             entries.into_iter().filter_map(|entry| Some((entry.name, entry.value?.parse().ok()?))).collect();
         let given = GivenIds { floor: highest.remove("floor").unwrap_or(0), highest };
@@ -152,7 +152,7 @@ impl IdClaims {
     }
 
     /// Sends a claim. It travels as an IncrementalAlterConfigs request for a resource type of Klamm's own,
-    /// with one entry for each context (see `client::marks`).
+    /// with one entry for each context (see `client::facts`).
     async fn send(&self, broker: &NodeAddress, topic_id: Uuid, ids: &ContextIds) -> Result<(), ClientError> {
         let set = |name: &str, value: String| AlterableConfig {
             name: name.to_owned(),
@@ -161,7 +161,7 @@ impl IdClaims {
         };
         let claims = ids.iter().map(|(context, id)| set(context, id.to_string()));
         let resource = AlterConfigsResource {
-            resource_type: PrivateResource::SchemaMarks.code(),
+            resource_type: PrivateResource::RegistryFacts.code(),
             resource_name: self.partition.topic().to_owned(),
             configs: claims.chain([set("topic.id", TopicId::from(topic_id).to_string())]).collect(),
         };
@@ -175,6 +175,6 @@ impl IdClaims {
 
 /// Whether the cluster takes no claims from this registry, as opposed to a failure that may pass.
 fn is_refusal(error: &ClientError) -> bool {
-    marks::is_unavailable(error)
+    facts::is_unavailable(error)
         || matches!(error, ClientError::Api(ApiError { code: ErrorCode::InvalidConfig, .. }))
 }

@@ -7,14 +7,14 @@ use klamm_types::{Offset, Timestamp};
 
 use super::TierView;
 
-/// The most entries in `Pending::marks`. At this number, neighbours are merged and keep the earlier time.
-const MARKS_MAX: usize = 16;
+/// The most entries in `Pending::samples`. At this number, neighbours are merged and keep the earlier time.
+const SAMPLES_MAX: usize = 16;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Pending {
-    /// High watermarks in ascending order, each with a time. The records between the previous mark and this
+    /// High watermarks in ascending order, each with a time. The records between the previous sample and this
     /// one were first seen at that time or later.
-    marks: Vec<(Offset, Timestamp)>,
+    samples: Vec<(Offset, Timestamp)>,
     has_observed: bool,
 }
 
@@ -23,27 +23,27 @@ impl Pending {
         let start = view.pending_start();
         let end = view.log.high_watermark;
         let is_first = !std::mem::replace(&mut self.has_observed, true);
-        self.marks.retain(|(offset, _)| *offset > start);
+        self.samples.retain(|(offset, _)| *offset > start);
         if end <= start || !view.settings.uploads() {
-            return self.marks.clear();
+            return self.samples.clear();
         }
         // The high watermark has not risen. If it has fallen, a truncation has removed the records of the
-        // later marks.
-        if let Some(last) = self.marks.iter().position(|(offset, _)| *offset >= end) {
-            self.marks.truncate(last + 1);
-            self.marks[last].0 = end;
+        // later samples.
+        if let Some(last) = self.samples.iter().position(|(offset, _)| *offset >= end) {
+            self.samples.truncate(last + 1);
+            self.samples[last].0 = end;
             return;
         }
-        if self.marks.len() == MARKS_MAX {
-            self.marks = self.marks.chunks_exact(2).map(|pair| (pair[1].0, pair[0].1)).collect();
+        if self.samples.len() == SAMPLES_MAX {
+            self.samples = self.samples.chunks_exact(2).map(|pair| (pair[1].0, pair[0].1)).collect();
         }
         let waited_ms = if is_first { waited_before_start(view) } else { 0 };
-        self.marks.push((end, view.now.plus_millis(-waited_ms)));
+        self.samples.push((end, view.now.plus_millis(-waited_ms)));
     }
 
     /// The time at which the oldest waiting record was first seen, or an earlier time.
     pub(super) fn since(&self) -> Option<Timestamp> {
-        self.marks.first().map(|(_, since)| *since)
+        self.samples.first().map(|(_, since)| *since)
     }
 }
 

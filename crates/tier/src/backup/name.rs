@@ -42,7 +42,7 @@ pub struct BackupName {
 
 /// An empty object that shows how far a history of the metadata has come. It costs much less than a backup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Mark {
+pub struct HistoryMark {
     pub owner: Owner,
     pub offset: Offset,
     pub position: HistoryPosition,
@@ -106,7 +106,7 @@ impl PartialOrd for BackupName {
     }
 }
 
-impl Mark {
+impl HistoryMark {
     pub fn key(self) -> String {
         join(self.owner, self.offset, Some((self.position, if self.is_claim { "claim" } else { "mark" })))
     }
@@ -161,12 +161,12 @@ mod tests {
         let untimed = BackupName { position: Some(position), ..plain };
         for name in [plain, untimed, BackupName { made_at: Some(Timestamp(5)), ..untimed }] {
             assert!(is_valid_key(&name.key()));
-            assert_eq!((BackupName::parse(&name.key()), Mark::parse(&name.key())), (Some(name), None));
+            assert_eq!((BackupName::parse(&name.key()), HistoryMark::parse(&name.key())), (Some(name), None));
             assert_eq!(BackupName::parse(&format!("{}.tmp", name.key())), None);
         }
         for is_claim in [false, true] {
-            let mark = Mark { owner, offset: Offset(37), position, is_claim };
-            assert_eq!((BackupName::parse(&mark.key()), Mark::parse(&mark.key())), (None, Some(mark)));
+            let mark = HistoryMark { owner, offset: Offset(37), position, is_claim };
+            assert_eq!((BackupName::parse(&mark.key()), HistoryMark::parse(&mark.key())), (None, Some(mark)));
         }
     }
 }

@@ -15,7 +15,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use klamm_types::{BrokerId, NodeAddress};
 
-use crate::backup::{Mark, Owner};
+use crate::backup::{HistoryMark, Owner};
 
 /// The most hashes in each field of a `Place`, so that its key fits into the name of a file.
 const FINGERPRINTS_MAX: usize = 7;
@@ -41,7 +41,7 @@ struct Fingerprints(Vec<u32>);
 /// `.<broker>_<store>_<disks>_<controllers>`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PlaceMark {
-    pub mark: Mark,
+    pub mark: HistoryMark,
     pub broker: BrokerId,
     pub place: Place,
 }
@@ -116,7 +116,7 @@ impl PlaceMark {
             disks: Fingerprints::parse(disks)?,
             controllers: Fingerprints::parse(controllers)?,
         };
-        let parsed = Self { mark: Mark::parse(mark)?, broker: BrokerId(broker.parse().ok()?), place };
+        let parsed = Self { mark: HistoryMark::parse(mark)?, broker: BrokerId(broker.parse().ok()?), place };
         (parsed.key() == key).then_some(parsed)
     }
 
@@ -177,7 +177,7 @@ mod tests {
 
     fn at(timeline: u8, broker: i32, disks: &[u64], controllers: &str) -> PlaceMark {
         let position = HistoryPosition { timeline: [timeline; 16], sequence: timeline.into(), records: 1 };
-        let mark = Mark { owner: OWNER, offset: Offset(timeline.into()), position, is_claim: false };
+        let mark = HistoryMark { owner: OWNER, offset: Offset(timeline.into()), position, is_claim: false };
         let place =
             Place::new(disks.iter().copied().map(time), &NodeAddress::parse_list(controllers).unwrap());
         PlaceMark { mark, broker: BrokerId(broker), place: place.with_store(Some(time(99))) }
@@ -188,7 +188,7 @@ mod tests {
         let mut recorded = vec![at(1, 1, &[10, 11], "a:1,b:1"), at(1, 2, &[20], "a:1,b:1")];
         let copy = at(2, 1, &[30, 31], "a:1,b:1");
         let beside_copied_store = copy.place.clone().with_store(Some(time(98)));
-        let after_claim = Mark { owner: Owner::after(Some(OWNER), OWNER.quorum), ..copy.mark };
+        let after_claim = HistoryMark { owner: Owner::after(Some(OWNER), OWNER.quorum), ..copy.mark };
         for (what, mark, expected) in [
             ("the same run", at(1, 1, &[10, 11], "a:1,b:1"), Recorded),
             ("a restart", at(2, 1, &[10, 11], "a:1,b:1"), Confirmed),
@@ -222,7 +222,7 @@ mod tests {
         for mark in [at(1, 1, &[], "a:1"), at(1, i32::MAX, &Vec::from_iter(1..100), &controllers.join(","))] {
             let key = mark.key();
             assert!(is_valid_key(&key) && key.rsplit('/').next().unwrap().len() < 220, "{key}");
-            assert_eq!((BackupName::parse(&key), Mark::parse(&key)), (None, None));
+            assert_eq!((BackupName::parse(&key), HistoryMark::parse(&key)), (None, None));
             assert_eq!(PlaceMark::parse(&format!("{key}0")), None);
             assert_eq!(PlaceMark::parse(&key), Some(mark));
         }

@@ -13,7 +13,7 @@ use klamm_metadata::{HistoryImage, HistoryPosition, MetadataImage};
 use klamm_types::{Offset, QuorumId, Timestamp, mutant};
 
 use super::place::{self, PlaceMark};
-use crate::backup::{BackupName, Mark, Owner};
+use crate::backup::{BackupName, HistoryMark, Owner};
 
 /// How many backups are kept whatever their age, in case the newest is damaged.
 const BACKUPS_MIN: usize = 3;
@@ -33,7 +33,7 @@ pub struct Survey {
     pub claims: Vec<Owner>,
     /// The backups, sorted.
     pub backups: Vec<BackupName>,
-    pub marks: Vec<Mark>,
+    pub marks: Vec<HistoryMark>,
     pub places: Vec<PlaceMark>,
     /// The positions that were read from backups whose names have none.
     pub read_positions: BTreeMap<BackupName, HistoryPosition>,
@@ -95,8 +95,8 @@ impl Claimant {
     }
 
     /// A mark at the end of this cluster's history; `None` if it has no timeline.
-    pub fn mark(&self, owner: Owner) -> Option<Mark> {
-        Some(Mark { owner, offset: self.offset, position: self.history.position()?, is_claim: false })
+    pub fn mark(&self, owner: Owner) -> Option<HistoryMark> {
+        Some(HistoryMark { owner, offset: self.offset, position: self.history.position()?, is_claim: false })
     }
 }
 
@@ -112,7 +112,7 @@ impl Survey {
             return if claimant.has_objects { Verdict::Unknown } else { Verdict::Unowned };
         };
         let is_unknown =
-            |mark: &&Mark| mark.owner == owner && !claimant.history.includes(Some(mark.position));
+            |mark: &&HistoryMark| mark.owner == owner && !claimant.history.includes(Some(mark.position));
         let mut marks = self.marks.iter().filter(is_unknown);
         if !claimant.has_made(owner) || marks.clone().any(|mark| mark.is_claim) {
             return Verdict::Foreign(owner);
@@ -162,7 +162,7 @@ impl Survey {
         let spare = &self.backups[..self.backups.len().saturating_sub(BACKUPS_MIN)];
         let expired = spare.iter().copied().filter(|name| Some(*name) < horizon);
         let thinned = thin_out(own.iter().copied().filter(|name| Some(*name) >= horizon).collect());
-        let is_superseded = |mark: &&Mark| match mark.owner == newest.owner {
+        let is_superseded = |mark: &&HistoryMark| match mark.owner == newest.owner {
             true => !mark.is_claim && mark.offset <= newest.offset,
             false => mark.owner < newest.owner && horizon.is_some(),
         };

@@ -49,7 +49,7 @@ fn backup(of: &Claimant, made_at: i64) -> BackupName {
     BackupName { owner: OWNER, offset: of.offset, position, made_at: Some(Timestamp(made_at)) }
 }
 
-fn survey(backups: &[BackupName], marks: &[Mark]) -> Survey {
+fn survey(backups: &[BackupName], marks: &[HistoryMark]) -> Survey {
     Survey { claims: vec![OWNER], backups: backups.to_vec(), marks: marks.to_vec(), ..Survey::default() }
 }
 
@@ -119,7 +119,7 @@ fn an_operators_claim_settles_a_contest_for_one_history() {
     let copy = cluster(&[(1, 10), (2, 50)]);
     let mut found = survey(&[backup(&original, 1), backup(&copy, 2)], &[]);
     let owner = found.next_claim(OWNER.quorum);
-    found.marks.push(Mark { is_claim: true, ..original.mark(owner).unwrap() });
+    found.marks.push(HistoryMark { is_claim: true, ..original.mark(owner).unwrap() });
     assert!(found.next_claim(OWNER.quorum) > owner, "a claim that was not completed is skipped");
     found.claims.push(owner);
     assert_eq!(

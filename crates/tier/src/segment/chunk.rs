@@ -11,9 +11,9 @@ use klamm_types::{Offset, Timestamp};
 use super::index::overlapping;
 use super::{FormatError, SegmentIndex};
 
-/// The number of bytes between two *marks*, the batches whose positions are remembered. A search starts at a
-/// mark, so it need not parse the whole chunk.
-const MARK_INTERVAL: usize = 16 << 10;
+/// The number of bytes between two *seek points*, the batches whose positions are remembered. A search starts
+/// at a seek point, so it need not parse the whole chunk.
+const SEEK_INTERVAL: usize = 16 << 10;
 /// The maximum decompressed size of a batch whose timestamps are read, as in the local log.
 const DECOMPRESSED_BYTES_MAX: u64 = 1 << 31;
 
@@ -21,8 +21,8 @@ const DECOMPRESSED_BYTES_MAX: u64 = 1 << 31;
 #[derive(Debug)]
 pub struct Chunk {
     bytes: Bytes,
-    /// The base offset and the byte position of one batch in every [`MARK_INTERVAL`] bytes.
-    marks: Vec<(Offset, usize)>,
+    /// The base offset and the byte position of one batch in every [`SEEK_INTERVAL`] bytes.
+    seek_points: Vec<(Offset, usize)>,
     end: Offset,
     aborted: Vec<AbortedTxn>,
 }
@@ -65,21 +65,21 @@ impl Chunk {
         if bytes.len() != entry.len as usize || crc32c::crc32c(&bytes) != entry.crc {
             return Err(FormatError::Checksum { part: "batches" });
         }
-        let mut marks: Vec<(Offset, usize)> = Vec::new();
+        let mut seek_points: Vec<(Offset, usize)> = Vec::new();
         let mut position = 0;
         let mut end = None;
         for batch in Batches::new(&bytes) {
             let batch = batch?;
-            if marks.last().is_none_or(|(_, marked)| position - marked >= MARK_INTERVAL) {
-                marks.push((batch.base_offset(), position));
+            if seek_points.last().is_none_or(|(_, point)| position - point >= SEEK_INTERVAL) {
+                seek_points.push((batch.base_offset(), position));
             }
             position += batch.size();
             end = Some(batch.next_offset());
         }
-        let Some(&(start, _)) = marks.first().filter(|_| end == Some(entry.end)) else {
+        let Some(&(start, _)) = seek_points.first().filter(|_| end == Some(entry.end)) else {
             return Err(FormatError::Inconsistent);
         };
-        Ok(Self { bytes, marks, end: entry.end, aborted: overlapping(&index.aborted, start..entry.end) })
+        Ok(Self { bytes, seek_points, end: entry.end, aborted: overlapping(&index.aborted, start..entry.end) })
     }
 
     pub fn bytes(&self) -> &[u8] {
@@ -93,7 +93,7 @@ impl Chunk {
 
     /// The memory that the chunk takes.
     pub fn weight(&self) -> usize {
-        self.bytes.len() + size_of_val(self.marks.as_slice()) + size_of_val(self.aborted.as_slice())
+        self.bytes.len() + size_of_val(self.seek_points.as_slice()) + size_of_val(self.aborted.as_slice())
     }
 
     /// The aborted transactions that overlap `offsets`, by first offset.
@@ -168,8 +168,8 @@ impl Chunk {
 
     /// The batches that overlap `offsets`, with their positions.
     fn batches(&self, offsets: Range<Offset>) -> impl Iterator<Item = (usize, RecordBatch<'_>)> {
-        let marked = self.marks.partition_point(|(base, _)| *base <= offsets.start);
-        let mut position = self.marks[marked.saturating_sub(1)].1;
+        let point = self.seek_points.partition_point(|(base, _)| *base <= offsets.start);
+        let mut position = self.seek_points[point.saturating_sub(1)].1;
         // No batch can fail to parse, since `decode` has parsed them all.
         let batches = Batches::new(&self.bytes[position..]).map_while(Result::ok);
         let placed = batches.map(move |batch| {

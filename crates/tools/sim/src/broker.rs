@@ -28,7 +28,7 @@ pub(crate) struct Broker {
     pub(crate) disk: Disk,
     pub(crate) syncs: Syncs,
     /// The epoch in the mark of a clean shutdown, until the next start takes it.
-    pub(crate) clean_mark: Option<BrokerEpoch>,
+    pub(crate) clean_shutdown_epoch: Option<BrokerEpoch>,
     /// The newest image that the broker has applied, which is stored on its disk.
     pub(crate) stored: MetadataImage,
     pub(crate) process: Option<Process>,
@@ -62,7 +62,7 @@ impl Broker {
             life: Life(0),
             disk,
             syncs: Syncs::new(),
-            clean_mark: None,
+            clean_shutdown_epoch: None,
             stored: MetadataImage::empty(),
             process: None,
             paused_until_us: 0,
@@ -96,7 +96,7 @@ impl Broker {
         self.process = Some(Process {
             dir,
             incarnation: IncarnationId(incarnation),
-            marker: self.clean_mark.take(),
+            marker: self.clean_shutdown_epoch.take(),
             epoch: None,
             registered_us: 0,
             applied: 0,
@@ -235,7 +235,7 @@ impl Broker {
         let Some(process) = self.process.take() else { return };
         let flushed = process.replicas.values().all(|hosted| hosted.log.flush().is_ok());
         if flushed && !process.disk_failed {
-            self.clean_mark = process.epoch;
+            self.clean_shutdown_epoch = process.epoch;
         }
         drop(process);
         self.disk.kill_process(chance);

@@ -1,5 +1,5 @@
-//! Writes a [mark](Mark) after this broker has committed uploads. A mark is an empty object in the store
-//! whose key says how far this cluster's metadata log has come.
+//! Writes a [mark](HistoryMark) after this broker has committed uploads. A mark is an empty object in the
+//! store whose key says how far this cluster's metadata log has come.
 //!
 //! A committed upload looks exactly like an abandoned one to a cluster that starts from older disks. That
 //! cluster would delete it. The next backup of the metadata would tell that cluster that it lacks the commit,
@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use klamm_tier::backup::Mark;
+use klamm_tier::backup::HistoryMark;
 use klamm_tier::ownership::{Claimant, Owner};
 use klamm_tier::{StoreError, Tier};
 use tokio::sync::Notify;
@@ -41,7 +41,7 @@ impl Marks {
 
     /// Writes a mark in place of this broker's `previous` one, and pauses. After a failure, it requests
     /// another.
-    pub(super) async fn write(&self, owner: Result<Owner, BucketError>, previous: &mut Option<Mark>) {
+    pub(super) async fn write(&self, owner: Result<Owner, BucketError>, previous: &mut Option<HistoryMark>) {
         let written = match owner {
             Ok(owner) => self.replace(owner, previous).await.map_err(BucketError::from),
             Err(error) => Err(error),
@@ -58,7 +58,7 @@ impl Marks {
         tokio::time::sleep(millis(pause_ms)).await;
     }
 
-    async fn replace(&self, owner: Owner, previous: &mut Option<Mark>) -> Result<(), StoreError> {
+    async fn replace(&self, owner: Owner, previous: &mut Option<HistoryMark>) -> Result<(), StoreError> {
         let claimant = Claimant::of(&self.metadata.image());
         let Some(mark) = claimant.and_then(|claimant| claimant.mark(owner)) else { return Ok(()) };
         let store = self.tier.store();

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use klamm_metadata::{HistoryPosition, MetadataImage};
 use klamm_pb::controller::v1 as pb;
 use klamm_rpc::Deadline;
-use klamm_tier::backup::{BackupName, Mark};
+use klamm_tier::backup::{BackupName, HistoryMark};
 use klamm_tier::ownership::{Claimant, Notice, Owner, Survey, Verdict};
 use klamm_tier::{Ownership, OwnershipError, Tier};
 use klamm_types::{BrokerEpoch, Offset, Timestamp};
@@ -155,7 +155,7 @@ impl Surveyor {
     async fn confirm_place(
         &mut self,
         image: &MetadataImage,
-        mark: Option<Mark>,
+        mark: Option<HistoryMark>,
         survey: &Survey,
     ) -> Result<bool, BucketError> {
         let broker = self.host.node_id();
@@ -177,7 +177,7 @@ impl Surveyor {
         let (_, claimant) = self.current(false)?;
         let owner = self.ownership.survey().await?.next_claim(claimant.quorum);
         let mark = claimant.mark(owner).ok_or(BucketError::NoQuorumId)?;
-        self.tier.store().put(&Mark { is_claim: true, ..mark }.key(), Bytes::new()).await?;
+        self.tier.store().put(&HistoryMark { is_claim: true, ..mark }.key(), Bytes::new()).await?;
         self.ownership.claim(owner).await?;
         tracing::info!(store = %self.tier.store(), claim = %owner.key(), "claimed the object store on request");
         Ok(())

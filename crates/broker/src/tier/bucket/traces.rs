@@ -2,16 +2,16 @@
 //! restart, these show whether the cluster is a copy of the store's owner, and whether it has used a store
 //! before.
 //!
-//! The *owner* is the cluster that has claimed the store. A `Mark` says how far this cluster's metadata log
-//! has come.
+//! The *owner* is the cluster that has claimed the store. A `HistoryMark` says how far this cluster's
+//! metadata log has come.
 
 use std::time::Duration;
 
 use bytes::Bytes;
-use klamm_metadata::{ConfigResource, MetadataImage, is_used_store_mark, used_store_mark};
+use klamm_metadata::{ConfigResource, MetadataImage, is_used_store_entry, used_store_entry};
 use klamm_pb::controller::v1 as pb;
 use klamm_pb::metadata::v1::ResourceType;
-use klamm_tier::backup::Mark;
+use klamm_tier::backup::HistoryMark;
 use klamm_tier::ownership::{PlaceMark, PlaceVerdict};
 use klamm_tier::{Store, StoreError, Tier};
 use klamm_types::BrokerId;
@@ -23,7 +23,7 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Returns whether the cluster runs where the owner has run, and records the broker's place if so.
 pub(super) async fn confirm_place(
     tier: &Tier,
-    mark: Mark,
+    mark: HistoryMark,
     broker: BrokerId,
     recorded: &[PlaceMark],
 ) -> Result<bool, StoreError> {
@@ -40,13 +40,13 @@ pub(super) async fn confirm_place(
 /// wrong setting, or that the store has moved, which an operator must confirm.
 pub(super) fn has_used_any_store(image: &MetadataImage) -> bool {
     let marks = image.configs.resource(&ConfigResource::Planner);
-    marks.is_some_and(|marks| marks.iter().any(|(key, value)| is_used_store_mark(key, value)))
+    marks.is_some_and(|marks| marks.iter().any(|(key, value)| is_used_store_entry(key, value)))
 }
 
 /// Notes in the metadata that `store` has a claim of this cluster. The next survey repeats a change that has
 /// failed, or that a controller of release 0.3.0 has refused.
 pub(super) async fn note_used(store: &Store, controller: &ControllerClient) {
-    let (key, value) = used_store_mark(&store.to_string());
+    let (key, value) = used_store_entry(&store.to_string());
     let kind = pb::config_operation::Kind::Set.into();
     let resource = pb::AlterResource {
         resource_type: ResourceType::Planner.into(),

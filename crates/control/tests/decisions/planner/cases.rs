@@ -77,7 +77,7 @@ fn nothing_is_stored_that_the_previous_release_could_not_read() {
     let topic = world.pinned_topic("t", &[&[1], &[1], &[1]]);
     assert_eq!(world.set(ConfigResource::Planner, "node/1", Some("drain")), Err(ConfigError::NoPlanner));
     assert!(reassign(&mut world, 0, &[1]) && world.settle().is_empty());
-    assert!(!world.image.topics.partition(topic, PartitionId(0)).unwrap().marks.is_pinned);
+    assert!(!world.image.topics.partition(topic, PartitionId(0)).unwrap().planner_flags.is_pinned);
 }
 
 #[test]

@@ -269,7 +269,7 @@ impl World {
         if planned.reason >= Some(MoveReason::Rack) {
             assert!(self.racks_of(&planned.to) >= self.racks_of(&planned.from), "{planned:?}");
             assert!(
-                !self.image.topics.partition(planned.topic, planned.partition).unwrap().marks.is_pinned,
+                !self.image.topics.partition(planned.topic, planned.partition).unwrap().planner_flags.is_pinned,
                 "{planned:?}"
             );
         }

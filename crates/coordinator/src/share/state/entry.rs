@@ -13,9 +13,9 @@ use crate::share::{ShareState, StateBatch, StateSummary};
 /// The most batches in a record of a snapshot, which then has at most 128 kB.
 const SNAPSHOT_RECORD_BATCHES_MAX: usize = 4_000;
 
-/// The state epoch of a *deletion mark*: an empty snapshot that replaces a deleted state, with the time at
-/// which the group began the deletion as `initialized_at`. The mark fences late initializations. A tombstone
-/// cannot do that, because it has no value that could hold the time.
+/// The state epoch of a *deletion fence*: an empty snapshot that replaces a deleted state, with the time at
+/// which the group began the deletion as `initialized_at`. The fence rejects late initializations. A
+/// tombstone cannot do that, because it has no value that could hold the time.
 pub(super) const DELETED_EPOCH: i32 = -1;
 
 #[derive(Clone, Debug)]
@@ -68,7 +68,7 @@ impl Entry {
         }
     }
 
-    pub(super) fn is_deletion_mark(&self) -> bool {
+    pub(super) fn is_deletion_fence(&self) -> bool {
         self.header.state_epoch == DELETED_EPOCH
     }
 

@@ -1,7 +1,7 @@
 //! The share coordinator's state machine for one partition of `__share_group_state`. It initializes, reads,
 //! writes and deletes the state of share partitions, and fences operations that come too late.
 //!
-//! The log has a snapshot of each state, followed by updates. A deletion with a time leaves a deletion mark
+//! The log has a snapshot of each state, followed by updates. A deletion with a time leaves a deletion fence
 //! (see `entry`).
 
 use bytes::Bytes;
@@ -122,7 +122,7 @@ impl ShareShard {
     }
 
     fn live_entry(&self, key: &ShareKey) -> Option<&Entry> {
-        self.entries.get(key).filter(|entry| !entry.is_deletion_mark())
+        self.entries.get(key).filter(|entry| !entry.is_deletion_fence())
     }
 
     fn execute(
@@ -170,7 +170,7 @@ impl ShareShard {
     ) -> Result<StateValue, StateError> {
         let is_late = self.lateness_ms(key, Some(issued_at)).is_some();
         match self.entries.get(key).filter(|_| is_late) {
-            Some(mark) if mark.is_deletion_mark() => Ok(mark.update(mark.progress, Vec::new())),
+            Some(fence) if fence.is_deletion_fence() => Ok(fence.update(fence.progress, Vec::new())),
             // The state is at least as new as the deletion. It may come from the same change, which first
             // deletes a topic's state and then initializes it.
             Some(_) => Err(StateError::FencedStateEpoch),
@@ -306,10 +306,10 @@ fn exists(context: &Context, key: &ShareKey) -> bool {
     context.image.topics.topic(key.topic_id).is_some_and(|topic| topic.partition(key.partition).is_some())
 }
 
-/// Whether `entry` is a deletion mark that is too old to fence any operation, or whose time comes from a
+/// Whether `entry` is a deletion fence that is too old to fence any operation, or whose time comes from a
 /// wrong clock.
-fn is_expired_mark(wall: Timestamp, entry: &Entry) -> bool {
-    entry.is_deletion_mark()
+fn is_expired_fence(wall: Timestamp, entry: &Entry) -> bool {
+    entry.is_deletion_fence()
         && wall.millis_since(entry.header.initialized_at).saturating_abs() > LATENESS_MAX_MS
 }
 
@@ -343,7 +343,7 @@ impl Shard for ShareShard {
         // Topics may have been deleted while the shard had no leader. This check does not run on loading,
         // when the metadata may be older than that of the previous leader.
         self.delete_where(context, |key, _| !exists(context, key), effects);
-        self.delete_where(context, |_, entry| is_expired_mark(context.wall, entry), effects);
+        self.delete_where(context, |_, entry| is_expired_fence(context.wall, entry), effects);
         self.renew_snapshots(context, effects);
     }
 

@@ -25,7 +25,7 @@ const FAULTS_MS: i64 = 20_000;
 const SESSION_TIMEOUT_MS: i32 = 1200;
 const SNAPSHOT_INTERVAL_MS: i64 = 1500;
 /// How long the share coordinator remembers a deletion.
-const DELETION_MARK_MS: i64 = 300_000;
+const DELETION_FENCE_MS: i64 = 300_000;
 
 /// A bug in the simulated service, which shows that the checks find it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -120,7 +120,7 @@ impl World {
             world.groups.request(&mut world.env.network, None, GroupRequest::DeleteGroup(GROUP.into()));
             (0..PARTITIONS).all(|partition| world.states.committed.state(&key(partition)).is_none())
         });
-        self.env.network.time += DELETION_MARK_MS;
+        self.env.network.time += DELETION_FENCE_MS;
         self.run_until("Q-7: a deleted group leaves records", |world| world.states.log_len() == 0);
         self.env.network.events
     }

@@ -24,7 +24,7 @@ use crate::handlers::cluster::Cluster;
 use crate::handlers::cluster::controller_request::{ApiError, item_result, submit};
 use crate::handlers::configs::log_levels::LogLevels;
 use crate::handlers::configs::resource::{ResourceKind, broker_of};
-use crate::handlers::configs::schema_marks;
+use crate::handlers::configs::registry_facts;
 use crate::handlers::configs::store_claim;
 use crate::handlers::configs::trash;
 
@@ -159,9 +159,9 @@ impl ConfigChanges {
             let resource_type = ResourceType::Planner.into();
             return Ok(Some(AlterResource { resource_type, operations, ..AlterResource::default() }));
         }
-        if change.kind == PrivateResource::SchemaMarks.code() && !change.replace_all {
+        if change.kind == PrivateResource::RegistryFacts.code() && !change.replace_all {
             let wanted = change.operations.into_iter().map(operation).collect::<Result<Vec<_>, _>>()?;
-            return schema_marks::change(&change.name, &wanted).map(Some);
+            return registry_facts::change(&change.name, &wanted).map(Some);
         }
         let Some(kind) = ResourceKind::from_code(change.kind) else {
             return invalid(format!("Unknown resource type {}.", change.kind));

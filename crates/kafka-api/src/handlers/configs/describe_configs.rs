@@ -28,7 +28,7 @@ use crate::handlers::configs::log_levels::LogLevels;
 use crate::handlers::configs::mirrors;
 use crate::handlers::configs::plan;
 use crate::handlers::configs::resource::{ResourceKind, broker_of};
-use crate::handlers::configs::schema_marks;
+use crate::handlers::configs::registry_facts;
 use crate::handlers::configs::share_records;
 use crate::handlers::configs::store_claim;
 use crate::handlers::configs::tiers;
@@ -132,7 +132,7 @@ impl DescribeConfigsHandler {
                 Ok(share_records::entries(self.share_partitions.as_ref()?, keys))
             }
             PrivateResource::TierStatus => tiers::status(self.plane.as_ref()?, name),
-            PrivateResource::SchemaMarks => Ok(schema_marks::entries(&self.cluster, view.image(), name)),
+            PrivateResource::RegistryFacts => Ok(registry_facts::entries(&self.cluster, view.image(), name)),
             PrivateResource::Trash if name.is_empty() => trash::entries(view.image()),
             PrivateResource::MirrorTopics if name.is_empty() => Ok(mirrors::topics(self.plane.as_ref()?)),
             PrivateResource::MirrorLag if name.is_empty() => Ok(mirrors::lags(self.plane.as_ref()?)),

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use klamm_metadata::MetadataImage;
-use klamm_tier::backup::{BackupName, Mark};
+use klamm_tier::backup::{BackupName, HistoryMark};
 use klamm_tier::ownership::{Owner, PlaceMark, Survey};
 use klamm_types::{Offset, SegmentName, TierPointer, Timestamp, TopicId};
 
@@ -26,7 +26,7 @@ pub(super) struct Entry {
 pub(super) struct Store {
     pub(super) claims: BTreeSet<Owner>,
     pub(super) backups: BTreeMap<BackupName, MetadataImage>,
-    pub(super) marks: Vec<Mark>,
+    pub(super) marks: Vec<HistoryMark>,
     pub(super) places: Vec<PlaceMark>,
     pub(super) objects: BTreeMap<(TopicId, SegmentName), Vec<Entry>>,
 }

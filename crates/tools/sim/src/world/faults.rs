@@ -146,7 +146,7 @@ impl World {
         self.kill(id, true);
         let World { brokers, chance, .. } = self;
         brokers[Self::index(id)].disk = Disk::empty(chance);
-        brokers[Self::index(id)].clean_mark = None;
+        brokers[Self::index(id)].clean_shutdown_epoch = None;
         brokers[Self::index(id)].stored = klamm_metadata::MetadataImage::empty();
     }
 

@@ -35,7 +35,7 @@ pub(super) fn cut_power_of_all(world: &mut World, victim: BrokerId) {
         let broker = &mut brokers[World::index(victim)];
         let Some(what) = broker.disk.shorten_tail(partition, &mut tails.chance) else { continue };
         if !tails.reports_crash {
-            broker.clean_mark = epoch;
+            broker.clean_shutdown_epoch = epoch;
         }
         world.replacing_disk = true;
         world.note(|_| format!("lost tail on broker {victim}: {what}"));

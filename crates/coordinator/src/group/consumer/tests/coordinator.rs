@@ -215,7 +215,7 @@ fn registration() -> PartitionRegistration {
         isr: vec![BrokerId(1)],
         elr: Vec::new(),
         unverified_elr: Vec::new(),
-        marks: klamm_metadata::PlannerMarks::default(),
+        planner_flags: klamm_metadata::PlannerFlags::default(),
         last_known_elr: Vec::new(),
         adding: Vec::new(),
         removing: Vec::new(),

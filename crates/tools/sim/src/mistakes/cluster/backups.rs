@@ -4,7 +4,7 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use klamm_metadata::{MetadataRecord, TiersImage};
-use klamm_tier::backup::{BackupName, Mark};
+use klamm_tier::backup::{BackupName, HistoryMark};
 use klamm_tier::ownership::{
     Claimant, Grace, Notice, Owner, Place, PlaceMark, PlaceVerdict, Survey, Verdict,
 };
@@ -71,7 +71,7 @@ impl Cluster {
         self.commit(0);
         let claimant = self.claimant();
         let owner = site.store.survey().next_claim(claimant.quorum);
-        site.store.marks.extend(claimant.mark(owner).map(|mark| Mark { is_claim: true, ..mark }));
+        site.store.marks.extend(claimant.mark(owner).map(|mark| HistoryMark { is_claim: true, ..mark }));
         site.store.claims.insert(owner);
     }
 
@@ -193,7 +193,7 @@ impl Cluster {
         for key in survey.outdated(own, grace) {
             if let Some(name) = BackupName::parse(&key) {
                 store.backups.remove(&name);
-            } else if let Some(outdated) = Mark::parse(&key) {
+            } else if let Some(outdated) = HistoryMark::parse(&key) {
                 store.marks.retain(|mark| *mark != outdated);
             } else if let Some(outdated) = PlaceMark::parse(&key) {
                 store.places.retain(|mark| *mark != outdated);

@@ -5,12 +5,12 @@ use klamm_metadata::*;
 
 use crate::context::*;
 
-fn set(cluster: &mut Cluster, mark: SchemaMark<'_>) -> Result<(), ConfigError> {
-    cluster.set_config(ConfigResource::Planner, &mark.key(), &mark.value())
+fn set(cluster: &mut Cluster, fact: RegistryFact<'_>) -> Result<(), ConfigError> {
+    cluster.set_config(ConfigResource::Planner, &fact.key(), &fact.value())
 }
 
 fn claim(cluster: &mut Cluster, topic: &str, context: &str, id: u32) -> Result<(), ConfigError> {
-    set(cluster, SchemaMark::HighestId { topic, context, id })
+    set(cluster, RegistryFact::HighestId { topic, context, id })
 }
 
 fn upgraded() -> Cluster {
@@ -31,8 +31,8 @@ fn an_id_is_granted_once_in_each_context_and_only_above_the_floor() {
     assert_eq!(cluster.image.highest_schema_ids("t").collect::<Vec<_>>(), [(".", 5), (".other", 1)]);
     assert!(matches!(claim(&mut cluster, "t", &".".repeat(2_000), 1), Err(ConfigError::Rejected(_))));
 
-    assert!(matches!(set(&mut cluster, SchemaMark::Floor(100)), Err(ConfigError::Rejected(_))));
-    cluster.commit(ControlResult::atomic(vec![SchemaMark::Floor(100).into()], ()));
+    assert!(matches!(set(&mut cluster, RegistryFact::Floor(100)), Err(ConfigError::Rejected(_))));
+    cluster.commit(ControlResult::atomic(vec![RegistryFact::Floor(100).into()], ()));
     for context in [".", ".new"] {
         assert_eq!(claim(&mut cluster, "t", context, 100), Err(ConfigError::SchemaIdTaken { highest: 100 }));
         assert_eq!(claim(&mut cluster, "t", context, 101), Ok(()));
@@ -45,10 +45,10 @@ fn the_ids_outlive_their_topic_and_its_copying_does_not() {
     let id = cluster.topic("t", 1, &[&[1]]);
     let wide = cluster.topic("wide", 1, &[&[1], &[1]]);
     assert!(!is_always_copied(&cluster.image, &name("t")));
-    assert_eq!(set(&mut cluster, SchemaMark::Topic { name: "t", id: wide }), Err(ConfigError::UnknownTopic));
-    let refused = set(&mut cluster, SchemaMark::Topic { name: "wide", id: wide });
+    assert_eq!(set(&mut cluster, RegistryFact::Topic { name: "t", id: wide }), Err(ConfigError::UnknownTopic));
+    let refused = set(&mut cluster, RegistryFact::Topic { name: "wide", id: wide });
     assert!(matches!(refused, Err(ConfigError::Rejected(_))));
-    assert_eq!(set(&mut cluster, SchemaMark::Topic { name: "t", id }), Ok(()));
+    assert_eq!(set(&mut cluster, RegistryFact::Topic { name: "t", id }), Ok(()));
     assert_eq!(claim(&mut cluster, "t", ".", 5), Ok(()));
     assert!(is_always_copied(&cluster.image, &name("t")));
 
@@ -63,7 +63,7 @@ fn a_stray_id_is_not_granted_and_one_of_an_earlier_release_is_replaced() {
     let mut cluster = upgraded();
     let id = 2_147_483_647;
     assert!(matches!(claim(&mut cluster, "t", ".", id), Err(ConfigError::Rejected(_))));
-    let stray = SchemaMark::HighestId { topic: "t", context: ".", id };
+    let stray = RegistryFact::HighestId { topic: "t", context: ".", id };
     cluster.commit(ControlResult::atomic(vec![stray.into()], ()));
     assert_eq!(claim(&mut cluster, "t", ".", 7), Ok(()));
     assert_eq!(claim(&mut cluster, "t", ".", 7), Err(ConfigError::SchemaIdTaken { highest: 7 }));

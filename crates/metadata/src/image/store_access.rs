@@ -1,7 +1,7 @@
 //! Says which brokers cannot read the object store, so that elections for tiered partitions take them last,
 //! and which stores the cluster has used, so that it does not take an empty mount point for a new one.
 //!
-//! Each such broker and each such store has a mark among the settings of [`ConfigResource::Planner`]. Nodes
+//! Each such broker and each such store has an entry among the settings of [`ConfigResource::Planner`]. Nodes
 //! of earlier releases store it without reading it.
 
 use klamm_types::BrokerId;
@@ -10,25 +10,25 @@ use crate::{ConfigResource, MetadataImage, PlannerKey};
 
 const USED: &str = "used";
 
-/// The key of the mark of `broker`. Its value does not matter.
-pub fn store_mark_key(broker: BrokerId) -> String {
+/// The key of the entry of `broker`. Its value does not matter.
+pub fn unreadable_store_key(broker: BrokerId) -> String {
     PlannerKey::WithoutStore.with(broker)
 }
 
-/// The key and the value of the mark of the store at `location`.
-pub fn used_store_mark(location: &str) -> (String, &'static str) {
+/// The key and the value of the entry of the store at `location`.
+pub fn used_store_entry(location: &str) -> (String, &'static str) {
     (PlannerKey::UsedStore.with(location), USED)
 }
 
-/// Whether this setting is one that [`used_store_mark`] returns.
-pub fn is_used_store_mark(key: &str, value: &str) -> bool {
+/// Whether this setting is one that [`used_store_entry`] returns.
+pub fn is_used_store_entry(key: &str, value: &str) -> bool {
     PlannerKey::UsedStore.name_in(key).is_some() && value == USED
 }
 
 impl MetadataImage {
     /// Whether a broker has found a claim of this cluster in the store at `location`.
     pub fn has_used_store(&self, location: &str) -> bool {
-        self.configs.value(&ConfigResource::Planner, &used_store_mark(location).0).is_some()
+        self.configs.value(&ConfigResource::Planner, &used_store_entry(location).0).is_some()
     }
 
     /// The brokers whose last report was that they cannot read the store.

@@ -1,7 +1,7 @@
 //! What the cluster remembers about schema registries outside their topics, so that it outlives a loss of the
 //! schemas: which topics hold schemas, and the highest ids that were given.
 //!
-//! These marks are stored beside the planner's goals, as settings of [`ConfigResource::Planner`]. Kafka's
+//! These facts are stored beside the planner's goals, as settings of [`ConfigResource::Planner`]. Kafka's
 //! tools neither list nor replace those, and nodes that do not know the keys keep them.
 //!
 //! | key | value |
@@ -16,22 +16,22 @@ use klamm_types::{TopicId, TopicName};
 
 use crate::{ConfigResource, MetadataImage, PlannerKey, TopicImage};
 
-/// The topic that registries use by default. It counts without a mark, since other registries set none.
+/// The topic that registries use by default. It counts without a fact, since other registries set none.
 const DEFAULT_TOPIC: &str = "_schemas";
 
 /// One stored fact about schema registries.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum SchemaMark<'a> {
+pub enum RegistryFact<'a> {
     /// The topic holds schemas. A later topic with the same name does not inherit that.
     Topic { name: &'a str, id: TopicId },
-    /// Ids up to `id` may have been given in this context. The mark outlives its topic.
+    /// Ids up to `id` may have been given in this context. The fact outlives its topic.
     HighestId { topic: &'a str, context: &'a str, id: u32 },
     /// Ids up to this one may have been given anywhere by a lost cluster.
     Floor(u32),
 }
 
-impl<'a> SchemaMark<'a> {
-    /// Parses a stored mark. Returns `None` for the other settings of the resource.
+impl<'a> RegistryFact<'a> {
+    /// Parses a stored fact. Returns `None` for the other settings of the resource.
     pub fn parse(key: &'a str, value: &str) -> Option<Self> {
         match PlannerKey::parse(key)? {
             (PlannerKey::SchemaTopic, name) => Some(Self::Topic { name, id: value.parse().ok()? }),
@@ -63,16 +63,16 @@ impl<'a> SchemaMark<'a> {
 }
 
 impl MetadataImage {
-    pub fn schema_marks(&self) -> impl Iterator<Item = SchemaMark<'_>> {
+    pub fn registry_facts(&self) -> impl Iterator<Item = RegistryFact<'_>> {
         let kinds = [PlannerKey::SchemaFloor, PlannerKey::SchemaId, PlannerKey::SchemaTopic];
-        kinds.into_iter().flat_map(|kind| self.schema_marks_below(kind.text().to_owned()))
+        kinds.into_iter().flat_map(|kind| self.registry_facts_below(kind.text().to_owned()))
     }
 
-    /// The contexts of the registry in `topic` that have a mark, with their highest ids.
+    /// The contexts of the registry in `topic` that have a fact, with their highest ids.
     pub fn highest_schema_ids(&self, topic: &str) -> impl Iterator<Item = (&str, u32)> + use<'_> {
         let prefix = PlannerKey::SchemaId.with(format_args!("{topic}/"));
-        self.schema_marks_below(prefix).filter_map(|mark| match mark {
-            SchemaMark::HighestId { context, id, .. } => Some((context, id)),
+        self.registry_facts_below(prefix).filter_map(|fact| match fact {
+            RegistryFact::HighestId { context, id, .. } => Some((context, id)),
             _ => None,
         })
     }
@@ -86,8 +86,8 @@ impl MetadataImage {
     /// The existing topics that hold schemas.
     pub fn schema_topics(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
         let prefix = PlannerKey::SchemaTopic.text().to_owned();
-        let marked = self.schema_marks_below(prefix).filter_map(|mark| match mark {
-            SchemaMark::Topic { name, id } if name != DEFAULT_TOPIC => self.topics.topic(id),
+        let marked = self.registry_facts_below(prefix).filter_map(|fact| match fact {
+            RegistryFact::Topic { name, id } if name != DEFAULT_TOPIC => self.topics.topic(id),
             _ => None,
         });
         let default = TopicName::new(DEFAULT_TOPIC).ok().and_then(|name| self.topics.topic_by_name(&name));
@@ -98,8 +98,8 @@ impl MetadataImage {
         self.schema_topics().any(|known| known.name == *topic)
     }
 
-    fn schema_marks_below(&self, prefix: String) -> impl Iterator<Item = SchemaMark<'_>> {
-        self.configs.of_planner(prefix).filter_map(|(key, value)| SchemaMark::parse(key, value))
+    fn registry_facts_below(&self, prefix: String) -> impl Iterator<Item = RegistryFact<'_>> {
+        self.configs.of_planner(prefix).filter_map(|(key, value)| RegistryFact::parse(key, value))
     }
 }
 
@@ -109,14 +109,14 @@ mod tests {
     use crate::Goal;
 
     #[test]
-    fn a_mark_is_read_back_and_is_no_goal() {
-        for mark in [
-            SchemaMark::Topic { name: "meanings", id: TopicId([0xfb; 16]) },
-            SchemaMark::HighestId { topic: "meanings", context: ".a/b", id: 7 },
-            SchemaMark::Floor(1_000_000),
+    fn a_fact_is_read_back_and_is_no_goal() {
+        for fact in [
+            RegistryFact::Topic { name: "meanings", id: TopicId([0xfb; 16]) },
+            RegistryFact::HighestId { topic: "meanings", context: ".a/b", id: 7 },
+            RegistryFact::Floor(1_000_000),
         ] {
-            assert_eq!(SchemaMark::parse(&mark.key(), &mark.value()), Some(mark));
-            assert_eq!(Goal::parse(&mark.key(), &mark.value()), None);
+            assert_eq!(RegistryFact::parse(&fact.key(), &fact.value()), Some(fact));
+            assert_eq!(Goal::parse(&fact.key(), &fact.value()), None);
         }
     }
 }

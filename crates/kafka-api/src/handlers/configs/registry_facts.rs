@@ -1,4 +1,4 @@
-//! The [marks of schema registries](SchemaMark) as a resource with settings. This works like the
+//! The [facts about schema registries](RegistryFact) as a resource with settings. This works like the
 //! [alarms](super::alarms).
 //!
 //! | request | name of the resource | entries |
@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_config::keys;
-use klamm_metadata::{MetadataImage, SchemaMark};
+use klamm_metadata::{MetadataImage, RegistryFact};
 use klamm_pb::controller::v1::config_operation::Kind;
 use klamm_pb::controller::v1::{AlterResource, ConfigOperation};
 use klamm_pb::metadata::v1::ResourceType;
@@ -49,9 +49,9 @@ pub(crate) fn entries(
     // Return the highest ids of all topics. A record's schema id does not name the registry's topic, so a
     // registry that moves to another topic must not use the same ids again.
     let mut highest = BTreeMap::from([(FLOOR, image.schema_id_floor())]);
-    for mark in image.schema_marks() {
+    for fact in image.registry_facts() {
         // A stray id of another topic would hide the others for good, since no claim replaces it.
-        if let SchemaMark::HighestId { topic: owner, context, id } = mark
+        if let RegistryFact::HighestId { topic: owner, context, id } = fact
             && (id <= SCHEMA_ID_MAX || owner == topic)
         {
             let known = highest.entry(context).or_default();
@@ -61,7 +61,7 @@ pub(crate) fn entries(
     highest.into_iter().map(|(name, id)| entry(name, Some(id))).collect()
 }
 
-/// Translates a registry's change of `topic` to the keys under which the controller stores the marks.
+/// Translates a registry's change of `topic` to the keys under which the controller stores the facts.
 pub(crate) fn change(topic: &str, wanted: &[ConfigOperation]) -> Result<AlterResource, ApiError> {
     let invalid = |reason: String| ApiError::new(ErrorCode::InvalidRequest, reason);
     TopicName::new(topic).map_err(|error| invalid(error.to_string()))?;
@@ -70,14 +70,14 @@ pub(crate) fn change(topic: &str, wanted: &[ConfigOperation]) -> Result<AlterRes
     }
     let translate = |wanted: &ConfigOperation| {
         let value = wanted.value.as_deref().filter(|_| wanted.kind() == Kind::Set)?;
-        let mark = match wanted.key.as_str() {
-            TOPIC_ID => SchemaMark::Topic { name: topic, id: value.parse().ok()? },
+        let fact = match wanted.key.as_str() {
+            TOPIC_ID => RegistryFact::Topic { name: topic, id: value.parse().ok()? },
             context if context.starts_with('.') => {
-                SchemaMark::HighestId { topic, context, id: value.parse().ok()? }
+                RegistryFact::HighestId { topic, context, id: value.parse().ok()? }
             }
             _ => return None,
         };
-        Some(ConfigOperation { kind: Kind::Set.into(), key: mark.key(), value: Some(mark.value()) })
+        Some(ConfigOperation { kind: Kind::Set.into(), key: fact.key(), value: Some(fact.value()) })
     };
     let operations = wanted.iter().map(translate).collect::<Option<_>>();
     let operations =
@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_registry_can_only_raise_the_marks_of_its_own_topic() {
+    fn a_registry_can_only_raise_the_ids_of_its_own_topic() {
         let key = |topic: &str, kind: Kind, key: &str, value: &str| {
             let wanted =
                 ConfigOperation { kind: kind.into(), key: key.to_owned(), value: Some(value.to_owned()) };

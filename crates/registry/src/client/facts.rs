@@ -1,6 +1,6 @@
-//! Asks the brokers for the marks that their cluster keeps about registries: which topics hold schemas, and
+//! Asks the brokers for the facts that their cluster keeps about registries: which topics hold schemas, and
 //! the highest ids. This is Klamm's own use of DescribeConfigs, which `kafka-api` describes in
-//! `schema_marks.rs`.
+//! `registry_facts.rs`.
 
 use std::collections::BTreeSet;
 
@@ -30,7 +30,7 @@ pub async fn schema_topics(cluster: &Cluster) -> Result<BTreeSet<String>, Client
 
 pub(crate) fn request(topic: &str) -> DescribeConfigsRequest {
     let resource = DescribeConfigsResource {
-        resource_type: PrivateResource::SchemaMarks.code(),
+        resource_type: PrivateResource::RegistryFacts.code(),
         resource_name: topic.to_owned(),
         configuration_keys: None,
     };
@@ -49,7 +49,7 @@ pub(crate) fn entries(
     }
 }
 
-/// Whether `error` means that the cluster shows this user no marks. Brokers that do not know the resource
+/// Whether `error` means that the cluster shows this user no facts. Brokers that do not know the resource
 /// type may also deny the request.
 pub(crate) fn is_unavailable(error: &ClientError) -> bool {
     let is_unknown = |code| matches!(code, ErrorCode::InvalidRequest | ErrorCode::UnsupportedVersion);

@@ -1,26 +1,26 @@
-//! Checks a schema registry's request to set a [mark](SchemaMark). A registry claims each new schema id in
+//! Checks a schema registry's request to set a [fact](RegistryFact). A registry claims each new schema id in
 //! this way before it writes the schema, so the controller grants each id only once.
 
-use klamm_metadata::{MetadataImage, SchemaMark};
+use klamm_metadata::{MetadataImage, RegistryFact};
 use klamm_types::SCHEMA_ID_MAX;
 
 use crate::{ConfigError, ConfigValueError};
 
-/// The most contexts of one topic that get a mark, and the longest name of one. Marks are never removed.
+/// The most contexts of one topic that get a fact, and the longest name of one. Facts are never removed.
 const CONTEXTS_MAX: usize = 10_000;
 const CONTEXT_BYTES_MAX: usize = 1_024;
 
-pub(crate) fn check(image: &MetadataImage, mark: SchemaMark<'_>) -> Result<(), ConfigError> {
+pub(crate) fn check(image: &MetadataImage, fact: RegistryFact<'_>) -> Result<(), ConfigError> {
     let refuse = |allowed: &str| {
         let allowed = allowed.to_owned();
         Err(ConfigError::Rejected(ConfigValueError::BadValue {
-            key: mark.key(),
-            value: mark.value(),
+            key: fact.key(),
+            value: fact.value(),
             allowed,
         }))
     };
-    match mark {
-        SchemaMark::Topic { name, id } => {
+    match fact {
+        RegistryFact::Topic { name, id } => {
             let topic = image.topics.topic(id).filter(|topic| topic.name.as_str() == name);
             let topic = topic.ok_or(ConfigError::UnknownTopic)?;
             // The object store keeps only a backup copy of a topic with schemas. Tiered records, which the
@@ -30,12 +30,12 @@ pub(crate) fn check(image: &MetadataImage, mark: SchemaMark<'_>) -> Result<(), C
                 return refuse("a topic with schemas has one partition, and no records in remote storage");
             }
         }
-        SchemaMark::HighestId { topic, context, id } => {
+        RegistryFact::HighestId { topic, context, id } => {
             let known = image.highest_schema_ids(topic).find(|(other, _)| *other == context);
             if id > SCHEMA_ID_MAX {
                 return refuse("the id would leave no room for new ones");
             }
-            // Release 0.4.0 has granted stray ids too. The next claim replaces such a mark.
+            // Release 0.4.0 has granted stray ids too. The next claim replaces such an id.
             let counted = known.map(|(_, highest)| highest).filter(|highest| *highest <= SCHEMA_ID_MAX);
             let highest = counted.unwrap_or(0).max(image.schema_id_floor());
             if id <= highest {
@@ -48,7 +48,7 @@ pub(crate) fn check(image: &MetadataImage, mark: SchemaMark<'_>) -> Result<(), C
                 return refuse("the registry has had too many contexts");
             }
         }
-        SchemaMark::Floor(_) => return refuse("only a restore sets it"),
+        RegistryFact::Floor(_) => return refuse("only a restore sets it"),
     }
     Ok(())
 }
