@@ -1,10 +1,11 @@
 //! Sends the records that a share group has given up back to their partitions, each at most once.
 //!
 //! A transaction would not do, because a share group also gets aborted records by default. So a run first
-//! claims a batch of records in the [journal], with a new producer id. The first claim of a record wins. Then
-//! the run sends the batch as the first and only one of that producer, and closes the claim.
+//! writes an intent for a batch of records in the [journal], with a new producer id. The first intent of a
+//! record wins. Then the run sends the batch as the first and only one of that producer, and closes the
+//! intent.
 //!
-//! Any run may finish an open claim, whether its owner was killed or is still at work. It sends the batch
+//! Any run may finish an open intent, whether its owner was killed or is still at work. It sends the batch
 //! with the same producer id, so the leader drops a second copy. A leader forgets idle producers, so
 //! the run first looks for the batch in the partition.
 
@@ -24,7 +25,7 @@ use klamm_types::{Timestamp, TopicId, TopicName, TopicPartition};
 pub use self::address::{ParseRecordAddressError, RecordAddress};
 use self::batch::{Batch, RECORDS_MAX};
 pub use self::error::ReplayError;
-use self::journal::{Claim, Entry, Journal, Progress};
+use self::journal::{Intent, Entry, Journal, Progress};
 pub use self::letters::DeadLetter;
 use self::letters::{Content, Contents};
 use crate::admin::{Admin, GroupDescription, ShareGroup};
@@ -45,8 +46,8 @@ pub enum Outcome {
     Undecided,
     /// Only the copy in the letter is left, and [`Doubtful::copies`] is not set.
     OnlyCopy,
-    /// Another run has claimed it together with this record, which this run may not send.
-    ClaimedWith(RecordAddress),
+    /// Another run has put it into one batch with this record, which this run may not send.
+    BatchedWith(RecordAddress),
     /// The group does not read the partition that the letter names. Every producer of the dead-letter topic
     /// can write such a letter, and must not reach other topics with the permissions of this user.
     NotRead,
@@ -69,7 +70,7 @@ impl Outcome {
             Self::OnlyCopy => Some(
                 "its topic does not have it, and the copy in its letter may be forged; --allow-copies sends the copy".to_owned(),
             ),
-            Self::ClaimedWith(other) => Some(format!("another replay has put it into one batch with {other}")),
+            Self::BatchedWith(other) => Some(format!("another replay has put it into one batch with {other}")),
             Self::NotRead => Some("the group does not read this partition".to_owned()),
             Self::NotAuthorized => Some(
                 "not authorized: the replay needs the permissions Read and Write on its topic".to_owned(),
@@ -185,7 +186,7 @@ impl Replay {
                     let outcome = self.why_unread(&first.partition.topic).await?;
                     vec![(first, outcome)]
                 }
-                (Progress::Claimed(claim), Some(_)) => self.finish(&claim.clone(), now).await?,
+                (Progress::Intended(intent), Some(_)) => self.finish(&intent.clone(), now).await?,
                 (Progress::Free, Some(topic_id)) => self.begin(first.partition, topic_id, now).await?,
             };
             for (record, _) in &outcomes {
@@ -247,7 +248,7 @@ impl Replay {
         self.letters.get(record).map_or(Timestamp::NONE, |letter| letter.written_at)
     }
 
-    /// Claims and sends the next free records of a partition.
+    /// Writes an intent for the next free records of a partition, and sends them.
     async fn begin(
         &mut self,
         partition: TopicPartition,
@@ -272,7 +273,7 @@ impl Replay {
         }
         // A user gets a producer id only with the permission to write to some topic.
         let producer_id = batch::new_producer_id(self.admin.cluster()).await;
-        let claim = Claim {
+        let intent = Intent {
             producer_id: producer_id
                 .map_err(|error| ReplayError::of_topic(error, "Write", &partition.topic))?,
             end_offset: reader::end_offset(self.admin.cluster(), &partition).await?,
@@ -280,60 +281,62 @@ impl Replay {
             partition,
             topic_id,
         };
-        self.journal.append(&Entry::Claim(claim.clone()), now).await?;
-        if self.journal.ledger().is_open(&claim) {
-            outcomes.extend(self.send(&claim, &batch, now).await?);
+        self.journal.append(&Entry::Intent(intent.clone()), now).await?;
+        if self.journal.ledger().is_open(&intent) {
+            outcomes.extend(self.send(&intent, &batch, now).await?);
         }
         Ok(outcomes)
     }
 
-    /// Finishes the claim of another run.
-    async fn finish(&mut self, claim: &Claim, now: Timestamp) -> Result<Outcomes, ReplayError> {
-        let is_written = batch::is_written(self.admin.cluster(), claim).await;
-        if is_written.map_err(|error| ReplayError::of_topic(error, "Read", &claim.partition.topic))? {
-            self.journal.append(&Entry::Sent(claim.producer_id), now).await?;
-            return Ok(claim.addresses().map(|record| (record, Outcome::SentBefore)).collect());
+    /// Finishes the intent of another run.
+    async fn finish(&mut self, intent: &Intent, now: Timestamp) -> Result<Outcomes, ReplayError> {
+        let is_written = batch::is_written(self.admin.cluster(), intent).await;
+        if is_written.map_err(|error| ReplayError::of_topic(error, "Read", &intent.partition.topic))? {
+            self.journal.append(&Entry::Sent(intent.producer_id), now).await?;
+            return Ok(intent.addresses().map(|record| (record, Outcome::SentBefore)).collect());
         }
         let mut batch = Batch::default();
         let mut outcomes = Outcomes::new();
-        for record in claim.addresses() {
+        for record in intent.addresses() {
             match self.load(&record).await? {
                 Ok(content) => batch.push(record, content),
                 Err(outcome) => outcomes.push((record, outcome)),
             }
         }
-        // The claim stays open. Closing it would count the withheld record as sent, and its owner may still send it.
+        // The intent stays open. Closing it would count the withheld record as sent, and its owner may still
+        // send it.
         if let Some((withheld, _)) = outcomes.iter().find(|(_, outcome)| *outcome != Outcome::Gone) {
-            let outcome = Outcome::ClaimedWith(withheld.clone());
+            let outcome = Outcome::BatchedWith(withheld.clone());
             outcomes.extend(batch.addresses().map(|record| (record.clone(), outcome.clone())));
             return Ok(outcomes);
         }
         if batch.is_empty() {
-            self.journal.append(&Entry::Released(claim.producer_id), now).await?;
+            self.journal.append(&Entry::Released(intent.producer_id), now).await?;
         } else {
-            outcomes.extend(self.send(claim, &batch, now).await?);
+            outcomes.extend(self.send(intent, &batch, now).await?);
         }
         Ok(outcomes)
     }
 
-    /// Sends the batch of an open claim. The claim stays open after an error, since the batch may be written.
-    async fn send(&mut self, claim: &Claim, batch: &Batch, now: Timestamp) -> Result<Outcomes, ReplayError> {
-        let bytes = batch.encode(claim.producer_id, now)?;
-        let outcome = match batch::produce(self.admin.cluster(), &claim.partition, bytes).await {
+    /// Sends the batch of an open intent. The intent stays open after an error, since the batch may be
+    /// written.
+    async fn send(&mut self, intent: &Intent, batch: &Batch, now: Timestamp) -> Result<Outcomes, ReplayError> {
+        let bytes = batch.encode(intent.producer_id, now)?;
+        let outcome = match batch::produce(self.admin.cluster(), &intent.partition, bytes).await {
             Ok(()) => {
-                self.journal.append(&Entry::Sent(claim.producer_id), now).await?;
+                self.journal.append(&Entry::Sent(intent.producer_id), now).await?;
                 self.records_max = (self.records_max * 2).min(RECORDS_MAX);
                 Outcome::Sent
             }
             Err(ClientError::Api(error)) if error.is_about_records() => {
-                self.journal.append(&Entry::Released(claim.producer_id), now).await?;
+                self.journal.append(&Entry::Released(intent.producer_id), now).await?;
                 if batch.len() > 1 {
                     self.records_max = batch.len() / 2;
                     return Ok(Outcomes::new());
                 }
                 Outcome::Refused(error)
             }
-            Err(error) => return Err(ReplayError::of_topic(error, "Write", &claim.partition.topic)),
+            Err(error) => return Err(ReplayError::of_topic(error, "Write", &intent.partition.topic)),
         };
         Ok(batch.addresses().map(|record| (record.clone(), outcome.clone())).collect())
     }

@@ -115,7 +115,7 @@ pub enum ConfigError {
     /// `UNSUPPORTED_VERSION`: brokers of an earlier version would ignore the ACL.
     #[error("an ACL for a network needs the feature {ACL_VERSION}; raise it with `klamm cluster upgrade`")]
     NoNetworkAcls,
-    /// `INVALID_UPDATE_VERSION`: a registry has claimed a schema id that is not above all earlier ones.
+    /// `INVALID_UPDATE_VERSION`: a registry has reserved a schema id that is not above all earlier ones.
     #[error("schema ids up to {highest} may have been given")]
     SchemaIdTaken { highest: u32 },
     /// `INVALID_CONFIG`.

@@ -73,8 +73,8 @@ private_resources! {
     /// Checks the next objects of a partition of the named topic, and returns pairs. The keys are the
     /// partition's number and the first offset. No quota limits its reads from the object store.
     TierVerify = 111, AlterCluster, AlterCluster;
-    /// Without a name, an entry for each topic that holds schemas. With such a topic's name, the highest schema
-    /// ids as numbers. Altering it claims ids.
+    /// Without a name, an entry for each topic that holds schemas. With such a topic's name, the highest
+    /// schema ids as numbers. Altering it reserves ids.
     RegistryFacts = 112, TopicOrVisibleEntries, WriteSchemas;
     /// Pairs for each deleted topic. Altering it under a topic's name erases that topic or brings it back.
     Trash = 115, VisibleEntries, DeleteTopic;

@@ -87,7 +87,7 @@ impl RegistryServer {
         let store = Store::open(bootstrap, client, topic);
         // Record the topic's schema ids with the controller, so that none is reused if the topic loses
         // records.
-        store.start_claiming();
+        store.start_reserving();
         let monitor = Monitor::new(store);
         let service = Arc::new(Service::new(monitor.clone(), Logins::new(users, audit)));
         let server = Self { runtime: Some(runtime), monitor };

@@ -1,8 +1,8 @@
 //! Keeps the registry's state on one node: reads the topic into a local copy, and appends changes to the
 //! topic.
 //!
-//! Before a new schema id is written, it is *claimed*: the cluster's controller records it, so that it is not
-//! assigned again even if the topic loses records (`id_claims`).
+//! Before a new schema id is written, it is *reserved*: the cluster's controller records it, so that it is
+//! not assigned again even if the topic loses records (`id_reservations`).
 //!
 //! Every node may write. A node decides on its local copy, and appends on the condition that the topic still
 //! ends where the copy does (`batch`). If another node was first, it reads that node's records and decides
@@ -10,7 +10,7 @@
 
 mod batch;
 mod error;
-mod id_claims;
+mod id_reservations;
 mod local_copy;
 mod partition;
 mod reader;
@@ -29,7 +29,7 @@ use crate::state::{ContextIds, Decision, Record, RegistryError, State};
 use crate::tasks;
 pub(crate) use batch::wall_clock;
 use error::{STORE_FAILED, TIMED_OUT};
-use id_claims::IdClaims;
+use id_reservations::IdReservations;
 use local_copy::{LocalCopy, LogEnd};
 use partition::Partition;
 use reader::Reader;
@@ -49,7 +49,7 @@ struct Shared {
     partition: Arc<Partition>,
     local: Arc<LocalCopy>,
     reader: Reader,
-    claims: Arc<IdClaims>,
+    reservations: Arc<IdReservations>,
     /// The lock that is held during a change. Its value is the id of the topic whose settings have been
     /// checked.
     writing: tokio::sync::Mutex<Option<klamm_protocol::Uuid>>,
@@ -74,15 +74,15 @@ impl Store {
         let partition = Arc::new(Partition::new(bootstrap, options, topic));
         let local = Arc::new(LocalCopy::default());
         let reader = Reader::start(Arc::clone(&partition), Arc::clone(&local));
-        let claims = Arc::new(IdClaims::new(Arc::clone(&partition), Arc::clone(&local)));
+        let reservations = Arc::new(IdReservations::new(Arc::clone(&partition), Arc::clone(&local)));
         let writing = tokio::sync::Mutex::default();
-        Self(Arc::new(Shared { partition, local, reader, claims, writing, conflicts: AtomicU64::new(0) }))
+        Self(Arc::new(Shared { partition, local, reader, reservations, writing, conflicts: AtomicU64::new(0) }))
     }
 
-    /// Starts a task that claims the schema ids which other registries have written to the topic without a
-    /// claim. A store that only reads must not do that, since its user may lack the permission.
-    pub(crate) fn start_claiming(&self) {
-        tasks::spawn(Box::pin(Arc::clone(&self.0.claims).review()));
+    /// Starts a task that reserves the schema ids which other registries have written to the topic without a
+    /// reservation. A store that only reads must not do that, since its user may lack the permission.
+    pub(crate) fn start_reserving(&self) {
+        tasks::spawn(Box::pin(Arc::clone(&self.0.reservations).review()));
     }
 
     /// Returns the state as far as this node has read the topic. No record is applied while the guard lives,
@@ -143,7 +143,7 @@ impl Store {
         let decide = Arc::new(decide);
         let mut checked = timeout_at(deadline, self.0.writing.lock()).await.map_err(|_| timed_out())?;
         self.0.reader.catch_up(deadline).await?;
-        let mut claimed = ContextIds::new();
+        let mut reserved = ContextIds::new();
         loop {
             let decide = Arc::clone(&decide);
             let local = Arc::clone(&self.0.local);
@@ -169,7 +169,7 @@ impl Store {
             let appending = Box::pin(async {
                 Ok::<_, RegistryError>(
                     self.prepare(&end, &mut checked, deadline).await?
-                        && self.claim(&end, new_ids, &mut claimed, deadline).await?
+                        && self.reserve(&end, new_ids, &mut reserved, deadline).await?
                         && self.append(&end, &decision.records, deadline).await?,
                 )
             });
@@ -212,29 +212,29 @@ impl Store {
         Ok(true)
     }
 
-    /// Claims the new `ids` of a change, unless an earlier attempt of this change has `claimed` them. Returns
-    /// whether they may be written.
-    async fn claim(
+    /// Reserves the new `ids` of a change, unless an earlier attempt of this change has `reserved` them.
+    /// Returns whether they may be written.
+    async fn reserve(
         &self,
         end: &LogEnd,
         ids: ContextIds,
-        claimed: &mut ContextIds,
+        reserved: &mut ContextIds,
         deadline: Instant,
     ) -> Result<bool, RegistryError> {
-        let Shared { partition, reader, claims, .. } = &*self.0;
+        let Shared { partition, reader, reservations, .. } = &*self.0;
         let Some(leader) = &end.leader else { return Ok(false) };
-        if ids.is_empty() || ids == *claimed {
+        if ids.is_empty() || ids == *reserved {
             return Ok(true);
         }
-        let claiming = partition.while_leading(leader, claims.claim(leader, &ids)).await;
-        let Some(is_granted) = partition.unless_retryable(claiming)? else {
+        let reserving = partition.while_leading(leader, reservations.reserve(leader, &ids)).await;
+        let Some(is_granted) = partition.unless_retryable(reserving)? else {
             sleep(RETRY_PAUSE).await;
             return reader.catch_up(deadline).await.map(|()| false);
         };
-        // If another node has claimed the id first, the caller decides again without a pause. During a pause,
-        // a busy node would take the next id too.
+        // If another node has reserved the id first, the caller decides again without a pause. During a
+        // pause, a busy node would take the next id too.
         if is_granted {
-            *claimed = ids;
+            *reserved = ids;
         }
         Ok(is_granted)
     }

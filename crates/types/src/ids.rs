@@ -42,8 +42,9 @@ impl ProducerId {
     pub const FIRST_OF_REGISTRIES: Self = Self(1 << 62);
 }
 
-/// The highest schema id that a registry claims or counts from. A higher one is *stray*: it comes from a mistake, as
-/// 2147483647 does. The limit is no round decimal number, so that a mistyped id seldom lies just below it.
+/// The highest schema id that a registry reserves or counts from. A higher one is *stray*: it comes from a
+/// mistake, as 2147483647 does. The limit is no round decimal number, so that a mistyped id seldom lies just
+/// below it.
 pub const SCHEMA_ID_MAX: u32 = (1 << 31) - (1 << 24);
 
 /// A topic's identity: 128 bits drawn when the topic is created, so that a topic deleted and created again

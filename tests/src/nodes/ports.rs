@@ -14,29 +14,29 @@ use crate::error::HarnessError;
 const FIRST: u16 = 20_000;
 const END: u16 = 32_000;
 
-/// How many ports a process claims at a time. Others that run at the same time search elsewhere.
+/// How many ports a process takes at a time. Others that run at the same time search elsewhere.
 const BLOCK: u16 = 400;
 
 /// For `klamm dev`. With the ports that it derives from them, they stay below [`FIRST`].
 const DEV_PORTS: Range<u16> = 17_000..18_000;
 const DEV_BLOCK: u16 = 20;
 
-static CLAIMED: Mutex<Claimed> = Mutex::new(Claimed { claims: Vec::new(), next: 0, end: 0 });
+static TAKEN: Mutex<TakenPorts> = Mutex::new(TakenPorts { guards: Vec::new(), next: 0, end: 0 });
 
 /// The ports that this process may give out.
-struct Claimed {
-    /// The first port of each claimed block. As long as it is bound, no other process claims the block.
-    claims: Vec<TcpListener>,
+struct TakenPorts {
+    /// The first port of each taken block. As long as it is bound, no other process takes the block.
+    guards: Vec<TcpListener>,
     /// The rest of the last block.
     next: u16,
     end: u16,
 }
 
-impl Claimed {
+impl TakenPorts {
     fn next(&mut self) -> Result<u16, HarnessError> {
         loop {
             if self.next == self.end {
-                let first = self.claim_block(FIRST..END, BLOCK)?;
+                let first = self.take_block(FIRST..END, BLOCK)?;
                 self.next = first + 1;
                 self.end = first + BLOCK;
             }
@@ -48,11 +48,11 @@ impl Claimed {
         }
     }
 
-    /// Claims a block of `size` ports in `range`, and returns its first port.
-    fn claim_block(&mut self, range: Range<u16>, size: u16) -> Result<u16, HarnessError> {
+    /// Takes a block of `size` ports in `range`, and returns its first port.
+    fn take_block(&mut self, range: Range<u16>, size: u16) -> Result<u16, HarnessError> {
         for first in range.step_by(usize::from(size)) {
-            if let Ok(claim) = TcpListener::bind(("127.0.0.1", first)) {
-                self.claims.push(claim);
+            if let Ok(guard) = TcpListener::bind(("127.0.0.1", first)) {
+                self.guards.push(guard);
                 return Ok(first);
             }
         }
@@ -66,8 +66,8 @@ fn is_free(port: u16) -> bool {
 
 /// Finds this many free ports on loopback that no other caller gets, in this process or in one that runs beside it.
 pub fn free(count: usize) -> Result<Vec<u16>, HarnessError> {
-    let mut claimed = CLAIMED.lock();
-    (0..count).map(|_| claimed.next()).collect()
+    let mut taken = TAKEN.lock();
+    (0..count).map(|_| taken.next()).collect()
 }
 
 /// As [`free`], for a pattern such as `let [client, admin] = ...`.
@@ -78,7 +78,7 @@ pub fn free_array<const N: usize>() -> Result<[u16; N], HarnessError> {
 
 /// A `--port` for `klamm dev`, which takes several ports from there, and the same 1000 and 2000 higher, and 1011 lower.
 pub fn for_dev() -> Result<u16, HarnessError> {
-    Ok(CLAIMED.lock().claim_block(DEV_PORTS, DEV_BLOCK)? + 1)
+    Ok(TAKEN.lock().take_block(DEV_PORTS, DEV_BLOCK)? + 1)
 }
 
 #[cfg(test)]

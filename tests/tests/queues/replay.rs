@@ -174,10 +174,10 @@ pub(crate) async fn only_committed_records_are_sent_unless_more_is_allowed(clust
     ] {
         assert!(code == 1 && printed.contains(part), "{part}: {printed}");
     }
-    // A killed run has claimed the aborted record. That does not allow the next one to send it.
+    // A killed run has left an intent for the aborted record. That does not allow the next one to send it.
     let topic_id = cluster.client().topic("pay").await.unwrap().topic_id;
-    let claim = format!("claim 999999 pay-0 {topic_id} 5 1@{}", setup::now().0);
-    let entry = OwnedRecord { key: Some("pay".into()), ..OwnedRecord::of_value(setup::now(), claim.into()) };
+    let intent = format!("claim 999999 pay-0 {topic_id} 5 1@{}", setup::now().0);
+    let entry = OwnedRecord { key: Some("pay".into()), ..OwnedRecord::of_value(setup::now(), intent.into()) };
     produce(cluster, "dlq.pay.replays", [entry]).await;
     for (options, counts) in
         [("", "0 sent, 1 sent before, 3"), (" --allow-aborted", "1 sent, 1 sent before, 2")]
@@ -219,19 +219,19 @@ pub(crate) async fn no_record_is_sent_twice_by_runs_that_are_killed_or_race(clus
         offset += 1;
     }
 
-    // A killed run has left an open claim, and its batch is in the partition. A leader may have forgotten
+    // A killed run has left an open intent, and its batch is in the partition. A leader may have forgotten
     // that producer, so the batch must be found and not sent again.
     let last = JOBS - 1;
     produce(cluster, "chores", [job(last)]).await;
     let written = read(cluster, "chores", JOBS).await.pop().unwrap();
     let topic_id = cluster.client().topic("chores").await.unwrap().topic_id;
-    let claim = format!("claim {} chores-0 {topic_id} {JOBS} {last}@0", written.producer_id.0);
+    let intent = format!("claim {} chores-0 {topic_id} {JOBS} {last}@0", written.producer_id.0);
     let entry =
-        OwnedRecord { key: Some("chores".into()), ..OwnedRecord::of_value(setup::now(), claim.into()) };
+        OwnedRecord { key: Some("chores".into()), ..OwnedRecord::of_value(setup::now(), intent.into()) };
     produce(cluster, "dlq.chores.replays", [entry]).await;
     assert_eq!(replay_one(cluster, last, i64::MAX).await, Some(Outcome::SentBefore));
 
-    // Both runs have read the journal before either of them claims a record.
+    // Both runs have read the journal before either of them writes an intent.
     let admin = cluster.admin();
     let first = Replay::open(&admin, "chores").await.unwrap();
     let second = Replay::open(&admin, "chores").await.unwrap();

@@ -1,4 +1,4 @@
-//! What the registry's own user may claim, and where the commands send a user's password.
+//! What the registry's own user may reserve, and where the commands send a user's password.
 
 use std::fs;
 use std::process::Command;

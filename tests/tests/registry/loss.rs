@@ -65,7 +65,8 @@ async fn ids_outlive_the_deletion_and_the_trimming_of_their_topic() {
     a_lost_id_is_named(&terminal, &moved).await;
 }
 
-/// Writes a schema as a registry that claims no ids would, and waits until a new registry has claimed its id.
+/// Writes a schema as a registry that reserves no ids would, and waits until a new registry has reserved its
+/// id.
 async fn take_over_an_id(cluster: &Cluster, terminal: &Terminal, id: u32) -> Standalone {
     let configs = setup::configs(&[("cleanup.policy", "compact")]);
     setup::create_topic(
@@ -84,12 +85,12 @@ async fn take_over_an_id(cluster: &Cluster, terminal: &Terminal, id: u32) -> Sta
     };
     let request = DescribeConfigsRequest { resources: vec![facts], ..DescribeConfigsRequest::default() };
     let client = cluster.client();
-    let claimed = wait_for("the claim of an id in the topic", PATIENCE, async || {
+    let reserved = wait_for("the reservation of an id in the topic", PATIENCE, async || {
         let entries = client.ask_any(&request, PATIENCE).await.unwrap().results.remove(0).configs;
-        let is_claimed = entries.iter().any(|entry| entry.name == "." && entry.value == Some(id.to_string()));
-        if is_claimed { Ok(()) } else { Err(format!("{entries:?}")) }
+        let is_reserved = entries.iter().any(|entry| entry.name == "." && entry.value == Some(id.to_string()));
+        if is_reserved { Ok(()) } else { Err(format!("{entries:?}")) }
     });
-    claimed.await.unwrap();
+    reserved.await.unwrap();
     registry
 }
 

@@ -132,14 +132,14 @@ impl PartitionHandle {
             return Ok(result);
         };
         let (sender, result) = mpsc::sync_channel(1);
-        let unclaimed = Arc::new(Mutex::new(Some(step)));
+        let queued = Arc::new(Mutex::new(Some(step)));
         let partition = self.clone();
-        let claim = Arc::clone(&unclaimed);
+        let shared_step = Arc::clone(&queued);
         threads.spawn(move || {
             let Ok(mut state) = partition.enter() else { return };
-            // The step is claimed under the partition's lock, so that a step that was given up never runs
+            // The step is taken under the partition's lock, so that a step that was given up never runs
             // after the partition has resumed.
-            let step = claim.lock().take();
+            let step = shared_step.lock().take();
             let result = step.map(|step| step(&partition, &mut state));
             partition.leave(state);
             // The caller may have given up.
@@ -151,7 +151,7 @@ impl PartitionHandle {
         {
             return Ok(result);
         }
-        if unclaimed.lock().take().is_some() {
+        if queued.lock().take().is_some() {
             return Err(Unavailable::Hung);
         }
         self.suspend(SuspensionEvent::RequestFailed);

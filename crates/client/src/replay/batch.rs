@@ -1,4 +1,4 @@
-//! The batch of one claim. It is the first and only batch of its producer id, whichever run sends it.
+//! The batch of one intent. It is the first and only batch of its producer id, whichever run sends it.
 
 use bytes::Bytes;
 use klamm_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -8,7 +8,7 @@ use klamm_record::{BatchBuilder, BuildError, Codec, Compression, NewRecord};
 use klamm_types::{ProducerEpoch, ProducerId, Timestamp, TopicPartition};
 
 use super::address::RecordAddress;
-use super::journal::Claim;
+use super::journal::Intent;
 use super::reader::Reader;
 use crate::cluster::Cluster;
 use crate::consumer::ConsumedRecord;
@@ -92,11 +92,11 @@ pub(super) async fn new_producer_id(cluster: &Cluster) -> Result<ProducerId, Cli
     }
 }
 
-/// Whether the partition has the batch of this claim.
-pub(super) async fn is_written(cluster: &Cluster, claim: &Claim) -> Result<bool, ClientError> {
-    let mut reader = Reader::open(cluster, &claim.partition, claim.end_offset).await?;
+/// Whether the partition has the batch of this intent.
+pub(super) async fn is_written(cluster: &Cluster, intent: &Intent) -> Result<bool, ClientError> {
+    let mut reader = Reader::open(cluster, &intent.partition, intent.end_offset).await?;
     while let Some(record) = reader.next().await? {
-        if record.producer_id == claim.producer_id {
+        if record.producer_id == intent.producer_id {
             return Ok(true);
         }
     }

@@ -25,23 +25,23 @@ use crate::producer::{OwnedRecord, Producer, ProducerOptions};
 use crate::view::TopicView;
 
 const TOPIC_SUFFIX: &str = ".replays";
-/// The journal is kept for ever: a record would be sent again if its claim were deleted before its letter.
+/// The journal is kept for ever: a record would be sent again if its intent were deleted before its letter.
 const TOPIC_SETTINGS: [(&str, &str); 3] =
     [("cleanup.policy", "delete"), ("retention.ms", "-1"), ("retention.bytes", "-1")];
 
 /// The intention to send some records of a partition back to it, as one batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Claim {
+pub(super) struct Intent {
     pub(super) producer_id: ProducerId,
     pub(super) partition: TopicPartition,
     pub(super) topic_id: TopicId,
-    /// The end of the partition before the claim. The batch cannot be below it.
+    /// The end of the partition before the intent. The batch cannot be below it.
     pub(super) end_offset: Offset,
     /// The offsets of the records, each with the time of its letter.
     pub(super) records: Vec<(Offset, Timestamp)>,
 }
 
-impl Claim {
+impl Intent {
     pub(super) fn addresses(&self) -> impl Iterator<Item = RecordAddress> {
         self.records.iter().map(|&(offset, _)| RecordAddress { partition: self.partition.clone(), offset })
     }
@@ -49,10 +49,10 @@ impl Claim {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Entry {
-    Claim(Claim),
-    /// The batch of this claim is written.
+    Intent(Intent),
+    /// The batch of this intent is written.
     Sent(ProducerId),
-    /// The batch of this claim cannot be written, so its records are free again.
+    /// The batch of this intent cannot be written, so its records are free again.
     Released(ProducerId),
 }
 
@@ -68,7 +68,7 @@ impl Entry {
         match kind {
             "sent" => Some(Self::Sent(producer_id)),
             "released" => Some(Self::Released(producer_id)),
-            "claim" => Some(Self::Claim(Claim {
+            "claim" => Some(Self::Intent(Intent {
                 producer_id,
                 partition: TopicPartition::parse_dir_name(words.next()?)?,
                 topic_id: words.next()?.parse().ok()?,
@@ -85,7 +85,7 @@ impl fmt::Display for Entry {
         match self {
             Self::Sent(producer_id) => write!(f, "sent {}", producer_id.0),
             Self::Released(producer_id) => write!(f, "released {}", producer_id.0),
-            Self::Claim(Claim { producer_id, partition, topic_id, end_offset, records }) => {
+            Self::Intent(Intent { producer_id, partition, topic_id, end_offset, records }) => {
                 write!(f, "claim {} {partition} {topic_id} {end_offset}", producer_id.0)?;
                 records.iter().try_for_each(|(offset, time)| write!(f, " {offset}@{}", time.0))
             }
@@ -97,11 +97,11 @@ impl fmt::Display for Entry {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Progress<'a> {
     Free,
-    Claimed(&'a Claim),
+    Intended(&'a Intent),
     Sent,
 }
 
-/// The claim that has won a record.
+/// The intent that has won a record.
 struct Winner {
     producer_id: ProducerId,
     topic_id: TopicId,
@@ -112,11 +112,11 @@ struct Winner {
 #[derive(Default)]
 pub(super) struct Ledger {
     winners: BTreeMap<RecordAddress, Winner>,
-    open: BTreeMap<ProducerId, Claim>,
+    open: BTreeMap<ProducerId, Intent>,
 }
 
 impl Ledger {
-    /// Returns how far the replay of `record` has come. If the topic was created again since the claim, a
+    /// Returns how far the replay of `record` has come. If the topic was created again since the intent, a
     /// newer letter is about another record at the same address, which is still free.
     pub(super) fn progress(
         &self,
@@ -126,23 +126,23 @@ impl Ledger {
     ) -> Progress<'_> {
         match self.winners.get(record) {
             Some(winner) if winner.topic_id == topic_id || winner.letter_time >= letter_time => {
-                self.open.get(&winner.producer_id).map_or(Progress::Sent, Progress::Claimed)
+                self.open.get(&winner.producer_id).map_or(Progress::Sent, Progress::Intended)
             }
             _ => Progress::Free,
         }
     }
 
-    pub(super) fn is_open(&self, claim: &Claim) -> bool {
-        self.open.get(&claim.producer_id) == Some(claim)
+    pub(super) fn is_open(&self, intent: &Intent) -> bool {
+        self.open.get(&intent.producer_id) == Some(intent)
     }
 
     fn apply(&mut self, entry: Entry) {
         match entry {
-            Entry::Claim(claim) => self.add(claim),
+            Entry::Intent(intent) => self.add(intent),
             Entry::Sent(producer_id) => _ = self.open.remove(&producer_id),
             Entry::Released(producer_id) => {
-                let Some(claim) = self.open.remove(&producer_id) else { return };
-                for record in claim.addresses() {
+                let Some(intent) = self.open.remove(&producer_id) else { return };
+                for record in intent.addresses() {
                     if self.winners.get(&record).is_some_and(|winner| winner.producer_id == producer_id) {
                         self.winners.remove(&record);
                     }
@@ -151,15 +151,15 @@ impl Ledger {
         }
     }
 
-    /// A claim wins all of its records or none.
-    fn add(&mut self, claim: Claim) {
-        let Claim { producer_id, topic_id, .. } = claim;
-        let records = || claim.addresses().zip(claim.records.iter().map(|(_, time)| *time));
+    /// An intent wins all of its records or none.
+    fn add(&mut self, intent: Intent) {
+        let Intent { producer_id, topic_id, .. } = intent;
+        let records = || intent.addresses().zip(intent.records.iter().map(|(_, time)| *time));
         if records().all(|(record, time)| self.progress(&record, topic_id, time) == Progress::Free) {
             let winners = records()
                 .map(|(record, letter_time)| (record, Winner { producer_id, topic_id, letter_time }));
             self.winners.extend(winners);
-            self.open.insert(producer_id, claim);
+            self.open.insert(producer_id, intent);
         }
     }
 }
@@ -286,13 +286,13 @@ mod tests {
 
     fn describe(ledger: &Ledger, offset: i64, topic_id: TopicId, time: i64) -> String {
         match ledger.progress(&format!("jobs-0:{offset}").parse().unwrap(), topic_id, Timestamp(time)) {
-            Progress::Claimed(claim) => claim.producer_id.0.to_string(),
+            Progress::Intended(intent) => intent.producer_id.0.to_string(),
             other => format!("{other:?}"),
         }
     }
 
     #[test]
-    fn the_first_claim_wins_all_its_records_until_it_is_released() {
+    fn the_first_intent_wins_all_its_records_until_it_is_released() {
         let ledger = ledger(&[
             "claim 1 jobs-0 ID 9 0@5 1@5",
             "claim 2 jobs-0 ID 9 1@5 2@5",

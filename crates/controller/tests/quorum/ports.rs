@@ -16,7 +16,7 @@ const END: u16 = 12_000;
 const BLOCK: u16 = 250;
 
 /// The first port of this process's block. While it is bound, other processes take another block.
-static CLAIM: LazyLock<TcpListener> = LazyLock::new(|| {
+static BLOCK_GUARD: LazyLock<TcpListener> = LazyLock::new(|| {
     let mut firsts = (FIRST..END).step_by(usize::from(BLOCK));
     firsts.find_map(|port| TcpListener::bind((HOST, port)).ok()).expect("a block of ports is free")
 });
@@ -27,7 +27,7 @@ pub(crate) fn free_address() -> NodeAddress {
     loop {
         let used = USED.fetch_add(1, Ordering::Relaxed);
         assert!(used < BLOCK, "the tests need more than {BLOCK} ports");
-        let port = CLAIM.local_addr().unwrap().port() + used;
+        let port = BLOCK_GUARD.local_addr().unwrap().port() + used;
         if TcpListener::bind((HOST, port)).is_ok() {
             return NodeAddress::new(HOST, port);
         }

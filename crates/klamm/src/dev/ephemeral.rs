@@ -14,7 +14,7 @@ use std::{env, thread};
 use klamm_node::{ServerOptions, Sources};
 use tokio::net::TcpSocket;
 
-use super::claim::{self, Claim};
+use super::locked_path::{self, LockedPath};
 use super::error::{DevError, LayoutError, failed_in_tmpdir};
 use super::layout::{check_more_settings, wants_registry, wants_store};
 use super::output::print_text;
@@ -42,7 +42,7 @@ pub(super) fn run(more_settings: &[String]) -> Result<(), DevError> {
         return Err(DevError::NoInput);
     }
     let temporary = env::temp_dir();
-    let dir = Claim::new(&temporary, PREFIX, |path| fs::DirBuilder::new().mode(0o700).create(path));
+    let dir = LockedPath::new(&temporary, PREFIX, |path| fs::DirBuilder::new().mode(0o700).create(path));
     let dir = dir.map_err(failed_in_tmpdir("make a directory in", &temporary))?;
     let ports = [ReservedPort::new()?, ReservedPort::new()?, ReservedPort::new()?];
     let [client, controller, registry] = ports.each_ref().map(|reserved| reserved.port);
@@ -57,7 +57,7 @@ pub(super) fn run(more_settings: &[String]) -> Result<(), DevError> {
     }
     overrides.extend_from_slice(more_settings);
     // A node that was killed could not remove its directory.
-    let sweeping = thread::Builder::new().spawn(move || claim::sweep(&temporary, PREFIX))?;
+    let sweeping = thread::Builder::new().spawn(move || locked_path::sweep(&temporary, PREFIX))?;
     let on_ready = move || drop(print_text(&format!("{{{addresses}}}\n")));
     let options =
         ServerOptions { follow_stdin: true, is_ephemeral: true, on_ready: Some(Box::new(on_ready)) };

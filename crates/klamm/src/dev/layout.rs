@@ -97,7 +97,7 @@ impl Layout {
             ports.take(port);
         }
         let saved = match saved {
-            Some(saved) => saved.claim(args.port, &mut ports)?,
+            Some(saved) => saved.take_ports(args.port, &mut ports)?,
             None => Saved::make(args.brokers.unwrap_or(NODES_DEFAULT), args.port, &mut ports)?,
         };
         saved.write(&dir)?;

@@ -6,7 +6,7 @@
 use std::path::{Path, PathBuf};
 use std::{env, fs, io, process};
 
-use super::claim::{self, Claim};
+use super::locked_path::{self, LockedPath};
 use super::layout::Layout;
 
 const PREFIX: &str = "dev-";
@@ -26,15 +26,15 @@ fn dir() -> Option<PathBuf> {
     Some(state.join("klamm"))
 }
 
-/// Lists the cluster until the claim is dropped.
-pub(super) fn announce(layout: &Layout) -> io::Result<Claim> {
+/// Lists the cluster until the result is dropped.
+pub(super) fn announce(layout: &Layout) -> io::Result<LockedPath> {
     let dir = dir().ok_or_else(|| io::Error::other("HOME is not set"))?;
     fs::create_dir_all(&dir)?;
-    claim::sweep(&dir, PREFIX);
+    locked_path::sweep(&dir, PREFIX);
     let admins: Vec<_> = layout.nodes().iter().map(|node| format!("127.0.0.1:{}", node.admin_port)).collect();
     let data = layout.dir().display().to_string();
     let lines = [layout.bootstrap(), admins.join(","), process::id().to_string(), data];
-    Claim::new(&dir, PREFIX, |path| fs::write(path, lines.join("\n")))
+    LockedPath::new(&dir, PREFIX, |path| fs::write(path, lines.join("\n")))
 }
 
 pub(crate) fn clusters() -> Vec<RunningCluster> {
@@ -48,7 +48,7 @@ pub(crate) fn clusters() -> Vec<RunningCluster> {
             data: lines.next()?.into(),
         })
     };
-    dir().map(|dir| claim::sweep(&dir, PREFIX)).unwrap_or_default().into_iter().filter_map(read).collect()
+    dir().map(|dir| locked_path::sweep(&dir, PREFIX)).unwrap_or_default().into_iter().filter_map(read).collect()
 }
 
 /// The `bootstrap.servers` of each running cluster.

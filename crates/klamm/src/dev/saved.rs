@@ -82,7 +82,7 @@ impl Saved {
 
     /// Checks that the ports are free, and reserves them. The nodes only know each other's controller ports,
     /// so an admin port that is taken can be replaced.
-    pub(super) fn claim(self, first_port: u16, ports: &mut Ports) -> Result<Self, LayoutError> {
+    pub(super) fn take_ports(self, first_port: u16, ports: &mut Ports) -> Result<Self, LayoutError> {
         for (node, port) in (1..).zip(&self.controller_ports) {
             if !ports.take(*port) {
                 return Err(LayoutError::PortTaken { node, port: *port });

@@ -70,7 +70,7 @@ pub struct DirContent {
 }
 
 /// The lock and the identity of a directory.
-type Claim = (Lock, MetaProperties);
+type LockedDir = (Lock, MetaProperties);
 
 /// A directory that is this node's, before its logs are opened.
 struct PreparedDir {
@@ -129,13 +129,13 @@ impl LogManager {
         };
         let mut report = StartReport { dirs: Vec::new(), lacks_dir: false };
         let paths = manager.options.dirs.iter();
-        let mut claimed: Vec<_> = paths.map(|path| (path.clone(), manager.claim_dir(path))).collect();
-        let remains = move_recovery::settle(manager.fs.as_ref(), &mut claimed);
-        let prepare = |(path, claim): (PathBuf, Result<Claim, LogError>)| {
-            let prepared = claim.and_then(|claim| manager.prepare_dir(&path, claim, &remains));
+        let mut locked_dirs: Vec<_> = paths.map(|path| (path.clone(), manager.lock_dir(path))).collect();
+        let remains = move_recovery::settle(manager.fs.as_ref(), &mut locked_dirs);
+        let prepare = |(path, locked): (PathBuf, Result<LockedDir, LogError>)| {
+            let prepared = locked.and_then(|locked| manager.prepare_dir(&path, locked, &remains));
             (path, prepared)
         };
-        let prepared: Vec<_> = claimed.into_iter().map(prepare).collect();
+        let prepared: Vec<_> = locked_dirs.into_iter().map(prepare).collect();
         let places = Places::of(prepared.iter().filter_map(|(_, dir)| dir.as_ref().ok()));
         for (path, dir) in prepared {
             let opened = dir.and_then(|dir| manager.open_logs(dir, (&places, &remains), config_of, now));
@@ -158,15 +158,15 @@ impl LogManager {
     }
 
     /// Creates and locks a directory, and checks its cluster and node.
-    fn claim_dir(&self, path: &Path) -> Result<Claim, LogError> {
+    fn lock_dir(&self, path: &Path) -> Result<LockedDir, LogError> {
         make_log_dir(self.fs.as_ref(), path)?;
         Ok((self.lock(path)?, self.identify(path)?))
     }
 
     /// Reads the checkpoints of a directory, and lists its partitions.
-    fn prepare_dir(&self, path: &Path, claim: Claim, remains: &MoveRemains) -> Result<PreparedDir, LogError> {
+    fn prepare_dir(&self, path: &Path, locked: LockedDir, remains: &MoveRemains) -> Result<PreparedDir, LogError> {
         let fs = self.fs.as_ref();
-        let (lock, properties) = claim;
+        let (lock, properties) = locked;
         let mut siblings = Siblings::read(fs, path)?;
         let clean_shutdown = CleanShutdown::take(fs, path)?;
         let dir = LogDir::for_partitions(Arc::clone(&self.fs), path, Arc::clone(&self.files));

@@ -199,15 +199,15 @@ impl Found {
     ) -> Result<(), MetadataToolError> {
         let mut lineage = newest.image.history.replaced_quorums();
         lineage.extend(newest.image.quorum_id);
-        let mut claims: Vec<(&Path, String, Option<QuorumId>)> = Vec::new();
-        claims.extend(config.cluster_id.clone().map(|id| (Path::new("klamm.cluster.id"), id, None)));
+        let mut identities: Vec<(&Path, String, Option<QuorumId>)> = Vec::new();
+        identities.extend(config.cluster_id.clone().map(|id| (Path::new("klamm.cluster.id"), id, None)));
         for (path, file) in &self.images {
-            claims.push((path, file.cluster_id.clone(), file.image.quorum_id));
+            identities.push((path, file.cluster_id.clone(), file.image.quorum_id));
         }
         for dir in directories(config) {
-            claims.extend(properties(dir).map(|found| (dir, found.cluster_id, found.quorum_id)));
+            identities.extend(properties(dir).map(|found| (dir, found.cluster_id, found.quorum_id)));
         }
-        for (one, cluster_id, quorum) in claims {
+        for (one, cluster_id, quorum) in identities {
             if cluster_id != newest.cluster_id || quorum.is_some_and(|quorum| !lineage.contains(&quorum)) {
                 return Err(MetadataToolError::Unrelated { one: one.to_owned(), other: source.to_owned() });
             }

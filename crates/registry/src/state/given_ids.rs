@@ -1,10 +1,11 @@
 //! Tracks the schema ids that must not be assigned again although the topic may have lost their schemas. The
-//! store learns them from the cluster (`store/id_claims.rs`), and from its own earlier copies of the topic.
+//! store learns them from the cluster (`store/id_reservations.rs`), and from its own earlier copies of the
+//! topic.
 //!
 //! Each context has its own ids.
 //!
-//! An id above [`SCHEMA_ID_MAX`] is *stray*. Its schema is served, but new ids do not follow it. If a mistake has used
-//! up the ids below that limit, new schemas get the free ones above it, which are not claimed.
+//! An id above [`SCHEMA_ID_MAX`] is *stray*. Its schema is served, but new ids do not follow it. If a mistake
+//! has used up the ids below that limit, new schemas get the free ones above it, which are not reserved.
 
 use std::collections::BTreeMap;
 
@@ -95,7 +96,7 @@ impl State {
         used.map(|(context, ids)| (context.to_string(), ids.highest_id)).collect()
     }
 
-    /// The ids in `records` that lie above all given ones. They must be claimed before the records are
+    /// The ids in `records` that lie above all given ones. They must be reserved before the records are
     /// written.
     pub(crate) fn new_ids(&self, records: &[Record]) -> ContextIds {
         let ids = records.iter().filter_map(|record| schema_id_of(&record.key, record.value.as_ref()?));

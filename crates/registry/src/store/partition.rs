@@ -327,8 +327,8 @@ impl Partition {
         }
     }
 
-    /// Sends a request about the highest schema ids, which the cluster remembers (see `id_claims`). It may
-    /// wait for the controller.
+    /// Sends a request about the highest schema ids, which the cluster remembers (see `id_reservations`). It
+    /// may wait for the controller.
     pub(super) async fn call_about_ids<R: ApiRequest>(
         &self,
         broker: &NodeAddress,

@@ -112,7 +112,7 @@ async fn send(args: &ReplayArgs, counts: &mut Counts, stdout: &mut impl Write) -
                 Outcome::Aborted => ("aborted", &mut counts.failed),
                 Outcome::Undecided => ("undecided", &mut counts.failed),
                 Outcome::OnlyCopy => ("only-copy", &mut counts.failed),
-                Outcome::ClaimedWith(_) => ("claimed", &mut counts.failed),
+                Outcome::BatchedWith(_) => ("claimed", &mut counts.failed),
                 Outcome::NotRead => ("not-read", &mut counts.failed),
                 Outcome::NotAuthorized => ("not-authorized", &mut counts.failed),
                 Outcome::Refused(_) => ("refused", &mut counts.failed),

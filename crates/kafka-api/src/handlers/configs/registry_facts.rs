@@ -5,7 +5,7 @@
 //! | --- | --- | --- |
 //! | DescribeConfigs | empty | one for each topic that holds schemas, by its name |
 //! | DescribeConfigs | a topic | `floor`, and the highest id of each context in any topic; its name begins with a dot |
-//! | IncrementalAlterConfigs | a topic | sets `topic.id`, and claims an id in each context that it names |
+//! | IncrementalAlterConfigs | a topic | sets `topic.id`, and reserves an id in each context that it names |
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -50,7 +50,7 @@ pub(crate) fn entries(
     // registry that moves to another topic must not use the same ids again.
     let mut highest = BTreeMap::from([(FLOOR, image.schema_id_floor())]);
     for fact in image.registry_facts() {
-        // A stray id of another topic would hide the others for good, since no claim replaces it.
+        // A stray id of another topic would hide the others for good, since no reservation replaces it.
         if let RegistryFact::HighestId { topic: owner, context, id } = fact
             && (id <= SCHEMA_ID_MAX || owner == topic)
         {

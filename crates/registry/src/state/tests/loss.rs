@@ -49,7 +49,7 @@ fn new_ids_do_not_follow_a_stray_one() {
     ]);
     assert!(registry.state.by_id(stray, None).is_some());
     assert_eq!(registry.register("c", json!({"schema": "\"long\""})), Ok((8, 1)));
-    // The cluster has lost count. Its answer may come many times before a claim replaces the stray id.
+    // The cluster has lost count. Its answer may come many times before a reservation replaces the stray id.
     for _ in 0..2 {
         registry.state.note_given(GivenIds { floor: 0, highest: [(".".to_owned(), stray)].into() });
     }
@@ -74,14 +74,14 @@ fn no_id_in_the_topic_ends_registration() {
 }
 
 #[test]
-fn only_an_id_that_was_never_given_needs_a_claim() {
+fn only_an_id_that_was_never_given_needs_a_reservation() {
     let mut registry = Registry::default();
     registry.register("a", json!({"schema": "\"int\""})).unwrap();
-    let claimed = |subject: &str, schema: &str| {
+    let reserved = |subject: &str, schema: &str| {
         let decision = registry.state.register(&Name::new(subject), submission(json!({"schema": schema})));
         registry.state.new_ids(&decision.unwrap().records)
     };
-    assert_eq!(claimed("b", "\"int\""), ContextIds::new());
-    assert_eq!(claimed("b", "\"long\""), ContextIds::from([(".".to_owned(), 2)]));
-    assert_eq!(claimed(":.other:b", "\"int\""), ContextIds::from([(".other".to_owned(), 1)]));
+    assert_eq!(reserved("b", "\"int\""), ContextIds::new());
+    assert_eq!(reserved("b", "\"long\""), ContextIds::from([(".".to_owned(), 2)]));
+    assert_eq!(reserved(":.other:b", "\"int\""), ContextIds::from([(".other".to_owned(), 1)]));
 }

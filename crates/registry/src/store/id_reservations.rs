@@ -1,9 +1,9 @@
-//! Claims each new schema id in the metadata of the cluster before its schema is written. The controller
-//! grants an id only once and remembers the highest, so no loss of the topic's records frees an id. A claim
-//! also marks the topic as one that backups need. See
-//! `docs/internals/decisions/0026-schema-ids-are-claimed.md`.
+//! Reserves each new schema id in the metadata of the cluster before its schema is written. The controller
+//! grants an id only once and remembers the highest, so no loss of the topic's records frees an id. A
+//! reservation also marks the topic as one that backups need. See
+//! `docs/internals/decisions/0026-schema-ids-are-reserved.md`.
 //!
-//! Apache Kafka and older versions of Klamm take no claims. The registry then works without them.
+//! Apache Kafka and older versions of Klamm take no reservations. The registry then works without them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,43 +23,43 @@ use super::partition::{Leader, Partition};
 use crate::client::facts;
 use crate::state::{ContextIds, GivenIds};
 
-/// How often the ids in the topic are compared with those that were claimed.
+/// How often the ids in the topic are compared with those that were reserved.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a cluster that has refused claims is not asked again.
+/// How long a cluster that has refused reservations is not asked again.
 const REFUSAL_PAUSE: Duration = Duration::from_secs(60);
-/// The most contexts in one claim.
+/// The most contexts in one reservation.
 const CONTEXTS_MAX: usize = 500;
 
-pub(super) struct IdClaims {
+pub(super) struct IdReservations {
     partition: Arc<Partition>,
     local: Arc<LocalCopy>,
-    /// When the cluster last refused to take claims at all.
+    /// When the cluster last refused to take reservations at all.
     refused_at: Mutex<Option<Instant>>,
     /// Whether the state has learned the cluster's highest ids once.
     has_learned: AtomicBool,
 }
 
-impl IdClaims {
+impl IdReservations {
     pub(super) fn new(partition: Arc<Partition>, local: Arc<LocalCopy>) -> Self {
         Self { partition, local, refused_at: Mutex::default(), has_learned: AtomicBool::new(false) }
     }
 
-    /// Claims `ids`, and returns whether they may be written. If not, the state has learned what the cluster
-    /// knows, and the caller decides again.
-    pub(super) async fn claim(&self, leader: &Leader, ids: &ContextIds) -> Result<bool, StoreError> {
+    /// Reserves `ids`, and returns whether they may be written. If not, the state has learned what the
+    /// cluster knows, and the caller decides again.
+    pub(super) async fn reserve(&self, leader: &Leader, ids: &ContextIds) -> Result<bool, StoreError> {
         if self.is_paused() {
             let copy = self.local.read();
             return Ok(ids.iter().all(|(context, id)| *id > copy.state.last_given_id(context)));
         }
-        // Learn the highest ids before the first claim. The controller compares a claim only with those for
-        // the same topic id, and the topic may have been created again.
+        // Learn the highest ids before the first reservation. The controller compares a reservation only with
+        // those for the same topic id, and the topic may have been created again.
         if !self.has_learned.load(Ordering::Acquire) {
             self.learn(leader).await?;
             return Ok(false);
         }
         let mut result = self.send(&leader.address, leader.topic_id, ids).await;
-        // The leader may deny the claim because it lacks the setting that names the registry's topic. For a
-        // registry inside a node, the first bootstrap broker has that setting.
+        // The leader may deny the reservation because it lacks the setting that names the registry's topic.
+        // For a registry inside a node, the first bootstrap broker has that setting.
         if let Some(first) = self.partition.first_bootstrap()
             && result.as_ref().is_err_and(ClientError::is_denied)
         {
@@ -88,8 +88,8 @@ impl IdClaims {
         Ok(false)
     }
 
-    /// Claims the ids that the topic has got without a claim, from another kind of registry or an older
-    /// version. Never returns.
+    /// Reserves the ids that the topic has got without a reservation, from another kind of registry or an
+    /// older version. Never returns.
     pub(super) async fn review(self: Arc<Self>) {
         let mut reviewed = None;
         loop {
@@ -100,7 +100,7 @@ impl IdClaims {
                 continue;
             }
             let is_marked = reviewed.as_ref().is_some_and(|(topic_id, _)| *topic_id == leader.topic_id);
-            match self.partition.while_leading(&leader, self.claim_missing(&leader, ids, is_marked)).await {
+            match self.partition.while_leading(&leader, self.reserve_missing(&leader, ids, is_marked)).await {
                 Ok(true) => reviewed = current,
                 Ok(false) => {}
                 Err(error) => tracing::debug!(%error, "cannot claim the schema ids of the topic; retrying"),
@@ -115,10 +115,10 @@ impl IdClaims {
         Some((copy.end.leader.clone().filter(|_| is_used)?, copy.state.highest_ids()))
     }
 
-    /// Claims those of `ids` that the cluster lacks, and returns whether it then knows all of them.
+    /// Reserves those of `ids` that the cluster lacks, and returns whether it then knows all of them.
     /// `is_marked` says that an earlier review has marked the topic as one with schemas. Otherwise even an
-    /// empty claim is sent, to record that fact.
-    async fn claim_missing(
+    /// empty reservation is sent, to record that fact.
+    async fn reserve_missing(
         &self,
         leader: &Leader,
         ids: ContextIds,
@@ -130,10 +130,10 @@ impl IdClaims {
         if missing.is_empty() && is_marked {
             return Ok(true);
         }
-        Ok(self.claim(leader, &missing).await? && missing.len() < CONTEXTS_MAX && !self.is_paused())
+        Ok(self.reserve(leader, &missing).await? && missing.len() < CONTEXTS_MAX && !self.is_paused())
     }
 
-    /// Whether the cluster has refused claims so recently that it is not asked again yet.
+    /// Whether the cluster has refused reservations so recently that it is not asked again yet.
     fn is_paused(&self) -> bool {
         self.refused_at.lock().is_some_and(|since| since.elapsed() < REFUSAL_PAUSE)
     }
@@ -151,19 +151,19 @@ impl IdClaims {
         Ok(given)
     }
 
-    /// Sends a claim. It travels as an IncrementalAlterConfigs request for a resource type of Klamm's own,
-    /// with one entry for each context (see `client::facts`).
+    /// Sends a reservation. It travels as an IncrementalAlterConfigs request for a resource type of Klamm's
+    /// own, with one entry for each context (see `client::facts`).
     async fn send(&self, broker: &NodeAddress, topic_id: Uuid, ids: &ContextIds) -> Result<(), ClientError> {
         let set = |name: &str, value: String| AlterableConfig {
             name: name.to_owned(),
             config_operation: 0,
             value: Some(value),
         };
-        let claims = ids.iter().map(|(context, id)| set(context, id.to_string()));
+        let reservations = ids.iter().map(|(context, id)| set(context, id.to_string()));
         let resource = AlterConfigsResource {
             resource_type: PrivateResource::RegistryFacts.code(),
             resource_name: self.partition.topic().to_owned(),
-            configs: claims.chain([set("topic.id", TopicId::from(topic_id).to_string())]).collect(),
+            configs: reservations.chain([set("topic.id", TopicId::from(topic_id).to_string())]).collect(),
         };
         let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
         let response = self.partition.call_about_ids(broker, &request).await?;
@@ -173,7 +173,7 @@ impl IdClaims {
     }
 }
 
-/// Whether the cluster takes no claims from this registry, as opposed to a failure that may pass.
+/// Whether the cluster takes no reservations from this registry, as opposed to a failure that may pass.
 fn is_refusal(error: &ClientError) -> bool {
     facts::is_unavailable(error)
         || matches!(error, ClientError::Api(ApiError { code: ErrorCode::InvalidConfig, .. }))

@@ -8,12 +8,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 /// A file or directory of this process, which is removed when this is dropped.
-pub(super) struct Claim {
+pub(super) struct LockedPath {
     path: PathBuf,
     _lock: File,
 }
 
-impl Claim {
+impl LockedPath {
     /// Lets `make` create a file or directory in `dir`, and gives it a new name that begins with `prefix`. It
     /// gets that name only when it is locked, so no other process takes it for a leftover.
     pub(super) fn new(
@@ -36,13 +36,14 @@ impl Claim {
     }
 }
 
-impl Drop for Claim {
+impl Drop for LockedPath {
     fn drop(&mut self) {
         remove(&self.path);
     }
 }
 
-/// Removes the leftovers in `dir` whose names begin with `prefix`, and returns the claims of running processes.
+/// Removes the leftovers in `dir` whose names begin with `prefix`, and returns the paths of running
+/// processes.
 pub(super) fn sweep(dir: &Path, prefix: &str) -> Vec<PathBuf> {
     let mut held = Vec::new();
     for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
@@ -74,11 +75,11 @@ mod tests {
     #[test]
     fn a_sweep_removes_only_what_has_the_prefix_and_no_owner() {
         let dir = tempfile::tempdir().unwrap();
-        let claim = Claim::new(dir.path(), "ours-", |path| fs::create_dir(path)).unwrap();
+        let locked = LockedPath::new(dir.path(), "ours-", |path| fs::create_dir(path)).unwrap();
         fs::create_dir_all(dir.path().join("ours-left/data")).unwrap();
         fs::write(dir.path().join("theirs"), "").unwrap();
-        assert_eq!(sweep(dir.path(), "ours-"), [claim.path()]);
-        drop(claim);
+        assert_eq!(sweep(dir.path(), "ours-"), [locked.path()]);
+        drop(locked);
         let left: Vec<_> =
             fs::read_dir(dir.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
         assert_eq!(left, ["theirs"]);
