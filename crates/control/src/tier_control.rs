@@ -87,7 +87,7 @@ impl<'a> TierControl<'a> {
         Self { image }
     }
 
-    /// Commits pointers and removes tombstones. A proposal of the current pointer is accepted without a
+    /// Commits pointers and removes pending sweeps. A proposal of the current pointer is accepted without a
     /// record, so a request can be repeated.
     pub fn commit(
         &self,
@@ -112,8 +112,8 @@ impl<'a> TierControl<'a> {
             outcomes.push(outcome);
         }
         for &topic in &request.cleared_topics {
-            if draft.image().tiers.has_tombstone(topic) {
-                draft.push(MetadataRecord::TierTombstone { topic, exists: false });
+            if draft.image().tiers.has_pending_sweep(topic) {
+                draft.push(MetadataRecord::PendingSweep { topic, exists: false });
             }
         }
         Ok(ControlResult::stepwise(draft.records, outcomes))

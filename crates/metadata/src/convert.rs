@@ -162,8 +162,8 @@ fn to_envelope(record: &MetadataRecord) -> pb::RecordEnvelope {
         MetadataRecord::PartitionTiered { topic, partition, pointer } => {
             (T::PartitionTiered, tiers::to_tiered(*topic, *partition, pointer).encode_to_vec())
         }
-        MetadataRecord::TierTombstone { topic, exists } => {
-            (T::TierTombstone, tiers::to_tombstone(*topic, *exists).encode_to_vec())
+        MetadataRecord::PendingSweep { topic, exists } => {
+            (T::TierTombstone, tiers::to_pending_sweep(*topic, *exists).encode_to_vec())
         }
     };
     pb::RecordEnvelope { r#type: record_type.into(), version: version_of(record), payload: payload.into() }
@@ -262,7 +262,7 @@ fn from_payload(record_type: pb::RecordType, payload: Bytes) -> Result<MetadataR
         T::TimelineStarted => history::from_timeline(&decode("timeline started", payload)?),
         T::ImageRestored => history::from_image(decode("image restored", payload)?),
         T::PartitionTiered => tiers::from_tiered(&decode("partition tiered", payload)?),
-        T::TierTombstone => tiers::from_tombstone(&decode("tier tombstone", payload)?),
+        T::TierTombstone => tiers::from_pending_sweep(&decode("tier tombstone", payload)?),
     }
 }
 

@@ -504,7 +504,7 @@ fn encoded_timelines_and_restored_images_stay_as_they_are() {
 }
 
 #[test]
-fn encoded_tier_pointers_and_tombstones_stay_as_they_are() {
+fn encoded_tier_pointers_and_pending_sweeps_stay_as_they_are() {
     use klamm_types::{SegmentName, SegmentRef, TierPointer, Timestamp};
     let topic = TopicId([1; 16]);
     let name = SegmentName { sequence: 2, leader_epoch: LeaderEpoch(3), nonce: 4 };
@@ -527,7 +527,7 @@ fn encoded_tier_pointers_and_tombstones_stay_as_they_are() {
     );
     assert_bytes(
         "08161001 1a14 0a1001010101010101010101010101010101 1001",
-        &MetadataRecord::TierTombstone { topic, exists: true },
+        &MetadataRecord::PendingSweep { topic, exists: true },
     );
     let inverted = TierPointer { start: Offset(10), ..pointer };
     assert!(crate::pointer_from_pb(&crate::pointer_to_pb(&inverted)).is_err());

@@ -163,7 +163,7 @@ impl MetadataDelta {
             MetadataRecord::PartitionTiered { topic, partition, pointer } => {
                 self.replay_partition_tiered(*topic, *partition, *pointer)?;
             }
-            MetadataRecord::TierTombstone { topic, exists } => self.replay_tombstone(*topic, *exists)?,
+            MetadataRecord::PendingSweep { topic, exists } => self.replay_pending_sweep(*topic, *exists)?,
         }
         if !matches!(record, MetadataRecord::TimelineStarted(_) | MetadataRecord::ImageRestored(_)) {
             self.image.history.count(record.is_edit());
@@ -229,12 +229,13 @@ impl MetadataDelta {
         Ok(())
     }
 
-    /// Refuses a tombstone for a topic that exists or can come back, since the topic's objects would be deleted.
-    fn replay_tombstone(&mut self, topic: TopicId, exists: bool) -> Result<(), ReplayError> {
+    /// Refuses a pending sweep for a topic that exists or can come back, since the topic's objects would be
+    /// deleted.
+    fn replay_pending_sweep(&mut self, topic: TopicId, exists: bool) -> Result<(), ReplayError> {
         if exists && self.image.live_or_trashed_topic(topic).is_some() {
             return Err(ReplayError::TopicIdTaken { topic });
         }
-        self.image.tiers.set_tombstone(topic, exists);
+        self.image.tiers.set_pending_sweep(topic, exists);
         Ok(())
     }
 

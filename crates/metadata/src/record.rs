@@ -105,7 +105,7 @@ pub enum MetadataRecord {
     },
     /// Says whether the object store may still have objects of a deleted topic. It needs `metadata.version`
     /// 8.
-    TierTombstone {
+    PendingSweep {
         topic: TopicId,
         exists: bool,
     },

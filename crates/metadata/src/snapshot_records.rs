@@ -38,10 +38,10 @@ pub fn snapshot_records(image: &MetadataImage) -> impl Iterator<Item = MetadataR
         partition,
         pointer: *pointer,
     });
-    let tombstones =
-        image.tiers.tombstones().map(|topic| MetadataRecord::TierTombstone { topic, exists: true });
+    let pending_sweeps =
+        image.tiers.pending_sweeps().map(|topic| MetadataRecord::PendingSweep { topic, exists: true });
     let facts = features.chain(quorum).chain(brokers).chain(topics).chain(offline);
-    let facts = facts.chain(pointers).chain(tombstones);
+    let facts = facts.chain(pointers).chain(pending_sweeps);
     // Timelines come last, or replay would count the snapshot's other records as new ones.
     let timelines = image.history.timelines().copied().map(MetadataRecord::TimelineStarted);
     facts.chain(configs).chain(producer_ids).chain(timelines)

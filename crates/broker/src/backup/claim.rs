@@ -53,7 +53,7 @@ impl Backups {
             newest.filter(|name| !claimant.has_made(name.owner) || !survey.is_known(name, &claimant));
         let other_backups = others.copied().collect();
         let with_pointers = image.tiers.pointers().map(|(topic, ..)| topic);
-        let ids: BTreeSet<_> = with_pointers.chain(image.tiers.tombstones()).collect();
+        let ids: BTreeSet<_> = with_pointers.chain(image.tiers.pending_sweeps()).collect();
         let counts: Vec<_> = ids.into_iter().map(|topic| count_topic(&self.tier, &image, topic)).collect();
         let mut topics: Vec<_> = stream::iter(counts).buffered(COUNTS_MAX).try_collect().await?;
         topics.retain(|topic| topic.unneeded_objects > 0 || topic.damaged_partitions > 0);
@@ -104,7 +104,7 @@ async fn count_topic(
 ) -> Result<TopicPreview, RemoteError> {
     let pointers = image.tiers.of_topic(topic).map(|(partition, _)| PartitionKey::new(topic, partition));
     let mut objects: BTreeMap<_, Vec<Object>> = pointers.map(|key| (key, Vec::new())).collect();
-    let is_deleted = image.tiers.has_tombstone(topic);
+    let is_deleted = image.tiers.has_pending_sweep(topic);
     for object in tier.store().list(&PartitionKey::topic_prefix(topic)).await? {
         // The objects of a partition without a pointer stay, unless its topic is deleted.
         let key = PartitionKey::parse(&object.key).map(|(key, ..)| key);

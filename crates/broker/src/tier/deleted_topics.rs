@@ -1,7 +1,7 @@
 //! Runs the [`TopicSweeper`], which deletes the objects of deleted topics.
 //!
-//! A deleted topic that may still have objects leaves a tombstone in the metadata. Once sweeps have found
-//! none for long enough, the controller is asked to remove the tombstone.
+//! A deleted topic that may still have objects leaves a pending sweep in the metadata. Once sweeps have found
+//! none for long enough, the controller is asked to remove the pending sweep.
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
@@ -47,12 +47,12 @@ fn poll(context: &TierContext, sweeper: &mut TopicSweeper) -> Vec<SweepEffect> {
     let limits = context.tier.limits();
     let brokers = image.cluster.brokers().map(|broker| broker.id);
     let active_brokers: Vec<_> = brokers.filter(|broker| image.cluster.is_active(*broker)).collect();
-    let tombstones: Vec<_> = image.tiers.tombstones().collect();
+    let pending_sweeps: Vec<_> = image.tiers.pending_sweeps().collect();
     let view = SweepView {
         now: context.clock.now(),
         node: context.host.node_id(),
         active_brokers: &active_brokers,
-        tombstones: &tombstones,
+        pending_sweeps: &pending_sweeps,
         metadata_offset: image.provenance.last_offset,
         backup_offset: context.bucket.backup_offset(&image),
         garbage_interval_ms: limits.garbage_interval_ms,

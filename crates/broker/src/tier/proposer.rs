@@ -60,7 +60,7 @@ impl PointerProposer {
         Ok(answer.await.map_err(|_| TaskError::Stopped)??)
     }
 
-    /// Asks the controller to remove the tombstones of up to [`ITEMS_MAX`] of these deleted topics.
+    /// Asks the controller to remove the pending sweeps of up to [`ITEMS_MAX`] of these deleted topics.
     pub(super) async fn clear(&self, topics: &[TopicId]) -> Result<(), ControllerError> {
         let ids = topics.iter().take(ITEMS_MAX).map(|topic| Bytes::copy_from_slice(&topic.0));
         self.send(Vec::new(), ids.collect()).await.map(drop)

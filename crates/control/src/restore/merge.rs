@@ -130,7 +130,7 @@ impl<'a> Merge<'a> {
     }
 
     /// Adds the newer tier pointer of each partition, because replicas may have deleted the records below its
-    /// end. A topic that the merge leaves out gets no tombstone, since no record has said that it was
+    /// end. A topic that the merge leaves out gets no pending sweep, since no record has said that it was
     /// deleted.
     fn add_tiers(&self, draft: &mut Draft) {
         let mut newest = BTreeMap::new();
@@ -145,9 +145,9 @@ impl<'a> Merge<'a> {
                 draft.push(MetadataRecord::PartitionTiered { topic, partition, pointer });
             }
         }
-        for topic in self.ours.tiers.tombstones().chain(self.theirs.tiers.tombstones()) {
+        for topic in self.ours.tiers.pending_sweeps().chain(self.theirs.tiers.pending_sweeps()) {
             if draft.image().live_or_trashed_topic(topic).is_none() {
-                draft.push(MetadataRecord::TierTombstone { topic, exists: true });
+                draft.push(MetadataRecord::PendingSweep { topic, exists: true });
             }
         }
     }
@@ -273,7 +273,7 @@ fn with_marks(image: &MetadataImage, source: &MetadataImage) -> MetadataImage {
             | R::ConfigChanged { .. }
             | R::ProducerIdsAllocated { .. }
             | R::PartitionTiered { .. }
-            | R::TierTombstone { .. }
+            | R::PendingSweep { .. }
             | R::TimelineStarted(_) => {}
             // Replay fails if a replica no longer exists. The broker then reports the other replicas again.
             mark => _ = delta.replay(&mark),

@@ -316,7 +316,7 @@ fn a_delayed_registration_of_a_broker_that_was_heard_keeps_its_epoch() {
 }
 
 #[test]
-fn the_newest_tier_pointers_and_the_tombstones_return() {
+fn the_newest_tier_pointers_and_the_pending_sweeps_return() {
     let mut cluster = cluster();
     let kept = cluster.topic("kept", 1, &[&[1]]);
     let gone = cluster.topic("gone", 1, &[&[1]]);
@@ -333,7 +333,7 @@ fn the_newest_tier_pointers_and_the_tombstones_return() {
     let lost = restore(&mut cluster, &copy);
     offer(&mut cluster, &lost).unwrap();
     assert_eq!(cluster.image.tiers.pointers().collect::<Vec<_>>(), [(kept, partition, &second)]);
-    assert_eq!(cluster.image.tiers.tombstones().collect::<Vec<_>>(), [gone]);
+    assert_eq!(cluster.image.tiers.pending_sweeps().collect::<Vec<_>>(), [gone]);
 }
 
 fn founded(cluster: &mut Cluster, brokers: &[i32]) -> MetadataImage {

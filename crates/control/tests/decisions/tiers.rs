@@ -220,7 +220,7 @@ fn a_cluster_that_is_not_upgraded_has_no_tiering() {
 }
 
 #[test]
-fn only_a_deleted_topic_with_a_pointer_leaves_a_tombstone() {
+fn only_a_deleted_topic_with_a_pointer_leaves_a_pending_sweep() {
     let mut cluster = tiered(false);
     let tiered = id(&cluster);
     let plain = cluster.topic("plain", 1, &[&[1]]);
@@ -228,7 +228,7 @@ fn only_a_deleted_topic_with_a_pointer_leaves_a_tombstone() {
         [tiered, plain].map(|id| MetadataRecord::TopicDeleted { id }).into(),
         (),
     ));
-    assert_eq!(cluster.image.tiers.tombstones().collect::<Vec<_>>(), [tiered]);
+    assert_eq!(cluster.image.tiers.pending_sweeps().collect::<Vec<_>>(), [tiered]);
     assert_eq!(cluster.image.tiers.pointers().count(), 0);
     let parts = SnapshotWriter::new(&cluster.image).parts().collect();
     assert_eq!(SnapshotReader::read_all(parts).as_ref(), Ok(&cluster.image));

@@ -88,7 +88,7 @@ fn a_topic_comes_back_with_its_id_settings_pointers_and_later_epochs() {
     let before = cluster.image.clone();
     let old = cluster.partition("t", 0);
     delete(&mut cluster, &[id], Some(NOON));
-    assert_eq!((cluster.image.topics.topic_count(), cluster.image.tiers.tombstones().count()), (0, 0));
+    assert_eq!((cluster.image.topics.topic_count(), cluster.image.tiers.pending_sweeps().count()), (0, 0));
     let second = cluster.topic("t", 1, &[&[2]]);
     delete(&mut cluster, &[second], Some(NOON));
     cluster.topic("t", 1, &[&[3]]);
@@ -188,7 +188,7 @@ fn a_partition_whose_broker_was_removed_comes_back_on_another() {
 }
 
 #[test]
-fn the_grace_ends_only_by_the_agreed_time_and_leaves_a_tombstone() {
+fn the_grace_ends_only_by_the_agreed_time_and_leaves_a_pending_sweep() {
     let (mut cluster, id) = cluster();
     give_objects(&mut cluster, id);
     delete(&mut cluster, &[id], None);
@@ -197,7 +197,7 @@ fn the_grace_ends_only_by_the_agreed_time_and_leaves_a_tombstone() {
     assert_eq!(expire(&mut cluster, Some(NOON.plus_millis(DAY_MS - 1))), 1);
     assert_eq!(expire(&mut cluster, None), 1);
     assert_eq!(expire(&mut cluster, Some(NOON.plus_millis(DAY_MS))), 0);
-    assert_eq!(cluster.image.tiers.tombstones().collect::<Vec<_>>(), [id]);
+    assert_eq!(cluster.image.tiers.pending_sweeps().collect::<Vec<_>>(), [id]);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Converts the pointers and tombstones of tiered storage to and from their protobuf messages.
+//! Converts the pointers and pending sweeps of tiered storage to and from their protobuf messages.
 
 use klamm_pb::metadata::v1 as pb;
 use klamm_types::{
@@ -26,12 +26,12 @@ pub(super) fn from_tiered(message: &pb::PartitionTiered) -> Result<MetadataRecor
     })
 }
 
-pub(super) fn to_tombstone(topic: TopicId, exists: bool) -> pb::TierTombstone {
+pub(super) fn to_pending_sweep(topic: TopicId, exists: bool) -> pb::TierTombstone {
     pb::TierTombstone { topic_id: to_bytes(topic.0), exists }
 }
 
-pub(super) fn from_tombstone(message: &pb::TierTombstone) -> Result<MetadataRecord, RecordError> {
-    Ok(MetadataRecord::TierTombstone { topic: topic_id(&message.topic_id)?, exists: message.exists })
+pub(super) fn from_pending_sweep(message: &pb::TierTombstone) -> Result<MetadataRecord, RecordError> {
+    Ok(MetadataRecord::PendingSweep { topic: topic_id(&message.topic_id)?, exists: message.exists })
 }
 
 /// Converts a pointer to the message that metadata records and leaders' proposals carry.

@@ -8,16 +8,16 @@ use crate::{ConfigResource, MetadataImage, PersistentMap, ReplayError};
 /// The topic setting that turns tiering on. It has no default among the settings of brokers.
 pub const REMOTE_STORAGE_ENABLE: &str = "remote.storage.enable";
 
-/// The pointers of partitions, and the tombstones of deleted topics that may still have objects. A pointer
-/// says which offsets of its partition the store has, and names the newest remote segment.
+/// The pointers of partitions, and the pending sweeps of deleted topics that may still have objects. A
+/// pointer says which offsets of its partition the store has, and names the newest remote segment.
 ///
 /// A partition gets its pointer before its first object, and keeps it as long as its topic exists or is in
 /// the trash, from which a deleted topic can be restored. So every object belongs to a pointer or a
-/// tombstone.
+/// pending sweep.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct TiersImage {
     pointers: PersistentMap<(TopicId, PartitionId), TierPointer>,
-    tombstones: PersistentMap<TopicId, ()>,
+    pending_sweeps: PersistentMap<TopicId, ()>,
 }
 
 impl TiersImage {
@@ -38,12 +38,12 @@ impl TiersImage {
     }
 
     /// The deleted topics that may still have objects, in order.
-    pub fn tombstones(&self) -> impl Iterator<Item = TopicId> {
-        self.tombstones.keys().copied()
+    pub fn pending_sweeps(&self) -> impl Iterator<Item = TopicId> {
+        self.pending_sweeps.keys().copied()
     }
 
-    pub fn has_tombstone(&self, topic: TopicId) -> bool {
-        self.tombstones.contains_key(&topic)
+    pub fn has_pending_sweep(&self, topic: TopicId) -> bool {
+        self.pending_sweeps.contains_key(&topic)
     }
 
     /// Replaces a partition's pointer. It refuses one that is invalid, whose sequence does not rise, or whose
@@ -65,18 +65,18 @@ impl TiersImage {
     pub(crate) fn delete_topic(&mut self, topic: TopicId) {
         let partitions: Vec<_> = self.of_topic(topic).map(|(partition, _)| partition).collect();
         if !partitions.is_empty() {
-            self.set_tombstone(topic, true);
+            self.set_pending_sweep(topic, true);
         }
         for partition in partitions {
             self.pointers.remove(&(topic, partition));
         }
     }
 
-    pub(crate) fn set_tombstone(&mut self, topic: TopicId, exists: bool) {
+    pub(crate) fn set_pending_sweep(&mut self, topic: TopicId, exists: bool) {
         if exists {
-            self.tombstones.insert(topic, ());
+            self.pending_sweeps.insert(topic, ());
         } else {
-            self.tombstones.remove(&topic);
+            self.pending_sweeps.remove(&topic);
         }
     }
 }

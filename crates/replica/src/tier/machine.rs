@@ -287,7 +287,7 @@ impl Leadership {
         let is_copy = mode == TierMode::Copy;
         let is_needed = match view.pointer {
             // The first pointer is committed before the first upload, so that a deleted topic with objects
-            // always leaves a tombstone in the metadata, for `sweeper`.
+            // always leaves a pending sweep in the metadata, for `sweeper`.
             None => view.settings.uploads(),
             Some(pointer) if pointer.is_empty() => mode != TierMode::Off && pointer.is_copy != is_copy,
             // The store's copy of a compacted log may have records that compaction has since removed. If the

@@ -1,8 +1,9 @@
 //! Decides when a broker deletes the objects of deleted topics.
 //!
-//! A deleted topic that may have objects in the store leaves a tombstone in the metadata. Once a backup of
-//! the metadata has the tombstone, one broker sweeps: it lists the topic's prefix and deletes what it finds.
-//! It repeats that until the prefix has stayed empty for long enough, and then has the tombstone removed.
+//! A deleted topic that may have objects in the store leaves a pending sweep in the metadata. Once a backup
+//! of the metadata has the pending sweep, one broker sweeps: it lists the topic's prefix and deletes what it
+//! finds. It repeats that until the prefix has stayed empty for long enough, and then has the pending sweep
+//! removed.
 
 use std::collections::BTreeMap;
 
@@ -15,12 +16,12 @@ use super::QUIET_INTERVALS;
 pub struct SweepView<'a> {
     pub now: Timestamp,
     pub node: BrokerId,
-    /// The active brokers, sorted. They divide the tombstones among them, but it does no harm if two sweep
-    /// the same topic.
+    /// The active brokers, sorted. They divide the pending sweeps among them, but it does no harm if two
+    /// sweep the same topic.
     pub active_brokers: &'a [BrokerId],
     /// The deleted topics that may still have objects, sorted.
-    pub tombstones: &'a [TopicId],
-    /// The last offset of the image that has these tombstones.
+    pub pending_sweeps: &'a [TopicId],
+    /// The last offset of the image that has these pending sweeps.
     pub metadata_offset: Offset,
     /// The offset of the newest backup, as in [`TierView`](super::TierView).
     pub backup_offset: Option<Offset>,
@@ -34,8 +35,8 @@ pub enum SweepEffect {
     FindBackup,
     /// List the topic's objects and delete them, and then report a [`SweepOutcome`].
     Sweep(TopicId),
-    /// Ask the controller to remove the tombstone. This effect is repeated until the image lacks the
-    /// tombstone.
+    /// Ask the controller to remove the pending sweep. This effect is repeated until the image lacks the
+    /// pending sweep.
     Clear(TopicId),
 }
 
@@ -46,16 +47,16 @@ pub enum SweepOutcome {
     Failed,
 }
 
-/// One broker's progress with each tombstone.
+/// One broker's progress with each pending sweep.
 #[derive(Clone, Debug, Default)]
 pub struct TopicSweeper {
-    topics: BTreeMap<TopicId, Tombstone>,
+    topics: BTreeMap<TopicId, SweepProgress>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Tombstone {
-    /// The metadata offset at which the tombstone was first seen. An older backup may still need the topic's
-    /// objects.
+struct SweepProgress {
+    /// The metadata offset at which the pending sweep was first seen. An older backup may still need the
+    /// topic's objects.
     seen_in: Offset,
     /// When the last sweep ended, and how; `None` before the first.
     swept: Option<(Timestamp, SweepOutcome)>,
@@ -70,27 +71,27 @@ impl TopicSweeper {
     }
 
     pub fn poll(&mut self, view: &SweepView<'_>, effects: &mut Vec<SweepEffect>) {
-        self.topics.retain(|topic, _| view.tombstones.binary_search(topic).is_ok());
+        self.topics.retain(|topic, _| view.pending_sweeps.binary_search(topic).is_ok());
         let mut lacks_backup = false;
-        for &topic in view.tombstones {
-            let new = Tombstone {
+        for &topic in view.pending_sweeps {
+            let new = SweepProgress {
                 seen_in: view.metadata_offset,
                 swept: None,
                 is_sweeping: false,
                 empty_since: None,
             };
-            let tombstone = self.topics.entry(topic).or_insert(new);
+            let sweep = self.topics.entry(topic).or_insert(new);
             // The offset falls if the metadata was restored from an older copy.
-            tombstone.seen_in = tombstone.seen_in.min(view.metadata_offset);
-            if tombstone.is_sweeping || sweeper_of(topic, view.active_brokers) != Some(view.node) {
+            sweep.seen_in = sweep.seen_in.min(view.metadata_offset);
+            if sweep.is_sweeping || sweeper_of(topic, view.active_brokers) != Some(view.node) {
                 continue;
             }
-            if view.backup_offset.is_none_or(|backup| backup < tombstone.seen_in) {
+            if view.backup_offset.is_none_or(|backup| backup < sweep.seen_in) {
                 lacks_backup = true;
-            } else if tombstone.has_stayed_empty(view) {
+            } else if sweep.has_stayed_empty(view) {
                 effects.push(SweepEffect::Clear(topic));
-            } else if tombstone.is_due(view) {
-                tombstone.is_sweeping = true;
+            } else if sweep.is_due(view) {
+                sweep.is_sweeping = true;
                 effects.push(SweepEffect::Sweep(topic));
             }
         }
@@ -98,20 +99,20 @@ impl TopicSweeper {
     }
 
     pub fn on_outcome(&mut self, now: Timestamp, topic: TopicId, outcome: SweepOutcome) {
-        let Some(tombstone) = self.topics.get_mut(&topic) else { return };
-        tombstone.is_sweeping = false;
-        tombstone.swept = Some((now, outcome));
-        tombstone.empty_since = match outcome {
-            SweepOutcome::FoundNone => tombstone.empty_since.or(Some(now)),
+        let Some(sweep) = self.topics.get_mut(&topic) else { return };
+        sweep.is_sweeping = false;
+        sweep.swept = Some((now, outcome));
+        sweep.empty_since = match outcome {
+            SweepOutcome::FoundNone => sweep.empty_since.or(Some(now)),
             SweepOutcome::Deleted => None,
             // A failed sweep does not reset `empty_since`. If an object has arrived meanwhile, either the
             // failed sweep has deleted it or a later sweep finds it.
-            SweepOutcome::Failed => tombstone.empty_since,
+            SweepOutcome::Failed => sweep.empty_since,
         };
     }
 }
 
-impl Tombstone {
+impl SweepProgress {
     fn has_stayed_empty(&self, view: &SweepView<'_>) -> bool {
         let (Some(since), Some((at, SweepOutcome::FoundNone))) = (self.empty_since, self.swept) else {
             return false;

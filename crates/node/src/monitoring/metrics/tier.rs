@@ -50,7 +50,7 @@ pub(super) fn write_tier(broker: &Broker, samples: &mut Samples<'_, '_>) -> fmt:
         (
             "remote_deleted_topics",
             "Deleted topics of the cluster that may still have objects",
-            as_gauge(broker.metadata().image().tiers.tombstones().count()),
+            as_gauge(broker.metadata().image().tiers.pending_sweeps().count()),
         ),
         (
             "remote_backup_age_seconds",

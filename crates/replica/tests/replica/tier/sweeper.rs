@@ -12,7 +12,7 @@ fn view(now: i64) -> SweepView<'static> {
         now: Timestamp(now),
         node: BrokerId(1),
         active_brokers: &[BrokerId(1)],
-        tombstones: &[TOPIC],
+        pending_sweeps: &[TOPIC],
         metadata_offset: Offset(10),
         backup_offset: Some(Offset(10)),
         garbage_interval_ms: HOUR,
@@ -43,7 +43,7 @@ fn a_topic_that_the_newest_backup_may_have_keeps_its_objects() {
 }
 
 #[test]
-fn a_tombstone_goes_after_a_day_without_objects() {
+fn a_pending_sweep_goes_after_a_day_without_objects() {
     let mut sweeper = TopicSweeper::new();
     sweep(&mut sweeper, -1_000, SweepOutcome::Failed);
     sweep(&mut sweeper, 0, SweepOutcome::Deleted);
@@ -57,7 +57,7 @@ fn a_tombstone_goes_after_a_day_without_objects() {
     for _ in 0..2 {
         assert_eq!(poll(&mut sweeper, &view(27 * HOUR)), [SweepEffect::Clear(TOPIC)]);
     }
-    assert_eq!(poll(&mut sweeper, &SweepView { tombstones: &[], ..view(28 * HOUR) }), []);
+    assert_eq!(poll(&mut sweeper, &SweepView { pending_sweeps: &[], ..view(28 * HOUR) }), []);
 }
 
 #[test]

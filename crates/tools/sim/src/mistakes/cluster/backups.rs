@@ -189,7 +189,7 @@ impl Cluster {
         let store = self.brokers[index].store_mut(site)?;
         let newest = *own.last()?;
         let aged = grace.horizon(own).map(|name| store.backups[&name].tiers.clone()).unwrap_or_default();
-        let erased: Vec<_> = store.backups[&newest].tiers.tombstones().collect();
+        let erased: Vec<_> = store.backups[&newest].tiers.pending_sweeps().collect();
         for key in survey.outdated(own, grace) {
             if let Some(name) = BackupName::parse(&key) {
                 store.backups.remove(&name);
@@ -200,9 +200,9 @@ impl Cluster {
             }
         }
         for topic in erased {
-            if self.metadata.image.tiers.has_tombstone(topic) {
+            if self.metadata.image.tiers.has_pending_sweep(topic) {
                 store.objects.retain(|(of, _), _| *of != topic);
-                self.metadata.append(&[MetadataRecord::TierTombstone { topic, exists: false }]);
+                self.metadata.append(&[MetadataRecord::PendingSweep { topic, exists: false }]);
             }
         }
         self.surveyor(index).permit = Some((newest.offset, aged));
