@@ -54,7 +54,7 @@ pub(crate) struct BackupTask {
     written: Option<BackupName>,
     key_change: KeyChange,
     /// Whether the last pruning has found a backup that this broker cannot open.
-    doubts_key: bool,
+    has_key_error: bool,
     status: watch::Sender<BackupStatus>,
 }
 
@@ -83,7 +83,7 @@ impl BackupTask {
             schedule,
             written: None,
             key_change,
-            doubts_key: false,
+            has_key_error: false,
             status: watch::Sender::default(),
         })
     }
@@ -149,16 +149,16 @@ impl BackupTask {
         }
         // The new backup does not count yet, since a restore may have claimed the bucket during its write.
         if surveyed.may_delete {
-            let is_witness = is_of_another || image.cluster.broker_count() == 1;
-            let doubt = self.backups.prune(&surveyed, &mut self.key_change, is_witness).await?;
-            if let Some(error) = doubt.as_ref().filter(|_| !self.doubts_key) {
+            let may_verify_new_key = is_of_another || image.cluster.broker_count() == 1;
+            let key_error = self.backups.prune(&surveyed, &mut self.key_change, may_verify_new_key).await?;
+            if let Some(error) = key_error.as_ref().filter(|_| !self.has_key_error) {
                 tracing::warn!(
                     %error,
                     "cannot open the newest backup, so the older ones stay; all brokers need the same \
                      klamm.remote.backup.key.file"
                 );
             }
-            self.doubts_key = doubt.is_some();
+            self.has_key_error = key_error.is_some();
         }
         Ok(())
     }

@@ -455,7 +455,7 @@ fn try_settle(
     status: &watch::Sender<ControllerStatus>,
 ) -> bool {
     let Some(quorum) = image.quorum_id else { return false };
-    if let Err(foreign) = identity.quorum().settle_by_log(quorum, image.history.replaced_quorums()) {
+    if let Err(foreign) = identity.quorum().bind_from_raft_log(quorum, image.history.replaced_quorums()) {
         status.send_modify(|status| {
             status.failure.get_or_insert_with(|| foreign.to_string());
         });

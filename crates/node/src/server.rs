@@ -402,7 +402,7 @@ impl Node {
             known.map_or_else(|_| Some("its tasks have ended".to_owned()), |status| status.failure.clone())
         };
         tokio::select! {
-            _ = self.quorum.settled() => Ok(()),
+            _ = self.quorum.bound() => Ok(()),
             failure = quorum_known => failure.map_or(Ok(()), |reason| Err(NodeError::ControllerStopped { reason })),
         }
     }

@@ -57,7 +57,7 @@ impl KnownQuorum {
     }
 
     /// Binds the node to `quorum`, whose metadata it is about to apply.
-    pub fn settle(&self, quorum: QuorumId) -> Result<(), ForeignQuorum> {
+    pub fn bind(&self, quorum: QuorumId) -> Result<(), ForeignQuorum> {
         self.0.send_if_modified(|known| {
             let is_new = known.is_none();
             known.get_or_insert(quorum);
@@ -69,22 +69,22 @@ impl KnownQuorum {
         }
     }
 
-    /// Like [`settle`](Self::settle), but a node of one of the `replaced` quorums switches to `quorum`. A
+    /// Like [`bind`](Self::bind), but a node of one of the `replaced` quorums switches to `quorum`. A
     /// node whose controller has a log of the old quorum does not: with the new id, two such controllers
     /// could elect each other.
-    pub fn follow(&self, quorum: QuorumId, replaced: &[QuorumId]) -> Result<(), ForeignQuorum> {
+    pub fn bind_or_switch(&self, quorum: QuorumId, replaced: &[QuorumId]) -> Result<(), ForeignQuorum> {
         let lineage = self.1.lock();
         if !lineage.has_log {
             self.change_over(quorum, replaced);
         }
-        self.settle(quorum)
+        self.bind(quorum)
     }
 
     /// Binds the node to `quorum`, whose log its controller has.
-    pub fn settle_by_log(&self, quorum: QuorumId, replaced: Vec<QuorumId>) -> Result<(), ForeignQuorum> {
+    pub fn bind_from_raft_log(&self, quorum: QuorumId, replaced: Vec<QuorumId>) -> Result<(), ForeignQuorum> {
         let mut lineage = self.1.lock();
         self.change_over(quorum, &replaced);
-        self.settle(quorum)?;
+        self.bind(quorum)?;
         lineage.replaced = replaced;
         lineage.has_log = true;
         Ok(())
@@ -117,7 +117,7 @@ impl KnownQuorum {
     }
 
     /// Waits until the node belongs to a quorum.
-    pub async fn settled(&self) -> QuorumId {
+    pub async fn bound(&self) -> QuorumId {
         self.changed_from(None).await
     }
 
@@ -151,12 +151,12 @@ mod tests {
         let new = QuorumId([2; 16]);
         let other = QuorumId([3; 16]);
         let broker = KnownQuorum::new(Some(lost));
-        assert!(broker.follow(new, &[other]).is_err());
-        assert_eq!((broker.follow(new, &[lost]), broker.get()), (Ok(()), Some(new)));
-        assert!(broker.follow(lost, &[]).is_err(), "it does not return");
+        assert!(broker.bind_or_switch(new, &[other]).is_err());
+        assert_eq!((broker.bind_or_switch(new, &[lost]), broker.get()), (Ok(()), Some(new)));
+        assert!(broker.bind_or_switch(lost, &[]).is_err(), "it does not return");
         let controller = KnownQuorum::new(Some(lost));
         controller.set_has_log();
-        assert_eq!(controller.follow(new, &[lost]), Err(ForeignQuorum { found: new, known: lost }));
+        assert_eq!(controller.bind_or_switch(new, &[lost]), Err(ForeignQuorum { found: new, known: lost }));
     }
 
     #[test]
@@ -164,9 +164,9 @@ mod tests {
         let (first, other) = (QuorumId([1; 16]), QuorumId([2; 16]));
         let known = KnownQuorum::default();
         assert_eq!((known.get(), known.to_bytes()), (None, Bytes::new()));
-        assert_eq!(known.settle(first), Ok(()));
-        assert_eq!(known.settle(first), Ok(()));
-        assert_eq!(known.settle(other), Err(ForeignQuorum { found: other, known: first }));
+        assert_eq!(known.bind(first), Ok(()));
+        assert_eq!(known.bind(first), Ok(()));
+        assert_eq!(known.bind(other), Err(ForeignQuorum { found: other, known: first }));
         assert_eq!((known.get(), known.to_bytes()), (Some(first), Bytes::from_static(&[1; 16])));
     }
 }

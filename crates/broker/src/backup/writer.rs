@@ -86,18 +86,18 @@ impl Backups {
     }
 
     /// Deletes the backups from before the grace, and the marks that a backup has replaced. Backups with an
-    /// earlier encryption key go only if this broker `is_witness` and can open the newest backup. A witness
-    /// has not made that backup, or is the only broker. Returns why it cannot be opened, if so.
+    /// earlier encryption key go only if this broker `may_verify_new_key` and can open the newest backup.
+    /// Such a broker has not made that backup, or is the only broker. Returns why it cannot be opened, if so.
     pub(super) async fn prune(
         &self,
         surveyed: &Surveyed,
         key_change: &mut KeyChange,
-        is_witness: bool,
+        may_verify_new_key: bool,
     ) -> Result<Option<BackupError>, StoreError> {
         let grace = self.bucket.grace(&surveyed.image);
         let outdated = surveyed.survey.outdated(&surveyed.own, grace);
-        let Pruning { keys, plain, doubt } =
-            key_change.review(self.tier.store(), &surveyed.survey.backups, outdated, is_witness).await?;
+        let Pruning { keys, plain, key_error } =
+            key_change.review(self.tier.store(), &surveyed.survey.backups, outdated, may_verify_new_key).await?;
         let keys = Vec::from_iter(keys);
         self.tier.store().delete(&keys).await?;
         let backups = keys.iter().filter(|key| BackupName::parse(key).is_some()).count() - plain;
@@ -110,7 +110,7 @@ impl Backups {
                 "deleted backups that are not encrypted, since the newest one is"
             );
         }
-        Ok(doubt)
+        Ok(key_error)
     }
 
     /// How long a backup waits for the copy of the schemas. A leader of 0.3.0 copies them only once in a

@@ -271,12 +271,12 @@ impl Follower {
     }
 
     /// Binds the node to the quorum of `image`.
-    fn settle(&self, image: &MetadataImage) -> Result<(), FeedError> {
+    fn bind_quorum(&self, image: &MetadataImage) -> Result<(), FeedError> {
         let Some(quorum) = image.quorum_id.filter(|quorum| self.quorum.get() != Some(*quorum)) else {
             return Ok(());
         };
         let replaced = image.history.replaced_quorums();
-        self.quorum.follow(quorum, &replaced).map_err(|foreign| match replaced.contains(&foreign.known) {
+        self.quorum.bind_or_switch(quorum, &replaced).map_err(|foreign| match replaced.contains(&foreign.known) {
             true => FeedError::QuorumReplaced(foreign),
             false => FeedError::Quorum(foreign),
         })
@@ -323,7 +323,7 @@ impl Follower {
             Err(error) => return (self, Err(error)),
         };
         // Check this first: another quorum's metadata would make the broker delete its partitions.
-        if let Err(foreign) = self.settle(&step.image) {
+        if let Err(foreign) = self.bind_quorum(&step.image) {
             return (self, Err(foreign));
         }
         self.needs_snapshot = false;

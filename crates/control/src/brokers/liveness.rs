@@ -292,7 +292,7 @@ impl Liveness {
         let (Some(overdue), Some(session)) = (self.overdue_ms(), self.sessions.get(&broker)) else {
             return Suspicion::None;
         };
-        if !self.is_witness(image, reporter, overdue, now) {
+        if !self.is_credible_reporter(image, reporter, overdue, now) {
             return Suspicion::None;
         }
         let overdue = if session.is_busy { overdue * BUSY_FACTOR } else { overdue };
@@ -310,7 +310,7 @@ impl Liveness {
     /// Whether the reports of `reporter` can be trusted. A broker that is or was just cut off reports all
     /// others, since its connections come back one by one. With only two active brokers a recent cut is
     /// ignored, because the failure of one cuts the other off from all brokers.
-    fn is_witness(&self, image: &MetadataImage, reporter: BrokerId, overdue: i64, now: Timestamp) -> bool {
+    fn is_credible_reporter(&self, image: &MetadataImage, reporter: BrokerId, overdue: i64, now: Timestamp) -> bool {
         let Some(session) = self.sessions.get(&reporter) else { return false };
         let has_third = image.cluster.brokers().filter(|broker| broker.is_active()).count() > 2;
         let was_cut_off = session.cut_off_at.is_some_and(|at| now.millis_since(at) < overdue);

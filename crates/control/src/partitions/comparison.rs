@@ -87,10 +87,10 @@ impl ReplicationControl<'_> {
         // while an eligible replica on an active broker has yet to report.
         let is_running = |broker: &BrokerId| is_missing(broker) && self.is_active_replica(*broker, located);
         let expects_more = partition.elr.iter().any(is_running);
-        let witnesses =
+        let counted_logs =
             eligible.iter().filter(|(_, log)| !expects_more || log.report.log_end_offset > Offset::ZERO);
         let is_enough =
-            witnesses.count() * 2 > partition.replicas.len() || !partition.replicas.iter().any(is_missing);
+            counted_logs.count() * 2 > partition.replicas.len() || !partition.replicas.iter().any(is_missing);
         let waiting = |logs: &[(BrokerId, &ComparedLog)]| {
             logs.iter().filter(|(_, log)| now.millis_since(log.since) >= COMPARISON_WAIT_MS).count()
         };

@@ -36,13 +36,13 @@ impl ReplicationControl<'_> {
         // An acknowledged record is on `min_isr` replicas, so enough reports must include one of them. An
         // empty log does not count if others have records, since it may be on a new disk.
         let filled = logs.iter().filter(|(_, report)| has_records(report)).count();
-        let witnesses = if filled == 0 { logs.len() } else { filled };
-        let has_witness = witnesses + partition.effective_min_isr(located.min_isr) > partition.replicas.len();
+        let counted_logs = if filled == 0 { logs.len() } else { filled };
+        let has_enough_logs = counted_logs + partition.effective_min_isr(located.min_isr) > partition.replicas.len();
         // The minimum may have been lower when a record was acknowledged, but then a member has the record.
         let has_member = logs.iter().any(|log| is_trusted(log) || (filled == 0 && is_member(&log.0)));
         let is_decided = has_all
             || (has_all_members && logs.iter().any(is_trusted))
-            || (!wait_for_all && (has_all_members || (has_witness && has_member)));
+            || (!wait_for_all && (has_all_members || (has_enough_logs && has_member)));
         // Among equals this finds the first replica, which is the preferred leader.
         let best =
             logs.iter().rev().max_by_key(|log| (is_trusted(log), log.1.last_epoch, log.1.log_end_offset));

@@ -390,14 +390,14 @@ fn an_unresponsive_broker_is_fenced_if_its_heartbeats_are_missing_too() {
     cluster.now = cluster.now.plus_millis(599);
     assert_eq!(report_unresponsive(&mut cluster, 1, 2), Suspicion::None, "the controller still hears it");
     cluster.now = cluster.now.plus_millis(1);
-    assert_eq!(report_unresponsive(&mut cluster, 1, 1), Suspicion::None, "it is no witness of itself");
+    assert_eq!(report_unresponsive(&mut cluster, 1, 1), Suspicion::None, "it cannot report itself");
     assert_eq!(report_unresponsive(&mut cluster, 1, 2), Suspicion::Dead);
     cluster.fence(1);
     assert!(cluster.liveness.has_session(b(1), cluster.now), "no other process may take its id yet");
     assert_eq!(report_unresponsive(&mut cluster, 2, 3), Suspicion::None, "a minority at a time");
     cluster.heartbeat(3);
     cluster.now = cluster.now.plus_millis(1_000);
-    assert_eq!(report_unresponsive(&mut cluster, 2, 1), Suspicion::None, "a fenced broker is no witness");
+    assert_eq!(report_unresponsive(&mut cluster, 2, 1), Suspicion::None, "a fenced broker cannot report");
     assert_eq!(report_unresponsive(&mut cluster, 1, 2), Suspicion::None, "it is fenced already");
     assert_eq!(report_unresponsive(&mut cluster, 2, 3), Suspicion::Dead);
 }

@@ -163,7 +163,7 @@ impl VoterRecovery {
     fn settle(&self, others: &BTreeMap<u64, VoterMemory>) {
         if let Some(quorum) = quorum_of_majority(&self.founders, others) {
             // The component that applies the metadata reports an error.
-            let _ = self.transport.identity.quorum().settle(quorum);
+            let _ = self.transport.identity.quorum().bind(quorum);
         }
     }
 
@@ -239,7 +239,7 @@ impl VoterRecovery {
         for replaced in &answer.replaced_quorum_ids {
             let ids = wire::quorum_from_pb(&answer.quorum_id)?.zip(wire::quorum_from_pb(replaced)?);
             if let Some((quorum, lost)) = ids.filter(|(_, lost)| known.get() == Some(*lost))
-                && let Err(error) = known.follow(quorum, &[lost])
+                && let Err(error) = known.bind_or_switch(quorum, &[lost])
             {
                 tracing::error!(%error, "this controller's quorum was replaced; stop it and run `klamm quorum rejoin`");
             }

@@ -182,7 +182,7 @@ fn controllers_join_by_themselves_once_for_each_start() {
     // Node 8 belongs to another cluster, and node 9 to another quorum.
     cluster.adjust = |options| match options.node_id.0 {
         8 => options.cluster_id = "other".to_owned(),
-        9 => assert!(options.quorum.settle(QuorumId([9; 16])).is_ok()),
+        9 => assert!(options.quorum.bind(QuorumId([9; 16])).is_ok()),
         _ => {}
     };
     for id in [8, 9, 2, 3] {

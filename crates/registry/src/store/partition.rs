@@ -60,14 +60,14 @@ enum Purpose {
 
 /// The brokers to ask for the leader, and how many of them must respond.
 #[derive(Clone, PartialEq, Eq)]
-struct Witnesses {
+struct MetadataSources {
     addresses: Vec<NodeAddress>,
     needed: usize,
 }
 
 /// What the last Metadata response said.
 struct Known {
-    witnesses: Witnesses,
+    sources: MetadataSources,
     brokers: Vec<NodeAddress>,
     cluster_id: Option<String>,
 }
@@ -83,8 +83,8 @@ pub(super) struct Partition {
 
 impl Partition {
     pub(super) fn new(bootstrap: Vec<NodeAddress>, options: ClientOptions, topic: String) -> Self {
-        let witnesses = Witnesses { addresses: bootstrap.clone(), needed: 1 };
-        let known = Mutex::new(Known { witnesses, brokers: Vec::new(), cluster_id: None });
+        let sources = MetadataSources { addresses: bootstrap.clone(), needed: 1 };
+        let known = Mutex::new(Known { sources, brokers: Vec::new(), cluster_id: None });
         Self { topic, bootstrap, options, known, connections: Mutex::default() }
     }
 
@@ -102,7 +102,7 @@ impl Partition {
 
     /// Returns a new client that tries `first`, and then the brokers that were last asked for the leader.
     pub(super) fn cluster(&self, first: Option<&NodeAddress>) -> Cluster {
-        let known = self.known.lock().witnesses.addresses.clone();
+        let known = self.known.lock().sources.addresses.clone();
         Cluster::new(first.cloned().into_iter().chain(known).collect(), self.options.clone())
     }
 
@@ -143,7 +143,7 @@ impl Partition {
     /// before records that its successor has acknowledged. Those records are on a majority of the replicas,
     /// so a majority is asked.
     pub(super) async fn locate(&self) -> Result<Option<Leader>, StoreError> {
-        let asked = self.known.lock().witnesses.clone();
+        let asked = self.known.lock().sources.clone();
         let mut newest = self.newest_metadata(&asked).await?;
         let named = self.learn(&newest);
         if named != asked {
@@ -163,11 +163,11 @@ impl Partition {
         Ok(Some(Leader { address, epoch: partition.leader_epoch, topic_id: topic.topic_id }))
     }
 
-    /// Asks `witnesses` and returns the response with the highest leader epoch. If too few respond, it takes
+    /// Asks `sources` and returns the response with the highest leader epoch. If too few respond, it takes
     /// the best of those that do.
-    async fn newest_metadata(&self, witnesses: &Witnesses) -> Result<MetadataResponse, StoreError> {
-        let (sender, mut results) = mpsc::channel(witnesses.addresses.len().max(1));
-        for address in &witnesses.addresses {
+    async fn newest_metadata(&self, sources: &MetadataSources) -> Result<MetadataResponse, StoreError> {
+        let (sender, mut results) = mpsc::channel(sources.addresses.len().max(1));
+        for address in &sources.addresses {
             let broker = self.broker(address, Purpose::Metadata);
             let request = MetadataRequest {
                 topics: Some(vec![MetadataRequestTopic {
@@ -192,7 +192,7 @@ impl Partition {
         drop(sender);
         let mut responses = Vec::new();
         let mut failure = StoreError::from(ErrorCode::RequestTimedOut);
-        while responses.len() < witnesses.needed
+        while responses.len() < sources.needed
             && let Some(result) = results.recv().await
         {
             match result {
@@ -206,28 +206,28 @@ impl Partition {
         responses.into_iter().max_by_key(epoch).ok_or_else(|| {
             let mut known = self.known.lock();
             let others = self.bootstrap.iter().filter(|address| !known.brokers.contains(address));
-            known.witnesses =
-                Witnesses { addresses: known.brokers.iter().chain(others).cloned().collect(), needed: 1 };
+            known.sources =
+                MetadataSources { addresses: known.brokers.iter().chain(others).cloned().collect(), needed: 1 };
             failure
         })
     }
 
     /// Remembers a Metadata response, and returns the brokers to ask next: the replicas, or all brokers if
     /// there is no topic.
-    fn learn(&self, metadata: &MetadataResponse) -> Witnesses {
+    fn learn(&self, metadata: &MetadataResponse) -> MetadataSources {
         let partition = metadata.topics.first().and_then(|topic| topic.partitions.first());
         let replicas = partition.map(|partition| partition.replica_nodes.as_slice()).unwrap_or_default();
         let brokers = addresses(metadata, |_| true);
         let running = addresses(metadata, |id| replicas.contains(&id));
-        let witnesses = if running.is_empty() {
-            Witnesses { addresses: brokers.clone(), needed: brokers.len() }
+        let sources = if running.is_empty() {
+            MetadataSources { addresses: brokers.clone(), needed: brokers.len() }
         } else {
-            Witnesses { addresses: running, needed: replicas.len() / 2 + 1 }
+            MetadataSources { addresses: running, needed: replicas.len() / 2 + 1 }
         };
         self.connections.lock().retain(|(address, _), _| brokers.contains(address));
         *self.known.lock() =
-            Known { witnesses: witnesses.clone(), brokers, cluster_id: metadata.cluster_id.clone() };
-        witnesses
+            Known { sources: sources.clone(), brokers, cluster_id: metadata.cluster_id.clone() };
+        sources
     }
 
     /// Runs `work`, unless `leader` is replaced first. A paused broker keeps its connections open and never

@@ -26,7 +26,7 @@ pub struct Pruning {
     /// How many of them are backups that go because they are not encrypted.
     pub plain: usize,
     /// Why this broker cannot open the newest backup, if that keeps others from being deleted.
-    pub doubt: Option<BackupError>,
+    pub key_error: Option<BackupError>,
 }
 
 impl KeyChange {
@@ -35,14 +35,14 @@ impl KeyChange {
     }
 
     /// Returns the objects to delete: those named in `outdated`, with backups added or held back by the rule
-    /// above. `listed` has all backups, sorted. `is_witness` says that this broker can act as the second
-    /// broker: it has not made the newest backup, or it is the only broker of its cluster.
+    /// above. `listed` has all backups, sorted. `may_verify_new_key` says that this broker can act as the
+    /// second broker: it has not made the newest backup, or it is the only broker of its cluster.
     pub async fn review(
         &mut self,
         store: &Store,
         listed: &[BackupName],
         outdated: Vec<String>,
-        is_witness: bool,
+        may_verify_new_key: bool,
     ) -> Result<Pruning, StoreError> {
         let mut pruning = Pruning { keys: outdated.into_iter().collect(), ..Pruning::default() };
         let Some(newest) = listed.last() else { return Ok(pruning) };
@@ -60,12 +60,12 @@ impl KeyChange {
         if waiting.is_empty() {
             return Ok(pruning);
         }
-        if is_witness {
+        if may_verify_new_key {
             let bytes = store.get_all(&newest.key()).await?;
-            pruning.doubt = Backup::open(&bytes, *newest, self.key.as_ref()).err();
+            pruning.key_error = Backup::open(&bytes, *newest, self.key.as_ref()).err();
         }
         for (key, id) in waiting {
-            if is_witness && pruning.doubt.is_none() {
+            if may_verify_new_key && pruning.key_error.is_none() {
                 pruning.plain += usize::from(id.is_none());
                 pruning.keys.insert(key);
             } else {
@@ -92,7 +92,7 @@ mod tests {
 
     /// Stores a backup for each letter of `keys`, of which the first two are outdated, and returns those that a
     /// broker with the key `own` leaves. A `!` stands for a backup with the key `a` that is cut off.
-    async fn left_of(keys: &str, own: char, is_witness: bool) -> String {
+    async fn left_of(keys: &str, own: char, may_verify_new_key: bool) -> String {
         let memory = MemoryStore::new();
         let owner = Owner::after(None, QuorumId([1; 16]));
         let mut names = Vec::new();
@@ -105,7 +105,7 @@ mod tests {
             names.push(name);
         }
         let outdated = names[..2].iter().map(|name| name.key()).collect();
-        let pruning = KeyChange::new(key(own)).review(&memory.store(), &names, outdated, is_witness).await;
+        let pruning = KeyChange::new(key(own)).review(&memory.store(), &names, outdated, may_verify_new_key).await;
         let deleted = pruning.unwrap().keys;
         let left = keys.chars().zip(names).filter(|(_, name)| !deleted.contains(&name.key()));
         left.map(|(letter, _)| letter).collect()
@@ -113,7 +113,7 @@ mod tests {
 
     #[tokio::test]
     async fn backups_from_before_a_key_go_only_if_a_second_broker_opens_the_newest() {
-        for (keys, own, is_witness, left) in [
+        for (keys, own, may_verify_new_key, left) in [
             ("----", '-', false, "--"),
             ("aaaa", 'a', false, "aa"),
             ("-b-ba", 'a', true, "ba"),
@@ -124,7 +124,7 @@ mod tests {
             ("aaa-", 'a', true, "aaa-"),
             ("---!", 'a', true, "---!"),
         ] {
-            assert_eq!(left_of(keys, own, is_witness).await, left, "{keys} {own} {is_witness}");
+            assert_eq!(left_of(keys, own, may_verify_new_key).await, left, "{keys} {own} {may_verify_new_key}");
         }
     }
 }
