@@ -25,7 +25,7 @@ use klamm_types::{Timestamp, TopicId, TopicName, TopicPartition};
 pub use self::address::{ParseRecordAddressError, RecordAddress};
 use self::batch::{Batch, RECORDS_MAX};
 pub use self::error::ReplayError;
-use self::journal::{Intent, Entry, Journal, Progress};
+use self::journal::{Entry, Intent, Journal, Progress};
 pub use self::letters::DeadLetter;
 use self::letters::{Content, Contents};
 use crate::admin::{Admin, GroupDescription, ShareGroup};
@@ -320,7 +320,12 @@ impl Replay {
 
     /// Sends the batch of an open intent. The intent stays open after an error, since the batch may be
     /// written.
-    async fn send(&mut self, intent: &Intent, batch: &Batch, now: Timestamp) -> Result<Outcomes, ReplayError> {
+    async fn send(
+        &mut self,
+        intent: &Intent,
+        batch: &Batch,
+        now: Timestamp,
+    ) -> Result<Outcomes, ReplayError> {
         let bytes = batch.encode(intent.producer_id, now)?;
         let outcome = match batch::produce(self.admin.cluster(), &intent.partition, bytes).await {
             Ok(()) => {

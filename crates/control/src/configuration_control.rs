@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_metadata::{
-    ACL_VERSION, ConfigResource, Goal, METADATA_VERSION, MetadataRecord, PLANNER_LEVEL, SECURITY_LEVEL,
-    RegistryFact, is_network_acl, is_used_store_entry,
+    ACL_VERSION, ConfigResource, Goal, METADATA_VERSION, MetadataRecord, PLANNER_LEVEL, RegistryFact,
+    SECURITY_LEVEL, is_network_acl, is_used_store_entry,
 };
 use klamm_types::{ErrorCode, mutant};
 

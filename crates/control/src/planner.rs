@@ -132,7 +132,8 @@ fn cancel_unwanted(draft: &mut Draft, situation: &Situation<'_>, layout: &Layout
     for located in unwanted.filter_map(|one| control.locate_id(one.planned.topic, one.planned.partition)) {
         // A move cannot be cancelled if only its new replicas are in sync.
         let target = cancelled(located.registration).ok();
-        let record = target.and_then(|target| control.change_to(located, target, located.registration.planner_flags));
+        let record =
+            target.and_then(|target| control.change_to(located, target, located.registration.planner_flags));
         record.into_iter().for_each(|record| draft.push(record));
     }
     draft.records.len()

@@ -4,11 +4,11 @@
 //! holds the other end of the nodes' standard input. A node stops in order when that is closed, so the nodes always
 //! end with this process, even if it crashes. With `--ephemeral`, one node runs in this process instead.
 
-mod locked_path;
 pub(crate) mod containers;
 mod ephemeral;
 mod error;
 mod layout;
+mod locked_path;
 mod node;
 mod output;
 mod ports;

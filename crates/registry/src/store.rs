@@ -76,7 +76,14 @@ impl Store {
         let reader = Reader::start(Arc::clone(&partition), Arc::clone(&local));
         let reservations = Arc::new(IdReservations::new(Arc::clone(&partition), Arc::clone(&local)));
         let writing = tokio::sync::Mutex::default();
-        Self(Arc::new(Shared { partition, local, reader, reservations, writing, conflicts: AtomicU64::new(0) }))
+        Self(Arc::new(Shared {
+            partition,
+            local,
+            reader,
+            reservations,
+            writing,
+            conflicts: AtomicU64::new(0),
+        }))
     }
 
     /// Starts a task that reserves the schema ids which other registries have written to the topic without a

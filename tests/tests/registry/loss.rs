@@ -87,7 +87,8 @@ async fn take_over_an_id(cluster: &Cluster, terminal: &Terminal, id: u32) -> Sta
     let client = cluster.client();
     let reserved = wait_for("the reservation of an id in the topic", PATIENCE, async || {
         let entries = client.ask_any(&request, PATIENCE).await.unwrap().results.remove(0).configs;
-        let is_reserved = entries.iter().any(|entry| entry.name == "." && entry.value == Some(id.to_string()));
+        let is_reserved =
+            entries.iter().any(|entry| entry.name == "." && entry.value == Some(id.to_string()));
         if is_reserved { Ok(()) } else { Err(format!("{entries:?}")) }
     });
     reserved.await.unwrap();

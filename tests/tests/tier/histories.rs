@@ -118,7 +118,8 @@ async fn an_upload_after_the_last_backup_stops_a_cluster_that_is_rolled_back() {
     copy_tree(&data, &snapshot);
     cluster.node(1).resume().unwrap();
     topic.produce(0..1).await;
-    let has_mark = async || store.keys("cluster").await.unwrap().iter().any(|key| HistoryMark::parse(key).is_some());
+    let has_mark =
+        async || store.keys("cluster").await.unwrap().iter().any(|key| HistoryMark::parse(key).is_some());
     until("a mark", has_mark).await;
     cluster.node(1).kill().unwrap();
     fs::remove_dir_all(&data).unwrap();

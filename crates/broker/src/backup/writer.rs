@@ -96,8 +96,9 @@ impl Backups {
     ) -> Result<Option<BackupError>, StoreError> {
         let grace = self.bucket.grace(&surveyed.image);
         let outdated = surveyed.survey.outdated(&surveyed.own, grace);
-        let Pruning { keys, plain, key_error } =
-            key_change.review(self.tier.store(), &surveyed.survey.backups, outdated, may_verify_new_key).await?;
+        let Pruning { keys, plain, key_error } = key_change
+            .review(self.tier.store(), &surveyed.survey.backups, outdated, may_verify_new_key)
+            .await?;
         let keys = Vec::from_iter(keys);
         self.tier.store().delete(&keys).await?;
         let backups = keys.iter().filter(|key| BackupName::parse(key).is_some()).count() - plain;

@@ -116,7 +116,8 @@ impl OfflineReporter {
         if !can_report {
             self.lifecycle.set_wants_fence(self.replicas.log_dirs().has_failed());
         }
-        let unreported = if can_report { self.replicas.take_unreported(&image, REPLICAS_MAX) } else { Vec::new() };
+        let unreported =
+            if can_report { self.replicas.take_unreported(&image, REPLICAS_MAX) } else { Vec::new() };
         if unreported.is_empty() && full.is_empty() {
             if !can_report {
                 return ReportOutcome::Settled;

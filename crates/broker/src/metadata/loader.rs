@@ -276,9 +276,11 @@ impl Follower {
             return Ok(());
         };
         let replaced = image.history.replaced_quorums();
-        self.quorum.bind_or_switch(quorum, &replaced).map_err(|foreign| match replaced.contains(&foreign.known) {
-            true => FeedError::QuorumReplaced(foreign),
-            false => FeedError::Quorum(foreign),
+        self.quorum.bind_or_switch(quorum, &replaced).map_err(|foreign| {
+            match replaced.contains(&foreign.known) {
+                true => FeedError::QuorumReplaced(foreign),
+                false => FeedError::Quorum(foreign),
+            }
         })
     }
 

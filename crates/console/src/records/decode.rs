@@ -197,7 +197,8 @@ impl Shown {
 
     fn append(&mut self, other: &Self, range: Range<usize>) {
         let moved = |at: usize| self.text.len() + at.clamp(range.start, range.end) - range.start;
-        let highlights = other.highlights.iter().map(|highlight| moved(highlight.start)..moved(highlight.end));
+        let highlights =
+            other.highlights.iter().map(|highlight| moved(highlight.start)..moved(highlight.end));
         self.highlights.extend(Vec::from_iter(highlights.filter(|highlight| !highlight.is_empty())));
         self.text.push_str(&other.text[range]);
     }

@@ -310,7 +310,13 @@ impl Liveness {
     /// Whether the reports of `reporter` can be trusted. A broker that is or was just cut off reports all
     /// others, since its connections come back one by one. With only two active brokers a recent cut is
     /// ignored, because the failure of one cuts the other off from all brokers.
-    fn is_credible_reporter(&self, image: &MetadataImage, reporter: BrokerId, overdue: i64, now: Timestamp) -> bool {
+    fn is_credible_reporter(
+        &self,
+        image: &MetadataImage,
+        reporter: BrokerId,
+        overdue: i64,
+        now: Timestamp,
+    ) -> bool {
         let Some(session) = self.sessions.get(&reporter) else { return false };
         let has_third = image.cluster.brokers().filter(|broker| broker.is_active()).count() > 2;
         let was_cut_off = session.cut_off_at.is_some_and(|at| now.millis_since(at) < overdue);

@@ -120,7 +120,8 @@ impl ReplicationControl<'_> {
             self.builder(located, &LeaderEligibility { may_lead: &may_lead, may_stay: &may_stay });
         builder.election = Election::Clean;
         let planned_move = planner_flags.planned_move.filter(|_| target.is_reassigning());
-        builder.target = PartitionRegistration { planner_flags: PlannerFlags { planned_move, ..planner_flags }, ..target };
+        builder.target =
+            PartitionRegistration { planner_flags: PlannerFlags { planned_move, ..planner_flags }, ..target };
         builder.build()
     }
 

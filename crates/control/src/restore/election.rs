@@ -37,7 +37,8 @@ impl ReplicationControl<'_> {
         // empty log does not count if others have records, since it may be on a new disk.
         let filled = logs.iter().filter(|(_, report)| has_records(report)).count();
         let counted_logs = if filled == 0 { logs.len() } else { filled };
-        let has_enough_logs = counted_logs + partition.effective_min_isr(located.min_isr) > partition.replicas.len();
+        let has_enough_logs =
+            counted_logs + partition.effective_min_isr(located.min_isr) > partition.replicas.len();
         // The minimum may have been lower when a record was acknowledged, but then a member has the record.
         let has_member = logs.iter().any(|log| is_trusted(log) || (filled == 0 && is_member(&log.0)));
         let is_decided = has_all

@@ -34,7 +34,10 @@ fn an_id_is_granted_once_in_each_context_and_only_above_the_floor() {
     assert!(matches!(set(&mut cluster, RegistryFact::Floor(100)), Err(ConfigError::Rejected(_))));
     cluster.commit(ControlResult::atomic(vec![RegistryFact::Floor(100).into()], ()));
     for context in [".", ".new"] {
-        assert_eq!(reserve(&mut cluster, "t", context, 100), Err(ConfigError::SchemaIdTaken { highest: 100 }));
+        assert_eq!(
+            reserve(&mut cluster, "t", context, 100),
+            Err(ConfigError::SchemaIdTaken { highest: 100 })
+        );
         assert_eq!(reserve(&mut cluster, "t", context, 101), Ok(()));
     }
 }
@@ -45,7 +48,10 @@ fn the_ids_outlive_their_topic_and_its_copying_does_not() {
     let id = cluster.topic("t", 1, &[&[1]]);
     let wide = cluster.topic("wide", 1, &[&[1], &[1]]);
     assert!(!is_always_copied(&cluster.image, &name("t")));
-    assert_eq!(set(&mut cluster, RegistryFact::Topic { name: "t", id: wide }), Err(ConfigError::UnknownTopic));
+    assert_eq!(
+        set(&mut cluster, RegistryFact::Topic { name: "t", id: wide }),
+        Err(ConfigError::UnknownTopic)
+    );
     let refused = set(&mut cluster, RegistryFact::Topic { name: "wide", id: wide });
     assert!(matches!(refused, Err(ConfigError::Rejected(_))));
     assert_eq!(set(&mut cluster, RegistryFact::Topic { name: "t", id }), Ok(()));

@@ -14,9 +14,9 @@ use std::{env, thread};
 use klamm_node::{ServerOptions, Sources};
 use tokio::net::TcpSocket;
 
-use super::locked_path::{self, LockedPath};
 use super::error::{DevError, LayoutError, failed_in_tmpdir};
 use super::layout::{check_more_settings, wants_registry, wants_store};
+use super::locked_path::{self, LockedPath};
 use super::output::print_text;
 
 const PREFIX: &str = "klamm-ephemeral-";

@@ -6,8 +6,8 @@
 use std::path::{Path, PathBuf};
 use std::{env, fs, io, process};
 
-use super::locked_path::{self, LockedPath};
 use super::layout::Layout;
+use super::locked_path::{self, LockedPath};
 
 const PREFIX: &str = "dev-";
 
@@ -48,7 +48,12 @@ pub(crate) fn clusters() -> Vec<RunningCluster> {
             data: lines.next()?.into(),
         })
     };
-    dir().map(|dir| locked_path::sweep(&dir, PREFIX)).unwrap_or_default().into_iter().filter_map(read).collect()
+    dir()
+        .map(|dir| locked_path::sweep(&dir, PREFIX))
+        .unwrap_or_default()
+        .into_iter()
+        .filter_map(read)
+        .collect()
 }
 
 /// The `bootstrap.servers` of each running cluster.

@@ -164,7 +164,12 @@ impl LogManager {
     }
 
     /// Reads the checkpoints of a directory, and lists its partitions.
-    fn prepare_dir(&self, path: &Path, locked: LockedDir, remains: &MoveRemains) -> Result<PreparedDir, LogError> {
+    fn prepare_dir(
+        &self,
+        path: &Path,
+        locked: LockedDir,
+        remains: &MoveRemains,
+    ) -> Result<PreparedDir, LogError> {
         let fs = self.fs.as_ref();
         let (lock, properties) = locked;
         let mut siblings = Siblings::read(fs, path)?;

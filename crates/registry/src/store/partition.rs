@@ -206,8 +206,10 @@ impl Partition {
         responses.into_iter().max_by_key(epoch).ok_or_else(|| {
             let mut known = self.known.lock();
             let others = self.bootstrap.iter().filter(|address| !known.brokers.contains(address));
-            known.sources =
-                MetadataSources { addresses: known.brokers.iter().chain(others).cloned().collect(), needed: 1 };
+            known.sources = MetadataSources {
+                addresses: known.brokers.iter().chain(others).cloned().collect(),
+                needed: 1,
+            };
             failure
         })
     }

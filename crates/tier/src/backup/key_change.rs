@@ -105,7 +105,8 @@ mod tests {
             names.push(name);
         }
         let outdated = names[..2].iter().map(|name| name.key()).collect();
-        let pruning = KeyChange::new(key(own)).review(&memory.store(), &names, outdated, may_verify_new_key).await;
+        let pruning =
+            KeyChange::new(key(own)).review(&memory.store(), &names, outdated, may_verify_new_key).await;
         let deleted = pruning.unwrap().keys;
         let left = keys.chars().zip(names).filter(|(_, name)| !deleted.contains(&name.key()));
         left.map(|(letter, _)| letter).collect()
@@ -124,7 +125,11 @@ mod tests {
             ("aaa-", 'a', true, "aaa-"),
             ("---!", 'a', true, "---!"),
         ] {
-            assert_eq!(left_of(keys, own, may_verify_new_key).await, left, "{keys} {own} {may_verify_new_key}");
+            assert_eq!(
+                left_of(keys, own, may_verify_new_key).await,
+                left,
+                "{keys} {own} {may_verify_new_key}"
+            );
         }
     }
 }

@@ -79,7 +79,12 @@ impl Chunk {
         let Some(&(start, _)) = seek_points.first().filter(|_| end == Some(entry.end)) else {
             return Err(FormatError::Inconsistent);
         };
-        Ok(Self { bytes, seek_points, end: entry.end, aborted: overlapping(&index.aborted, start..entry.end) })
+        Ok(Self {
+            bytes,
+            seek_points,
+            end: entry.end,
+            aborted: overlapping(&index.aborted, start..entry.end),
+        })
     }
 
     pub fn bytes(&self) -> &[u8] {

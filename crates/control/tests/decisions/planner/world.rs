@@ -269,7 +269,13 @@ impl World {
         if planned.reason >= Some(MoveReason::Rack) {
             assert!(self.racks_of(&planned.to) >= self.racks_of(&planned.from), "{planned:?}");
             assert!(
-                !self.image.topics.partition(planned.topic, planned.partition).unwrap().planner_flags.is_pinned,
+                !self
+                    .image
+                    .topics
+                    .partition(planned.topic, planned.partition)
+                    .unwrap()
+                    .planner_flags
+                    .is_pinned,
                 "{planned:?}"
             );
         }

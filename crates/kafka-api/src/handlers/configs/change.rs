@@ -23,8 +23,8 @@ use crate::client_metrics::subscriptions;
 use crate::handlers::cluster::Cluster;
 use crate::handlers::cluster::controller_request::{ApiError, item_result, submit};
 use crate::handlers::configs::log_levels::LogLevels;
-use crate::handlers::configs::resource::{ResourceKind, broker_of};
 use crate::handlers::configs::registry_facts;
+use crate::handlers::configs::resource::{ResourceKind, broker_of};
 use crate::handlers::configs::store_claim;
 use crate::handlers::configs::trash;
 
