@@ -215,8 +215,8 @@ impl Dump<'_> {
                 directory_id: klamm_types::TopicId(*meta.directory_id.as_bytes()).to_string(),
                 quorum_id: meta.quorum_id.map(|quorum| quorum.to_string()),
             }),
-            StateFile::CleanShutdown(mark) => {
-                self.row(&Row::CleanShutdown { broker_epoch: mark.broker_epoch.0 })
+            StateFile::CleanShutdown(marker) => {
+                self.row(&Row::CleanShutdown { broker_epoch: marker.broker_epoch.0 })
             }
             StateFile::Producers(producers) => producers
                 .iter()

@@ -4,8 +4,8 @@
 //! then publishes that end as the *flushed end offset*. Before that it also writes the leader epochs and the
 //! producer snapshots at segment starts, and syncs the names of new files.
 //!
-//! Small flushes may use it instead ([`group_flush`](crate::flush::group_flush)) if they have no such other
-//! work, or only leader epochs, which they leave to a later flush.
+//! Small flushes may use the journal instead ([`group_flush`](crate::flush::group_flush)) if they have no
+//! such other work, or only leader epochs, which they leave to a later flush.
 
 mod burst;
 pub(crate) mod flusher;

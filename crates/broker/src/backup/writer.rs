@@ -87,7 +87,7 @@ impl Backups {
 
     /// Deletes the backups from before the grace, and the marks that a backup has replaced. Backups with an
     /// earlier encryption key go only if this broker `may_verify_new_key` and can open the newest backup.
-    /// Such a broker has not made that backup, or is the only broker. Returns why it cannot be opened, if so.
+    /// Returns why that backup cannot be opened, if so.
     pub(super) async fn prune(
         &self,
         surveyed: &Surveyed,

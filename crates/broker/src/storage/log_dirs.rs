@@ -339,7 +339,7 @@ fn statuses_of(manager: &LogManager, report: &StartReport) -> Vec<LogDirStatus> 
 fn previous_broker_epoch(report: &StartReport) -> Option<BrokerEpoch> {
     let epoch_of = |dir: &klamm_log::DirStart| {
         let content = dir.result.as_ref().ok()?;
-        content.clean_shutdown.as_ref().map(|mark| mark.broker_epoch)
+        content.clean_shutdown.as_ref().map(|marker| marker.broker_epoch)
     };
     let mut epochs = report.dirs.iter().map(epoch_of);
     let first = epochs.next()??;

@@ -1,7 +1,7 @@
 //! Runs the [`TopicSweeper`], which deletes the objects of deleted topics.
 //!
-//! A deleted topic that may still have objects leaves a pending sweep in the metadata. Once sweeps have found
-//! none for long enough, the controller is asked to remove the pending sweep.
+//! Once sweeps have found no object of a topic for long enough, the controller is asked to remove the pending
+//! sweep.
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;

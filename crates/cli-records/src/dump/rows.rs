@@ -71,7 +71,7 @@ pub(crate) enum Row<'a> {
         #[serde(skip_serializing_if = "Option::is_none")]
         quorum_id: Option<String>,
     },
-    /// The mark of an orderly shutdown.
+    /// The marker of an orderly shutdown.
     CleanShutdown {
         broker_epoch: i64,
     },

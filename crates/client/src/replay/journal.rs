@@ -29,7 +29,8 @@ const TOPIC_SUFFIX: &str = ".replays";
 const TOPIC_SETTINGS: [(&str, &str); 3] =
     [("cleanup.policy", "delete"), ("retention.ms", "-1"), ("retention.bytes", "-1")];
 
-/// The intention to send some records of a partition back to it, as one batch.
+/// The intention to send some records of a partition back to it, as one batch. Its entry in the journal
+/// begins with `claim`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Intent {
     pub(super) producer_id: ProducerId,

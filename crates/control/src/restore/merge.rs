@@ -70,7 +70,7 @@ impl<'a> Merge<'a> {
         self.add_tiers(&mut draft);
         let end = self.ours.producer_ids.end().max(self.theirs.producer_ids.end());
         skip_producer_ids(end, randomness).into_iter().for_each(|record| draft.push(record));
-        let mut draft = Draft::new(&with_marks(draft.image(), newer));
+        let mut draft = Draft::new(&with_remaining_records(draft.image(), newer));
         for timeline in self.timelines().into_iter().chain([timeline]) {
             draft.push(MetadataRecord::TimelineStarted(timeline));
         }
@@ -258,7 +258,7 @@ fn add_settings(draft: &mut Draft, source: &MetadataImage, resource: &ConfigReso
 
 /// Returns `image` with the remaining records of `source`, such as the replicas that brokers have reported as
 /// offline.
-fn with_marks(image: &MetadataImage, source: &MetadataImage) -> MetadataImage {
+fn with_remaining_records(image: &MetadataImage, source: &MetadataImage) -> MetadataImage {
     use MetadataRecord as R;
     let mut delta = MetadataDelta::new(image.clone());
     for record in snapshot_records(source) {
@@ -276,7 +276,7 @@ fn with_marks(image: &MetadataImage, source: &MetadataImage) -> MetadataImage {
             | R::PendingSweep { .. }
             | R::TimelineStarted(_) => {}
             // Replay fails if a replica no longer exists. The broker then reports the other replicas again.
-            mark => _ = delta.replay(&mark),
+            other => _ = delta.replay(&other),
         }
     }
     delta.image().clone()

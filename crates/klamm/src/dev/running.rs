@@ -48,12 +48,8 @@ pub(crate) fn clusters() -> Vec<RunningCluster> {
             data: lines.next()?.into(),
         })
     };
-    dir()
-        .map(|dir| locked_path::sweep(&dir, PREFIX))
-        .unwrap_or_default()
-        .into_iter()
-        .filter_map(read)
-        .collect()
+    let paths = dir().map(|dir| locked_path::sweep(&dir, PREFIX)).unwrap_or_default();
+    paths.into_iter().filter_map(read).collect()
 }
 
 /// The `bootstrap.servers` of each running cluster.

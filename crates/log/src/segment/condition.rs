@@ -12,7 +12,7 @@ use super::fingerprint::Fingerprint;
 use super::gaps::GapIndex;
 use super::txn_digest::TxnDigest;
 
-/// The marks and checksums of one segment.
+/// The flags and checksums of one segment.
 #[derive(Debug, Default)]
 pub(crate) struct Condition {
     /// A read has failed, and the segment has not been examined since.

@@ -1,7 +1,6 @@
 //! Compares a log with the records that the object store has of its partition.
 //!
-//! The partition's pointer describes those records. A replica may lead or trim only if its log agrees with
-//! the store.
+//! A replica may lead or trim only if its log agrees with the store.
 
 use klamm_types::{Offset, TierPointer};
 

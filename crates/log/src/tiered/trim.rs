@@ -1,8 +1,7 @@
 //! Local retention, or *trimming*: removes old segments that the object store has. The broker calls it
 //! periodically on every replica.
 //!
-//! The partition's `TierPointer` in the metadata says which offsets the store has. A file records the new
-//! local start (see `local_start`).
+//! A file records the new local start (see `local_start`).
 
 use std::ops::Range;
 

@@ -1,4 +1,5 @@
-//! Converts the pointers and pending sweeps of tiered storage to and from their protobuf messages.
+//! Converts the pointers and pending sweeps of tiered storage to and from their protobuf messages. A pending
+//! sweep is stored as a `TierTombstone`.
 
 use klamm_pb::metadata::v1 as pb;
 use klamm_types::{

@@ -8,8 +8,7 @@ use crate::{ConfigResource, MetadataImage, PersistentMap, ReplayError};
 /// The topic setting that turns tiering on. It has no default among the settings of brokers.
 pub const REMOTE_STORAGE_ENABLE: &str = "remote.storage.enable";
 
-/// The pointers of partitions, and the pending sweeps of deleted topics that may still have objects. A
-/// pointer says which offsets of its partition the store has, and names the newest remote segment.
+/// The pointers of partitions, and the pending sweeps of deleted topics that may still have objects.
 ///
 /// A partition gets its pointer before its first object, and keeps it as long as its topic exists or is in
 /// the trash, from which a deleted topic can be restored. So every object belongs to a pointer or a

@@ -1,4 +1,4 @@
-//! Splits the path of a request into its context (a namespace of subjects) and its decoded segments.
+//! Splits the path of a request into its context and its decoded segments.
 
 use crate::state::{Name, RegistryError};
 

@@ -41,9 +41,7 @@ pub enum GapRemedy {
 }
 
 impl DiscardedGap {
-    /// The gap of a log whose offsets in `remote` are not on its disk, if it has one. `pointer` is the
-    /// partition's record in the metadata that says which offsets the store has, and up to where it has
-    /// discarded them.
+    /// The gap of a log whose offsets in `remote` are not on its disk, if it has one.
     pub fn find(remote: Range<Offset>, pointer: &TierPointer) -> Option<Self> {
         let is_discarded = pointer.end.max(remote.start) < remote.end && remote.end <= pointer.discarded_end;
         is_discarded.then_some(Self { is_whole: pointer.end <= remote.start, offsets: remote })

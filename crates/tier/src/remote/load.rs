@@ -1,8 +1,7 @@
 //! Fetches one part of a remote segment from the object store for the cache, and checks it.
 //!
-//! A *part* is a chunk (a run of batches), the index of the chunks, or the manifest (the list of all the
-//! partition's remote segments). The index and the manifest are in the trailer. `crate::segment` has the
-//! layout.
+//! A *part* is a chunk, the index of the chunks, or the manifest. The index and the manifest are in the
+//! trailer. `crate::segment` has the layout.
 
 use std::ops::Range;
 use std::sync::Arc;

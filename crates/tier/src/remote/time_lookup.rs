@@ -1,6 +1,5 @@
 //! Finds remote records by their timestamps. The manifest and each segment's index have the largest
-//! timestamps. So only those chunks are fetched that can have a match. `crate::segment` defines these terms
-//! and the pointer.
+//! timestamps. So only those chunks are fetched that can have a match.
 
 use std::ops::Range;
 use std::sync::Arc;

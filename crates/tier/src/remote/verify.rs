@@ -1,8 +1,7 @@
 //! Checks a partition's objects against their checksums, for `klamm tier verify` and for the broker's alarms.
 //! It works in bounded steps, and reads from the store and not from the cache.
 //!
-//! A step finds the segments in the manifest, and checks their chunks. `crate::segment` defines these terms
-//! and the pointer.
+//! A step finds the segments in the manifest, and checks their chunks.
 
 use std::ops::Range;
 use std::sync::Arc;

@@ -1,5 +1,4 @@
-//! Checks a chunk, and finds batches and records in it. A chunk is a run of whole batches in a remote
-//! segment, which is fetched from the object store and cached as one unit.
+//! Checks a chunk, and finds batches and records in it.
 
 use std::ops::Range;
 

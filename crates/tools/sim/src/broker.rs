@@ -27,7 +27,7 @@ pub(crate) struct Broker {
     pub(crate) life: Life,
     pub(crate) disk: Disk,
     pub(crate) syncs: Syncs,
-    /// The epoch in the mark of a clean shutdown, until the next start takes it.
+    /// The epoch in the marker of a clean shutdown, until the next start takes it.
     pub(crate) clean_shutdown_epoch: Option<BrokerEpoch>,
     /// The newest image that the broker has applied, which is stored on its disk.
     pub(crate) stored: MetadataImage,

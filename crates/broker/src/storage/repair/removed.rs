@@ -5,8 +5,8 @@
 //! damage. Those replicas may have removed the kept log's records by local retention, so this broker first
 //! checks that the object store has them (the invariant `dropped-is-seen`).
 //!
-//! The partition's pointer decides. If it has `is_copy`, the store only holds a backup and the replicas keep
-//! all records, so the store is not checked.
+//! If the partition's pointer has `is_copy`, the store only holds a backup and the replicas keep all records,
+//! so the store is not checked.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

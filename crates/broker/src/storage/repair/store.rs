@@ -1,6 +1,4 @@
 //! Adds the object store to the sources of a repair. It comes last, after all other brokers.
-//!
-//! A `TierPointer` is the partition's record in the metadata that says which offsets the store has.
 
 use klamm_log::{DamagedRange, RangeRead, RepairSource};
 use klamm_tier::Remote;

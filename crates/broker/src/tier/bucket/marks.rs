@@ -1,5 +1,4 @@
-//! Writes a [mark](HistoryMark) after this broker has committed uploads. A mark is an empty object in the
-//! store whose key says how far this cluster's metadata log has come.
+//! Writes a [mark](HistoryMark) after this broker has committed uploads.
 //!
 //! A committed upload looks exactly like an abandoned one to a cluster that starts from older disks. That
 //! cluster would delete it. The next backup of the metadata would tell that cluster that it lacks the commit,

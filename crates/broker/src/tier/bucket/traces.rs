@@ -2,8 +2,7 @@
 //! restart, these show whether the cluster is a copy of the store's owner, and whether it has used a store
 //! before.
 //!
-//! The *owner* is the cluster that has claimed the store. A `HistoryMark` says how far this cluster's
-//! metadata log has come.
+//! The *owner* is the cluster that has claimed the store.
 
 use std::time::Duration;
 
@@ -39,8 +38,8 @@ pub(super) async fn confirm_place(
 /// Whether the cluster has claimed a store at any location. If so, an empty store means that a broker has a
 /// wrong setting, or that the store has moved, which an operator must confirm.
 pub(super) fn has_used_any_store(image: &MetadataImage) -> bool {
-    let marks = image.configs.resource(&ConfigResource::Planner);
-    marks.is_some_and(|marks| marks.iter().any(|(key, value)| is_used_store_entry(key, value)))
+    let entries = image.configs.resource(&ConfigResource::Planner);
+    entries.is_some_and(|entries| entries.iter().any(|(key, value)| is_used_store_entry(key, value)))
 }
 
 /// Notes in the metadata that `store` has a claim of this cluster. The next survey repeats a change that has

@@ -1,8 +1,6 @@
 //! Compares what two JSON schemas say about arrays: items, tuples, uniqueness and `contains`.
 //!
-//! A `Node` is a subschema and a `Slot` is a keyword that leads to one (see `graph`); a `Writer` holds the
-//! nodes that all apply to one value. A *tuple* is the list of `prefixItems`, and a *tail* is the schema of
-//! the items after it.
+//! A *tuple* is the list of `prefixItems`, and a *tail* is the schema of the items after it.
 
 use super::writer::Writer;
 use super::{Comparison, Place, Problems};

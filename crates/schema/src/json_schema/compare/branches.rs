@@ -1,9 +1,7 @@
 //! Compares the keywords of JSON Schema whose subschemas apply to the same value as their parent: `$ref`,
 //! `allOf`, `anyOf`, `oneOf`, `not` and `if`.
 //!
-//! A `Node` is a subschema and a `Slot` is a keyword that leads to one (see `graph`); a `Writer` holds the
-//! nodes that all apply to one value. Its *choices* are the `anyOf` and `oneOf` from which no branch has been
-//! taken yet.
+//! A `Writer`'s *choices* are the `anyOf` and `oneOf` from which no branch has been taken yet.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -1,9 +1,7 @@
 //! Compares what two JSON schemas say about objects: properties, `required`, dependencies and
 //! `propertyNames`.
 //!
-//! A `Node` is a subschema and a `Slot` is a keyword that leads to one (see `graph`); a `Writer` holds the
-//! nodes that all apply to one value. An open object's *rest* is the schema for the properties that it does
-//! not name.
+//! An open object's *rest* is the schema for the properties that it does not name.
 
 use std::collections::BTreeSet;
 

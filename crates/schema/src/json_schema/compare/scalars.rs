@@ -1,7 +1,5 @@
 //! Compares the keywords of JSON Schema that have no subschemas: types, listed values, bounds, multiples and
 //! patterns.
-//!
-//! A `Node` is a subschema (see `graph`), and a `Writer` holds the nodes that all apply to one value.
 
 use std::collections::BTreeSet;
 
