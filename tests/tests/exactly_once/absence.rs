@@ -240,6 +240,11 @@ impl History {
             let written = self.read(Isolation::ReadUncommitted).await?.last().map(|record| record.offset);
             let committed = self.read(Isolation::ReadCommitted).await?;
             let last = committed.last().map(|record| record.offset);
+            // Tombstones last for one millisecond here, so a read can miss one if passes of the cleaner overtake it.
+            let again = self.read(Isolation::ReadCommitted).await?;
+            if again.iter().map(|record| record.offset).ne(committed.iter().map(|record| record.offset)) {
+                return Err("the log was compacted during the read".to_owned());
+            }
             if last == written { Ok(committed) } else { Err(format!("{last:?} of {written:?}")) }
         });
         let text = |bytes: &bytes::Bytes| String::from_utf8(bytes.to_vec()).unwrap();

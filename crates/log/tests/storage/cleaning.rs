@@ -243,6 +243,29 @@ fn a_tombstone_goes_when_its_time_is_over() {
 }
 
 #[test]
+fn a_tombstone_that_is_copied_late_outlives_its_value_by_the_whole_time() {
+    let mut leader = Bed::new(LogConfig { segment_bytes: 100_000, ..config() });
+    let mut follower = Bed::new(config());
+    leader.put("a", "1");
+    follower.log().append_as_follower(&leader.bytes(), NOW).unwrap();
+    leader.put("a", "");
+    leader.put("b", "1");
+    leader.roll_and_clean();
+    let bytes = leader.bytes();
+    for batch in Batches::new(&bytes).map(Result::unwrap).filter(|batch| batch.base_offset() > Offset(0)) {
+        follower.log().append_as_follower(batch.bytes(), NOW).unwrap();
+    }
+    follower.now = leader.now.plus_millis(10 * HORIZON_MS);
+    follower.roll_and_clean();
+    follower.now = follower.now.plus_millis(HORIZON_MS - 1);
+    follower.clean();
+    assert_eq!(follower.rows(), [tombstone(1, "a"), row(2, "b", "1")]);
+    follower.now = follower.now.plus_millis(1);
+    follower.clean();
+    assert_eq!(follower.rows(), [row(2, "b", "1")]);
+}
+
+#[test]
 fn tombstones_and_markers_wait_for_the_other_replicas() {
     let mut bed = Bed::new(LogConfig { segment_bytes: 100_000, ..config() });
     bed.put("a", "1");

@@ -148,6 +148,7 @@ impl Cleaner {
         let mut rules = CleaningRules {
             map,
             survivors: Survivors::new(pass.start..end, map.offsets()),
+            start: pass.start,
             end,
             last_offset: last_offset(pass.log),
             removable_end: removable_end(pass.log),

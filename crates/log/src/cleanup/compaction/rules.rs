@@ -57,6 +57,8 @@ pub(super) struct CleaningRules<'a> {
     pub(super) map: &'a OffsetMap,
     /// The offsets that may hold the newest record of a key.
     pub(super) survivors: Survivors,
+    /// The map covers offsets from here on. Earlier passes over this log have seen those before.
+    pub(super) start: Offset,
     /// The map covers offsets up to here.
     pub(super) end: Offset,
     /// The record at this offset stays.
@@ -128,7 +130,7 @@ impl CleaningRules<'_> {
         batch: &RecordBatch<'_>,
         output: &mut Vec<u8>,
     ) -> Result<Option<BatchOutcome>, RecompressError> {
-        let old_horizon = horizon_of(batch);
+        let old_horizon = self.horizon_of(batch);
         let is_expired = old_horizon.is_some_and(|horizon| horizon <= self.now);
         let is_retained = is_expired && batch.last_offset() >= self.removable_end;
         if is_expired && !is_retained {
@@ -177,7 +179,7 @@ impl CleaningRules<'_> {
             return Ok(BatchOutcome::Kept);
         }
         let is_needed = is_last || self.needed.has_producer_state(batch) || self.needed.starts_epoch(batch);
-        match horizon_of(batch) {
+        match self.horizon_of(batch) {
             _ if batch.record_count() == 0 => {
                 Ok(if is_needed { BatchOutcome::Kept } else { BatchOutcome::Removed })
             }
@@ -202,11 +204,15 @@ impl CleaningRules<'_> {
             }
         }
     }
-}
 
-/// The time until which the tombstones and markers of a batch stay, if a pass has set it.
-fn horizon_of(batch: &RecordBatch<'_>) -> Option<Timestamp> {
-    batch.attributes().has_delete_horizon().then(|| batch.base_timestamp())
+    /// The time until which the tombstones and markers of a batch stay, if a pass over this log has set it.
+    ///
+    /// A batch in the dirty part may have its leader's horizon. This log still has the records that it replaces, and a
+    /// consumer that has just read one of them needs the whole time to reach the tombstone.
+    fn horizon_of(&self, batch: &RecordBatch<'_>) -> Option<Timestamp> {
+        let is_own = batch.attributes().has_delete_horizon() && batch.last_offset() < self.start;
+        is_own.then(|| batch.base_timestamp())
+    }
 }
 
 struct NewestRecords<'a> {
