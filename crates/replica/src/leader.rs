@@ -342,9 +342,12 @@ pub(crate) fn check_offset(fetch: &FollowerFetch, partition: &Partition) -> Resu
         let Some(end) = log.epochs.end_offset_for(fetch.last_epoch, log_end_offset) else {
             return Err(out_of_range);
         };
-        // The follower's last epoch is no longer in the history, so it is unknown whether the logs agree
-        // before the log start. The follower can restart its log here without losing anything.
-        if fetch.offset == log_start_offset && log.is_before_history(fetch.last_epoch) {
+        // The history lacks the follower's last epoch. Unless its last record is the one that was deleted last, it is
+        // unknown whether the logs agree. The follower then restarts its log here, which loses nothing but is costly.
+        if fetch.offset == log_start_offset
+            && log.is_before_history(fetch.last_epoch)
+            && fetch.last_epoch != log.last_deleted_epoch
+        {
             return Err(out_of_range);
         }
         if end.epoch < fetch.last_epoch || end.end_offset < fetch.offset {

@@ -24,6 +24,8 @@ pub struct LogPosition {
     pub(crate) flushed_end_offset: Offset,
     pub(crate) log_end_offset: Offset,
     pub(crate) epochs: LeaderEpochCache,
+    /// The epoch of the deleted record just before the log start. It is unknown after a recovery.
+    pub(crate) last_deleted_epoch: LeaderEpoch,
     /// The number of truncations, to ignore a flush that began before one.
     pub(crate) generation: u64,
 }
@@ -66,6 +68,7 @@ impl LogPosition {
             flushed_end_offset: Offset::ZERO,
             log_end_offset: Offset::ZERO,
             epochs: LeaderEpochCache::new(),
+            last_deleted_epoch: LeaderEpoch::NONE,
             generation: 0,
         }
     }
@@ -93,6 +96,7 @@ impl LogPosition {
             flushed_end_offset,
             log_end_offset,
             epochs,
+            last_deleted_epoch: LeaderEpoch::NONE,
             generation: 0,
         })
     }
@@ -189,6 +193,7 @@ impl LogPosition {
         // KAFKA-9491: move the high watermark along, or it would lie outside the log.
         self.high_watermark = offset;
         self.epochs.clear();
+        self.last_deleted_epoch = LeaderEpoch::NONE;
         self.generation += 1;
     }
 
@@ -207,6 +212,9 @@ impl LogPosition {
             to <= self.high_watermark,
             "offsets-in-order: log start {to} would pass high watermark {self:?}"
         );
+        if to > self.log_start_offset {
+            self.last_deleted_epoch = self.epoch_before(to);
+        }
         self.epochs.truncate_from_start(to);
         self.log_start_offset.advance_to(to)
     }
@@ -220,6 +228,7 @@ impl Hash for LogPosition {
         self.high_watermark.hash(state);
         self.flushed_end_offset.hash(state);
         self.log_end_offset.hash(state);
+        self.last_deleted_epoch.hash(state);
         for entry in self.epochs.entries() {
             (entry.epoch, entry.start_offset).hash(state);
         }

@@ -33,6 +33,13 @@ const SOON: Duration = Duration::from_millis(2);
 /// wakes no thread.
 const BURST_CHECK_INTERVAL: Duration = Duration::from_micros(30);
 
+/// A write of the log starts that takes longer than this is followed by a pause. The file has a row for each log, so
+/// retention in very many logs would otherwise keep one thread busy with it.
+const LOG_STARTS_QUICK: Duration = Duration::from_millis(5);
+/// The pause is this many times the excess, up to its limit.
+const LOG_STARTS_PAUSE_FACTOR: u32 = 8;
+const LOG_STARTS_PAUSE_MAX: Duration = Duration::from_secs(1);
+
 /// The threads that flush the logs of one directory.
 #[derive(Debug)]
 pub struct Flusher {
@@ -323,16 +330,17 @@ impl FlushQueue {
         let mut state = self.lock();
         loop {
             // Log starts come first, or steady appends would starve them. They occupy only one thread.
-            if !state.log_starts.is_empty() && !state.flushes_log_starts {
+            if are_log_starts_due(&mut state) {
                 state.flushes_log_starts = true;
                 let logs = std::mem::take(&mut state.log_starts);
-                MutexGuard::unlocked(&mut state, || flush_requested_starts(logs));
+                let due = MutexGuard::unlocked(&mut state, || flush_requested_starts(logs));
+                state.log_starts_due = Some(due).filter(|_| !state.log_starts.is_empty());
                 state.flushes_log_starts = false;
             }
             if let Some(log) = state.flushes.pop_front() {
                 return Some((log, Task::Flush));
             }
-            if !state.log_starts.is_empty() && !state.flushes_log_starts {
+            if are_log_starts_due(&mut state) {
                 continue;
             }
             if let Some(chore) = state.chores.pop_front() {
@@ -341,7 +349,10 @@ impl FlushQueue {
             if state.stopping {
                 return None;
             }
-            self.0.wake.wait(&mut state);
+            match state.log_starts_due {
+                Some(due) => _ = self.0.wake.wait_until(&mut state, due),
+                None => self.0.wake.wait(&mut state),
+            }
         }
     }
 
@@ -350,14 +361,25 @@ impl FlushQueue {
     }
 }
 
+#[expect(clippy::disallowed_methods, reason = "a pause of the thread")]
+fn are_log_starts_due(state: &mut State<Log>) -> bool {
+    state.log_starts_due.take_if(|due| state.stopping || *due <= Instant::now());
+    state.log_starts_due.is_none() && !state.log_starts.is_empty() && !state.flushes_log_starts
+}
+
 /// Flushes the log starts of `logs`, and calls their listeners. The directory's listener reports an error.
-fn flush_requested_starts(mut logs: Vec<Arc<Log>>) {
+/// Returns when the next flush may begin.
+#[expect(clippy::disallowed_methods, reason = "a pause of the thread")]
+fn flush_requested_starts(mut logs: Vec<Arc<Log>>) -> Instant {
+    let begun = Instant::now();
     logs.sort_unstable_by_key(Arc::as_ptr);
     logs.dedup_by_key(|log| Arc::as_ptr(log));
-    let Some(first) = logs.first() else { return };
+    let Some(first) = logs.first() else { return begun };
     let borrowed: Vec<&Log> = logs.iter().map(Arc::as_ref).collect();
     succeeds(first.log_dir(), || flush_log_starts(&borrowed));
     logs.iter().for_each(|log| log.notify_listener());
+    let pause = begun.elapsed().saturating_sub(LOG_STARTS_QUICK) * LOG_STARTS_PAUSE_FACTOR;
+    Instant::now() + pause.min(LOG_STARTS_PAUSE_MAX)
 }
 
 /// The result of `work` on the files of `dir`, or `None` if it fails. A panic takes the directory out of

@@ -5,6 +5,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Instant;
 
 use klamm_types::DurationHistogram;
 use parking_lot::{Condvar, Mutex};
@@ -33,6 +34,8 @@ pub(super) struct State<L> {
     pub(super) log_starts: Vec<Arc<L>>,
     /// A thread flushes log starts. The others leave new requests to it, since they would wait for the same file.
     pub(super) flushes_log_starts: bool,
+    /// Until then, the log starts that wait are left to collect.
+    pub(super) log_starts_due: Option<Instant>,
     /// Background work, done when there are no such flushes; each log at most once.
     pub(super) chores: VecDeque<(Arc<L>, Task)>,
     /// Flushes that no client waits for. The pacer thread requests them after a short pause; each log is here
@@ -64,6 +67,7 @@ impl<L> Default for Queues<L> {
             journal_stopping: false,
             log_starts: Vec::new(),
             flushes_log_starts: false,
+            log_starts_due: None,
             chores: VecDeque::new(),
             soon: Vec::new(),
             pacer_stopping: false,

@@ -211,13 +211,8 @@ impl<'a> LogWriter<'a> {
     fn lower_recovery_point(&self, end: Offset) -> Result<(), LogError> {
         // Lower it in memory first, or a concurrent checkpoint would write the old one again.
         Offsets::store(&self.offsets.recovery_point, self.recovery_point().min(end));
-        self.dir.log_dir().update_recovery_points(|points| match points.0.get_mut(self.partition()) {
-            Some(point) if *point > end => {
-                *point = end;
-                true
-            }
-            _ => false,
-        })?;
+        let lowered = |stored: Option<Offset>| (stored? > end).then_some(end);
+        self.dir.log_dir().update_offset(OffsetKind::RecoveryPoint, self.partition(), lowered)?;
         self.drop_truncated_fingerprint()
     }
 

@@ -347,6 +347,16 @@ fn a_fetch_at_either_end_of_the_log_is_served() {
 }
 
 #[test]
+fn a_follower_that_has_the_last_deleted_record_keeps_its_log() {
+    let mut solo = Solo::new(config(), log(20, 60, 60, &[(2, 20), (4, 40)]));
+    solo.step(image(registration(1, &[1, 2, 3], 6, 6)));
+    solo.step(deletion(1, 60));
+    let is_served =
+        |last_epoch| matches!(solo.fetch(2, 60, last_epoch).last(), Some(Effect::RespondToFetch { .. }));
+    assert_eq!([2, 3, 4, 5].map(is_served), [false, false, true, false]);
+}
+
+#[test]
 fn the_high_watermark_does_not_fall_when_a_follower_does() {
     let mut solo = Solo::leading(&[1, 2]);
     solo.append(1, 3);

@@ -12,11 +12,12 @@ use klamm_rpc::stubs::replication::v1::replication_client::ReplicationClient;
 use klamm_rpc::{AddressError, RpcError, TrafficClass};
 use klamm_types::{Backoff, BrokerEpoch, BrokerId, Offset};
 use parking_lot::{Mutex, MutexGuard};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
 
+use crate::blocking::run_blocking;
 use crate::partition::{FetchOutcome, PartitionHandle};
 
 use super::in_flight::{InFlightFetch, InFlightFetches, Received};
@@ -35,6 +36,11 @@ const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// How many responses the leader may send for a partition after each acknowledgement. A producer's five
 /// requests in flight may arrive one by one, and the follower should get all of them before it flushes.
 const CREDITS: u32 = 5;
+/// How many logs of one stream are emptied at a time. After a long absence all of them may have to be, which would
+/// otherwise take every blocking thread.
+const EMPTYING_MAX: usize = 4;
+/// A log that takes longer lets the next one begin, so that a hung disk does not stop the others.
+const EMPTYING_PATIENCE: Duration = Duration::from_secs(2);
 
 /// The fetches from one leader broker, shared by partitions, the task and the transport.
 #[derive(Debug)]
@@ -273,6 +279,7 @@ pub(crate) struct SessionTask {
     backoff: Backoff,
     /// The leader's broker epoch, once received.
     leader_incarnation: Option<BrokerEpoch>,
+    emptying: Arc<Semaphore>,
 }
 
 impl SessionTask {
@@ -282,6 +289,7 @@ impl SessionTask {
             context,
             backoff: klamm_rpc::jittered(Backoff::between_nodes()),
             leader_incarnation: None,
+            emptying: Arc::new(Semaphore::new(EMPTYING_MAX)),
         }
     }
 
@@ -431,7 +439,7 @@ impl SessionTask {
             Outcome::Refusal(rejection) => {
                 let fetch = self.session.state().fetches.take(fetch_id);
                 if let Some(fetch) = fetch {
-                    reject(fetch, fetch_error_from_pb(&rejection));
+                    reject(fetch, fetch_error_from_pb(&rejection), &self.emptying);
                 }
             }
         }
@@ -444,8 +452,7 @@ impl SessionTask {
         let received = self.session.state().fetches.receive_sized(fetch_id, state, continues, size)?;
         if let Received::Whole(InFlightFetch { partition, id, .. }, state) = received {
             let outcome = FetchOutcome::Tiered { state, log_start_offset: Offset(log_start_offset) };
-            // Emptying the log waits for the disk. Its result is a new fetch.
-            drop(tokio::task::spawn_blocking(move || partition.on_fetch_answer(id, outcome)));
+            spawn_emptying(&self.emptying, partition, id, outcome);
         }
         Ok(())
     }
@@ -488,15 +495,16 @@ impl SessionTask {
 }
 
 /// Passes on an error. An unknown kind of error counts as a missing response.
-fn reject(fetch: InFlightFetch<PartitionHandle>, rejection: Option<FetchError>) {
+fn reject(fetch: InFlightFetch<PartitionHandle>, rejection: Option<FetchError>, emptying: &Arc<Semaphore>) {
     let InFlightFetch { partition, id, .. } = fetch;
     let Some(rejection) = rejection else {
         return partition.on_fetch_answer(id, FetchOutcome::Unreachable);
     };
     let outcome = FetchOutcome::Rejected(rejection);
     match rejection {
+        FetchError::OffsetOutOfRange { .. } => spawn_emptying(emptying, partition, id, outcome),
         // The log may have to be truncated, which waits for the disk.
-        FetchError::Diverging { .. } | FetchError::OffsetOutOfRange { .. } => {
+        FetchError::Diverging { .. } => {
             // Do not wait for it: its result is a new fetch.
             drop(tokio::task::spawn_blocking(move || partition.on_fetch_answer(id, outcome)));
         }
@@ -507,4 +515,14 @@ fn reject(fetch: InFlightFetch<PartitionHandle>, rejection: Option<FetchError>) 
         | FetchError::StaleBrokerEpoch { .. }
         | FetchError::LogFailed => partition.on_fetch_answer(id, outcome),
     }
+}
+
+/// Passes on a response that empties the log, which waits for the disk. Its result is a new fetch.
+fn spawn_emptying(places: &Arc<Semaphore>, partition: PartitionHandle, id: FetchId, outcome: FetchOutcome) {
+    let place = Arc::clone(places).acquire_owned();
+    tokio::spawn(async move {
+        let _place = place.await;
+        let emptied = run_blocking(move || partition.on_fetch_answer(id, outcome));
+        drop(tokio::time::timeout(EMPTYING_PATIENCE, emptied).await);
+    });
 }
