@@ -22,6 +22,8 @@ const BUSY_FACTOR: i64 = 2;
 const PING_TIMEOUT_MS: i64 = 1_000;
 /// Between busy brokers, a ping is not repeated sooner.
 const BUSY_HEDGE_MS: i64 = 500;
+/// Between busy brokers, only the quickest of this many responses counts as the latency of their link.
+const BUSY_SAMPLES: usize = 6;
 /// A tick that is later than this shows that this process was paused.
 const TICK_SLACK_MS: i64 = 50;
 /// An error that comes within this time was sent by the other host, so that host is not silent.
@@ -92,6 +94,8 @@ struct Peer {
     is_either_busy: bool,
     stage: Stage,
     times: ResponseTimes,
+    /// The times of the responses since the last entry in `times`.
+    samples: Vec<Duration>,
 }
 
 impl Peer {
@@ -277,10 +281,14 @@ impl SilenceDetector {
     pub fn on_response(&mut self, id: PeerId, response: PingResponse, took: Duration) {
         let Some(peer) = self.peers.get_mut(&id) else { return };
         let is_either_busy = response.is_busy || self.busyness.since().is_some();
-        // A response after the timeout shows a pause or a cut. Like one between busy brokers, it says nothing about
-        // the link's latency.
-        if !is_either_busy && took.as_millis() < peer.patience_ms(self.timeout_ms).unsigned_abs().into() {
-            peer.times.note(took);
+        // A response after the timeout shows a pause or a cut, and says nothing about the link's latency.
+        if took.as_millis() < peer.patience_ms(self.timeout_ms).unsigned_abs().into() {
+            peer.samples.push(took);
+        }
+        if (!is_either_busy || peer.samples.len() >= BUSY_SAMPLES)
+            && let Some(quickest) = peer.samples.drain(..).min()
+        {
+            peer.times.note(quickest);
         }
         let its_timeout_ms = i64::from(response.silence_timeout_ms) / factor(response.is_busy);
         *peer = Peer {
@@ -289,6 +297,7 @@ impl SilenceDetector {
             last_response: response,
             is_either_busy,
             times: std::mem::take(&mut peer.times),
+            samples: std::mem::take(&mut peer.samples),
             ..Peer::default()
         };
     }

@@ -141,6 +141,19 @@ fn a_peer_on_a_lossy_link_is_reported_later() {
 }
 
 #[test]
+fn busy_brokers_learn_a_long_link_from_their_quickest_responses() {
+    let hedge_ms = |times: [u64; 3]| {
+        let mut detector = Watch::new().detector;
+        for millis in times.repeat(4) {
+            let response = PingResponse { is_busy: true, ..calm(1_200) };
+            detector.on_response(TWO, response, Duration::from_millis(millis));
+        }
+        detector.ping_timeouts(TWO).0.as_millis()
+    };
+    assert_eq!([[400, 1, 500], [400, 300, 500]].map(hedge_ms), [500, 800]);
+}
+
+#[test]
 fn silent_peers_end_the_lease_only_once_the_controller_is_silent_too() {
     let mut watch = Watch::new();
     while watch.now.0 < 5_000 {
