@@ -26,7 +26,7 @@ use crate::monitoring::overload::Overload;
 use crate::monitoring::telemetry::Telemetry;
 use crate::registry::BrokerSchemas;
 use crate::roles::address_limits::LimitUpdater;
-use crate::roles::client_listeners::{BoundSockets, ServedListeners};
+use crate::roles::client_listeners::{BoundSockets, ReservedSockets, ServedListeners};
 use crate::roles::handlers::{HandlerDependencies, socket_server};
 use crate::roles::sockets::host_name;
 use crate::security::first_user::{FirstUser, has_user};
@@ -103,8 +103,7 @@ impl BrokerRole {
     pub(crate) async fn start(start: BrokerStart<'_>) -> Result<Self, NodeError> {
         let BrokerStart { config, derived, cluster_id, known_quorum, runtimes, links, audit, tier, .. } =
             start;
-        let backlog = derived.socket_server.listen_backlog;
-        let bound = BoundSockets::bind(config, backlog, links.clone(), &runtimes.liveness).await?;
+        let reserved = ReservedSockets::reserve(config).await?;
         let known_controllers = KnownControllers::new(&config.log_dirs[0], config.quorum.addresses.clone());
         let broker_config = derived::broker(config, derived.memory, cluster_id, start.open_files_max);
         let options = BrokerOptions {
@@ -112,7 +111,7 @@ impl BrokerRole {
             quorum: tokio::task::block_in_place(|| known_controllers.addresses()),
             known_quorum: known_quorum.clone(),
             inter_broker_listener: config.listeners.inter_broker.clone(),
-            endpoints: endpoints(config, &bound),
+            endpoints: endpoints(config, &reserved),
             rack: config.rack.clone(),
             features: derived.control.features.clone(),
             incarnation: IncarnationId(*uuid::Uuid::new_v4().as_bytes()),
@@ -121,9 +120,11 @@ impl BrokerRole {
             channels: links.channels(&config.listeners.inter_broker),
             controller_channels: links.channels(&config.listeners.to_controllers),
             control: runtimes.control,
-            liveness: runtimes.liveness,
+            liveness: runtimes.liveness.clone(),
         };
         let mut starting = StartingBroker::open(start.fs, options).await?;
+        let bound =
+            reserved.listen(derived.socket_server.listen_backlog, links.clone(), runtimes.liveness)?;
         let coordinators =
             Coordinators::start(&mut starting, derived.coordinators.clone(), config.settings.clone());
         let broker = Arc::new(starting.start());
@@ -339,11 +340,11 @@ fn add_alarm_sources(
     overload
 }
 
-fn endpoints(config: &NodeConfig, bound: &BoundSockets) -> Vec<Endpoint> {
+fn endpoints(config: &NodeConfig, reserved: &ReservedSockets<'_>) -> Vec<Endpoint> {
     let endpoints = config.listeners.advertised.iter().map(|endpoint| Endpoint {
         listener: endpoint.name.clone(),
         host: if endpoint.host.is_empty() { host_name() } else { endpoint.host.clone() },
-        port: if endpoint.port == 0 { bound.port(&endpoint.name) } else { endpoint.port },
+        port: if endpoint.port == 0 { reserved.port(&endpoint.name) } else { endpoint.port },
         security_protocol: protocol_of(config, &endpoint.name),
     });
     endpoints.collect()

@@ -9,7 +9,7 @@ use klamm_kafka_api::{
     BoxFuture, Drained, Listener, ListenerSecurity, ProtocolRouter, RunningListener, SocketServer,
 };
 use klamm_rpc::{LinkRouter, Protocol, first_bytes};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -23,11 +23,19 @@ use crate::settings::endpoint::Endpoint;
 use crate::settings::node_config::NodeConfig;
 use crate::tasks;
 
+/// The ports of a broker that opens its logs. They refuse connections, so that clients turn to other brokers at once
+/// (KAFKA-14658).
+#[derive(Debug)]
+pub(crate) struct ReservedSockets<'a> {
+    listeners: Vec<(ListenAt<'a>, Vec<TcpSocket>)>,
+    inter_broker: &'a str,
+}
+
 /// Bound sockets. Clients can connect, and wait until the sockets are served.
 #[derive(Debug)]
 pub(crate) struct BoundSockets {
     /// With the name of the listener, which may have several.
-    sockets: Vec<(String, TcpListener, SocketAddr)>,
+    sockets: Vec<(String, TcpListener)>,
     inter_broker: String,
     /// The runtime that accepts the connections of the inter-broker listener, and serves the urgent ones.
     liveness: Handle,
@@ -43,39 +51,44 @@ pub(crate) struct ServedListeners {
     serving: JoinHandle<()>,
 }
 
-impl BoundSockets {
+impl<'a> ReservedSockets<'a> {
     /// Binds all client listeners of a node.
     ///
     /// # Errors
     /// If an address cannot be bound.
-    pub(crate) async fn bind(
-        config: &NodeConfig,
-        backlog: u32,
-        links: Arc<NodeLinks>,
-        liveness: &Handle,
-    ) -> Result<Self, NodeError> {
-        let mut sockets = Vec::new();
-        for endpoint in &config.listeners.clients {
-            let Endpoint { name, host, port } = endpoint;
-            for socket in (ListenAt { host, port: *port, name, setting: "listeners" }).bind(backlog).await? {
-                let local = socket.local_addr();
-                let local = local.map_err(|source| NodeError::System { what: "name a socket", source })?;
-                sockets.push((name.clone(), socket, local));
-            }
+    pub(crate) async fn reserve(config: &'a NodeConfig) -> Result<Self, NodeError> {
+        let mut listeners = Vec::new();
+        for Endpoint { name, host, port } in &config.listeners.clients {
+            let at = ListenAt { host, port: *port, name, setting: "listeners" };
+            listeners.push((at, at.reserve().await?));
         }
-        Ok(Self {
-            sockets,
-            inter_broker: config.listeners.inter_broker.clone(),
-            liveness: liveness.clone(),
-            links,
-        })
+        Ok(Self { listeners, inter_broker: &config.listeners.inter_broker })
     }
 
     /// The port of a listener; 0 if there is no such listener.
     pub(crate) fn port(&self, name: &str) -> u16 {
-        self.sockets.iter().find(|(other, ..)| other == name).map_or(0, |(_, _, address)| address.port())
+        let mut sockets =
+            self.listeners.iter().filter(|(at, _)| at.name == name).flat_map(|(_, sockets)| sockets);
+        sockets.find_map(|socket| socket.local_addr().ok()).map_or(0, |address| address.port())
     }
 
+    /// Must be called before the broker registers, since the controller takes a refused connection for its death.
+    pub(crate) fn listen(
+        self,
+        backlog: u32,
+        links: Arc<NodeLinks>,
+        liveness: Handle,
+    ) -> Result<BoundSockets, NodeError> {
+        let mut sockets = Vec::new();
+        for (at, reserved) in self.listeners {
+            sockets
+                .extend(at.listen(reserved, backlog)?.into_iter().map(|socket| (at.name.to_owned(), socket)));
+        }
+        Ok(BoundSockets { sockets, inter_broker: self.inter_broker.to_owned(), liveness, links })
+    }
+}
+
+impl BoundSockets {
     /// Serves clients on all listeners, and other brokers on the inter-broker listener.
     ///
     /// # Errors
@@ -96,7 +109,7 @@ impl BoundSockets {
         };
         let serving = tasks::spawn_on(runtime, Box::pin(essential("the server for other brokers", server)));
         let mut running = Vec::new();
-        for (name, socket, _) in self.sockets {
+        for (name, socket) in self.sockets {
             let unusable = |source| NodeError::Listener { name: name.clone(), source };
             let listener = Listener::of_socket(socket_server.clone(), socket);
             let listener = listener.map_err(unusable)?;

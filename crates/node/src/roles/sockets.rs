@@ -27,24 +27,42 @@ pub(crate) struct ListenAt<'a> {
 }
 
 impl ListenAt<'_> {
-    /// Binds all addresses of the host. A name may have both an IPv4 and an IPv6 address, and clients may try
-    /// either first.
+    /// Listens on all addresses of the host.
+    pub(crate) async fn bind(&self, backlog: u32) -> Result<Vec<TcpListener>, NodeError> {
+        self.listen(self.reserve().await?, backlog)
+    }
+
+    /// Lets clients connect to the sockets of [`Self::reserve`].
+    pub(crate) fn listen(
+        &self,
+        sockets: Vec<TcpSocket>,
+        backlog: u32,
+    ) -> Result<Vec<TcpListener>, NodeError> {
+        let listen = |socket: TcpSocket| {
+            let address = local_address(&socket)?;
+            socket.listen(backlog).map_err(|source| self.failed(address, source))
+        };
+        sockets.into_iter().map(listen).collect()
+    }
+
+    /// Binds all addresses of the host, where connections are still refused. A name may have both an IPv4 and an IPv6
+    /// address, and clients may try either first.
     ///
     /// # Errors
     /// If the name does not resolve, or an address cannot be bound. An address that this machine does not
     /// have is skipped if another one works.
-    pub(crate) async fn bind(&self, backlog: u32) -> Result<Vec<TcpListener>, NodeError> {
-        if let Some(socket) = self.bind_every_address(backlog)? {
+    pub(crate) async fn reserve(&self) -> Result<Vec<TcpSocket>, NodeError> {
+        if let Some(socket) = self.bind_every_address()? {
             return Ok(vec![socket]);
         }
         let addresses = self.addresses().await?;
-        let mut bound = self.bind_all(&addresses, backlog);
+        let mut bound = self.bind_all(&addresses);
         for _ in 0..ANY_PORT_TRIES {
             match &bound {
                 Err(NodeError::Bind { source, .. })
                     if self.port == 0 && source.kind() == io::ErrorKind::AddrInUse =>
                 {
-                    bound = self.bind_all(&addresses, backlog);
+                    bound = self.bind_all(&addresses);
                 }
                 _ => break,
             }
@@ -54,17 +72,17 @@ impl ListenAt<'_> {
 
     /// One socket for IPv4 and IPv6, as Kafka has it for no host, `0.0.0.0` and `::`. `None` for any other
     /// host.
-    fn bind_every_address(&self, backlog: u32) -> Result<Option<TcpListener>, NodeError> {
+    fn bind_every_address(&self) -> Result<Option<TcpSocket>, NodeError> {
         if !matches!(self.host, "" | "0.0.0.0" | "::") {
             return Ok(None);
         }
         let both = SocketAddr::from((Ipv6Addr::UNSPECIFIED, self.port));
-        match bind(both, backlog) {
+        match bind(both) {
             Ok(socket) => Ok(Some(socket)),
             // Systems without IPv6.
             Err(error) if is_missing(&error) => {
                 let address = SocketAddr::from((Ipv4Addr::UNSPECIFIED, self.port));
-                bind(address, backlog).map(Some).map_err(|source| self.failed(address, source))
+                bind(address).map(Some).map_err(|source| self.failed(address, source))
             }
             Err(source) => Err(self.failed(both, source)),
         }
@@ -95,13 +113,13 @@ impl ListenAt<'_> {
         if addresses.is_empty() { Err(unknown(io::ErrorKind::NotFound.into())) } else { Ok(addresses) }
     }
 
-    fn bind_all(&self, addresses: &[IpAddr], backlog: u32) -> Result<Vec<TcpListener>, NodeError> {
-        let mut sockets: Vec<TcpListener> = Vec::new();
+    fn bind_all(&self, addresses: &[IpAddr]) -> Result<Vec<TcpSocket>, NodeError> {
+        let mut sockets: Vec<TcpSocket> = Vec::new();
         let mut port = self.port;
         let mut missing = None;
         for ip in addresses {
             let address = SocketAddr::new(*ip, port);
-            match bind(address, backlog) {
+            match bind(address) {
                 Ok(socket) => {
                     port = socket.local_addr().map_err(|source| self.failed(address, source))?.port();
                     sockets.push(socket);
@@ -132,7 +150,7 @@ pub(crate) fn is_missing(error: &io::Error) -> bool {
     error.raw_os_error().is_some_and(|number| missing.iter().any(|errno| errno.raw_os_error() == number))
 }
 
-fn bind(address: SocketAddr, backlog: u32) -> io::Result<TcpListener> {
+fn bind(address: SocketAddr) -> io::Result<TcpSocket> {
     let socket = if address.is_ipv4() {
         TcpSocket::new_v4()?
     } else {
@@ -143,7 +161,11 @@ fn bind(address: SocketAddr, backlog: u32) -> io::Result<TcpListener> {
     };
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
-    socket.listen(backlog)
+    Ok(socket)
+}
+
+fn local_address(socket: &TcpSocket) -> Result<SocketAddr, NodeError> {
+    socket.local_addr().map_err(|source| NodeError::System { what: "name a socket", source })
 }
 
 /// The host name of this machine, for listeners without a host.
@@ -180,7 +202,7 @@ mod tests {
     #[tokio::test]
     async fn a_name_is_served_at_all_its_addresses_by_one_port() {
         let listen = at("localhost", 0);
-        let sockets = listen.bind_all(&[Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()], BACKLOG);
+        let sockets = listen.bind_all(&[Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()]);
         let sockets = sockets.unwrap();
         let ports: Vec<u16> = sockets.iter().map(|socket| socket.local_addr().unwrap().port()).collect();
         assert_eq!(ports.len(), if has_ipv6() { 2 } else { 1 });
@@ -202,17 +224,27 @@ mod tests {
     async fn an_address_of_another_machine_is_refused_if_there_is_no_other() {
         // An address of a block reserved for documentation.
         let foreign = IpAddr::from([203, 0, 113, 1]);
-        let rejected = at("elsewhere", 0).bind_all(&[foreign], BACKLOG).unwrap_err();
+        let rejected = at("elsewhere", 0).bind_all(&[foreign]).unwrap_err();
         assert!(rejected.to_string().contains("cannot listen on 203.0.113.1"), "{rejected}");
-        let sockets = at("partly", 0).bind_all(&[foreign, Ipv4Addr::LOCALHOST.into()], BACKLOG).unwrap();
+        let sockets = at("partly", 0).bind_all(&[foreign, Ipv4Addr::LOCALHOST.into()]).unwrap();
         assert_eq!(sockets.len(), 1);
+    }
+
+    #[tokio::test]
+    async fn a_reserved_port_refuses_clients_until_it_listens() {
+        let place = at("127.0.0.1", 0);
+        let sockets = place.reserve().await.unwrap();
+        let address = sockets[0].local_addr().unwrap();
+        assert_eq!(TcpStream::connect(address).await.unwrap_err().kind(), io::ErrorKind::ConnectionRefused);
+        let _listeners = place.listen(sockets, BACKLOG).unwrap();
+        TcpStream::connect(address).await.unwrap();
     }
 
     #[tokio::test]
     async fn a_taken_port_is_refused_on_any_address() {
         let taken = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let port = taken.local_addr().unwrap().port();
-        assert!(at("", port).bind(BACKLOG).await.is_err());
+        assert!(at("", port).reserve().await.is_err());
         assert!(at("127.0.0.1", port).bind(BACKLOG).await.is_err());
     }
 }
