@@ -51,8 +51,6 @@ use start_log::{log_settings, warn_of_open_listeners, warn_of_temporary_dirs};
 /// Threads for the controller's decisions, the metadata and the admin listener. They must never wait for those
 /// that serve clients.
 const CONTROL_THREADS: usize = 2;
-/// The priority of the thread for pings and heartbeats. Among very many busy threads, an equal share is too little for it.
-const LIVENESS_NICE: i32 = -10;
 /// Threads that may wait for disks at a time. Those beyond the share of clients are left to the node's own
 /// work.
 const BLOCKING_THREADS_MAX: usize = klamm_kafka_api::CLIENT_BLOCKING_THREADS_MAX + 32;
@@ -109,6 +107,8 @@ pub fn run(sources: &Sources, options: ServerOptions) -> Result<(), NodeError> {
     }
     let tier = tier.map(|tier| TierConfig { place: birthmark::place(&config), ..tier });
     let liveness = runtime(LIVENESS_THREAD, 1)?;
+    // Among very many busy threads, an equal share is too little for pings and heartbeats.
+    liveness.spawn(async { klamm_os::raise_thread_priority() });
     let control = runtime(CONTROL_THREAD, CONTROL_THREADS)?;
     let data = runtime(DATA_THREAD, derived.socket_server.threads)?;
     let shutdown_timeout = config.shutdown_timeout;
@@ -148,9 +148,9 @@ pub fn run(sources: &Sources, options: ServerOptions) -> Result<(), NodeError> {
 fn runtime(name: &'static str, threads: usize) -> Result<Runtime, NodeError> {
     let mut builder = Builder::new_multi_thread();
     builder.worker_threads(threads.max(1)).max_blocking_threads(BLOCKING_THREADS_MAX);
-    // Only Linux has a priority for each thread (setpriority(2)). Raising it fails without `CAP_SYS_NICE` or `RLIMIT_NICE`.
-    if name == LIVENESS_THREAD && cfg!(target_os = "linux") {
-        builder.on_thread_start(|| _ = rustix::process::setpriority_process(None, LIVENESS_NICE));
+    // A blocking thread would inherit the raised priority of the worker that starts it.
+    if name == LIVENESS_THREAD {
+        builder.on_thread_start(klamm_os::reset_thread_priority);
     }
     let built = builder.thread_name(name).enable_all().build();
     built.map_err(|source| NodeError::System { what: "start threads", source })

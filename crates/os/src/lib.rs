@@ -119,6 +119,16 @@ pub fn lower_thread_priority() {
     dispatch!(lower_thread_priority());
 }
 
+/// Gives the calling thread a high priority, if the system can do so for a single thread and allows it.
+pub fn raise_thread_priority() {
+    dispatch!(raise_thread_priority());
+}
+
+/// Gives the calling thread the priority of the main thread, instead of the one that it has inherited.
+pub fn reset_thread_priority() {
+    dispatch!(reset_thread_priority());
+}
+
 /// Raises the limit on open files as far as allowed, and returns it; `None` if there is no limit. A container often
 /// starts with 1,024, and a program on macOS with 256.
 pub fn raise_open_files_limit() -> Option<u64> {

@@ -22,6 +22,8 @@ use crate::{ProcessUsage, portable};
 const EXT4_SUPER_MAGIC: FsWord = 0xEF53;
 /// The priority of a thread that runs only when the CPU is idle.
 const LOWEST_PRIORITY: i32 = 19;
+/// The priority of a thread that weighs as much as nine ordinary ones.
+const HIGH_PRIORITY: i32 = -10;
 
 /// Whether a test has selected the portable implementation.
 #[inline]
@@ -106,6 +108,16 @@ pub(crate) fn unusual_trust_store() -> Option<PathBuf> {
 /// On Linux, each thread has its own priority. A failure is harmless.
 pub(crate) fn lower_thread_priority() {
     let _ = rustix::process::setpriority_process(None, LOWEST_PRIORITY);
+}
+
+/// This fails without `CAP_SYS_NICE` or `RLIMIT_NICE` (setpriority(2)).
+pub(crate) fn raise_thread_priority() {
+    let _ = rustix::process::setpriority_process(None, HIGH_PRIORITY);
+}
+
+pub(crate) fn reset_thread_priority() {
+    let usual = rustix::process::getpriority_process(Some(rustix::process::getpid()));
+    let _ = usual.and_then(|usual| rustix::process::setpriority_process(None, usual));
 }
 
 pub(crate) fn raise_open_files_limit() -> Option<u64> {

@@ -89,6 +89,10 @@ pub(crate) fn unusual_trust_store() -> Option<PathBuf> {
 /// `setpriority` would slow down the whole process.
 pub(crate) fn lower_thread_priority() {}
 
+pub(crate) fn raise_thread_priority() {}
+
+pub(crate) fn reset_thread_priority() {}
+
 pub(crate) fn raise_open_files_limit() -> Option<u64> {
     let limit = getrlimit(Resource::Nofile);
     let current = limit.current?;
