@@ -47,7 +47,7 @@ use crate::errors::{CloseCause, RequestError};
 use crate::login::limits::LoginTracker;
 use crate::scheduling::accounts::ClientName;
 use crate::scheduling::client::Client;
-use crate::scheduling::memory::MemoryPermit;
+use crate::scheduling::pool::Permit;
 use crate::scheduling::write_window::PendingWrites;
 use crate::server::config::as_u64;
 use crate::server::live_transports::LiveTransport;
@@ -340,7 +340,7 @@ impl Connection {
             ReadReady::Readable(readable) => {
                 readable?;
                 let acquired = self.reader.acquire(self.client.path()).try_now();
-                if acquired.as_ref().map_or(true, MemoryPermit::is_on_reserve) {
+                if acquired.as_ref().map_or(true, Permit::is_on_reserve) {
                     self.server.metrics.memory_waited();
                 }
                 match acquired {
@@ -368,7 +368,7 @@ impl Connection {
         }
     }
 
-    fn read(&mut self, permit: MemoryPermit) -> Result<(), CloseCause> {
+    fn read(&mut self, permit: Permit) -> Result<(), CloseCause> {
         match self.reader.read(&self.socket, permit)? {
             ReadOutcome::NotYet => Ok(()),
             ReadOutcome::End if self.reader.is_between_frames() => self.close(CloseCause::Client),

@@ -16,7 +16,7 @@ use crate::dispatch::table::{ApiTable, Dispatched};
 use crate::errors::{RequestError, ResponseError};
 use crate::handlers::cluster::api_versions::answer_to_unknown_version;
 use crate::scheduling::client::Client;
-use crate::scheduling::memory::MemoryPermit;
+use crate::scheduling::pool::Permit;
 use crate::server::config::decode_bytes;
 
 /// The most bytes that decoding may allocate for a request that keeps its frame, whatever its length.
@@ -61,7 +61,7 @@ pub(crate) fn dispatch(
     table: &ApiTable,
     peer: &Peer,
     frame: Frame,
-    decoded: MemoryPermit,
+    decoded: Permit,
     client: &Arc<Client>,
 ) -> Result<Dispatched, RequestError> {
     let decoded_bytes = usize::try_from(decoded.bytes()).unwrap_or(usize::MAX);
@@ -102,7 +102,7 @@ pub(crate) fn dispatch(
         access: None,
         quota: None,
         client: client.clone(),
-        contention: client.take_contention(),
+        contention: client.on_request(),
         memory: RequestMemory::new(kept, decoded),
     };
     let dispatched = table.call(context, reader);

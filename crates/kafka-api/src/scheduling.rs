@@ -4,7 +4,7 @@
 //! | --- | --- | --- |
 //! | its place among the logins | begins a TLS handshake or a SASL login | `logins.rs` |
 //! | a turn on a thread | does anything | `turns.rs` |
-//! | memory | reads or decodes a request, or makes a large response | `memory.rs` |
+//! | memory | reads or decodes a request, or makes a large response | `pool.rs` |
 //! | room in the write window | appends records | `write_window.rs` |
 //! | a thread for codecs | appends large compressed batches | `codec_threads.rs` |
 //!
@@ -16,7 +16,8 @@ pub(crate) mod client;
 pub(crate) mod codec_threads;
 pub(crate) mod fair_queue;
 pub(crate) mod logins;
-pub(crate) mod memory;
+pub(crate) mod pool;
+mod request_cost;
 pub(crate) mod turns;
 mod wait_time;
 pub(crate) mod write_window;

@@ -20,7 +20,7 @@ image:
 # Settings of the nodes, such as `num.partitions: 6`. A change restarts the nodes one by one.
 config: {}
 
-# The resources of a node. The memory limit includes the page cache. A CPU limit can make a node miss its heartbeats.
+# The resources of a node. The memory limit includes the page cache. At a CPU limit, a node slows its largest clients.
 resources:
   requests: {cpu: 500m, memory: 1Gi}
   limits: {memory: 4Gi}

@@ -6,11 +6,11 @@ mod slice;
 
 use klamm_log::{ReadError, ReadOutcome};
 use klamm_types::{EpochEndOffset, LeaderEpoch, Offset};
-use tokio::runtime::{Handle, RuntimeFlavor};
 
 pub use self::remote::RemoteReader;
 pub use self::slice::RecordSlice;
 use super::{PartitionReader, ReadFailure, ReadFrom, ReadIsolation};
+use crate::blocking::block_in_place;
 
 #[derive(Clone, Copy, Debug)]
 pub struct ReadRequest {
@@ -67,11 +67,9 @@ impl PartitionReader {
         let bytes_max = if diverging.is_some() { 0 } else { request.bytes_max };
         let read = || self.log.read_for_consumer(request.offset, bytes_max, request.isolation.bound());
         // Old records may come from the disk, and the other tasks of this thread must not wait for that.
-        let may_block = request.offset >= self.log.local_start_offset()
-            && self.log.is_checked_at(request.offset)
-            && Handle::try_current()
-                .is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread);
-        let read = if may_block { tokio::task::block_in_place(read) } else { read() };
+        let may_block =
+            request.offset >= self.log.local_start_offset() && self.log.is_checked_at(request.offset);
+        let read = if may_block { block_in_place(read) } else { read() };
         let mut outcome = match read {
             Err(ReadError::OutOfRange { .. } | ReadError::Remote { .. }) if diverging.is_some() => {
                 self.bounds()

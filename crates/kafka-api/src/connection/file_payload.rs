@@ -115,11 +115,15 @@ impl FileRange {
         }
     }
 
-    /// The file, and how many bytes at the front of the range are in the page cache, up to `len_max`. `None` if none
+    pub(crate) fn std_file(&self) -> Option<&File> {
+        self.file.as_std_file()
+    }
+
+    /// How many bytes at the front of the range are in the page cache, up to `len_max`. `None` if none
     /// are, or if this is not a file of the operating system.
     ///
     /// Only samples are checked, so a gap of less than [`PROBE_DISTANCE`] can be missed.
-    pub(crate) fn cached_front(&self, len_max: usize) -> Option<(&File, usize)> {
+    pub(crate) fn cached_front(&self, len_max: usize) -> Option<usize> {
         let file = self.file.as_std_file()?;
         let is_cached = |index: usize| {
             let position = self.position.saturating_add(index as u64);
@@ -129,7 +133,7 @@ impl FileRange {
         };
         let last = self.len.min(len_max).checked_sub(1)?;
         let samples = (0..last).step_by(PROBE_DISTANCE).chain([last]);
-        samples.take_while(|index| is_cached(*index)).last().map(|index| (file, index + 1))
+        samples.take_while(|index| is_cached(*index)).last().map(|index| index + 1)
     }
 
     /// Reads up to `len_max` bytes from the front of the range, and waits for the disk if necessary.
@@ -173,7 +177,7 @@ mod tests {
         let opened = RealFs.open(file.path(), OpenMode::Read).unwrap();
         let cached = |position, len, len_max| {
             let range = FileRange { file: Arc::clone(&opened), position, len };
-            range.cached_front(len_max).map(|(_, len)| len)
+            range.cached_front(len_max)
         };
         assert_eq!(cached(7, 199_993, usize::MAX), Some(199_993));
         assert_eq!(cached(7, 199_993, 100_000), Some(100_000));

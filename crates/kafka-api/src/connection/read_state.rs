@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use crate::connection::request_permits::Waiting;
 use crate::connection::transport::Transport;
 use crate::dispatch::table::BoxFuture;
-use crate::scheduling::memory::{Acquire, MemoryPermit};
+use crate::scheduling::pool::{Acquire, Permit};
 
 pub(super) enum ReadState {
     Bytes,
@@ -23,7 +23,7 @@ pub(super) enum ReadState {
 pub(super) enum ReadReady {
     Readable(std::io::Result<()>),
     /// The memory or the permit, and how long the wait for it took.
-    Granted(MemoryPermit, Duration),
+    Granted(Permit, Duration),
     Ordered,
 }
 

@@ -9,7 +9,7 @@ use klamm_protocol::{ApiKey, ApiMessage as _, Budget, Reader, RequestHead};
 use crate::connection::request_reader::Frame;
 use crate::dispatch::{decode_bytes_of, key_of};
 use crate::scheduling::fair_queue::{Flow, SharePath};
-use crate::scheduling::memory::{Acquire, MemoryPermit};
+use crate::scheduling::pool::{Acquire, Permit};
 use crate::server::config::as_u64;
 use crate::server::socket_server::SocketServer;
 
@@ -20,8 +20,8 @@ const RESPONSE_BYTES_ASSUMED: u64 = 256 << 10;
 pub(crate) struct Permitted {
     pub(crate) frame: Frame,
     /// Its room in the write window, or among the responses.
-    pub(crate) room: Option<MemoryPermit>,
-    pub(crate) decoded: MemoryPermit,
+    pub(crate) room: Option<Permit>,
+    pub(crate) decoded: Permit,
 }
 
 /// A request that waits for a permit.
@@ -33,7 +33,7 @@ pub(crate) struct Waiting {
 
 enum Stage {
     Room,
-    Decoding { room: Option<MemoryPermit> },
+    Decoding { room: Option<Permit> },
 }
 
 /// The flows of one connection.
@@ -72,7 +72,7 @@ impl RequestPermits {
         &mut self,
         server: &SocketServer,
         waiting: Waiting,
-        permit: MemoryPermit,
+        permit: Permit,
     ) -> Result<Permitted, Box<Waiting>> {
         match waiting.stage {
             Stage::Room => self.decode(server, waiting.frame, Some(permit)),
@@ -84,7 +84,7 @@ impl RequestPermits {
         &mut self,
         server: &SocketServer,
         frame: Frame,
-        room: Option<MemoryPermit>,
+        room: Option<Permit>,
     ) -> Result<Permitted, Box<Waiting>> {
         let bytes =
             as_u64(decode_bytes_of(&server.table, &frame.bytes)).min(server.config.decoded_bytes_max());

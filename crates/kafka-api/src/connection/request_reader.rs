@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use crate::connection::deadlines::ProgressWindow;
 use crate::connection::transport::Transport;
 use crate::scheduling::fair_queue::{Flow, SharePath};
-use crate::scheduling::memory::{Acquire, MemoryPermit, MemoryPool};
+use crate::scheduling::pool::{Acquire, FairPool, Permit};
 use crate::server::config::as_u64;
 
 /// The size of the length field before each frame.
@@ -39,12 +39,12 @@ const SMALL_READ_LEN: usize = 512;
 pub(crate) struct RequestReader {
     decoder: FrameDecoder,
     limits: FrameLimits,
-    pool: Arc<MemoryPool>,
+    pool: Arc<FairPool>,
     flow: Flow,
     /// While this is `Some`, the decoder has no buffer.
     single: Option<SingleRequest>,
     /// Covers the buffer in use.
-    held: MemoryPermit,
+    held: Permit,
 }
 
 /// A request with a buffer of its own.
@@ -72,7 +72,7 @@ impl SingleRequest {
         wanted.min(self.whole_len)
     }
 
-    fn read(&mut self, socket: &Transport, held: &mut MemoryPermit) -> io::Result<usize> {
+    fn read(&mut self, socket: &Transport, held: &mut Permit) -> io::Result<usize> {
         let capacity = if held.is_on_reserve() { self.whole_len } else { self.next_capacity() };
         let room = capacity.saturating_sub(self.bytes.len());
         held.cover(as_u64(capacity));
@@ -90,7 +90,7 @@ impl SingleRequest {
 #[derive(Debug)]
 pub(crate) struct Frame {
     pub(crate) bytes: Bytes,
-    pub(crate) memory: MemoryPermit,
+    pub(crate) memory: Permit,
 }
 
 /// The result of one read.
@@ -105,7 +105,7 @@ pub(crate) enum ReadOutcome {
 }
 
 impl RequestReader {
-    pub(crate) fn new(request_bytes_max: usize, pool: &Arc<MemoryPool>) -> Self {
+    pub(crate) fn new(request_bytes_max: usize, pool: &Arc<FairPool>) -> Self {
         let limits = FrameLimits::for_requests(request_bytes_max);
         Self {
             decoder: FrameDecoder::new(limits),
@@ -113,7 +113,7 @@ impl RequestReader {
             pool: pool.clone(),
             flow: Flow::default(),
             single: None,
-            held: MemoryPermit::none(pool),
+            held: Permit::none(pool),
         }
     }
 
@@ -125,7 +125,7 @@ impl RequestReader {
         }
         let capacity = self.single.as_ref().map_or(0, SingleRequest::next_capacity);
         if capacity <= FIRST_LEN || self.held.is_on_reserve() {
-            return Acquire::Granted(Some(MemoryPermit::none(&self.pool)));
+            return Acquire::Granted(Some(Permit::none(&self.pool)));
         }
         self.flow.path = path;
         let bytes = as_u64(capacity).saturating_sub(self.held.bytes());
@@ -153,7 +153,7 @@ impl RequestReader {
     ///
     /// # Errors
     /// Any error of the socket except `WouldBlock`.
-    pub(crate) fn read(&mut self, socket: &Transport, permit: MemoryPermit) -> io::Result<ReadOutcome> {
+    pub(crate) fn read(&mut self, socket: &Transport, permit: Permit) -> io::Result<ReadOutcome> {
         self.held.merge(permit);
         let read = if let Some(single) = &mut self.single {
             single.read(socket, &mut self.held)
@@ -174,7 +174,7 @@ impl RequestReader {
     /// The next complete request, or `None` if more bytes are needed.
     pub(crate) fn next_frame(&mut self) -> Result<Option<Frame>, FrameError> {
         if let Some(single) = self.single.take_if(|single| single.bytes.len() == single.whole_len) {
-            let memory = std::mem::replace(&mut self.held, MemoryPermit::none(&self.pool));
+            let memory = std::mem::replace(&mut self.held, Permit::none(&self.pool));
             return Ok(Some(Frame { bytes: Bytes::from(single.bytes).slice(PREFIX_LEN..), memory }));
         }
         Ok(self
@@ -223,7 +223,7 @@ impl RequestReader {
     /// Frees the buffer. Must be called only between frames, or if the received bytes are no longer needed.
     pub(crate) fn release(&mut self) {
         self.decoder = FrameDecoder::new(self.limits);
-        self.held = MemoryPermit::none(&self.pool);
+        self.held = Permit::none(&self.pool);
         self.single = None;
     }
 }

@@ -243,10 +243,12 @@ impl ResponseWriter {
     /// the socket accepted.
     pub(crate) fn write(&mut self, socket: &Transport) -> Result<usize, CloseCause> {
         let mut total: usize = 0;
+        let mut cached = 0;
         while self.is_ready() && total < WRITE_LEN_MAX {
-            match self.send_file(socket).map_or_else(|| self.send_pieces(socket), Ok)? {
+            match self.send_file(socket, &mut cached).map_or_else(|| self.send_pieces(socket), Ok)? {
                 Step::Sent(taken) => {
                     self.advance(taken);
+                    cached = cached.saturating_sub(taken);
                     total = total.saturating_add(taken);
                 }
                 Step::Full => break,
@@ -257,12 +259,19 @@ impl ResponseWriter {
     }
 
     /// Passes the front piece from the page cache to the socket. `None` if it has to be copied.
-    fn send_file(&self, socket: &Transport) -> Option<Step> {
+    ///
+    /// `cached` is the number of its bytes that this write has already found in the page cache.
+    fn send_file(&self, socket: &Transport, cached: &mut usize) -> Option<Step> {
         let Piece::File(range) = self.pieces.front()? else { return None };
         let socket = zero_copy_socket(range, socket)?;
-        let (file, len) =
-            range.cached_front(ZERO_COPY_LEN_MAX).filter(|(_, len)| *len >= ZERO_COPY_LEN_MIN)?;
-        let send = || klamm_os::send_file(socket.as_fd(), file, range.position(), len);
+        let file = range.std_file()?;
+        if *cached == 0 {
+            let len_max = self
+                .copy_len_max
+                .map_or(ZERO_COPY_LEN_MAX, |len| len.saturating_mul(2).max(ZERO_COPY_LEN_MIN));
+            *cached = range.cached_front(len_max).filter(|len| *len >= ZERO_COPY_LEN_MIN)?;
+        }
+        let send = || klamm_os::send_file(socket.as_fd(), file, range.position(), *cached);
         match socket.try_io(Interest::WRITABLE, send) {
             Ok(taken @ 1..) => Some(Step::Sent(taken)),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => Some(Step::Full),
@@ -492,12 +501,12 @@ mod tests {
         let (file, _) = numbered_file(1 << 20);
         let (socket, _client) = connected().await;
         socket.writable().await.unwrap();
-        let step = |len| writer_of(&file, slice::from_ref(&(0..len))).send_file(&socket);
+        let step = |len| writer_of(&file, slice::from_ref(&(0..len))).send_file(&socket, &mut 0);
         assert_eq!(step(ZERO_COPY_LEN_MIN - 1), None);
         assert_eq!(matches!(step(ZERO_COPY_LEN_MIN), Some(Step::Sent(_))), klamm_os::can_send_file());
         // Just before a gap in the page cache, every call would send a single byte.
         let before_gap = (1 << 20) - 1000..2 << 20;
-        let step = writer_of(&file, &[before_gap]).send_file(&socket);
+        let step = writer_of(&file, &[before_gap]).send_file(&socket, &mut 0);
         assert_ne!(step, Some(Step::Sent(1)));
     }
 

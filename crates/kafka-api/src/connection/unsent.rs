@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use crate::dispatch::responder::{EncodeResult, EncodedResponse, EncodedResponseFuture};
 use crate::dispatch::table::ServedVersion;
-use crate::scheduling::memory::{MemoryPermit, MemoryPool};
+use crate::scheduling::pool::{FairPool, Permit};
 use crate::server::config::as_u64;
 use crate::server::metrics::Served;
 
@@ -28,7 +28,7 @@ pub(crate) struct Unsent(Arc<Mutex<State>>);
 
 #[derive(Debug)]
 struct State {
-    pool: Arc<MemoryPool>,
+    pool: Arc<FairPool>,
     /// These count the bytes since the connection began.
     ready: u64,
     sent: u64,
@@ -43,11 +43,11 @@ struct Charge {
     end: u64,
     deadline: Instant,
     was_tight: bool,
-    _memory: MemoryPermit,
+    _memory: Permit,
 }
 
 impl Unsent {
-    pub(crate) fn new(pool: &Arc<MemoryPool>) -> Self {
+    pub(crate) fn new(pool: &Arc<FairPool>) -> Self {
         let state = State { pool: pool.clone(), ready: 0, sent: 0, uncharged: 0, charges: VecDeque::new() };
         Self(Arc::new(Mutex::new(state)))
     }
@@ -145,7 +145,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn an_unread_response_may_keep_its_memory_until_others_need_it() {
-        let pool = MemoryPool::new(20_000, false);
+        let pool = FairPool::new(20_000, false);
         let unsent = Unsent::new(&pool);
         let mut writer = Writer::framed();
         (4..30_000).for_each(|_| writer.int8(0));

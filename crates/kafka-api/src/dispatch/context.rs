@@ -11,7 +11,7 @@ use crate::authorization::access_check::AccessCheck;
 use crate::login::session::Session;
 use crate::quotas::request_quota::RequestQuota;
 use crate::scheduling::client::{Client, Contention};
-use crate::scheduling::memory::MemoryPermit;
+use crate::scheduling::pool::Permit;
 
 /// Identifies a connection within one server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -140,12 +140,12 @@ pub struct RequestMemory(Arc<Mutex<Option<Held>>>);
 /// The memory of the frame, if the request keeps it, and of the decoded request.
 #[derive(Debug)]
 struct Held {
-    frame: Option<MemoryPermit>,
-    decoded: MemoryPermit,
+    frame: Option<Permit>,
+    decoded: Permit,
 }
 
 impl RequestMemory {
-    pub(crate) fn new(frame: Option<MemoryPermit>, decoded: MemoryPermit) -> Self {
+    pub(crate) fn new(frame: Option<Permit>, decoded: Permit) -> Self {
         Self(Arc::new(Mutex::new(Some(Held { frame, decoded }))))
     }
 
@@ -153,7 +153,7 @@ impl RequestMemory {
     pub(crate) fn keep_only_frame(&self) -> u64 {
         let Some(mut held) = self.0.lock().take() else { return 0 };
         held.decoded.shrink_to(0);
-        let bytes = held.frame.as_ref().map_or(0, MemoryPermit::bytes);
+        let bytes = held.frame.as_ref().map_or(0, Permit::bytes);
         *self.0.lock() = Some(held);
         bytes
     }

@@ -11,6 +11,7 @@ use tokio::time::Instant;
 use super::accounts::{Account, Accounts, ClientName};
 use super::codec_threads::CodecThreads;
 use super::fair_queue::{Flow, SharePath};
+use super::request_cost::RequestCost;
 
 /// A client is not throttled for a shorter wait. A failover can hold up the write window for this long.
 const WAIT_TOLERATED: Duration = Duration::from_secs(1);
@@ -53,6 +54,7 @@ pub(crate) struct Client {
 struct Turn {
     ends: Option<Instant>,
     contention: Contention,
+    request_cost: RequestCost,
 }
 
 impl Client {
@@ -110,9 +112,10 @@ impl Client {
         self.turn.lock().contention
     }
 
-    /// Like [`Self::contention`], and begins to count for the request after it.
-    pub(crate) fn take_contention(&self) -> Contention {
-        let contention = &mut self.turn.lock().contention;
+    /// A request is handled. Returns its contention, and begins to count for the request after it.
+    pub(crate) fn on_request(&self) -> Contention {
+        let Turn { contention, request_cost, .. } = &mut *self.turn.lock();
+        request_cost.on_request();
         Contention { waited: std::mem::take(&mut contention.waited), ..*contention }
     }
 
@@ -130,7 +133,12 @@ impl Client {
         turn.contention = Contention { waited: turn.contention.waited + contention.waited, ..contention };
     }
 
+    pub(super) fn request_cost(&self) -> Option<u64> {
+        self.turn.lock().request_cost.nanos()
+    }
+
     pub(super) fn on_thread_time(&self, nanos: u64) {
+        self.turn.lock().request_cost.add(nanos);
         self.account().thread_nanos.fetch_add(nanos, Ordering::Relaxed);
     }
 

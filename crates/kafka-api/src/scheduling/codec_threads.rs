@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::fair_queue::Flow;
-use super::memory::{MemoryPermit, MemoryPool};
+use super::pool::{FairPool, Permit};
 use crate::server::blocking::spawn_for_client;
 use crate::server::config::as_u64;
 
@@ -14,11 +14,11 @@ use crate::server::config::as_u64;
 const COST: u64 = 16 << 10;
 
 #[derive(Clone, Debug)]
-pub(crate) struct CodecThreads(Arc<MemoryPool>);
+pub(crate) struct CodecThreads(Arc<FairPool>);
 
 impl CodecThreads {
     pub(crate) fn new(threads: usize) -> Self {
-        Self(MemoryPool::new(COST * as_u64(threads), false))
+        Self(FairPool::new(COST * as_u64(threads), false))
     }
 
     pub(crate) fn wait_time(&self) -> Duration {
@@ -31,7 +31,7 @@ impl CodecThreads {
         flow: &mut Flow,
         work: W,
     ) -> impl Future<Output = Option<T>> + use<T, W> {
-        let spawn = |permit: MemoryPermit| {
+        let spawn = |permit: Permit| {
             spawn_for_client(move || {
                 let _permit = permit;
                 Some(work())

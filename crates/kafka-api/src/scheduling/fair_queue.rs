@@ -8,7 +8,7 @@
 //! limited credit, which puts it at the front even if its names are those of the crowd.
 //!
 //! An equal share of a small node among hundreds is less than even a quiet client needs. So up to a quarter of the
-//! resource goes to entries that are expected to be *short*, the shortest first.
+//! resource goes to the connections with the cheapest requests, if these cost less than half of the mean.
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -22,13 +22,13 @@ pub(crate) struct Flow {
     pub(crate) path: SharePath,
     /// The virtual time of its last entry. A new flow has no credit, or a stream of new ones could starve the others.
     finish: Option<i128>,
-    /// The expected cost of its next entry, if that is short.
-    pub(crate) short_cost: Option<u64>,
+    /// What one of its requests usually costs. A request may need many entries.
+    pub(crate) request_cost: Option<u64>,
 }
 
 impl Flow {
     pub(crate) fn new(path: SharePath) -> Self {
-        Self { path, finish: None, short_cost: None }
+        Self { path, finish: None, request_cost: None }
     }
 
     /// The flow was served while no other one waited. It gets its full credit, and so stays ahead of a crowd that
@@ -50,7 +50,7 @@ struct Rank {
 struct Queued<T> {
     path: SharePath,
     cost: u64,
-    short_cost: Option<u64>,
+    request_cost: Option<u64>,
     item: T,
 }
 
@@ -62,9 +62,11 @@ pub(crate) struct FairQueue<T> {
     now: i128,
     arrivals: u64,
     entries: BTreeMap<Rank, Queued<T>>,
-    /// The short entries by their expected cost, and how much they may take out of order.
-    short: BTreeSet<(u64, Rank)>,
-    short_allowance: i128,
+    /// The entries by the cost of their flows' requests, and the sum of these costs.
+    by_request_cost: BTreeSet<(u64, Rank)>,
+    request_costs: u128,
+    /// How much the flows with cheap requests may take out of order.
+    allowance: i128,
     /// For each level of the paths: how many children of a node have an entry.
     children: [HashMap<u64, u32>; 3],
 }
@@ -76,8 +78,9 @@ impl<T> FairQueue<T> {
             now: 0,
             arrivals: 0,
             entries: BTreeMap::new(),
-            short: BTreeSet::new(),
-            short_allowance: credit.into(),
+            by_request_cost: BTreeSet::new(),
+            request_costs: 0,
+            allowance: credit.into(),
             children: Default::default(),
         }
     }
@@ -101,8 +104,9 @@ impl<T> FairQueue<T> {
         flow.finish = Some(finish);
         self.arrivals += 1;
         let rank = Rank { finish: finish.max(self.now), weighted_cost, arrival: self.arrivals };
-        self.short.extend(flow.short_cost.map(|cost| (cost, rank)));
-        self.entries.insert(rank, Queued { path: flow.path, cost, short_cost: flow.short_cost, item });
+        self.by_request_cost.extend(flow.request_cost.map(|cost| (cost, rank)));
+        self.request_costs += flow.request_cost.map_or(0, u128::from);
+        self.entries.insert(rank, Queued { path: flow.path, cost, request_cost: flow.request_cost, item });
     }
 
     pub(crate) fn first(&self) -> Option<&T> {
@@ -112,23 +116,26 @@ impl<T> FairQueue<T> {
     pub(crate) fn pop(&mut self) -> Option<T> {
         let rank = self.next_rank()?;
         let is_in_order = self.entries.keys().next() == Some(&rank);
-        let Queued { path, cost, short_cost, item } = self.entries.remove(&rank)?;
+        let Queued { path, cost, request_cost, item } = self.entries.remove(&rank)?;
         if is_in_order {
             self.now = rank.finish;
-            self.short_allowance = (self.short_allowance + i128::from(cost / 3)).min(self.credit.into());
+            self.allowance = (self.allowance + i128::from(cost / 3)).min(self.credit.into());
         } else {
-            self.short_allowance -= i128::from(cost);
+            self.allowance -= i128::from(cost);
         }
-        if let Some(cost) = short_cost {
-            self.short.remove(&(cost, rank));
+        if let Some(cost) = request_cost {
+            self.by_request_cost.remove(&(cost, rank));
+            self.request_costs -= u128::from(cost);
         }
         self.leave(path);
         Some(item)
     }
 
     fn next_rank(&self) -> Option<Rank> {
-        let shortest = self.short.first().filter(|_| self.short_allowance > 0).map(|(_, rank)| rank);
-        shortest.or(self.entries.keys().next()).copied()
+        let count = self.by_request_cost.len() as u128;
+        let may_pass = |cost: u64| self.allowance > 0 && u128::from(cost) * count < self.request_costs / 2;
+        let cheapest = self.by_request_cost.first().filter(|(cost, _)| may_pass(*cost));
+        cheapest.map(|(_, rank)| rank).or(self.entries.keys().next()).copied()
     }
 
     /// Counts a connection as waiting. Its share is that of its listener, divided by the result.
@@ -233,13 +240,14 @@ mod tests {
     }
 
     #[test]
-    fn short_entries_get_a_quarter_beside_a_crowd_of_any_size() {
-        let mut crowd = Crowd::new([([1, 1, 1], 30); 400]);
+    fn cheap_requests_get_a_quarter_even_beside_a_crowd_with_shorter_entries() {
+        let mut crowd = Crowd::new([([1, 1, 1], 6); 400]);
+        crowd.flows.iter_mut().for_each(|(flow, _)| flow.request_cost = Some(100));
         crowd.run(2_000);
-        let mut short = Flow { short_cost: Some(10), ..Flow::new([1, 1, 1]) };
-        let others: usize = (0..1_000).map(|_| crowd.ahead_of(&mut short, 10)).sum();
-        assert!((900..=1_000).contains(&others), "{others}");
-        assert!(crowd.queue.short.is_empty());
+        let mut quiet = Flow { request_cost: Some(20), ..Flow::new([1, 1, 1]) };
+        let others: usize = (0..1_000).map(|_| crowd.ahead_of(&mut quiet, 10)).sum();
+        assert!((4_500..=5_000).contains(&others), "{others}");
+        assert_eq!(crowd.queue.request_costs, 400 * 100);
     }
 
     #[test]

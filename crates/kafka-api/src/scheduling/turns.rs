@@ -92,17 +92,15 @@ impl Turns {
     ) -> T {
         let mut flow = Flow::default();
         let mut unpaid = login.as_ref().map_or(0, Login::take_debt);
-        let mut usual_cost = nanos(SLICE);
         loop {
             flow.path = client.path();
-            flow.short_cost = Some(usual_cost).filter(|cost| *cost < nanos(SLICE) / 2);
+            flow.request_cost = client.request_cost();
             let contention = self.wait_for_turn(&mut flow, unpaid.max(nanos(COST_MIN))).await;
-            let meter = Meter::start(contention.waited >= SLICE || login.is_some());
+            let meter = Meter::start(contention.is_crowded || contention.waited >= SLICE || login.is_some());
             client.on_turn_begun(meter.began + SLICE, contention);
             let polled = poll_fn(|context| Poll::Ready(work.as_mut().poll(context))).await;
             let cost = nanos(meter.cost());
             client.on_thread_time(cost);
-            usual_cost = usual_cost.saturating_mul(7).saturating_add(cost) / 8;
             let yielding = self.spend(cost);
             login = login.filter(|_| !client.is_named());
             unpaid = login.as_mut().map_or(cost, |login| login.on_turn_ended(cost));
@@ -171,8 +169,8 @@ impl Turns {
 /// Measures the cost of a turn.
 ///
 /// A container that has used up its processor time stands still for up to 100 ms, which is not the fault of the
-/// current turn. So elapsed time counts for at most a time slice, and only processor time counts beyond that. Reading
-/// the latter takes a system call, which a calm broker saves.
+/// current turn. So a long turn costs its processor time. Reading that takes a system call, which a calm broker
+/// saves: there, a turn costs at most a time slice.
 struct Meter {
     began: Instant,
     processor_time: Option<Duration>,
@@ -185,9 +183,7 @@ impl Meter {
 
     fn cost(&self) -> Duration {
         match (self.began.elapsed(), self.processor_time) {
-            (elapsed, Some(before)) if elapsed > SLICE => {
-                thread_processor_time().saturating_sub(before).max(SLICE)
-            }
+            (elapsed, Some(before)) if elapsed > SLICE => thread_processor_time().saturating_sub(before),
             (elapsed, _) => elapsed.min(SLICE),
         }
     }

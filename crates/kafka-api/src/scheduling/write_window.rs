@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::fair_queue::Flow;
-use super::memory::{Acquire, MemoryPermit, MemoryPool};
+use super::pool::{Acquire, FairPool, Permit};
 
 const HORIZON: Duration = Duration::from_millis(200);
 /// A request leaves the window after this time, so a stalled partition does not stop the writes to others.
@@ -21,14 +21,14 @@ const HOLD_MAX: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) struct WriteWindow {
     bytes_min: u64,
-    pool: Arc<MemoryPool>,
+    pool: Arc<FairPool>,
     /// The bytes that were answered since that time.
     answered: Mutex<(u64, Instant)>,
 }
 
 impl WriteWindow {
     pub(crate) fn new(bytes_min: u64) -> Self {
-        Self { bytes_min, pool: MemoryPool::new(bytes_min, false), answered: Mutex::new((0, Instant::now())) }
+        Self { bytes_min, pool: FairPool::new(bytes_min, false), answered: Mutex::new((0, Instant::now())) }
     }
 
     /// A very large request counts as a part of the window, so that it runs beside others.
@@ -65,12 +65,12 @@ pub(crate) struct PendingWrites {
 struct Write {
     request: u64,
     ends: Instant,
-    permit: MemoryPermit,
+    permit: Permit,
 }
 
 impl PendingWrites {
     /// Must be called for each request. Only Produce has a permit.
-    pub(crate) fn on_request(&mut self, permit: Option<MemoryPermit>) {
+    pub(crate) fn on_request(&mut self, permit: Option<Permit>) {
         self.requests += 1;
         if let Some(permit) = permit {
             self.held.push_back(Write { request: self.requests, ends: Instant::now() + HOLD_MAX, permit });

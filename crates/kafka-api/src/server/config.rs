@@ -96,7 +96,7 @@ impl Default for SocketServerConfig {
             receive_buffer_bytes: None,
             decode_memory_bytes: as_u64(Budget::REQUEST_BYTES_MAX),
             response_memory_bytes: 512 << 20,
-            socket_memory_bytes: 1 << 30,
+            socket_memory_bytes: 3 << 30,
             write_window_bytes_min: 16 << 20,
             threads: 2,
             codec_threads: 4,

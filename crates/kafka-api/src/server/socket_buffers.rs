@@ -16,9 +16,12 @@ use crate::server::config::SocketServerConfig;
 const BUSY_BYTES: usize = 32 << 10;
 /// What a buffer counts as if the kernel tunes it: the default maximum of `net.ipv4.tcp_wmem`.
 const TUNED_BYTES: u64 = 4 << 20;
-/// The size with which Linux begins to receive (`net.ipv4.tcp_rmem`). With less, it drops bytes that it has invited.
-const BYTES_MIN: u64 = 128 << 10;
-/// In the second half, a buffer takes at most this part of what is free, so that later ones get some too.
+/// The size with which Linux begins to receive (`net.ipv4.tcp_rmem`). With less, it drops bytes that it has invited, and
+/// the client must send them again.
+const INITIAL_BYTES: u64 = 128 << 10;
+/// The size once the budget is used up. Like the rest of a connection's state, it is outside of the budget.
+const BYTES_MIN: u64 = 32 << 10;
+/// A buffer grows by at most this part of what is free for growth, so that later ones get some too.
 const PARTS_OF_FREE: u64 = 32;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,11 +42,14 @@ impl SocketMemory {
         Self { bytes, free: Arc::new(Mutex::new(bytes)) }
     }
 
-    /// The kernel tunes the buffers in the first half of the budget.
+    /// The kernel tunes the buffers in the first sixth of the budget. Those in the last two thirds do not grow at all.
     fn take(&self) -> u64 {
         let mut free = self.free.lock();
-        let is_plentiful = *free >= self.bytes / 2 + TUNED_BYTES;
-        let taken = if is_plentiful { TUNED_BYTES } else { (*free / PARTS_OF_FREE).min(TUNED_BYTES) };
+        let for_growth = free.saturating_sub(self.bytes / 3 * 2);
+        let taken = match for_growth >= self.bytes / 6 + TUNED_BYTES {
+            true => TUNED_BYTES,
+            false => (INITIAL_BYTES + for_growth / PARTS_OF_FREE).min(TUNED_BYTES).min(*free),
+        };
         *free -= taken;
         taken
     }
@@ -84,7 +90,7 @@ impl SocketBuffer {
             Direction::Send => config.send_buffer_bytes,
         };
         // Linux takes twice the size that is set, for its bookkeeping (socket(7)).
-        let affordable = usize::try_from((BYTES_MIN + taken) / 2).ok().filter(|_| taken < TUNED_BYTES);
+        let affordable = usize::try_from(taken.max(BYTES_MIN) / 2).ok().filter(|_| taken < TUNED_BYTES);
         let size = configured.or(affordable)?;
         let set = match self.direction {
             Direction::Receive => set_socket_recv_buffer_size(socket, size),
@@ -121,7 +127,7 @@ mod tests {
         let mut buffers: Vec<_> = (0..1_000).map(|_| buffer()).collect();
         let sizes: Vec<_> =
             buffers.iter_mut().map(|one| one.on_bytes(BUSY_BYTES, &socket, &config)).collect();
-        assert_eq!((sizes[0], sizes[999]), (None, Some(64 << 10)));
+        assert_eq!((sizes[0], sizes[999]), (None, Some(16 << 10)));
         let total: u64 = sizes.iter().map(|size| size.map_or(TUNED_BYTES, |size| 2 * size as u64)).sum();
         assert!(total <= BUDGET + 1_000 * BYTES_MIN, "{total}");
         assert_eq!(buffer().on_bytes(BUSY_BYTES - 1, &socket, &config), None);

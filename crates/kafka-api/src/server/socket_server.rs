@@ -20,7 +20,7 @@ use crate::login::limits::LoginLimits;
 use crate::scheduling::accounts::{Accounts, ClientName, Usage};
 use crate::scheduling::codec_threads::CodecThreads;
 use crate::scheduling::logins::Logins;
-use crate::scheduling::memory::MemoryPool;
+use crate::scheduling::pool::FairPool;
 use crate::scheduling::turns::Turns;
 use crate::scheduling::write_window::WriteWindow;
 use crate::server::config::{AddressLimits, ConfigError, SocketServerConfig};
@@ -41,11 +41,11 @@ pub struct SocketServer {
     pub(crate) config: SocketServerConfig,
     pub(crate) table: ApiTable,
     /// For requests as they arrive.
-    pub(crate) request_memory: Arc<MemoryPool>,
+    pub(crate) request_memory: Arc<FairPool>,
     /// For decoded requests. A separate pool prevents a deadlock: a request that has arrived completely never waits
     /// for memory held by requests that are still arriving.
-    pub(crate) decode_memory: Arc<MemoryPool>,
-    pub(crate) response_memory: Arc<MemoryPool>,
+    pub(crate) decode_memory: Arc<FairPool>,
+    pub(crate) response_memory: Arc<FairPool>,
     pub(crate) socket_memory: SocketMemory,
     pub(crate) write_window: WriteWindow,
     pub(crate) turns: Arc<Turns>,
@@ -93,9 +93,9 @@ impl SocketServer {
         let decoded = config.decoded_bytes_max();
         let shared = config.shared_request_bytes();
         Ok(Arc::new(Self {
-            request_memory: MemoryPool::new(shared, true),
-            decode_memory: MemoryPool::new(decoded, false),
-            response_memory: MemoryPool::new(config.response_memory_bytes, false),
+            request_memory: FairPool::new(shared, true),
+            decode_memory: FairPool::new(decoded, false),
+            response_memory: FairPool::new(config.response_memory_bytes, false),
             socket_memory: SocketMemory::new(config.socket_memory_bytes),
             write_window: WriteWindow::new(config.write_window_bytes_min),
             turns: Turns::new(config.threads),

@@ -1,7 +1,7 @@
 //! Divides the memory of a node among the kinds of work that grow with its load.
 //!
-//! The shares add up to about two thirds. The rest is for the program, what the allocator keeps for reuse, and the state
-//! of partitions, groups and connections. The page cache gets whatever is not in use.
+//! The shares add up to about four fifths, and no load fills them all. The rest is for the program, what the allocator keeps for reuse,
+//! and the state of partitions, groups and connections. The page cache gets whatever is not in use.
 
 use klamm_config::{ServerSettings, keys};
 use klamm_os::ResourceLimits;
@@ -45,9 +45,10 @@ impl MemoryBudget {
     pub(crate) fn share(self, share: MemoryShare) -> u64 {
         use MemoryShare::*;
         let parts = match share {
+            SocketBuffers => 6,
             LargestRequest => 4,
             Replication => 3,
-            Requests | DecodedRequests | SocketBuffers | Codecs | Compaction | RemoteCache => 2,
+            Requests | DecodedRequests | Codecs | Compaction | RemoteCache => 2,
             Responses | FetchSessions | Schemas => 1,
         };
         self.bytes / 32 * parts

@@ -24,7 +24,7 @@ const CREDIT_BYTES: u64 = 128 << 10;
 /// the queue may exceed the capacity and finish its request on the *reserve*. Only one connection at a time can do
 /// so: the reserve is free again when that request is dropped.
 #[derive(Debug)]
-pub(crate) struct MemoryPool {
+pub(crate) struct FairPool {
     has_reserve: bool,
     state: Mutex<State>,
 }
@@ -45,10 +45,10 @@ struct State {
 #[derive(Debug)]
 struct Waiter {
     bytes: i64,
-    granted: oneshot::Sender<MemoryPermit>,
+    granted: oneshot::Sender<Permit>,
 }
 
-impl MemoryPool {
+impl FairPool {
     /// With `has_reserve`, the first in the queue waits at most until the reserve is free.
     pub(crate) fn new(capacity: u64, has_reserve: bool) -> Arc<Self> {
         let state = State {
@@ -88,7 +88,7 @@ impl MemoryPool {
         if is_whole && bytes <= state.lane() / 4 && state.lane_used + bytes <= state.lane() {
             state.take(bytes);
             state.lane_used += bytes;
-            return Acquire::Granted(Some(MemoryPermit {
+            return Acquire::Granted(Some(Permit {
                 pool: self.clone(),
                 bytes,
                 in_lane: bytes,
@@ -107,8 +107,8 @@ impl MemoryPool {
     }
 
     /// Counts bytes that are allocated already, even beyond the capacity.
-    pub(crate) fn charge(self: &Arc<Self>, bytes: u64) -> MemoryPermit {
-        let mut permit = MemoryPermit::none(self);
+    pub(crate) fn charge(self: &Arc<Self>, bytes: u64) -> Permit {
+        let mut permit = Permit::none(self);
         permit.cover(bytes);
         permit
     }
@@ -147,8 +147,8 @@ impl MemoryPool {
         self.state.lock()
     }
 
-    fn permit(self: &Arc<Self>, bytes: i64, on_reserve: bool) -> MemoryPermit {
-        MemoryPermit { pool: self.clone(), bytes, in_lane: 0, on_reserve }
+    fn permit(self: &Arc<Self>, bytes: i64, on_reserve: bool) -> Permit {
+        Permit { pool: self.clone(), bytes, in_lane: 0, on_reserve }
     }
 
     fn give_back(self: &Arc<Self>, bytes: i64, in_lane: i64, reserve: bool) {
@@ -177,7 +177,7 @@ impl MemoryPool {
         }
     }
 
-    fn next_grant(self: &Arc<Self>) -> Option<(Waiter, MemoryPermit)> {
+    fn next_grant(self: &Arc<Self>) -> Option<(Waiter, Permit)> {
         let mut state = self.lock();
         while state.waiting.first().is_some_and(|waiter| waiter.granted.is_closed()) {
             state.pop();
@@ -231,13 +231,13 @@ fn signed(bytes: u64) -> i64 {
 #[must_use]
 pub(crate) enum Acquire {
     /// Granted at once. `None` after it was polled.
-    Granted(Option<MemoryPermit>),
-    Waiting(oneshot::Receiver<MemoryPermit>),
+    Granted(Option<Permit>),
+    Waiting(oneshot::Receiver<Permit>),
 }
 
 impl Acquire {
     /// The permit, if it was granted at once.
-    pub(crate) fn try_now(self) -> Result<MemoryPermit, Self> {
+    pub(crate) fn try_now(self) -> Result<Permit, Self> {
         match self {
             Self::Granted(Some(permit)) => Ok(permit),
             waiting => Err(waiting),
@@ -246,9 +246,9 @@ impl Acquire {
 }
 
 impl Future for Acquire {
-    type Output = MemoryPermit;
+    type Output = Permit;
 
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<MemoryPermit> {
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Permit> {
         match &mut *self {
             Self::Granted(permit) => permit.take().map_or(Poll::Pending, Poll::Ready),
             Self::Waiting(receiver) => match Pin::new(receiver).poll(context) {
@@ -263,17 +263,17 @@ impl Future for Acquire {
 /// Holds bytes of a pool, and returns them when it is dropped.
 #[derive(Debug)]
 #[must_use]
-pub(crate) struct MemoryPermit {
-    pool: Arc<MemoryPool>,
+pub(crate) struct Permit {
+    pool: Arc<FairPool>,
     bytes: i64,
     /// The part of `bytes` that has passed the queue.
     in_lane: i64,
     on_reserve: bool,
 }
 
-impl MemoryPermit {
+impl Permit {
     /// A permit for zero bytes.
-    pub(crate) fn none(pool: &Arc<MemoryPool>) -> Self {
+    pub(crate) fn none(pool: &Arc<FairPool>) -> Self {
         pool.permit(0, false)
     }
 
@@ -322,7 +322,7 @@ impl MemoryPermit {
     }
 }
 
-impl Drop for MemoryPermit {
+impl Drop for Permit {
     fn drop(&mut self) {
         self.pool.give_back(self.bytes, self.in_lane, self.on_reserve);
     }
@@ -334,11 +334,11 @@ mod tests {
 
     use super::*;
 
-    fn take(pool: &Arc<MemoryPool>, bytes: u64) -> Acquire {
+    fn take(pool: &Arc<FairPool>, bytes: u64) -> Acquire {
         pool.take(bytes, &mut Flow::default())
     }
 
-    fn poll(acquire: &mut Acquire) -> Option<MemoryPermit> {
+    fn poll(acquire: &mut Acquire) -> Option<Permit> {
         match Pin::new(acquire).poll(&mut Context::from_waker(Waker::noop())) {
             Poll::Ready(permit) => Some(permit),
             Poll::Pending => None,
@@ -347,7 +347,7 @@ mod tests {
 
     #[test]
     fn small_amounts_pass_a_large_one_only_up_to_their_share() {
-        let pool = MemoryPool::new(100, false);
+        let pool = FairPool::new(100, false);
         let held = take(&pool, 80).try_now().unwrap();
         let mut large = take(&pool, 50);
         let mut quiet = Flow::new([1; 3]);
@@ -360,7 +360,7 @@ mod tests {
 
     #[test]
     fn an_eighth_stays_free_for_small_amounts_even_if_the_pool_is_overdrawn() {
-        let pool = MemoryPool::new(8 << 20, false);
+        let pool = FairPool::new(8 << 20, false);
         let _overdrawn = pool.charge(9 << 20);
         assert!(pool.take_part(1, &mut Flow::default()).try_now().is_err());
         for _ in 0..2 {
@@ -372,7 +372,7 @@ mod tests {
 
     #[test]
     fn a_dropped_waiter_leaves_the_queue_and_an_unclaimed_permit_is_returned() {
-        let pool = MemoryPool::new(100, false);
+        let pool = FairPool::new(100, false);
         let held = take(&pool, 100).try_now().unwrap();
         let first = take(&pool, 60);
         let mut second = take(&pool, 70);
@@ -388,7 +388,7 @@ mod tests {
 
     #[test]
     fn one_at_a_time_finishes_on_the_reserve() {
-        let pool = MemoryPool::new(100, true);
+        let pool = FairPool::new(100, true);
         let partial = [take(&pool, 50).try_now().unwrap(), take(&pool, 50).try_now().unwrap()];
         let mut waiting = [take(&pool, 30), take(&pool, 30)];
         let mut lucky = poll(&mut waiting[0]).unwrap();
@@ -406,7 +406,7 @@ mod tests {
 
     #[test]
     fn nothing_is_free_even_behind_a_line() {
-        let pool = MemoryPool::new(10, false);
+        let pool = FairPool::new(10, false);
         let held = take(&pool, 10).try_now().unwrap();
         let waiting = take(&pool, 1);
         assert_eq!(take(&pool, 0).try_now().unwrap().bytes(), 0);
@@ -415,8 +415,8 @@ mod tests {
 
     #[test]
     fn a_permit_shrinks_grows_and_merges() {
-        let pool = MemoryPool::new(100, false);
-        let mut permit = MemoryPermit::none(&pool);
+        let pool = FairPool::new(100, false);
+        let mut permit = Permit::none(&pool);
         permit.merge(take(&pool, 40).try_now().unwrap());
         permit.shrink_to(10);
         permit.shrink_to(30);
