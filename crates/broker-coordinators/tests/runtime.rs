@@ -303,6 +303,8 @@ async fn nothing_remains_of_a_refused_append() {
     let all = Coordinators::of(&[1, 2], &[("min.insync.replicas", "2")]).await;
     all.put(1, "a", "1").await;
     let pending = all.ask(1, Request::Await("b".to_owned()));
+    // Requests that share an append fail together, so that one must be handled before the refused ones come.
+    all.put(1, "a", "1").await;
     // A fenced broker does not come back into the in-sync set.
     all.cluster.fence(2, true).await;
     all.cluster.change(|partition| partition.isr.retain(|member| member.0 == 1)).await;
