@@ -41,6 +41,7 @@ fn no_quorum(facts: &Facts) -> Option<Finding> {
             let down = quorum.voters.iter().filter(|voter| quorum.is_down(voter));
             down.map(|voter| format!("voter {} does not respond", voter.id)).collect()
         }
+        Err(Missing::Silent(_)) if is_any_overloaded(facts) => return None,
         Err(Missing::Silent(reason)) => vec![format!("the request for the quorum has failed: {reason}")],
         Ok(_) | Err(Missing::Refused(_)) => return None,
     };
@@ -48,6 +49,12 @@ fn no_quorum(facts: &Facts) -> Option<Finding> {
     let finding = Finding::new(NO_QUORUM, what, "klamm cluster quorum");
     let advice = "start a majority of the controllers; only if their disks are lost, see `klamm quorum recover --help`";
     Some(Finding { severity: Severity::Failing, evidence, ..finding.advising(advice) })
+}
+
+/// An overloaded broker may pass a request on too late, which says nothing about the quorum.
+fn is_any_overloaded(facts: &Facts) -> bool {
+    let mut alarms = facts.brokers.values().flatten().flat_map(|broker| &broker.alarms);
+    alarms.any(|alarm| alarm.known_code() == Some(AlarmCode::Overloaded))
 }
 
 /// Returns when the active controller last heard from a node.
@@ -220,7 +227,9 @@ pub(super) fn unseen(facts: &Facts, lacks_quorum: bool) -> Vec<Finding> {
         _ => None,
     });
     let quorum = match &facts.quorum {
-        Err(Missing::Refused(reason)) => Some(Finding::unseen("the metadata quorum", reason.clone())),
+        Err(Missing::Silent(reason) | Missing::Refused(reason)) if !lacks_quorum => {
+            Some(Finding::unseen("the metadata quorum", reason.clone()))
+        }
         _ => None,
     };
     let plan = match &facts.plan {

@@ -178,6 +178,16 @@ fn a_cut_is_one_finding_for_both_ends() {
 }
 
 #[test]
+fn a_late_response_of_an_overloaded_broker_is_no_lost_quorum() {
+    let mut facts = facts(&[1, 2, 3]);
+    facts.quorum = Err(Missing::Silent("no response".to_owned()));
+    assert_eq!(facts.findings()[0].code, "no-quorum");
+    alarm(&mut facts, 1, "overloaded", "is at the limit of its processors");
+    assert!(facts.findings().iter().all(|finding| finding.code != "no-quorum"));
+    assert!(facts.findings().contains(&Finding::unseen("the metadata quorum", "no response".to_owned())));
+}
+
+#[test]
 fn an_alarm_with_fields_is_judged_by_them_and_not_by_its_text() {
     for (code, sent, shown) in [
         ("overloaded", AlarmSeverity::Warning, Severity::AtRisk),
