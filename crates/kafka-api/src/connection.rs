@@ -104,8 +104,8 @@ impl Connection {
             login: LoginTracker::new(peer.address.ip()),
             reader: RequestReader::new(server.config.request_bytes_max, &server.request_memory),
             socket: server.transports.register(peer.connection, socket),
-            receive_buffer: SocketBuffer::new(Direction::Receive, &server.socket_memory),
-            send_buffer: SocketBuffer::new(Direction::Send, &server.socket_memory),
+            receive_buffer: SocketBuffer::new(Direction::Receive, &server.receive_memory),
+            send_buffer: SocketBuffer::new(Direction::Send, &server.send_memory),
             permits: RequestPermits::new(client.path()),
             writes: PendingWrites::default(),
             unsent: Unsent::new(&server.response_memory),
@@ -136,10 +136,16 @@ impl Connection {
         // Registered once: all connections of a listener wait in the same list.
         let mut cancelled = pin!(shutdown.cancelled());
         let cause = loop {
-            let has_more = self.dispatch_buffered_requests();
+            let mut has_more = self.dispatch_buffered_requests();
             let now = Instant::now();
             if self.client.is_turn_over(now) {
+                let was_reading = self.is_reading();
+                // The next turn may be far off, and a response would keep its memory until then.
+                if let Some(Err(cause)) = self.ready_response().map(|response| self.on_response(response)) {
+                    break cause;
+                }
                 tokio::task::yield_now().await;
+                has_more |= self.is_reading() && !was_reading;
             }
             self.arm_timer(now);
             if let Some(cause) = self.finished() {
@@ -248,6 +254,9 @@ impl Connection {
                     self.dispatch_or_wait(request);
                 }
                 Ok(None) => {
+                    if let Some(head) = self.reader.head().filter(|_| !self.client.is_named()).copied() {
+                        self.maybe_name_client(&head);
+                    }
                     self.apply_login_limits();
                     break;
                 }
@@ -298,7 +307,8 @@ impl Connection {
 
     fn dispatch(&mut self, request: Permitted) -> Result<(), CloseCause> {
         let contention = self.client.contention();
-        if is_abandoned(self.socket.socket(), contention.waited) && request.needs_its_client() {
+        let is_last = self.reader.is_between_frames();
+        if is_abandoned(self.socket.socket(), contention.waited) && request.needs_its_client(is_last) {
             return Err(CloseCause::Abandoned);
         }
         let Permitted { frame, room, decoded } = request;
@@ -387,6 +397,10 @@ impl Connection {
         }
     }
 
+    fn ready_response(&mut self) -> Option<(Option<Served>, EncodeResult)> {
+        if self.may_write() { self.responses.next().now_or_never().flatten() } else { None }
+    }
+
     /// Passes the response, and those after it that are ready, to the writer, and sends what the socket accepts.
     fn on_response(&mut self, response: (Option<Served>, EncodeResult)) -> Result<(), CloseCause> {
         let mut next = Some(response);
@@ -411,7 +425,7 @@ impl Connection {
                 self.read_state = ReadState::Bytes;
                 self.close(error.into())
             })?;
-            next = if self.may_write() { self.responses.next().now_or_never().flatten() } else { None };
+            next = self.ready_response();
         }
         self.maybe_mute();
         self.last_active = now;
@@ -457,6 +471,10 @@ impl Connection {
         self.reader.has_spare_memory().then(|| self.last_active + BUFFER_KEPT)
     }
 
+    fn send_buffer_end(&self) -> Option<Instant> {
+        self.send_buffer.busy_until().filter(|_| !self.has_unsent())
+    }
+
     /// Opens and closes the progress windows, and sets the timer to the next deadline.
     fn arm_timer(&mut self, now: Instant) {
         let config = &self.server.config;
@@ -481,6 +499,7 @@ impl Connection {
             self.login_deadline,
             self.idle_end(),
             self.buffer_end(),
+            self.send_buffer_end(),
             self.reader.deadline(),
             self.writes.deadline(),
             self.unsent.deadline(),
@@ -522,6 +541,9 @@ impl Connection {
         self.writes.expire(now);
         if is_over(self.buffer_end()) {
             self.reader.release();
+        }
+        if is_over(self.send_buffer_end()) {
+            self.send_buffer.release();
         }
         Ok(())
     }

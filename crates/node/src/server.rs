@@ -2,6 +2,7 @@
 
 mod start_log;
 
+use std::cell::Cell;
 use std::fmt;
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -107,8 +108,6 @@ pub fn run(sources: &Sources, options: ServerOptions) -> Result<(), NodeError> {
     }
     let tier = tier.map(|tier| TierConfig { place: birthmark::place(&config), ..tier });
     let liveness = runtime(LIVENESS_THREAD, 1)?;
-    // Among very many busy threads, an equal share is too little for pings and heartbeats.
-    liveness.spawn(async { klamm_os::raise_thread_priority() });
     let control = runtime(CONTROL_THREAD, CONTROL_THREADS)?;
     let data = runtime(DATA_THREAD, derived.socket_server.threads)?;
     let shutdown_timeout = config.shutdown_timeout;
@@ -145,12 +144,21 @@ pub fn run(sources: &Sources, options: ServerOptions) -> Result<(), NodeError> {
     outcome
 }
 
+/// Among very many busy threads, an equal share is too little for pings and heartbeats. Their worker changes its thread
+/// in `block_in_place`, and only a worker is unparked.
+fn raise_priority_once() {
+    thread_local!(static IS_RAISED: Cell<bool> = const { Cell::new(false) });
+    if !IS_RAISED.replace(true) {
+        klamm_os::raise_thread_priority();
+    }
+}
+
 fn runtime(name: &'static str, threads: usize) -> Result<Runtime, NodeError> {
     let mut builder = Builder::new_multi_thread();
     builder.worker_threads(threads.max(1)).max_blocking_threads(BLOCKING_THREADS_MAX);
     // A blocking thread would inherit the raised priority of the worker that starts it.
     if name == LIVENESS_THREAD {
-        builder.on_thread_start(klamm_os::reset_thread_priority);
+        builder.on_thread_start(klamm_os::reset_thread_priority).on_thread_unpark(raise_priority_once);
     }
     let built = builder.thread_name(name).enable_all().build();
     built.map_err(|source| NodeError::System { what: "start threads", source })

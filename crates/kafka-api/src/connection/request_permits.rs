@@ -15,6 +15,7 @@ use crate::server::socket_server::SocketServer;
 
 /// The size of a response is not known before it is made. It is begun only if there is room for this much.
 const RESPONSE_BYTES_ASSUMED: u64 = 256 << 10;
+const RESPONSE_EXCESS_MAX: u64 = 12 << 20;
 
 /// A request that may be handled.
 pub(crate) struct Permitted {
@@ -55,7 +56,9 @@ impl RequestPermits {
             Some(ApiKey::Produce) => server.write_window.enter(as_u64(frame.bytes.len()), &mut self.writes),
             Some(key)
                 if may_have_large_response(key)
-                    || (key == ApiKey::Metadata && names_no_topics(&frame.bytes)) =>
+                    || (key == ApiKey::Metadata && names_no_topics(&frame.bytes))
+                    || (matches!(key, ApiKey::Metadata | ApiKey::OffsetFetch)
+                        && is_far_over_budget(server)) =>
             {
                 server.response_memory.take_part(RESPONSE_BYTES_ASSUMED, &mut self.responses)
             }
@@ -117,6 +120,11 @@ fn may_have_large_response(key: ApiKey) -> bool {
     )
 }
 
+/// Named topics can have very many partitions too. Their requests wait only once unread responses endanger the node.
+fn is_far_over_budget(server: &SocketServer) -> bool {
+    server.response_memory.used() > server.config.response_memory_bytes.saturating_add(RESPONSE_EXCESS_MAX)
+}
+
 /// Whether a Metadata request asks for all topics. Producers and consumers name theirs, and must not wait for tools.
 fn names_no_topics(frame: &[u8]) -> bool {
     let mut reader = Reader::new(frame, Budget::for_request(frame.len()));
@@ -129,11 +137,12 @@ fn names_no_topics(frame: &[u8]) -> bool {
 impl Permitted {
     /// Whether the request is useless once its client has closed the connection. A producer without a response sends
     /// its records again. But one with `acks=0` may close right after its last request, as may a consumer after a commit.
-    pub(crate) fn needs_its_client(&self) -> bool {
+    /// Such a request may also follow a Fetch.
+    pub(crate) fn needs_its_client(&self, is_last: bool) -> bool {
         let bytes = usize::try_from(self.decoded.bytes()).unwrap_or(usize::MAX);
         let mut reader = Reader::shared(&self.frame.bytes, Budget::new(bytes, Budget::REQUEST_ELEMENTS_MAX));
         match RequestHead::decode(&mut reader).map(|head| (head.key, head.version)) {
-            Ok((ApiKey::Fetch, _)) => true,
+            Ok((ApiKey::Fetch, _)) => is_last,
             Ok((ApiKey::Produce, version)) => {
                 ProduceRequest::decode_whole(version, reader).is_ok_and(|request| request.acks != 0)
             }

@@ -21,6 +21,8 @@ use crate::server::config::as_u64;
 
 /// The size of the length field before each frame.
 const PREFIX_LEN: usize = 4;
+/// So many bytes of a request include its client id, as far as that is kept.
+const HEAD_LEN: usize = 512;
 /// A connection gets this much without waiting, as much as the first buffer of a [`FrameDecoder`] has. So a heartbeat
 /// never waits for the memory of producers.
 const FIRST_LEN: usize = 4 << 10;
@@ -187,6 +189,12 @@ impl RequestReader {
     pub(crate) fn declared_len(&self) -> usize {
         let in_decoder = || self.decoder.received().len().saturating_add(self.decoder.missing());
         self.single.as_ref().map_or_else(in_decoder, |single| single.whole_len).saturating_sub(PREFIX_LEN)
+    }
+
+    /// The beginning of a large request that is partly received.
+    pub(crate) fn head(&self) -> Option<&[u8; HEAD_LEN]> {
+        let received = self.single.as_ref().map_or_else(|| self.decoder.received(), |single| &single.bytes);
+        received.get(PREFIX_LEN..)?.first_chunk()
     }
 
     /// Whether no request is partly received.

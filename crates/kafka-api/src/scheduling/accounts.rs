@@ -26,6 +26,8 @@ pub struct ClientName {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
     pub thread_time: Duration,
+    /// How long they have waited for memory and for the write window.
+    pub waited: Duration,
     /// The bytes of Produce requests.
     pub bytes_in: u64,
     /// The bytes of fetched records.
@@ -37,6 +39,7 @@ pub struct Usage {
 pub(super) struct Account {
     pub(super) path: SharePath,
     pub(super) thread_nanos: AtomicU64,
+    pub(super) waited_nanos: AtomicU64,
     pub(super) bytes_in: AtomicU64,
     pub(super) bytes_out: AtomicU64,
 }
@@ -85,6 +88,7 @@ impl Accounts {
         let active = state.by_name.iter().filter_map(|(name, account)| {
             let usage = Usage {
                 thread_time: Duration::from_nanos(take(&account.thread_nanos)),
+                waited: Duration::from_nanos(take(&account.waited_nanos)),
                 bytes_in: take(&account.bytes_in),
                 bytes_out: take(&account.bytes_out),
             };

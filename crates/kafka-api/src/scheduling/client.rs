@@ -89,6 +89,7 @@ impl Client {
 
     pub(crate) fn on_waited(&self, time: Duration) {
         self.turn.lock().contention.waited += time;
+        self.account().waited_nanos.fetch_add(nanos(time), Ordering::Relaxed);
     }
 
     /// Runs `work` on one of the [`CodecThreads`], and counts its time.
@@ -133,7 +134,7 @@ impl Client {
         turn.contention = Contention { waited: turn.contention.waited + contention.waited, ..contention };
     }
 
-    pub(super) fn request_cost(&self) -> Option<u64> {
+    pub(super) fn request_cost(&self) -> u64 {
         self.turn.lock().request_cost.nanos()
     }
 

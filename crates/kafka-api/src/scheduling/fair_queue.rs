@@ -9,6 +9,7 @@
 //!
 //! An equal share of a small node among hundreds is less than even a quiet client needs. So up to a quarter of the
 //! resource goes to the connections with the cheapest requests, if these cost less than half of the mean.
+//! These costs are weighed by the shares too. That also lets others pass a crowd that wakes up with all its credit.
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -104,9 +105,12 @@ impl<T> FairQueue<T> {
         flow.finish = Some(finish);
         self.arrivals += 1;
         let rank = Rank { finish: finish.max(self.now), weighted_cost, arrival: self.arrivals };
-        self.by_request_cost.extend(flow.request_cost.map(|cost| (cost, rank)));
-        self.request_costs += flow.request_cost.map_or(0, u128::from);
-        self.entries.insert(rank, Queued { path: flow.path, cost, request_cost: flow.request_cost, item });
+        let request_cost =
+            flow.request_cost.map(|cost| cost.saturating_mul(u64::try_from(divisor).unwrap_or(u64::MAX)));
+        self.by_request_cost.extend(request_cost.map(|cost| (cost, rank)));
+        self.request_costs += request_cost.map_or(0, u128::from);
+        self.allowance = (self.allowance + i128::from(cost / 4)).min(self.credit.into());
+        self.entries.insert(rank, Queued { path: flow.path, cost, request_cost, item });
     }
 
     pub(crate) fn first(&self) -> Option<&T> {
@@ -119,7 +123,6 @@ impl<T> FairQueue<T> {
         let Queued { path, cost, request_cost, item } = self.entries.remove(&rank)?;
         if is_in_order {
             self.now = rank.finish;
-            self.allowance = (self.allowance + i128::from(cost / 3)).min(self.credit.into());
         } else {
             self.allowance -= i128::from(cost);
         }
@@ -241,13 +244,25 @@ mod tests {
 
     #[test]
     fn cheap_requests_get_a_quarter_even_beside_a_crowd_with_shorter_entries() {
-        let mut crowd = Crowd::new([([1, 1, 1], 6); 400]);
+        let mut crowd = Crowd::new([([1, 1, 1], 4); 400]);
         crowd.flows.iter_mut().for_each(|(flow, _)| flow.request_cost = Some(100));
         crowd.run(2_000);
         let mut quiet = Flow { request_cost: Some(20), ..Flow::new([1, 1, 1]) };
-        let others: usize = (0..1_000).map(|_| crowd.ahead_of(&mut quiet, 10)).sum();
-        assert!((4_500..=5_000).contains(&others), "{others}");
-        assert_eq!(crowd.queue.request_costs, 400 * 100);
+        let others: usize = (0..1_000).map(|_| crowd.ahead_of(&mut quiet, 8)).sum();
+        assert!((5_500..=6_000).contains(&others), "{others}");
+    }
+
+    #[test]
+    fn a_new_client_passes_a_crowd_that_wakes_up_with_its_credit() {
+        let mut crowd = Crowd::new([([1, 1, 1], 8); 600]);
+        while crowd.queue.pop().is_some() {}
+        for (index, (flow, _)) in crowd.flows.iter_mut().enumerate() {
+            flow.on_served_at_once();
+            flow.request_cost = Some(8);
+            crowd.queue.push(flow, 1, index);
+        }
+        let mut new = Flow { request_cost: Some(8), ..Flow::new([1, 1, 2]) };
+        assert!((0..100).all(|_| crowd.ahead_of(&mut new, 8) <= 6));
     }
 
     #[test]

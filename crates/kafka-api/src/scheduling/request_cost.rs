@@ -7,10 +7,16 @@ const NANOS_ASSUMED: u64 = 2_000_000;
 /// The last request counts as this part of the mean.
 const WEIGHT_DIVISOR: u64 = 8;
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct RequestCost {
-    mean: Option<u64>,
+    mean: u64,
     since_last_request: u64,
+}
+
+impl Default for RequestCost {
+    fn default() -> Self {
+        Self { mean: NANOS_ASSUMED, since_last_request: 0 }
+    }
 }
 
 impl RequestCost {
@@ -20,14 +26,12 @@ impl RequestCost {
 
     pub(super) fn on_request(&mut self) {
         let last = std::mem::take(&mut self.since_last_request);
-        self.mean = Some(
-            self.mean.map_or(NANOS_ASSUMED, |mean| mean - mean / WEIGHT_DIVISOR + last / WEIGHT_DIVISOR),
-        );
+        self.mean = self.mean - self.mean / WEIGHT_DIVISOR + last / WEIGHT_DIVISOR;
     }
 
-    /// The moving mean, with the work since the last request. `None` before the first request.
-    pub(super) fn nanos(&self) -> Option<u64> {
-        Some(self.mean?.saturating_add(self.since_last_request / WEIGHT_DIVISOR))
+    /// The moving mean, with the work since the last request.
+    pub(super) fn nanos(&self) -> u64 {
+        self.mean.saturating_add(self.since_last_request / WEIGHT_DIVISOR)
     }
 }
 
@@ -43,7 +47,7 @@ mod tests {
                 (0..turns).for_each(|_| cost.add(nanos));
                 cost.on_request();
             }
-            cost.nanos().unwrap() / 1_000
+            cost.nanos() / 1_000
         };
         assert_eq!([micros(2, 100_000), micros(30, 50_000)], [200, 1_500]);
     }

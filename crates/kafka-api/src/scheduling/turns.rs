@@ -23,7 +23,9 @@ use super::wait_time::WaitTime;
 
 const SLICE: Duration = Duration::from_millis(2);
 /// What a quiet connection can save up. It also covers a turn during which the system has stopped the thread.
-const CREDIT: Duration = Duration::from_millis(10);
+const CREDIT: Duration = Duration::from_millis(4);
+/// A queue that empties within this time is a burst, as when one record wakes hundreds of consumers.
+const BURST_MAX: Duration = Duration::from_millis(750);
 /// The least that a turn costs.
 const COST_MIN: Duration = Duration::from_micros(20);
 /// With this many waiting connections for each thread, the broker is crowded.
@@ -75,7 +77,7 @@ impl Drop for Yielding<'_> {
 impl Turns {
     pub(crate) fn new(threads: usize) -> Arc<Self> {
         let waiting = FairQueue::new(nanos(CREDIT));
-        let state = State { waiting, wait_time: WaitTime::default(), granted: 0, yielding: 0 };
+        let state = State { waiting, wait_time: WaitTime::after(BURST_MAX), granted: 0, yielding: 0 };
         Arc::new(Self { threads, used: AtomicU64::new(0), state: Mutex::new(state) })
     }
 
@@ -94,7 +96,7 @@ impl Turns {
         let mut unpaid = login.as_ref().map_or(0, Login::take_debt);
         loop {
             flow.path = client.path();
-            flow.request_cost = client.request_cost();
+            flow.request_cost = login.is_none().then(|| client.request_cost());
             let contention = self.wait_for_turn(&mut flow, unpaid.max(nanos(COST_MIN))).await;
             let meter = Meter::start(contention.is_crowded || contention.waited >= SLICE || login.is_some());
             client.on_turn_begun(meter.began + SLICE, contention);

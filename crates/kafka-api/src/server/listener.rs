@@ -165,6 +165,11 @@ impl Listener {
         let shutdown = CancellationToken::new();
         let drain_max = Duration::from_millis(self.server.config.drain_timeout_ms) + CLOSE_SLACK;
         let address = self.address;
+        if let Some(size) = self.server.config.receive_buffer_bytes
+            && let Err(error) = rustix::net::sockopt::set_socket_recv_buffer_size(&self.socket, size)
+        {
+            tracing::warn!(%address, %error, "cannot apply socket.receive.buffer.bytes");
+        }
         let acceptor = Acceptor {
             server: self.server,
             socket: self.socket,

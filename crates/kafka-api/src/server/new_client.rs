@@ -151,6 +151,14 @@ fn report(server: &SocketServer, peer: &Peer, cause: &CloseCause) {
                 "closed connection: the client uses TLS, and the listener does not; check its security.protocol"
             );
         }
+        CloseCause::Rejected(error @ RequestError::Frame(FrameError::TooLong { .. }))
+            if is_first("request") =>
+        {
+            tracing::warn!(
+                connection, peer = %peer.address, %error,
+                "closed connection: invalid request, or one above socket.request.max.bytes, which a small memory budget lowers"
+            );
+        }
         CloseCause::Rejected(error) if is_first("request") => {
             tracing::warn!(connection, peer = %peer.address, %error, "closed connection: invalid request");
         }

@@ -3,24 +3,30 @@
 //! The kernel grows the buffers of a busy socket to several MiB each, and a container pays for them. A fixed size ends
 //! that tuning, and so limits the rate on a long link. Therefore a buffer gets a size only when it first becomes busy,
 //! and only if the budget has no room for the kernel's choice.
+//!
+//! A receive buffer never shrinks, since the kernel would drop bytes that it has invited. A size from the settings is
+//! therefore given to the listener, whose connections inherit it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use rustix::net::sockopt::{set_socket_recv_buffer_size, set_socket_send_buffer_size};
 use tokio::net::TcpStream;
+use tokio::time::Instant;
 
 use crate::server::config::SocketServerConfig;
 
 /// A buffer is busy once this many bytes pass at a time.
 const BUSY_BYTES: usize = 32 << 10;
+/// A send buffer stays busy for this long. By then its client has read the rest, or has given up.
+const BUSY_TIME: Duration = Duration::from_secs(30);
 /// What a buffer counts as if the kernel tunes it: the default maximum of `net.ipv4.tcp_wmem`.
 const TUNED_BYTES: u64 = 4 << 20;
-/// The size with which Linux begins to receive (`net.ipv4.tcp_rmem`). With less, it drops bytes that it has invited, and
-/// the client must send them again.
+/// The size with which Linux begins to receive (`net.ipv4.tcp_rmem`).
 const INITIAL_BYTES: u64 = 128 << 10;
-/// The size once the budget is used up. Like the rest of a connection's state, it is outside of the budget.
-const BYTES_MIN: u64 = 32 << 10;
+/// The size of a send buffer once the budget is used up. Like the rest of a connection's state, it is outside of the budget.
+const SEND_BYTES_MIN: u64 = 32 << 10;
 /// A buffer grows by at most this part of what is free for growth, so that later ones get some too.
 const PARTS_OF_FREE: u64 = 32;
 
@@ -30,7 +36,7 @@ pub(crate) enum Direction {
     Send,
 }
 
-/// The budget of all buffers.
+/// The budget of all buffers of one direction.
 #[derive(Clone, Debug)]
 pub(crate) struct SocketMemory {
     bytes: u64,
@@ -62,11 +68,13 @@ pub(crate) struct SocketBuffer {
     memory: SocketMemory,
     /// Its bytes of the budget, once it has been busy.
     taken: Option<u64>,
+    is_fixed: bool,
+    last_busy: Instant,
 }
 
 impl SocketBuffer {
     pub(crate) fn new(direction: Direction, memory: &SocketMemory) -> Self {
-        Self { direction, memory: memory.clone(), taken: None }
+        Self { direction, memory: memory.clone(), taken: None, is_fixed: false, last_busy: Instant::now() }
     }
 
     /// `bytes` have been read at once, or wait to be sent. Returns the size of the buffer if this call has fixed it.
@@ -81,16 +89,20 @@ impl SocketBuffer {
 
     /// Like [`Self::on_bytes`], whatever the number of bytes.
     pub(crate) fn on_busy(&mut self, socket: &TcpStream, config: &SocketServerConfig) -> Option<usize> {
+        self.last_busy = Instant::now();
         if self.taken.is_some() {
             return None;
         }
         let taken = *self.taken.insert(self.memory.take());
-        let configured = match self.direction {
-            Direction::Receive => config.receive_buffer_bytes,
-            Direction::Send => config.send_buffer_bytes,
+        let (configured, bytes_min) = match self.direction {
+            Direction::Receive if config.receive_buffer_bytes.is_some() => return None,
+            Direction::Receive => (None, INITIAL_BYTES),
+            Direction::Send if is_local(socket) => (config.send_buffer_bytes, INITIAL_BYTES),
+            Direction::Send => (config.send_buffer_bytes, SEND_BYTES_MIN),
         };
+        self.is_fixed |= taken < TUNED_BYTES;
         // Linux takes twice the size that is set, for its bookkeeping (socket(7)).
-        let affordable = usize::try_from(taken.max(BYTES_MIN) / 2).ok().filter(|_| taken < TUNED_BYTES);
+        let affordable = usize::try_from(taken.max(bytes_min) / 2).ok().filter(|_| self.is_fixed);
         let size = configured.or(affordable)?;
         let set = match self.direction {
             Direction::Receive => set_socket_recv_buffer_size(socket, size),
@@ -99,14 +111,30 @@ impl SocketBuffer {
         // If the connection is gone, its next read or write reports that.
         set.ok().map(|()| size)
     }
+
+    /// When a send buffer may be [released](Self::release).
+    pub(crate) fn busy_until(&self) -> Option<Instant> {
+        self.taken.map(|_| self.last_busy + BUSY_TIME)
+    }
+
+    /// Returns its bytes to the budget. It gets a new size when it is busy again.
+    pub(crate) fn release(&mut self) {
+        if let Some(taken) = self.taken.take() {
+            *self.memory.free.lock() += taken;
+        }
+    }
 }
 
 impl Drop for SocketBuffer {
     fn drop(&mut self) {
-        if let Some(taken) = self.taken {
-            *self.memory.free.lock() += taken;
-        }
+        self.release();
     }
+}
+
+/// A segment on the loopback device has 64 KiB. With room for less than two, the sender waits for delayed acknowledgements.
+fn is_local(socket: &TcpStream) -> bool {
+    let (Ok(own), Ok(peer)) = (socket.local_addr(), socket.peer_addr()) else { return false };
+    own.ip() == peer.ip() || peer.ip().to_canonical().is_loopback()
 }
 
 #[cfg(test)]
@@ -127,10 +155,12 @@ mod tests {
         let mut buffers: Vec<_> = (0..1_000).map(|_| buffer()).collect();
         let sizes: Vec<_> =
             buffers.iter_mut().map(|one| one.on_bytes(BUSY_BYTES, &socket, &config)).collect();
-        assert_eq!((sizes[0], sizes[999]), (None, Some(16 << 10)));
+        assert_eq!((sizes[0], sizes[999]), (None, Some(64 << 10)));
         let total: u64 = sizes.iter().map(|size| size.map_or(TUNED_BYTES, |size| 2 * size as u64)).sum();
-        assert!(total <= BUDGET + 1_000 * BYTES_MIN, "{total}");
+        assert!(total <= BUDGET + 1_000 * INITIAL_BYTES, "{total}");
         assert_eq!(buffer().on_bytes(BUSY_BYTES - 1, &socket, &config), None);
+        buffers.iter_mut().for_each(SocketBuffer::release);
+        assert_eq!(buffers[999].on_busy(&socket, &config), Some(2 << 20));
         drop(buffers);
         assert_eq!(*memory.free.lock(), BUDGET);
         let config = SocketServerConfig { send_buffer_bytes: Some(20_000), ..config };

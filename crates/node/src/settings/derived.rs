@@ -240,6 +240,7 @@ fn data(settings: &ServerSettings, memory: MemoryBudget, codec_threads: usize) -
         fetch_session_bytes_max: memory
             .share_len(MemoryShare::FetchSessions)
             .min(DataConfig::default().fetch_session_bytes_max),
+        waiting_fetch_bytes_max: memory.share_len(MemoryShare::WaitingFetches),
         codec_bytes_max: (codec_memory / codec_threads).max(CODEC_BYTES) as u64,
     }
 }

@@ -1,6 +1,6 @@
 //! Divides the memory of a node among the kinds of work that grow with its load.
 //!
-//! The shares add up to about four fifths, and no load fills them all. The rest is for the program, what the allocator keeps for reuse,
+//! The shares add up to about five sixths, and no load fills them all. The rest is for the program, what the allocator keeps for reuse,
 //! and the state of partitions, groups and connections. The page cache gets whatever is not in use.
 
 use klamm_config::{ServerSettings, keys};
@@ -12,6 +12,9 @@ const BYTES_ASSUMED: u64 = 16 << 30;
 const BYTES_MIN: u64 = 64 << 20;
 /// The least value of `klamm.remote.cache.bytes`.
 const REMOTE_CACHE_BYTES_MIN: u64 = 16 << 20;
+/// On a node with less, the receive buffers with which Linux begins would fill the memory at a thousand producers.
+const SMALL_NODE_BYTES: u64 = 256 << 20;
+const SMALL_RECEIVE_BUFFER_BYTES: u64 = 16 << 10;
 
 /// A kind of work with a share of the memory.
 #[derive(Clone, Copy, Debug)]
@@ -26,6 +29,7 @@ pub(crate) enum MemoryShare {
     Compaction,
     RemoteCache,
     FetchSessions,
+    WaitingFetches,
     Schemas,
 }
 
@@ -49,7 +53,7 @@ impl MemoryBudget {
             LargestRequest => 4,
             Replication => 3,
             Requests | DecodedRequests | Codecs | Compaction | RemoteCache => 2,
-            Responses | FetchSessions | Schemas => 1,
+            Responses | FetchSessions | WaitingFetches | Schemas => 1,
         };
         self.bytes / 32 * parts
     }
@@ -63,7 +67,9 @@ impl MemoryBudget {
 /// that apply.
 pub(crate) fn fit_defaults(settings: &mut ServerSettings) {
     let budget = MemoryBudget::of(settings);
+    let receive_buffer = if budget.bytes < SMALL_NODE_BYTES { SMALL_RECEIVE_BUFFER_BYTES } else { u64::MAX };
     for (key, bytes) in [
+        (keys::SOCKET_RECEIVE_BUFFER_BYTES, receive_buffer),
         (keys::SOCKET_REQUEST_MAX_BYTES, budget.share(MemoryShare::LargestRequest)),
         (keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE, budget.share(MemoryShare::Compaction)),
         (keys::KLAMM_REMOTE_CACHE_BYTES, budget.share(MemoryShare::RemoteCache).max(REMOTE_CACHE_BYTES_MIN)),
@@ -91,5 +97,6 @@ mod tests {
             keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE,
         ];
         assert_eq!(fitted.map(|key| settings.unsigned(key) >> 20), [16, 16, 64]);
+        assert_eq!(settings.unsigned(keys::SOCKET_RECEIVE_BUFFER_BYTES), SMALL_RECEIVE_BUFFER_BYTES);
     }
 }

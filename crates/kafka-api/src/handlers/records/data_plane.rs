@@ -8,6 +8,7 @@ use klamm_broker::{PartitionHandle, PartitionUnavailable, ReplicaManager};
 use klamm_metadata::{MetadataImage, TopicImage};
 use klamm_protocol::ErrorCode;
 use klamm_types::{LeaderEpoch, PartitionId, TopicName};
+use tokio::sync::Semaphore;
 
 use crate::handlers::cluster::Cluster;
 use crate::handlers::records::fetch::closest_replica::ReplicaSelector;
@@ -28,6 +29,8 @@ pub struct DataConfig {
     pub fetch_sessions_max: usize,
     /// The approximate limit on the memory of all fetch sessions, in bytes; 64 MiB by default.
     pub fetch_session_bytes_max: usize,
+    /// The same for all fetches of many partitions that wait for records; 512 MiB by default.
+    pub waiting_fetch_bytes_max: usize,
     /// A batch is refused if its decompression would take more memory than this.
     pub codec_bytes_max: u64,
 }
@@ -38,6 +41,7 @@ impl Default for DataConfig {
             fetch_bytes_max: 55 << 20,
             fetch_sessions_max: 1000,
             fetch_session_bytes_max: 64 << 20,
+            waiting_fetch_bytes_max: 512 << 20,
             codec_bytes_max: u64::MAX,
         }
     }
@@ -48,6 +52,8 @@ pub struct DataPlane {
     pub(crate) config: DataConfig,
     pub(crate) replicas: Arc<ReplicaManager>,
     pub(crate) sessions: FetchSessions,
+    /// Has a permit for each byte of [`DataConfig::waiting_fetch_bytes_max`].
+    pub(crate) waiting_fetch_memory: Arc<Semaphore>,
     /// Rejected batches that their producers will resend.
     pub(crate) rejected: RejectedSequences,
     pub(crate) schemas: Arc<SchemaValidation>,
@@ -79,6 +85,9 @@ impl DataPlane {
             config,
             replicas,
             sessions,
+            waiting_fetch_memory: Arc::new(Semaphore::new(
+                config.waiting_fetch_bytes_max.min(Semaphore::MAX_PERMITS),
+            )),
             rejected: RejectedSequences::default(),
             schemas,
             cluster,

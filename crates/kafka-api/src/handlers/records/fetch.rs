@@ -47,8 +47,13 @@ const SESSIONS_SINCE: i16 = 7;
 const FROM_FOLLOWERS_SINCE: i16 = 11;
 /// The longest time that a request is deferred.
 const WAIT_MS_MAX: u64 = 5 * 60 * 1000;
-/// A deferred request with more partitions than this keeps its share of the request memory.
+/// A deferred request of a share consumer with more partitions than this keeps its share of the request memory.
 pub(super) const DEFERRED_FREELY_MAX: usize = 1000;
+/// The memory of a waiting fetch for each partition, beyond the first few that belong to its connection.
+const WAITING_PARTITION_BYTES: usize = 160;
+const WAITING_PARTITIONS_FREE: usize = 32;
+/// A fetch without the memory to wait is answered at once, and the next one is read after this time.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Debug)]
 pub(crate) struct FetchHandler {
@@ -81,16 +86,21 @@ impl Handler for FetchHandler {
         let limits = limits.within(self.plane.config.fetch_bytes_max.min(context.fetch_bytes_max()));
         let reader = Reader { rack, listener: Arc::clone(&context.listener), access: context.access.clone() };
         let search = Search::new(&self.plane, selections, limits, reader);
-        let deferred = search.len();
+        let bytes =
+            search.len().saturating_sub(WAITING_PARTITIONS_FREE).saturating_mul(WAITING_PARTITION_BYTES);
         let responder = FetchResponder { plane: Arc::clone(&self.plane), context, session };
         let found = search.look();
         if found.wait_left(max_wait, Duration::ZERO).is_none() {
             return PendingResponse::ready(responder.answer(search, found));
         }
-        if deferred <= DEFERRED_FREELY_MAX {
-            responder.context.memory.release();
-        }
+        let memory = Arc::clone(&self.plane.waiting_fetch_memory);
+        let Ok(memory) = memory.try_acquire_many_owned(u32::try_from(bytes).unwrap_or(u32::MAX)) else {
+            responder.context.session.mute(max_wait.min(POLL_INTERVAL));
+            return PendingResponse::ready(responder.answer(search, found));
+        };
+        responder.context.memory.release();
         PendingResponse::later(async move {
+            let _memory = memory;
             let found = search.wait(now, max_wait).await;
             responder.answer(search, found)
         })

@@ -18,6 +18,8 @@ const SHARE_MIN: f64 = 0.1;
 const QUOTA_PART: f64 = 0.75;
 /// A client that moves fewer bytes for each second of a thread costs by its requests, not by their size.
 const BYTES_PER_THREAD_SECOND_MIN: f64 = 20e6;
+/// A quota of time leaves each connection one request a second, so it does not help against very many.
+const TIME_QUOTA_CONNECTIONS_MAX: f64 = 200.0;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Report {
@@ -58,12 +60,14 @@ impl Report {
         mut topics: Vec<(TopicName, u64)>,
     ) -> Self {
         let resource = period.scarce_resource(cores);
-        let clients = top_clients(period, clients);
-        // Without a queue, the broker's own work may be what takes the processors.
-        let is_cause =
-            |client: &&TopClient| period.has_queue() || client.thread_time >= SHARE_MIN * period.cores_used();
+        let mut clients = top_clients(period, resource, clients);
+        // Replication and the broker's own work may be what takes the processors.
+        if resource == Resource::Processors && !waits_for_writes(period) {
+            clients.retain(|client| client.thread_time >= SHARE_MIN * period.cores_used());
+        }
+        // Slow clients hold memory the longest, so no quota frees it.
         let quota =
-            clients.first().filter(is_cause).and_then(|client| client.quota(waits_for_writes(period)));
+            clients.first().filter(|_| resource != Resource::Memory).and_then(|client| client.quota(period));
         topics.sort_by_key(|(_, bytes)| Reverse(*bytes));
         let least = topics.iter().map(|(_, bytes)| *bytes as f64).sum::<f64>() * SHARE_MIN / 10.0;
         let named = topics.into_iter().take(NAMED_MAX).filter(|(_, bytes)| *bytes as f64 > least);
@@ -78,8 +82,9 @@ fn waits_for_writes(period: &Reading) -> bool {
     !waits.writes.is_zero() && waits.writes + waits.memory > waits.turns + waits.logins
 }
 
-fn top_clients(period: &Reading, clients: Vec<(ClientName, Usage)>) -> Vec<TopClient> {
+fn top_clients(period: &Reading, resource: Resource, clients: Vec<(ClientName, Usage)>) -> Vec<TopClient> {
     let weight = |usage: &Usage| match waits_for_writes(period) {
+        _ if resource == Resource::Memory => usage.waited.as_secs_f64(),
         true => usage.bytes_in as f64,
         false => usage.thread_time.as_secs_f64(),
     };
@@ -105,7 +110,7 @@ fn top_clients(period: &Reading, clients: Vec<(ClientName, Usage)>) -> Vec<TopCl
 
 impl TopClient {
     /// Many client ids get a quota each. One for their user would also throttle its small clients.
-    fn quota(&self, by_bytes: bool) -> Option<String> {
+    fn quota(&self, period: &Reading) -> Option<String> {
         let user = self.user.as_deref()?;
         let (client_id, parts) = match self.client_id.as_deref() {
             // This counts the large client ids, and nearly ignores those that only send heartbeats.
@@ -116,7 +121,10 @@ impl TopClient {
         };
         let bytes = self.bytes_in.max(self.bytes_out);
         let part = QUOTA_PART / parts;
-        let quota = if !by_bytes && bytes < BYTES_PER_THREAD_SECOND_MIN * self.thread_time {
+        let quota = if !waits_for_writes(period) && bytes < BYTES_PER_THREAD_SECOND_MIN * self.thread_time {
+            if period.waiting() > TIME_QUOTA_CONNECTIONS_MAX {
+                return None;
+            }
             // The quota counts only the time of handlers, which is at most about half of that of the turns.
             format!("request_percentage={:.2}", (50.0 * self.thread_time * part).max(0.01))
         } else {
@@ -165,6 +173,9 @@ impl fmt::Display for Report {
         if self.period.has_queue() {
             write!(f, ", and {:.0} connections wait", self.period.waiting())?;
         }
+        if self.clients.is_empty() && self.resource == Resource::Processors {
+            f.write_str(". No client stands out beside replication and its own work")?;
+        }
         for (index, client) in self.clients.iter().enumerate() {
             write!(f, "{} {client}", if index == 0 { ". Most goes to" } else { ", then to" })?;
         }
@@ -202,7 +213,7 @@ mod tests {
     ) -> (ClientName, Usage) {
         let name =
             ClientName { listener: "A".into(), user: user.map(Into::into), client_id: client_id.into() };
-        (name, Usage { thread_time: Duration::from_millis(millis), bytes_in, bytes_out })
+        (name, Usage { thread_time: Duration::from_millis(millis), bytes_in, bytes_out, ..Usage::default() })
     }
 
     fn report(clients: impl IntoIterator<Item = (ClientName, Usage)>) -> Report {
@@ -224,6 +235,26 @@ mod tests {
         );
         let quota = r"klamm quota set producer_byte_rate=15729000 --user=etl --client=$'a; $(b)\x0a'";
         assert_eq!(report.quota.unwrap(), quota);
+    }
+
+    #[test]
+    fn a_quiet_client_is_not_blamed_for_the_work_of_the_broker_or_for_the_memory_of_others() {
+        let own = report([]);
+        assert!(own.clients.is_empty() && own.quota.is_none(), "{own}");
+        let time = Duration::from_secs(1);
+        let period = Reading {
+            time,
+            waits: WaitTimes { memory: 9 * time, ..WaitTimes::default() },
+            ..Reading::default()
+        };
+        let mut slow = client(Some("etl"), "slow", [1, 0, 0]);
+        slow.1.waited = 9 * time;
+        let memory =
+            Report::new(&period, 0.2, vec![slow, client(Some("shop"), "quiet", [9, 0, 0])], Vec::new());
+        assert!(
+            memory.to_string().contains("client id slow of user etl (100 %") && memory.quota.is_none(),
+            "{memory}"
+        );
     }
 
     #[test]

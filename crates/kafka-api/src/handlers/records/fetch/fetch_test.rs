@@ -206,6 +206,25 @@ async fn an_unknown_partition_does_not_end_the_wait_for_others() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_request_for_many_partitions_waits_only_while_there_is_memory_for_it() {
+    let test = TestBroker::new().await;
+    let memory = &test.plane.waiting_fetch_memory;
+    memory.forget_permits(memory.available_permits() - 100 * WAITING_PARTITION_BYTES);
+    let of = |count| {
+        let partitions = (0..count).map(|index| wanted(if index == 0 { 0 } else { 100 + index }, 0));
+        FetchRequest { max_wait_ms: i32::MAX, ..request(partitions.collect()) }
+    };
+    let first = pending(&test, of(132));
+    assert_eq!(answers(&ask(&test, LATEST, of(33)).await).len(), 33);
+    let small = pending(&test, of(32));
+    append(&test, 0, &["a"]).await;
+    for response in [first.await, small.await] {
+        assert_eq!(offsets(&answers(&response)[0]), [0]);
+    }
+    assert_eq!(memory.available_permits(), 100 * WAITING_PARTITION_BYTES);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_empty_request_is_answered_at_once() {
     let test = TestBroker::new().await;
     let asked = FetchRequest { max_wait_ms: i32::MAX, min_bytes: i32::MAX, ..FetchRequest::default() };
