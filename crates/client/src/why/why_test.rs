@@ -185,6 +185,8 @@ fn a_late_response_of_an_overloaded_broker_is_no_lost_quorum() {
     alarm(&mut facts, 1, "overloaded", "is at the limit of its processors");
     assert!(facts.findings().iter().all(|finding| finding.code != "no-quorum"));
     assert!(facts.findings().contains(&Finding::unseen("the metadata quorum", "no response".to_owned())));
+    facts.brokers.values_mut().for_each(|seen| *seen = Err(Missing::Silent("no response".to_owned())));
+    assert!(facts.findings().iter().all(|finding| finding.code != "no-quorum"));
 }
 
 #[test]

@@ -9,10 +9,13 @@
 //!
 //! An equal share of a small node among hundreds is less than even a quiet client needs. So up to a quarter of the
 //! resource goes to the connections with the cheapest requests, if these cost less than half of the mean.
-//! These costs are weighed by the shares too. That also lets others pass a crowd that wakes up with all its credit.
+//! A cost counts more if many connections of its client id wait, so others pass a crowd that wakes up with its credit.
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+/// The flows with cheap requests can together save up this many times the credit of one flow.
+const ALLOWANCE_CREDITS: i128 = 4;
 
 /// Numbers for a connection's listener, for its user on that listener, and for its client id under that user.
 pub(crate) type SharePath = [u64; 3];
@@ -105,11 +108,13 @@ impl<T> FairQueue<T> {
         flow.finish = Some(finish);
         self.arrivals += 1;
         let rank = Rank { finish: finish.max(self.now), weighted_cost, arrival: self.arrivals };
-        let request_cost =
-            flow.request_cost.map(|cost| cost.saturating_mul(u64::try_from(divisor).unwrap_or(u64::MAX)));
+        let namesakes = self.children[2].get(&flow.path[2]).copied().unwrap_or(1);
+        // With the root, the few connections of one small client do not count as a crowd.
+        let request_cost = flow.request_cost.map(|cost| cost.saturating_mul(namesakes.isqrt().into()));
         self.by_request_cost.extend(request_cost.map(|cost| (cost, rank)));
         self.request_costs += request_cost.map_or(0, u128::from);
-        self.allowance = (self.allowance + i128::from(cost / 4)).min(self.credit.into());
+        self.allowance =
+            (self.allowance + i128::from(cost / 4)).min(ALLOWANCE_CREDITS * i128::from(self.credit));
         self.entries.insert(rank, Queued { path: flow.path, cost, request_cost, item });
     }
 
@@ -262,7 +267,7 @@ mod tests {
             crowd.queue.push(flow, 1, index);
         }
         let mut new = Flow { request_cost: Some(8), ..Flow::new([1, 1, 2]) };
-        assert!((0..100).all(|_| crowd.ahead_of(&mut new, 8) <= 6));
+        assert!((0..100).all(|_| crowd.ahead_of(&mut new, 8) <= 10));
     }
 
     #[test]

@@ -5,7 +5,7 @@
 /// What is assumed of a new connection. Its first requests only ask for versions and metadata.
 const NANOS_ASSUMED: u64 = 2_000_000;
 /// The last request counts as this part of the mean.
-const WEIGHT_DIVISOR: u64 = 8;
+const WEIGHT_DIVISOR: u64 = 4;
 
 #[derive(Debug)]
 pub(super) struct RequestCost {

@@ -52,8 +52,8 @@ pub(super) const DEFERRED_FREELY_MAX: usize = 1000;
 /// The memory of a waiting fetch for each partition, beyond the first few that belong to its connection.
 const WAITING_PARTITION_BYTES: usize = 160;
 const WAITING_PARTITIONS_FREE: usize = 32;
-/// A fetch without the memory to wait is answered at once, and the next one is read after this time.
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// A fetch without the memory to wait is answered at once, and the next one is read after its wait, or at most this time.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(crate) struct FetchHandler {
