@@ -9,13 +9,15 @@
 //!
 //! An equal share of a small node among hundreds is less than even a quiet client needs. So up to a quarter of the
 //! resource goes to the connections with the cheapest requests, if these cost less than half of the mean.
-//! A cost counts more if many connections of its client id wait, so others pass a crowd that wakes up with its credit.
+//! A cost counts more if many connections of its client id wait, so others pass a crowd that has just woken up.
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// The flows with cheap requests can together save up this many times the credit of one flow.
 const ALLOWANCE_CREDITS: i128 = 4;
+/// The most entries at the front on credit. The virtual time stands still for them, so further flows lose their credit.
+const ON_CREDIT_MAX: usize = 16;
 
 /// Numbers for a connection's listener, for its user on that listener, and for its client id under that user.
 pub(crate) type SharePath = [u64; 3];
@@ -55,6 +57,7 @@ struct Queued<T> {
     path: SharePath,
     cost: u64,
     request_cost: Option<u64>,
+    is_on_credit: bool,
     item: T,
 }
 
@@ -65,6 +68,8 @@ pub(crate) struct FairQueue<T> {
     /// The virtual time of the entry that was served last.
     now: i128,
     arrivals: u64,
+    /// How many entries their credit has put at the front.
+    on_credit: usize,
     entries: BTreeMap<Rank, Queued<T>>,
     /// The entries by the cost of their flows' requests, and the sum of these costs.
     by_request_cost: BTreeSet<(u64, Rank)>,
@@ -81,6 +86,7 @@ impl<T> FairQueue<T> {
             credit,
             now: 0,
             arrivals: 0,
+            on_credit: 0,
             entries: BTreeMap::new(),
             by_request_cost: BTreeSet::new(),
             request_costs: 0,
@@ -100,13 +106,16 @@ impl<T> FairQueue<T> {
     /// Adds an entry. A flow has at most one at a time.
     pub(crate) fn push(&mut self, flow: &mut Flow, cost: u64, item: T) {
         let divisor = self.join(flow.path);
-        let earliest = self.now.saturating_sub(divisor.saturating_mul(self.credit.into()));
+        let credit = if self.on_credit < ON_CREDIT_MAX { self.credit } else { 0 };
+        let earliest = self.now.saturating_sub(divisor.saturating_mul(credit.into()));
         // An entry that was served out of order leaves no debt.
         let start = flow.finish.map_or(self.now, |finish| finish.clamp(earliest, self.now));
         let weighted_cost = divisor.saturating_mul(cost.max(1).into());
         let finish = start.saturating_add(weighted_cost);
         flow.finish = Some(finish);
         self.arrivals += 1;
+        let is_on_credit = finish <= self.now;
+        self.on_credit += usize::from(is_on_credit);
         let rank = Rank { finish: finish.max(self.now), weighted_cost, arrival: self.arrivals };
         let namesakes = self.children[2].get(&flow.path[2]).copied().unwrap_or(1);
         // With the root, the few connections of one small client do not count as a crowd.
@@ -115,7 +124,7 @@ impl<T> FairQueue<T> {
         self.request_costs += request_cost.map_or(0, u128::from);
         self.allowance =
             (self.allowance + i128::from(cost / 4)).min(ALLOWANCE_CREDITS * i128::from(self.credit));
-        self.entries.insert(rank, Queued { path: flow.path, cost, request_cost, item });
+        self.entries.insert(rank, Queued { path: flow.path, cost, request_cost, is_on_credit, item });
     }
 
     pub(crate) fn first(&self) -> Option<&T> {
@@ -125,7 +134,8 @@ impl<T> FairQueue<T> {
     pub(crate) fn pop(&mut self) -> Option<T> {
         let rank = self.next_rank()?;
         let is_in_order = self.entries.keys().next() == Some(&rank);
-        let Queued { path, cost, request_cost, item } = self.entries.remove(&rank)?;
+        let Queued { path, cost, request_cost, is_on_credit, item } = self.entries.remove(&rank)?;
+        self.on_credit -= usize::from(is_on_credit);
         if is_in_order {
             self.now = rank.finish;
         } else {
@@ -268,6 +278,17 @@ mod tests {
         }
         let mut new = Flow { request_cost: Some(8), ..Flow::new([1, 1, 2]) };
         assert!((0..100).all(|_| crowd.ahead_of(&mut new, 8) <= 10));
+    }
+
+    #[test]
+    fn only_a_few_of_a_crowd_that_wakes_up_keep_their_credit() {
+        let mut crowd = Crowd::new([([1, 1, 1], CREDIT / 4); 600]);
+        while crowd.queue.pop().is_some() {}
+        for (index, (flow, _)) in crowd.flows.iter_mut().enumerate() {
+            flow.on_served_at_once();
+            crowd.queue.push(flow, 1, index);
+        }
+        assert!(crowd.ahead_of(&mut Flow::new([1, 2, 2]), 1) <= 5 * ON_CREDIT_MAX);
     }
 
     #[test]

@@ -96,7 +96,7 @@ impl Turns {
         let mut unpaid = login.as_ref().map_or(0, Login::take_debt);
         loop {
             flow.path = client.path();
-            flow.request_cost = login.is_none().then(|| client.request_cost());
+            flow.request_cost = Some(client.request_cost());
             let contention = self.wait_for_turn(&mut flow, unpaid.max(nanos(COST_MIN))).await;
             let meter = Meter::start(contention.is_crowded || contention.waited >= SLICE || login.is_some());
             client.on_turn_begun(meter.began + SLICE, contention);
