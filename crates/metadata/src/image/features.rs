@@ -43,6 +43,10 @@ pub const VALIDATION_VERSION: &str = "klamm.validation.version";
 /// node cannot read them, so it cannot be lowered. Mirrors need it too, since such a node would ignore them.
 pub const DELETION_VERSION: &str = "klamm.deletion.version";
 
+/// The level of [`DELETION_VERSION`] from which a deletion suspends the whole topic, and the cluster stores
+/// one value of each default that deletes.
+pub(crate) const UNDO_LEVEL: u16 = 2;
+
 /// The feature whose level 1 allows ACLs whose host is a network. An older broker would match no client with
 /// them, and so ignore a denial.
 pub const ACL_VERSION: &str = "klamm.acl.version";
@@ -83,7 +87,7 @@ pub fn supported_features() -> Vec<FeatureRange> {
     vec![
         range(GROUP_VERSION, (0, 1)),
         range(ACL_VERSION, (0, 1)),
-        range(DELETION_VERSION, (0, 1)),
+        range(DELETION_VERSION, (0, UNDO_LEVEL)),
         range(VALIDATION_VERSION, (0, 1)),
         range(METADATA_VERSION, METADATA_VERSION_LEVELS),
         range(SHARE_VERSION, (0, DEAD_LETTERS_LEVEL)),
@@ -114,6 +118,11 @@ impl FeaturesImage {
     /// The level of `feature`; 0 if it is disabled.
     pub fn level(&self, feature: &str) -> u16 {
         self.levels.get(feature).copied().unwrap_or(0)
+    }
+
+    /// Whether [`DELETION_VERSION`] is at least 2, which nodes of 0.4.0 do not support.
+    pub fn has_undo_level(&self) -> bool {
+        self.level(DELETION_VERSION) >= UNDO_LEVEL
     }
 
     /// All features that are on, ordered by name.
