@@ -23,6 +23,7 @@ use crate::login::session::ListenerSecurity;
 use crate::server::new_client::serve_client;
 use crate::server::open_connections::ConnectionSlot;
 use crate::server::pending_connections::PendingConnection;
+use crate::server::socket_buffers::InheritedBuffer;
 use crate::server::socket_server::SocketServer;
 
 /// The first and the longest wait after a failed `accept`.
@@ -235,7 +236,13 @@ impl Acceptor {
     /// Accepts connections until `shutdown`, then drains them. Returns how many did not end in time.
     async fn run(mut self) -> usize {
         let mut rejects_all = self.server.rejects_all.subscribe();
+        let mut receive_buffer = InheritedBuffer::default();
         loop {
+            receive_buffer.fit(
+                self.connections.len() + self.sorting.len(),
+                &self.socket,
+                &self.server.config,
+            );
             tokio::select! {
                 biased;
                 () = self.shutdown.cancelled() => break,

@@ -4,18 +4,20 @@
 //! that tuning, and so limits the rate on a long link. Therefore a buffer gets a size only when it first becomes busy,
 //! and only if the budget has no room for the kernel's choice.
 //!
-//! A receive buffer never shrinks, since the kernel would drop bytes that it has invited. A size from the settings is
+//! A receive buffer never shrinks, since the kernel would drop bytes that it has invited. A small size is
 //! therefore given to the listener, whose connections inherit it.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use rustix::net::sockopt::{set_socket_recv_buffer_size, set_socket_send_buffer_size};
-use tokio::net::TcpStream;
+use rustix::net::sockopt::{
+    set_socket_recv_buffer_size, set_socket_send_buffer_size, socket_recv_buffer_size,
+};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::time::Instant;
 
-use crate::server::config::SocketServerConfig;
+use crate::server::config::{SocketServerConfig, as_u64};
 
 /// A buffer is busy once this many bytes pass at a time.
 const BUSY_BYTES: usize = 32 << 10;
@@ -25,8 +27,10 @@ const BUSY_TIME: Duration = Duration::from_secs(30);
 const TUNED_BYTES: u64 = 4 << 20;
 /// The size with which Linux begins to receive (`net.ipv4.tcp_rmem`).
 const INITIAL_BYTES: u64 = 128 << 10;
-/// The size of a send buffer once the budget is used up. Like the rest of a connection's state, it is outside of the budget.
-const SEND_BYTES_MIN: u64 = 32 << 10;
+/// The size of a buffer once the budget is used up. Like the rest of a connection's state, it is outside of the budget.
+const BYTES_MIN: u64 = 32 << 10;
+/// Kafka's default of `socket.receive.buffer.bytes`.
+const KAFKA_RECEIVE_BYTES: usize = 102_400;
 /// A buffer grows by at most this part of what is free for growth, so that later ones get some too.
 const PARTS_OF_FREE: u64 = 32;
 
@@ -58,6 +62,29 @@ impl SocketMemory {
         };
         *free -= taken;
         taken
+    }
+}
+
+/// The receive buffer with which the connections of a listener begin.
+#[derive(Debug, Default)]
+pub(crate) struct InheritedBuffer {
+    is_small: bool,
+}
+
+impl InheritedBuffer {
+    /// Makes it small while the listener's `connections` could fill the budget without growing. Linux does not tune a
+    /// buffer again that has had a size, so it has Kafka's once half of them are gone.
+    pub(crate) fn fit(&mut self, connections: usize, listener: &TcpListener, config: &SocketServerConfig) {
+        let room = config.socket_memory_bytes / INITIAL_BYTES;
+        let is_small = as_u64(connections) > if self.is_small { room / 2 } else { room };
+        if is_small == self.is_small || config.receive_buffer_bytes.is_some() {
+            return;
+        }
+        self.is_small = is_small;
+        let small = usize::try_from(BYTES_MIN / 2).ok().filter(|_| is_small);
+        if let Err(error) = set_socket_recv_buffer_size(listener, small.unwrap_or(KAFKA_RECEIVE_BYTES)) {
+            tracing::warn!(%error, "cannot size the receive buffers of new connections");
+        }
     }
 }
 
@@ -96,9 +123,9 @@ impl SocketBuffer {
         let taken = *self.taken.insert(self.memory.take());
         let (configured, bytes_min) = match self.direction {
             Direction::Receive if config.receive_buffer_bytes.is_some() => return None,
-            Direction::Receive => (None, INITIAL_BYTES),
+            Direction::Receive => (None, as_u64(socket_recv_buffer_size(socket).ok()?).min(INITIAL_BYTES)),
             Direction::Send if is_local(socket) => (config.send_buffer_bytes, INITIAL_BYTES),
-            Direction::Send => (config.send_buffer_bytes, SEND_BYTES_MIN),
+            Direction::Send => (config.send_buffer_bytes, BYTES_MIN),
         };
         self.is_fixed |= taken < TUNED_BYTES;
         // Linux takes twice the size that is set, for its bookkeeping (socket(7)).
@@ -140,9 +167,27 @@ fn is_local(socket: &TcpStream) -> bool {
 #[cfg(test)]
 mod tests {
     use rustix::net::sockopt::socket_send_buffer_size;
-    use tokio::net::TcpListener;
 
     use super::*;
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn connections_beyond_the_budget_begin_with_small_receive_buffers_and_keep_them() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let config = SocketServerConfig { socket_memory_bytes: 100 * INITIAL_BYTES, ..Default::default() };
+        let mut inherited = InheritedBuffer::default();
+        for (connections, is_small) in [(100, false), (101, true), (51, true), (50, false)] {
+            inherited.fit(connections, &listener, &config);
+            let _client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+            let (socket, _) = listener.accept().await.unwrap();
+            SocketBuffer::new(Direction::Receive, &SocketMemory::new(0)).on_busy(&socket, &config);
+            assert_eq!(
+                as_u64(socket_recv_buffer_size(&socket).unwrap()) == BYTES_MIN,
+                is_small,
+                "{connections}"
+            );
+        }
+    }
 
     #[tokio::test]
     async fn busy_buffers_get_a_size_from_the_setting_or_when_the_budget_runs_short() {
