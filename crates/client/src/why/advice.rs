@@ -39,6 +39,10 @@ pub(super) fn for_alarm(code: AlarmCode) -> &'static str {
              If not, run that without --dry-run, and upload everything again by \
              `klamm topic alter TOPIC -c remote.storage.enable=true --unset remote.log.delete.on.disable`"
         }
+        AlarmCode::Overloaded => {
+            "small clients are still served first, so a load that will pass needs nothing; for one that will stay, \
+             add what is scarce or a broker"
+        }
         AlarmCode::NoSoundCopy => {
             "put the segment back from a backup; the command in the message loses these records"
         }

@@ -41,7 +41,7 @@ fn no_quorum(facts: &Facts) -> Option<Finding> {
             let down = quorum.voters.iter().filter(|voter| quorum.is_down(voter));
             down.map(|voter| format!("voter {} does not respond", voter.id)).collect()
         }
-        Err(Missing::Silent(_)) if may_be_overloaded(facts) => return None,
+        Err(Missing::Silent(_)) if facts.may_be_overloaded() => return None,
         Err(Missing::Silent(reason)) => vec![format!("the request for the quorum has failed: {reason}")],
         Ok(_) | Err(Missing::Refused(_)) => return None,
     };
@@ -49,15 +49,6 @@ fn no_quorum(facts: &Facts) -> Option<Finding> {
     let finding = Finding::new(NO_QUORUM, what, "klamm cluster quorum");
     let advice = "start a majority of the controllers; only if their disks are lost, see `klamm quorum recover --help`";
     Some(Finding { severity: Severity::Failing, evidence, ..finding.advising(advice) })
-}
-
-/// An overloaded broker may pass a request on too late, which says nothing about the quorum. If no broker has
-/// responded in time, their alarms are unknown too.
-fn may_be_overloaded(facts: &Facts) -> bool {
-    let mut alarms = facts.brokers.values().flatten().flat_map(|broker| &broker.alarms);
-    alarms.any(|alarm| alarm.known_code() == Some(AlarmCode::Overloaded))
-        || (!facts.brokers.is_empty()
-            && facts.brokers.values().all(|seen| matches!(seen, Err(Missing::Silent(_)))))
 }
 
 /// Returns when the active controller last heard from a node.

@@ -17,8 +17,10 @@ use crate::{
 
 /// How long the nodes may take to respond. A node that takes longer becomes a finding.
 const PATIENCE: Duration = Duration::from_millis(1_800);
-/// How long the quorum may take when it is asked again.
-const SECOND_PATIENCE: Duration = Duration::from_millis(700);
+/// How long the nodes may take in a second round, if they seem to be busy rather than gone.
+const BUSY_PATIENCE: Duration = Duration::from_secs(15);
+/// A node that runs fetches metadata more often than this, which is less than [`PATIENCE`].
+const HEARD_MS: i64 = 1_200;
 /// The most under-replicated topics whose settings and lags are requested.
 const TOPICS_MAX: usize = 200;
 
@@ -83,6 +85,31 @@ impl Facts {
         Self::collect_matching(admin, topics, Some(&filter), 0, now).await
     }
 
+    /// An overloaded broker may respond or pass a request on too late. If no broker has responded in time, their
+    /// alarms are unknown too.
+    pub(super) fn may_be_overloaded(&self) -> bool {
+        let mut alarms = self.brokers.values().flatten().flat_map(|broker| &broker.alarms);
+        alarms.any(|alarm| alarm.known_code() == Some(AlarmCode::Overloaded))
+            || (!self.brokers.is_empty() && self.brokers.values().all(is_silent))
+    }
+
+    /// Whether a response is missing that more patience may bring.
+    pub(super) fn may_be_late(&self) -> bool {
+        let mut silent = self.brokers.iter().filter(|(_, seen)| is_silent(seen)).map(|(id, _)| *id);
+        let has_silent_part = is_silent(&self.quorum) || is_silent(&self.plan) || is_silent(&self.mirrors);
+        let is_overloaded = self.may_be_overloaded();
+        (is_overloaded && has_silent_part) || silent.any(|id| is_overloaded || self.is_heard(id))
+    }
+
+    /// Whether the active controller has heard from a node while that node was being asked.
+    fn is_heard(&self, id: BrokerId) -> bool {
+        let Ok(quorum) = &self.quorum else { return false };
+        let last_fetch =
+            |id| quorum.voters.iter().chain(&quorum.observers).find(|node| node.id == id)?.last_fetch;
+        let times = quorum.leader.and_then(last_fetch).zip(last_fetch(id));
+        times.is_some_and(|(now, last)| now.millis_since(last) < HEARD_MS)
+    }
+
     async fn collect_matching(
         admin: &Admin,
         topics: Vec<Arc<TopicView>>,
@@ -91,7 +118,28 @@ impl Facts {
         now: Timestamp,
     ) -> Result<Self, ClientError> {
         let cluster = admin.describe_cluster().await?;
-        let deadline = Instant::now() + PATIENCE;
+        let round = Round { admin, cluster, topics, filter, moves_max, now };
+        let facts = round.ask(PATIENCE).await;
+        Ok(if facts.may_be_late() { round.ask(BUSY_PATIENCE).await } else { facts })
+    }
+}
+
+/// The questions for all nodes.
+struct Round<'a> {
+    admin: &'a Admin,
+    cluster: ClusterDescription,
+    topics: Vec<Arc<TopicView>>,
+    filter: Option<&'a AlarmFilter>,
+    moves_max: u32,
+    now: Timestamp,
+}
+
+impl Round<'_> {
+    async fn ask(&self, patience: Duration) -> Facts {
+        let Self { admin, filter, moves_max, now, .. } = *self;
+        let cluster = self.cluster.clone();
+        let topics = self.topics.clone();
+        let deadline = Instant::now() + patience;
         // A broker responds in order on each connection. These requests get their own, since they may wait for a
         // controller that is down.
         let apart = || Admin::new(admin.cluster().apart());
@@ -122,12 +170,12 @@ impl Facts {
             join_all(brokers),
             see(deadline, of_topics),
             timeout_at(deadline, admin.follower_lags(&lacking)),
-            see(deadline, for_mirrors.status(PATIENCE / 2)),
+            see(deadline, for_mirrors.status(patience / 2)),
         );
         // A quorum looks whole for a moment after it has lost a voter, which may be the node that did not respond.
         let quorum = match quorum {
             Ok(_) if Instant::now() >= deadline => {
-                see(Instant::now() + SECOND_PATIENCE, QuorumDescription::survey(&for_quorum)).await
+                see(Instant::now() + patience * 2 / 5, QuorumDescription::survey(&for_quorum)).await
             }
             quorum => quorum,
         };
@@ -137,8 +185,12 @@ impl Facts {
             settings.into_iter().filter_map(|(topic, entries)| Some((topic, min_isr(&entries)?))).collect();
         let brokers = brokers.into_iter().collect();
         let lags = lags.unwrap_or_default();
-        Ok(Self { now, cluster, topics, reassignments, quorum, plan, brokers, minimums, lags, mirrors })
+        Facts { now, cluster, topics, reassignments, quorum, plan, brokers, minimums, lags, mirrors }
     }
+}
+
+fn is_silent<T>(seen: &Seen<T>) -> bool {
+    matches!(seen, Err(Missing::Silent(_)))
 }
 
 async fn see<T>(deadline: Instant, request: impl Future<Output = Result<T, ClientError>>) -> Seen<T> {

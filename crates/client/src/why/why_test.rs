@@ -178,6 +178,22 @@ fn a_cut_is_one_finding_for_both_ends() {
 }
 
 #[test]
+fn a_silent_broker_gets_more_time_only_if_it_seems_busy() {
+    let mut facts = facts(&[1, 2, 3]);
+    assert!(!facts.may_be_late());
+    facts.brokers.insert(BrokerId(3), Err(Missing::Silent("no response".to_owned())));
+    assert!(facts.may_be_late(), "the controller still hears it");
+    facts.quorum.as_mut().unwrap().voters[2].last_fetch = Some(Timestamp(NOW.0 - 1_800));
+    assert!(!facts.may_be_late());
+    alarm(&mut facts, 1, "overloaded", "is at the limit of its processors");
+    assert!(facts.may_be_late());
+    facts.brokers.remove(&BrokerId(3));
+    assert!(!facts.may_be_late(), "all have responded");
+    facts.quorum = Err(Missing::Silent("no response".to_owned()));
+    assert!(facts.may_be_late());
+}
+
+#[test]
 fn a_late_response_of_an_overloaded_broker_is_no_lost_quorum() {
     let mut facts = facts(&[1, 2, 3]);
     facts.quorum = Err(Missing::Silent("no response".to_owned()));
