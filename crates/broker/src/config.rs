@@ -38,8 +38,6 @@ pub struct BrokerConfig {
     pub checkpoint_interval_ms: i64,
     /// `replica.high.watermark.checkpoint.interval.ms`, in milliseconds.
     pub high_watermark_interval_ms: i64,
-    /// `producer.id.expiration.ms`, in milliseconds.
-    pub producer_id_expiration_ms: i64,
     /// `klamm.remote.*`; `None` without tiered storage.
     pub tier: Option<TierConfig>,
 }
@@ -61,7 +59,6 @@ impl BrokerConfig {
             retention_interval_ms: 300_000,
             checkpoint_interval_ms: 60_000,
             high_watermark_interval_ms: 5_000,
-            producer_id_expiration_ms: 86_400_000,
             tier: None,
         }
     }

@@ -132,8 +132,7 @@ async fn of_shorter_grace(
     Ok(Vec::from_iter((!names.is_empty()).then_some(warning)))
 }
 
-/// Returns the settings of the brokers that respond. The longest retention among the brokers holds, so a
-/// missing broker can only make the count too high.
+/// Returns the settings of the brokers that respond. A missing broker can only make the count too high.
 async fn settings_of_brokers(admin: &Admin) -> Result<Vec<(BrokerId, Vec<ConfigEntry>)>, ClientError> {
     let ids: Vec<_> = admin.cluster().brokers().into_iter().map(|(id, _)| id).collect();
     let resources: Vec<_> = ids.iter().copied().map(ConfigResource::Broker).collect();

@@ -35,7 +35,8 @@ pub use group::{MEMBER_LOCKS_SETTING, check_group_settings, effective_group_valu
 pub use key::{FromValue, Key};
 pub use offset_reset::OffsetReset;
 pub use resolve::{
-    BrokerLayers, Candidate, DynamicValues, Resolved, Source, parse_topic_default, resolve_own, resolve_topic,
+    BrokerLayers, CLUSTER_DEFAULT, Candidate, DynamicValues, Resolved, Source, parse_topic_default,
+    resolve_own, resolve_topic,
 };
 pub use server_settings::{Notice, ServerSettings, SettingError};
 pub use setting::{Importance, Kind, Scope, Setting, Treatment};

@@ -4,6 +4,9 @@ use crate::server_settings::{scaled, synonyms_of};
 use crate::table::synonyms::{Synonym, topic_synonyms};
 use crate::{Scope, ServerSettings, Setting, Table, Value, ValueError};
 
+/// The name of the synonym that shows the cluster's value of a default, if a broker's file has another.
+pub const CLUSTER_DEFAULT: &str = "klamm.cluster.default";
+
 /// The dynamic values of one resource, from the metadata image.
 pub trait DynamicValues {
     /// The value that was set for `name`.

@@ -13,7 +13,8 @@ use crate::partitions::partition_change::Election;
 use crate::partitions::replication_control::{LeaderEligibility, is_unfenced};
 use crate::partitions::settings::{MIN_INSYNC_REPLICAS, min_insync_replicas};
 use crate::{
-    ControlConfig, ControlResult, HasErrorCode, ReplicationControl, mirrors, registry_facts, tier_control,
+    ControlConfig, ControlResult, HasErrorCode, ReplicationControl, cluster_defaults, mirrors,
+    registry_facts, tier_control,
 };
 
 /// The longest value, as in Kafka.
@@ -193,6 +194,14 @@ impl<'a> ConfigurationControl<'a> {
             outcomes
                 .push(values.map(|values| apply(&mut draft, &alter.resource, values, self.control.config)));
         }
+        let (before, config) = (self.control.image, self.control.config);
+        let is_of_brokers = |alter: &AlterResource| {
+            matches!(alter.resource, ConfigResource::Broker(_) | ConfigResource::BrokerDefault)
+        };
+        if wanted.iter().any(is_of_brokers) && before.stored_defaults().is_some() {
+            let values = cluster_defaults::after_step(before, draft.image(), config);
+            apply(&mut draft, &ConfigResource::Planner, values, config);
+        }
         ControlResult::atomic(draft.records, outcomes)
     }
 
@@ -308,7 +317,10 @@ impl<'a> ConfigurationControl<'a> {
         if !self.schema.is_list(resource, key) {
             return Err(ConfigValueError::NotAList { key: key.to_owned() });
         }
-        let current = self.control.image.configs.value(resource, key).map(str::to_owned);
+        let image = self.control.image;
+        // The controller's own file must not add `delete` to a policy.
+        let of_cluster = || image.cluster_defaults().get(&format!("log.{}", key.trim_start_matches("log.")));
+        let current = image.configs.value(resource, key).map(str::to_owned).or_else(of_cluster);
         let current = current.or_else(|| self.schema.default_value(resource, key)).unwrap_or_default();
         let mut list: Vec<&str> = split(&current).collect();
         for item in split(items) {
@@ -343,7 +355,11 @@ pub(crate) fn apply(draft: &mut Draft, resource: &ConfigResource, values: NewVal
     // The partitions are visited only if a minimum may have changed. Other changes are frequent: each new
     // schema changes a setting of the planner, and `klamm mirror stop` changes thousands of topics.
     let may_change_minimum = match resource {
-        ConfigResource::Planner => before.lowest_min_isr() != after.image().lowest_min_isr(),
+        ConfigResource::Planner => {
+            before.lowest_min_isr() != after.image().lowest_min_isr()
+                || before.stored_default(MIN_INSYNC_REPLICAS)
+                    != after.image().stored_default(MIN_INSYNC_REPLICAS)
+        }
         ConfigResource::Topic(name) => {
             min_insync_replicas(&before, config, name) != min_insync_replicas(after.image(), config, name)
         }

@@ -20,6 +20,7 @@
 //! `last-known-elr-kept`, `epochs-only-grow`.
 
 mod brokers;
+mod cluster_defaults;
 mod config;
 mod configuration_control;
 mod decision;

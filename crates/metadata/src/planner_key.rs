@@ -36,6 +36,12 @@ planner_keys! {
     Automatic = "automatic",
     /// The [defaults that delete](crate::DeletionDefaults) of one owner.
     Defaults = "defaults/",
+    /// The cluster's own values of those defaults.
+    ClusterDefaults = "cluster-defaults",
+    /// Present until the cluster has its first topic. Meanwhile its defaults follow most brokers' files.
+    ProvisionalDefaults = "provisional-defaults",
+    /// The values that all brokers' files have had without the cluster adopting them.
+    DeclinedDefaults = "declined-defaults",
     /// The lowest `min.insync.replicas` in the brokers' files.
     LowestMinIsr = "lowest-min-isr",
     /// What the nodes' files say about unclean elections.
@@ -79,8 +85,10 @@ impl PlannerKey {
             Self::NodeGoal | Self::BalanceGoal | Self::ReplicasGoal => false,
             // A restored cluster moves replicas by itself only with `klamm.planner.enable=true`.
             Self::Automatic => false,
-            // New brokers may have the ids of lost ones, so the restore merges all values into one new entry.
-            Self::Defaults => false,
+            // The files of the new brokers must not change what is deleted.
+            Self::ClusterDefaults => true,
+            // These concern the files of the lost brokers, whose ids the new ones may have.
+            Self::Defaults | Self::ProvisionalDefaults | Self::DeclinedDefaults => false,
             // The controller derives these again from the reports of the new brokers.
             Self::LowestMinIsr | Self::UncleanDefault | Self::WithoutStore => false,
             // Only the clients of the lost cluster knew the old name.

@@ -91,8 +91,10 @@ alarm_codes! {
     CertificateExpired = "certificate-expired", AtRisk, Broker, [], None, "operate/tls-and-logins";
     /// The clocks of the nodes differ by more than a minute.
     ClockDisagrees = "clock-disagrees", AtRisk, Broker, [], None, "operate/retention";
-    /// A default of this broker would delete more than the cluster's, which holds instead.
+    /// A default of this broker differs from the cluster's, which holds instead.
     DefaultsDiffer = "defaults-differ", Warning, Broker, [], None, "operate/retention";
+    /// This broker sets a default, and the cluster applies a value that no broker has.
+    DefaultsNotApplied = "defaults-not-applied", AtRisk, Broker, [], None, "operate/retention";
     /// A log on this broker cannot be opened or has failed.
     ReplicaOffline = "replica-offline", AtRisk, Partition, [Replication],
         Some("klamm_broker_offline_replicas"), "operate/recovery";

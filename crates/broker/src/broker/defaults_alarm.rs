@@ -1,5 +1,4 @@
-//! The alarm of a broker whose own defaults would delete more than the cluster's do, or differ from the
-//! controller's.
+//! The alarms of a broker whose own defaults differ from the cluster's.
 
 use klamm_metadata::{ConfigResource, DefaultsOwner, DeletionDefaults, MetadataImage, UncleanDefault};
 use klamm_types::{Alarm, AlarmCode, BrokerId};
@@ -7,61 +6,89 @@ use klamm_types::{Alarm, AlarmCode, BrokerId};
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
 
-/// Returns one alarm for each setting in which `broker` does not apply the value of its `file`.
+/// Returns the alarms about the settings in which `broker` does not apply its own value.
 pub(super) fn differing_defaults(
     image: &MetadataImage,
     broker: BrokerId,
     file: DeletionDefaults,
 ) -> Vec<Alarm> {
-    let this = DefaultsOwner::Broker(broker);
-    let own = image.with_dynamic(this, file);
-    let alarm = |(name, applied): (&str, String)| {
-        let others = image.stored_defaults().filter(|(owner, _)| *owner != this);
-        let longer = others.filter_map(|(owner, values)| {
-            Some((owner, image.with_dynamic(owner, values).beyond(own).get(name)?))
-        });
-        let (owner, value) = longer.min_by_key(|(_, value)| *value != applied)?;
-        let other = match owner {
-            DefaultsOwner::Broker(id) if image.cluster.broker(id).is_some() => format!("broker {id} has"),
-            DefaultsOwner::Broker(id) => format!("the removed broker {id} had"),
-            DefaultsOwner::Restored => "the restored backup has".to_owned(),
-        };
-        // A cleanup policy is empty if the brokers have none in common.
-        let applied = if applied.is_empty() { "neither".to_owned() } else { format!("'{applied}'") };
+    if image.reported_defaults_of(broker).map(DeletionDefaults::parse) != Some(file) {
+        // The cluster may yet adopt the file.
+        return Vec::new();
+    }
+    let applied = image.cluster_defaults();
+    let differing = image.with_dynamic(DefaultsOwner::Broker(broker), file).without(applied);
+    let of_brokers = image.cluster.brokers().filter_map(|known| {
+        let file = DeletionDefaults::parse(image.reported_defaults_of(known.id)?);
+        Some(image.with_dynamic(DefaultsOwner::Broker(known.id), file))
+    });
+    let of_brokers: Vec<_> = of_brokers.collect();
+    // During a rolling change some broker still has the cluster's value, so this does not hold it up. Nor
+    // does it hold up an upgrade, or a restore to files that lack the setting.
+    let of_no_broker = of_brokers.iter().copied().fold(applied, DeletionDefaults::without);
+    let not_applied = differing.only_those_of(of_no_broker).without(DeletionDefaults::of_file(|_| None));
+    let dynamic = image.dynamic_defaults(&ConfigResource::Broker(broker));
+    let dynamic = differing.without(not_applied).shared_with(dynamic);
+    let in_file = differing.without(not_applied).without(dynamic);
+
+    let alarm = |code, own: DeletionDefaults, advice: &str, command: String| {
         let message = format!(
-            "has {name}={}, but {other} {name}={value}, so {applied} holds, which keeps more; give all brokers \
-             the same value",
-            own.get(name)?
+            "has {}, but the cluster applies {}{advice}",
+            pairs(own),
+            pairs(applied.only_those_of(own))
         );
-        Some(Alarm::new(AlarmCode::DefaultsDiffer, message))
+        (!own.is_empty()).then(|| Alarm::new(code, message).with_command(command))
     };
-    let longer = image.defaults_for(broker, file).beyond(own);
-    longer
-        .iter()
-        .filter_map(alarm)
-        .chain(lower_min_isr(image, file))
-        .chain(unclean_election(image, file))
-        .collect()
+    let set = |values| format!("klamm config set brokers {}", pairs(values));
+    let names: Vec<_> = dynamic.iter().map(|(name, _)| name).collect();
+    let alarms = [
+        alarm(
+            if image.features.has_undo_level() {
+                AlarmCode::DefaultsNotApplied
+            } else {
+                AlarmCode::DefaultsDiffer
+            },
+            not_applied,
+            ", which no broker has, such as the value of a removed broker or of a backup; set the value that you \
+             want for all brokers",
+            set(not_applied),
+        ),
+        alarm(
+            AlarmCode::DefaultsDiffer,
+            dynamic,
+            "; remove this broker's dynamic setting",
+            format!("klamm config unset broker/{broker} {}", names.join(" ")),
+        ),
+        alarm(
+            AlarmCode::DefaultsDiffer,
+            in_file,
+            "; correct the brokers' files, or override them with the value that you want",
+            set(applied.only_those_of(in_file)),
+        ),
+        of_controller(image, of_brokers.into_iter().fold(applied, DeletionDefaults::shared_with)),
+    ];
+    alarms.into_iter().flatten().collect()
 }
 
-fn lower_min_isr(image: &MetadataImage, file: DeletionDefaults) -> Option<Alarm> {
-    let is_overridden = image.configs.value(&ConfigResource::BrokerDefault, MIN_INSYNC_REPLICAS).is_some();
-    let lowest = image.lowest_min_isr().filter(|_| !is_overridden)?;
+/// Kafka reads two settings from the controllers' files. So an operator may have set them there alone, while
+/// the cluster and all brokers have the `agreed` values.
+fn of_controller(image: &MetadataImage, agreed: DeletionDefaults) -> Option<Alarm> {
+    let differs = |name: &str| match name {
+        MIN_INSYNC_REPLICAS => image.lowest_min_isr().is_some(),
+        UNCLEAN_ELECTION => image.unclean_default() == Some(UncleanDefault::DeniedByBrokers),
+        _ => false,
+    };
+    let of_files = agreed.without(image.dynamic_defaults(&ConfigResource::BrokerDefault));
+    let (name, value) = of_files.iter().find(|(name, _)| differs(name))?;
     let message = format!(
-        "has {MIN_INSYNC_REPLICAS}={lowest}, which is lower than the controller's, so it acknowledges records with \
-         fewer copies; give all nodes the same value"
+        "has {name}={value}, which the cluster applies, but the active controller has another value; correct the \
+         nodes' files, or override them with the value that you want"
     );
-    (file.min_insync_replicas() == Some(lowest)).then_some(Alarm::new(AlarmCode::DefaultsDiffer, message))
+    let command = format!("klamm config set brokers {name}={value}");
+    Some(Alarm::new(AlarmCode::DefaultsDiffer, message).with_command(command))
 }
 
-fn unclean_election(image: &MetadataImage, file: DeletionDefaults) -> Option<Alarm> {
-    let is_overridden = image.configs.value(&ConfigResource::BrokerDefault, UNCLEAN_ELECTION).is_some();
-    let of_controller =
-        image.unclean_default().filter(|_| !is_overridden)? != UncleanDefault::DeniedByController;
-    let own = file.unclean_leader_election().filter(|own| *own != of_controller)?;
-    let message = format!(
-        "has {UNCLEAN_ELECTION}={own}, but the active controller has {UNCLEAN_ELECTION}={of_controller}, so 'false' \
-         holds and no unclean election is automatic; give all nodes the same value, or set it for the whole cluster"
-    );
-    Some(Alarm::new(AlarmCode::DefaultsDiffer, message))
+/// The values as arguments of a command.
+fn pairs(values: DeletionDefaults) -> String {
+    values.to_string().replace(';', " ")
 }

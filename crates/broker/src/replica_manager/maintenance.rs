@@ -161,7 +161,7 @@ impl ReplicaManager {
             duty: DutyCycle::default(),
         };
         let time = self.context.clock.deletion_time();
-        let result = self.logs().tick_dir(dir, time, expiration_ms.unwrap_or(0), &mut tick);
+        let result = self.logs().tick_dir(dir, time, expiration_ms, &mut tick);
         deletion_log::note_producers(dir.path(), tick.producers);
         result
     }

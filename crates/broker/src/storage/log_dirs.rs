@@ -7,7 +7,7 @@ use std::sync::Arc;
 use klamm_log::fs::{LogFs, Space};
 use klamm_log::{
     DirContent, FailureListener, Log, LogConfig, LogError, LogManager, ManagerError, ManagerOptions,
-    ProducerLimits, StartReport, StorageError,
+    StartReport, StorageError,
 };
 use klamm_metadata::DirectoryId;
 use klamm_replica::DiskHealth;
@@ -65,8 +65,6 @@ impl LogDirs {
         options.checkpoint_interval_ms = config.checkpoint_interval_ms;
         options.high_watermark_interval_ms = config.high_watermark_interval_ms;
         options.retention_interval_ms = config.retention_interval_ms;
-        options.producers =
-            ProducerLimits { expiration_ms: config.producer_id_expiration_ms, ..ProducerLimits::default() };
         let defaults = Arc::new(LogConfig::from_broker_properties(&config.properties).unwrap_or_default());
         let disks = disks::of_config(&mut fs, config).map_err(|source| {
             LogError::Storage(StorageError { verb: "start threads for", path: "log.dirs".into(), source })

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use klamm_config::topic_synonyms;
+use klamm_config::{CLUSTER_DEFAULT, topic_synonyms};
 use klamm_types::{BrokerId, Timestamp};
 
 use crate::admin::{ConfigEntry, ConfigOperation, ConfigResource, ConfigSource};
@@ -78,7 +78,7 @@ impl Policy {
         }
     }
 
-    /// The policy that holds if two brokers differ.
+    /// What both policies delete. The value of one broker holds only if the others have it too.
     fn longest(self, other: Self) -> Self {
         Self {
             retention_ms: self.retention_ms.max(other.retention_ms),
@@ -170,10 +170,14 @@ impl<'a> Change<'a> {
             ConfigResource::AllBrokers => Some(ConfigSource::DynamicDefaultBroker),
             _ => None,
         };
+        // A change of one broker can make the brokers' own values the cluster's. After any other change the
+        // cluster's value holds.
+        let is_of_one = matches!(self.resource, ConfigResource::Broker(_));
+        let counts = |name: &str| name == entry.name || (name == CLUSTER_DEFAULT && !is_of_one);
         let in_source = |source| match self.operation(&entry.name).filter(|_| changed == Some(source)) {
             Some(operation) => apply(operation, entry.value.as_deref()),
             None => {
-                let mut given = entry.synonyms.iter().filter(|synonym| synonym.name == entry.name);
+                let mut given = entry.synonyms.iter().filter(|synonym| counts(&synonym.name));
                 given.find(|synonym| synonym.source == source)?.value.clone()
             }
         };
@@ -183,7 +187,10 @@ impl<'a> Change<'a> {
             ConfigSource::StaticBroker,
             ConfigSource::Default,
         ];
-        sources.into_iter().find_map(in_source)
+        sources
+            .into_iter()
+            .filter(|source| is_of_one || *source != ConfigSource::DynamicBroker)
+            .find_map(in_source)
     }
 
     /// The policy of a topic after the change. `brokers` is empty unless the change needs their defaults.
@@ -308,14 +315,15 @@ mod tests {
     }
 
     #[test]
-    fn an_unset_falls_back_to_the_longest_default() {
+    fn an_unset_falls_back_to_the_clusters_default() {
         let resource = ConfigResource::Topic("t".to_owned());
         let unset =
             |brokers| causes(&resource, (RETENTION_MS, Delete), &topic(&[(RETENTION_MS, "-1")]), brokers);
-        let limited = [broker("2", &[]), broker("9", &[(DynamicBroker, "3600000")])];
+        let limited = [broker("2", &[]), broker("2", &[(DynamicBroker, "-1")])];
         assert_eq!(unset(&limited), older_than(2));
-        let unlimited = [broker("2", &[]), broker("-1", &[])];
-        assert_eq!(unset(&unlimited), []);
+        let mut differing = [broker("-1", &[(StaticBroker, "7200000")])];
+        differing[0][1].synonyms[0].name = CLUSTER_DEFAULT.to_owned();
+        assert_eq!(unset(&differing), older_than(2));
     }
 
     #[test]

@@ -1,6 +1,5 @@
-//! Stores the [defaults](DeletionDefaults) in each broker's properties file that decide when data is deleted,
-//! such as `log.retention.ms`. The values that keep the most hold for the whole cluster. Those of a removed
-//! broker or of a restored backup are dropped once they make no difference.
+//! Stores the [defaults](DeletionDefaults) in each broker's properties file, such as `log.retention.ms`, and
+//! what follows from them for the cluster.
 
 use klamm_metadata::{
     ConfigResource, DefaultsOwner, DeletionDefaults, MetadataImage, MetadataRecord, PlannerKey,
@@ -9,7 +8,8 @@ use klamm_metadata::{
 use klamm_types::{BrokerEpoch, BrokerId};
 
 use crate::decision::draft::Draft;
-use crate::{ControlConfig, ControlResult, configuration_control, goals};
+use crate::partitions::settings::UNCLEAN_LEADER_ELECTION_ENABLE;
+use crate::{ControlConfig, ControlResult, cluster_defaults, configuration_control, goals};
 
 /// Decisions about the brokers' defaults, on one image.
 #[derive(Clone, Copy, Debug)]
@@ -23,76 +23,104 @@ impl<'a> DefaultsControl<'a> {
     }
 
     /// Stores the values of a broker's properties file, unless the report is from an earlier registration.
-    pub fn report(&self, broker: BrokerId, epoch: BrokerEpoch, file: DeletionDefaults) -> ControlResult<()> {
+    pub fn report(
+        &self,
+        broker: BrokerId,
+        epoch: BrokerEpoch,
+        file: DeletionDefaults,
+        config: &ControlConfig,
+    ) -> ControlResult<()> {
         let is_current = self.image.cluster.broker(broker).is_some_and(|known| known.epoch == epoch);
-        let is_stored = self.image.stored_defaults_of(broker).map(DeletionDefaults::parse) == Some(file);
-        let is_new = is_current && !is_stored && !file.is_empty() && goals::is_available(self.image);
-        ControlResult::stepwise(
-            Vec::from_iter(is_new.then(|| file.record(DefaultsOwner::Broker(broker)))),
-            (),
-        )
-    }
-
-    /// Removes each value of a removed broker or of a restored backup, if the registered brokers keep as much
-    /// data without it. So neither the removal of a broker nor a restore shortens a retention.
-    pub fn release_matched(&self) -> ControlResult<()> {
-        let image = self.image;
-        let is_registered =
-            |owner| matches!(owner, DefaultsOwner::Broker(id) if image.cluster.broker(id).is_some());
-        let (present, gone): (Vec<_>, Vec<_>) =
-            image.stored_defaults().partition(|(owner, _)| is_registered(*owner));
-        let present = present.into_iter().map(|(owner, values)| image.with_dynamic(owner, values));
-        let kept = present.fold(DeletionDefaults::default(), DeletionDefaults::longest);
-        let changed = |(owner, values): (DefaultsOwner, DeletionDefaults)| -> Option<MetadataRecord> {
-            let left = values.only_those_of(image.with_dynamic(owner, values).beyond(kept));
-            (left != values).then(|| left.record(owner))
-        };
-        ControlResult::stepwise(gone.into_iter().filter_map(changed).collect(), ())
-    }
-
-    /// Stores what the brokers' properties files say about `min.insync.replicas` and unclean elections, so
-    /// that elections follow them where they differ from the controller's `config`.
-    pub fn follow_files(&self, config: &ControlConfig) -> ControlResult<()> {
-        let image = self.image;
-        let lowest = self.lowest_min_isr(config);
-        let unclean = self.unclean_default(config);
-        let mut draft = Draft::new(image);
-        if (lowest, unclean) != (image.lowest_min_isr(), image.unclean_default())
-            && goals::is_available(image)
-        {
-            let values = [
-                (PlannerKey::LowestMinIsr.text().to_owned(), lowest.map(|lowest| lowest.to_string())),
-                (
-                    PlannerKey::UncleanDefault.text().to_owned(),
-                    unclean.map(|unclean| unclean.text().to_owned()),
-                ),
-            ];
-            configuration_control::apply(&mut draft, &ConfigResource::Planner, values.into(), config);
+        let is_stored = self.image.reported_defaults_of(broker).map(DeletionDefaults::parse) == Some(file);
+        let mut draft = Draft::new(self.image);
+        if is_current && !is_stored && !file.is_empty() && goals::is_available(self.image) {
+            let record = file.record(DefaultsOwner::Broker(broker));
+            let mut reported = Draft::new(self.image);
+            reported.push(record.clone());
+            follow_files(&mut draft, reported.image(), config);
+            // The file comes last, so the broker repeats its report if the decision is interrupted.
+            draft.push(record);
         }
         ControlResult::stepwise(draft.records, ())
     }
 
-    fn lowest_min_isr(&self, config: &ControlConfig) -> Option<u16> {
-        let of_brokers = self.image.cluster.brokers().filter_map(|broker| {
-            DeletionDefaults::parse(self.image.stored_defaults_of(broker.id)?).min_insync_replicas()
-        });
-        of_brokers.min().filter(|lowest| *lowest < config.min_insync_replicas)
+    /// Follows all other changes, such as an upgrade, the first topic or the removal of a broker.
+    pub fn reconcile(&self, config: &ControlConfig) -> ControlResult<()> {
+        let mut draft = Draft::new(self.image);
+        if goals::is_available(self.image) {
+            follow_files(&mut draft, self.image, config);
+            forget_removed(&mut draft);
+        }
+        ControlResult::stepwise(draft.records, ())
     }
 
-    fn unclean_default(&self, config: &ControlConfig) -> Option<UncleanDefault> {
-        let mut stored =
-            self.image.stored_defaults().filter_map(|(_, values)| values.unclean_leader_election());
-        match config.unclean_leader_election_enable {
-            true if stored.all(|allows| allows) => Some(UncleanDefault::Allowed),
-            true => Some(UncleanDefault::DeniedByBrokers),
-            false => stored.any(|allows| allows).then_some(UncleanDefault::DeniedByController),
+    /// Returns the record that carries the reported values of this image, a backup, into a restored cluster.
+    /// A backup with values of the cluster needs none.
+    pub(crate) fn restored(&self) -> Option<MetadataRecord> {
+        let is_needed =
+            self.image.stored_defaults().is_none() && self.image.reported_defaults().next().is_some();
+        is_needed.then(|| self.image.cluster_defaults().record(DefaultsOwner::Restored))
+    }
+}
+
+/// Stores the cluster's values for the files in `image`, and where the controller's `config` differs from them.
+fn follow_files(draft: &mut Draft, image: &MetadataImage, config: &ControlConfig) {
+    let mut values = cluster_defaults::after_step(draft.image(), image, config);
+    if !values.is_empty() && image.stored_defaults().is_none() {
+        keep_dynamic_values(draft, image);
+    }
+    let differences = [
+        (PlannerKey::LowestMinIsr, lowest_min_isr(image, config).map(|lowest| lowest.to_string())),
+        (PlannerKey::UncleanDefault, unclean_default(image, config).map(|unclean| unclean.text().to_owned())),
+    ];
+    values.extend(differences.map(|(key, value)| (key.text().to_owned(), value)));
+    configuration_control::apply(draft, &ConfigResource::Planner, values, config);
+}
+
+/// Until the cluster stores its values, a dynamic setting of one broker can outlast that for all brokers. The
+/// latter takes such a value over, so that the migration deletes nothing. Elections never followed one broker.
+fn keep_dynamic_values(draft: &mut Draft, image: &MetadataImage) {
+    let dynamic = image.dynamic_defaults(&ConfigResource::BrokerDefault);
+    let longer = image.cluster_defaults().only_those_of(dynamic).without(dynamic);
+    for (name, value) in longer.iter().filter(|(name, _)| *name != UNCLEAN_LEADER_ELECTION_ENABLE) {
+        let resource = ConfigResource::BrokerDefault;
+        draft.push(MetadataRecord::ConfigChanged { resource, key: name.to_owned(), value: Some(value) });
+    }
+}
+
+/// Drops the files of removed brokers and of a restored backup. Until the cluster stores its values, each
+/// value stays until the registered brokers keep as much without it.
+fn forget_removed(draft: &mut Draft) {
+    let image = draft.image().clone();
+    let is_registered =
+        |owner| matches!(owner, DefaultsOwner::Broker(id) if image.cluster.broker(id).is_some());
+    let (present, gone): (Vec<_>, Vec<_>) =
+        image.reported_defaults().partition(|(owner, _)| is_registered(*owner));
+    let present = present.into_iter().map(|(owner, values)| image.with_dynamic(owner, values));
+    let kept = present.fold(DeletionDefaults::default(), DeletionDefaults::longest);
+    for (owner, values) in gone {
+        let left = match image.stored_defaults() {
+            Some(_) => DeletionDefaults::default(),
+            None => values.only_those_of(image.with_dynamic(owner, values).beyond(kept)),
+        };
+        if left != values {
+            draft.push(left.record(owner));
         }
     }
+}
 
-    /// Returns the record that carries the values of this image, a backup, into a restored cluster. The new
-    /// brokers may have the ids of the lost ones, so the values get an owner of their own.
-    pub(crate) fn restored(&self) -> Option<MetadataRecord> {
-        self.image.stored_defaults().next()?;
-        Some(self.image.cluster_defaults().record(DefaultsOwner::Restored))
+fn lowest_min_isr(image: &MetadataImage, config: &ControlConfig) -> Option<u16> {
+    let of_brokers = image.cluster.brokers().filter_map(|broker| {
+        DeletionDefaults::parse(image.reported_defaults_of(broker.id)?).min_insync_replicas()
+    });
+    of_brokers.min().filter(|lowest| *lowest < config.min_insync_replicas)
+}
+
+fn unclean_default(image: &MetadataImage, config: &ControlConfig) -> Option<UncleanDefault> {
+    let mut reported = image.reported_defaults().filter_map(|(_, values)| values.unclean_leader_election());
+    match config.unclean_leader_election_enable {
+        true if reported.all(|allows| allows) => Some(UncleanDefault::Allowed),
+        true => Some(UncleanDefault::DeniedByBrokers),
+        false => reported.any(|allows| allows).then_some(UncleanDefault::DeniedByController),
     }
 }

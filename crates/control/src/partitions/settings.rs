@@ -17,22 +17,23 @@ pub const WRITE_CACHING: &str = "write.caching";
 /// The broker setting with the default of `write.caching`.
 pub const DEFAULT_WRITE_CACHING: &str = "klamm.write.caching";
 
-/// The value of `key` for `topic`: its own, else the dynamic default of all brokers; `None` means the static
-/// default.
+/// The value of `key` for `topic`: its own, else the dynamic default of all brokers, else the cluster's
+/// stored default.
 fn value<'a>(image: &'a MetadataImage, topic: &TopicName, key: &str) -> Option<&'a str> {
     let own = image.configs.value(&ConfigResource::Topic(topic.clone()), key);
     own.or_else(|| image.configs.value(&ConfigResource::BrokerDefault, key))
+        .or_else(|| image.stored_default(key))
 }
 
-/// `min.insync.replicas` of `topic`, at least 1, not limited to the number of replicas. Validation accepts
-/// only numbers; for anything else the static default applies, or a broker's if that is lower.
+/// `min.insync.replicas` of `topic`, at least 1, not limited to the number of replicas. Until the cluster
+/// stores a default, the controller's applies, or a broker's if that is lower.
 pub(crate) fn min_insync_replicas(image: &MetadataImage, config: &ControlConfig, topic: &TopicName) -> usize {
     let own = value(image, topic, MIN_INSYNC_REPLICAS).and_then(|text| text.trim().parse::<u16>().ok());
     let default = || image.lowest_min_isr().unwrap_or(u16::MAX).min(config.min_insync_replicas);
     usize::from(own.unwrap_or_else(default).max(1))
 }
 
-/// `unclean.leader.election.enable` of `topic`. The static default is true only if the brokers' files agree.
+/// `unclean.leader.election.enable` of `topic`. Until the cluster stores a default, all files must allow it.
 pub(crate) fn unclean_election_enabled(
     image: &MetadataImage,
     config: &ControlConfig,

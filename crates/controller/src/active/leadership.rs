@@ -9,7 +9,7 @@ use klamm_control::{
     ClusterControl, ControlConfig, ControlResult, DefaultsControl, Evidence, FeatureControl, LeaderBalancer,
     Liveness, LogReports, Randomness as _, ReplicationControl, RestoreControl, StopRequests, Suspicion,
 };
-use klamm_metadata::{MetadataImage, MetadataRecord};
+use klamm_metadata::{DeletionDefaults, MetadataImage, MetadataRecord};
 use klamm_rpc::NodeAddress;
 use klamm_types::{BrokerEpoch, BrokerId, Offset, QuorumId, Timestamp};
 use parking_lot::Mutex;
@@ -36,8 +36,10 @@ pub(crate) struct Leadership {
     pub(crate) probes: BTreeMap<BrokerId, (BrokerEpoch, DropGuard)>,
     pub(crate) liveness: Liveness,
     pub(crate) heartbeats: Arc<Mutex<Heartbeats>>,
-    /// The last offset of the image on which `release_defaults` last ran.
+    /// The last offset of the image on which `reconcile_defaults` last ran.
     defaults_offset: Option<Offset>,
+    /// The cluster's defaults that were last logged, without the built-in ones.
+    logged_defaults: DeletionDefaults,
     log_reports: LogReports,
     pub(crate) caught_up: CaughtUp,
     balancer: LeaderBalancer,
@@ -99,6 +101,7 @@ impl Leadership {
             liveness,
             heartbeats: Heartbeats::new(term, settings.node_id, clock),
             defaults_offset: None,
+            logged_defaults: DeletionDefaults::default(),
             log_reports: LogReports::default(),
             caught_up: CaughtUp::default(),
             balancer: LeaderBalancer::new(),
@@ -248,15 +251,17 @@ impl Leadership {
         ClusterControl::new(appender.latest(), control, appender.next_offset(), now)
     }
 
-    /// Drops the retention defaults of removed brokers and of a restored backup once they make no difference.
-    /// Also stores what the remaining brokers' properties files say about elections.
-    async fn release_defaults(&mut self, control: &ControlConfig) -> Result<(), StaleImage> {
+    /// Brings the cluster's defaults in line with the other metadata, and logs them when they change.
+    async fn reconcile_defaults(&mut self, control: &ControlConfig) -> Result<(), StaleImage> {
         let offset = self.appender.last_offset();
         if self.defaults_offset.replace(offset) != Some(offset) {
-            let released = DefaultsControl::new(self.appender.latest()).release_matched();
-            self.carry_out(released).await?;
-            let followed = DefaultsControl::new(self.appender.latest()).follow_files(control);
-            self.carry_out(followed).await?;
+            let decided = DefaultsControl::new(self.appender.latest()).reconcile(control);
+            self.carry_out(decided).await?;
+            let values =
+                self.appender.latest().cluster_defaults().without(DeletionDefaults::of_file(|_| None));
+            if std::mem::replace(&mut self.logged_defaults, values) != values {
+                tracing::info!(%values, "the cluster applies these defaults, and otherwise the built-in ones");
+            }
         }
         Ok(())
     }
@@ -265,7 +270,7 @@ impl Leadership {
     /// missing leaders.
     pub(crate) async fn tick(&mut self, settings: &ActiveSettings, now: Timestamp) -> Result<(), StaleImage> {
         self.maybe_start_timeline().await?;
-        self.release_defaults(&settings.control).await?;
+        self.reconcile_defaults(&settings.control).await?;
         let control = &settings.control;
         self.sync_renewals(now);
         let silent = Self::cluster(&self.appender, control, now).fence_silent(&mut self.liveness);

@@ -331,10 +331,9 @@ impl Session {
         if let Some(file) = defaults {
             let handle = &self.dependencies.handle;
             handle
-                .lifecycle(move |context| DefaultsControl::new(context.image).report(broker, epoch, file))
-                .await?;
-            handle
-                .lifecycle(|context| DefaultsControl::new(context.image).follow_files(context.config))
+                .lifecycle(move |context| {
+                    DefaultsControl::new(context.image).report(broker, epoch, file, context.config)
+                })
                 .await?;
         }
         let decided = self.dependencies.handle.lifecycle(move |context| {

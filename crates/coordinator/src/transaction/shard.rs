@@ -244,8 +244,7 @@ impl TransactionShard {
 
     /// Writes tombstones for transactional ids that were not used within `transactional.id.expiration.ms`.
     pub(super) fn expire_ids(&mut self, context: &Context, effects: &mut TransactionEffects) {
-        let of_cluster = context.image.cluster_defaults().transactional_id_expiration_ms();
-        let expiration_ms = self.config.id_expiration_ms.max(of_cluster.unwrap_or(0));
+        let expiration_ms = context.image.transactional_id_expiration_ms(self.config.id_expiration_ms);
         let oldest = context.agreed.map_or(i64::MIN, |now| now.0 - expiration_ms);
         let is_idle = |value: &TransactionValue| {
             !value.state.is_prepared()

@@ -80,21 +80,21 @@ impl LogManager {
     /// Returns the first error, after all work that does not depend on the failed step. A directory with a
     /// failed disk is out of service.
     pub fn tick(&self, now: Timestamp) -> Result<(), LogError> {
-        let tick = |managed: &ManagedDir| self.tick_dir(&managed.dir, now.into(), 0, &mut ());
+        let tick = |managed: &ManagedDir| self.tick_dir(&managed.dir, now.into(), None, &mut ());
         self.dirs.iter().map(tick).fold(Ok(()), Result::and)
     }
 
     /// Does the work of [`tick`](Self::tick) for one directory. If each directory has its own thread, a hung
-    /// disk does not delay the others. Producers are kept for at least `producer_expiration_ms`.
+    /// disk does not delay the others. `producer_expiration_ms` replaces the value in the options.
     pub fn tick_dir(
         &self,
         dir: &Arc<LogDir>,
         time: DeletionTime,
-        producer_expiration_ms: i64,
+        producer_expiration_ms: Option<i64>,
         observer: &mut dyn TickObserver,
     ) -> Result<(), LogError> {
         let now = time.wall;
-        let expiration_ms = self.options.producers.expiration_ms.max(producer_expiration_ms);
+        let expiration_ms = producer_expiration_ms.unwrap_or(self.options.producers.expiration_ms);
         let producers = ProducerLimits { expiration_ms, ..self.options.producers };
         let Some(managed) = self.managed(dir) else { return Ok(()) };
         let mut schedule = managed.schedule.lock();

@@ -1,15 +1,11 @@
-//! The brokers' defaults that decide when data is deleted, and the values that hold for the whole cluster
-//! (`longest-default-holds`).
+//! The defaults that decide when data is deleted or lost. Each has one value for the whole cluster
+//! (`one-default-holds`), which a dynamic setting for all brokers overrides.
 //!
-//! Each broker reports the values of its file, and the controller stores them beside the planner's goals, as
-//! settings of [`ConfigResource::Planner`]. So backups have them, and nodes that do not know the keys keep them.
+//! The controller stores these values, and those that each broker reports from its file, under
+//! [keys of the planner](PlannerKey). So backups have them, and nodes that do not know the keys keep them.
 //!
-//! | key | the values of |
-//! | --- | --- |
-//! | `defaults/ID` | this broker; after its removal, those that no registered broker matches |
-//! | `defaults/restored` | the cluster from whose backup this one was restored, as far as no broker matches them |
-//! | `lowest-min-isr` | the lowest `min.insync.replicas` of a broker, if that is below the controller's |
-//! | `unclean-default` | [what the files say](UncleanDefault) about unclean elections, if one allows them |
+//! Nodes of 0.4.0 apply the longest of the reported values. All nodes do so until the cluster has values of
+//! its own, which needs level 2 of `klamm.deletion.version`.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -43,8 +39,6 @@ enum Kind {
     Policy,
     /// Something is allowed only if both values are true.
     Permission,
-    /// Each broker applies its own value, and reports it only for the controller's elections.
-    Own,
 }
 
 /// The name, the kind and the built-in value of each setting.
@@ -61,14 +55,14 @@ const SETTINGS: [(&str, Kind, i64); 14] = [
     (TRANSACTIONAL_ID_EXPIRATION_MS, Kind::Limit, 7 * DAY_MS),
     (PRODUCER_EXPIRATION_MS, Kind::Limit, DAY_MS),
     (TRASH_RETENTION_MS, Kind::Limit, DAY_MS),
-    (MIN_INSYNC_REPLICAS, Kind::Own, 1),
+    (MIN_INSYNC_REPLICAS, Kind::Limit, 1),
     (UNCLEAN_ELECTION, Kind::Permission, 0),
 ];
 
 impl Kind {
     fn parse(self, text: &str) -> Option<i64> {
         match self {
-            Self::Limit | Self::Own => text.trim().parse().ok().map(|value: i64| value.max(-1)),
+            Self::Limit => text.trim().parse().ok().map(|value: i64| value.max(-1)),
             Self::LocalLimit => text.trim().parse().ok().filter(|value| *value >= -2),
             Self::Permission => Some(text.trim().eq_ignore_ascii_case("true").into()),
             Self::Policy => {
@@ -81,7 +75,7 @@ impl Kind {
 
     fn text(self, value: i64) -> String {
         match self {
-            Self::Limit | Self::LocalLimit | Self::Own => value.to_string(),
+            Self::Limit | Self::LocalLimit => value.to_string(),
             Self::Permission => (value != 0).to_string(),
             Self::Policy => {
                 let named = POLICIES.iter().filter(|(_, bit)| value & bit != 0);
@@ -94,7 +88,6 @@ impl Kind {
     fn longest(self, one: i64, other: i64) -> i64 {
         match self {
             Self::Policy | Self::Permission => one & other,
-            Self::Own => other,
             Self::Limit | Self::LocalLimit if one < 0 || other < 0 => one.min(other),
             Self::Limit | Self::LocalLimit => one.max(other),
         }
@@ -124,7 +117,9 @@ impl DeletionDefaults {
         Self::default().overridden(|name| values.get(name).copied())
     }
 
-    fn overridden<'a>(mut self, given: impl Fn(&str) -> Option<&'a str>) -> Self {
+    /// Replaces the values for which `given` returns a valid one.
+    #[must_use]
+    pub fn overridden<'a>(mut self, given: impl Fn(&str) -> Option<&'a str>) -> Self {
         for (value, (name, kind, _)) in self.0.iter_mut().zip(SETTINGS) {
             *value = given(name).and_then(|text| kind.parse(text)).or(*value);
         }
@@ -140,21 +135,52 @@ impl DeletionDefaults {
         self
     }
 
+    /// For each setting, the value that most of `all` have. A tie goes to the value that keeps more, and
+    /// then to one that is not built in.
+    pub fn commonest(all: &[Self]) -> Self {
+        Self(std::array::from_fn(|index| {
+            let (_, kind, built_in) = SETTINGS[index];
+            let values = || all.iter().filter_map(|one| one.0[index]);
+            values().max_by_key(|value| {
+                let equal = values().filter(|other| other == value).count();
+                let covered = values().filter(|other| kind.longest(*value, *other) == *value).count();
+                (equal, covered, *value != built_in)
+            })
+        }))
+    }
+
+    fn zip_with(self, other: Self, choose: impl Fn(Option<i64>, Option<i64>) -> Option<i64>) -> Self {
+        Self(std::array::from_fn(|index| choose(self.0[index], other.0[index])))
+    }
+
+    /// Only the values that `other` has too.
+    #[must_use]
+    pub fn shared_with(self, other: Self) -> Self {
+        self.zip_with(other, |own, other| own.filter(|_| own == other))
+    }
+
+    /// Only the values that `other` does not have.
+    #[must_use]
+    pub fn without(self, other: Self) -> Self {
+        self.zip_with(other, |own, other| own.filter(|_| own != other))
+    }
+
+    /// Takes the missing values from `other`.
+    #[must_use]
+    pub fn or(self, other: Self) -> Self {
+        self.zip_with(other, Option::or)
+    }
+
     /// Only the values that keep something which `other` deletes.
     #[must_use]
-    pub fn beyond(mut self, other: Self) -> Self {
-        let longest = self.longest(other);
-        for ((value, longest), other) in self.0.iter_mut().zip(longest.0).zip(other.0) {
-            value.take_if(|_| longest == other);
-        }
-        self
+    pub fn beyond(self, other: Self) -> Self {
+        self.only_those_of(self.longest(other).without(other))
     }
 
     /// Only the settings that have a value in `other`.
     #[must_use]
-    pub fn only_those_of(mut self, other: Self) -> Self {
-        self.0.iter_mut().zip(other.0).for_each(|(value, other)| *value = other.and(*value));
-        self
+    pub fn only_those_of(self, other: Self) -> Self {
+        self.zip_with(other, |own, other| other.and(own))
     }
 
     pub fn is_empty(&self) -> bool {
@@ -179,14 +205,6 @@ impl DeletionDefaults {
         self.0.into_iter().zip(SETTINGS).find(|(_, row)| row.0 == name)?.0
     }
 
-    pub fn offsets_retention_ms(&self) -> Option<i64> {
-        self.number(OFFSETS_RETENTION_MINUTES).map(|minutes| minutes.saturating_mul(60_000))
-    }
-
-    pub fn transactional_id_expiration_ms(&self) -> Option<i64> {
-        self.number(TRANSACTIONAL_ID_EXPIRATION_MS)
-    }
-
     pub fn min_insync_replicas(&self) -> Option<u16> {
         self.number(MIN_INSYNC_REPLICAS)?.try_into().ok()
     }
@@ -207,11 +225,11 @@ impl fmt::Display for DeletionDefaults {
     }
 }
 
-/// The origin of stored defaults.
+/// The origin of reported defaults.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DefaultsOwner {
     Broker(BrokerId),
-    /// The cluster from whose backup this one was restored.
+    /// The cluster from whose backup this one was restored, if that had no values of its own.
     Restored,
 }
 
@@ -235,10 +253,10 @@ impl DefaultsOwner {
 /// What the nodes' files say about `unclean.leader.election.enable`, if one of them has `true`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum UncleanDefault {
-    /// The active controller and all stored defaults have `true`.
+    /// The active controller and all reported defaults have `true`.
     Allowed,
     DeniedByController,
-    /// The active controller has `true`, and some stored defaults do not.
+    /// The active controller has `true`, and some reported defaults do not.
     DeniedByBrokers,
 }
 
@@ -254,55 +272,102 @@ impl UncleanDefault {
 }
 
 impl MetadataImage {
-    /// The stored values of each owner, without dynamic settings.
-    pub fn stored_defaults(&self) -> impl Iterator<Item = (DefaultsOwner, DeletionDefaults)> {
+    /// The values in the file of each owner.
+    pub fn reported_defaults(&self) -> impl Iterator<Item = (DefaultsOwner, DeletionDefaults)> {
         let own = self.configs.of_planner(PlannerKey::Defaults.text());
         own.filter_map(|(key, value)| Some((DefaultsOwner::parse(key)?, DeletionDefaults::parse(value))))
     }
 
-    /// The stored values of `broker`, in the form that `Display` writes.
-    pub fn stored_defaults_of(&self, broker: BrokerId) -> Option<&str> {
+    /// The values in the file of `broker`, in the form that `Display` writes.
+    pub fn reported_defaults_of(&self, broker: BrokerId) -> Option<&str> {
         self.configs.value(&ConfigResource::Planner, &DefaultsOwner::Broker(broker).key())
     }
 
-    /// Overrides the values of `owner` with the dynamic settings for all brokers, and then with its own.
-    pub fn with_dynamic(&self, owner: DefaultsOwner, values: DeletionDefaults) -> DeletionDefaults {
-        let values = values.overridden(|name| self.configs.value(&ConfigResource::BrokerDefault, name));
+    /// The cluster's own values, without dynamic settings.
+    pub fn stored_defaults(&self) -> Option<DeletionDefaults> {
+        self.stored_defaults_text().map(DeletionDefaults::parse)
+    }
+
+    /// One of the [stored values](Self::stored_defaults). This is fast enough to call for each partition.
+    pub fn stored_default(&self, name: &str) -> Option<&str> {
+        self.stored_defaults_text()?.rsplit(';').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))
+    }
+
+    fn stored_defaults_text(&self) -> Option<&str> {
+        self.configs.value(&ConfigResource::Planner, PlannerKey::ClusterDefaults.text())
+    }
+
+    /// The values among the dynamic settings of `resource`.
+    pub fn dynamic_defaults(&self, resource: &ConfigResource) -> DeletionDefaults {
+        DeletionDefaults::default().overridden(|name| self.configs.value(resource, name))
+    }
+
+    /// Overrides the values of `owner` with its own dynamic settings, which count as lines of its file.
+    pub fn with_own_dynamic(&self, owner: DefaultsOwner, values: DeletionDefaults) -> DeletionDefaults {
         match owner {
-            DefaultsOwner::Broker(id) => {
-                values.overridden(|name| self.configs.value(&ConfigResource::Broker(id), name))
-            }
+            DefaultsOwner::Broker(id) => self.dynamic_defaults(&ConfigResource::Broker(id)).or(values),
             DefaultsOwner::Restored => values,
         }
     }
 
-    /// For each setting, the value among all owners that keeps the most data. A setting has no value until a
-    /// broker has reported its defaults or a dynamic setting gives one.
-    pub fn cluster_defaults(&self) -> DeletionDefaults {
-        let all = self.stored_defaults().map(|(owner, values)| self.with_dynamic(owner, values));
-        let dynamic = || self.with_dynamic(DefaultsOwner::Restored, DeletionDefaults::default());
-        all.reduce(DeletionDefaults::longest).unwrap_or_else(dynamic)
+    /// Overrides the values of `owner` with the dynamic settings for all brokers, and then with its own.
+    pub fn with_dynamic(&self, owner: DefaultsOwner, values: DeletionDefaults) -> DeletionDefaults {
+        self.with_own_dynamic(owner, self.dynamic_defaults(&ConfigResource::BrokerDefault).or(values))
     }
 
-    /// The values that `broker` applies. Its `file` counts even if the controller has not stored it.
+    /// The values that would hold without the dynamic settings for all brokers.
+    pub fn static_defaults(&self) -> DeletionDefaults {
+        self.stored_defaults().unwrap_or_else(|| {
+            let all = self.reported_defaults().map(|(owner, values)| self.with_own_dynamic(owner, values));
+            all.fold(DeletionDefaults::default(), DeletionDefaults::longest)
+        })
+    }
+
+    /// The values that hold in the cluster. A setting has none until a broker has reported its file or a
+    /// dynamic setting gives one.
+    pub fn cluster_defaults(&self) -> DeletionDefaults {
+        let dynamic = self.dynamic_defaults(&ConfigResource::BrokerDefault);
+        if let Some(stored) = self.stored_defaults() {
+            return dynamic.or(stored);
+        }
+        let all = self.reported_defaults().map(|(owner, values)| self.with_dynamic(owner, values));
+        let longest = all.reduce(DeletionDefaults::longest).unwrap_or(dynamic);
+        let is_denied = self.unclean_default() == Some(UncleanDefault::DeniedByController)
+            && dynamic.unclean_leader_election().is_none();
+        longest.overridden(|name| (is_denied && name == UNCLEAN_ELECTION).then_some("false"))
+    }
+
+    /// The values that `broker` applies. If this image lacks its `file`, the cluster may be about to adopt
+    /// that. The broker then deletes only what both would delete.
     pub fn defaults_for(&self, broker: BrokerId, file: DeletionDefaults) -> DeletionDefaults {
         let own = self.with_dynamic(DefaultsOwner::Broker(broker), file);
         if mutant!("own-retention-deletes") {
             return own;
         }
-        let own = match self.unclean_default() {
-            Some(UncleanDefault::DeniedByController) => {
-                let denied = file.overridden(|name| (name == UNCLEAN_ELECTION).then_some("false"));
-                self.with_dynamic(DefaultsOwner::Broker(broker), denied)
-            }
-            _ => own,
-        };
-        let others = self.stored_defaults().filter(|(owner, _)| *owner != DefaultsOwner::Broker(broker));
-        others.fold(own, |kept, (owner, values)| self.with_dynamic(owner, values).longest(kept))
+        match self.reported_defaults_of(broker).map(DeletionDefaults::parse) == Some(file) {
+            true => self.cluster_defaults().or(own),
+            false => self.cluster_defaults().longest(own),
+        }
     }
 
-    /// The default `min.insync.replicas` with which some broker leads, if that is below the controller's. Such
-    /// a leader commits records without replicas that the controller would otherwise keep eligible.
+    /// The cluster's `offsets.retention.minutes` in milliseconds, for a broker whose file has `own_ms`.
+    pub fn offsets_retention_ms(&self, own_ms: i64) -> i64 {
+        self.expiration_ms(OFFSETS_RETENTION_MINUTES, 60_000, own_ms)
+    }
+
+    /// The cluster's `transactional.id.expiration.ms`, for a broker whose file has `own_ms`.
+    pub fn transactional_id_expiration_ms(&self, own_ms: i64) -> i64 {
+        self.expiration_ms(TRANSACTIONAL_ID_EXPIRATION_MS, 1, own_ms)
+    }
+
+    fn expiration_ms(&self, name: &str, unit_ms: i64, own_ms: i64) -> i64 {
+        let of_cluster =
+            self.cluster_defaults().number(name).map_or(own_ms, |value| value.saturating_mul(unit_ms));
+        if self.stored_defaults_text().is_some() { of_cluster } else { of_cluster.max(own_ms) }
+    }
+
+    /// The lowest `min.insync.replicas` in a broker's file, if that is below the controller's. A leader of
+    /// 0.4.0 applies it, and commits records without replicas that the controller would keep eligible.
     pub fn lowest_min_isr(&self) -> Option<u16> {
         self.configs.value(&ConfigResource::Planner, PlannerKey::LowestMinIsr.text())?.parse().ok()
     }
@@ -348,6 +413,20 @@ mod tests {
             assert_eq!(one.longest(other), other.longest(one));
             assert_eq!(one.longest(other).get(name).as_deref(), Some(longest), "{name}");
             assert_eq!(DeletionDefaults::parse(&one.longest(other).to_string()), one.longest(other));
+        }
+    }
+
+    #[test]
+    fn the_commonest_value_is_one_that_a_file_has() {
+        for (name, values, commonest) in [
+            (RETENTION_MS, &["-1", "5", "5"][..], "5"),
+            (RETENTION_MS, &["-1", "5"], "-1"),
+            (MIN_INSYNC_REPLICAS, &["2", "1"], "2"),
+            (UNCLEAN_ELECTION, &["false", "true"], "false"),
+            ("log.cleanup.policy", &["compact", "delete"], "compact"),
+        ] {
+            let files: Vec<_> = values.iter().map(|value| file(&[(name, *value)])).collect();
+            assert_eq!(DeletionDefaults::commonest(&files), file(&[(name, commonest)]));
         }
     }
 

@@ -51,7 +51,7 @@ pub(super) fn lift<'a>(
     now: Timestamp,
 ) -> Vec<LiftedLimit> {
     let mut properties = properties.clone();
-    // The files of the new brokers can only lengthen the defaults that the backup has.
+    // The files of the new brokers do not shorten the defaults that the backup has.
     properties.extend(image.cluster_defaults().iter().map(|(name, value)| (name.to_owned(), value)));
     let (defaults, _) = LogConfig::from_kept_broker_properties(&properties);
     let stored: Vec<_> = partitions.filter(|(_, pointer)| !pointer.is_empty()).collect();

@@ -443,7 +443,6 @@ pub(crate) fn broker(
         retention_interval_ms: settings.get(keys::LOG_RETENTION_CHECK_INTERVAL_MS),
         checkpoint_interval_ms: settings.get(keys::LOG_FLUSH_OFFSET_CHECKPOINT_INTERVAL_MS),
         high_watermark_interval_ms: settings.get(keys::REPLICA_HIGH_WATERMARK_CHECKPOINT_INTERVAL_MS),
-        producer_id_expiration_ms: settings.get(keys::PRODUCER_ID_EXPIRATION_MS),
         ..BrokerConfig::new(config.node_id, cluster_id, config.log_dirs.clone())
     }
 }

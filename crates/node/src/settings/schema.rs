@@ -29,14 +29,17 @@ impl TableSchema {
         Self { started_with }
     }
 
-    /// The defaults of topics from this node's settings and, above them, the dynamic `layers`.
+    /// The defaults of topics from this node's settings and, above them, the cluster's and the dynamic `layers`.
     fn topic_defaults<'a>(
         &self,
+        image: &MetadataImage,
         layers: impl IntoIterator<Item = &'a BTreeMap<String, String>>,
     ) -> LogConfig {
         let own = self.started_with.iter().map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let stored =
+            image.stored_defaults().unwrap_or_default().iter().map(|(name, value)| (name.to_owned(), value));
         let dynamic = layers.into_iter().flatten().map(|(name, value)| (name.clone(), value.clone()));
-        LogConfig::from_kept_broker_properties(&own.chain(dynamic).collect()).0
+        LogConfig::from_kept_broker_properties(&own.chain(stored).chain(dynamic).collect()).0
     }
 
     /// Schema validation needs brokers that all apply it, and a topic that serializers write.
@@ -130,6 +133,26 @@ fn require_feature(
     }
 }
 
+/// Refuses the expirations that a broker of 0.4.0 would not lower below the value in its file.
+fn check_expirations(
+    image: &MetadataImage,
+    settings: &BTreeMap<String, String>,
+) -> Result<(), ConfigValueError> {
+    let names = [
+        keys::OFFSETS_RETENTION_MINUTES.name(),
+        keys::PRODUCER_ID_EXPIRATION_MS.name(),
+        keys::TRANSACTIONAL_ID_EXPIRATION_MS.name(),
+    ];
+    match names.into_iter().find_map(|name| settings.get_key_value(name)) {
+        Some((key, value)) if !image.features.has_undo_level() => Err(ConfigValueError::BadValue {
+            key: key.clone(),
+            value: value.clone(),
+            allowed: format!("it needs level 2 of {DELETION_VERSION}; raise it with `klamm cluster upgrade`"),
+        }),
+        _ => Ok(()),
+    }
+}
+
 fn table_of(resource: &ConfigResource) -> Table {
     match resource {
         ConfigResource::Topic(_) => Table::Topic,
@@ -209,6 +232,7 @@ impl ConfigSchema for TableSchema {
             ConfigResource::Group(_) => require_feature(image, settings, MEMBER_LOCKS_SETTING)?,
             ConfigResource::Broker(_) | ConfigResource::BrokerDefault => {
                 self.check_connection_limits(image, resource, settings)?;
+                check_expirations(image, settings)?;
             }
             _ => {}
         }
@@ -216,7 +240,7 @@ impl ConfigSchema for TableSchema {
         let of_all = image.configs.resource(&ConfigResource::BrokerDefault).map(AsRef::as_ref);
         let checked = match resource {
             ConfigResource::Topic(_) if settings.contains_key(REMOTE_STORAGE_ENABLE) => {
-                let config = topic_config(&self.topic_defaults(of_all), settings);
+                let config = topic_config(&self.topic_defaults(image, of_all), settings);
                 if config.remote.storage_enable && !has_store {
                     let rule =
                         "this cluster has no object store; set klamm.remote.url on all nodes".to_owned();
@@ -226,10 +250,10 @@ impl ConfigSchema for TableSchema {
                 }
             }
             ConfigResource::BrokerDefault if has_store => {
-                check_defaults(image, &self.topic_defaults([settings]))
+                check_defaults(image, &self.topic_defaults(image, [settings]))
             }
             ConfigResource::Broker(_) if has_store => {
-                check_defaults(image, &self.topic_defaults(of_all.into_iter().chain([settings])))
+                check_defaults(image, &self.topic_defaults(image, of_all.into_iter().chain([settings])))
             }
             _ => Ok(()),
         };

@@ -126,7 +126,7 @@ impl Run {
     fn tick(&mut self) {
         self.ticks += 1;
         self.site.now = self.site.now.plus_millis(TICK_MS);
-        self.ledger.expire(self.site.now, self.cluster.files());
+        self.ledger.expire(self.site.now);
         let mut running = [Some(&mut self.cluster), self.copy.as_mut()];
         if self.site.chance.per_mille(500) {
             running.reverse();

@@ -199,7 +199,7 @@ impl<'a> SessionStreams<'a> {
         let image = self.options.cache.image();
         let is_settled = image.provenance.last_offset.0 >= self.epoch
             && (image.features.level(METADATA_VERSION) < PLANNER_LEVEL
-                || image.stored_defaults_of(broker) == Some(self.defaults.as_str()));
+                || image.reported_defaults_of(broker) == Some(self.defaults.as_str()));
         (!is_settled).then(|| self.defaults.clone())
     }
 

@@ -39,8 +39,8 @@ impl OffsetStep<'_, '_> {
     /// Deletes expired offsets, and groups that have neither members nor offsets.
     pub(in crate::group) fn expire_offsets(&mut self) {
         let start = self.shard.sweeps.next_expiry.take().unwrap_or_default();
-        let of_cluster = self.step.context.image.cluster_defaults().offsets_retention_ms();
-        let retention_ms = self.shard.config.offsets_retention_ms.max(of_cluster.unwrap_or(0));
+        let retention_ms =
+            self.step.context.image.offsets_retention_ms(self.shard.config.offsets_retention_ms);
         let (mut room, mut looked_at) = (BatchRoom::default(), 0);
         let ids: Vec<GroupId> = self.shard.groups.iter_from(&start).map(|(id, _)| Arc::clone(id)).collect();
         for id in ids {

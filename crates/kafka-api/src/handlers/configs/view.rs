@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use klamm_config::{
-    BrokerLayers, Candidate, DynamicValues, Kind, Resolved, Scope, ServerSettings, Setting, Source, Table,
-    resolve_group, resolve_own, resolve_topic, store_setting, topic_synonyms,
+    BrokerLayers, CLUSTER_DEFAULT, Candidate, DynamicValues, Kind, Resolved, Scope, ServerSettings, Setting,
+    Source, Table, resolve_group, resolve_own, resolve_topic, store_setting, topic_synonyms,
 };
 use klamm_metadata::{ConfigResource, DefaultsOwner, DeletionDefaults, MetadataImage};
 use klamm_pb::controller::v1::ConfigEntry;
@@ -19,10 +19,6 @@ use crate::handlers::cluster::Cluster;
 
 /// The protocol's number for `DYNAMIC_BROKER_LOGGER_CONFIG`.
 const BROKER_LOGGER_SOURCE: i8 = 6;
-
-/// The name of the synonym that shows another broker's default, which applies because it keeps data longer.
-/// Tools can thus tell it from this broker's own values, which apply again once it is gone.
-const LONGEST_DEFAULT: &str = "klamm.longest.default";
 
 /// The type of the resource whose settings are described.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -61,9 +57,10 @@ pub(crate) struct ConfigView {
     image: Arc<MetadataImage>,
     settings: Arc<ServerSettings>,
     broker: BrokerId,
-    /// The cluster's defaults for deletion that apply instead of this broker's, because they keep data
-    /// longer.
-    longer: DeletionDefaults,
+    /// The cluster's defaults that replace those of this broker's file.
+    of_cluster: DeletionDefaults,
+    /// The defaults that apply although this broker's file and the dynamic settings give others.
+    applied: DeletionDefaults,
 }
 
 /// The values that are set for one resource, if any.
@@ -80,21 +77,25 @@ impl ConfigView {
         let image = cluster.metadata.image();
         let broker = cluster.broker;
         let file = DeletionDefaults::of_file(|name| cluster.settings.given_by_name(name));
-        let longer =
-            image.defaults_for(broker, file).beyond(image.with_dynamic(DefaultsOwner::Broker(broker), file));
-        Self { image, settings: cluster.settings.clone(), broker, longer }
+        let of_cluster = image.static_defaults().without(file);
+        let own = image.with_dynamic(DefaultsOwner::Broker(broker), file);
+        let applied = image.defaults_for(broker, file).without(own);
+        Self { image, settings: cluster.settings.clone(), broker, of_cluster, applied }
     }
 
-    /// Puts the cluster's value of the broker setting `name` in front of this broker's own values.
-    fn with_longer(&self, name: &str, mut resolved: Resolved) -> Resolved {
-        let Some(value) = self.longer.get(name) else { return resolved };
-        let candidate = Candidate { name: LONGEST_DEFAULT, value: Some(value), source: Source::StaticBroker };
-        if resolved.source == Source::Resource {
-            resolved.candidates.insert(1, candidate);
-        } else {
-            resolved.value.clone_from(&candidate.value);
-            resolved.source = candidate.source;
-            resolved.candidates.insert(0, candidate);
+    /// Shows the cluster's value of the broker setting `name`. A value from the source `kept` stays, since
+    /// tools find the settings that were given to a resource by their source.
+    fn with_cluster_default(&self, name: &str, mut resolved: Resolved, kept: Source) -> Resolved {
+        let candidates = &mut resolved.candidates;
+        if let Some(value) = self.of_cluster.get(name) {
+            let source = Source::StaticBroker;
+            let index = candidates.partition_point(|candidate| candidate.source < source);
+            candidates.insert(index, Candidate { name: CLUSTER_DEFAULT, value: Some(value), source });
+        }
+        if let Some(value) = self.applied.get(name).filter(|_| resolved.source != kept) {
+            candidates.retain(|candidate| candidate.source != Source::DynamicBroker);
+            resolved.value = Some(value);
+            resolved.source = candidates.first().map_or(Source::Default, |candidate| candidate.source);
         }
         resolved
     }
@@ -141,7 +142,10 @@ impl ConfigView {
             Table::Topic.settings().iter().filter(|setting| !setting.internal || is_of_mirror(setting));
         let resolve = |setting: &'static Setting| {
             let of_broker = topic_synonyms(setting.name).first().map_or(setting.name, |synonym| synonym.name);
-            (setting, self.with_longer(of_broker, resolve_topic(setting, own, layers)))
+            (
+                setting,
+                self.with_cluster_default(of_broker, resolve_topic(setting, own, layers), Source::Resource),
+            )
         };
         let resolved: Vec<_> = shown.map(resolve).collect();
         resolved.into_iter()
@@ -155,10 +159,8 @@ impl ConfigView {
         let given = |setting: &Setting| self.settings.given_by_name(setting.name).is_some();
         let shown = Table::Server.settings().iter().filter(|setting| !setting.internal || given(setting));
         let shown = shown.map(|setting| {
-            let own = layers.resolve(setting);
-            // Tools find the settings that were given to one broker by their source.
-            let is_given = own.source == Source::DynamicBroker;
-            let resolved = if is_given { own } else { self.with_longer(setting.name, own) };
+            let resolved =
+                self.with_cluster_default(setting.name, layers.resolve(setting), Source::DynamicBroker);
             self.describe(setting, resolved, Owner::Broker, detail)
         });
         let dynamic = own.0.into_iter().flat_map(|own| own.iter());

@@ -9,7 +9,7 @@ mod tiering;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use klamm_control::{ClockPoll, DefaultsControl};
+use klamm_control::ClockPoll;
 use klamm_log::LogConfig;
 use klamm_metadata::{AgreedClock, ConfigResource, DeletionDefaults, REMOTE_STORAGE_ENABLE, is_tiered};
 use klamm_replica::tier::{Sighting, Tiering};
@@ -218,7 +218,6 @@ impl Cluster {
             surveyor: Surveyor::default(),
             has_alarm: false,
         });
-        self.metadata.commit(DefaultsControl::new(&self.metadata.image).release_matched());
         self.apply_settings(site);
         self.open_log(index);
         self.elect();

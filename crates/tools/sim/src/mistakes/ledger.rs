@@ -16,8 +16,9 @@ pub(super) struct Ledger {
     acknowledged: u64,
     /// The topic's own `retention.ms`.
     pub(super) retention_ms: Option<i64>,
-    /// The default of the cluster from which this one was restored, until a broker's is as long.
-    restored_default_ms: Option<i64>,
+    /// The cluster's default, and the last value that all files had. `None` is `FOREVER`, as in a new cluster.
+    default_ms: Option<i64>,
+    agreed_ms: Option<i64>,
     /// Whether the topic is in the trash. Its records are then owed, but not to readers.
     pub(super) is_in_trash: bool,
     /// When each object was last part of the topic.
@@ -26,10 +27,6 @@ pub(super) struct Ledger {
 
 fn comparable(retention_ms: i64) -> i64 {
     if retention_ms == FOREVER { i64::MAX } else { retention_ms }
-}
-
-fn longest(files: [i64; 3]) -> i64 {
-    files.into_iter().map(comparable).fold(0, i64::max)
 }
 
 impl Ledger {
@@ -46,22 +43,27 @@ impl Ledger {
         self.owed = self.owed.split_off(&offset);
     }
 
-    /// Forgets the records that were only on the lost disks, and remembers the defaults of the lost `files`.
-    pub(super) fn on_all_disks_lost(&mut self, uploaded_end: Offset, files: [i64; 3]) {
+    /// Forgets the records that were only on the lost disks.
+    pub(super) fn on_all_disks_lost(&mut self, uploaded_end: Offset) {
         self.owed.retain(|offset, _| *offset < uploaded_end);
-        self.restored_default_ms = self.restored_default_ms.max(Some(longest(files)));
     }
 
-    /// Forgets the records that exceed the retention on which the brokers with these `files` agree.
-    pub(super) fn expire(&mut self, now: Timestamp, files: [i64; 3]) {
-        self.on_files(files);
-        let default_ms = self.restored_default_ms.unwrap_or_else(|| longest(files));
-        let retention_ms = self.retention_ms.map_or(default_ms, comparable);
+    /// Forgets the records that exceed the retention.
+    pub(super) fn expire(&mut self, now: Timestamp) {
+        let retention_ms = self.retention_ms.or(self.default_ms).map_or(i64::MAX, comparable);
         self.owed.retain(|_, record| now.millis_since(record.timestamp) <= retention_ms);
     }
 
+    /// The default changes when all files agree on a new value.
     pub(super) fn on_files(&mut self, files: [i64; 3]) {
-        self.restored_default_ms.take_if(|restored_ms| *restored_ms <= longest(files));
+        if files == [files[0]; 3] && self.agreed_ms.replace(files[0]) != Some(files[0]) {
+            self.default_ms = Some(files[0]);
+        }
+    }
+
+    /// The first broker of a restored cluster is the only one for a moment, so its value is not new later.
+    pub(super) fn on_restored(&mut self, files: [i64; 3]) {
+        self.agreed_ms = Some(files[0]);
     }
 
     /// Checks that each owed record is on a disk or in the right store, and that objects outlive their use by

@@ -107,7 +107,7 @@ impl Metadata {
             cordoned: false,
             heard_in: None,
         })]);
-        self.commit(DefaultsControl::new(&self.image).report(id, epoch, file));
+        self.commit(DefaultsControl::new(&self.image).report(id, epoch, file, &self.config));
         epoch
     }
 
@@ -125,6 +125,7 @@ impl Metadata {
             MetadataRecord::TopicCreated { id, name: topic_name() },
             MetadataRecord::PartitionCreated { topic: id, partition: PARTITION, registration },
         ]);
+        self.commit(DefaultsControl::new(&self.image).reconcile(&self.config));
     }
 
     pub(crate) fn topic(&self) -> Option<TopicId> {

@@ -62,9 +62,14 @@ impl Run {
         self.ledger.on_files(self.cluster.files());
     }
 
+    /// Changes one file, or one after the other.
     fn change_default(&mut self, index: usize) {
-        self.cluster.brokers[index].file_retention_ms = self.any_retention_ms();
-        self.restart(index);
+        let retention_ms = self.any_retention_ms();
+        let changed = if self.site.chance.per_mille(300) { 0..=2 } else { index..=index };
+        for index in changed {
+            self.cluster.brokers[index].file_retention_ms = retention_ms;
+            self.restart(index);
+        }
         self.cluster.prefer(index);
     }
 
@@ -264,7 +269,7 @@ impl Run {
     /// The operator may first try `quorum recover` with an old backup, and then restores with other files.
     fn lose_all_disks(&mut self, _: usize) {
         self.back_up();
-        self.ledger.on_all_disks_lost(self.cluster.pointer().end, self.cluster.files());
+        self.ledger.on_all_disks_lost(self.cluster.pointer().end);
         let backup = self.cluster.metadata.image.clone();
         if self.site.chance.per_mille(500) {
             self.note("quorum recover");
@@ -279,7 +284,7 @@ impl Run {
         self.site.store.claims.insert(self.site.store.survey().next_claim(quorum));
         self.cluster = Cluster::on_empty_disks(restored, files, &mut self.site);
         self.cluster.start_all(&mut self.site);
-        self.ledger.on_files(files);
+        self.ledger.on_restored(files);
     }
 
     /// Ends all faults, claims the store if a finding asks for that, and waits until the cluster is healthy.

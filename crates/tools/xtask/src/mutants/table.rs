@@ -39,7 +39,7 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         name: "own-retention-deletes",
         package: METADATA,
         bug: "a broker deletes by the default of its own file, although the others keep more",
-        tests: Tests { programs: &["decisions"], names: &["the_longest_default_holds"] },
+        tests: Tests { programs: &["decisions"], names: &["a_default_changes_with_the_last_file"] },
     },
     Mutant {
         name: "own-clock-deletes",
