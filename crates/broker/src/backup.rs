@@ -42,6 +42,8 @@ pub struct BackupStatus {
     pub pending_since: Option<Timestamp>,
     /// Why the last round has failed.
     pub failure: Option<BackupFailure>,
+    /// Whether older backups stay because this broker cannot open the newest one.
+    pub has_key_error: bool,
 }
 
 /// The task that makes the backups. Every broker runs it, and makes a backup if those with lower ids have
@@ -185,6 +187,7 @@ impl BackupTask {
             newest: schedule.newest(),
             pending_since: schedule.pending_since(),
             failure,
+            has_key_error: self.has_key_error,
         });
     }
 }

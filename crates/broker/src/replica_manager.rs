@@ -12,17 +12,20 @@ mod removed;
 mod requested_scrubs;
 mod settings;
 mod store_watch;
+mod strays;
 mod tier_host;
 mod trash;
+mod trash_room;
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use arc_swap::ArcSwap;
 use klamm_log::LogManager;
 use klamm_metadata::MetadataImage;
-use klamm_types::{BrokerEpoch, BrokerId, PartitionId, TopicId, TopicName};
+use klamm_types::{Alarm, BrokerEpoch, BrokerId, PartitionId, TopicId, TopicName};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
@@ -41,6 +44,8 @@ pub(crate) use offline::UnreportedReplica;
 use removed::RemovedLogs;
 use requested_scrubs::RequestedScrubs;
 use store_watch::StoreWatch;
+pub use strays::StrayRemovalError;
+pub use trash_room::TrashRoom;
 
 /// One partition, by identity.
 type Key = (TopicId, PartitionId);
@@ -79,6 +84,10 @@ pub struct ReplicaManager {
     leaderless_changed: Notify,
     /// Notified when the logs in the trash may have changed.
     trash_changed: Notify,
+    /// The error of the last maintenance of each log directory in which it has failed.
+    pub(crate) maintenance_errors: Mutex<BTreeMap<PathBuf, String>>,
+    /// The result of the last search for overdue deletions.
+    pub(crate) overdue_alarm: Mutex<Option<Alarm>>,
 }
 
 /// A replica that the metadata gives to this broker.
@@ -122,6 +131,8 @@ impl ReplicaManager {
             offline_changed: Notify::new(),
             leaderless_changed: Notify::new(),
             trash_changed: Notify::new(),
+            maintenance_errors: Mutex::default(),
+            overdue_alarm: Mutex::default(),
         })
     }
 

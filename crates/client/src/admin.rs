@@ -28,10 +28,12 @@ mod quorum;
 mod quotas;
 mod replicas;
 mod security;
+mod strays;
 mod tiers;
 mod topics;
 mod transactions;
 mod trash;
+mod trash_outlook;
 
 pub use alarms::{BrokerAlarm, BrokerAlarms};
 pub use cluster_info::{BrokerDescription, ClusterDescription};
@@ -47,11 +49,13 @@ pub use planner::{GoalChange, PlannerAdmin};
 pub use quorum::{QuorumDescription, QuorumNode, QuorumReplica};
 pub use replicas::{FollowerLag, FollowerLags};
 pub use security::{SecurityAdmin, UserDescription};
+pub use strays::StrayLog;
 pub(crate) use tiers::pair_value;
 pub use tiers::{ClaimPreview, ClaimedTopic, PartitionTiers, TierAdmin, TierStatus, VerifiedPart};
 pub use topics::{CreatedTopic, NewTopic, PartitionDescription, TopicDescription, TopicSummary};
 pub use transactions::{PartitionProducer, TransactionDescription, TransactionSummary};
 pub use trash::{DeletedTopic, Trash, TrashAdmin};
+pub use trash_outlook::TrashOutlook;
 
 #[derive(Clone, Debug)]
 pub struct Admin {

@@ -8,6 +8,7 @@ mod causes;
 mod effects;
 mod facts;
 mod mirrors;
+mod overdue;
 mod syncs;
 
 use std::collections::BTreeSet;
@@ -82,6 +83,7 @@ impl Facts {
     pub fn findings(&self) -> Vec<Finding> {
         let mut findings = causes::find(self);
         effects::attach(self, &mut findings);
+        overdue::merge(&mut findings);
         findings
             .extend(causes::unseen(self, findings.iter().any(|finding| finding.code == causes::NO_QUORUM)));
         findings.extend(mirrors::find(self, !findings.is_empty()));

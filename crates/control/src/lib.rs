@@ -75,4 +75,4 @@ pub use tier_control::{CommitTiersRequest, TierControl, TierError, TierProposal}
 pub use topics::{
     CreatedTopic, DeletedTopic, GrowTopic, NewTopic, RECORDS_PER_REQUEST_MAX, TopicError, TopicReference,
 };
-pub use trash::{TRASH_PARTITIONS_MAX, TRASH_TOPICS_MAX, TrashError, Undelete};
+pub use trash::{TrashError, TrashReports, TrashedContent, Undelete};

@@ -5,6 +5,7 @@
 //! when the trash is full, or when it has no objects in the store and all its brokers have deleted their
 //! logs.
 
+mod eviction;
 mod undelete;
 
 use klamm_metadata::{DELETION_VERSION, MetadataImage, MetadataRecord, TrashedTopic};
@@ -12,12 +13,8 @@ use klamm_types::{BrokerId, ErrorCode, PartitionId, Timestamp, TopicId, TopicNam
 
 use crate::decision::draft::Draft;
 use crate::{ControlResult, HasErrorCode, ReplicationControl};
+pub use eviction::{TrashReports, TrashedContent};
 pub use undelete::Undelete;
-
-/// The most topics in the trash, unless one request has deleted more.
-pub const TRASH_TOPICS_MAX: usize = 1_000;
-/// The most partitions in the trash, unless one request has deleted more.
-pub const TRASH_PARTITIONS_MAX: usize = 50_000;
 
 /// Why the trash was not changed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -143,10 +140,8 @@ pub(crate) fn has_objects(image: &MetadataImage, topic: TopicId) -> bool {
     image.tiers.of_topic(topic).any(|(_, pointer)| !pointer.is_empty())
 }
 
-/// Deletes the topics `ids`, into the trash if the cluster has one. Beyond the limits, the oldest topics of
-/// earlier requests give way. So one mistake can be undone completely, however many topics it has deleted.
+/// Deletes the topics `ids`, into the trash if the cluster has one.
 pub(crate) fn delete(draft: &mut Draft, ids: &[TopicId], now: Option<Timestamp>) {
-    let before = draft.image().trash.clone();
     if !draft.image().has_trash() || draft.image().trash_retention_ms() == 0 {
         ids.iter().for_each(|id| draft.push(MetadataRecord::TopicDeleted { id: *id }));
         return;
@@ -154,15 +149,6 @@ pub(crate) fn delete(draft: &mut Draft, ids: &[TopicId], now: Option<Timestamp>)
     for id in ids {
         let sequence = draft.image().trash.next_sequence();
         draft.push(MetadataRecord::TopicTrashed { id: *id, sequence, deleted_at: now });
-    }
-    for oldest in before.topics() {
-        let trash = &draft.image().trash;
-        if trash.topic_count() <= TRASH_TOPICS_MAX.max(before.topic_count())
-            && trash.partition_count() <= TRASH_PARTITIONS_MAX.max(before.partition_count())
-        {
-            break;
-        }
-        draft.push(MetadataRecord::TopicPurged { id: oldest.topic.id });
     }
 }
 

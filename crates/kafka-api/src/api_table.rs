@@ -82,7 +82,7 @@ pub fn api_table(dependencies: ApiDependencies) -> Result<ApiTable, TableError> 
         transactions,
     } = dependencies;
     let changes = ConfigChanges::new(cluster.clone(), log_levels.clone(), key_stores);
-    let changes = Arc::new(changes.with_backups(backups.clone()));
+    let changes = Arc::new(changes.with_backups(backups.clone()).with_data_plane(data.plane.clone()));
     let features = ClusterFeatures::new(cluster.clone(), supported_features);
     let plane = data.plane.clone();
     let table = ApiTable::builder();

@@ -40,6 +40,7 @@ mod summary;
 mod tiered;
 mod write;
 
+pub use cleanup::backlog::CleanupBacklog;
 pub use cleanup::compaction::{
     Aborted, Candidate, CleanableRange, Cleaner, CleanerSchedule, CleanerStats, CleaningError,
     KeptTombstones, Throttle, Uncleanable,

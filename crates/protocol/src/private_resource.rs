@@ -88,4 +88,8 @@ private_resources! {
     MirrorLag = 119, VisibleEntries, ClusterConfigs;
     /// Pairs with counters and latencies for each key, which is a topic or `@broker`. The name is ignored.
     Traffic = 121, VisibleKeys, ClusterConfigs;
+    /// Pairs for each stray log of the broker whose id is the name. Deleting an entry erases that log.
+    StrayLogs = 122, DescribeCluster, AlterCluster;
+    /// Pairs for each key, which is a topic, on the broker's room for it in the trash. The name is ignored.
+    TrashRoom = 126, VisibleKeys, ClusterConfigs;
 }

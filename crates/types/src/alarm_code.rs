@@ -34,6 +34,8 @@ pub enum StalledWork {
     Replication,
     /// Records cannot move from the disks to the object store.
     Tiering,
+    /// Records or objects stay although they are due for deletion.
+    Deletion,
 }
 
 macro_rules! alarm_codes {
@@ -90,7 +92,7 @@ alarm_codes! {
     /// The certificate of a listener has expired, or expires soon.
     CertificateExpired = "certificate-expired", AtRisk, Broker, [], None, "operate/tls-and-logins";
     /// The clocks of the nodes differ by more than a minute.
-    ClockDisagrees = "clock-disagrees", AtRisk, Broker, [], None, "operate/retention";
+    ClockDisagrees = "clock-disagrees", AtRisk, Broker, [Deletion], None, "operate/retention";
     /// A default of this broker differs from the cluster's, which holds instead.
     DefaultsDiffer = "defaults-differ", Warning, Broker, [], None, "operate/retention";
     /// This broker sets a default, and the cluster applies a value that no broker has.
@@ -113,7 +115,7 @@ alarm_codes! {
     LogDamaged = "log-damaged", AtRisk, Partition, [Replication],
         Some("klamm_broker_damaged_ranges_total"), "operate/damaged-files";
     /// No replica can read some offsets of a log.
-    NoSoundCopy = "no-sound-copy", Failing, Partition, [],
+    NoSoundCopy = "no-sound-copy", Failing, Partition, [Deletion],
         Some("klamm_broker_damaged_ranges_total"), "operate/damaged-files";
     /// The directory of a partition was gone at a start, and no other replica is known to have all its records.
     OnlyCopyMissing = "only-copy-missing", AtRisk, Broker, [Replication],
@@ -128,10 +130,10 @@ alarm_codes! {
     /// No replication stream from a leader can be opened.
     FetchFailing = "fetch-failing", AtRisk, Link, [Replication], None, "operate/troubleshooting";
     /// The compaction of a log ends in a panic.
-    CleanerPanicked = "cleaner-panicked", AtRisk, Partition, [],
+    CleanerPanicked = "cleaner-panicked", AtRisk, Partition, [Deletion],
         Some("klamm_broker_uncleanable_partitions"), "operate/findings";
     /// A replica of a compacted topic cannot be compacted, for another reason.
-    CompactionFails = "compaction-fails", AtRisk, Partition, [],
+    CompactionFails = "compaction-fails", AtRisk, Partition, [Deletion],
         Some("klamm_broker_uncleanable_partitions"), "operate/findings";
     /// The dead letters of a share group cannot be written.
     DeadLettersFailing = "dead-letters-failing", AtRisk, Group, [],
@@ -153,13 +155,15 @@ alarm_codes! {
     StoreUnreadable = "store-unreadable", Failing, Broker, [Tiering],
         Some("klamm_remote_failed_calls_total"), "operate/tiered-storage";
     /// Deletions in the object store keep failing.
-    StoreUndeletable = "store-undeletable", AtRisk, Broker, [],
+    StoreUndeletable = "store-undeletable", AtRisk, Broker, [Deletion],
         Some("klamm_remote_failed_calls_total"), "operate/tiered-storage";
     /// The newest backup of the metadata is much older than the settings say.
-    BackupLate = "backup-late", AtRisk, Broker, [],
+    BackupLate = "backup-late", AtRisk, Broker, [Deletion],
         Some("klamm_remote_backup_age_seconds"), "operate/restore";
     /// Another history of this cluster has written to the object store.
-    StoreContested = "store-contested", AtRisk, Broker, [], None, "operate/tiered-storage";
+    StoreContested = "store-contested", AtRisk, Broker, [Deletion], None, "operate/tiered-storage";
+    /// Records, files or objects stay for longer than their settings allow.
+    DeletionOverdue = "deletion-overdue", AtRisk, Broker, [], None, "operate/erasing";
     /// Clients ask more of this broker than it can serve.
     Overloaded = "overloaded", Warning, Broker, [], Some("klamm_overloaded"), "operate/overload";
 }

@@ -44,6 +44,7 @@ impl Broker {
         alarms.extend(self.fetchers.alarms());
         alarms.extend(self.tier_service().into_iter().flat_map(TierService::alarms));
         alarms.extend(self.backup_alarm());
+        alarms.extend(self.replicas().overdue_alarm.lock().clone());
         alarms.extend(missing_store(self.replicas()));
         let mut starts = self.alarm_starts.lock();
         let now = self.clock().wall();

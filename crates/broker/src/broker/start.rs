@@ -38,6 +38,7 @@ use crate::replication::fetcher::{MetadataPeers, ReplicaFetchers};
 use crate::replication::service::ReplicaService;
 use crate::storage::compaction_watch::follow_other_replicas;
 use crate::storage::log_dirs::LogDirs;
+use crate::storage::overdue::OverdueWatch;
 use crate::storage::repair::Repairs;
 use crate::supervision::essential;
 use crate::tier::{TierService, TierSetup};
@@ -187,6 +188,10 @@ impl StartingBroker {
             tasks.spawn(essential("the backup of the metadata", task.run()));
             shared
         });
+        let status = backups.as_ref().map(|(_, status)| status.clone());
+        let watch =
+            OverdueWatch { replicas: Arc::clone(&replicas), tiering: tiering.clone(), backups: status };
+        tasks.spawn(essential("the watch of overdue deletions", watch.run()));
         Broker {
             metadata,
             store,

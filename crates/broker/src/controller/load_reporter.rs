@@ -135,6 +135,8 @@ fn sizes(replicas: &ReplicaManager, is_complete: bool) -> pb::ReportLoadRequest 
         sizes.bytes.push(replica.log().size_bytes());
     }
     let space = replicas.log_dirs().space();
+    let (with_records, empty) = replicas.trash_contents();
+    let encode = |ids: &[TopicId]| ids.iter().map(|id| Bytes::copy_from_slice(&id.0)).collect();
     pb::ReportLoadRequest {
         broker_epoch: replicas.broker_epoch().0,
         capacity_bytes: space.total,
@@ -144,6 +146,8 @@ fn sizes(replicas: &ReplicaManager, is_complete: bool) -> pb::ReportLoadRequest 
         is_cordoned: replicas.log_dirs().is_cordoned(),
         is_complete,
         sizes: by_topic.into_values().collect(),
+        trashed_with_records: encode(&with_records),
+        trashed_empty: encode(&empty),
         ..pb::ReportLoadRequest::default()
     }
 }

@@ -136,6 +136,7 @@ impl ReplicaManager {
         if is_first || delta.changes_trash() {
             self.tidy_trash(delta);
         }
+        self.erase_strays_of_erased_topics(image);
         self.followed_image.store(self.image());
     }
 

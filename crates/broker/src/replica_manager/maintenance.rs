@@ -163,6 +163,10 @@ impl ReplicaManager {
         let time = self.context.clock.deletion_time();
         let result = self.logs().tick_dir(dir, time, expiration_ms, &mut tick);
         deletion_log::note_producers(dir.path(), tick.producers);
+        match &result {
+            Ok(()) => self.maintenance_errors.lock().remove(dir.path()),
+            Err(error) => self.maintenance_errors.lock().insert(dir.path().to_owned(), error.to_string()),
+        };
         result
     }
 

@@ -169,10 +169,12 @@ impl ReplicaManager {
             count => format!("{count} logs with {bytes} bytes, such as {largest}, belong"),
         };
         let message = format!(
-            "{logs} to no replica, and may be the only copy of some records; move the directories that end with \
-             -stray out of the log directory, and keep them until you know that the current replicas have their records, \
-             or that their topics were deleted on purpose"
+            "{logs} to no replica, and may be the only copy of some records; keep them until you know that the \
+             current replicas have their records, or that their topics were deleted on purpose"
         );
-        Some(Alarm::new(AlarmCode::StrayLogs, message))
+        Some(
+            Alarm::new(AlarmCode::StrayLogs, message)
+                .with_command(format!("klamm partition strays --broker {}", self.config.node_id)),
+        )
     }
 }

@@ -196,7 +196,7 @@ impl Bucket {
     }
 
     /// The metadata offset of the newest backup, while deletions are permitted.
-    pub(super) fn backup_offset(&self, image: &MetadataImage) -> Option<Offset> {
+    pub(crate) fn backup_offset(&self, image: &MetadataImage) -> Option<Offset> {
         self.permit(image).map(|permit| permit.newest)
     }
 

@@ -60,6 +60,7 @@ fn poll(context: &TierContext, sweeper: &mut TopicSweeper) -> Vec<SweepEffect> {
     };
     let mut effects = Vec::new();
     sweeper.poll(&view, &mut effects);
+    *context.reports.unswept_topic.lock() = sweeper.oldest_unswept(&view);
     effects
 }
 

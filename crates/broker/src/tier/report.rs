@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use klamm_replica::tier::{TierSegment, TierStatus, TierTask, TierView};
 use klamm_tier::TierLimits;
 use klamm_tier::segment::PartitionKey;
-use klamm_types::{Alarm, AlarmCode, Offset, Timestamp, TopicPartition};
+use klamm_types::{Alarm, AlarmCode, Offset, Timestamp, TopicId, TopicPartition};
 use parking_lot::Mutex;
 
 use crate::metrics::Counter;
@@ -40,6 +40,8 @@ pub(super) struct Reports {
     by_replica: Mutex<BTreeMap<PartitionKey, Report>>,
     pub(super) uploaded_segments: Counter,
     pub(super) deleted_objects: Counter,
+    /// An erased topic whose objects this broker has yet to delete.
+    pub(super) unswept_topic: Mutex<Option<TopicId>>,
 }
 
 #[derive(Clone, Debug)]

@@ -7,7 +7,7 @@ use std::time::Duration;
 use klamm_log::LogManager;
 use klamm_rpc::LogLimiter;
 use klamm_tier::segment::PartitionKey;
-use klamm_types::Alarm;
+use klamm_types::{Alarm, TopicId};
 use tokio::sync::Semaphore;
 use tokio::task::{self, JoinSet};
 use tokio_util::sync::CancellationToken;
@@ -112,6 +112,11 @@ impl TierService {
 
     pub fn gauges(&self) -> TierGauges {
         self.context.reports.gauges(self.context.clock.now())
+    }
+
+    /// The erased topic that has waited longest for this broker to delete its objects.
+    pub(crate) fn unswept_topic(&self) -> Option<TopicId> {
+        *self.context.reports.unswept_topic.lock()
     }
 
     pub(crate) fn alarms(&self) -> Vec<Alarm> {

@@ -15,6 +15,7 @@ mod elect;
 mod list;
 mod progress;
 mod relocate;
+mod strays;
 
 /// List partitions, elect leaders and move replicas.
 #[derive(Debug, Subcommand)]
@@ -31,6 +32,8 @@ pub enum PartitionCommand {
     Dirs(dirs::DirsArgs),
     /// Move replicas to another log directory of their broker.
     MoveDir(dirs::MoveDirArgs),
+    /// List or remove the logs that belong to no replica.
+    Strays(strays::StraysArgs),
     /// Elect the preferred replicas as leaders.
     Elect(elect::ElectArgs),
     /// Give up damaged records of which no replica has a sound copy.
@@ -46,6 +49,7 @@ impl PartitionCommand {
             Self::Cancel(args) => block_on(cancel::run(&args, stdout)),
             Self::Dirs(args) => block_on(dirs::list(&args, stdout)),
             Self::MoveDir(args) => block_on(dirs::relocate(&args, stdout)),
+            Self::Strays(args) => strays::run(&args, stdout),
             Self::Elect(args) => elect::run(&args, stdout),
             Self::AcceptLoss(args) => accept_loss::run(&args, stdout),
         }

@@ -37,7 +37,7 @@ pub enum TopicCommand {
     Alter(alter::AlterArgs),
     /// Add partitions to a topic.
     AddPartitions(add_partitions::AddPartitionsArgs),
-    /// Delete topics with all their records. By default they can come back for a day.
+    /// Delete topics with all their records. By default they can come back for a day, if the disks have room.
     Delete(delete::DeleteArgs),
     /// Bring a deleted topic back, with its records and settings.
     Undelete(undelete::UndeleteArgs),
@@ -59,8 +59,8 @@ impl TopicCommand {
             Self::AddPartitions(args) => block_on(add_partitions::run(&args, stdout)),
             Self::Delete(args) if args.permanently => erase::run(&args, stdout),
             Self::Delete(args) => {
-                delete::confirm(&args)?;
-                block_on(delete::run(&args, stdout))
+                let undo = delete::confirm(&args)?;
+                block_on(delete::run(&args, undo.as_ref(), stdout))
             }
             Self::Undelete(args) => block_on(undelete::run(&args, stdout)),
             Self::Trim(args) => trim::run(&args, stdout),

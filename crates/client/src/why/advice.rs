@@ -43,6 +43,10 @@ pub(super) fn for_alarm(code: AlarmCode) -> &'static str {
             "small clients are still served first, so a load that will pass needs nothing; for one that will stay, \
              add what is scarce or a broker"
         }
+        AlarmCode::StrayLogs => {
+            "list them with this command. Adding --remove erases them, and loses the records that only they have; to \
+             keep one, move its directory out of the log directory"
+        }
         AlarmCode::NoSoundCopy => {
             "put the segment back from a backup; the command in the message loses these records"
         }

@@ -15,7 +15,7 @@ const NAMED_MAX: usize = 3;
 const NODE_FAULTS: [&str; 5] =
     ["broker-down", "broker-fenced", "broker-unreachable", "disk-failed", "disk-full"];
 
-fn stalls_replication(finding: &Finding) -> bool {
+pub(super) fn stalls_replication(finding: &Finding) -> bool {
     NODE_FAULTS.contains(&finding.code.as_str())
         || AlarmCode::from_name(&finding.code).is_some_and(|code| code.stalls(StalledWork::Replication))
 }

@@ -5,6 +5,7 @@ use std::sync::{Arc, Weak};
 use klamm_control::planner::Planner;
 use klamm_control::{
     ConfigSchema, ControlConfig, ControlResult, Evidence, Liveness, LogReports, Randomness, StopRequests,
+    TrashReports,
 };
 use klamm_metadata::{MetadataImage, MetadataRecord};
 use klamm_types::{BrokerEpoch, BrokerId, Offset, Timestamp};
@@ -36,6 +37,7 @@ pub(crate) struct DecisionContext<'a> {
     pub(crate) log_reports: &'a mut LogReports,
     pub(crate) planner: &'a mut Planner,
     pub(crate) stops: &'a mut StopRequests,
+    pub(crate) trash_reports: &'a mut TrashReports,
     pub(crate) randomness: &'a mut dyn Randomness,
     /// The offset of the next entry.
     pub(crate) next_offset: Offset,

@@ -8,6 +8,7 @@ use klamm_control::planner::{Planner, Step, reason_name};
 use klamm_control::{
     ClusterControl, ControlConfig, ControlResult, DefaultsControl, Evidence, FeatureControl, LeaderBalancer,
     Liveness, LogReports, Randomness as _, ReplicationControl, RestoreControl, StopRequests, Suspicion,
+    TrashReports,
 };
 use klamm_metadata::{DeletionDefaults, MetadataImage, MetadataRecord};
 use klamm_rpc::NodeAddress;
@@ -45,6 +46,7 @@ pub(crate) struct Leadership {
     balancer: LeaderBalancer,
     planner: Planner,
     stops: StopRequests,
+    trash_reports: TrashReports,
     /// When the planner last ran, on which image, and whether it had work.
     last_planned: (Timestamp, Offset, bool),
     /// When the last step of the planner ran, if it wanted to remove a voter.
@@ -107,6 +109,7 @@ impl Leadership {
             balancer: LeaderBalancer::new(),
             planner: Planner::default(),
             stops: StopRequests::default(),
+            trash_reports: TrashReports::default(),
             last_planned: (now, Offset(-1), false),
             removal_due_at: None,
             last_balanced: now,
@@ -209,6 +212,7 @@ impl Leadership {
             log_reports: &mut self.log_reports,
             planner: &mut self.planner,
             stops: &mut self.stops,
+            trash_reports: &mut self.trash_reports,
             randomness: &mut self.randomness,
             next_offset: self.appender.next_offset(),
             now,
@@ -306,6 +310,9 @@ impl Leadership {
         if !passed(&mut self.last_expired, now, TRASH_INTERVAL) {
             return Ok(());
         }
+        let evicted = self.trash_reports.evict(self.appender.latest());
+        log_trash_changes(self.appender.latest(), &evicted.records, "the trash is full");
+        self.carry_out(evicted).await?;
         let agreed = self.agreed_time();
         let expired = ReplicationControl::new(self.appender.latest(), control).expire_trash(agreed);
         log_trash_changes(self.appender.latest(), &expired.records, "klamm.trash.retention.ms has passed");

@@ -83,7 +83,7 @@ pub(super) fn delete_topics(message: pb::DeleteTopics) -> Decision {
         // The agreed time lags after a machine has slept, which must not shorten the grace.
         let now = context.agreed_time.map(|agreed| agreed.max(context.wall));
         let result = control.delete_topics(items.decoded(), now);
-        log_trash_changes(context.image, &result.records, "the trash is full");
+        log_trash_changes(context.image, &result.records, "");
         result.map(|outcomes| {
             let outcomes = items.merge_results(outcomes.into_iter().map(result_to_pb).collect());
             let topics =

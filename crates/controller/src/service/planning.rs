@@ -6,7 +6,7 @@ use std::sync::Arc;
 use klamm_control::planner::{Blocked, Forecast, Latencies, LoadReport, Move, Planner, reason_name};
 use klamm_control::{
     AlterResource, ConfigError, ConfigurationControl, ControlResult, ReplicationControl, StopCheck,
-    StopRequests, Voters,
+    StopRequests, TrashedContent, Voters,
 };
 use klamm_metadata::{BrokerChanged, ConfigResource, Goal, MetadataDelta, MetadataImage, MetadataRecord};
 use klamm_pb::controller::v1 as pb;
@@ -50,6 +50,7 @@ impl Planning for PlanningService {
         let broker = self.dependencies.admit(peer, message.caller.as_ref())?;
         let epoch = BrokerEpoch(message.broker_epoch);
         let is_cordoned = message.is_cordoned;
+        let trashed = trashed_from_pb(&message)?;
         let report = report_from_pb(broker, message)?;
         let decided = self.dependencies.handle.change(move |context| {
             let Some(registration) =
@@ -58,6 +59,7 @@ impl Planning for PlanningService {
                 return ControlResult::atomic(Vec::new(), None);
             };
             let control = ReplicationControl::new(context.image, context.config);
+            context.trash_reports.on_report(broker, trashed);
             let rate = context.planner.on_load(control, &report, context.now);
             // A broker's first change in a timeline must come from a heartbeat, because a restore takes it as
             // proof that the broker has run in that timeline. Until then the report changes nothing.
@@ -137,6 +139,12 @@ impl Planning for PlanningService {
         });
         Ok(Response::new(pb::StopResponse { obstacles: decided.await?.1 }))
     }
+}
+
+fn trashed_from_pb(message: &pb::ReportLoadRequest) -> Result<BTreeMap<TopicId, TrashedContent>, Status> {
+    let empty = message.trashed_empty.iter().map(|id| (id, TrashedContent::Empty));
+    let with_records = message.trashed_with_records.iter().map(|id| (id, TrashedContent::Records));
+    empty.chain(with_records).map(|(id, content)| Ok((TopicId(identity("topic_id", id)?), content))).collect()
 }
 
 fn report_from_pb(broker: BrokerId, message: pb::ReportLoadRequest) -> Result<LoadReport, Status> {

@@ -100,6 +100,7 @@ fn settings<'a>(resource_type: i8, name: &str, keys: impl Iterator<Item = &'a St
         16 => "client-metrics",
         32 => "group",
         117 => "object-store",
+        122 => "stray-logs",
         _ => "unknown",
     };
     format!("{kind} {name}: {}", listed(keys).join(", "))

@@ -49,6 +49,7 @@ pub(crate) use new_segment::NewSegment;
 pub(crate) use progress::CompactionProgress;
 pub use progress::KeptTombstones;
 pub use range::CleanableRange;
+pub(super) use range::{first_timestamp, last_offset};
 pub use schedule::{Candidate, CleanerSchedule, Uncleanable};
 
 use crate::error::{LogError, ReadError, StorageError};

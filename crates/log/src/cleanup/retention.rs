@@ -147,7 +147,7 @@ impl LogWriter<'_> {
 impl LogReader {
     /// The segments, from the oldest, that need not be kept. With `keeps_all`, as on a follower, these are
     /// only the segments below the log start.
-    fn expired(
+    pub(super) fn expired(
         &self,
         keeps_all: bool,
         agreed: Option<Timestamp>,

@@ -89,10 +89,21 @@ impl LogManager {
         dir: &LogDir,
         partition: &TopicPartition,
         path: &Path,
+        delay: (Timestamp, i64),
+    ) -> Result<(), LogError> {
+        self.delete_dir(dir, path, &name_out_of_the_way(partition, DELETED), delay)
+    }
+
+    /// Like [`delete_copy`](Self::delete_copy), for any directory. It has `name` until its removal.
+    pub(super) fn delete_dir(
+        &self,
+        dir: &LogDir,
+        path: &Path,
+        name: &str,
         (since, delay_ms): (Timestamp, i64),
     ) -> Result<(), LogError> {
         dir.check()?;
-        let to = dir.path().join(name_out_of_the_way(partition, DELETED));
+        let to = dir.path().join(name);
         dir.fail_on_disk_error(self.fs.rename(path, &to).describe("rename", path).map_err(LogError::from))?;
         dir.sync()?;
         self.deleted.lock().push(DeletedDir { since, delay_ms, path: to });

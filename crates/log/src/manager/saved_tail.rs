@@ -1,6 +1,7 @@
 //! Keeps the committed records that a truncation is about to remove, in a directory that ends with `-stray`.
 //!
-//! The directory has only segments. Without a `partition.metadata` it is never taken for a whole log.
+//! The directory has only segments and the topic's id. Without a `partition.metadata` it is never
+//! taken for a whole log.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -8,8 +9,9 @@ use std::path::{Path, PathBuf};
 use klamm_types::Offset;
 
 use super::deletion::{name_out_of_the_way, remove_dir_all};
-use super::strays::STRAY;
-use crate::disk::fs::{OpenMode, read_exact_at, write_all_at};
+use super::strays::{STRAY, TAIL_OWNER_FILE};
+use crate::disk::checkpoint::render_topic_id;
+use crate::disk::fs::{OpenMode, read_exact_at, replace_file, write_all_at};
 use crate::disk::names::{FileKind, segment_file_name};
 use crate::error::{Describe as _, LogError};
 use crate::log::Log;
@@ -45,6 +47,11 @@ impl Log {
                 let position = segment.position_of(offset.max(segment.base_offset()), segment.size())?;
                 self.copy_segment(segment, position, &to).describe("write", &to)?;
             }
+        }
+        if let Some(id) = self.topic_id() {
+            let file = dir.join(TAIL_OWNER_FILE);
+            let text = render_topic_id(id, self.partition().partition, false);
+            replace_file(fs, &file, text.as_bytes()).describe("write", &file)?;
         }
         Ok(fs.sync_dir(dir).describe("sync", dir)?)
     }

@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering;
 
 use klamm_types::{Offset, PartitionId, Timestamp, TopicId, TopicPartition};
 
+use super::deletion::{DELETED, name_out_of_the_way};
 use super::{LogManager, ManagerError};
 use crate::config::LogConfig;
 use crate::damage::segment_list::SegmentList;
@@ -22,18 +23,25 @@ use crate::recovery::{FlushPoint, OpenOptions};
 
 /// Ends the name of a partition's directory that was set aside.
 pub(super) const STRAY: &str = "-stray";
+/// Names the topic of a saved tail, in the format of `partition.metadata`.
+pub(super) const TAIL_OWNER_FILE: &str = "tail.metadata";
 
 /// A log that was set aside.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Stray {
     pub path: PathBuf,
+    /// `None` if no file names the topic.
+    pub topic_id: Option<TopicId>,
+    /// The partition in the directory's name. A very long name is shortened.
+    pub partition: Option<TopicPartition>,
     /// The size of its segments.
     pub bytes: u64,
     /// The base offset of its newest segment.
     last_base_offset: Offset,
 }
 
-/// The strays by the topic and the partition that they name.
+/// The strays by the topic and the partition that they name. A saved tail has no topic here, since it must
+/// never be brought back as a log.
 pub(super) type Strays = BTreeMap<(Option<TopicId>, Option<PartitionId>), Vec<Stray>>;
 
 impl Log {
@@ -56,6 +64,37 @@ impl LogManager {
     /// The logs that are set aside. One that an operator has moved away is listed for a few more seconds.
     pub fn strays(&self) -> Vec<Stray> {
         self.strays.lock().values().flatten().cloned().collect()
+    }
+
+    /// The strays of the topics that are `wanted`, including the tails that were saved since the last tick.
+    pub fn strays_of(&self, wanted: impl Fn(TopicId) -> bool) -> Vec<Stray> {
+        for managed in &self.dirs {
+            self.note_new_strays(&managed.dir);
+        }
+        self.strays
+            .lock()
+            .values()
+            .flatten()
+            .filter(|stray| stray.topic_id.is_some_and(&wanted))
+            .cloned()
+            .collect()
+    }
+
+    /// Durably deletes a stray. The next [`tick`](Self::tick) removes its files.
+    pub fn erase_stray(&self, stray: &Stray, now: Timestamp) -> Result<(), LogError> {
+        // An operator may have moved it away. Renaming it would then look like a failure of the disk.
+        let is_gone = matches!(self.fs.stat(&stray.path), Ok(None));
+        if let Some(managed) = stray.path.parent().and_then(|dir| self.managed_at(dir)).filter(|_| !is_gone) {
+            let name = match &stray.partition {
+                Some(partition) => name_out_of_the_way(partition, DELETED),
+                None => format!("{}{DELETED}", uuid::Uuid::new_v4().simple()),
+            };
+            self.delete_dir(&managed.dir, &stray.path, &name, (now, 0))?;
+        }
+        for strays in self.strays.lock().values_mut() {
+            strays.retain(|other| other.path.as_os_str() != stray.path.as_os_str());
+        }
+        Ok(())
     }
 
     /// Gives the log of `partition`, which names no topic, the id `topic`. Returns the log that replaces it.
@@ -155,9 +194,12 @@ impl LogManager {
     pub(super) fn note_stray(&self, path: PathBuf) {
         let Some(stem) = path.file_name().and_then(|name| name.to_str()?.strip_suffix(STRAY)) else { return };
         let name = stem.rsplit_once('.').and_then(|(name, _)| TopicPartition::parse_dir_name(name));
-        let topic = read_topic_id(self.fs.as_ref(), &path.join(PARTITION_METADATA_FILE)).ok().flatten();
+        let id_in = |file: &str| read_topic_id(self.fs.as_ref(), &path.join(file)).ok().flatten();
+        let topic = id_in(PARTITION_METADATA_FILE);
+        let topic_id = topic.or_else(|| id_in(TAIL_OWNER_FILE));
         let entries = self.fs.list(&path).unwrap_or_default();
-        let mut stray = Stray { path, bytes: 0, last_base_offset: Offset::ZERO };
+        let mut stray =
+            Stray { path, topic_id, partition: name.clone(), bytes: 0, last_base_offset: Offset::ZERO };
         for entry in entries {
             if let Some((base_offset, FileKind::Log)) = FileKind::parse_name(&entry.name) {
                 stray.bytes += entry.stat.len;
@@ -167,10 +209,14 @@ impl LogManager {
         self.strays.lock().entry((topic, name.map(|name| name.partition))).or_default().push(stray);
     }
 
-    /// Notes the new strays of `dir`, and forgets those that are gone.
-    pub(super) fn update_strays(&self, dir: &LogDir) {
+    fn note_new_strays(&self, dir: &LogDir) {
         let new = std::mem::take(&mut *dir.new_strays.lock());
         new.into_iter().for_each(|path| self.note_stray(path));
+    }
+
+    /// Notes the new strays of `dir`, and forgets those that are gone.
+    pub(super) fn update_strays(&self, dir: &LogDir) {
+        self.note_new_strays(dir);
         // The lock is not held during the calls, since the disk may hang.
         let mut gone: Vec<_> = self.strays().into_iter().map(|stray| stray.path).collect();
         gone.retain(|path| path.parent() == Some(dir.path()) && matches!(self.fs.stat(path), Ok(None)));

@@ -73,6 +73,16 @@ pub struct TrashImage {
 }
 
 impl TrashImage {
+    /// The number of topics that fill the trash.
+    pub const TOPICS_MAX: usize = 1_000;
+    /// The number of partitions that fill the trash.
+    pub const PARTITIONS_MAX: usize = 50_000;
+
+    /// Whether a limit is exceeded, so that topics may have to leave early.
+    pub fn is_full(&self) -> bool {
+        self.topic_count() > Self::TOPICS_MAX || self.partition_count > Self::PARTITIONS_MAX
+    }
+
     pub fn topic(&self, id: TopicId) -> Option<&Arc<TrashedTopic>> {
         self.by_id.get(&id)
     }

@@ -1154,6 +1154,11 @@ pub struct ReportLoadRequest {
     pub produce_counts: ::prost::alloc::vec::Vec<u64>,
     #[prost(uint64, tag = "11")]
     pub produce_micros: u64,
+    /// While the trash is full: the ids of its topics that have records on this broker, and of those that have none here.
+    #[prost(bytes = "bytes", repeated, tag = "12")]
+    pub trashed_with_records: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    #[prost(bytes = "bytes", repeated, tag = "13")]
+    pub trashed_empty: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TopicSizes {

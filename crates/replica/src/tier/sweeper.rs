@@ -98,6 +98,15 @@ impl TopicSweeper {
         effects.extend(lacks_backup.then_some(SweepEffect::FindBackup));
     }
 
+    /// The oldest of this broker's topics that it has not swept yet, or whose last sweep has failed.
+    pub fn oldest_unswept(&self, view: &SweepView<'_>) -> Option<TopicId> {
+        let unswept = self.topics.iter().filter(|(topic, sweep)| {
+            sweeper_of(**topic, view.active_brokers) == Some(view.node)
+                && sweep.swept.is_none_or(|(_, outcome)| outcome == SweepOutcome::Failed)
+        });
+        unswept.min_by_key(|(_, sweep)| sweep.seen_in).map(|(topic, _)| *topic)
+    }
+
     pub fn on_outcome(&mut self, now: Timestamp, topic: TopicId, outcome: SweepOutcome) {
         let Some(sweep) = self.topics.get_mut(&topic) else { return };
         sweep.is_sweeping = false;

@@ -9,7 +9,8 @@ use klamm_registry::client::SCHEMA_TOPIC_WARNING;
 use klamm_types::TopicId;
 use serde::Serialize;
 
-use super::{complain, say, schema_topic, trash};
+use super::trash::Undo;
+use super::{complain, say, schema_topic};
 use crate::exit::{Exit, Failure};
 use crate::input::ask::ConfirmArgs;
 use crate::output::{Format, json};
@@ -48,7 +49,9 @@ struct DeletedRow<'a> {
     deleted: bool,
 }
 
-pub(super) fn confirm(args: &DeleteArgs) -> Result<(), Failure> {
+/// Says what is lost and asks. Returns how far the deletion can be undone.
+pub(super) fn confirm(args: &DeleteArgs) -> Result<Option<Undo>, Failure> {
+    let mut undo = None;
     // A command that cannot be confirmed fails at once, without a connection.
     if args.dry_run || args.confirm.is_possible() {
         block_on(async {
@@ -56,19 +59,27 @@ pub(super) fn confirm(args: &DeleteArgs) -> Result<(), Failure> {
             for warning in loss::before_deletion(&admin, &args.names).await {
                 say(&warning);
             }
+            if !args.permanently {
+                undo = Undo::announce(&admin, &args.names).await;
+            }
             schema_topic::warn(admin.cluster(), &args.names).await
         })?;
     } else if args.names.iter().any(|name| name == RegistryOptions::TOPIC) {
         say(&format!("{} {SCHEMA_TOPIC_WARNING}", RegistryOptions::TOPIC));
     }
     if args.dry_run {
-        return Ok(());
+        return Ok(None);
     }
     let question = format!("delete {} with all records?", args.names.join(", "));
-    args.confirm.confirm(&question, "this deletes all records of the topics; confirm with --yes")
+    args.confirm.confirm(&question, "this deletes all records of the topics; confirm with --yes")?;
+    Ok(undo)
 }
 
-pub(super) async fn run(args: &DeleteArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
+pub(super) async fn run(
+    args: &DeleteArgs,
+    undo: Option<&Undo>,
+    stdout: &mut impl Write,
+) -> Result<Exit, Failure> {
     let admin = args.connect.admin().await?;
     let results = if args.dry_run {
         let described = admin.describe_topics(&args.names).await?;
@@ -96,9 +107,9 @@ pub(super) async fn run(args: &DeleteArgs, stdout: &mut impl Write) -> Result<Ex
             }
         }
     }
-    if !args.dry_run && !args.permanently && args.format.format() == Format::Table {
+    if let Some(undo) = undo.filter(|_| args.format.format() == Format::Table) {
         stdout.flush()?;
-        trash::note_grace(&admin, &deleted).await;
+        undo.note(&deleted);
     }
     Ok(exit)
 }

@@ -24,7 +24,7 @@ pub(super) fn run(args: &DeleteArgs, stdout: &mut impl Write) -> Result<Exit, Fa
     let Some(targets) = block_on(find_targets(args))? else {
         // Without a trash, every deletion is permanent.
         delete::confirm(args)?;
-        return block_on(delete::run(args, stdout));
+        return block_on(delete::run(args, None, stdout));
     };
     let found = targets.iter().filter(|target| target.id.is_some());
     let described: Vec<_> = found.map(Target::describe).collect();

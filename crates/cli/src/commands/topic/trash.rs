@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use klamm_client::{Admin, DeletedTopic, Trash, TrashAdmin};
+use klamm_client::{Admin, DeletedTopic, Trash, TrashAdmin, TrashOutlook};
 use klamm_types::{Timestamp, TopicId};
 use serde::Serialize;
 
@@ -65,29 +65,53 @@ pub(super) async fn list(admin: &Admin, format: Format, stdout: &mut impl Write)
     };
     let head = ["TOPIC", "ID", "PARTITIONS", "DELETED", "EXPIRES", "REMOTE", "INCOMPLETE"];
     rows::print(stdout, format, topics, (head, cells))?;
+    stdout.flush()?;
+    for warning in TrashOutlook::of_deleted(admin, &trash).await.warnings {
+        say(&format!("topics may go before they expire: {warning}"));
+    }
     if trash.retention_ms == 0 {
         say("the trash is off, since klamm.trash.retention.ms is 0");
     }
     Ok(Exit::Done)
 }
 
-/// Says whether and for how long the topics `deleted` can come back. They are gone already, so a failure to
-/// find that out is no error.
-pub(super) async fn note_grace(admin: &Admin, deleted: &[String]) {
-    let name = match deleted {
-        [] => return,
-        [name] => name.as_str(),
-        _ => "NAME",
-    };
-    match TrashAdmin::new(admin.clone()).list().await {
-        Ok(Ok(trash)) if trash.retention_ms == 0 => {
-            say("this cannot be undone, since klamm.trash.retention.ms is 0");
+/// How far a deletion can be undone.
+pub(super) struct Undo {
+    grace_ms: u64,
+    outlook: TrashOutlook,
+}
+
+impl Undo {
+    /// Says beforehand what would keep the topics `names` from coming back. Returns `None` if nothing can be
+    /// promised.
+    pub(super) async fn announce(admin: &Admin, names: &[String]) -> Option<Self> {
+        match TrashAdmin::new(admin.clone()).list().await {
+            Ok(Ok(trash)) if trash.retention_ms > 0 => {
+                let outlook = TrashOutlook::before_deletion(admin, names).await;
+                for warning in &outlook.warnings {
+                    say(warning);
+                }
+                return Some(Self { grace_ms: trash.retention_ms, outlook });
+            }
+            Ok(Ok(_)) => say("this cannot be undone, since klamm.trash.retention.ms is 0"),
+            Ok(Err(reason)) => say(&format!("this cannot be undone: {reason}")),
+            Err(error) => say(&format!("it is not known whether this can be undone: {error}")),
         }
-        Ok(Ok(trash)) => {
-            let grace = clock::duration(trash.retention_ms);
-            say(&format!("`klamm topic undelete {name}` undoes this for up to {grace}"));
-        }
-        Ok(Err(reason)) => say(&format!("this cannot be undone: {reason}")),
-        Err(_) => {}
+        None
+    }
+
+    /// Says how those of the topics `deleted` come back for which the disks have room.
+    pub(super) fn note(&self, deleted: &[String]) {
+        let unkept = &self.outlook.unkept;
+        let name = match &Vec::from_iter(deleted.iter().filter(|name| !unkept.contains(name)))[..] {
+            [] => return,
+            [name] => name.as_str(),
+            _ => "NAME",
+        };
+        let which = if unkept.is_empty() { "this" } else { "the rest" };
+        let grace = clock::duration(self.grace_ms);
+        say(&format!(
+            "`klamm topic undelete {name}` undoes {which} for up to {grace}, while the disks have room"
+        ));
     }
 }

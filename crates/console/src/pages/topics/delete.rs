@@ -25,6 +25,7 @@ struct AtStake {
     count: Option<Arc<RecordCount>>,
     /// How long the topic can come back, if it can.
     grace: Option<String>,
+    disk_warnings: Vec<String>,
     readers: Option<Readers>,
     data_age: DataAge,
 }
@@ -48,14 +49,14 @@ impl Change for DeleteTopic {
             }
             Ok(Some(Aged::current(Bounds::of(app.cluster(), &partitions_of(&topic)).await.record_count())))
         };
-        let (count, readers, grace) =
-            tokio::join!(count, app.snapshot().readers(), super::deleted::grace(app));
+        let (count, readers, (grace, disk_warnings)) =
+            tokio::join!(count, app.snapshot().readers(), super::deleted::grace(app, name));
         let mut data_age = DataAge::default();
         let count = data_age.note("the number of records", Ok(count?)).map(|count| count.value);
         let readers = data_age.note("the groups that read it", Ok(readers?));
         let readers = readers.map(|readers| readers.value.of_topic(name, 1));
         let form = ChangeForm::new(Section::Topics, format!("Delete {name}"), format!("/topics/{name}"));
-        Ok(form.introduction(&AtStake { count, grace, readers, data_age }))
+        Ok(form.introduction(&AtStake { count, grace, disk_warnings, readers, data_age }))
     }
 
     async fn preview(&self, app: &App) -> Result<(Preview, String), Failure> {

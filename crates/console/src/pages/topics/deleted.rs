@@ -2,7 +2,7 @@
 
 use askama::Template;
 use axum::response::Response;
-use klamm_client::{DeletedTopic, Trash, TrashAdmin};
+use klamm_client::{DeletedTopic, Trash, TrashAdmin, TrashOutlook};
 use klamm_types::TopicName;
 use serde::Deserialize;
 
@@ -19,10 +19,12 @@ async fn load(app: &App) -> Result<Result<Trash, String>, Failure> {
     Ok(TrashAdmin::new(app.admin().clone()).list().await?)
 }
 
-/// How long a topic that is deleted now can come back; `None` if it cannot, or if that is not known.
-pub(super) async fn grace(app: &App) -> Option<String> {
-    let trash = load(app).await.ok()?.ok()?;
-    (trash.retention_ms > 0).then(|| span(trash.retention_ms))
+/// How long the topic `name` could come back after a deletion, and the warnings about the disks. There is no
+/// time if it could not, or if that is not known.
+pub(super) async fn grace(app: &App, name: &str) -> (Option<String>, Vec<String>) {
+    let Ok(Ok(Trash { retention_ms: millis @ 1.., .. })) = load(app).await else { return (None, Vec::new()) };
+    let outlook = TrashOutlook::before_deletion(app.admin(), &[name.to_owned()]).await;
+    (outlook.unkept.is_empty().then(|| span(millis)), outlook.warnings)
 }
 
 struct Row {
@@ -49,6 +51,7 @@ struct ListPage {
     frame: Frame,
     /// How long topics stay, or why they do not.
     grace: Result<String, String>,
+    disk_warnings: Vec<String>,
     pagination: Pagination,
     rows: Vec<Row>,
 }
@@ -64,7 +67,9 @@ pub(crate) struct ListQuery {
 pub(crate) async fn list(app: App, Query(query): Query<ListQuery>) -> Result<Response, Failure> {
     let trash = load(&app).await?;
     let mut rows = Vec::new();
+    let mut disk_warnings = Vec::new();
     if let Ok(trash) = &trash {
+        disk_warnings = TrashOutlook::of_deleted(app.admin(), trash).await.warnings;
         rows.extend(trash.topics.iter().rev().map(|topic| Row::new(trash, topic)));
     }
     let pagination = Pagination::of(&mut rows, query.page);
@@ -72,7 +77,7 @@ pub(crate) async fn list(app: App, Query(query): Query<ListQuery>) -> Result<Res
         0 => Err("klamm.trash.retention.ms is 0".to_owned()),
         millis => Ok(span(millis)),
     });
-    Ok(page::show(&ListPage { frame: app.frame(Section::Topics), grace, pagination, rows }))
+    Ok(page::show(&ListPage { frame: app.frame(Section::Topics), grace, disk_warnings, pagination, rows }))
 }
 
 #[derive(Template)]

@@ -26,7 +26,9 @@ use crate::handlers::configs::log_levels::LogLevels;
 use crate::handlers::configs::registry_facts;
 use crate::handlers::configs::resource::{ResourceKind, broker_of};
 use crate::handlers::configs::store_claim;
+use crate::handlers::configs::strays;
 use crate::handlers::configs::trash;
+use crate::handlers::records::data_plane::DataPlane;
 
 pub use key_stores::KeyStores;
 
@@ -71,6 +73,7 @@ pub(crate) struct ConfigChanges {
     loggers: Arc<dyn LogLevels>,
     stores: Arc<dyn KeyStores>,
     backups: Option<Arc<Backups>>,
+    plane: Option<Arc<DataPlane>>,
 }
 
 impl ConfigChanges {
@@ -79,11 +82,15 @@ impl ConfigChanges {
         loggers: Arc<dyn LogLevels>,
         stores: Arc<dyn KeyStores>,
     ) -> Self {
-        Self { cluster, loggers, stores, backups: None }
+        Self { cluster, loggers, stores, backups: None, plane: None }
     }
 
     pub(crate) fn with_backups(self, backups: Option<Arc<Backups>>) -> Self {
         Self { backups, ..self }
+    }
+
+    pub(crate) fn with_data_plane(self, plane: Arc<DataPlane>) -> Self {
+        Self { plane: Some(plane), ..self }
     }
 
     /// Applies the changes, or only validates them. Each resource succeeds or fails on its own. The results are in
@@ -109,6 +116,10 @@ impl ConfigChanges {
             }
             if kind == PrivateResource::Trash.code() && !change.replace_all && times == 1 {
                 outcomes.push((kind, name, self.change_trash(&change, validate_only).await));
+                continue;
+            }
+            if kind == PrivateResource::StrayLogs.code() && times == 1 {
+                outcomes.push((kind, name, self.remove_stray(&change, validate_only).await));
                 continue;
             }
             let checked = key_stores::check(&self.stores, &self.cluster, &change).await;
@@ -140,6 +151,19 @@ impl ConfigChanges {
             return Err(ApiError::new(ErrorCode::InvalidRequest, reason));
         }
         store_claim::claim(self.backups.as_deref(), validate_only).await
+    }
+
+    async fn remove_stray(&self, change: &ResourceChange, validate_only: bool) -> Result<(), ApiError> {
+        let is_own = broker_of(&change.name)? == self.cluster.broker;
+        match (&change.operations[..], &self.plane) {
+            ([one], Some(plane)) if is_own && one.kind == DELETE => {
+                strays::remove(plane, &one.key, validate_only).await
+            }
+            _ => {
+                let reason = "A change of stray logs goes to their broker, and deletes exactly one entry.";
+                Err(ApiError::new(ErrorCode::InvalidRequest, reason))
+            }
+        }
     }
 
     /// The change to submit to the controller. `None` if it concerns only this node and is already made.

@@ -31,9 +31,11 @@ use crate::handlers::configs::registry_facts;
 use crate::handlers::configs::resource::{ResourceKind, broker_of};
 use crate::handlers::configs::share_records;
 use crate::handlers::configs::store_claim;
+use crate::handlers::configs::strays;
 use crate::handlers::configs::tiers;
 use crate::handlers::configs::traffic::Traffic;
 use crate::handlers::configs::trash;
+use crate::handlers::configs::trash_room;
 use crate::handlers::configs::view::{ConfigView, Detail, log_level};
 use crate::handlers::records::data_plane::DataPlane;
 
@@ -131,6 +133,7 @@ impl DescribeConfigsHandler {
             PrivateResource::ShareRecords if is_own() => {
                 Ok(share_records::entries(self.share_partitions.as_ref()?, keys))
             }
+            PrivateResource::StrayLogs if is_own() => Ok(strays::entries(self.plane.as_ref()?)),
             PrivateResource::TierStatus => tiers::status(self.plane.as_ref()?, name),
             PrivateResource::RegistryFacts => Ok(registry_facts::entries(&self.cluster, view.image(), name)),
             PrivateResource::Trash if name.is_empty() => trash::entries(view.image()),
@@ -165,6 +168,13 @@ impl DescribeConfigsHandler {
                 let plane = self.plane.clone()?;
                 let resource = resources.pop()?;
                 PendingResponse::later(async move { response(vec![tiers::verify(&plane, resource).await]) })
+            }
+            PrivateResource::TrashRoom => {
+                let plane = self.plane.clone()?;
+                let resource = resources.pop()?;
+                PendingResponse::later(
+                    async move { response(vec![trash_room::describe(&plane, resource).await]) },
+                )
             }
             PrivateResource::Traffic => self.traffic.clone()?.describe(resources.pop()?),
             _ => return None,

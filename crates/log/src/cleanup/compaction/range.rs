@@ -143,7 +143,7 @@ impl Log {
     }
 
     /// The first offset that no cleaning has looked at.
-    fn first_dirty_offset(&self) -> Offset {
+    pub(crate) fn first_dirty_offset(&self) -> Offset {
         let log_start = self.local_start_offset();
         match self.dir.log_dir().offset_in(OffsetKind::Cleaned, self.partition()) {
             // The checkpoint was written by an earlier log of this name.
@@ -187,7 +187,7 @@ impl Log {
 }
 
 /// The offset of the last committed record, which always stays. Consumers such as Faust wait for it.
-pub(super) fn last_offset(log: &Log) -> Offset {
+pub(crate) fn last_offset(log: &Log) -> Offset {
     log.high_watermark().plus(-1)
 }
 
@@ -207,7 +207,7 @@ fn is_newer(segment: &Arc<Segment>, time: Timestamp) -> Result<bool, LogError> {
 }
 
 /// The timestamp of a segment's first batch, if it has one.
-fn first_timestamp(segment: &Segment) -> Result<Option<Timestamp>, LogError> {
+pub(crate) fn first_timestamp(segment: &Segment) -> Result<Option<Timestamp>, LogError> {
     let file = segment.open_log()?;
     let mut scanner = BatchScanner::new(file.as_ref(), 0, segment.size(), BatchScanner::LOOKUP_BUFFER);
     let first = scanner.next().map_err(|error| segment.read_error(error))?;
