@@ -88,11 +88,11 @@ async fn a_change_that_deletes_records_is_counted_and_needs_a_yes_on_a_terminal(
         let (code, shown) = on_a_terminal(&script, &cluster, harmless, "");
         assert!(code == Some(0) && !shown.contains("[y/N]"), "{harmless}: {shown}");
     }
-    // One broker's value holds for both, so its removal shortens the retention of the cluster.
-    in_a_script(&cluster, "config set broker/1 log.retention.ms=-1");
-    let get = "config get broker/2 log.retention.ms";
-    until("the longest default", async || on_a_terminal(&script, &cluster, get, "").1.contains("-1")).await;
-    let warning = in_a_script(&cluster, "config unset broker/1 log.retention.ms --dry-run");
+    // The value of the other broker holds once both have it.
+    in_a_script(&cluster, "config set broker/1 log.retention.ms=200000");
+    let get = "config get broker/1 log.retention.ms";
+    until("the setting", async || on_a_terminal(&script, &cluster, get, "").1.contains("200000")).await;
+    let warning = in_a_script(&cluster, "config set broker/2 log.retention.ms=200000 --dry-run");
     assert!(warning.contains("this deletes up to 4 records of plain"), "{warning}");
     let (code, shown) = on_a_terminal(&script, &cluster, "topic alter plain -c retention.ms=200000", "y\n");
     assert!(code == Some(0) && shown.contains("retention.ms set: 200000"), "{shown}");

@@ -1,4 +1,4 @@
-//! Retention is the cluster's: neither a restore nor a new broker shortens it.
+//! Retention is the cluster's: neither a restore nor a new broker changes it.
 
 use std::fs;
 
@@ -14,6 +14,7 @@ use klamm_types::{BrokerId, TopicPartition};
 
 use crate::restore::{create, restore, start_all, until_uploaded, wipe};
 use crate::topic::Topic;
+use crate::trash::klamm;
 use crate::uploads::until_alarm;
 use crate::{PATIENCE, nodes};
 
@@ -37,6 +38,19 @@ async fn until_deleted(cluster: &Cluster, at: &TopicPartition) {
     wait_for("retention", PATIENCE, deleted).await.unwrap();
 }
 
+/// Waits for an alarm of `broker` with this text, and returns the arguments of its command.
+async fn command_of_alarm(cluster: &Cluster, broker: i32, text: &str) -> String {
+    let admin = cluster.admin();
+    let raised = async || {
+        admin.list_topics().await.map_err(|error| error.to_string())?;
+        let alarms = BrokerAlarm::of_brokers(&admin, &[BrokerId(broker)]).await.remove(0).1;
+        let alarms = alarms.map_err(|error| error.to_string())?;
+        let alarm = alarms.iter().find(|alarm| alarm.message.contains(text));
+        alarm.and_then(|alarm| alarm.fields.command.clone()).ok_or_else(|| format!("{alarms:?}"))
+    };
+    wait_for(text, PATIENCE, raised).await.unwrap().strip_prefix("klamm ").unwrap().to_owned()
+}
+
 #[tokio::test]
 async fn a_restore_and_a_new_broker_without_the_setting_keep_the_old_retention() {
     let store = TestStore::directory().unwrap();
@@ -53,7 +67,7 @@ async fn a_restore_and_a_new_broker_without_the_setting_keep_the_old_retention()
     let (code, output) = restore(&cluster, &["--yes"]);
     assert_eq!(code, Some(0), "{output}");
     start_all(&mut cluster).await;
-    until_alarm(&cluster, "defaults-differ", Some("the restored backup has log.retention.ms=-1")).await;
+    until_alarm(&cluster, "defaults-differ", Some("the cluster applies log.retention.ms=-1")).await;
     cluster.add_node(&nodes(1, &store), 2, NodeRoles::Broker).unwrap();
     cluster.wait_ready().await.unwrap();
 
@@ -105,31 +119,38 @@ async fn a_broker_with_another_cleanup_policy_leaves_a_compacted_topic_a_copy() 
     topic.produce(0..2).await;
     until_uploaded(&cluster, topic.at(), 2).await;
     cluster.add_node(&nodes(1, &store), 2, NodeRoles::Broker).unwrap();
-    until_alarm(&cluster, "defaults-differ", Some("broker 2 has log.cleanup.policy=delete")).await;
+    command_of_alarm(&cluster, 2, "has log.cleanup.policy=delete").await;
     topic.produce(2..4).await;
     until_uploaded(&cluster, topic.at(), 4).await;
     assert!(topic.pointer(&cluster).unwrap().is_copy);
 }
 
 #[tokio::test]
-async fn a_file_that_forbids_unclean_elections_holds_for_all_nodes() {
-    const NAME: &str = "unclean.leader.election.enable";
+async fn a_value_that_differs_changes_nothing_and_its_alarm_has_the_remedy() {
     let store = TestStore::directory().unwrap();
-    let mut cluster = Cluster::start(&nodes(1, &store).with(NAME, "true")).await.unwrap();
+    let spec = nodes(1, &store).with("min.insync.replicas", "2").with("offsets.retention.minutes", "5");
+    let mut cluster = Cluster::start(&spec).await.unwrap();
     create(&cluster, "orders", "").await;
-    let admin = cluster.admin();
-    let shown = async || {
-        let entries = admin.describe_configs(&ConfigResource::Topic("orders".to_owned())).await.unwrap();
-        entries.into_iter().find(|entry| entry.name == NAME).unwrap().value.unwrap()
-    };
-    assert_eq!(shown().await, "true");
     cluster.add_node(&nodes(1, &store), 2, NodeRoles::Broker).unwrap();
-    until_alarm(&cluster, "defaults-differ", Some(&format!("broker 2 has {NAME}=false"))).await;
-    assert_eq!(shown().await, "false");
-    let of_second = async || {
-        admin.list_topics().await.map_err(|error| error.to_string())?;
-        let alarms = format!("{:?}", BrokerAlarm::of_brokers(&admin, &[BrokerId(2)]).await);
-        alarms.contains(&format!("the active controller has {NAME}=true")).then_some(()).ok_or(alarms)
-    };
-    wait_for("the alarm of the new broker", PATIENCE, of_second).await.unwrap();
+    cluster.wait_ready().await.unwrap();
+    let run = async |line: &str| klamm(&cluster, line).await.unwrap();
+
+    let remedy = command_of_alarm(&cluster, 2, "min.insync.replicas=1, but").await;
+    assert_eq!(remedy, "config set brokers offsets.retention.minutes=5 min.insync.replicas=2");
+    let entries = cluster.admin().describe_configs(&ConfigResource::Broker(BrokerId(2))).await.unwrap();
+    let shown = entries.iter().find(|entry| entry.name == "min.insync.replicas").unwrap();
+    assert_eq!(
+        (shown.value.as_deref(), shown.synonyms[0].name.as_str()),
+        (Some("2"), "klamm.cluster.default")
+    );
+    run("cluster health --wait 60").await;
+    run(&remedy).await;
+
+    run("config set broker/1 log.retention.bytes=7000000").await;
+    run("config set broker/2 log.retention.bytes=8000000").await;
+    let remedy = command_of_alarm(&cluster, 1, "which no broker has").await;
+    assert!(klamm(&cluster, "cluster health").await.unwrap_err().contains("log.retention.bytes=-1"));
+    run(&remedy).await;
+    run(&command_of_alarm(&cluster, 2, "this broker's dynamic setting").await).await;
+    wait_for("the end of all findings", PATIENCE, async || klamm(&cluster, "why").await).await.unwrap();
 }

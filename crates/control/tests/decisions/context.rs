@@ -28,7 +28,7 @@ impl ConfigSchema for Schema {
             UNCLEAN_LEADER_ELECTION_ENABLE if ["true", "false"].contains(&value) => Ok(()),
             UNCLEAN_LEADER_ELECTION_ENABLE => bad("true or false"),
             "cleanup.policy" | "retention.ms" | WRITE_CACHING | DEFAULT_WRITE_CACHING => Ok(()),
-            REMOTE_STORAGE_ENABLE | "remote.log.delete.on.disable" => Ok(()),
+            "log.retention.ms" | REMOTE_STORAGE_ENABLE | "remote.log.delete.on.disable" => Ok(()),
             "klamm.mirror.source" | "klamm.mirror.state" => Ok(()),
             _ => Err(ConfigValueError::Unknown { key: key() }),
         }
@@ -203,6 +203,7 @@ impl Cluster {
                 self.image.configs.value(&ConfigResource::Topic(topic.name.clone()), MIN_INSYNC_REPLICAS);
             let min =
                 min.or_else(|| self.image.configs.value(&ConfigResource::BrokerDefault, MIN_INSYNC_REPLICAS));
+            let min = min.or_else(|| self.image.stored_default(MIN_INSYNC_REPLICAS));
             let min = min.map_or(1, |min| min.parse().expect("a number"));
             if partition.leader.is_some() && isr.len() >= partition.effective_min_isr(min) {
                 *complete = isr;

@@ -7,6 +7,7 @@ mod brokers;
 mod comparison;
 mod configs;
 mod context;
+mod defaults;
 mod elections;
 mod features;
 mod histories;

@@ -39,8 +39,8 @@ pub(crate) struct Leadership {
     pub(crate) heartbeats: Arc<Mutex<Heartbeats>>,
     /// The last offset of the image on which `reconcile_defaults` last ran.
     defaults_offset: Option<Offset>,
-    /// The cluster's defaults that were last logged, without the built-in ones.
-    logged_defaults: DeletionDefaults,
+    /// The cluster's defaults at that offset.
+    defaults: DeletionDefaults,
     log_reports: LogReports,
     pub(crate) caught_up: CaughtUp,
     balancer: LeaderBalancer,
@@ -103,7 +103,7 @@ impl Leadership {
             liveness,
             heartbeats: Heartbeats::new(term, settings.node_id, clock),
             defaults_offset: None,
-            logged_defaults: DeletionDefaults::default(),
+            defaults: DeletionDefaults::default(),
             log_reports: LogReports::default(),
             caught_up: CaughtUp::default(),
             balancer: LeaderBalancer::new(),
@@ -255,7 +255,7 @@ impl Leadership {
         ClusterControl::new(appender.latest(), control, appender.next_offset(), now)
     }
 
-    /// Brings the cluster's defaults in line with the other metadata, and logs them when they change.
+    /// Brings the cluster's defaults in line with the other metadata, and logs their changes.
     async fn reconcile_defaults(&mut self, control: &ControlConfig) -> Result<(), StaleImage> {
         let offset = self.appender.last_offset();
         if self.defaults_offset.replace(offset) != Some(offset) {
@@ -263,7 +263,7 @@ impl Leadership {
             self.carry_out(decided).await?;
             let values =
                 self.appender.latest().cluster_defaults().without(DeletionDefaults::of_file(|_| None));
-            if std::mem::replace(&mut self.logged_defaults, values) != values {
+            if std::mem::replace(&mut self.defaults, values) != values {
                 tracing::info!(%values, "the cluster applies these defaults, and otherwise the built-in ones");
             }
         }

@@ -1,0 +1,276 @@
+//! Each default that deletes has one value in the cluster (`one-default-holds`).
+
+use std::collections::BTreeSet;
+
+use klamm_control::*;
+use klamm_metadata::*;
+use klamm_types::{BrokerEpoch, Offset, QuorumId};
+
+use crate::context::*;
+
+const RETENTION: &str = "log.retention.ms";
+const ALL: ConfigResource = ConfigResource::BrokerDefault;
+
+/// A cluster whose brokers' files have only one setting.
+struct Files {
+    cluster: Cluster,
+    setting: &'static str,
+}
+
+impl Files {
+    /// The brokers from 1 on have these `values`, at this `level` of `klamm.deletion.version`.
+    fn without_topic(level: u16, setting: &'static str, values: &[&str]) -> Self {
+        let mut files = Self { cluster: Cluster::new(2), setting };
+        files.cluster.set_level(PLANNER_LEVEL);
+        files.upgrade(level);
+        (1..).zip(values).for_each(|(id, value)| files.start(id, value));
+        files
+    }
+
+    fn new(level: u16, setting: &'static str, values: &[&str]) -> Self {
+        let mut files = Self::without_topic(level, setting, values);
+        files.create_topic();
+        files
+    }
+
+    fn create_topic(&mut self) {
+        self.cluster.topic("t", 1, &[&[1, 2]]);
+        self.unset(ConfigResource::Topic(name("t")));
+        self.reconcile();
+    }
+
+    fn file(&self, value: &str) -> DeletionDefaults {
+        DeletionDefaults::of_file(|name| (name == self.setting).then_some(value))
+    }
+
+    fn report(&self, id: i32, epoch: BrokerEpoch, value: &str) -> ControlResult<()> {
+        DefaultsControl::new(&self.cluster.image).report(b(id), epoch, self.file(value), &self.cluster.config)
+    }
+
+    fn start(&mut self, id: i32, value: &str) {
+        let cluster = &mut self.cluster;
+        if cluster.image.cluster.broker(b(id)).is_none() {
+            let request = RegisterRequest {
+                features: supported_features(),
+                ..cluster.register_request(id, RecoveryVerdict::Clean)
+            };
+            cluster.register(&request).expect("the id is free");
+        }
+        self.cluster.commit(self.report(id, self.cluster.epoch(id), value));
+        self.reconcile();
+    }
+
+    fn remove(&mut self, id: i32) {
+        let cluster = &mut self.cluster;
+        let control =
+            ClusterControl::new(&cluster.image, &cluster.config, cluster.next_offset(), cluster.now);
+        let removal = control.unregister(&mut cluster.liveness, b(id)).expect("it is registered");
+        cluster.commit(removal);
+        self.reconcile();
+    }
+
+    fn upgrade(&mut self, level: u16) {
+        let record = MetadataRecord::FeatureLevelSet { name: DELETION_VERSION.to_owned(), level };
+        self.cluster.commit(ControlResult::atomic(vec![record], ()));
+        self.reconcile();
+    }
+
+    fn reconcile(&mut self) {
+        self.cluster.commit(DefaultsControl::new(&self.cluster.image).reconcile(&self.cluster.config));
+    }
+
+    fn set(&mut self, resource: ConfigResource, value: &str) {
+        self.cluster.set_config(resource, self.setting, value).expect("the value is valid");
+    }
+
+    fn unset(&mut self, resource: ConfigResource) {
+        let alter = AlterResource { resource, operations: Vec::new(), replace_all: true };
+        self.cluster.alter_config(alter).expect("the resource exists");
+    }
+
+    /// A cluster with the settings that a restore keeps, whose brokers have yet to report.
+    fn restored(mut self, level: u16) -> Self {
+        let control = RestoreControl::new(&self.cluster.image, Offset(1_000_000));
+        let image = control.found_from_backup(QuorumId([7; 16]), &BTreeSet::new(), &mut self.cluster.chance);
+        let settings =
+            snapshot_records(&image).filter(|record| matches!(record, MetadataRecord::ConfigChanged { .. }));
+        let mut restored = Self::new(level, self.setting, &[]);
+        restored.cluster.commit(ControlResult::atomic(settings.collect(), ()));
+        restored
+    }
+
+    /// The cluster's value, which every broker must apply.
+    fn applied(&self) -> String {
+        let image = &self.cluster.image;
+        for broker in image.cluster.brokers() {
+            let file =
+                DeletionDefaults::parse(image.reported_defaults_of(broker.id).expect("it has reported"));
+            assert_eq!(image.defaults_for(broker.id, file), image.cluster_defaults());
+        }
+        image.cluster_defaults().get(self.setting).expect("a file has every setting")
+    }
+}
+
+#[test]
+fn a_default_changes_with_the_last_file() {
+    for new in ["5", "-1"] {
+        let mut files = Files::new(2, RETENTION, &["9", "9"]);
+        files.cluster.fence(2);
+        files.start(1, new);
+        assert_eq!(files.applied(), "9");
+        assert_eq!(files.report(2, BrokerEpoch(0), new).records, []);
+        assert_eq!(files.report(1, files.cluster.epoch(1), new).records, []);
+        files.start(2, new);
+        assert_eq!(files.applied(), new);
+    }
+}
+
+#[test]
+fn a_broker_that_has_not_reported_deletes_only_what_its_file_deletes_too() {
+    let files = Files::new(2, RETENTION, &["9", "9"]);
+    for (own, applied) in [("5", "9"), ("-1", "-1")] {
+        assert_eq!(files.cluster.image.defaults_for(b(1), files.file(own)), files.file(applied));
+    }
+}
+
+#[test]
+fn most_files_decide_until_the_first_topic() {
+    let mut files = Files::without_topic(2, RETENTION, &["-1", "9"]);
+    assert_eq!(files.applied(), "-1");
+    files.start(3, "9");
+    files.create_topic();
+    (4..8).for_each(|id| files.start(id, "5"));
+    assert_eq!(files.applied(), "9");
+}
+
+#[test]
+fn a_new_cluster_has_at_least_the_minimum_of_its_controller() {
+    let mut files = Files::without_topic(2, MIN_INSYNC_REPLICAS, &["1"]);
+    files.cluster.config.min_insync_replicas = 2;
+    files.start(2, "1");
+    files.create_topic();
+    files.cluster.config.min_insync_replicas = 3;
+    files.reconcile();
+    assert_eq!(files.applied(), "2");
+}
+
+#[test]
+fn brokers_that_come_and_go_change_nothing() {
+    for other in ["5", "-1"] {
+        let mut files = Files::new(2, RETENTION, &["9", "9"]);
+        files.start(3, other);
+        files.remove(1);
+        files.remove(2);
+        files.start(1, other);
+        assert_eq!(files.applied(), "9");
+        assert_eq!(files.cluster.image.reported_defaults_of(b(2)), None);
+        files.set(ALL, other);
+        files.unset(ALL);
+        assert_eq!(files.applied(), other, "an operator has confirmed the files");
+    }
+}
+
+#[test]
+fn a_setting_for_all_brokers_overrides_and_that_of_one_counts_as_its_file() {
+    let mut files = Files::new(2, RETENTION, &["9", "9"]);
+    files.set(ConfigResource::Broker(b(1)), "-1");
+    assert_eq!(files.applied(), "9");
+    files.set(ALL, "3");
+    assert_eq!(files.applied(), "3");
+    files.unset(ALL);
+    assert_eq!(files.applied(), "9");
+    files.set(ConfigResource::Broker(b(2)), "-1");
+    assert_eq!(files.applied(), "-1");
+}
+
+#[test]
+fn a_restore_keeps_the_values_of_the_backup_until_the_files_agree_on_new_ones() {
+    for (level, other) in [(1, "5"), (2, "5"), (2, "-1")] {
+        let mut files = Files::new(level, RETENTION, &["9", "9"]).restored(level);
+        files.start(1, other);
+        files.start(2, other);
+        assert_eq!(files.applied(), "9");
+        files.upgrade(2);
+        for value in [other, "9", other, "7"] {
+            files.start(1, value);
+            assert_eq!(files.applied(), "9");
+        }
+        files.start(2, "7");
+        assert_eq!(files.applied(), "7");
+    }
+}
+
+#[test]
+fn the_longest_value_holds_until_the_upgrade_and_is_then_stored() {
+    let mut files = Files::new(1, RETENTION, &["5", "5", "9"]);
+    files.remove(3);
+    assert_eq!(files.applied(), "9");
+    files.start(1, "9");
+    files.start(1, "5");
+    assert_eq!(files.applied(), "5", "a registered broker has matched the removed one");
+    files.start(3, "-1");
+    files.remove(3);
+    assert_eq!(files.cluster.image.stored_defaults(), None);
+    files.upgrade(2);
+    assert_eq!(files.cluster.image.stored_default(RETENTION), Some("-1"));
+    assert_eq!(files.cluster.image.reported_defaults_of(b(3)), None);
+}
+
+#[test]
+fn the_migration_waits_for_all_files_and_keeps_a_longer_setting_of_one_broker() {
+    let mut files = Files::new(1, RETENTION, &["5"]);
+    files.set(ALL, "3");
+    files.set(ConfigResource::Broker(b(1)), "4");
+    files.upgrade(2);
+    files.start(2, "9");
+    assert_eq!(files.applied(), "4");
+    files.unset(ALL);
+    assert_eq!(files.applied(), "9");
+}
+
+#[test]
+fn no_replica_stays_eligible_behind_a_leader_with_a_lower_minimum() {
+    // A leader of 0.4.0 applies its own file.
+    for (level, eligible) in [(1, ids(&[])), (2, ids(&[2]))] {
+        let mut files = Files::new(level, MIN_INSYNC_REPLICAS, &["2", "2"]);
+        files.cluster.config.min_insync_replicas = 2;
+        files.cluster.fence(2);
+        assert_eq!(files.cluster.partition("t", 0).elr, ids(&[2]));
+        files.start(1, "1");
+        assert_eq!(files.applied(), "2");
+        assert_eq!(files.cluster.partition("t", 0).elr, eligible);
+        files.start(2, "1");
+        assert_eq!(files.applied(), "1");
+        assert_eq!(files.cluster.partition("t", 0).elr, []);
+    }
+}
+
+#[test]
+fn one_file_allows_no_unclean_election_and_brokers_show_what_holds() {
+    let allows = |files: &Files| {
+        let allows = files.cluster.replication().allows_unclean_election(&name("t"));
+        assert_eq!(files.applied(), allows.to_string());
+        allows
+    };
+    for bits in 0..8 {
+        let [controller, first, second] = [1, 2, 4].map(|bit| bits & bit != 0);
+        let mut files = Files::new(1, UNCLEAN_LEADER_ELECTION_ENABLE, &[]);
+        files.cluster.config.unclean_leader_election_enable = controller;
+        assert!(!files.cluster.replication().allows_unclean_election(&name("t")), "no file is known yet");
+        files.start(1, &first.to_string());
+        files.start(2, &second.to_string());
+        assert_eq!(allows(&files), bits == 7, "{bits}");
+        files.upgrade(2);
+        assert_eq!(allows(&files), bits == 7, "{bits}");
+        files.set(ALL, "true");
+        assert!(allows(&files), "{bits}");
+    }
+}
+
+#[test]
+fn coordinators_apply_the_clusters_expiration_and_not_that_of_their_file() {
+    for (level, expected_ms) in [(1, 600_000), (2, 60_000)] {
+        let files = Files::new(level, "offsets.retention.minutes", &["1", "1"]);
+        assert_eq!(files.cluster.image.offsets_retention_ms(600_000), expected_ms);
+    }
+}
