@@ -261,6 +261,16 @@ def check_format_4(cl: Cluster, was: dict) -> list[str]:
     return [*bad, "the topic checked took a record without a schema"]
 
 
+def check_upgraded_defaults(cl: Cluster) -> list[str]:
+    """Raises the features. The files' values become the cluster's, so one broker cannot change them."""
+    cli(cl, "cluster", "upgrade", "--yes")
+    cli(cl, "config", "set", "broker/1", "offsets.retention.minutes=1")
+    cli(cl, "cluster", "health", "--wait", "60")
+    kept = {"log.retention.ms": "-1", "offsets.retention.minutes": "2147483647", "min.insync.replicas": "2"}
+    shown = {name: cli(cl, "config", "get", "broker/2", name) for name in kept}
+    return [f"after the upgrade: {shown[name]}" for name, value in kept.items() if value not in shown[name].split()]
+
+
 def restorable(klamm, root):
     """The plan of a restore from the store as the released build left it."""
     path = os.path.join(root, "restore.properties")
@@ -376,6 +386,7 @@ def check(klamm, archive):
         if at != want["topics"]["orders"]["4"][1]:
             bad.append(f"a new record came to offset {at}")
         p.close()
+        bad += check_upgraded_defaults(cl)
     finally:
         cl.stop()
         if not bad:

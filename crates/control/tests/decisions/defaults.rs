@@ -50,10 +50,7 @@ impl Files {
     fn start(&mut self, id: i32, value: &str) {
         let cluster = &mut self.cluster;
         if cluster.image.cluster.broker(b(id)).is_none() {
-            let request = RegisterRequest {
-                features: supported_features(),
-                ..cluster.register_request(id, RecoveryVerdict::Clean)
-            };
+            let request = cluster.register_request(id, RecoveryVerdict::Clean);
             cluster.register(&request).expect("the id is free");
         }
         self.cluster.commit(self.report(id, self.cluster.epoch(id), value));

@@ -261,10 +261,10 @@ impl Leadership {
         if self.defaults_offset.replace(offset) != Some(offset) {
             let decided = DefaultsControl::new(self.appender.latest()).reconcile(control);
             self.carry_out(decided).await?;
-            let values =
-                self.appender.latest().cluster_defaults().without(DeletionDefaults::of_file(|_| None));
-            if std::mem::replace(&mut self.defaults, values) != values {
-                tracing::info!(%values, "the cluster applies these defaults, and otherwise the built-in ones");
+            let earlier = std::mem::replace(&mut self.defaults, self.appender.latest().cluster_defaults());
+            // A value may come from a config provider, so only its name is logged.
+            for (setting, _) in earlier.without(self.defaults).iter() {
+                tracing::info!(setting, "a default of the cluster has changed");
             }
         }
         Ok(())
