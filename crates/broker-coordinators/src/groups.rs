@@ -100,13 +100,8 @@ pub trait Groups: Send + Sync + fmt::Debug {
         asked: Option<PartitionsByTopic>,
     ) -> BoxFuture<'a, Result<ShareOffsets, CoordinatorError>>;
 
-    /// The groups that this broker coordinates, limited to these states and types. An empty list matches all
-    /// groups.
-    fn list(
-        &self,
-        states: Vec<String>,
-        types: Vec<String>,
-    ) -> BoxFuture<'static, Result<Vec<ListedGroup>, CoordinatorError>>;
+    /// The groups that this broker coordinates, and that `query` lists.
+    fn list(&self, query: GroupQuery) -> BoxFuture<'static, Result<Vec<ListedGroup>, CoordinatorError>>;
 }
 
 /// The services that the group coordinator calls.
@@ -243,15 +238,10 @@ impl Groups for GroupCoordinator {
         Box::pin(async move { runtime.query(&group, query).await })
     }
 
-    fn list(
-        &self,
-        states: Vec<String>,
-        types: Vec<String>,
-    ) -> BoxFuture<'static, Result<Vec<ListedGroup>, CoordinatorError>> {
+    fn list(&self, query: GroupQuery) -> BoxFuture<'static, Result<Vec<ListedGroup>, CoordinatorError>> {
         let runtime = self.runtime.clone();
         Box::pin(async move {
-            let query = || GroupQuery::List { states: states.clone(), types: types.clone() };
-            let lists = runtime.query_all(query).await?;
+            let lists = runtime.query_all(|| query.clone()).await?;
             let lists = lists.into_iter().map(|response| match response {
                 GroupResponse::List(groups) => groups,
                 _ => Vec::new(),

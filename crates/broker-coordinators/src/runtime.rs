@@ -314,13 +314,14 @@ impl<S: Shard> CoordinatorRuntime<S> {
         }
         self.host_partitions(image.topics.topic_by_name(&self.0.config.topic));
         let changes = topic_changes(delta);
-        if changes.changed.is_empty() && changes.deleted.is_empty() {
+        if changes.is_empty() {
             return;
         }
         for shard in self.shards().values() {
             let mut pending = shard.host.topics.lock();
             pending.changed.extend(changes.changed.iter().cloned());
             pending.deleted.extend(changes.deleted.iter().cloned());
+            pending.purged.extend(&changes.purged);
             drop(pending);
             shard.host.changes.wake();
         }
@@ -399,6 +400,10 @@ fn topic_changes(delta: &MetadataDelta) -> TopicChanges {
         }
     }
     changes.deleted.extend(delta.deleted_topics().map(|topic| (topic.name.clone(), topic.id)));
+    if !delta.base().trash.is_same_copy(&delta.image().trash) {
+        let trashed = delta.base().trash.topics().map(|trashed| trashed.topic.id);
+        changes.purged.extend(trashed.filter(|id| delta.image().live_or_trashed_topic(*id).is_none()));
+    }
     changes
 }
 

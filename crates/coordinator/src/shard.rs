@@ -27,6 +27,13 @@ pub struct Context {
     pub image: Arc<MetadataImage>,
 }
 
+impl Context {
+    /// Whether groups keep their positions in `topic` although it was deleted: it is in the trash, or is back.
+    pub(crate) fn keeps_positions(&self, topic: TopicId) -> bool {
+        self.image.features.has_undo_level() && self.image.live_or_trashed_topic(topic).is_some()
+    }
+}
+
 /// The results of a step, in order.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[must_use]
@@ -59,7 +66,22 @@ pub struct RecordPosition {
 pub struct TopicChanges {
     /// Topics that were created, got more partitions, or whose replicas moved to other racks.
     pub changed: BTreeSet<TopicName>,
+    /// Topics that were deleted, with the names that they had. They may have come back since.
     pub deleted: BTreeSet<(TopicName, TopicId)>,
+    /// Topics that were erased from the trash.
+    pub purged: BTreeSet<TopicId>,
+}
+
+impl TopicChanges {
+    pub fn is_empty(&self) -> bool {
+        self.changed.is_empty() && self.deleted.is_empty() && self.purged.is_empty()
+    }
+
+    /// The topics whose positions have to be deleted.
+    pub(crate) fn erased(&self, context: &Context) -> BTreeSet<TopicId> {
+        let gone = self.deleted.iter().map(|(_, id)| id).chain(&self.purged).copied();
+        gone.filter(|id| !context.keeps_positions(*id)).collect()
+    }
 }
 
 /// One partition of a coordinator's topic, as a state machine.

@@ -1,6 +1,7 @@
 //! Decodes requests and passes them to the handlers.
 
 pub(crate) mod context;
+pub(crate) mod known_positions;
 pub(crate) mod responder;
 pub(crate) mod response;
 pub(crate) mod table;
@@ -92,6 +93,7 @@ pub(crate) fn dispatch(
         connection: peer.connection,
         connection_end: peer.end.clone(),
         software: peer.software.clone(),
+        positions: peer.positions.clone(),
         peer: peer.address,
         listener: peer.listener.clone(),
         session: peer.session.clone(),

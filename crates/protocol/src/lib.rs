@@ -74,7 +74,7 @@ pub use header::{HeaderError, RequestHead, decode_response_header, encode_respon
 pub use klamm_types::ErrorCode;
 pub use messages::{ApiKey, Request, Response};
 pub use payload::{External, Payload, Records};
-pub use private_resource::{PrivateResource, ResourcePermission};
+pub use private_resource::{POSITIONS_FILTER, PrivateResource, ResourcePermission};
 pub use reader::{Budget, Reader};
 pub use record::{RecordKey, RecordValue};
 pub use uuid::Uuid;

@@ -3,6 +3,10 @@
 //! They carry the calls for which Kafka has no API, and other clients never see them. Kafka's own types are
 //! powers of two. Below, *pairs* are `NAME=VALUE` with spaces between them.
 
+/// Followed by a topic id, as the only state in a ListGroups request, this selects the groups with positions in
+/// that topic. The topic may be in the trash. Other brokers know no such state, and list no group.
+pub const POSITIONS_FILTER: &str = "klamm.positions:";
+
 /// What a client needs to describe or to alter a resource.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ResourcePermission {

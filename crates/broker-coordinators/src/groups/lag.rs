@@ -67,7 +67,8 @@ impl GroupCoordinator {
     /// without a replica on this broker, its leader is asked.
     pub async fn overview(&self, lags_max: usize) -> GroupOverview {
         // Groups of a partition that is loading are left out.
-        let groups = self.list(Vec::new(), Vec::new()).await.unwrap_or_default();
+        let all = GroupQuery::List { states: Vec::new(), types: Vec::new() };
+        let groups = self.list(all).await.unwrap_or_default();
         let mut overview = GroupOverview::default();
         for group in &groups {
             *overview.by_state.entry(group.group_state.clone()).or_default() += 1;

@@ -114,8 +114,7 @@ impl<S: Shard> ShardHost<S> {
     /// The changes of topics since the last call.
     pub(super) fn take_topic_changes(&self) -> Option<TopicChanges> {
         let mut changes = self.topics.lock();
-        let is_empty = changes.changed.is_empty() && changes.deleted.is_empty();
-        (!is_empty).then(|| std::mem::take(&mut *changes))
+        (!changes.is_empty()).then(|| std::mem::take(&mut *changes))
     }
 }
 

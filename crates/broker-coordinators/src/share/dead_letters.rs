@@ -170,7 +170,7 @@ impl DeadLetters {
     }
 
     /// Returns once each offset of `ranges` has a committed dead letter, or needs none any more because the
-    /// group has no dead-letter topic or the partition is deleted. Until then it retries, each time with the
+    /// group has no dead-letter topic or the partition is erased. Until then it retries, each time with the
     /// current settings. The caller drops the future when it stops leading the partition.
     pub async fn write(&self, key: &ShareKey, ranges: &[DeadLetterRange]) {
         let write = self.0.writes.fetch_add(1, Ordering::Relaxed);
@@ -181,7 +181,8 @@ impl DeadLetters {
         while !pending.is_empty() {
             let applied_offset = self.0.peers.metadata.applied_offset();
             let image = self.0.peers.metadata.image();
-            let Some(source) = image.topics.topic(key.topic_id).map(|topic| topic.name.clone()) else {
+            let Some(source) = image.live_or_trashed_topic(key.topic_id).map(|topic| topic.name.clone())
+            else {
                 return;
             };
             let written = match Target::resolve(&image, &self.0.config, self.0.replicas.node_id(), key) {

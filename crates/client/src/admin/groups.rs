@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
+use klamm_protocol::POSITIONS_FILTER;
 use klamm_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -16,7 +17,7 @@ use klamm_protocol::messages::{
     DeleteGroupsRequest, ListGroupsRequest, OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest,
     OffsetFetchResponse,
 };
-use klamm_types::{BrokerId, LeaderEpoch, Offset, PartitionId, TopicName, TopicPartition};
+use klamm_types::{BrokerId, LeaderEpoch, Offset, PartitionId, TopicId, TopicName, TopicPartition};
 
 use super::Admin;
 use crate::error::{ApiError, ClientError};
@@ -139,9 +140,20 @@ impl Admin {
     /// Returns all groups of the cluster, sorted by id. Requests them from all brokers, since each one lists only the
     /// groups that it coordinates.
     pub async fn list_groups(&self) -> Result<Vec<GroupSummary>, ClientError> {
+        self.matching_groups(&ListGroupsRequest::default()).await
+    }
+
+    /// The groups and share groups with positions in a topic, as far as the client may describe them. For a
+    /// topic in the trash, these positions come back with it.
+    pub async fn groups_with_positions(&self, topic: TopicId) -> Result<Vec<GroupSummary>, ClientError> {
+        let states_filter = vec![format!("{POSITIONS_FILTER}{topic}")];
+        self.matching_groups(&ListGroupsRequest { states_filter, ..ListGroupsRequest::default() }).await
+    }
+
+    async fn matching_groups(&self, request: &ListGroupsRequest) -> Result<Vec<GroupSummary>, ClientError> {
         self.cluster.metadata(Some(&[])).await?;
         let brokers = self.cluster.brokers();
-        let lists = join_all(brokers.iter().map(|(id, _)| self.groups_of(*id))).await;
+        let lists = join_all(brokers.iter().map(|(id, _)| self.groups_of(*id, request))).await;
         let mut groups = BTreeSet::new();
         for list in lists {
             groups.extend(list?);
@@ -149,11 +161,15 @@ impl Admin {
         Ok(groups.into_iter().collect())
     }
 
-    async fn groups_of(&self, broker: BrokerId) -> Result<Vec<GroupSummary>, ClientError> {
+    async fn groups_of(
+        &self,
+        broker: BrokerId,
+        request: &ListGroupsRequest,
+    ) -> Result<Vec<GroupSummary>, ClientError> {
         let mut retries = Retries::for_operation(self.cluster.options());
         loop {
             let asked = async {
-                let answer = self.cluster.broker(broker).await?.call(&ListGroupsRequest::default()).await?;
+                let answer = self.cluster.broker(broker).await?.call(request).await?;
                 ApiError::check(answer.error_code, None)?;
                 Ok::<_, ClientError>(answer.groups)
             };

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use klamm_protocol::messages::list_groups_response::ListedGroup;
+use klamm_types::TopicId;
 
 use super::classic::{ClassicGroup, State};
 use super::offsets::OffsetStep;
@@ -47,6 +48,15 @@ impl Membership {
             Self::Consumer(_) => "consumer",
             Self::Share(_) => "share",
             Self::Streams(_) => "streams",
+        }
+    }
+
+    fn listed(&self, id: &str) -> ListedGroup {
+        ListedGroup {
+            group_id: id.to_owned(),
+            protocol_type: self.protocol_type().to_owned(),
+            group_state: self.state_name().to_owned(),
+            group_type: self.type_name().to_owned(),
         }
     }
 
@@ -93,13 +103,15 @@ impl GroupShard {
         let selected = groups.filter(|(_, membership)| {
             selects(states, membership.state_name()) && selects(types, membership.type_name())
         });
-        let listed = selected.map(|(id, membership)| ListedGroup {
-            group_id: id.to_string(),
-            protocol_type: membership.protocol_type().to_owned(),
-            group_state: membership.state_name().to_owned(),
-            group_type: membership.type_name().to_owned(),
+        selected.map(|(id, membership)| membership.listed(id)).collect()
+    }
+
+    pub(super) fn list_with_positions(&self, topic: TopicId) -> Vec<ListedGroup> {
+        let selected = self.groups.iter().filter(|(_, group)| match &group.membership {
+            Membership::Share(share) => share.has_topic(topic),
+            _ => group.offsets.has_topic(topic),
         });
-        listed.collect()
+        selected.map(|(id, group)| group.membership.listed(id)).collect()
     }
 
     /// Handles one group of a DeleteGroups request. A group with many offsets takes several steps.

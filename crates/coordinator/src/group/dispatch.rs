@@ -4,13 +4,26 @@ use bytes::Bytes;
 use klamm_types::{Offset, ProducerId, Timestamp};
 
 use super::consumer::ConsumerStep;
-use super::offsets::{OffsetStep, Sweeps};
+use super::offsets::{MOVE_RECORDS_MAX, OffsetStep, Sweeps};
 use super::shard::{GroupShard, Membership, Step};
 use super::share::ShareStep;
 use super::streams::StreamsStep;
 use super::timer::TimerKey;
 use super::{GroupId, GroupQuery, GroupRecord, GroupRequest, GroupResponse, codec};
 use crate::{Context, Effects, MalformedRecord, RecordPosition, RequestId, Shard, Timers, TopicChanges};
+
+impl GroupShard {
+    /// Removes all members of a group. On `UNKNOWN_MEMBER_ID`, clients drop their positions, join again and
+    /// fetch the committed offsets. In an ordinary rebalance they would commit or keep those positions.
+    fn fence_members(&mut self, step: &mut Step<'_>, id: &GroupId) {
+        match self.group(id).map(|group| &group.membership) {
+            Some(Membership::Classic(_)) => self.fence_classic_members(step, id),
+            Some(Membership::Consumer(_)) => ConsumerStep::new(self, step, id).fence_members(),
+            Some(Membership::Streams(_)) => StreamsStep::new(self, step, id).fence_members(),
+            Some(Membership::Simple | Membership::Share(_)) | None => {}
+        }
+    }
+}
 
 impl Shard for GroupShard {
     type Request = GroupRequest;
@@ -63,7 +76,7 @@ impl Shard for GroupShard {
                 OffsetStep::new(self, step).commit_transactional_offsets(id, &caller, commit);
             }
             GroupRequest::FetchStableOffsets(_, fetch) => {
-                let response = self.fetch_offsets(&fetch, true);
+                let response = self.fetch_offsets(&context.image, &fetch, true);
                 step.respond(id, GroupResponse::FetchOffsets(response));
             }
             GroupRequest::DeleteOffsets(_, delete) => OffsetStep::new(self, step).delete_offsets(id, &delete),
@@ -74,7 +87,7 @@ impl Shard for GroupShard {
     fn query(&self, context: &Context, query: GroupQuery) -> GroupResponse {
         match query {
             GroupQuery::FetchOffsets(_, fetch) => {
-                GroupResponse::FetchOffsets(self.fetch_offsets(&fetch, false))
+                GroupResponse::FetchOffsets(self.fetch_offsets(&context.image, &fetch, false))
             }
             GroupQuery::Describe(caller, group) => {
                 GroupResponse::Describe(self.describe_group(&caller, &group))
@@ -88,6 +101,7 @@ impl Shard for GroupShard {
             GroupQuery::DescribeStreams(group) => {
                 GroupResponse::DescribeStreams(Box::new(self.describe_streams_group(context, &group)))
             }
+            GroupQuery::ListWithPositions(topic) => GroupResponse::List(self.list_with_positions(topic)),
             GroupQuery::List { states, types } => GroupResponse::List(self.list_groups(&states, &types)),
         }
     }
@@ -101,6 +115,15 @@ impl Shard for GroupShard {
                 TimerKey::OffsetExpiry => return OffsetStep::new(self, step).expire_offsets(),
                 TimerKey::TopicDeletion => return OffsetStep::new(self, step).sweep_deleted_topics(),
                 TimerKey::GroupDeletion(group, request) => return self.delete_group(step, request, &group),
+                TimerKey::OffsetMoves(group) => {
+                    if OffsetStep::new(self, step).has_stale_members(&group) {
+                        self.fence_members(step, &group);
+                    }
+                    OffsetStep::new(self, step).move_offsets(&group);
+                    if step.effects.records.len() >= MOVE_RECORDS_MAX {
+                        return;
+                    }
+                }
                 TimerKey::Classic(group, timer) => self.on_classic_timer(step, &group, timer),
                 TimerKey::Consumer(group, timer) => ConsumerStep::new(self, step, &group).on_timer(timer),
                 TimerKey::Share(group, timer) => ShareStep::new(self, step, &group).on_timer(timer),
@@ -120,9 +143,10 @@ impl Shard for GroupShard {
         effects: &mut Effects<GroupRecord, GroupResponse>,
     ) {
         let step = &mut Step { context, effects };
-        OffsetStep::new(self, step).delete_offsets_of_topics(&changes.deleted);
+        OffsetStep::new(self, step).delete_offsets_of_topics(changes);
+        OffsetStep::new(self, step).follow_topics(changes);
         self.on_topics_changed_for_consumer_groups(step, changes);
-        self.forget_topics_of_share_groups(step, &changes.deleted);
+        self.forget_topics_of_share_groups(step, &changes.erased(context));
     }
 
     fn on_loaded(&mut self, context: &Context, effects: &mut Effects<GroupRecord, GroupResponse>) {
@@ -132,6 +156,7 @@ impl Shard for GroupShard {
         OffsetStep::new(self, step).schedule_offset_expiry();
         let groups: Vec<GroupId> = self.groups.keys().cloned().collect();
         for id in groups {
+            OffsetStep::new(self, step).maybe_schedule_moves(&id);
             match self.group(&id).map(|group| &group.membership) {
                 Some(Membership::Classic(_)) => self.on_classic_group_loaded(step, &id),
                 Some(Membership::Consumer(_)) => ConsumerStep::new(self, step, &id).on_loaded(),

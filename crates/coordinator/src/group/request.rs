@@ -19,6 +19,7 @@ use klamm_protocol::messages::{
     consumer_group_describe_response, describe_groups_response, list_groups_response, offset_fetch_request,
     offset_fetch_response, streams_group_describe_response,
 };
+use klamm_types::TopicId;
 
 use super::share::{ShareQuery, ShareRequest, ShareResponse};
 use super::{Caller, GroupId};
@@ -55,6 +56,8 @@ pub enum GroupQuery {
     Share(GroupId, ShareQuery),
     /// One group of a StreamsGroupDescribe.
     DescribeStreams(GroupId),
+    /// The groups of this shard with offsets or share state in a topic, which may be in the trash.
+    ListWithPositions(TopicId),
     /// The groups of this shard, filtered by state and type in lower case. An empty list matches all groups.
     List {
         states: Vec<String>,

@@ -9,6 +9,8 @@ pub(super) enum TimerKey {
     OffsetExpiry,
     /// Continues to delete the offsets of deleted topics.
     TopicDeletion,
+    /// Moves the offsets of a group whose topics were deleted or have come back.
+    OffsetMoves(GroupId),
     /// Continues to delete a group for a DeleteGroups request.
     GroupDeletion(GroupId, RequestId),
     Classic(GroupId, ClassicTimer),

@@ -116,8 +116,8 @@ impl Shard for TransactionShard {
                 Some(TimerKey::Completion(id)) => self.complete_if_marked(context, effects, &id),
                 Some(TimerKey::Topics(id)) => self.follow_topics(context, effects, &id),
                 Some(TimerKey::Expiration) => {
-                    // `on_topics_changed` is not called when a topic is erased from the trash, so this
-                    // periodic check drops the postponed markers of such topics.
+                    // `on_topics_changed` is not repeated if its step is undone, so this periodic check
+                    // drops the postponed markers of erased topics too.
                     self.check_topics(context);
                     return self.expire_ids(context, effects);
                 }

@@ -8,6 +8,7 @@ use klamm_protocol::ApiKey;
 use parking_lot::Mutex;
 
 use crate::authorization::access_check::AccessCheck;
+use crate::dispatch::known_positions::KnownPositions;
 use crate::login::session::Session;
 use crate::quotas::request_quota::RequestQuota;
 use crate::scheduling::client::{Client, Contention};
@@ -89,6 +90,7 @@ pub(crate) struct Peer {
     pub(crate) connection: ConnectionId,
     pub(crate) end: ConnectionEnd,
     pub(crate) software: ClientSoftware,
+    pub(crate) positions: KnownPositions,
     pub(crate) address: SocketAddr,
     /// The name of the listener that the client connected to.
     pub(crate) listener: Arc<str>,
@@ -101,6 +103,7 @@ pub struct RequestContext {
     pub connection: ConnectionId,
     pub(crate) connection_end: ConnectionEnd,
     pub software: ClientSoftware,
+    pub(crate) positions: KnownPositions,
     /// The client's address.
     pub peer: SocketAddr,
     /// The name of the listener that the client connected to. Responses contain the endpoints of this listener.

@@ -267,6 +267,7 @@ impl Acceptor {
             connection: self.server.next_connection(),
             end: ConnectionEnd::default(),
             software: ClientSoftware::default(),
+            positions: Default::default(),
             address,
             listener: self.name.clone(),
             session: Arc::default(),

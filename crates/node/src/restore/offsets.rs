@@ -15,7 +15,7 @@ use klamm_metadata::MetadataImage;
 use klamm_record::{BatchBuilder, Batches, Compression, NewRecord, RecordBatch};
 use klamm_tier::segment::{PartitionKey, SegmentEnd, SegmentWriter, Selection};
 use klamm_tier::{Remote, Store, with_retries};
-use klamm_types::{Offset, PartitionId, SegmentName, TierPointer, Timestamp, TopicName};
+use klamm_types::{Offset, PartitionId, SegmentName, TierPointer, Timestamp, TopicId, TopicName};
 
 use super::error::RestoreError;
 use super::{DECOMPRESSED_BYTES_MAX, READ_BYTES};
@@ -103,10 +103,15 @@ impl StaleState {
         Ok(())
     }
 
-    fn on_record(&mut self, record: GroupRecord, end_of: impl Fn(&TopicName, PartitionId) -> Offset) {
+    fn on_record(
+        &mut self,
+        record: GroupRecord,
+        end_of: impl Fn((&TopicName, TopicId), PartitionId) -> Offset,
+    ) {
         match record {
             GroupRecord::Offset { group, topic, partition, value } => {
-                let end = end_of(&topic, partition);
+                let id = value.as_ref().map_or(TopicId::ZERO, |value| value.topic_id);
+                let end = end_of((&topic, id), partition);
                 let key = (group, topic, partition);
                 match value.filter(|value| value.offset > end) {
                     // Drop the leader epoch. It may be that of a lost record, and the consumer would then
@@ -136,9 +141,10 @@ impl StaleState {
     }
 }
 
-fn restored_end(image: &MetadataImage, topic: &TopicName, partition: PartitionId) -> Offset {
-    let pointer =
-        image.topics.topic_by_name(topic).and_then(|topic| image.tiers.pointer(topic.id, partition));
+/// The id comes first, because the offsets of a topic in the trash are stored under another name.
+fn restored_end(image: &MetadataImage, (name, id): (&TopicName, TopicId), partition: PartitionId) -> Offset {
+    let topic = image.live_or_trashed_topic(id).or_else(|| image.topics.topic_by_name(name));
+    let pointer = topic.and_then(|topic| image.tiers.pointer(topic.id, partition));
     pointer.map_or(Offset::ZERO, |pointer| pointer.end)
 }
 
@@ -192,7 +198,7 @@ fn failed(reason: impl Display) -> RestoreError {
 
 #[cfg(test)]
 mod tests {
-    use klamm_types::{LeaderEpoch, ProducerEpoch, ProducerId, TopicId};
+    use klamm_types::{LeaderEpoch, ProducerEpoch, ProducerId};
 
     use super::*;
 

@@ -9,8 +9,30 @@ use klamm_protocol::messages::{JoinGroupResponse, SyncGroupResponse};
 use super::group::{ClassicGroup, InitialDelay, State};
 use super::members::{DeferredRequest, Member};
 use super::step::ClassicStep;
+use crate::group::shard::{GroupShard, Step};
 use crate::group::timer::ClassicTimer;
 use crate::group::{GroupResponse, MemberId};
+
+/// How long a group waits for members that it has fenced. Clients send a heartbeat every 3 seconds by default.
+const FENCED_DELAY_MS: i32 = 4_000;
+
+impl GroupShard {
+    /// Removes all members of the classic group `id`, and waits for them to join again.
+    ///
+    /// Meanwhile the group is not empty, so it takes no commit without a member id. aiokafka sends one with
+    /// its old positions (`_on_join_prepare` in `group_coordinator.py`).
+    pub(in crate::group) fn fence_classic_members(&mut self, step: &mut Step<'_>, id: &str) {
+        let Some(mut group) = self.classic_step(step, id) else { return };
+        for member in group.group().members.ids(|_| true) {
+            group.remove_member(&member, ErrorCode::UnknownMemberId);
+        }
+        group.cancel_timer(ClassicTimer::Sync);
+        group.become_empty();
+        let initial_delay = Some(InitialDelay { remaining_ms: 0, has_grown: false });
+        group.enter(State::PreparingRebalance { initial_delay });
+        group.set_timer(ClassicTimer::Join, FENCED_DELAY_MS);
+    }
+}
 
 impl ClassicStep<'_, '_> {
     /// Starts a rebalance. If the group is already waiting for members, checks whether all have joined.

@@ -206,6 +206,12 @@ impl ConsumerStep<'_, '_> {
         }
     }
 
+    pub(in crate::group) fn fence_members(&mut self) {
+        let Some(group) = self.group() else { return };
+        let members: BTreeSet<MemberId> = group.members.keys().cloned().collect();
+        self.remove_members(&members);
+    }
+
     /// Handles a deadline of the group, which may no longer exist or may have another type now.
     pub(in crate::group) fn on_timer(&mut self, timer: ConsumerTimer) {
         let member = match timer {

@@ -14,6 +14,7 @@ use klamm_protocol::messages::{
 };
 use klamm_types::{LeaderEpoch, Offset, PartitionId, ProducerId, Timestamp, TopicId, TopicName};
 
+use super::placement::Place;
 use super::step::OffsetStep;
 use crate::RequestId;
 use crate::group::caller::Committer;
@@ -28,6 +29,7 @@ struct Offered<'a> {
     offset: i64,
     leader_epoch: i32,
     metadata: Option<&'a str>,
+    commit_time: Timestamp,
     expire_time: Option<Timestamp>,
 }
 
@@ -50,6 +52,7 @@ impl OffsetStep<'_, '_> {
         let mut offered = Vec::new();
         for topic in &request.topics {
             let (name, topic_id) = identify(self.step, &topic.name, topic.topic_id.into());
+            let commit_time = commit_time(self.step, topic_id);
             offered.extend(topic.partitions.iter().map(|partition| Offered {
                 topic: name.clone(),
                 topic_id,
@@ -57,6 +60,7 @@ impl OffsetStep<'_, '_> {
                 offset: partition.committed_offset,
                 leader_epoch: partition.committed_leader_epoch,
                 metadata: partition.committed_metadata.as_deref(),
+                commit_time,
                 expire_time,
             }));
         }
@@ -91,6 +95,7 @@ impl OffsetStep<'_, '_> {
         let mut offered = Vec::new();
         for topic in &request.topics {
             let (name, topic_id) = identify(self.step, &topic.name, topic.topic_id.into());
+            let commit_time = commit_time(self.step, topic_id);
             offered.extend(topic.partitions.iter().map(|partition| Offered {
                 topic: name.clone(),
                 topic_id,
@@ -98,6 +103,7 @@ impl OffsetStep<'_, '_> {
                 offset: partition.committed_offset,
                 leader_epoch: partition.committed_leader_epoch,
                 metadata: partition.committed_metadata.as_deref(),
+                commit_time,
                 expire_time: None,
             }));
         }
@@ -133,14 +139,27 @@ impl OffsetStep<'_, '_> {
         if committer.epoch >= 0 && !committer.transactional {
             self.shard.renew_classic_session(self.step, &id, committer.member);
         }
+        if self.awaits_move(group, offered) {
+            self.schedule_moves(&id, 0);
+            return vec![ErrorCode::CoordinatorLoadInProgress; offered.len()];
+        }
         let errors = offered.iter().map(|partition| {
             let topic = partition.topic.clone().ok_or(ErrorCode::UnknownTopicOrPartition)?;
-            let value = self.committed_offset(self.step.context.wall, partition)?;
+            let value = self.committed_offset(partition)?;
             let (group, partition) = (Arc::clone(&id), PartitionId(partition.partition));
             self.write(GroupRecord::Offset { group, topic, partition, value: Some(value) });
             Ok(())
         });
         errors.map(|outcome: Result<(), ErrorCode>| outcome.err().unwrap_or_default()).collect()
+    }
+
+    fn awaits_move(&self, group: &str, offered: &[Offered<'_>]) -> bool {
+        let Some(group) = self.shard.group(group) else { return false };
+        offered.chunk_by(|one, next| one.topic_id == next.topic_id).any(|of_topic| {
+            let Offered { topic: Some(name), topic_id, .. } = &of_topic[0] else { return false };
+            let partitions = of_topic.iter().map(|offered| PartitionId(offered.partition));
+            group.offsets.awaits_move(&self.step.context.image, (name, *topic_id), partitions)
+        })
     }
 
     fn check_commit(
@@ -172,11 +191,7 @@ impl OffsetStep<'_, '_> {
         }
     }
 
-    fn committed_offset(
-        &self,
-        commit_time: Timestamp,
-        offered: &Offered<'_>,
-    ) -> Result<CommittedOffset, ErrorCode> {
+    fn committed_offset(&self, offered: &Offered<'_>) -> Result<CommittedOffset, ErrorCode> {
         let metadata = offered.metadata.unwrap_or_default();
         let limit = self.shard.config.offset_metadata_len_max;
         // Kafka counts UTF-16 code units. A string never has more of them than bytes.
@@ -188,11 +203,16 @@ impl OffsetStep<'_, '_> {
             leader_epoch: (offered.leader_epoch >= 0).then_some(LeaderEpoch(offered.leader_epoch)),
             // Avoid an allocation for each empty string.
             metadata: if metadata.is_empty() { Arc::default() } else { metadata.into() },
-            commit_time,
+            commit_time: offered.commit_time,
             expire_time: offered.expire_time,
             topic_id: offered.topic_id,
         })
     }
+}
+
+fn commit_time(step: &Step<'_>, topic: TopicId) -> Timestamp {
+    let wall = step.context.wall;
+    Place::of(&step.context.image, topic).map_or(wall, |place| place.commit_time(wall))
 }
 
 /// The name and id of a topic in a request. If the request has no id, it is looked up in the metadata.

@@ -14,15 +14,16 @@ use klamm_protocol::messages::offset_delete_response::{
 use klamm_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 use klamm_types::{PartitionId, TopicId, TopicName};
 
+use super::placement::suspended_name;
 use super::step::OffsetStep;
 use super::store::{GroupOffsets, Partition, StoredOffset};
-use crate::RequestId;
 use crate::group::classic::State;
 use crate::group::consumer::ConsumerGroup;
 use crate::group::shard::{Group, GroupShard, Membership};
 use crate::group::streams::StreamsGroup;
 use crate::group::timer::TimerKey;
 use crate::group::{GroupId, GroupRecord, GroupResponse};
+use crate::{RequestId, TopicChanges};
 
 /// How many more bytes of tombstones fit into the batch of this step.
 pub(super) struct BatchRoom(usize);
@@ -198,10 +199,13 @@ impl OffsetStep<'_, '_> {
         self.shard.group(id).is_none_or(|group| group.offsets.is_empty())
     }
 
-    /// Deletes the offsets of deleted topics.
-    pub(in crate::group) fn delete_offsets_of_topics(&mut self, deleted: &BTreeSet<(TopicName, TopicId)>) {
-        for topic in deleted {
-            self.shard.sweeps.deleted_topics.insert(topic.clone(), ());
+    /// Deletes the offsets of the topics that cannot come back.
+    pub(in crate::group) fn delete_offsets_of_topics(&mut self, changes: &TopicChanges) {
+        let context = self.step.context;
+        let named = changes.deleted.iter().filter(|(_, id)| !context.keeps_positions(*id)).cloned();
+        let suspended = changes.erased(context).into_iter().map(|id| (suspended_name(id), id));
+        for topic in named.chain(suspended) {
+            self.shard.sweeps.deleted_topics.insert(topic, ());
         }
         self.sweep_deleted_topics();
     }

@@ -7,13 +7,14 @@
 //! | never had members | the commit |
 //!
 //! If brokers have different values of the setting, the longest one applies. Nothing expires while the nodes
-//! do not agree on the time.
+//! do not agree on the time, or while its topic is in the trash.
 
 use std::sync::Arc;
 
 use klamm_types::TopicId;
 
 use super::deletion::{BatchRoom, Subscriptions};
+use super::placement::is_suspended;
 use super::step::OffsetStep;
 use super::store::{Partition, StoredOffset};
 use crate::Context;
@@ -46,6 +47,9 @@ impl OffsetStep<'_, '_> {
         for id in ids {
             if looked_at > OFFSETS_PER_STEP {
                 return self.continue_expiry_at(id);
+            }
+            if self.maybe_schedule_moves(&id) {
+                continue;
             }
             let Some(group) = self.shard.group(&id) else { continue };
             let expired = expired_partitions(group, self.step.context, retention_ms);
@@ -106,9 +110,12 @@ fn expired_partitions(group: &Group, context: &Context, retention_ms: i64) -> Ve
         let topic = offset.value.topic_id;
         topic != TopicId::ZERO
             && context.image.topics.topic(topic).is_none()
+            && !context.keeps_positions(topic)
             && wall.millis_since(offset.value.commit_time) >= UNKNOWN_TOPIC_MS
     };
-    let expired = group.offsets.iter().filter(|(_, _, offset)| has_expired(offset) || is_orphan(offset));
+    let expired = group.offsets.iter().filter(|(name, _, offset)| {
+        (has_expired(offset) && !is_suspended(name, offset)) || is_orphan(offset)
+    });
     let mut expired = expired.peekable();
     if expired.peek().is_none() {
         return Vec::new();

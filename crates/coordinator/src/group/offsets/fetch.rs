@@ -1,7 +1,9 @@
 //! OffsetFetch.
 
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
 
+use klamm_metadata::MetadataImage;
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use klamm_protocol::messages::offset_fetch_response::{
@@ -9,6 +11,7 @@ use klamm_protocol::messages::offset_fetch_response::{
 };
 use klamm_types::{PartitionId, TopicId, TopicName};
 
+use super::placement::{Place, is_suspended};
 use super::store::{GroupOffsets, StoredOffset};
 use crate::group::shard::{GroupShard, Membership};
 
@@ -19,6 +22,7 @@ impl GroupShard {
     /// Handles one group of an OffsetFetch. With `stable`, partitions with a pending offset get an error.
     pub(in crate::group) fn fetch_offsets(
         &self,
+        image: &MetadataImage,
         fetch: &OffsetFetchRequestGroup,
         stable: bool,
     ) -> OffsetFetchResponseGroup {
@@ -36,17 +40,23 @@ impl GroupShard {
         let offsets = group.map_or(&nothing, |group| &group.offsets);
         let topics = match (allowed, &fetch.topics) {
             (Err(_), _) => Vec::new(),
-            (Ok(()), None) => offsets.fetch_all(stable),
+            (Ok(()), None) => offsets.placed(image).fetch_all(stable),
             (Ok(()), Some(topics)) => {
-                let fetched = topics.iter().map(|topic| OffsetFetchResponseTopics {
-                    name: topic.name.clone(),
-                    topic_id: topic.topic_id,
-                    partitions: offsets.fetch(
-                        &topic.name,
-                        topic.topic_id.into(),
-                        &topic.partition_indexes,
-                        stable,
-                    ),
+                let placed = OnceCell::new();
+                let fetched = topics.iter().map(|topic| {
+                    let id = TopicId::from(topic.topic_id);
+                    let place = Place::of(image, id);
+                    // The handler has looked the id up in metadata that may be older or newer than `image`.
+                    let name = place.as_ref().map_or(topic.name.as_str(), |place| place.name.as_str());
+                    let is_settled = name == topic.name
+                        && place.as_ref().is_some_and(|place| !offsets.may_be_elsewhere(id, place));
+                    let offsets =
+                        if is_settled { offsets } else { placed.get_or_init(|| offsets.placed(image)) };
+                    OffsetFetchResponseTopics {
+                        name: topic.name.clone(),
+                        topic_id: topic.topic_id,
+                        partitions: offsets.fetch(name, id, &topic.partition_indexes, stable),
+                    }
                 });
                 fetched.collect()
             }
@@ -71,12 +81,13 @@ impl GroupOffsets {
         // The topic may have been deleted and recreated since the commit.
         let same_topic = |offset: &&StoredOffset| {
             let stored = offset.value.topic_id;
-            stored == topic_id || stored == TopicId::ZERO || topic_id == TopicId::ZERO
+            let is_visible = || topic.as_ref().is_some_and(|name| !is_suspended(name, offset));
+            stored == topic_id || stored == TopicId::ZERO || (topic_id == TopicId::ZERO && is_visible())
         };
         let fetched = partitions.iter().map(|&index| {
             let partition = PartitionId(index);
             let Some(topic) = &topic else { return fetched(partition, None) };
-            if stable && self.is_pending(topic, partition) {
+            if stable && self.pending_of(topic, partition).any(|offset| same_topic(&offset)) {
                 return unstable(partition);
             }
             fetched(partition, self.get(topic, partition).filter(same_topic))
@@ -84,7 +95,7 @@ impl GroupOffsets {
         fetched.collect()
     }
 
-    /// All committed offsets. With `stable`, also partitions that have only a pending offset.
+    /// All committed offsets that are not suspended. With `stable`, also partitions that have only a pending offset.
     fn fetch_all(&self, stable: bool) -> Vec<OffsetFetchResponseTopics> {
         let mut topics: BTreeMap<&TopicName, OffsetFetchResponseTopics> = BTreeMap::new();
         let mut add = |name, offset: &StoredOffset, partition| {
@@ -93,7 +104,9 @@ impl GroupOffsets {
                 topic_id: offset.value.topic_id.into(),
                 partitions: Vec::new(),
             };
-            topics.entry(name).or_insert_with(new).partitions.push(partition);
+            if !is_suspended(name, offset) {
+                topics.entry(name).or_insert_with(new).partitions.push(partition);
+            }
         };
         for (topic, partition, offset) in self.iter() {
             let is_unstable = stable && self.is_pending(topic, partition);

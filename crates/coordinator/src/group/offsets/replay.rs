@@ -1,7 +1,5 @@
 //! Applies offset records and the ends of transactions.
 
-use std::sync::Arc;
-
 use klamm_types::{PartitionId, ProducerId, TopicName, mutant};
 
 use super::store::{Partition, StoredOffset};
@@ -27,11 +25,7 @@ impl GroupShard {
             return offsets.insert(topic, partition, offset);
         };
         let key = (topic.clone(), partition);
-        if let Some(by_producer) = offsets.pending.get_mut(&key) {
-            Arc::make_mut(by_producer).insert(producer, offset);
-        } else {
-            offsets.pending.insert(key.clone(), Arc::new([(producer, offset)].into()));
-        }
+        offsets.insert_pending(key.clone(), producer, offset);
         self.transactions.insert(producer, group, key);
     }
 

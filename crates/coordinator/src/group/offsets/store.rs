@@ -56,6 +56,33 @@ impl GroupOffsets {
         !self.pending.is_empty() && self.pending.contains_key(&(topic.clone(), partition))
     }
 
+    /// The offsets of this partition in open transactions.
+    pub(super) fn pending_of(
+        &self,
+        topic: &TopicName,
+        partition: PartitionId,
+    ) -> impl Iterator<Item = &StoredOffset> {
+        self.pending.get(&(topic.clone(), partition)).into_iter().flat_map(|by_producer| by_producer.values())
+    }
+
+    /// Whether there is a committed offset of the topic with this id, under any name.
+    pub(in crate::group) fn has_topic(&self, topic: TopicId) -> bool {
+        self.iter().any(|(_, _, offset)| offset.value.topic_id == topic)
+    }
+
+    pub(super) fn insert_pending(
+        &mut self,
+        partition: Partition,
+        producer: ProducerId,
+        offset: StoredOffset,
+    ) {
+        if let Some(by_producer) = self.pending.get_mut(&partition) {
+            Arc::make_mut(by_producer).insert(producer, offset);
+        } else {
+            self.pending.insert(partition, Arc::new([(producer, offset)].into()));
+        }
+    }
+
     pub(super) fn insert(&mut self, topic: &TopicName, partition: PartitionId, offset: StoredOffset) {
         if let Some(partitions) = self.committed.get_mut(topic) {
             partitions.insert(partition, offset);

@@ -111,7 +111,7 @@ impl TestShard {
 
     /// Fetches the offset of partition 0 of topic `t`.
     fn fetch(&self, stable: bool) -> Result<i64, ErrorCode> {
-        let response = self.shard.fetch_offsets(&fetch_request(Some(&[("t", id(1))])), stable);
+        let response = self.shard.fetch_offsets(&self.image, &fetch_request(Some(&[("t", id(1))])), stable);
         let partition = &response.topics[0].partitions[0];
         match ErrorCode::from_code(partition.error_code) {
             Some(ErrorCode::None) => Ok(partition.committed_offset),
@@ -121,7 +121,7 @@ impl TestShard {
 
     /// All offsets of the group, as (topic, partition, offset).
     fn all_offsets(&self) -> Vec<(String, i32, i64)> {
-        let response = self.shard.fetch_offsets(&fetch_request(None), false);
+        let response = self.shard.fetch_offsets(&self.image, &fetch_request(None), false);
         let offsets = response.topics.into_iter().flat_map(|topic| {
             let partitions = topic.partitions.into_iter();
             partitions.map(move |partition| {
@@ -171,7 +171,7 @@ fn a_client_without_membership_commits_and_fetches() {
         ("u", id(1), [nothing(0), nothing(1)]),
         ("no topic", id(1), [nothing(0), nothing(1)]),
     ] {
-        let response = test.shard.fetch_offsets(&fetch_request(Some(&[(name, topic_id)])), true);
+        let response = test.shard.fetch_offsets(&test.image, &fetch_request(Some(&[(name, topic_id)])), true);
         assert_eq!((response.error_code, &response.topics[0].partitions), (0, &expected.to_vec()));
     }
     test.commit("s", &[(2, 7), (1, 8)]);
@@ -180,7 +180,7 @@ fn a_client_without_membership_commits_and_fetches() {
 
     let absent =
         OffsetFetchRequestGroup { group_id: "absent".into(), ..fetch_request(Some(&[("t", id(1))])) };
-    let response = test.shard.fetch_offsets(&absent, false);
+    let response = test.shard.fetch_offsets(&test.image, &absent, false);
     assert_eq!((response.error_code, &response.topics[0].partitions), (0, &vec![nothing(0), nothing(1)]));
 }
 
@@ -237,6 +237,6 @@ fn a_commit_by_name_gets_the_id_of_the_topic() {
     let mut request = commit_request("t", &[(0, 5)]);
     request.topics[0].topic_id = TopicId::ZERO.into();
     test.send_commit(9, request);
-    let all = test.shard.fetch_offsets(&fetch_request(None), false);
+    let all = test.shard.fetch_offsets(&test.image, &fetch_request(None), false);
     assert_eq!(TopicId::from(all.topics[0].topic_id), id(1));
 }

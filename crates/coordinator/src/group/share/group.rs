@@ -3,7 +3,7 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
-use klamm_types::Offset;
+use klamm_types::{Offset, TopicId};
 
 use super::record::{ShareAssignmentValue, ShareMemberValue, ShareRecord, ShareTopicsValue};
 use super::request::StateChange;
@@ -43,6 +43,11 @@ impl Deref for ShareGroup {
 impl ShareGroup {
     pub(super) fn topics(&self) -> Arc<ShareTopicsValue> {
         self.topics.clone().unwrap_or_default()
+    }
+
+    /// Whether the group has state in partitions of `topic`.
+    pub(in crate::group) fn has_topic(&self, topic: TopicId) -> bool {
+        self.topics.as_ref().is_some_and(|topics| topics.initialized.contains_key(&topic))
     }
 
     /// Kafka's name for the group state.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use klamm_protocol::ErrorCode;
-use klamm_types::{Offset, PartitionId, TopicId, TopicName};
+use klamm_types::{Offset, PartitionId, TopicId};
 
 use super::group::{PendingChange, ShareGroup};
 use super::record::{NamedPartitions, ShareMemberValue, ShareRecord, ShareTopicsValue};
@@ -189,18 +189,17 @@ impl ShareStep<'_, '_> {
 }
 
 impl GroupShard {
-    /// Removes deleted topics from all share groups. The share coordinator deletes their state by itself.
+    /// Removes erased topics from all share groups. The share coordinator deletes their state by itself.
     ///
     /// A topic that is merely missing in the metadata stays: this broker's metadata may be behind.
     pub(in crate::group) fn forget_topics_of_share_groups(
         &mut self,
         step: &mut Step<'_>,
-        deleted: &BTreeSet<(TopicName, TopicId)>,
+        deleted: &BTreeSet<TopicId>,
     ) {
         if deleted.is_empty() {
             return;
         }
-        let deleted: BTreeSet<TopicId> = deleted.iter().map(|(_, id)| *id).collect_small();
         let groups = self.groups.iter().filter_map(|(id, group)| match &group.membership {
             Membership::Share(group) => Some((Arc::clone(id), group.topics.clone()?)),
             _ => None,

@@ -210,6 +210,12 @@ impl StreamsStep<'_, '_> {
         }
     }
 
+    pub(in crate::group) fn fence_members(&mut self) {
+        for member in self.group().members.keys() {
+            self.remove_member(member);
+        }
+    }
+
     /// Cancels the timers of `member`, and writes its tombstones.
     pub(super) fn forget_member(&mut self, member: &MemberId) {
         self.cancel_timer(StreamsTimer::Session(Arc::clone(member)));

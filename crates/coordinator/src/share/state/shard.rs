@@ -342,7 +342,11 @@ impl Shard for ShareShard {
         self.next_maintenance = Some(context.now.plus_millis(self.config.snapshot_interval_ms));
         // Topics may have been deleted while the shard had no leader. This check does not run on loading,
         // when the metadata may be older than that of the previous leader.
-        self.delete_where(context, |key, _| !exists(context, key), effects);
+        self.delete_where(
+            context,
+            |key, _| !exists(context, key) && !context.keeps_positions(key.topic_id),
+            effects,
+        );
         self.delete_where(context, |_, entry| is_expired_fence(context.wall, entry), effects);
         self.renew_snapshots(context, effects);
     }
@@ -356,8 +360,8 @@ impl Shard for ShareShard {
     }
 
     fn on_topics_changed(&mut self, context: &Context, changes: &TopicChanges, effects: &mut StateEffects) {
-        for (_, topic_id) in &changes.deleted {
-            self.delete_where(context, |key, _| key.topic_id == *topic_id, effects);
+        for topic_id in changes.erased(context) {
+            self.delete_where(context, |key, _| key.topic_id == topic_id, effects);
         }
     }
 

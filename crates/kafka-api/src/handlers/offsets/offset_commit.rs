@@ -52,6 +52,15 @@ impl Handler for OffsetCommitHandler {
                 outline.response(&HashMap::new(), ErrorCode::None),
             ));
         }
+        if request.generation_id_or_member_epoch < 0 {
+            let topics = || existing.iter().map(|topic| (topic.name.as_str(), TopicId::from(topic.topic_id)));
+            if context.positions.has_stale(&image, &request.group_id, topics()) {
+                // On UNKNOWN_MEMBER_ID, librdkafka would give up the partitions of its other topics too.
+                let response = outline.response(&HashMap::new(), ErrorCode::RebalanceInProgress);
+                return PendingResponse::ready(Response::Message(response));
+            }
+            context.positions.note(&image, &request.group_id, topics());
+        }
         request.topics = existing;
         let group = request.group_id.clone();
         let asked = Asked::new(&self.groups, &group, GroupRequest::CommitOffsets(caller(&context), request));

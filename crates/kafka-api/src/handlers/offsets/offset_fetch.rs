@@ -21,6 +21,7 @@ use klamm_types::{TopicId, TopicName};
 
 use crate::authorization::{AccessCheck, remove_denied};
 use crate::dispatch::context::RequestContext;
+use crate::dispatch::known_positions::KnownPositions;
 use crate::dispatch::table::{Handler, PendingResponse, Response};
 use crate::handlers::cluster::Cluster;
 use crate::handlers::groups::requests::{caller, coordinator_code};
@@ -58,8 +59,8 @@ impl Handler for OffsetFetchHandler {
         let (require_stable, wanted) = (request.require_stable, wanted_groups(version, request));
         let fetched = wanted.into_iter().map(|group| {
             let (cluster, groups, caller) = (self.cluster.clone(), self.groups.clone(), caller.clone());
-            let access = context.access.clone();
-            let fetch = GroupFetch { cluster, groups, caller, access, require_stable };
+            let (access, positions) = (context.access.clone(), context.positions.clone());
+            let fetch = GroupFetch { cluster, groups, caller, access, positions, require_stable };
             fetch.run(group)
         });
         let fetched = join_all(fetched);
@@ -88,6 +89,7 @@ struct GroupFetch {
     groups: Arc<dyn Groups>,
     caller: Caller,
     access: Option<Arc<AccessCheck>>,
+    positions: KnownPositions,
     require_stable: bool,
 }
 
@@ -123,6 +125,7 @@ impl GroupFetch {
         let unknown =
             group.topics.as_mut().map(|topics| name_topics(&image, by_id, topics)).unwrap_or_default();
         let (group_id, wanted) = (group.group_id.clone(), group.topics.clone());
+        self.note_positions(&image, &group);
         let mut response = match self.fetch(group).await {
             Ok(response) => response,
             Err(code) => rejected(code, wanted.unwrap_or_default()),
@@ -133,6 +136,12 @@ impl GroupFetch {
             response.topics.extend(unknown);
         }
         response
+    }
+
+    fn note_positions(&self, image: &MetadataImage, group: &OffsetFetchRequestGroup) {
+        let Some(topics) = &group.topics else { return self.positions.forget(&group.group_id) };
+        let topics = topics.iter().map(|topic| (topic.name.as_str(), TopicId::from(topic.topic_id)));
+        self.positions.note(image, &group.group_id, topics);
     }
 
     async fn fetch(&self, group: OffsetFetchRequestGroup) -> Result<OffsetFetchResponseGroup, ErrorCode> {

@@ -291,7 +291,7 @@ impl World {
             topics: Some(vec![topic]),
             ..OffsetFetchRequestGroup::default()
         };
-        let fetched = self.test.shard.fetch_offsets(&fetch, true);
+        let fetched = self.test.shard.fetch_offsets(&self.test.image, &fetch, true);
         let fetched = fetched.topics[0].partitions.iter().map(|partition| partition.committed_offset);
         assert!(fetched.eq(self.committed.values().copied()), "an acknowledged offset has changed");
     }

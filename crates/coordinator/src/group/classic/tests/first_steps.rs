@@ -35,7 +35,7 @@ fn committed(test: &TestShard) -> i64 {
         OffsetFetchRequestTopics { name: "t".into(), partition_indexes: vec![0], ..Default::default() };
     let fetch =
         OffsetFetchRequestGroup { group_id: GROUP.into(), topics: Some(vec![topic]), ..Default::default() };
-    test.shard.fetch_offsets(&fetch, false).topics[0].partitions[0].committed_offset
+    test.shard.fetch_offsets(&test.image, &fetch, false).topics[0].partitions[0].committed_offset
 }
 
 #[test]

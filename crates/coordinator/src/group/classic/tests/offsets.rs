@@ -36,7 +36,12 @@ impl TestShard {
 
     fn topics_with_offsets(&self) -> Vec<String> {
         let fetch = OffsetFetchRequestGroup { group_id: GROUP.into(), topics: None, ..Default::default() };
-        self.shard.fetch_offsets(&fetch, false).topics.into_iter().map(|topic| topic.name).collect()
+        self.shard
+            .fetch_offsets(&self.image, &fetch, false)
+            .topics
+            .into_iter()
+            .map(|topic| topic.name)
+            .collect()
     }
 
     fn delete_offset(&mut self, topic: &str) -> (i16, i16) {

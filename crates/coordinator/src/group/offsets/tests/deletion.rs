@@ -37,7 +37,7 @@ impl TestShard {
 
     pub(super) fn delete_topics(&mut self, deleted: &[(&str, TopicId)]) {
         let deleted = deleted.iter().map(|(name, id)| (topic(name), *id)).collect();
-        let changes = TopicChanges { changed: BTreeSet::new(), deleted };
+        let changes = TopicChanges { deleted, ..TopicChanges::default() };
         self.change_topics(MetadataImage::empty(), &changes);
     }
 }

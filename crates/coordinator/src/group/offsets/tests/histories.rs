@@ -138,7 +138,7 @@ impl World {
         for group in 0..2 {
             let fetched = |stable| {
                 let request = OffsetFetchRequestGroup { group_id: group_name(group), ..fetch_request(None) };
-                let topics = self.test.shard.fetch_offsets(&request, stable).topics;
+                let topics = self.test.shard.fetch_offsets(&self.test.image, &request, stable).topics;
                 topics.into_iter().flat_map(|topic| topic.partitions).collect::<Vec<_>>()
             };
             let committed: BTreeMap<i32, i64> = fetched(false)

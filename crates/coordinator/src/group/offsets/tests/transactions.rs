@@ -38,7 +38,7 @@ fn a_group_that_only_an_aborted_transaction_knew_is_gone() {
     test.commit_in_transaction(PRODUCER, "t", &[(0, 2)]);
     assert!(test.shard.group(GROUP).is_some());
     // A fetch of all offsets also reports partitions that have only a pending offset.
-    let all = test.shard.fetch_offsets(&fetch_request(None), true);
+    let all = test.shard.fetch_offsets(&test.image, &fetch_request(None), true);
     assert_eq!(all.topics[0].partitions[0].error_code, ErrorCode::UnstableOffsetCommit.code());
     assert_eq!(test.all_offsets(), []);
     test.end_transaction(PRODUCER, false);
