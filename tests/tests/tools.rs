@@ -79,7 +79,13 @@ mod install {
     fn jars_of_applications() {
         for name in ["streams", "connect"] {
             let pom = tools::workspace().join("tests/applications").join(name).join("pom.xml");
-            skip::unless("jars_of_applications", Jars::of_pom(name, &pom));
+            let jars = skip::unless("jars_of_applications", Jars::of_pom(name, &pom));
+            if let ("streams", Some(jars)) = (name, jars) {
+                skip::unless(
+                    "jars_of_applications",
+                    JavaProgram::compile(jars, &pom.with_file_name("Shop.java")),
+                );
+            }
         }
     }
 

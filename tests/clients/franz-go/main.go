@@ -1,4 +1,4 @@
-// The driver of franz-go: create|produce|consume|copy|keep-copying|keep-producing|transact|twins BOOTSTRAP FILE. The README beside this directory describes the lines
+// The driver of franz-go: create|produce|consume|copy|keep-copying|keep-producing|shop|transact|twins BOOTSTRAP FILE. The README beside this directory describes the lines
 // of FILE and of the answers.
 package main
 
@@ -111,7 +111,7 @@ func loginOptions() ([]kgo.Opt, error) {
 
 func main() {
 	if len(os.Args) != 4 {
-		fail(fmt.Errorf("usage: %s create|produce|consume|copy|keep-copying|keep-producing|transact|twins BOOTSTRAP FILE", os.Args[0]))
+		fail(fmt.Errorf("usage: %s create|produce|consume|copy|keep-copying|keep-producing|shop|transact|twins BOOTSTRAP FILE", os.Args[0]))
 	}
 	login, err := loginOptions()
 	if err != nil {
@@ -131,6 +131,8 @@ func main() {
 		err = each(os.Args[3], d.keepCopying)
 	case "keep-producing":
 		err = each(os.Args[3], d.keepProducing)
+	case "shop":
+		err = d.shop(os.Args[3])
 	case "transact":
 		err = d.transact()
 	case "twins":

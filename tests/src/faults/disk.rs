@@ -112,6 +112,18 @@ pub fn format(image: &Path, size: u64) -> Result<(), HarnessError> {
     run(administration("mkfs.ext4").args(["-q", "-F"]).arg(image))
 }
 
+/// Allocates the file `path` until its disk has only `left` bytes free. Writing it would stall the node's syncs, and a
+/// disk that is demoted for that stays out for a minute.
+pub fn fill_but(path: &Path, left: u64) -> io::Result<()> {
+    let file = File::create(path)?;
+    let mut len = 0;
+    while rustix::fs::statvfs(path).map(|space| space.f_bavail * space.f_frsize)? > left {
+        rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), len, 1 << 20)?;
+        len += 1 << 20;
+    }
+    Ok(())
+}
+
 /// Simulates a power cut: kills the processes with these ids, and loses all unflushed data on the disks. The disks
 /// reject all writes until they are mounted again.
 pub fn cut<'a>(

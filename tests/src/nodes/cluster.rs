@@ -251,6 +251,14 @@ impl Cluster {
         Ok(())
     }
 
+    /// Stops a node that was [added](Self::add_node) in order, and forgets it and its data.
+    pub async fn remove_node(&mut self, id: u16) -> Result<(), HarnessError> {
+        self.node(id).terminate(Duration::from_secs(60)).await?;
+        self.nodes.remove(&id);
+        self.ports.remove(&id);
+        fs::remove_dir_all(self.home(id).join("data")).map_err(HarnessError::io("remove a node's data"))
+    }
+
     /// The directory of the cluster with those of its nodes. It is kept if a test fails.
     pub fn path(&self) -> &Path {
         self.dir.as_ref().map_or(Path::new("."), TempDir::path)

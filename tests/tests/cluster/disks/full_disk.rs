@@ -19,7 +19,6 @@ use klamm_tests::workload::Writers;
 use klamm_tests::workload::assert_nothing_lost;
 use klamm_tests::{disk, skip};
 use klamm_types::Offset;
-use rustix::fs::FallocateFlags;
 
 use crate::admin::verbs::Verbs;
 use crate::planner::why;
@@ -28,24 +27,9 @@ use crate::{SECOND, broker, create, create_with, follower, three};
 /// How much room records leave on a disk of the harness: a twentieth of a gigabyte.
 const RESERVE: u64 = (1 << 30) / 20;
 
-/// Allocates a file until only so much is left. Writing it would stall the node's syncs, and a disk that is demoted
-/// for that stays out for a minute.
-fn fill_but(path: &Path, left: u64) {
-    let file = File::create(path).unwrap();
-    let available = || {
-        let found = rustix::fs::statvfs(path).unwrap();
-        found.f_bavail * found.f_frsize
-    };
-    let mut len = 0;
-    while available() > left {
-        rustix::fs::fallocate(&file, FallocateFlags::empty(), len, 1 << 20).unwrap();
-        len += 1 << 20;
-    }
-}
-
 /// Writes until nothing more fits.
 fn fill(path: &Path) {
-    fill_but(path, 8 << 20);
+    disk::fill_but(path, 8 << 20).unwrap();
     let mut file = File::options().append(true).open(path).unwrap();
     for len in [1 << 20, 1 << 12, 1] {
         let block = vec![0; len];
@@ -74,7 +58,7 @@ async fn a_node_whose_disk_its_records_have_filled_stays_a_controller() {
     let test = "a_node_whose_disk_its_records_have_filled_stays_a_controller";
     let Some(()) = skip::unless(test, disk::available()) else { return };
     let cluster = Cluster::start(&three().on_disks()).await.unwrap();
-    hands_over(cluster, |path| fill_but(path, RESERVE / 2)).await;
+    hands_over(cluster, |path| disk::fill_but(path, RESERVE / 2).unwrap()).await;
 }
 
 async fn hands_over(mut cluster: Cluster, fill: impl FnOnce(&Path)) {
@@ -154,7 +138,7 @@ async fn the_oldest_deleted_topic_gives_way_before_the_disk_is_nearly_full() {
     assert_eq!(verbs.rows("topic list --deleted").await.len(), 2);
     let data = cluster.home(1).join("data");
     let space = rustix::fs::statvfs(&data).unwrap();
-    fill_but(&data.join("filler"), space.f_blocks * space.f_frsize / 100 * 15 - (2 << 20));
+    disk::fill_but(&data.join("filler"), space.f_blocks * space.f_frsize / 100 * 15 - (2 << 20)).unwrap();
     let has_given_way = async || {
         let bytes = metric(&cluster.admin_endpoint(1), "klamm_broker_trash_bytes").await.unwrap();
         if bytes < 8_000_000 { Ok(()) } else { Err(format!("{bytes} bytes in the trash")) }

@@ -38,6 +38,12 @@ impl Ledger {
         self.owed = self.owed.split_off(&offset);
     }
 
+    /// What `klamm tier recover` must bring back as `topic`, once the records below `offset` are deleted.
+    pub(super) fn recovered_below(&self, offset: Offset, topic: &str) -> Self {
+        let owed = self.owed.range(..offset).map(|(offset, value)| (*offset, value.clone())).collect();
+        Self { owed, ..Self::new(topic, self.is_archive) }
+    }
+
     pub(super) fn give_up_oldest(&mut self, count: usize) {
         for _ in 0..count {
             self.owed.pop_first();

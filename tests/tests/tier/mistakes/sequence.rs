@@ -3,23 +3,23 @@
 use std::fs;
 use std::time::Duration;
 
-use klamm_tests::cluster::Cluster;
+use klamm_tests::cluster::{Cluster, NodeRoles};
 use klamm_tests::setup;
 use klamm_types::{Offset, SplitMix64};
 use tokio::time::sleep;
 
+use super::applications::{Applications, Clients};
+use super::erasure;
 use super::ledger::Ledger;
 use super::site::{
-    AHEAD, KEEP_ALL, Site, edit_settings, kill_all, klamm, move_disks, move_strays_away, must, restart,
-    take_snapshots, until,
+    AHEAD, EXPOSURE, KEEP_ALL, Site, delete, edit_settings, kill_all, klamm, move_disks, must, once,
+    remove_broker, restart, take_snapshots, until,
 };
 use crate::copies::{assert_refuses_to_start, copy_disks};
 use crate::restore::{start_all, stated_end, wipe};
 
 const RECOVER: &str = "quorum recover --config server.properties --from old.backup";
 const MISTAKES_PER_SEQUENCE: usize = 2;
-/// How long a mistake lasts. Retention and trimming run several times meanwhile.
-const EXPOSURE: Duration = Duration::from_millis(2_500);
 /// How long another history runs. Its deletions would begin after three intervals of backups.
 const EXPOSURE_OF_HISTORY: Duration = Duration::from_secs(6);
 
@@ -39,8 +39,12 @@ enum Mistake {
     TieringOff,
     Trim,
     ShorterRetention,
-    /// The topics are deleted, and others get their names.
+    /// The topics are deleted.
     Deletion,
+    /// The topics are deleted, and others get their names.
+    TakenNames,
+    /// A broker whose file has none of the cluster's defaults joins, leads, and is removed.
+    BareBroker,
     /// Copies of the disks are started at other addresses, and get a quorum of their own when they refuse. They
     /// run on the cluster's store, beside it or while it is stopped.
     Clone,
@@ -52,7 +56,8 @@ enum Mistake {
     RestoreWithoutDefault,
 }
 
-const MISTAKES: [Mistake; 13] = [
+/// Their number is odd, so that each comes first both with and without a grace.
+const MISTAKES: [Mistake; 15] = [
     Mistake::ClockJump,
     Mistake::ShorterDefault,
     Mistake::Unmount,
@@ -62,6 +67,8 @@ const MISTAKES: [Mistake; 13] = [
     Mistake::Trim,
     Mistake::ShorterRetention,
     Mistake::Deletion,
+    Mistake::TakenNames,
+    Mistake::BareBroker,
     Mistake::Clone,
     Mistake::Rollback,
     Mistake::Recovery,
@@ -76,10 +83,12 @@ pub(super) struct Sequence<'a> {
     trims: bool,
     plain: Ledger,
     tiered: Ledger,
+    /// They end with the history of the cluster, since the manual has all clients restarted after a restore.
+    applications: Option<Applications>,
 }
 
 impl<'a> Sequence<'a> {
-    pub(super) async fn run(site: &'a mut Site, seed: u64) {
+    pub(super) async fn run(site: &'a mut Site, clients: &Clients, seed: u64) {
         let mut random = SplitMix64::new(seed);
         let plain = Ledger::new(&format!("plain{seed}"), random.one_in(2));
         let tiered = Ledger::new(&format!("tiered{seed}"), random.one_in(2));
@@ -87,24 +96,40 @@ impl<'a> Sequence<'a> {
         // Consecutive seeds begin with each mistake in turn, so a short campaign has them all.
         let mut mistakes = vec![MISTAKES[usize::try_from(seed).unwrap() % MISTAKES.len()]];
         mistakes.extend((1..MISTAKES_PER_SEQUENCE).filter_map(|_| random.pick(&MISTAKES)));
-        let mut sequence = Self { site, random, has_grace: seed % 2 == 1, trims, plain, tiered };
+        let mut sequence =
+            Self { site, random, has_grace: seed % 2 == 1, trims, plain, tiered, applications: None };
         let grace_ms = if sequence.has_grace { 86_400_000 } else { 0 };
         must(sequence.cluster(), &format!("config set brokers klamm.trash.retention.ms={grace_ms}")).await;
         sequence.create_topics().await;
-        for mistake in mistakes {
+        for (step, mistake) in mistakes.into_iter().enumerate() {
             eprintln!(
                 "seed {seed}, grace {grace_ms}: {mistake:?} in {}",
                 sequence.cluster().path().display()
             );
+            if matches!(mistake, Mistake::Rollback | Mistake::Recovery | Mistake::RestoreWithoutDefault) {
+                sequence.remove_applications().await;
+            } else if sequence.applications.is_none() {
+                let topic = format!("orders{seed}.{step}");
+                sequence.create_orders(&topic).await;
+                sequence.applications = Some(Applications::start(clients, sequence.cluster(), &topic).await);
+            }
             sequence.write_and_upload().await;
-            sequence.make(mistake).await;
+            Box::pin(sequence.make(mistake)).await;
             sequence.until_well().await;
+            if let Some(applications) = &mut sequence.applications {
+                applications.verify(&sequence.site.cluster).await;
+            }
         }
-        must(
-            sequence.cluster(),
-            &format!("topic delete {} --permanently --yes --if-exists", sequence.names()),
-        )
-        .await;
+        sequence.remove_applications().await;
+        erasure::assert_records_go(sequence.site, seed, sequence.has_grace).await;
+        erasure::assert_topics_go(sequence.site, &sequence.names()).await;
+        eprintln!("seed {seed} has passed");
+    }
+
+    async fn remove_applications(&mut self) {
+        if let Some(applications) = self.applications.take() {
+            applications.remove(self.cluster()).await;
+        }
     }
 
     async fn make(&mut self, mistake: Mistake) {
@@ -118,7 +143,9 @@ impl<'a> Sequence<'a> {
             Mistake::TieringOff => self.turn_tiering_off(node).await,
             Mistake::Trim => self.trim().await,
             Mistake::ShorterRetention => self.shorten_retention().await,
-            Mistake::Deletion => self.delete_topics().await,
+            Mistake::Deletion => self.delete_topics(false).await,
+            Mistake::TakenNames => self.delete_topics(true).await,
+            Mistake::BareBroker => self.add_bare_broker().await,
             Mistake::Clone => self.run_clone().await,
             Mistake::Rollback => self.roll_back().await,
             Mistake::Recovery => self.recover_from_old_backup().await,
@@ -136,7 +163,7 @@ impl<'a> Sequence<'a> {
 
     /// Each append closes a segment, so that a few records are enough for retention and uploads.
     async fn create_topics(&self) {
-        let local = if self.trims { " -c local.retention.bytes=1" } else { "" };
+        let local = if self.trims { "" } else { " -c local.retention.bytes=-2" };
         for (ledger, more) in
             [(&self.plain, ""), (&self.tiered, &*format!(" -c remote.storage.enable=true{local}"))]
         {
@@ -144,6 +171,15 @@ impl<'a> Sequence<'a> {
             let line = format!("topic create {} -p 1 -c segment.ms=1{retention}{more}", ledger.at.topic);
             must(self.cluster(), &line).await;
         }
+    }
+
+    /// Creates the topic of the applications, which is tiered in most sequences.
+    async fn create_orders(&self, topic: &str) {
+        let settings = format!(
+            "-c retention.ms=604800000 -c retention.bytes=-1 -c remote.storage.enable={}",
+            self.trims
+        );
+        must(self.cluster(), &format!("topic create {topic} -p 2 -c segment.ms=5000 {settings}")).await;
     }
 
     /// Returns whether all records were acknowledged.
@@ -185,7 +221,8 @@ impl<'a> Sequence<'a> {
         until("a healthy cluster", async || {
             let health = klamm(self.cluster(), "cluster health --brokers 3");
             if health.as_ref().is_err_and(|problems| problems.contains("[stray-logs]")) {
-                move_strays_away(self.cluster());
+                // The records must be readable without these logs.
+                klamm(self.cluster(), "partition strays --remove --yes")?;
             }
             health
         })
@@ -229,6 +266,22 @@ impl<'a> Sequence<'a> {
         self.expose(EXPOSURE).await;
         edit_settings(self.cluster(), node, wrong, right);
         restart(&mut self.site.cluster, node);
+    }
+
+    async fn add_bare_broker(&mut self) {
+        let mut bare = self.site.spec.clone();
+        let is_default = |name: &str| {
+            name.starts_with("log.") || name.starts_with("klamm.trash.") || name == "min.insync.replicas"
+        };
+        bare.settings.retain(|(name, _)| !is_default(name) || name == "log.retention.check.interval.ms");
+        self.site.cluster.add_node(&bare, 4, NodeRoles::Broker).unwrap();
+        self.site.cluster.wait_ready().await.unwrap();
+        let [plain, tiered] = [&self.plain.at, &self.tiered.at];
+        must(self.cluster(), &format!("partition move {plain}=4,1,2 {tiered}=4,2,3 --wait")).await;
+        must(self.cluster(), &format!("partition elect {plain} {tiered}")).await;
+        self.write().await;
+        self.expose(EXPOSURE).await;
+        remove_broker(&mut self.site.cluster, 4).await;
     }
 
     async fn use_own_directory(&mut self, node: u16) {
@@ -283,18 +336,32 @@ impl<'a> Sequence<'a> {
     }
 
     async fn trim(&mut self) {
+        let kept = self.random.below(3).cast_signed();
+        let recovered = self.tiered.recovered_below(Offset(self.tiered.end().0 - kept), "recovered");
         for ledger in [&mut self.plain, &mut self.tiered] {
-            let before = Offset(ledger.end().0 - self.random.below(3).cast_signed());
+            let before = Offset(ledger.end().0 - kept);
             must(&self.site.cluster, &format!("topic trim {} --before {before} --yes", ledger.at.topic))
                 .await;
             ledger.give_up_below(before);
         }
         self.write().await;
         self.expose(EXPOSURE).await;
+        self.recover(&recovered).await;
+    }
+
+    /// With a grace, the deleted records of the tiered topic must come back from the store.
+    async fn recover(&self, recovered: &Ledger) {
+        if self.has_grace {
+            let name = &recovered.at.topic;
+            once(self.cluster(), &format!("tier recover {} --as {name}", self.tiered.at.topic));
+            until("the recovered records", async || recovered.read(self.cluster()).await).await;
+            once(self.cluster(), &format!("topic delete {name} --permanently --yes"));
+        }
     }
 
     /// Sets a day of retention for all brokers. That is a request to delete the archives, and no other topic.
     async fn shorten_retention(&mut self) {
+        let recovered = self.tiered.recovered_below(self.tiered.end(), "recovered");
         let warnings = must(self.cluster(), "config set brokers log.retention.ms=86400000").await;
         for ledger in [&mut self.plain, &mut self.tiered] {
             let is_named = warnings.contains(&format!("records of {}:", ledger.at.topic));
@@ -313,25 +380,45 @@ impl<'a> Sequence<'a> {
             let is_unset = |shown: String| (!shown.contains("86400000")).then_some(()).ok_or(shown);
             until("the old default", async || klamm(self.cluster(), &get).and_then(is_unset)).await;
         }
+        if self.tiered.is_archive {
+            self.recover(&recovered).await;
+        }
     }
 
-    async fn delete_topics(&mut self) {
-        must(self.cluster(), &format!("topic delete {} --yes", self.names())).await;
-        self.create_topics().await;
+    /// With a grace the topics come back. Without one the applications must go on with a new topic.
+    async fn delete_topics(&mut self, takes_names: bool) {
+        let mut applications = self.applications.take().unwrap();
+        let cluster = &self.site.cluster;
+        if self.has_grace {
+            applications.build_backlog(cluster).await;
+        } else {
+            applications.give_up_records().await;
+        }
+        let topics = format!("{} {}", self.names(), applications.topic);
+        for topic in topics.split(' ') {
+            delete(cluster, topic).await;
+        }
+        applications.notice_deletion().await;
+        if takes_names || !self.has_grace {
+            self.create_topics().await;
+            self.create_orders(&applications.topic).await;
+            let created_at = setup::now();
+            applications.write(cluster).await;
+            applications.process_since(created_at).await;
+        }
         if self.has_grace {
             sleep(EXPOSURE).await;
-            must(self.cluster(), &format!("topic delete {} --permanently --yes --if-exists", self.names()))
-                .await;
-        }
-        for ledger in [&mut self.plain, &mut self.tiered] {
-            if self.has_grace {
-                // An attempt whose response was lost has brought the topic back, and the next one is refused.
-                let run = |verb| klamm(&self.site.cluster, &format!("topic {verb} {}", ledger.at.topic));
-                until("the undelete", async || run("undelete").or_else(|_| run("describe"))).await;
-            } else {
+            for topic in topics.split(' ') {
+                let aside = format!("{topic}-aside{}", applications.other_topics.len());
+                once(cluster, &format!("topic undelete {topic} --aside {aside}"));
+                applications.other_topics.extend(takes_names.then_some(aside));
+            }
+        } else {
+            for ledger in [&mut self.plain, &mut self.tiered] {
                 ledger.give_up_below(ledger.end());
             }
         }
+        self.applications = Some(applications);
     }
 
     /// A command that makes objects of the tiered topic garbage in a copy of the cluster. The copy may be

@@ -1,4 +1,4 @@
-//! Three nodes and their store, with the means that an operator has: commands, files and disks.
+//! Nodes and their store, with the means that an operator has: commands, files and disks.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -16,6 +16,12 @@ use crate::{PATIENCE, nodes};
 
 /// The default that keeps the old records of the campaign.
 pub(super) const KEEP_ALL: &str = "log.retention.hours=-1\n";
+
+/// The default limit of a partition's size. Only the topic that tests it gets so large.
+pub(super) const RETENTION_BYTES: usize = 100_000;
+
+/// How long a mistake lasts. Retention and trimming run several times meanwhile.
+pub(super) const EXPOSURE: Duration = Duration::from_millis(2_500);
 
 /// While the working directory of a process has this file, its wall clock is 30 days ahead.
 pub(super) const AHEAD: &str = "clock-ahead";
@@ -56,13 +62,37 @@ pub(super) struct Site {
     pub(super) cluster: Cluster,
     /// Other machines, on which a clone can run. They are started when the first one is needed.
     staging: Option<Cluster>,
-    store: TestStore,
+    pub(super) store: TestStore,
+    pub(super) spec: ClusterSpec,
 }
 
-fn spec(store: &TestStore) -> ClusterSpec {
-    nodes(3, store)
+/// A cluster whose groups notice a change within a second.
+pub(super) fn spec(count: u16, store: &TestStore) -> ClusterSpec {
+    let mut spec = nodes(count, store)
         .without_pings()
-        .with("min.insync.replicas", "2")
+        .with("min.insync.replicas", &count.min(2).to_string())
+        .with("share.coordinator.state.topic.num.partitions", "1")
+        .with("share.coordinator.state.topic.replication.factor", &count.to_string())
+        .with("share.coordinator.state.topic.min.isr", &count.min(2).to_string())
+        .with("group.share.min.record.lock.duration.ms", "5000")
+        .with("group.share.record.lock.duration.ms", "5000")
+        .with("group.initial.rebalance.delay.ms", "0")
+        .with("group.streams.initial.rebalance.delay.ms", "0")
+        .with("group.streams.min.session.timeout.ms", "6000")
+        .with("group.streams.session.timeout.ms", "6000");
+    for kind in ["consumer", "share", "streams"] {
+        spec = spec
+            .with(&format!("group.{kind}.min.heartbeat.interval.ms"), "1000")
+            .with(&format!("group.{kind}.heartbeat.interval.ms"), "1000");
+    }
+    spec
+}
+
+pub(super) fn campaign_spec(store: &TestStore) -> ClusterSpec {
+    spec(3, store)
+        .with("log.retention.bytes", &RETENTION_BYTES.to_string())
+        .with("log.local.retention.bytes", "1")
+        .with("log.cleaner.max.compaction.lag.ms", "3000")
         .with("auto.create.topics.enable", "false")
         .with("follower.fetch.last.tiered.offset.enable", "true")
         .with("remote.log.manager.task.interval.ms", "300")
@@ -71,10 +101,9 @@ fn spec(store: &TestStore) -> ClusterSpec {
 }
 
 impl Site {
-    pub(super) async fn start(program: &Path) -> Self {
-        let store = TestStore::directory().unwrap();
-        let cluster = Cluster::start_program(&spec(&store), program.to_owned()).await.unwrap();
-        Self { cluster, staging: None, store }
+    pub(super) async fn start(spec: ClusterSpec, store: TestStore, program: &Path) -> Self {
+        let cluster = Cluster::start_program(&spec, program.to_owned()).await.unwrap();
+        Self { cluster, staging: None, store, spec }
     }
 
     /// The directory of the store, or another one beside it.
@@ -88,7 +117,7 @@ impl Site {
             return staging;
         }
         let other = TestStore::directory().unwrap();
-        let mut staging = Cluster::start(&spec(&other)).await.unwrap();
+        let mut staging = Cluster::start(&campaign_spec(&other)).await.unwrap();
         wipe(&mut staging);
         for id in staging.ids() {
             edit_settings(&staging, id, other.settings()[0].1, self.store.settings()[0].1);
@@ -127,6 +156,43 @@ pub(super) async fn until<T>(what: &str, mut attempt: impl AsyncFnMut() -> Resul
 /// Repeats a command until it succeeds.
 pub(super) async fn must(cluster: &Cluster, line: &str) -> String {
     until(line, async || klamm(cluster, line)).await
+}
+
+/// Runs a command that must succeed at its first attempt.
+pub(super) fn once(cluster: &Cluster, line: &str) -> String {
+    let said = klamm(cluster, &format!("{line} --timeout 90")).unwrap_or_else(|error| panic!("{error}"));
+    eprint!("{} klamm {line:.100}\n{said}", setup::now().0);
+    said
+}
+
+/// Deletes a topic, and waits until no broker has it. Returns what the command has printed.
+pub(super) async fn delete(cluster: &Cluster, topic: &str) -> String {
+    let deleted = cluster.admin().wait_for_leaders(topic).await.unwrap().topic_id.0;
+    let said = once(cluster, &format!("topic delete {topic} --yes"));
+    for id in cluster.ids() {
+        until("the deletion", async || {
+            let listed = cluster.client_at(id).metadata(None).await.map_err(|error| error.to_string())?;
+            let is_gone = listed.topics.iter().all(|topic| topic.topic_id.0 != deleted);
+            if is_gone { Ok(()) } else { Err(format!("broker {id} has {topic}")) }
+        })
+        .await;
+    }
+    said
+}
+
+pub(super) async fn remove_broker(cluster: &mut Cluster, id: u16) {
+    once(cluster, &format!("node remove {id} --yes"));
+    cluster.remove_node(id).await.unwrap();
+}
+
+/// The directories of a topic's partitions on a node, also those in the trash and the stray ones.
+pub(super) fn logs_of(cluster: &Cluster, id: u16, topic: &str) -> Vec<PathBuf> {
+    let is_log = |entry: &fs::DirEntry| {
+        let name = entry.file_name().into_string().unwrap();
+        name.strip_prefix(&format!("{topic}-")).is_some_and(|rest| rest.starts_with(char::is_numeric))
+    };
+    let entries = fs::read_dir(cluster.home(id).join("data")).unwrap().map(Result::unwrap);
+    entries.filter(is_log).map(|entry| entry.path()).collect()
 }
 
 /// Replaces a text in the file of a node's settings.
@@ -171,16 +237,5 @@ pub(super) fn move_disks(cluster: &Cluster, old: &str, new: &str) {
             fs::remove_dir_all(home.join(new)).unwrap();
         }
         fs::rename(home.join(old), home.join(new)).unwrap();
-    }
-}
-
-/// Follows the advice of the finding `stray-logs`. The records must be readable without these logs.
-pub(super) fn move_strays_away(cluster: &Cluster) {
-    for home in cluster.ids().map(|id| cluster.home(id)) {
-        for name in fs::read_dir(home.join("data")).unwrap().map(|entry| entry.unwrap().file_name()) {
-            if name.to_string_lossy().ends_with("-stray") {
-                fs::rename(home.join("data").join(&name), home.join(&name)).unwrap();
-            }
-        }
     }
 }

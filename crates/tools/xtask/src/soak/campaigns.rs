@@ -371,9 +371,15 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
     },
     Campaign {
         name: "mistakes",
-        what: "200 sequences of operators' mistakes on real nodes",
-        minutes: 30,
+        what: "200 sequences of operators' mistakes on real nodes, while applications run",
+        minutes: 75,
         work: with_nodes(&["tier"], &["two_hundred_sequences_of_mistakes"]),
+    },
+    Campaign {
+        name: "undo",
+        what: "nine ways to undo a deletion, while applications run",
+        minutes: 7,
+        work: with_nodes(&["tier"], &["applications_survive_every_undo"]),
     },
     Campaign {
         name: "schema-restores",

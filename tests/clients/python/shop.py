@@ -1,0 +1,111 @@
+"""The Python applications that run while an operator makes mistakes: shop.py BOOTSTRAP TOPIC.
+
+Idempotent producers of librdkafka and aiokafka, and a group of librdkafka, share the process. After an error each goes on
+with the same client. The README beside this directory describes what they print, and the files that they obey.
+"""
+
+import asyncio
+import functools
+import os
+import sys
+import threading
+import time
+
+from aiokafka import AIOKafkaProducer
+from aiokafka.structs import RecordMetadata
+from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer
+
+STEP_S = 0.25
+
+
+def now_ms() -> int:
+    return time.time_ns() // 1_000_000
+
+
+def report(role: str, event: str, detail: object) -> None:
+    line = f"{role} {event} {detail}".replace("\n", " ")
+    os.write(sys.stdout.fileno(), f"{line}\n".encode())
+
+
+def produce_with_librdkafka(bootstrap: str, topic: str) -> None:
+    role = "librdkafka"
+    producer = Producer({"bootstrap.servers": bootstrap, "enable.idempotence": True})
+
+    def on_delivery(error: KafkaError | None, message: Message) -> None:
+        if error:
+            report(role, "failed", error)
+        else:
+            report(role, "acknowledged", f"{message.value().decode()} {message.partition()}")
+
+    while True:
+        time.sleep(STEP_S)
+        try:
+            producer.poll(0)
+            if os.path.exists("quiet"):
+                producer.flush()
+                report(role, "idle", now_ms())
+            else:
+                value = f"{role}@{now_ms()}"
+                producer.produce(topic, key=value, value=value, on_delivery=on_delivery)
+        except KafkaException as error:
+            report(role, "failed", error)
+
+
+async def produce_with_aiokafka(bootstrap: str, topic: str) -> None:
+    role = "aiokafka"
+
+    def on_delivery(value: str, result: asyncio.Future[RecordMetadata]) -> None:
+        if result.exception():
+            report(role, "failed", repr(result.exception()))
+        else:
+            report(role, "acknowledged", f"{value} {result.result().partition}")
+
+    async with AIOKafkaProducer(bootstrap_servers=bootstrap, enable_idempotence=True) as producer:
+        while True:
+            await asyncio.sleep(STEP_S)
+            try:
+                if os.path.exists("quiet"):
+                    await producer.flush()
+                    report(role, "idle", now_ms())
+                else:
+                    value = f"{role}@{now_ms()}"
+                    result = await producer.send(topic, key=value.encode(), value=value.encode())
+                    result.add_done_callback(functools.partial(on_delivery, value))
+            except Exception as error:
+                report(role, "failed", repr(error))
+
+
+def consume_with_librdkafka(bootstrap: str, topic: str) -> None:
+    role = "librdkafka-group"
+    consumer = Consumer({
+        "bootstrap.servers": bootstrap, "group.id": f"{topic}-{role}", "auto.offset.reset": "earliest",
+        "auto.commit.interval.ms": 1000,
+        # By default, the client looks for a missing topic every five minutes.
+        "topic.metadata.refresh.interval.ms": 3000,
+    })
+    consumer.subscribe([topic])
+    while True:
+        if os.path.exists("busy"):
+            time.sleep(STEP_S)
+            continue
+        try:
+            message = consumer.poll(STEP_S)
+            if message is None:
+                continue
+            if message.error():
+                raise KafkaException(message.error())
+            report(role, "processed", message.value().decode())
+        except KafkaException as error:
+            report(role, "failed", error)
+
+
+def main(bootstrap: str, topic: str) -> None:
+    for application in (produce_with_librdkafka, consume_with_librdkafka):
+        threading.Thread(target=application, args=(bootstrap, topic)).start()
+    threading.Thread(target=asyncio.run, args=(produce_with_aiokafka(bootstrap, topic),)).start()
+    sys.stdin.read()
+    os._exit(0)
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
