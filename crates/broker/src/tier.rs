@@ -6,7 +6,7 @@
 //! [`TierService`] runs a `replica_task` for each tiered replica. Its other tasks delete the objects of
 //! deleted topics (`deleted_topics`), track damaged objects (`damage`), retry failed calls to the object
 //! store (`access`), check that this cluster may use the bucket (`bucket`), and send new pointers to the
-//! controller (`proposer`).
+//! controller (`proposer`). `recovery` copies deleted records into a new topic, with the help of `receipts`.
 
 mod access;
 pub(crate) mod bucket;
@@ -19,6 +19,8 @@ pub(crate) mod error;
 mod host;
 mod lookout;
 mod proposer;
+mod receipts;
+mod recovery;
 mod replica_task;
 mod report;
 mod service;
@@ -29,6 +31,7 @@ use std::time::Duration;
 
 pub(crate) use host::TierHost;
 pub use klamm_tier::Tier;
+pub use recovery::{Recovery, RecoveryError, RecoveryRequest, RecoveryStep};
 pub use report::TierGauges;
 pub use service::TierService;
 pub(crate) use service::TierSetup;

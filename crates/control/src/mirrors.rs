@@ -1,12 +1,12 @@
 //! The controller's rules for topics that mirror another cluster: how they are created, and which steps their
-//! state may take.
+//! state may take. A topic that recovers deleted records has a source too, but no state.
 
 use std::collections::BTreeMap;
 
 use klamm_metadata::{DELETION_VERSION, MetadataImage, MetadataRecord};
 use klamm_types::{
     BrokerEpoch, BrokerId, MIRROR_PRODUCER_IDS, MIRROR_SOURCE, MIRROR_STATE, MirrorState, ProducerId,
-    TopicName, may_be_foreign,
+    RECOVERY_SOURCE, TopicName, may_be_foreign,
 };
 
 use crate::decision::draft::Draft;
@@ -23,7 +23,7 @@ fn refuse(settings: &Settings, key: &str, reason: impl ToString) -> Result<(), C
 
 /// Whether a replacement of all settings must keep this one.
 pub(crate) fn is_mirror_setting(key: &str) -> bool {
-    key == MIRROR_SOURCE || key == MIRROR_STATE
+    key == MIRROR_SOURCE || key == MIRROR_STATE || key == RECOVERY_SOURCE
 }
 
 /// Checks the settings of a new topic.
@@ -32,6 +32,9 @@ pub(crate) fn check_new(
     topic: &TopicName,
     settings: &Settings,
 ) -> Result<(), ConfigValueError> {
+    if settings.contains_key(RECOVERY_SOURCE) {
+        return check_new_recovery(image, topic, settings);
+    }
     if !settings.keys().any(|key| is_mirror_setting(key)) {
         return Ok(());
     }
@@ -57,8 +60,28 @@ pub(crate) fn check_new(
             format!("it needs the feature {DELETION_VERSION}; raise it with `klamm cluster upgrade`");
         return refuse(settings, MIRROR_STATE, reason);
     }
+    check_name(topic, settings, MIRROR_STATE)
+}
+
+fn check_new_recovery(
+    image: &MetadataImage,
+    topic: &TopicName,
+    settings: &Settings,
+) -> Result<(), ConfigValueError> {
+    if settings.contains_key(MIRROR_SOURCE) || settings.contains_key(MIRROR_STATE) {
+        return refuse(settings, RECOVERY_SOURCE, "a mirror cannot recover records");
+    }
+    // A broker of release 0.4.0 would let producers write to the topic.
+    if !image.features.has_undo_level() {
+        let reason = format!("it needs {DELETION_VERSION} 2; raise it with `klamm cluster upgrade`");
+        return refuse(settings, RECOVERY_SOURCE, reason);
+    }
+    check_name(topic, settings, RECOVERY_SOURCE)
+}
+
+fn check_name(topic: &TopicName, settings: &Settings, key: &str) -> Result<(), ConfigValueError> {
     if matches!(topic.as_str(), "__consumer_offsets" | "__transaction_state" | "__share_group_state") {
-        return refuse(settings, MIRROR_STATE, format!("only this cluster's coordinators write to {topic}"));
+        return refuse(settings, key, format!("only this cluster's coordinators write to {topic}"));
     }
     Ok(())
 }
@@ -69,8 +92,15 @@ pub(crate) fn check_change(
     topic: &TopicName,
     settings: &Settings,
 ) -> Result<(), ConfigValueError> {
+    if settings.get(RECOVERY_SOURCE).map(String::as_str) != image.recovery_source(topic) {
+        return refuse(
+            settings,
+            RECOVERY_SOURCE,
+            "`klamm tier recover` sets it on a new topic, and it never changes",
+        );
+    }
     let Some(mirror) = image.mirror(topic) else {
-        return match settings.keys().find(|key| is_mirror_setting(key)) {
+        return match [MIRROR_SOURCE, MIRROR_STATE].into_iter().find(|key| settings.contains_key(*key)) {
             Some(key) => refuse(settings, key, "only a new topic can become a mirror"),
             None => Ok(()),
         };

@@ -10,7 +10,7 @@ use std::sync::{Arc, LazyLock};
 
 use klamm_config::{Synonym, Table, Value, ValueError, parse_topic_default, topic_synonyms};
 use klamm_record::{Codec, Compression, TimestampType};
-use klamm_types::{BrokerId, MIRROR_SOURCE, MIRROR_STATE, MirrorState, PartitionId};
+use klamm_types::{BrokerId, MIRROR_SOURCE, MIRROR_STATE, MirrorState, PartitionId, RECOVERY_SOURCE};
 
 mod fields;
 mod mirror;
@@ -190,7 +190,7 @@ impl LogConfig {
         let mut internal_segment_bytes = None;
         for (name, text) in overrides {
             match (name, Table::Topic.find(name).map(|setting| setting.parse(text))) {
-                (MIRROR_SOURCE, _) => config.mirror.source = Some(text.into()),
+                (MIRROR_SOURCE | RECOVERY_SOURCE, _) => config.mirror.source = Some(text.into()),
                 // An unknown state counts as `Stopping`, which is safe because it accepts no writes.
                 (MIRROR_STATE, _) => {
                     config.mirror.state = Some(text.parse().unwrap_or(MirrorState::Stopping));

@@ -261,6 +261,25 @@ impl RecordCopy<'_> {
     }
 }
 
+/// A copy of `batch` that has no producer and is not transactional. It gets a new CRC, so check the old one first.
+pub fn without_producer(batch: &RecordBatch<'_>) -> Result<Vec<u8>, BuildError> {
+    let mut bytes = batch.bytes().to_vec();
+    clear_producer(&mut bytes);
+    builder::put(
+        &mut bytes,
+        ATTRIBUTES_AT,
+        (batch.attributes().0 & !Attributes::TRANSACTIONAL).to_be_bytes(),
+    );
+    builder::write_checksum(&mut bytes)?;
+    Ok(bytes)
+}
+
+fn clear_producer(bytes: &mut [u8]) {
+    builder::put(bytes, PRODUCER_ID_AT, ProducerId::NONE.0.to_be_bytes());
+    builder::put(bytes, PRODUCER_EPOCH_AT, ProducerEpoch::NONE.0.to_be_bytes());
+    builder::put(bytes, BASE_SEQUENCE_AT, (-1i32).to_be_bytes());
+}
+
 /// A batch without records that replaces another one. It has the same offsets and leader epoch, and with
 /// `of_producer` also the producer and its sequences. Otherwise it has no producer and is not transactional.
 ///
@@ -271,9 +290,7 @@ pub fn empty_batch(batch: &RecordBatch<'_>, of_producer: bool) -> [u8; HEADER_LE
     let mut attributes = batch.attributes().with_codec(Codec::None).0 & !Attributes::DELETE_HORIZON;
     if !of_producer {
         attributes &= !Attributes::TRANSACTIONAL;
-        builder::put(&mut bytes, PRODUCER_ID_AT, ProducerId::NONE.0.to_be_bytes());
-        builder::put(&mut bytes, PRODUCER_EPOCH_AT, ProducerEpoch::NONE.0.to_be_bytes());
-        builder::put(&mut bytes, BASE_SEQUENCE_AT, (-1i32).to_be_bytes());
+        clear_producer(&mut bytes);
     }
     builder::put(&mut bytes, ATTRIBUTES_AT, attributes.to_be_bytes());
     builder::put(&mut bytes, BASE_TIMESTAMP_AT, Timestamp::NONE.0.to_be_bytes());

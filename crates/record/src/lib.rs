@@ -42,7 +42,7 @@ pub use compression::recompress::{RecompressError, recompress, renumber};
 pub use compression::{Codec, Compression, CompressionError};
 pub use control::{ControlError, ControlRecord, EndTxnMarker, TransactionResult};
 pub use error::{BatchError, CodecError, RecordError};
-pub use filter::{BatchFilter, RecordOutline, RecordVisitor, empty_batch};
+pub use filter::{BatchFilter, RecordOutline, RecordVisitor, empty_batch, without_producer};
 pub use header::patched::{PatchedHeader, RecordBatchMut};
 pub use header::{Attributes, BatchHeader, HEADER_LEN, LOG_OVERHEAD, TimestampType};
 pub use record::{Headers, Record, Records};

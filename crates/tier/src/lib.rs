@@ -12,6 +12,7 @@
 pub mod backup;
 mod cache;
 mod config;
+mod hold;
 mod key;
 pub mod ownership;
 mod remote;
@@ -22,8 +23,11 @@ mod tier;
 
 pub use config::location::{Location, SettingProblem};
 pub use config::{TierConfig, TierLimits};
+pub use hold::Hold;
 pub use ownership::{Claimant, Ownership, OwnershipError};
-pub use remote::{LoadWaiter, NotReady, Remote, RemoteError, RemoteRange, RemoteRead, RemoteStats, Verified};
+pub use remote::{
+    Inventory, LoadWaiter, NotReady, Remote, RemoteError, RemoteRange, RemoteRead, RemoteStats, Verified,
+};
 pub use retry::with_retries;
 pub use store::{Call, FailingCall, Fault, MemoryStore, Object, Store, StoreError};
 pub use tier::Tier;

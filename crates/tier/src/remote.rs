@@ -7,6 +7,7 @@
 //!
 //! A read starts from the partition's pointer.
 
+mod inventory;
 mod load;
 mod parts;
 mod presence;
@@ -25,6 +26,7 @@ use klamm_types::{Offset, SegmentName, SegmentRef, TierPointer};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
+pub use self::inventory::Inventory;
 use self::load::{PartLoad, PartValue};
 pub use self::parts::LoadWaiter;
 use self::parts::Parts;

@@ -18,10 +18,12 @@
 //! manifest comes last, where a reader finds it with only the partition's pointer (`TierPointer`).
 
 mod chunk;
+mod committed;
 mod encoding;
 mod index;
 mod keys;
 mod manifest;
+mod receipt;
 mod retention;
 mod trailer;
 mod writer;
@@ -31,6 +33,7 @@ pub use encoding::FormatError;
 pub use index::{ChunkEntry, SegmentIndex};
 pub use keys::{PIECE_BYTES, PartitionKey, PieceRange};
 pub use manifest::{Manifest, PAGE_SEGMENTS, PageEntry, PageNeeded, Pages, SegmentEntry};
+pub use receipt::Receipt;
 pub use retention::Retention;
 pub use trailer::Trailer;
 pub use writer::{CHUNK_BYTES, Piece, SegmentEnd, SegmentWriter, WrittenSegment};

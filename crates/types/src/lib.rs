@@ -40,8 +40,8 @@ pub use error_code::ErrorCode;
 pub use ids::{BrokerId, PartitionId, ProducerId, QuorumId, SCHEMA_ID_MAX, TopicId, TopicIdError};
 pub use leader_epochs::{EpochEndOffset, EpochEntry, EpochOrderError, LeaderEpochCache};
 pub use mirror::{
-    MIRROR_PRODUCER_IDS, MIRROR_SOURCE, MIRROR_STATE, MirrorRefusal, MirrorState, UnknownMirrorState,
-    may_be_foreign,
+    MIRROR_PRODUCER_IDS, MIRROR_SOURCE, MIRROR_STATE, MirrorRefusal, MirrorState, RECOVERY_SOURCE,
+    UnknownMirrorState, may_be_foreign,
 };
 pub use mutants::is_chosen_mutant;
 pub use offset::Offset;

@@ -10,6 +10,9 @@ use crate::{ErrorCode, ProducerId, mutant};
 pub const MIRROR_SOURCE: &str = "klamm.mirror.source";
 /// The topic setting that holds the [`MirrorState`].
 pub const MIRROR_STATE: &str = "klamm.mirror.state";
+/// The topic setting with the id of the topic whose deleted records this one recovers. Such a topic takes
+/// appends as a mirror does, but has no state.
+pub const RECOVERY_SOURCE: &str = "klamm.recovery.source";
 
 /// Once a cluster has a mirror, it gives out producer ids from a random place in this range, so that they
 /// differ from the ids in mirrored records. Kafka counts from 0 and never gets here, and all these ids are
@@ -40,6 +43,7 @@ pub enum MirrorRefusal {
     Mirroring,
     Stopping,
     ForeignProducerId(ProducerId),
+    Recovery,
 }
 
 impl fmt::Display for MirrorRefusal {
@@ -51,6 +55,9 @@ impl fmt::Display for MirrorRefusal {
             Self::Stopping => f.write_str(
                 "the topic is a mirror that becomes writable when `klamm mirror stop` has finished",
             ),
+            Self::Recovery => {
+                f.write_str("the topic is read-only, because `klamm tier recover` has created it")
+            }
             Self::ForeignProducerId(id) => {
                 write!(
                     f,
@@ -68,7 +75,7 @@ impl MirrorRefusal {
     /// wait until the topic is writable.
     pub fn error_code(self) -> ErrorCode {
         match self {
-            Self::Mirroring | Self::ForeignProducerId(_) => ErrorCode::PolicyViolation,
+            Self::Mirroring | Self::ForeignProducerId(_) | Self::Recovery => ErrorCode::PolicyViolation,
             Self::Stopping => ErrorCode::NotEnoughReplicas,
         }
     }

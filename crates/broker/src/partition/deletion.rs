@@ -60,7 +60,9 @@ impl PartitionHandle {
         before: Option<Offset>,
         timeout: Duration,
     ) -> PendingDeletion {
-        if let Err(refusal) = self.admit_writer(state, || ProducerId::NONE) {
+        if let Err(refusal) = self.admit_writer(state, || ProducerId::NONE)
+            && !self.shared.log.config().mirror.is_recovery()
+        {
             return PendingDeletion(Outcome::Known(Err(refusal.into())));
         }
         state.last_id += 1;

@@ -129,7 +129,9 @@ impl PartitionHandle {
         records: Bytes,
         timeout: Duration,
     ) -> (Option<MirrorState>, Result<Written, AppendFailure>) {
-        let Some(mirror_state) = self.shared.log.config().mirror.state else {
+        let config = self.shared.log.config();
+        let of_recovery = config.mirror.is_recovery().then_some(MirrorState::Mirroring);
+        let Some(mirror_state) = config.mirror.state.or(of_recovery) else {
             return (None, Err(MirrorError::OtherSource.into()));
         };
         state.last_id += 1;
@@ -203,7 +205,9 @@ impl PartitionHandle {
         state: &State,
         producer: impl FnOnce() -> ProducerId,
     ) -> Result<(), MirrorRefusal> {
-        match self.shared.log.config().mirror.state {
+        let config = self.shared.log.config();
+        match config.mirror.state {
+            None if config.mirror.is_recovery() && state.replica.is_leader() => Err(MirrorRefusal::Recovery),
             Some(mirror) if state.replica.is_leader() => mirror.admit(producer()),
             _ => Ok(()),
         }

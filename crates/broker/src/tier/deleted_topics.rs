@@ -6,8 +6,8 @@
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use klamm_replica::tier::{SweepEffect, SweepOutcome, SweepView, TopicSweeper};
-use klamm_tier::StoreError;
 use klamm_tier::segment::PartitionKey;
+use klamm_tier::{Hold, StoreError};
 use klamm_types::TopicId;
 use tokio::time::{Instant, sleep_until};
 
@@ -79,7 +79,7 @@ async fn delete_objects(context: &TierContext, topic: TopicId) -> Result<SweepOu
     let _slot = context.housekeeping.acquire().await;
     let store = context.tier.store();
     let mut objects = store.list(&PartitionKey::topic_prefix(topic)).await?;
-    objects.retain(|object| PartitionKey::parse(&object.key).is_some());
+    objects.retain(|object| PartitionKey::parse(&object.key).is_some() || Hold::parse(&object.key).is_some());
     let bytes: u64 = objects.iter().map(|object| object.len).sum();
     let keys: Vec<_> = objects.into_iter().map(|object| object.key).collect();
     if keys.is_empty() {

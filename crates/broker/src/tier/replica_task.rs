@@ -12,6 +12,7 @@ use futures_util::future::{BoxFuture, OptionFuture};
 use klamm_metadata::{MetadataImage, is_always_copied};
 use klamm_replica::tier::{PointerProposal, TierMode, TierOutcome, TierTask, Tiering};
 use klamm_rpc::Deadline;
+use klamm_tier::Hold;
 use klamm_tier::segment::{PartitionKey, Retention};
 use klamm_types::TierPointer;
 
@@ -36,6 +37,8 @@ struct ReplicaTask {
     running: Option<(Activity, BoxFuture<'static, Ended>)>,
     lookout: Lookout,
     failure: Option<Failure>,
+    /// The pointer at the last poll.
+    pointer: Option<TierPointer>,
 }
 
 /// Whether `partition` is still this broker's replica, and is tiered or has been.
@@ -50,10 +53,18 @@ pub(super) async fn run(context: Arc<TierContext>, partition: PartitionHandle) {
     // A random delay spreads the polls and the uploads of many partitions over the interval.
     let interval_ms = context.tier.limits().task_interval_ms.max(1);
     let delay = Duration::from_millis(random() % interval_ms.unsigned_abs());
+    let pointer = partition.tier_pointer();
     let _ = tokio::time::timeout(delay, partition.remote_records.needs_poll.notified()).await;
     let lookout = Lookout::default();
-    let mut task =
-        ReplicaTask { context, partition, machine: Tiering::new(), running: None, lookout, failure: None };
+    let mut task = ReplicaTask {
+        context,
+        partition,
+        machine: Tiering::new(),
+        running: None,
+        lookout,
+        failure: None,
+        pointer,
+    };
     while is_needed(&task.context, &task.partition) && task.poll().await.is_some() {
         task.wait().await;
     }
@@ -62,6 +73,7 @@ pub(super) async fn run(context: Arc<TierContext>, partition: PartitionHandle) {
 impl ReplicaTask {
     /// Polls the machine, starts its next task, and updates the report. Returns `None` during a shutdown.
     async fn poll(&mut self) -> Option<()> {
+        self.notice_discard().await;
         let context = Arc::clone(&self.context);
         let partition = self.partition.clone();
         let mut machine = std::mem::take(&mut self.machine);
@@ -94,6 +106,16 @@ impl ReplicaTask {
         });
         self.context.reports.set(self.partition.tier_key(), report);
         Some(())
+    }
+
+    /// Turning tiering off empties the pointer without a proposal, so each replica keeps a receipt afterwards.
+    async fn notice_discard(&mut self) {
+        let old = std::mem::replace(&mut self.pointer, self.partition.tier_pointer());
+        if let Some((old, new)) = old.zip(self.pointer)
+            && new.discarded_end > old.discarded_end
+        {
+            self.context.receipts.keep(self.partition.tier_key(), old).await;
+        }
     }
 
     /// Waits until the running task or look ends, or the next poll is due.
@@ -180,6 +202,10 @@ async fn retain(
 }
 
 async fn propose(context: &TierContext, key: PartitionKey, proposal: &PointerProposal) -> Ended {
+    let current = context.metadata.image().tiers.pointer(key.topic, key.partition).copied();
+    if let Some(current) = current.filter(|_| proposal.pointer.is_empty()) {
+        context.receipts.keep(key, current).await;
+    }
     match context.proposer.propose(key, proposal).await {
         Ok(Ok(())) => {}
         Ok(Err(rejection)) => return (TierOutcome::Rejected, Some(rejection.into())),
@@ -219,9 +245,12 @@ async fn collect(
         result => result?,
     };
     if !dead.is_empty() {
-        if !context.bucket.may_delete() {
+        let holds = Hold::list(store, key.topic).await?;
+        if holds.iter().any(|hold| hold.is_active(context.wall())) || !context.bucket.may_delete() {
             return Ok(TierOutcome::Failed);
         }
+        let ended: Vec<_> = holds.into_iter().map(Hold::key).collect();
+        store.delete(&ended).await?;
         store.delete(&dead).await?;
         context.reports.deleted_objects.add(dead.len() as u64);
         let deleted = objects.iter().filter(|object| dead.binary_search(&object.key).is_ok());

@@ -18,6 +18,8 @@ use super::damage::DamageWatch;
 use super::disk_work::DiskWork;
 use super::host::TierHost;
 use super::proposer::PointerProposer;
+use super::receipts::Receipts;
+use super::recovery::Recovery;
 use super::report::{Reports, TierGauges};
 use super::upload::Uploader;
 use super::{Tier, access, deleted_topics, millis, replica_task};
@@ -72,6 +74,7 @@ impl TierService {
         let context = Arc::new(TierContext {
             proposer: PointerProposer::new(controller, Arc::clone(&host)),
             uploader: Uploader::new(Arc::clone(&tier), Arc::clone(&bucket), clock),
+            receipts: Receipts::new(Arc::clone(&tier), Arc::clone(&bucket), Arc::clone(&metadata)),
             disk_work: DiskWork::new(stopping.clone()),
             housekeeping: Semaphore::new(HOUSEKEEPING_MAX),
             reports: Reports::default(),
@@ -92,6 +95,7 @@ impl TierService {
                 self.supervise(),
                 self.context.proposer.run(),
                 self.context.bucket.run(),
+                self.context.receipts.run(),
                 deleted_topics::run(&self.context),
                 access::run(&self.context.tier),
                 self.damage.run()
@@ -108,6 +112,11 @@ impl TierService {
 
     pub(crate) fn bucket(&self) -> Arc<Bucket> {
         Arc::clone(&self.context.bucket)
+    }
+
+    /// Creates the handler of this broker's recoveries.
+    pub fn recovery(&self) -> Recovery {
+        Recovery::new(Arc::clone(&self.context))
     }
 
     pub fn gauges(&self) -> TierGauges {

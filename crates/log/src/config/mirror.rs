@@ -7,13 +7,20 @@ use klamm_types::MirrorState;
 
 use super::LogConfig;
 
-/// Both fields are `None` unless the topic is or was a mirror.
+/// Both fields are `None` unless the topic is or was a mirror, or recovers records.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct MirrorConfig {
-    /// `klamm.mirror.source`.
+    /// `klamm.mirror.source` or `klamm.recovery.source`.
     pub source: Option<Arc<str>>,
     /// `klamm.mirror.state`.
     pub state: Option<MirrorState>,
+}
+
+impl MirrorConfig {
+    /// Whether the topic only takes the records that `klamm tier recover` copies.
+    pub fn is_recovery(&self) -> bool {
+        self.source.is_some() && self.state.is_none()
+    }
 }
 
 impl LogConfig {

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use klamm_types::{MIRROR_SOURCE, MIRROR_STATE, MirrorRefusal, MirrorState, ProducerId, TopicName};
+use klamm_types::{
+    MIRROR_SOURCE, MIRROR_STATE, MirrorRefusal, MirrorState, ProducerId, RECOVERY_SOURCE, TopicName,
+};
 
 use super::MetadataImage;
 use crate::ConfigResource;
@@ -27,8 +29,16 @@ impl MetadataImage {
         MirrorSettings::of(self.configs.resource(&ConfigResource::Topic(topic.clone()))?)
     }
 
-    /// Applies [`MirrorState::admit`] if the topic is or was a mirror.
+    /// The id of the topic whose deleted records `topic` recovers, if it does.
+    pub fn recovery_source(&self, topic: &TopicName) -> Option<&str> {
+        self.configs.value(&ConfigResource::Topic(topic.clone()), RECOVERY_SOURCE)
+    }
+
+    /// Applies [`MirrorState::admit`] if the topic is or was a mirror. A recovery admits no producer.
     pub fn admit_to_mirror(&self, topic: &TopicName, producer: ProducerId) -> Result<(), MirrorRefusal> {
+        if self.recovery_source(topic).is_some() {
+            return Err(MirrorRefusal::Recovery);
+        }
         self.mirror(topic).map_or(Ok(()), |mirror| mirror.state.admit(producer))
     }
 }

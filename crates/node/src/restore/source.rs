@@ -124,7 +124,8 @@ impl Source {
         let mut plan = RestorePlan::new(backups, &self.brokers(), &self.remote).await?;
         let due = plan.partitions.iter().map(|partition| (&partition.topic, &partition.pointer));
         plan.lifted_limits = retention::lift(&plan.image, due, &self.properties, self.now);
-        if self.options.at.is_none() {
+        // Only the newest backup stands for what the lost cluster would have kept.
+        if self.options.at.is_none() && self.options.backup.is_none() {
             plan.lifted_limits.retain(|limit| limit.is_guessed(&plan.image));
         }
         Ok(plan)

@@ -30,6 +30,8 @@ pub enum FormatError {
     Inconsistent,
     #[error("offset {offset} is out of order: expected {expected} or later")]
     OutOfOrder { offset: Offset, expected: Offset },
+    #[error("cannot copy its records: {reason}")]
+    Records { reason: String },
     #[error("invalid batch: {0}")]
     Batch(#[from] BatchError),
 }
