@@ -28,6 +28,8 @@ mod collect;
 pub mod group;
 mod shard;
 pub mod share;
+#[cfg(test)]
+mod test_trash;
 mod timers;
 pub mod transaction;
 

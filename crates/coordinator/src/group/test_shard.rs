@@ -9,6 +9,7 @@ use klamm_types::{Offset, ProducerId, Timestamp, TopicId, TopicName};
 use super::classic::ClassicGroup;
 use super::shard::{Group, Membership};
 use super::{Caller, GroupConfig, GroupId, GroupRecord, GroupRequest, GroupResponse, GroupShard};
+use crate::test_trash::TrashStep;
 use crate::{Context, Effects, RecordPosition, RequestId, Shard, TopicChanges};
 
 #[derive(Clone, PartialEq, Debug)]
@@ -150,6 +151,13 @@ impl TestShard {
     pub(super) fn change_topics(&mut self, image: MetadataImage, changes: &TopicChanges) {
         self.image = Arc::new(image);
         self.step(|shard, context, effects| shard.on_topics_changed(context, changes, effects));
+    }
+
+    /// Changes the trash, and runs the moves of offsets that follow.
+    pub(super) fn change_trash(&mut self, change: impl FnOnce(TrashStep) -> TrashStep) {
+        let (image, changes) = change(TrashStep::new(&self.image, self.wall())).finish();
+        self.change_topics(image, &changes);
+        self.advance(0);
     }
 
     /// Simulates a new coordinator, which replays the log. Pending requests never get a response.

@@ -27,6 +27,7 @@ mod deletion;
 mod expiry;
 mod histories;
 mod transactions;
+mod trash;
 
 const GROUP: &str = "g";
 const PRODUCER: ProducerId = ProducerId(9);

@@ -9,6 +9,7 @@ use klamm_types::{BrokerId, LeaderEpoch, Offset, PartitionId, SplitMix64, Timest
 use super::{ShareShard, StateConfig, StateOperation, StateOutcome, StateRecord};
 use crate::share::DeliveryState::{self, Acknowledged, Available};
 use crate::share::{ShareKey, ShareState, StateBatch, StateError, StateSummary, StateWrite, merge};
+use crate::test_trash::TrashStep;
 use crate::{Context, Effects, RecordPosition, RequestId, Shard, TopicChanges};
 
 const TOPIC: TopicId = TopicId([1; 16]);
@@ -387,4 +388,21 @@ fn replay_from_any_offset_up_to_the_prunable_one_gives_the_same_state() {
             assert_eq!(contents(&test.replayed(start, test.log.len())), contents(&test.shard), "seed {seed}");
         }
     }
+}
+
+#[test]
+fn the_state_stays_until_its_topic_is_erased_from_the_trash() {
+    let mut test = TestShard::new();
+    test.write(write(7, 0, &[])).unwrap();
+    let before = test.shard.state(&key(0)).unwrap();
+    let mut state_after = |change: fn(TrashStep) -> TrashStep| {
+        let (image, changes) = change(TrashStep::new(&test.image, test.now)).finish();
+        test.image = Arc::new(image);
+        test.step(|shard, context, effects| shard.on_topics_changed(context, &changes, effects));
+        test.pass_interval();
+        test.replayed(test.shard.prunable_to(), test.log.len()).state(&key(0))
+    };
+    assert_eq!(state_after(|step| step.delete(TOPIC).undelete(TOPIC, "u")), Some(before.clone()));
+    assert_eq!(state_after(|step| step.delete(TOPIC)), Some(before));
+    assert_eq!(state_after(|step| step.purge(TOPIC)), None);
 }

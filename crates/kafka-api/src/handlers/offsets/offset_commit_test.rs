@@ -1,10 +1,15 @@
 use klamm_broker_coordinators::CoordinatorError;
 use klamm_coordinator::group::GroupResponse;
+use klamm_metadata::Undeletion;
+use klamm_protocol::messages::OffsetFetchRequest;
 use klamm_protocol::messages::offset_commit_request::OffsetCommitRequestPartition;
+use klamm_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
+use klamm_types::{LeaderEpoch, Timestamp};
 
 use super::*;
 use crate::fixtures::cluster::{TestCluster, answer, context_of, topic, topic_id};
 use crate::fixtures::groups::{Asked as AskedOf, TestGroups};
+use crate::handlers::offsets::offset_fetch::OffsetFetchHandler;
 
 fn wanted(name: &str, id: u8, partitions: &[i32]) -> OffsetCommitRequestTopic {
     let partitions = partitions.iter().map(|index| OffsetCommitRequestPartition {
@@ -87,4 +92,42 @@ fn a_refusal_by_the_coordinator_stands_at_every_partition_that_exists() {
     assert_eq!(response[0].2, [(0, loading), (1, loading), (2, unknown)]);
     assert!(ask(&groups, 8, Vec::new()).is_empty());
     assert_eq!(groups.asked.lock().unwrap().len(), 1, "an empty request is not forwarded");
+}
+
+#[test]
+fn a_position_that_may_be_from_another_topic_is_refused_until_the_client_fetches() {
+    for (origin, name_was_reused, is_stale) in [
+        (topic_id(1), false, false),
+        (topic_id(1), true, true),
+        (topic_id(2), false, true),
+        (TopicId::ZERO, false, true),
+    ] {
+        let (test, groups) = (TestCluster::with_brokers(&[(1, false)]), TestGroups::new());
+        test.learn(&topic(1, "t", &[&[1]]));
+        let handler = OffsetCommitHandler::new(test.cluster(), groups.clone());
+        let is_refused = |context: RequestContext| {
+            let topics = vec![wanted("t", 0, &[0])];
+            let request = OffsetCommitRequest { group_id: "g".to_owned(), topics, ..Default::default() };
+            let response = answer(handler.handle(context, request));
+            response.topics[0].partitions[0].error_code == ErrorCode::RebalanceInProgress.code()
+        };
+        let consumer = context_of::<OffsetCommitRequest>(9);
+        consumer.positions.note(&test.cluster().metadata.image(), "g", [("t", origin)].into_iter());
+        let undeletion = Undeletion {
+            at: Timestamp(1),
+            name_was_reused,
+            leader_epoch: LeaderEpoch(1),
+            retention_hold: None,
+        };
+        test.learn(&[undeletion.record(topic_id(1))]);
+        assert_eq!([is_refused(consumer.clone()), is_refused(consumer.clone())], [is_stale; 2]);
+        assert!(!is_refused(context_of::<OffsetCommitRequest>(9)), "an administrator on a new connection");
+
+        let topic = OffsetFetchRequestTopic { name: "t".to_owned(), partition_indexes: vec![0] };
+        let fetch =
+            OffsetFetchRequest { group_id: "g".to_owned(), topics: Some(vec![topic]), ..Default::default() };
+        let context = RequestContext { version: 7, ..consumer.clone() };
+        answer(OffsetFetchHandler::new(test.cluster(), groups).handle(context, fetch));
+        assert!(!is_refused(consumer));
+    }
 }

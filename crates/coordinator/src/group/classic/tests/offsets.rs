@@ -12,12 +12,17 @@ use klamm_protocol::messages::txn_offset_commit_request::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
 use klamm_protocol::messages::{OffsetCommitRequest, OffsetDeleteRequest, TxnOffsetCommitRequest};
-use klamm_types::{BrokerId, ProducerId};
+use klamm_types::{BrokerId, ProducerId, TopicId};
 
 use super::*;
+use crate::test_trash::TrashStep;
 
 impl TestShard {
     fn commit_for(&mut self, client: &Client, topics: &[&str]) {
+        assert_eq!(self.try_commit_for(client, topics), ErrorCode::None);
+    }
+
+    fn try_commit_for(&mut self, client: &Client, topics: &[&str]) -> ErrorCode {
         let topics = topics.iter().map(|name| OffsetCommitRequestTopic {
             name: (*name).into(),
             partitions: vec![OffsetCommitRequestPartition::default()],
@@ -31,7 +36,7 @@ impl TestShard {
             ..OffsetCommitRequest::default()
         };
         let response = self.call(GroupRequest::CommitOffsets(caller(9), request));
-        assert_eq!(error_of(&response), ErrorCode::None);
+        error_of(&response)
     }
 
     fn topics_with_offsets(&self) -> Vec<String> {
@@ -208,4 +213,43 @@ fn a_transaction_commits_its_offsets_during_a_rebalance() {
     assert_eq!(test.topics_with_offsets(), [""; 0]);
     test.end_transaction(ProducerId(7), true);
     assert_eq!(test.topics_with_offsets(), ["t"]);
+}
+
+#[test]
+fn members_are_fenced_once_when_their_topic_comes_back() {
+    let [old, new] = [1, 2].map(|number| TopicId([number; 16]));
+    let (mut test, clients) = stable_group(2);
+    test.commit_for(&clients[0], &["t"]);
+    test.change_trash(|step| step.delete(old).create(new, "t"));
+    test.commit_for(&clients[0], &["t"]);
+    test.change_trash(|step| step.delete(new).undelete(new, "aside").undelete(old, "t"));
+    assert_eq!(test.topics_with_offsets(), ["aside", "t"]);
+    // aiokafka commits once more, without its member id.
+    for client in [&clients[0], &Client::new()] {
+        assert_eq!(test.try_commit_for(client, &["t"]), ErrorCode::UnknownMemberId);
+    }
+    test.fail_over();
+    assert_eq!(error_of(&test.call(clients[1].heartbeat())), ErrorCode::UnknownMemberId);
+
+    let mut clients = vec![Client::new(); 2];
+    test.join_all(&mut clients);
+    test.sync_all(&clients);
+    test.fail_over();
+    test.advance(1_000);
+    test.commit_for(&clients[0], &["t"]);
+}
+
+#[test]
+fn a_coordinator_that_has_missed_both_the_deletion_and_the_undelete_fences_too() {
+    let topic = TopicId([1; 16]);
+    let (mut test, clients) = stable_group(1);
+    test.commit_for(&clients[0], &["t"]);
+    test.image =
+        TrashStep::new(&test.image, test.wall()).delete(topic).undelete(topic, "t").finish().0.into();
+    test.fail_over();
+    assert_eq!(test.try_commit_for(&clients[0], &["t"]), ErrorCode::CoordinatorLoadInProgress);
+    test.advance(0);
+    assert_eq!(test.try_commit_for(&clients[0], &["t"]), ErrorCode::UnknownMemberId);
+    test.advance(i64::from(SESSION_MS));
+    assert_eq!((test.state(), test.topics_with_offsets()), (State::Empty, vec!["t".to_owned()]));
 }

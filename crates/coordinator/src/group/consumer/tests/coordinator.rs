@@ -15,6 +15,7 @@ use klamm_types::{
 use crate::group::consumer::ConsumerGroup;
 use crate::group::shard::GroupShard;
 use crate::group::{Caller, CurrentAssignmentValue, GroupConfig, GroupRecord, GroupRequest, GroupResponse};
+use crate::test_trash::TrashStep;
 use crate::{Context, Effects, RecordPosition, RequestId, Shard, TopicChanges};
 
 pub(in crate::group) const GROUP: &str = "g";
@@ -195,6 +196,17 @@ impl Coordinator {
         let id = self.topic(name.as_str());
         let changes = TopicChanges { deleted: [(name, id)].into(), ..TopicChanges::default() };
         self.change_metadata(&[MetadataRecord::TopicDeleted { id }], changes);
+    }
+
+    pub(in crate::group) fn delete_and_undelete(&mut self, name: &str) {
+        let id = self.topic(name);
+        let deleted = TrashStep::new(&self.image, self.now).delete(id).finish();
+        let undeleted = TrashStep::new(&deleted.0, self.now).undelete(id, name).finish();
+        for (image, changes) in [deleted, undeleted] {
+            self.image = Arc::new(image);
+            self.step(|shard, context, effects| shard.on_topics_changed(context, &changes, effects));
+            self.step(|shard, context, effects| shard.on_tick(context, effects));
+        }
     }
 
     pub(in crate::group) fn set_group_config(&mut self, key: &str, value: &str) {

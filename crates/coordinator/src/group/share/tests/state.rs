@@ -227,3 +227,20 @@ fn a_coordinator_with_old_metadata_does_not_initialize_a_topic_again() {
     let (response, change) = test.share_beat(beat("a", epoch));
     assert_eq!((assigned(&response), change), (Some(vec![0]), None));
 }
+
+#[test]
+fn a_topic_that_comes_back_is_not_initialized_again() {
+    let mut test = shard();
+    let epoch = test.settle(join("a", &["t"])).member_epoch;
+    test.change_trash(|step| step.delete(T));
+    let response = test.settle(beat("a", epoch));
+    assert_eq!(assigned(&response), Some(vec![]));
+    assert_eq!(test.shard.list_with_positions(T).len(), 1);
+    test.fail_over();
+    test.change_trash(|step| step.undelete(T, "t"));
+    let (response, change) = test.share_beat(beat("a", response.member_epoch));
+    assert_eq!((assigned(&response), change), (Some(vec![0, 1]), None));
+    test.change_trash(|step| step.delete(T));
+    test.change_trash(|step| step.purge(T));
+    assert!(!test.share_group().topics().contains(T));
+}

@@ -132,3 +132,16 @@ fn consumer_groups_convert_in_neither_direction() {
     assert_eq!([consume(&mut test, 0), consume(&mut test, -1)], [0, 0]);
     assert_eq!(test.error(join("a")), ErrorCode::GroupIdNotFound);
 }
+
+#[test]
+fn members_are_fenced_when_a_source_topic_comes_back() {
+    let mut test = Test::counting(1);
+    let old = test.send(join("a")).member_epoch;
+    assert_eq!(test.commit("a", old, 0), ErrorCode::None);
+    test.coordinator.delete_and_undelete("in");
+    assert_eq!(test.error(beat("a", old)), ErrorCode::UnknownMemberId);
+    assert!(test.has_offsets());
+    let new = test.send(join("a")).member_epoch;
+    assert_eq!(test.commit("a", old, 0), ErrorCode::StaleMemberEpoch);
+    assert_eq!(test.commit("a", new, 0), ErrorCode::None);
+}

@@ -1,0 +1,243 @@
+//! Tests that offsets follow their topic into the trash and back (`positions-follow-their-topic`).
+
+use std::collections::BTreeMap;
+
+use klamm_types::SplitMix64;
+
+use super::*;
+use crate::Shard as _;
+use crate::test_trash::TrashStep;
+
+const WEEK_MS: i64 = 7 * 24 * 3_600_000;
+
+impl TestShard {
+    /// Commits an offset of the topic that has `name`, in a transaction if there is a `producer`.
+    fn commit_by_name(&mut self, producer: Option<ProducerId>, name: &str, offset: (i32, i64)) -> ErrorCode {
+        let Some(producer) = producer else {
+            let mut request = commit_request(name, &[offset]);
+            request.topics[0].topic_id = TopicId::ZERO.into();
+            return self.send_commit(9, request)[0];
+        };
+        let mut request = transactional_request(producer, name, &[offset]);
+        request.topics[0].topic_id = TopicId::ZERO.into();
+        let response = self.call(GroupRequest::CommitTransactionalOffsets(caller(3), request));
+        let GroupResponse::CommitTransactionalOffsets(response) = response else { panic!("{response:?}") };
+        ErrorCode::from_code(response.topics[0].partitions[0].error_code).unwrap()
+    }
+}
+
+/// A group at offset 100 of the topic `t`.
+fn group_at_100() -> TestShard {
+    let config = GroupConfig { offsets_retention_check_interval_ms: WEEK_MS / 10, ..GroupConfig::default() };
+    let mut test = TestShard::new(config);
+    test.commit("t", &[(0, 100)]);
+    test
+}
+
+#[test]
+fn time_in_the_trash_does_not_count_against_an_offset() {
+    let mut test = group_at_100();
+    test.change_trash(|step| step.delete(id(1)));
+    test.advance(2 * WEEK_MS);
+    assert_eq!(test.all_offsets(), []);
+    assert_eq!([1, 2].map(|topic| test.shard.list_with_positions(id(topic)).len()), [1, 0]);
+    test.change_trash(|step| step.undelete(id(1), "t"));
+    test.advance(WEEK_MS - 1);
+    assert_eq!(test.fetch(true), Ok(100));
+    test.advance(WEEK_MS / 2);
+    assert!(test.shard.group(GROUP).is_none());
+}
+
+#[test]
+fn suspended_offsets_go_with_their_topic_or_their_group() {
+    let ends: [fn(&mut TestShard); 3] = [
+        |test| test.change_trash(|step| step.purge(id(1))),
+        |test| drop(test.call(GroupRequest::DeleteGroup(GROUP.into()))),
+        |test| {
+            test.image = Arc::new(TrashStep::new(&test.image, test.wall()).purge(id(1)).finish().0);
+            test.advance(WEEK_MS / 5);
+        },
+    ];
+    for end in ends {
+        let mut test = group_at_100();
+        test.change_trash(|step| step.delete(id(1)));
+        end(&mut test);
+        assert!(test.shard.group(GROUP).is_none());
+    }
+}
+
+#[test]
+fn nothing_is_suspended_until_the_features_are_raised() {
+    let mut test = group_at_100();
+    test.change_trash(|step| step.level(1).delete(id(1)));
+    assert!(test.shard.group(GROUP).is_none());
+}
+
+#[test]
+fn an_offset_without_a_topic_id_follows_its_topic() {
+    let mut test = TestShard::new(GroupConfig::default());
+    test.commit_by_name(None, "u", (0, 7));
+    test.change_trash(|step| step.create(id(2), "u").delete(id(2)));
+    assert_eq!(test.all_offsets(), []);
+    test.change_trash(|step| step.undelete(id(2), "v"));
+    assert_eq!(test.all_offsets(), [("v".to_owned(), 0, 7)]);
+}
+
+#[test]
+fn many_offsets_move_in_several_steps() {
+    let mut test = TestShard::new(GroupConfig::default());
+    test.commit("t", &(0..600).map(|partition| (partition, 1)).collect::<Vec<_>>());
+    let (image, changes) = TrashStep::new(&test.image, test.wall()).delete(id(1)).finish();
+    test.change_topics(image, &changes);
+    let written =
+        [(); 3].map(|()| test.step(|shard, context, effects| shard.on_tick(context, effects)).len());
+    assert_eq!(written, [1_000, 200, 0]);
+}
+
+#[test]
+fn a_consumer_group_is_fenced_only_if_it_subscribes_to_the_topic() {
+    for (subscribed, expected) in [("t", ErrorCode::UnknownMemberId), ("other", ErrorCode::None)] {
+        let mut test = group_at_100();
+        let beat = |test: &mut TestShard, member_epoch| {
+            let request = ConsumerGroupHeartbeatRequest {
+                group_id: GROUP.into(),
+                member_id: "m".into(),
+                member_epoch,
+                rebalance_timeout_ms: 60_000,
+                subscribed_topic_names: Some(vec![subscribed.into()]),
+                topic_partitions: Some(Vec::new()),
+                ..ConsumerGroupHeartbeatRequest::default()
+            };
+            let response = test.call(GroupRequest::ConsumerHeartbeat(caller(1), request));
+            let GroupResponse::ConsumerHeartbeat(response) = response else { panic!("{response:?}") };
+            response
+        };
+        let epoch = beat(&mut test, 0).member_epoch;
+        test.change_trash(|step| step.delete(id(1)).undelete(id(1), "t"));
+        assert_eq!(beat(&mut test, epoch).error_code, expected.code());
+        assert_eq!(test.fetch(true), Ok(100));
+    }
+}
+
+const NAMES: [&str; 3] = ["t", "u", "v"];
+
+/// A coordinator, and a model that keeps offsets by topic id. Each commit has a higher offset than the last.
+struct World {
+    test: TestShard,
+    random: SplitMix64,
+    topics: u8,
+    committed: BTreeMap<(TopicId, i32), i64>,
+    pending: BTreeMap<(TopicId, i32), i64>,
+}
+
+impl World {
+    fn below(&mut self, bound: usize) -> usize {
+        usize::try_from(self.random.next_u64() >> 40).unwrap() % bound
+    }
+
+    fn id_of(&self, name: &str) -> Option<TopicId> {
+        self.test.image.topics.topic_by_name(&topic(name)).map(|live| live.id)
+    }
+
+    fn act(&mut self, offset: i64) {
+        match self.below(10) {
+            0..=3 => self.commit(offset),
+            4 | 5 => self.change_topics(),
+            6 => self.end_transaction(),
+            7 => {
+                // The coordinator fails with only the first records of a step in the log.
+                let written = self.test.step(|shard, context, effects| shard.on_tick(context, effects));
+                let kept = self.test.log.len() - self.below(written.len() + 1);
+                self.test.log.truncate(kept);
+                self.test.fail_over();
+            }
+            _ => self.test.advance(100),
+        }
+    }
+
+    fn commit(&mut self, offset: i64) {
+        let name = NAMES[self.below(3)];
+        let Some(topic) = self.id_of(name) else { return };
+        let partition = [0, 1][self.below(2)];
+        let producer = (self.below(3) == 0).then_some(PRODUCER);
+        let model = if producer.is_some() { &mut self.pending } else { &mut self.committed };
+        match self.test.commit_by_name(producer, name, (partition, offset)) {
+            ErrorCode::None => _ = model.insert((topic, partition), offset),
+            error => assert_eq!(error, ErrorCode::CoordinatorLoadInProgress),
+        }
+    }
+
+    fn end_transaction(&mut self) {
+        let commits = self.below(3) > 0;
+        self.test.end_transaction(PRODUCER, commits);
+        for (key, offset) in std::mem::take(&mut self.pending).into_iter().filter(|_| commits) {
+            let known = self.committed.entry(key).or_default();
+            *known = offset.max(*known);
+        }
+    }
+
+    fn change_topics(&mut self) {
+        let skew_ms = [-60_000, 0, 60_000][self.below(3)];
+        let mut step = TrashStep::new(&self.test.image, self.test.wall().plus_millis(skew_ms));
+        for _ in 0..=self.below(4) {
+            let name = NAMES[self.below(3)];
+            let live = step.image().topics.topic_by_name(&topic(name)).map(|live| live.id);
+            let trashed = step.image().trash.topics().nth(self.below(2)).map(|trashed| trashed.topic.id);
+            step = match (live, trashed) {
+                (Some(live), _) => step.delete(live),
+                (None, Some(trashed)) => step.undelete(trashed, name),
+                (None, None) => {
+                    self.topics += 1;
+                    step.create(id(self.topics), name)
+                }
+            };
+        }
+        let (image, changes) = step.finish();
+        if self.below(3) > 0 {
+            return self.test.change_topics(image, &changes);
+        }
+        self.test.image = Arc::new(image);
+        self.test.fail_over();
+    }
+
+    fn check(&self, seed: u64) {
+        let mut all = Vec::new();
+        for name in NAMES {
+            let topic = self.id_of(name).unwrap_or(TopicId::ZERO);
+            let request = fetch_request(Some(&[(name, topic)]));
+            let [plain, stable] =
+                [false, true].map(|stable| self.test.shard.fetch_offsets(&self.test.image, &request, stable));
+            for (plain, stable) in plain.topics[0].partitions.iter().zip(&stable.topics[0].partitions) {
+                let key = (topic, plain.partition_index);
+                let expected = self.committed.get(&key).copied();
+                assert_eq!(plain.committed_offset, expected.unwrap_or(-1), "seed {seed}: {name}");
+                assert_eq!(stable.error_code != 0, self.pending.contains_key(&key), "seed {seed}: {name}");
+                all.extend(expected.map(|offset| (name.to_owned(), key.1, offset)));
+            }
+        }
+        assert_eq!(self.test.all_offsets(), all, "seed {seed}");
+    }
+}
+
+#[test]
+fn every_fetch_has_the_offsets_of_the_topic_that_has_the_name() {
+    for seed in 0..150 {
+        let mut world = World {
+            test: group_at_100(),
+            random: SplitMix64::new(seed),
+            topics: 1,
+            committed: [((id(1), 0), 100)].into(),
+            pending: BTreeMap::new(),
+        };
+        for offset in 101..170 {
+            world.act(offset);
+            world.check(seed);
+        }
+        world.end_transaction();
+        world.test.advance(100);
+        world.check(seed);
+        let offsets = &world.test.shard.group(GROUP).unwrap().offsets;
+        assert_eq!(offsets.misplaced(&world.test.image).count(), 0, "seed {seed}: a move has not ended");
+        assert_eq!(offsets.iter().count(), world.committed.len(), "seed {seed}: a copy is left");
+    }
+}

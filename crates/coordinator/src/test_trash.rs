@@ -1,0 +1,73 @@
+//! Changes the trash of a metadata image as the controller does, for tests.
+
+use klamm_metadata::{
+    DELETION_VERSION, MetadataDelta, MetadataImage, MetadataProvenance, MetadataRecord, Undeletion,
+};
+use klamm_types::{LeaderEpoch, Timestamp, TopicId, TopicName};
+
+use crate::TopicChanges;
+
+/// Changes that a coordinator sees in one step.
+pub(crate) struct TrashStep {
+    delta: MetadataDelta,
+    changes: TopicChanges,
+    /// The controller's clock.
+    wall: Timestamp,
+}
+
+impl TrashStep {
+    pub(crate) fn new(image: &MetadataImage, wall: Timestamp) -> Self {
+        Self { delta: MetadataDelta::new(image.clone()), changes: TopicChanges::default(), wall }.level(2)
+    }
+
+    pub(crate) fn level(self, level: u16) -> Self {
+        self.with(&MetadataRecord::FeatureLevelSet { name: DELETION_VERSION.into(), level })
+    }
+
+    pub(crate) fn image(&self) -> &MetadataImage {
+        self.delta.image()
+    }
+
+    pub(crate) fn create(mut self, id: TopicId, name: &str) -> Self {
+        let name = TopicName::new(name).unwrap();
+        self.changes.changed.insert(name.clone());
+        self.with(&MetadataRecord::TopicCreated { id, name })
+    }
+
+    pub(crate) fn delete(mut self, id: TopicId) -> Self {
+        let name = self.image().topics.topic(id).unwrap().name.clone();
+        self.changes.deleted.insert((name, id));
+        let sequence = self.image().trash.next_sequence();
+        self.with(&MetadataRecord::TopicTrashed { id, sequence, deleted_at: None })
+    }
+
+    pub(crate) fn undelete(mut self, id: TopicId, name: &str) -> Self {
+        let name = TopicName::new(name).unwrap();
+        self.changes.changed.insert(name.clone());
+        let trashed = self.image().trash.topic(id).unwrap().topic.clone();
+        let at = self.image().undeletion(id).map_or(self.wall, |last| last.at.max(self.wall)).plus_millis(1);
+        let undeletion =
+            Undeletion { at, name_was_reused: false, leader_epoch: LeaderEpoch(1), retention_hold: None };
+        self = self.with(&MetadataRecord::TopicUndeleted { id, name });
+        for (partition, registration) in trashed.partitions() {
+            let registration = (**registration).clone();
+            self = self.with(&MetadataRecord::PartitionCreated { topic: id, partition, registration });
+        }
+        self.with(&undeletion.record(id))
+    }
+
+    pub(crate) fn purge(mut self, id: TopicId) -> Self {
+        self.changes.purged.insert(id);
+        self.with(&MetadataRecord::TopicPurged { id })
+    }
+
+    pub(crate) fn finish(self) -> (MetadataImage, TopicChanges) {
+        let last_offset = self.delta.base().provenance.last_offset.next();
+        (self.delta.apply(MetadataProvenance { last_offset, last_epoch: 1 }), self.changes)
+    }
+
+    fn with(mut self, record: &MetadataRecord) -> Self {
+        self.delta.replay(record).unwrap();
+        self
+    }
+}
