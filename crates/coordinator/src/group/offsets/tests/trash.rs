@@ -131,23 +131,19 @@ struct World {
 }
 
 impl World {
-    fn below(&mut self, bound: usize) -> usize {
-        usize::try_from(self.random.next_u64() >> 40).unwrap() % bound
-    }
-
     fn id_of(&self, name: &str) -> Option<TopicId> {
         self.test.image.topics.topic_by_name(&topic(name)).map(|live| live.id)
     }
 
     fn act(&mut self, offset: i64) {
-        match self.below(10) {
+        match self.random.index(10) {
             0..=3 => self.commit(offset),
             4 | 5 => self.change_topics(),
             6 => self.end_transaction(),
             7 => {
                 // The coordinator fails with only the first records of a step in the log.
                 let written = self.test.step(|shard, context, effects| shard.on_tick(context, effects));
-                let kept = self.test.log.len() - self.below(written.len() + 1);
+                let kept = self.test.log.len() - self.random.index(written.len() + 1);
                 self.test.log.truncate(kept);
                 self.test.fail_over();
             }
@@ -156,10 +152,10 @@ impl World {
     }
 
     fn commit(&mut self, offset: i64) {
-        let name = NAMES[self.below(3)];
+        let name = NAMES[self.random.index(3)];
         let Some(topic) = self.id_of(name) else { return };
-        let partition = [0, 1][self.below(2)];
-        let producer = (self.below(3) == 0).then_some(PRODUCER);
+        let partition = [0, 1][self.random.index(2)];
+        let producer = (self.random.index(3) == 0).then_some(PRODUCER);
         let model = if producer.is_some() { &mut self.pending } else { &mut self.committed };
         match self.test.commit_by_name(producer, name, (partition, offset)) {
             ErrorCode::None => _ = model.insert((topic, partition), offset),
@@ -168,7 +164,7 @@ impl World {
     }
 
     fn end_transaction(&mut self) {
-        let commits = self.below(3) > 0;
+        let commits = self.random.index(3) > 0;
         self.test.end_transaction(PRODUCER, commits);
         for (key, offset) in std::mem::take(&mut self.pending).into_iter().filter(|_| commits) {
             let known = self.committed.entry(key).or_default();
@@ -177,12 +173,13 @@ impl World {
     }
 
     fn change_topics(&mut self) {
-        let skew_ms = [-60_000, 0, 60_000][self.below(3)];
+        let skew_ms = [-60_000, 0, 60_000][self.random.index(3)];
         let mut step = TrashStep::new(&self.test.image, self.test.wall().plus_millis(skew_ms));
-        for _ in 0..=self.below(4) {
-            let name = NAMES[self.below(3)];
+        for _ in 0..=self.random.index(4) {
+            let name = NAMES[self.random.index(3)];
             let live = step.image().topics.topic_by_name(&topic(name)).map(|live| live.id);
-            let trashed = step.image().trash.topics().nth(self.below(2)).map(|trashed| trashed.topic.id);
+            let trashed =
+                step.image().trash.topics().nth(self.random.index(2)).map(|trashed| trashed.topic.id);
             step = match (live, trashed) {
                 (Some(live), _) => step.delete(live),
                 (None, Some(trashed)) => step.undelete(trashed, name),
@@ -193,7 +190,7 @@ impl World {
             };
         }
         let (image, changes) = step.finish();
-        if self.below(3) > 0 {
+        if self.random.index(3) > 0 {
             return self.test.change_topics(image, &changes);
         }
         self.test.image = Arc::new(image);
