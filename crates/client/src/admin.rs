@@ -54,7 +54,7 @@ pub(crate) use tiers::pair_value;
 pub use tiers::{ClaimPreview, ClaimedTopic, PartitionTiers, TierAdmin, TierStatus, VerifiedPart};
 pub use topics::{CreatedTopic, NewTopic, PartitionDescription, TopicDescription, TopicSummary};
 pub use transactions::{PartitionProducer, TransactionDescription, TransactionSummary};
-pub use trash::{DeletedTopic, Trash, TrashAdmin};
+pub use trash::{DeletedTopic, Trash, TrashAdmin, UndeleteRequest, UndoFacts};
 pub use trash_outlook::TrashOutlook;
 
 #[derive(Clone, Debug)]

@@ -15,6 +15,7 @@
 //! - [`loss`]: how many records a change would delete.
 //! - [`mirror`]: the appends, the states and the lag of topics that mirror another cluster.
 //! - [`replay`]: sends the dead letters of a share group back to their topic.
+//! - [`undelete`]: brings a deleted topic back while its applications run.
 //! - [`why`]: what is wrong with a cluster, by its causes.
 //!
 //! Every queue is bounded. [`ClientError::is_retryable`] returns whether a retry makes sense. If the connection was
@@ -43,6 +44,7 @@ mod selection;
 mod share_consumer;
 pub mod shell;
 pub mod status;
+pub mod undelete;
 mod view;
 pub mod why;
 
@@ -56,7 +58,7 @@ pub use admin::{
 };
 pub use admin::{ClaimPreview, ClaimedTopic, PartitionTiers, TierAdmin, TierStatus, VerifiedPart};
 pub use admin::{DeadLetterProblem, DeadLetterTopic, ShareGroup, ShareRecords, StreamsMember, StreamsStatus};
-pub use admin::{DeletedTopic, Trash, TrashAdmin};
+pub use admin::{DeletedTopic, Trash, TrashAdmin, UndeleteRequest, UndoFacts};
 pub use admin::{FeatureDescription, GoalChange, LifecycleAdmin, PlannerAdmin};
 pub use admin::{StrayLog, TrashOutlook};
 pub use cluster::Cluster;

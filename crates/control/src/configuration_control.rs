@@ -202,6 +202,8 @@ impl<'a> ConfigurationControl<'a> {
             let values = cluster_defaults::after_step(before, draft.image(), config);
             apply(&mut draft, &ConfigResource::Planner, values, config);
         }
+        crate::trash::note_acl_changes(&mut draft, self.control.image);
+        crate::trash::release_retention(&mut draft, self.control.image);
         ControlResult::atomic(draft.records, outcomes)
     }
 

@@ -75,4 +75,4 @@ pub use tier_control::{CommitTiersRequest, TierControl, TierError, TierProposal}
 pub use topics::{
     CreatedTopic, DeletedTopic, GrowTopic, NewTopic, RECORDS_PER_REQUEST_MAX, TopicError, TopicReference,
 };
-pub use trash::{TrashError, TrashReports, TrashedContent, Undelete};
+pub use trash::{AclPolicy, TrashError, TrashReports, TrashedContent, Undelete};

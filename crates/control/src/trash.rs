@@ -5,7 +5,10 @@
 //! when the trash is full, or when it has no objects in the store and all its brokers have deleted their
 //! logs.
 
+mod acls;
 mod eviction;
+mod holds;
+mod revival;
 mod undelete;
 
 use klamm_metadata::{DELETION_VERSION, MetadataImage, MetadataRecord, TrashedTopic};
@@ -13,7 +16,10 @@ use klamm_types::{BrokerId, ErrorCode, PartitionId, Timestamp, TopicId, TopicNam
 
 use crate::decision::draft::Draft;
 use crate::{ControlResult, HasErrorCode, ReplicationControl};
+pub use acls::AclPolicy;
+pub(crate) use acls::note_acl_changes;
 pub use eviction::{TrashReports, TrashedContent};
+pub(crate) use holds::release_retention;
 pub use undelete::Undelete;
 
 /// Why the trash was not changed.
@@ -36,6 +42,10 @@ pub enum TrashError {
     Incomplete { first: PartitionId, count: usize },
     #[error("partition {partition} needs broker {broker}, which is down")]
     BrokerDown { partition: PartitionId, broker: BrokerId },
+    #[error(
+        "its ACLs have changed with or since its deletion, so only a user with Alter on the cluster may bring it back"
+    )]
+    AclsChanged,
 }
 
 fn more_partitions(count: usize) -> String {
@@ -51,6 +61,7 @@ impl HasErrorCode for TrashError {
             Self::NameTaken { .. } => ErrorCode::TopicAlreadyExists,
             Self::NameReserved { .. } => ErrorCode::InvalidTopicException,
             Self::Incomplete { .. } => ErrorCode::EligibleLeadersNotAvailable,
+            Self::AclsChanged => ErrorCode::PolicyViolation,
             Self::BrokerDown { .. } => ErrorCode::BrokerNotAvailable,
         }
     }
@@ -58,10 +69,16 @@ impl HasErrorCode for TrashError {
 
 impl<'a> ReplicationControl<'a> {
     /// Purges the topics whose grace is over. `agreed` is the cluster's agreed time; without it, none is over.
-    /// A topic that was deleted without such a time begins its grace here.
+    /// A topic that was deleted without such a time begins its grace here. What undeletes need or leave behind
+    /// expires here too.
     pub fn expire_trash(&self, agreed: Option<Timestamp>) -> ControlResult<()> {
+        let mut records = holds::expire(self.image, agreed);
+        if let Some(now) = agreed {
+            records.extend(acls::date_changes(self.image, now));
+            records.extend(acls::expire_changes(self.image, now));
+        }
         if self.image.trash.topic_count() == 0 {
-            return ControlResult::stepwise(Vec::new(), ());
+            return ControlResult::stepwise(records, ());
         }
         let grace_ms = self.image.trash_retention_ms();
         let due = self.image.trash.topics().filter_map(|trashed| {
@@ -77,7 +94,8 @@ impl<'a> ReplicationControl<'a> {
                 (_, None) => None,
             }
         });
-        ControlResult::stepwise(due.collect(), ())
+        records.extend(due);
+        ControlResult::stepwise(records, ())
     }
 
     /// Erases a topic that exists or is in the trash.
@@ -145,6 +163,9 @@ pub(crate) fn delete(draft: &mut Draft, ids: &[TopicId], now: Option<Timestamp>)
     if !draft.image().has_trash() || draft.image().trash_retention_ms() == 0 {
         ids.iter().for_each(|id| draft.push(MetadataRecord::TopicDeleted { id: *id }));
         return;
+    }
+    for record in now.map(|now| acls::date_changes(draft.image(), now.plus_millis(-1))).unwrap_or_default() {
+        draft.push(record);
     }
     for id in ids {
         let sequence = draft.image().trash.next_sequence();

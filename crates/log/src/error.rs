@@ -147,6 +147,10 @@ pub enum ProducerError {
     /// (`KAFKA_STORAGE_ERROR`).
     #[error("the last batches of producer {producer_id} are not known until damaged records are repaired")]
     HiddenByDamage { producer_id: ProducerId },
+    /// The producer can retry once its transaction from before the topic's deletion has its marker
+    /// (`NOT_ENOUGH_REPLICAS`).
+    #[error("producer {producer_id} has a transaction open from before the deletion of the topic")]
+    MarkerAwaited { producer_id: ProducerId },
     /// A record outside a transaction came while the producer has one open (`INVALID_TXN_STATE`).
     #[error(
         "producer {producer_id} has a transaction open since offset {since} and sent a batch outside of it"
@@ -177,6 +181,7 @@ impl ProducerError {
             Self::Fenced { .. }
             | Self::SequenceReused { .. }
             | Self::HiddenByDamage { .. }
+            | Self::MarkerAwaited { .. }
             | Self::TransactionOpen { .. }
             | Self::TransactionNotOpen { .. }
             | Self::CoordinatorFenced { .. } => false,

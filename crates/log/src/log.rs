@@ -134,6 +134,7 @@ impl Log {
             damage: state.damage,
             tiered: TieredOffsets::new(state.trimmed_end),
             epochs: RwLock::new(state.epochs),
+            undelete_epoch: LeaderEpoch::NONE.0.into(),
             bound: Mutex::default(),
         };
         let log = Self {
@@ -167,6 +168,12 @@ impl Log {
     /// log, whose start only follows that of its leader.
     pub fn set_retention(&self, is_on: bool) {
         self.keeps_all.store(!is_on, Ordering::Relaxed);
+    }
+
+    /// Sets the leader epoch with which the topic came back from the trash. A producer's first batch since then
+    /// may skip sequences.
+    pub fn set_undelete_epoch(&self, epoch: LeaderEpoch) {
+        self.reader.undelete_epoch.store(epoch.0, Ordering::Release);
     }
 
     pub(crate) fn keeps_all(&self) -> bool {

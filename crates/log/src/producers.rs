@@ -205,8 +205,13 @@ impl Producers {
                 Err(ProducerError::Fenced { producer_id, epoch, current: entry.epoch })
             }
             Some(entry) if epoch == entry.epoch && entry.txn_first_offset.is_some() => Ok(None),
-            _ => Ok(Some(self.verifications.begin(producer_id, epoch))),
+            _ => Ok(Some(self.verify(producer_id, epoch))),
         }
+    }
+
+    /// The guard for a write whose transaction the coordinator must confirm.
+    pub(crate) fn verify(&mut self, producer_id: ProducerId, epoch: ProducerEpoch) -> TransactionGuard {
+        self.verifications.begin(producer_id, epoch)
     }
 
     /// Checks that a batch belongs to an open transaction, or is the first of one that its coordinator has

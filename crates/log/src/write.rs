@@ -8,4 +8,5 @@ pub(crate) mod preallocation;
 pub(crate) mod ready;
 pub(crate) mod roll;
 pub(crate) mod truncate;
+mod undeleted;
 pub(crate) mod writer;

@@ -1,5 +1,6 @@
 //! The metadata image: the state of the cluster after replaying the records up to some offset.
 
+mod acl_changes;
 mod acl_index;
 mod cluster;
 mod configs;
@@ -16,7 +17,9 @@ mod store_access;
 mod tiers;
 mod topics;
 mod trash;
+mod undeletions;
 
+pub use acl_changes::{AclChange, AclDifference, StoredAcl};
 pub use acl_index::{AclIndex, IndexedPattern};
 pub use cluster::ClusterImage;
 pub use configs::ConfigurationsImage;
@@ -38,6 +41,7 @@ pub use store_access::{is_used_store_entry, unreadable_store_key, used_store_ent
 pub use tiers::{REMOTE_STORAGE_ENABLE, TiersImage, is_always_copied, is_tiered};
 pub use topics::{BrokerLoad, TopicImage, TopicsImage};
 pub use trash::{TrashImage, TrashedTopic};
+pub use undeletions::Undeletion;
 
 /// The last entry of the metadata log that an image includes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -52,6 +52,7 @@ pub use image::{
     TopicImage, TopicsImage, UNCLEAN_EPOCH_LEVEL, UNVERIFIED_ELR_LEVEL, VALIDATION_VERSION, is_network_acl,
     supported_features, validation_switch,
 };
+pub use image::{AclChange, AclDifference, StoredAcl, Undeletion};
 pub use image::{DefaultsOwner, DeletionDefaults, UncleanDefault};
 pub use image::{Goal, MirrorSettings, NodeGoal, PLANNER_LEVEL, RegistryFact};
 pub use image::{HISTORY_LEVEL, HistoryImage, HistoryPosition, Timeline};

@@ -48,6 +48,12 @@ planner_keys! {
     UncleanDefault = "unclean-default",
     /// A topic that has come back from the trash under another name.
     Renamed = "renamed/",
+    /// The last [return](crate::Undeletion) of a topic from the trash.
+    Undeleted = "undeleted/",
+    /// A topic that takes no records until it is put aside.
+    WritePause = "write-pause/",
+    /// A recent [change](crate::AclChange) of a topic's ACL.
+    AclChange = "acl-change/",
     /// A topic that holds schemas.
     SchemaTopic = "schemas/topic/",
     /// The highest schema id of a topic and context.
@@ -93,6 +99,10 @@ impl PlannerKey {
             Self::LowestMinIsr | Self::UncleanDefault | Self::WithoutStore => false,
             // Only the clients of the lost cluster knew the old name.
             Self::Renamed => false,
+            // The restored cluster has the topics and the trash that these describe.
+            Self::Undeleted | Self::AclChange => true,
+            // The command that has asked for it has ended with the lost cluster.
+            Self::WritePause => false,
             // The restored cluster makes a claim of its own, perhaps at another location.
             Self::UsedStore => false,
         }

@@ -7,7 +7,7 @@ use klamm_types::{
 
 use crate::{
     BrokerChanged, BrokerRegistration, ConfigResource, DefaultsOwner, DeletionDefaults, MetadataImage,
-    PartitionChanged, PartitionRegistration, RegistryFact, Timeline,
+    PartitionChanged, PartitionRegistration, PlannerKey, RegistryFact, Timeline,
 };
 
 /// A record of the metadata log. An image changes only by replaying records in the order of the log.
@@ -126,6 +126,13 @@ impl MetadataRecord {
             Self::PartitionChanged(change) => change.replicas.is_some(),
             _ => false,
         }
+    }
+}
+
+impl PlannerKey {
+    /// The record that sets or removes the key with this name after the prefix.
+    pub fn record(self, name: impl std::fmt::Display, value: Option<String>) -> MetadataRecord {
+        MetadataRecord::ConfigChanged { resource: ConfigResource::Planner, key: self.with(name), value }
     }
 }
 

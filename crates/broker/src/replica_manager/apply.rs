@@ -24,6 +24,7 @@ impl ReplicaManager {
     /// Images from before the current registration are ignored, since their assignments may be outdated. The
     /// first image after it is applied completely, and logs that are not in it are set aside.
     pub async fn apply(self: &Arc<Self>, delta: Arc<MetadataDelta>, image: Arc<MetadataImage>) {
+        self.finish_appends(&delta).await;
         let manager = Arc::clone(self);
         in_background(move || manager.apply_blocking(&delta, image)).await;
     }
@@ -277,8 +278,12 @@ impl ReplicaManager {
                 | ConfigResource::User(_)
                 | ConfigResource::Acls(_)
                 | ConfigResource::Quota(_)
-                | ConfigResource::DelegationToken(_)
-                | ConfigResource::Planner => {}
+                | ConfigResource::DelegationToken(_) => {}
+                ConfigResource::Planner => {
+                    let changed =
+                        image.undeletions().filter(|(id, new)| delta.base().undeletion(*id) != Some(*new));
+                    names.extend(changed.filter_map(|(id, _)| Some(image.topics.topic(id)?.name.clone())));
+                }
             }
         }
         if all {
@@ -323,6 +328,9 @@ impl ReplicaManager {
             return;
         };
         let config = self.replica_config(&partition.log().config());
+        if let Some(undeletion) = image.undeletion(key.0) {
+            partition.log().set_undelete_epoch(undeletion.leader_epoch);
+        }
         partition.set_tier_pointer(image.tiers.pointer(key.0, key.1).copied());
         if self.tier.is_none()
             && (partition.tier_pointer().is_some() || partition.log().config().remote.storage_enable)

@@ -79,9 +79,15 @@ fn log_config(image: &MetadataImage, topic: &TopicName, defaults: &LogConfig) ->
     let none = Arc::new(BTreeMap::new());
     let own = image.configs.resource(&ConfigResource::Topic(topic.clone())).unwrap_or(&none);
     let overrides = own.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-    let (config, errors) = LogConfig::from_overrides(defaults, overrides);
+    let (mut config, errors) = LogConfig::from_overrides(defaults, overrides);
     for error in errors {
         tracing::error!(%topic, %error, "ignoring invalid topic setting");
+    }
+    if image.topics.topic_by_name(topic).is_some_and(|topic| image.retention_hold(topic.id).is_some()) {
+        // Uploaded segments still leave the local disks in time.
+        config.remote.local_retention_ms =
+            config.local_retention_ms().unwrap_or(config.remote.local_retention_ms);
+        config.retention_ms = None;
     }
     Arc::new(config)
 }

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use klamm_log::{Log, LogConfig, Revival, TrashedLog};
 use klamm_metadata::{HistoryPosition, MetadataDelta, MetadataImage, ReplicaChange, TrashedLogFate};
@@ -11,11 +12,43 @@ use tracing::{error, info, warn};
 
 use super::{Hosted, ReplicaManager};
 use crate::deletion_log;
+use crate::partition::PartitionHandle;
 
 /// The reason in the log for the deletion of a topic that has left the trash.
 const ERASED: &str = "topic erased";
+/// How long the appends under way may delay the closing of a deleted topic's replicas.
+const LAST_APPENDS_WAIT_MS: i64 = 500;
+/// After so long without a batch, a follower assumes that its leader knows of the deletion too.
+const FOLLOWER_QUIET_MS: i64 = 100;
 
 impl ReplicaManager {
+    /// Lets the replicas of topics that enter the trash acknowledge what they have appended. Produce refuses new
+    /// batches already. A producer would send an unacknowledged batch again, to the next topic of that name, and
+    /// after an undelete both topics would have it.
+    pub(super) async fn finish_appends(&self, delta: &MetadataDelta) {
+        let mut replicas = Vec::new();
+        for topic in
+            delta.deleted_topics().filter(|topic| delta.image().live_or_trashed_topic(topic.id).is_some())
+        {
+            replicas
+                .extend(topic.partitions().filter_map(|(number, _)| self.partition(topic.id, number).ok()));
+        }
+        let deadline =
+            tokio::time::Instant::now() + Duration::from_millis(LAST_APPENDS_WAIT_MS.unsigned_abs());
+        while self.is_appending(&replicas) && tokio::time::Instant::now() < deadline {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    }
+
+    fn is_appending(&self, replicas: &[PartitionHandle]) -> bool {
+        replicas.iter().any(|replica| {
+            let log = replica.log();
+            let is_recent = |millis| log.size_bytes() > 0 && !log.is_idle(self.context.clock.wall(), millis);
+            (log.high_watermark() < log.log_end_offset() && is_recent(2 * LAST_APPENDS_WAIT_MS))
+                || (!replica.role().is_leader && is_recent(FOLLOWER_QUIET_MS))
+        })
+    }
+
     /// Moves the log of a replica whose topic was deleted to the trash, if the topic is there or has come back
     /// already. Returns whether that is so.
     pub(super) fn maybe_trash(

@@ -1,6 +1,7 @@
 //! Lists, brings back and erases deleted topics. This is Klamm's own use of the requests about settings.
 
 use std::str::FromStr;
+use std::time::Duration;
 
 use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use klamm_protocol::messages::describe_configs_response::DescribeConfigsResourceResult as Entry;
@@ -9,6 +10,7 @@ use klamm_protocol::messages::{
     DescribeConfigsRequest, DescribeConfigsResponse, IncrementalAlterConfigsRequest,
 };
 use klamm_protocol::{ErrorCode, PrivateResource};
+use klamm_security::{AclBinding, AclEntry, ResourcePattern};
 use klamm_types::{BrokerId, Timestamp, TopicId};
 
 use super::Admin;
@@ -59,6 +61,41 @@ impl Trash {
     }
 }
 
+/// How a topic is to come back.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct UndeleteRequest {
+    pub new_name: String,
+    /// The name for a topic that has taken the deleted one's name.
+    pub aside_name: Option<String>,
+    /// Whether it also comes back if acknowledged records may be missing.
+    pub accept_loss: bool,
+    /// Whether all ACLs stay as they are.
+    pub keeps_acls: bool,
+}
+
+impl UndeleteRequest {
+    fn entries(&self) -> Vec<(&str, &str)> {
+        let mut entries = vec![("undelete", self.new_name.as_str())];
+        entries.extend(self.aside_name.as_deref().map(|name| ("aside", name)));
+        entries.extend(self.accept_loss.then_some(("accept.loss", "true")));
+        entries.extend(self.keeps_acls.then_some(("keep.acls", "true")));
+        entries
+    }
+}
+
+/// What the cluster keeps about a topic that is deleted or has come back. The ACLs are empty unless the client may
+/// describe the cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct UndoFacts {
+    /// The ACLs that were removed with or after the deletion.
+    pub removed_acls: Vec<AclBinding>,
+    /// The ACLs that were created for its name after the deletion.
+    pub added_acls: Vec<AclBinding>,
+    pub is_undeleted: bool,
+    /// When retention by time applies again.
+    pub retention_hold: Option<Timestamp>,
+}
+
 #[derive(Clone, Debug)]
 pub struct TrashAdmin(Admin);
 
@@ -80,25 +117,53 @@ impl TrashAdmin {
         self.0.look_up(&request, |response| Ok(decode(&response)?)).await
     }
 
-    /// Brings `topic` back as `new_name`. Its partitions get their leaders a moment later. With `accept_loss`,
-    /// it also comes back if acknowledged records may be missing.
+    /// Returns `None` if the cluster keeps only the records and settings of deleted topics.
+    pub(crate) async fn facts(&self, name: &str, id: TopicId) -> Result<Option<UndoFacts>, ClientError> {
+        let resource = DescribeConfigsResource {
+            resource_type: PrivateResource::Trash.code(),
+            resource_name: format!("{name}/{id}"),
+            configuration_keys: None,
+        };
+        let request =
+            DescribeConfigsRequest { resources: vec![resource], ..DescribeConfigsRequest::default() };
+        self.0.look_up(&request, |response| Ok(decode_facts(&response)?)).await
+    }
+
+    /// Brings `topic` back. Its partitions get their leaders a moment later.
     pub async fn undelete(
         &self,
         topic: &DeletedTopic,
-        new_name: &str,
-        accept_loss: bool,
+        request: &UndeleteRequest,
+        validate_only: bool,
     ) -> Result<(), ClientError> {
-        let mut entries = vec![("undelete", new_name)];
-        entries.extend(accept_loss.then_some(("accept.loss", "true")));
-        self.change(&topic.name, topic.id, &entries).await
+        self.change(&topic.name, topic.id, &request.entries(), validate_only).await
+    }
+
+    /// Pauses the writes to the topic that `request` would put aside. A pause of zero ends an earlier one.
+    pub(crate) async fn pause_writes(
+        &self,
+        topic: &DeletedTopic,
+        request: &UndeleteRequest,
+        pause: Duration,
+    ) -> Result<(), ClientError> {
+        let millis = pause.as_millis().to_string();
+        let mut entries = request.entries();
+        entries.push(("pause.ms", &millis));
+        self.change(&topic.name, topic.id, &entries, false).await
     }
 
     /// Erases a topic that exists or is in the trash, so that it cannot come back.
     pub async fn erase(&self, name: &str, id: TopicId) -> Result<(), ClientError> {
-        self.change(name, id, &[("erase", "true")]).await
+        self.change(name, id, &[("erase", "true")], false).await
     }
 
-    async fn change(&self, name: &str, id: TopicId, entries: &[(&str, &str)]) -> Result<(), ClientError> {
+    async fn change(
+        &self,
+        name: &str,
+        id: TopicId,
+        entries: &[(&str, &str)],
+        validate_only: bool,
+    ) -> Result<(), ClientError> {
         let set = |name: &str, value: String| AlterableConfig {
             name: name.to_owned(),
             config_operation: 0,
@@ -111,7 +176,7 @@ impl TrashAdmin {
             resource_name: name.to_owned(),
             configs,
         };
-        let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
+        let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only };
         let response = self.0.change(&request).await?;
         let result = response.responses.first().ok_or_else(malformed)?;
         Ok(ApiError::check(result.error_code, result.error_message.as_deref())?)
@@ -146,6 +211,36 @@ fn decode(response: &DescribeConfigsResponse) -> Result<Result<Trash, String>, A
         })
     });
     Ok(Ok(Trash { retention_ms, topics: topics.collect::<Result<_, ApiError>>()? }))
+}
+
+fn decode_facts(response: &DescribeConfigsResponse) -> Result<Option<UndoFacts>, ApiError> {
+    let result = response.results.first().ok_or_else(malformed)?;
+    if let Err(error) = ApiError::check(result.error_code, result.error_message.as_deref()) {
+        let is_too_old = matches!(error.code, ErrorCode::UnsupportedVersion | ErrorCode::InvalidRequest);
+        return if is_too_old { Ok(None) } else { Err(error) };
+    }
+    let mut facts = UndoFacts::default();
+    for entry in &result.configs {
+        let value = entry.value.as_deref().unwrap_or_default();
+        match entry.name.as_str() {
+            "acl.removed" => facts.removed_acls.push(parse_acl(value).ok_or_else(malformed)?),
+            "acl.added" => facts.added_acls.push(parse_acl(value).ok_or_else(malformed)?),
+            "retention.hold" => {
+                facts.is_undeleted = true;
+                facts.retention_hold = value.parse().ok().map(Timestamp).filter(|end| end.0 >= 0);
+            }
+            _ => {}
+        }
+    }
+    Ok(Some(facts))
+}
+
+fn parse_acl(text: &str) -> Option<AclBinding> {
+    let (pattern, entry) = text.split_once(' ')?;
+    Some(AclBinding {
+        pattern: ResourcePattern::from_stored_name(pattern)?,
+        entry: AclEntry::from_stored_key(entry)?,
+    })
 }
 
 fn parse_copies(text: &str) -> Option<(BrokerId, usize)> {

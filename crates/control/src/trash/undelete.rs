@@ -1,19 +1,19 @@
-//! Brings a topic back from the trash, with its id, its settings and its replicas.
+//! Brings a topic back from the trash, with its id, its settings, its replicas and its ACLs.
 //!
-//! `undelete-elects-complete`: a partition comes back without a leader. Its complete replicas form an
-//! unverified ELR, because their files were closed and unwatched, so the first leader is elected by a
-//! comparison of the logs. A partition without a complete replica comes back as a lost one, and only if the
-//! request accepts that.
+//! A topic that has taken the name is put aside in the same entry: it enters the trash, and leaves it under another
+//! name. So no client can create the name in between, and brokers need no other way to rename logs.
 
 use klamm_metadata::{
-    ConfigResource, LeaderRecovery, MetadataImage, MetadataRecord, PartitionRegistration, TrashedTopic,
-    is_always_copied,
+    ConfigResource, MetadataImage, MetadataRecord, TrashedTopic, Undeletion, is_always_copied,
 };
-use klamm_types::{BrokerId, TopicId, TopicName};
+use klamm_types::{LeaderEpoch, Timestamp, TopicId, TopicName};
 
-use super::TrashError;
+use super::acls::{AclPolicy, note_acl_changes};
+use super::revival::{IfLeaderless, Revival};
+use super::{TrashError, holds};
 use crate::decision::draft::Draft;
 use crate::partitions::partition_change::next_leader_epoch;
+use crate::partitions::settings::min_insync_replicas;
 use crate::{ControlResult, ReplicationControl};
 
 /// A request to bring a topic back.
@@ -23,64 +23,151 @@ pub struct Undelete {
     /// The name that the topic had.
     pub name: TopicName,
     pub new_name: TopicName,
-    /// Whether a partition may come back although no active broker has all its records.
+    /// The name for a topic that has taken `name`, if the deleted one is to get that back.
+    pub aside_name: Option<TopicName>,
+    /// Whether a partition may come back without the brokers that are known to have all its records.
     pub accept_loss: bool,
+    pub acls: AclPolicy,
+}
+
+impl Undelete {
+    /// An administrator's request to bring all of a topic back under its name, if that is free.
+    pub fn of(id: TopicId, name: TopicName) -> Self {
+        Self {
+            id,
+            new_name: name.clone(),
+            name,
+            aside_name: None,
+            accept_loss: false,
+            acls: AclPolicy::Restore,
+        }
+    }
+}
+
+/// A topic that leaves the trash.
+struct Return<'a> {
+    trashed: &'a TrashedTopic,
+    name: &'a TopicName,
+    if_leaderless: IfLeaderless,
+    retention_hold: Option<Timestamp>,
 }
 
 impl ReplicationControl<'_> {
     /// Brings a topic back. A reassignment that was under way goes on, and the planner rebuilds the replicas
     /// of brokers that were removed. A request for a topic that is back under this name changes nothing, so it
     /// can be repeated.
-    pub fn undelete_topic(&self, wanted: &Undelete) -> Result<ControlResult<()>, TrashError> {
-        let Undelete { id, new_name, .. } = wanted;
-        if self.image.topics.topic(*id).is_some_and(|topic| topic.name == *new_name) {
+    pub fn undelete_topic(&self, wanted: &Undelete, now: Timestamp) -> Result<ControlResult<()>, TrashError> {
+        let name = &wanted.new_name;
+        if self.image.topics.topic(wanted.id).is_some_and(|topic| topic.name == *name) {
             return Ok(ControlResult::atomic(Vec::new(), ()));
         }
-        let trashed = self.find_trashed(*id, &wanted.name)?;
-        if let Some(other) = self.image.topics.topic_like(new_name) {
+        let trashed = self.find_trashed(wanted.id, &wanted.name)?;
+        let acls = wanted.acls.acls_at_deletion(self.image, trashed)?;
+        let mut draft = Draft::new(self.image);
+        if let Some((id, aside_name)) = self.topic_to_put_aside(wanted) {
+            self.put_aside(&mut draft, id, aside_name, now)?;
+            wanted.acls.give(&mut draft, &self.image.acls_of_topic(name), aside_name);
+            wanted.acls.give(&mut draft, &acls, aside_name);
+        }
+        let if_leaderless = if wanted.accept_loss { IfLeaderless::AcceptLoss } else { IfLeaderless::Refuse };
+        let retention_hold = holds::retention_hold(self.image, trashed, now);
+        self.bring_back(&mut draft, &Return { trashed, name, if_leaderless, retention_hold }, now)?;
+        wanted.acls.give(&mut draft, &acls, name);
+        note_acl_changes(&mut draft, self.image);
+        Ok(ControlResult::atomic(draft.records, ()))
+    }
+
+    /// Pauses the writes to the topic that `wanted` would put aside, if it would succeed. 0 ms end the pause.
+    pub fn pause_for_undelete(
+        &self,
+        wanted: &Undelete,
+        now: Timestamp,
+        pause_ms: u32,
+    ) -> Result<ControlResult<()>, TrashError> {
+        if pause_ms > 0 {
+            _ = self.undelete_topic(wanted, now)?;
+        }
+        let record = self.topic_to_put_aside(wanted).map(|(id, _)| holds::write_pause(id, now, pause_ms));
+        Ok(ControlResult::atomic(record.into_iter().collect(), ()))
+    }
+
+    fn topic_to_put_aside<'a>(&self, wanted: &'a Undelete) -> Option<(TopicId, &'a TopicName)> {
+        let other = self.image.topics.topic_by_name(&wanted.name).filter(|other| other.id != wanted.id)?;
+        let is_possible = wanted.new_name == wanted.name && self.image.features.has_undo_level();
+        Some((other.id, wanted.aside_name.as_ref().filter(|_| is_possible)?))
+    }
+
+    fn put_aside(
+        &self,
+        draft: &mut Draft,
+        id: TopicId,
+        name: &TopicName,
+        now: Timestamp,
+    ) -> Result<(), TrashError> {
+        let sequence = self.image.trash.next_sequence();
+        draft.push(MetadataRecord::TopicTrashed { id, sequence, deleted_at: None });
+        draft.push(holds::write_pause(id, now, 0));
+        let trashed = draft.image().trash.topic(id).expect("it has just entered the trash").clone();
+        // Coordinators keep the state of their topics in memory.
+        if trashed.topic.name.as_str().starts_with("__") {
+            return Err(TrashError::NameReserved { name: trashed.topic.name.clone() });
+        }
+        let retention_hold = self.image.retention_hold(id);
+        let topic = Return { trashed: &trashed, name, if_leaderless: IfLeaderless::Wait, retention_hold };
+        self.bring_back(draft, &topic, now)
+    }
+
+    fn bring_back(&self, draft: &mut Draft, topic: &Return<'_>, now: Timestamp) -> Result<(), TrashError> {
+        let Return { trashed, name, if_leaderless, retention_hold } = *topic;
+        let id = trashed.topic.id;
+        if let Some(other) = draft.image().topics.topic_like(name) {
             return Err(TrashError::NameTaken { other: other.name.clone() });
         }
-        if !wanted.accept_loss {
-            self.check_complete(trashed)?;
-        }
-        let mut draft = Draft::new(self.image);
-        draft.push(MetadataRecord::TopicUndeleted { id: *id, name: new_name.clone() });
-        if *new_name != wanted.name && is_reserved(draft.image(), *id, new_name) {
-            return Err(TrashError::NameReserved { name: new_name.clone() });
-        }
-        if *new_name != wanted.name {
-            self.image.records_of_renaming(*id).into_iter().for_each(|record| draft.push(record));
-        }
-        for (partition, old) in trashed.topic.partitions() {
-            let registration = revived(draft.image(), old, trashed.complete_replicas(old));
-            draft.push(MetadataRecord::PartitionCreated { topic: *id, partition, registration });
+        draft.push(MetadataRecord::TopicUndeleted { id, name: name.clone() });
+        if *name != trashed.topic.name {
+            if is_reserved(draft.image(), id, name) {
+                return Err(TrashError::NameReserved { name: name.clone() });
+            }
+            draft.image().records_of_renaming(id).into_iter().for_each(|record| draft.push(record));
         }
         for (key, value) in trashed.settings.iter() {
-            let resource = ConfigResource::Topic(new_name.clone());
+            let resource = ConfigResource::Topic(name.clone());
             draft.push(MetadataRecord::ConfigChanged {
                 resource,
                 key: key.clone(),
                 value: Some(value.clone()),
             });
         }
-        Ok(ControlResult::atomic(draft.records, ()))
-    }
-
-    /// Fails unless each partition has a complete replica on an active broker. If that broker were down and
-    /// the topic allowed unclean elections, an outdated replica would lead.
-    fn check_complete(&self, trashed: &TrashedTopic) -> Result<(), TrashError> {
-        if let Some(first) = trashed.incomplete_partitions().next() {
-            return Err(TrashError::Incomplete { first, count: trashed.incomplete_partitions().count() });
+        let undeletion = Undeletion { retention_hold, ..self.undeletion(trashed, name, now) };
+        let min_isr = min_insync_replicas(draft.image(), self.config, name);
+        let revival = Revival { trashed, leader_epoch: undeletion.leader_epoch, min_isr, if_leaderless };
+        for (partition, old) in trashed.topic.partitions() {
+            let registration = revival.partition(draft.image(), partition, old)?;
+            draft.push(MetadataRecord::PartitionCreated { topic: id, partition, registration });
         }
-        for (partition, registration) in trashed.topic.partitions() {
-            let complete = trashed.complete_replicas(registration);
-            if let Some(&broker) = complete.first()
-                && !complete.iter().any(|broker| self.image.cluster.is_active(*broker))
-            {
-                return Err(TrashError::BrokerDown { partition, broker });
-            }
+        if self.image.features.has_undo_level() {
+            draft.push(undeletion.record(id));
         }
         Ok(())
+    }
+
+    /// The note for a topic that comes back as `name`. Its leader epoch is also above those of the topics that have
+    /// had the name meanwhile, because clients ignore metadata with a lower epoch than they have seen.
+    fn undeletion(&self, trashed: &TrashedTopic, name: &TopicName, now: Timestamp) -> Undeletion {
+        let later = self.image.trash.topics().filter(|other| other.sequence > trashed.sequence);
+        let later = later.map(|other| &other.topic).filter(|other| other.name == *name);
+        let namesakes: Vec<_> = later.chain(self.image.topics.topic_by_name(name)).collect();
+        let partitions =
+            namesakes.iter().copied().chain([&trashed.topic]).flat_map(|topic| topic.partitions());
+        let highest = partitions.map(|(_, partition)| partition.leader_epoch).max().unwrap_or(LeaderEpoch(0));
+        let previous = self.image.undeletion(trashed.topic.id);
+        Undeletion {
+            at: previous.map_or(now, |previous| now.max(previous.at.plus_millis(1))),
+            name_was_reused: !namesakes.is_empty(),
+            leader_epoch: next_leader_epoch(highest, None)
+                .expect("epochs-only-grow: leader epochs are used up"),
+            retention_hold: None,
+        }
     }
 }
 
@@ -90,64 +177,4 @@ impl ReplicationControl<'_> {
 fn is_reserved(image: &MetadataImage, id: TopicId, name: &TopicName) -> bool {
     let is_tiered = image.tiers.of_topic(id).any(|(_, pointer)| !pointer.is_empty() && !pointer.is_copy);
     name.as_str().starts_with("__") || (is_tiered && is_always_copied(image, name))
-}
-
-/// The first state of a partition that comes back. Its epochs continue those of `old`, so that nothing of the
-/// time before the deletion counts as current.
-fn revived(
-    image: &MetadataImage,
-    old: &PartitionRegistration,
-    complete: Vec<BrokerId>,
-) -> PartitionRegistration {
-    let leader_epoch = next_leader_epoch(old.leader_epoch, None);
-    let partition_epoch = old.partition_epoch.next();
-    let mut new = PartitionRegistration {
-        leader: None,
-        isr: Vec::new(),
-        elr: Vec::new(),
-        unverified_elr: Vec::new(),
-        last_known_elr: Vec::new(),
-        leader_epoch: leader_epoch.expect("epochs-only-grow: leader epochs are used up"),
-        partition_epoch: partition_epoch.expect("epochs-only-grow: partition epochs are used up"),
-        ..old.clone()
-    };
-    if complete.is_empty() {
-        make_lost(image, &mut new);
-    } else if old.is_restored_without_leader() {
-        new.last_known_elr = complete;
-        new.last_unclean_epoch = Some(new.leader_epoch);
-    } else {
-        new.unverified_elr.clone_from(&complete);
-        new.elr = complete;
-    }
-    new
-}
-
-/// Lets the partition elect the longest log that is left. If all its brokers were removed, it gets empty
-/// replicas on others, which can still serve its tiered records.
-fn make_lost(image: &MetadataImage, partition: &mut PartitionRegistration) {
-    let is_registered = |broker: &BrokerId| image.cluster.broker(*broker).is_some();
-    let brokers = image.cluster.brokers().map(|broker| broker.id);
-    let mut others: Vec<_> = brokers.filter(|broker| image.takes_replicas(*broker)).collect();
-    if !partition.replicas.iter().any(is_registered) && !others.is_empty() {
-        others.sort_by_key(|broker| (!image.cluster.is_active(*broker), image.topics.load(*broker).replicas));
-        others.truncate(partition.target_replicas().len().max(1));
-        partition.replicas = others;
-        partition.adding.clear();
-        partition.removing.clear();
-        partition.planner_flags = Default::default();
-    }
-    let is_active = |broker: &BrokerId| image.cluster.is_active(*broker);
-    let replicas = || partition.replicas.iter().copied();
-    // The election waits for the last known ELR without a limit. So that is the set of replicas most likely
-    // to report: the active ones, or else the registered ones, or else all.
-    let choices: [Vec<_>; 3] = [
-        replicas().filter(is_active).collect(),
-        replicas().filter(is_registered).collect(),
-        replicas().collect(),
-    ];
-    partition.last_known_elr = choices.into_iter().find(|choice| !choice.is_empty()).unwrap_or_default();
-    partition.recovery = LeaderRecovery::Recovered;
-    // The loss is accepted, so even an empty log may lead, as after a restore.
-    partition.last_unclean_epoch = Some(partition.leader_epoch);
 }

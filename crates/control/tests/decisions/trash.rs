@@ -34,8 +34,8 @@ fn delete(cluster: &mut Cluster, topics: &[TopicId], now: Option<Timestamp>) {
 }
 
 fn undelete(cluster: &mut Cluster, id: TopicId, new_name: &str, accept_loss: bool) -> Result<(), TrashError> {
-    let wanted = Undelete { id, name: name("t"), new_name: name(new_name), accept_loss };
-    let result = cluster.replication().undelete_topic(&wanted)?;
+    let wanted = Undelete { new_name: name(new_name), accept_loss, ..Undelete::of(id, name("t")) };
+    let result = cluster.replication().undelete_topic(&wanted, NOON)?;
     cluster.commit(result);
     Ok(())
 }

@@ -7,10 +7,15 @@ use tracing::info;
 pub(crate) fn log_trash_changes(image: &MetadataImage, records: &[MetadataRecord], purge_reason: &str) {
     let erases_one =
         matches!(records, [_, MetadataRecord::TopicPurged { id }] if image.topics.topic(*id).is_some());
+    let undeletes = records.iter().any(|record| matches!(record, MetadataRecord::TopicUndeleted { .. }));
     for record in records {
         let (id, message, reason) = match record {
             MetadataRecord::TopicDeleted { id } => {
                 (id, "erasing a topic", Some("it was deleted, and the trash is off"))
+            }
+            MetadataRecord::TopicTrashed { .. } if undeletes => continue,
+            MetadataRecord::TopicUndeleted { id, .. } if image.topics.topic(*id).is_some() => {
+                (id, "putting a topic aside under another name", Some("a deleted one takes its name back"))
             }
             MetadataRecord::TopicTrashed { id, .. } if image.topics.topic(*id).is_some() && !erases_one => {
                 (id, "moving a deleted topic to the trash", None)

@@ -1,6 +1,6 @@
 //! Changes of the trash: decodes the request for a decision, and encodes its result.
 
-use klamm_control::{ControlResult, ReplicationControl, Undelete};
+use klamm_control::{AclPolicy, ControlResult, ReplicationControl, Undelete};
 use klamm_pb::controller::v1 as pb;
 use klamm_types::{BrokerId, ErrorCode, TopicId, TopicName};
 use pb::change_trash::Action;
@@ -27,8 +27,25 @@ fn decide(
     let control = ReplicationControl::new(context.image, context.config);
     let (decided, purge_reason) = match &message.action {
         Some(Action::Undelete(undelete)) => {
-            let new_name = topic_name(&undelete.new_name)?;
-            (control.undelete_topic(&Undelete { id, name, new_name, accept_loss: undelete.accept_loss }), "")
+            let aside_name = Some(undelete.aside_name.as_str()).filter(|name| !name.is_empty());
+            let wanted = Undelete {
+                id,
+                name,
+                new_name: topic_name(&undelete.new_name)?,
+                aside_name: aside_name.map(topic_name).transpose()?,
+                accept_loss: undelete.accept_loss,
+                acls: match (undelete.is_restricted, undelete.keeps_acls) {
+                    (true, _) => AclPolicy::Restricted,
+                    (false, true) => AclPolicy::Keep,
+                    (false, false) => AclPolicy::Restore,
+                },
+            };
+            // Holds end by the agreed time. If that lags, a pause must not get longer, nor retention come sooner.
+            let agreed = context.agreed_time.unwrap_or(context.wall);
+            match undelete.pause_ms {
+                Some(pause_ms) => (control.pause_for_undelete(&wanted, agreed, pause_ms), ""),
+                None => (control.undelete_topic(&wanted, agreed.max(context.wall)), ""),
+            }
         }
         Some(Action::Erase(_)) => (control.erase_topic(id, &name), "an administrator has asked for it"),
         Some(Action::LogsLostOn(broker @ 0..)) => {

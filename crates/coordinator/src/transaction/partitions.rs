@@ -24,7 +24,9 @@ impl TransactionShard {
             Ok(value) => Arc::unwrap_or_clone(value),
             Err(code) => return code,
         };
-        if partitions.iter().any(|at| value.holds_back_writes(&context.image, at)) {
+        if partitions.iter().any(|at| {
+            value.holds_back_writes(&context.image, at) || value.waits_for_pause(&context.image, at)
+        }) {
             return ErrorCode::ConcurrentTransactions;
         }
         // A mirror topic that refuses this producer's records would also refuse its marker, and the

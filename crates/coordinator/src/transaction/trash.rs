@@ -87,6 +87,14 @@ impl TransactionValue {
                 .is_none_or(|topic| self.postpones(topic.id, at.partition))
     }
 
+    /// Whether the transaction must wait before it adds `at`, whose topic is about to be put aside. One that has
+    /// the topic already goes on, since groups cannot finish the topic before its end.
+    pub(super) fn waits_for_pause(&self, image: &MetadataImage, at: &TopicPartition) -> bool {
+        image.topics.topic_by_name(&at.topic).is_some_and(|topic| image.pauses_writes(topic.id))
+            && !(self.state == TransactionState::Ongoing
+                && self.partitions.iter().any(|own| own.topic == at.topic))
+    }
+
     /// Whether the marker of the prepared transaction must not be sent to `at` yet: it could complete the
     /// transaction before its postponement is stored, or overtake a postponed marker.
     pub(super) fn holds_back_marker(&self, image: &MetadataImage, at: &TopicPartition) -> bool {

@@ -38,7 +38,12 @@ fn is_topic_list(kind: i8, name: &str) -> bool {
         && matches!(permission(Operation::DescribeConfigs, kind), VisibleEntries | TopicOrVisibleEntries)
 }
 
-/// Whether the client may erase the topic `name`, or bring it back under each of `new_names`. Another name is like a
+/// The topic that a resource `NAME/ID` of the trash describes.
+fn topic_of_trash(kind: i8, name: &str) -> Option<&str> {
+    name.split_once('/').filter(|_| kind == PrivateResource::Trash.code()).map(|(topic, _)| topic)
+}
+
+/// Whether the client may erase the topic `name`, or bring it back or put it aside under each of `new_names`. Another name is like a
 /// copy of the records and settings, so it needs the permissions for such a copy.
 fn may_change_trash<'a>(
     access: &AccessCheck,
@@ -93,7 +98,9 @@ fn is_allowed<'a>(
         ResourcePermission::DescribeCluster => access.cluster(Operation::Describe),
         ResourcePermission::AlterCluster => access.cluster(Operation::Alter),
         ResourcePermission::DescribeTopic => access.topic(Operation::Describe, name),
-        ResourcePermission::VisibleEntries | ResourcePermission::VisibleKeys => true,
+        ResourcePermission::VisibleEntries | ResourcePermission::VisibleKeys => {
+            topic_of_trash(kind, name).is_none_or(|topic| access.topic(Operation::Describe, topic))
+        }
         ResourcePermission::TopicOrVisibleEntries => {
             name.is_empty() || access.topic(Operation::Describe, name)
         }
@@ -139,7 +146,10 @@ impl Authorize for DescribeConfigsRequest {
         }
         let lists_topics =
             self.resources.iter().any(|one| is_topic_list(one.resource_type, &one.resource_name));
-        if denied.is_empty() && !lists_topics {
+        let hides_acls =
+            self.resources.iter().any(|one| topic_of_trash(one.resource_type, &one.resource_name).is_some())
+                && !access.sees_cluster();
+        if denied.is_empty() && !lists_topics && !hides_acls {
             return Decision::Allowed;
         }
         let access = Arc::clone(access);
@@ -151,6 +161,11 @@ impl Authorize for DescribeConfigsRequest {
                 list.configs.retain(|entry| {
                     (is_trash && entry.name == trash::RETENTION) || access.sees_topic(&entry.name)
                 });
+            }
+            for one in &mut response.results {
+                if hides_acls && topic_of_trash(one.resource_type, &one.resource_name).is_some() {
+                    one.configs.retain(|entry| entry.name == trash::RETENTION_HOLD);
+                }
             }
             response.results.extend(denied.into_iter().map(|one| DescribeConfigsResult {
                 error_code: code_of(one.resource_type),
@@ -168,10 +183,21 @@ macro_rules! alter {
         $(impl Authorize for $request {
             fn authorize(&mut self, access: &Arc<AccessCheck>) -> Decision<$response> {
                 let denied = remove_denied(&mut self.resources, |one| {
-                    let undeletes = one.configs.iter().filter(|config| config.name == trash::UNDELETE);
-                    let names = undeletes.filter_map(|config| config.value.as_deref());
+                    let names = one.configs.iter();
+                    let names = names.filter(|config| [trash::UNDELETE, trash::ASIDE].contains(&&*config.name));
+                    let names = names.filter_map(|config| config.value.as_deref());
                     is_allowed(access, Operation::AlterConfigs, one.resource_type, &one.resource_name, names)
                 });
+                // The controller checks the ACLs of the deleted topic, since this broker's image may be old.
+                for one in self.resources.iter_mut().filter(|one| one.resource_type == PrivateResource::Trash.code()) {
+                    if let Some(mut entry) = one.configs.iter().find(|config| config.name == trash::UNDELETE).cloned()
+                        && !access.sees(Operation::Alter, ResourceType::Cluster, ResourcePattern::CLUSTER)
+                    {
+                        entry.name = trash::RESTRICTED.to_owned();
+                        entry.value = Some("true".to_owned());
+                        one.configs.push(entry);
+                    }
+                }
                 Decision::without(denied, |response: &mut $response, denied| {
                     response.responses.extend(denied.into_iter().map(|one| {
                         $module::AlterConfigsResourceResponse {

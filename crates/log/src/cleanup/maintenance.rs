@@ -120,7 +120,7 @@ impl Log {
     }
 
     /// Whether nothing was appended for `idle_after_ms`.
-    pub(crate) fn is_idle(&self, now: Timestamp, idle_after_ms: i64) -> bool {
+    pub fn is_idle(&self, now: Timestamp, idle_after_ms: i64) -> bool {
         now.millis_since(Timestamp(self.offsets.last_append.load(Ordering::Relaxed))) >= idle_after_ms
     }
 

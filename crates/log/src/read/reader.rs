@@ -2,6 +2,7 @@
 
 use std::ops::Deref;
 use std::sync::Arc;
+use std::sync::atomic::AtomicI32;
 
 use klamm_types::{EpochEndOffset, LeaderEpoch, LeaderEpochCache, Offset, TopicId, TopicPartition};
 use parking_lot::{Mutex, RwLock};
@@ -30,6 +31,8 @@ pub struct LogReader {
     pub(crate) damage: KnownDamage,
     pub(crate) tiered: TieredOffsets,
     pub(crate) epochs: RwLock<LeaderEpochCache>,
+    /// The leader epoch with which the topic came back from the trash, or -1.
+    pub(crate) undelete_epoch: AtomicI32,
     pub(crate) bound: Mutex<BoundPositions>,
 }
 

@@ -172,7 +172,12 @@ impl Log {
         producer: ProducerId,
         epoch: ProducerEpoch,
     ) -> Result<Option<TransactionGuard>, ProducerError> {
-        self.writer().state.producers.begin_transaction(producer, epoch)
+        let mut writer = self.writer();
+        match writer.state.producers.begin_transaction(producer, epoch)? {
+            // Only the coordinator knows whether the transaction has ended while the topic was deleted.
+            None if writer.is_returning(producer) => Ok(Some(writer.state.producers.verify(producer, epoch))),
+            guard => Ok(guard),
+        }
     }
 
     pub(super) fn check_online(&self) -> Result<(), AppendError> {
@@ -234,7 +239,7 @@ impl LogWriter<'_> {
                 if let AppendOrigin::Transaction(_) = origin {
                     self.state.producers.check_not_reused(batch.header())?;
                 }
-                if self.state.producers.check(batch.header(), first_sequence)? == SequenceCheck::Old
+                if self.check_sequence(batch.header(), first_sequence)? == SequenceCheck::Old
                     && let Some(original) = self.original_of(&batch)?
                 {
                     return Ok(Some(self.duplicate_of(&original)));

@@ -21,11 +21,7 @@ impl MetadataImage {
 
     /// The records that note that `topic` has got another name, and forget the topics that are erased.
     pub fn records_of_renaming(&self, topic: TopicId) -> Vec<MetadataRecord> {
-        let record = |topic: TopicId, value: Option<String>| MetadataRecord::ConfigChanged {
-            resource: ConfigResource::Planner,
-            key: PlannerKey::Renamed.with(topic),
-            value,
-        };
+        let record = |topic: TopicId, value| PlannerKey::Renamed.record(topic, value);
         let erased = self.renamed_topics().filter(|id| self.live_or_trashed_topic(*id).is_none());
         erased.map(|id| record(id, None)).chain([record(topic, Some("true".to_owned()))]).collect()
     }

@@ -748,6 +748,19 @@ pub mod change_trash {
         /// Whether a partition may come back without a complete replica.
         #[prost(bool, tag = "2")]
         pub accept_loss: bool,
+        /// The name for a topic that has new_name; empty: such a topic is an error. This field and the following ones
+        /// need klamm.deletion.version 2.
+        #[prost(string, tag = "3")]
+        pub aside_name: ::prost::alloc::string::String,
+        /// If set, the undelete is only checked, and writes to that topic pause for so long; 0 ends the pause.
+        #[prost(uint32, optional, tag = "4")]
+        pub pause_ms: ::core::option::Option<u32>,
+        /// Whether the ACLs stay as they are.
+        #[prost(bool, tag = "5")]
+        pub keeps_acls: bool,
+        /// Whether the user may not change ACLs.
+        #[prost(bool, tag = "6")]
+        pub is_restricted: bool,
     }
     /// Also deletes a topic that exists, past the trash.
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -1,14 +1,18 @@
 //! `klamm topic undelete`.
 
 use std::io::Write;
+use std::time::Duration;
 
-use klamm_client::{Admin, ClientError, Isolation, OffsetSpec, TopicView, TrashAdmin};
+use klamm_client::undelete::{self, DRAIN_SECONDS, Outcome, Plan};
+use klamm_client::{Admin, ClientError, DeletedTopic, Isolation, OffsetSpec, TopicView, UndeleteRequest};
 use klamm_protocol::ErrorCode;
 use klamm_types::{TopicId, TopicName, TopicPartition};
 use serde::Serialize;
 
 use super::{say, trash};
+use crate::clock;
 use crate::exit::{Exit, Failure};
+use crate::input::ask::ConfirmArgs;
 use crate::output::{Format, json};
 use crate::session::{ConnectArgs, FormatArgs};
 
@@ -26,6 +30,20 @@ pub struct UndeleteArgs {
     /// Bring back what is left, even if that loses acknowledged records.
     #[arg(long)]
     accept_loss: bool,
+    /// If a new topic has the name, put that one aside under this name. Default: NAME-interim.
+    #[arg(long, value_name = "OTHER", conflicts_with = "new_name")]
+    aside: Option<TopicName>,
+    /// Pause writes to such a topic for at most this long, until its running groups have finished it.
+    #[arg(long, value_name = "SECONDS", default_value_t = DRAIN_SECONDS, value_parser = clap::value_parser!(u64).range(0..=80))]
+    drain: u64,
+    /// Leave all ACLs as they are, even those that were removed with the topic.
+    #[arg(long)]
+    keep_acls: bool,
+    /// Only say what would come back.
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    confirm: ConfirmArgs,
     #[command(flatten)]
     connect: ConnectArgs,
     #[command(flatten)]
@@ -41,6 +59,12 @@ struct UndeletedRow<'a> {
     partitions: usize,
     /// Unknown if an earlier request has brought the topic back.
     incomplete_partitions: Option<usize>,
+    /// The new name of the topic that had taken the name.
+    put_aside_as: Option<&'a str>,
+    /// The groups that may have records left in that topic.
+    unfinished_groups: &'a [String],
+    retention_paused_until: Option<i64>,
+    dry_run: bool,
 }
 
 impl UndeletedRow<'_> {
@@ -48,6 +72,9 @@ impl UndeletedRow<'_> {
         let Self { topic, deleted_as, .. } = self;
         match format {
             Format::Json => json::line(stdout, self)?,
+            Format::Table if self.dry_run => {
+                writeln!(stdout, "{deleted_as} can come back; nothing was changed")?
+            }
             Format::Table if topic == deleted_as => writeln!(stdout, "{topic} is back")?,
             Format::Table => writeln!(stdout, "{deleted_as} is back as {topic}")?,
         }
@@ -58,47 +85,112 @@ impl UndeletedRow<'_> {
 pub(super) async fn run(args: &UndeleteArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
     let admin = args.connect.admin().await?;
     let name = &args.name;
-    let new_name = args.new_name.as_ref().unwrap_or(name);
     let listed = trash::load(&admin).await?;
     let candidates = trash::named(&listed, name.as_str(), args.id);
     let Some((topic, older)) = candidates.split_last() else {
         return not_in_trash(&admin, args, stdout).await;
     };
-    let undeleted = TrashAdmin::new(admin.clone()).undelete(topic, new_name.as_str(), args.accept_loss).await;
-    undeleted.map_err(|error| refusal(name, error))?;
     if !older.is_empty() {
         say(&format!(
             "this is the {name} that was deleted last; --id chooses one of the {} before it",
             older.len()
         ));
     }
-    let mut waited = admin.wait_for_leaders(new_name.as_str()).await;
-    // If a complete replica is down, the election waits for it about as long as one operation may take. So
-    // the command waits a second time.
-    if waited.is_err() {
-        say("still waiting for the leaders of its partitions");
-        waited = admin.wait_for_leaders(new_name.as_str()).await;
+    let mut plan = Box::pin(planned(&admin, args, topic)).await?;
+    let mut result = Box::pin(carry_out(&admin, args, &plan)).await?;
+    // A producer may have created the name since the plan was made.
+    if matches!(&result, Err(ClientError::Api(refused)) if refused.code == ErrorCode::TopicAlreadyExists) {
+        plan = Box::pin(planned(&admin, args, topic)).await?;
+        result = Box::pin(carry_out(&admin, args, &plan)).await?;
     }
-    let view = waited.map_err(|error| Failure::Impossible {
-        message: format!("{new_name} is back, but not all its partitions have a leader yet: {error}"),
-        hint: "`klamm why` says what they wait for",
-    })?;
+    let outcome = result.map_err(|error| refusal(name, &plan, error))?;
+    let new_name = args.new_name.as_ref().unwrap_or(name);
+    if let Some(outcome) = &outcome {
+        note_next_steps(&plan, outcome);
+        let view = outcome.view.as_ref().map_err(|error| leaderless(new_name.as_str(), error))?;
+        if topic.incomplete_partitions > 0 {
+            say(&format!(
+                "{} of its {} partitions may lack records",
+                topic.incomplete_partitions, topic.partitions
+            ));
+        }
+        if args.accept_loss {
+            note_open_transactions(&admin, new_name, view).await;
+        }
+    }
     let row = UndeletedRow {
         topic: new_name.as_str(),
         topic_id: topic.id.to_string(),
         deleted_as: name.as_str(),
         partitions: topic.partitions,
         incomplete_partitions: Some(topic.incomplete_partitions),
+        put_aside_as: plan.request.aside_name.as_deref(),
+        unfinished_groups: outcome
+            .as_ref()
+            .map(|outcome| outcome.unfinished_groups.as_slice())
+            .unwrap_or_default(),
+        retention_paused_until: outcome.as_ref().and_then(|outcome| outcome.retention_hold).map(|end| end.0),
+        dry_run: args.dry_run,
     };
     row.print(args.format.format(), stdout)?;
-    if topic.incomplete_partitions > 0 {
-        say(&format!(
-            "{} of its {} partitions may lack records",
-            topic.incomplete_partitions, topic.partitions
-        ));
-        note_open_transactions(&admin, new_name, &view).await;
-    }
     Ok(Exit::Done)
+}
+
+async fn planned(admin: &Admin, args: &UndeleteArgs, topic: &DeletedTopic) -> Result<Plan, Failure> {
+    let name = &args.name;
+    let request = UndeleteRequest {
+        new_name: args.new_name.as_ref().unwrap_or(name).to_string(),
+        aside_name: args.aside.as_ref().map(ToString::to_string),
+        accept_loss: args.accept_loss,
+        keeps_acls: args.keep_acls,
+    };
+    let plan = Plan::new(admin, topic.clone(), request).await?;
+    // Otherwise a repeated command would replace the topic that it has brought back with an older one.
+    if args.id.is_none() && plan.displaces_undeleted(admin).await? {
+        return Err(Failure::Impossible {
+            message: format!("{name} exists, and has come back from the trash itself"),
+            hint: "to put it aside for another deleted one, choose that with --id; or use --as NEW",
+        });
+    }
+    Ok(plan)
+}
+
+/// Says what the plan does, and applies it unless this is a dry run. The inner error is the cluster's.
+async fn carry_out(
+    admin: &Admin,
+    args: &UndeleteArgs,
+    plan: &Plan,
+) -> Result<Result<Option<Outcome>, ClientError>, Failure> {
+    if let Err(error) = plan.check(admin).await {
+        return Ok(Err(error));
+    }
+    for sentence in plan.effects().iter().chain(&plan.warnings()) {
+        say(sentence);
+    }
+    if args.dry_run {
+        return Ok(Ok(None));
+    }
+    if plan.restores_access() {
+        let hint = "--yes gives these permissions back, and --keep-acls leaves all ACLs as they are";
+        args.confirm.confirm("give these permissions back?", hint)?;
+    }
+    Ok(Box::pin(plan.apply(admin, Duration::from_secs(args.drain))).await.map(Some))
+}
+
+fn note_next_steps(plan: &Plan, outcome: &Outcome) {
+    let name = &plan.request.new_name;
+    if outcome.retention_hold.is_some() {
+        let end = clock::shown(outcome.retention_hold);
+        say(&format!("Retention by time applies again at {end}, or when you change retention.ms of {name}."));
+    }
+    let Some(aside) = &plan.request.aside_name else { return };
+    say(&format!("The records that were sent meanwhile are in {aside}. Delete it when they are processed."));
+    if !outcome.unfinished_groups.is_empty() {
+        say(&format!(
+            "These groups have not finished {aside}: {}. Let them read it too; their positions in it are kept.",
+            outcome.unfinished_groups.join(", ")
+        ));
+    }
 }
 
 /// The command may be repeated because its response was lost. Only the id shows whether a topic that exists is
@@ -106,16 +198,22 @@ pub(super) async fn run(args: &UndeleteArgs, stdout: &mut impl Write) -> Result<
 async fn not_in_trash(admin: &Admin, args: &UndeleteArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
     let name = &args.name;
     let new_name = args.new_name.as_ref().unwrap_or(name).as_str();
-    let topics = admin.cluster().metadata(Some(&[new_name.to_owned()])).await?.topics;
-    let existing = topics.iter().find(|topic| topic.error_code == 0);
+    let existing = undelete::find(admin, new_name).await?;
     match (existing.map(|topic| (TopicId(topic.topic_id.0), topic.partitions.len())), args.id) {
         (Some((id, partitions)), Some(wanted)) if id == wanted => {
+            undelete::wait_for_leaders(admin, new_name, id)
+                .await
+                .map_err(|error| leaderless(new_name, &error))?;
             let row = UndeletedRow {
                 topic: new_name,
                 topic_id: id.to_string(),
                 deleted_as: name.as_str(),
                 partitions,
                 incomplete_partitions: None,
+                put_aside_as: None,
+                unfinished_groups: &[],
+                retention_paused_until: None,
+                dry_run: false,
             };
             row.print(args.format.format(), stdout)?;
             Ok(Exit::Done)
@@ -136,9 +234,23 @@ async fn not_in_trash(admin: &Admin, args: &UndeleteArgs, stdout: &mut impl Writ
     }
 }
 
-fn refusal(name: &TopicName, error: ClientError) -> Failure {
+fn leaderless(name: &str, error: &ClientError) -> Failure {
+    Failure::Impossible {
+        message: format!("{name} is back, but not all its partitions have a leader yet: {error}"),
+        hint: "`klamm why` says what they wait for",
+    }
+}
+
+fn refusal(name: &TopicName, plan: &Plan, error: ClientError) -> Failure {
     let ClientError::Api(refused) = &error else { return error.into() };
     let hint = match refused.code {
+        ErrorCode::TopicAlreadyExists | ErrorCode::InvalidTopicException if plan.interim.is_some() => {
+            "--aside chooses another name for the new topic, and --as for the deleted one"
+        }
+        ErrorCode::TopicAuthorizationFailed if plan.interim.is_some() => {
+            "a new topic has the name; to put it aside, you also need Read and DescribeConfigs on it, and Create and Write on the name of --aside"
+        }
+        ErrorCode::PolicyViolation => "ask an administrator, whose undelete also brings the ACLs back",
         ErrorCode::TopicAlreadyExists | ErrorCode::InvalidTopicException => "--as NEW chooses another name",
         ErrorCode::EligibleLeadersNotAvailable => {
             "--accept-loss brings back what is left, and loses the rest"
@@ -149,10 +261,7 @@ fn refusal(name: &TopicName, error: ClientError) -> Failure {
         ErrorCode::UnknownTopicId => trash::LIST_HINT,
         _ => return Failure::of_topic(name, error),
     };
-    Failure::Impossible {
-        message: format!("topic {name}: {}", refused.message.as_deref().unwrap_or_default()),
-        hint,
-    }
+    Failure::Impossible { message: format!("topic {name}: {}", refused.text()), hint }
 }
 
 /// Names the partitions with an open transaction. Its marker may be among the lost records, and it then holds

@@ -1,8 +1,11 @@
 //! The deleted topics that can come back, and the forms that bring them back or erase them.
 
+use std::time::Duration;
+
 use askama::Template;
 use axum::response::Response;
-use klamm_client::{DeletedTopic, Trash, TrashAdmin, TrashOutlook};
+use klamm_client::undelete::{DRAIN_SECONDS, Plan};
+use klamm_client::{DeletedTopic, Trash, TrashAdmin, TrashOutlook, UndeleteRequest};
 use klamm_types::TopicName;
 use serde::Deserialize;
 
@@ -11,7 +14,7 @@ use crate::app::App;
 use crate::change::{Change, ChangeForm, Command, Field, Fields, Preview};
 use crate::failure::Failure;
 use crate::html::page::{self, Frame, Pagination, Section};
-use crate::html::text::{bytes, counted, span, time, urlencoded};
+use crate::html::text::{bytes, span, time, urlencoded};
 use crate::pages::query::Query;
 
 /// Returns the trash, or why the cluster has none.
@@ -122,7 +125,7 @@ impl Undelete {
 }
 
 impl Change for Undelete {
-    type Plan = DeletedTopic;
+    type Plan = Plan;
     type Form = ChangeForm;
 
     const FIELDS: &'static [&'static str] = &["id", "name", "accept_loss"];
@@ -134,47 +137,54 @@ impl Change for Undelete {
     async fn form(&self, app: &App) -> Result<ChangeForm, Failure> {
         let topic = find(app, self.0.get("id")).await?.topic;
         let name = Field::text("name", "Bring it back as").value(&topic.name).required();
-        let name = name.hint("Choose another name if a new topic has this one");
+        let name = name.hint("If a new topic has the old name, that topic is put aside under another");
         let form = form_for("Undelete", &topic).field(name).complete_if(true);
         let loss = [("on", "Bring back what is left, and lose the rest")];
         let loss = Field::checks("accept_loss", "Lost records").options(loss);
         Ok(if topic.incomplete_partitions > 0 || self.0.has("accept_loss") { form.field(loss) } else { form })
     }
 
-    async fn preview(&self, app: &App) -> Result<(Preview, DeletedTopic), Failure> {
+    async fn preview(&self, app: &App) -> Result<(Preview, Plan), Failure> {
         let topic = find(app, self.0.get("id")).await?.topic;
         let name = self.name(&topic);
         TopicName::new(name).map_err(|error| Failure::form("Name", error.to_string()))?;
         let accepts_loss = self.0.has("accept_loss");
-        let loss = (topic.incomplete_partitions > 0).then(|| {
-            let partitions = counted(topic.incomplete_partitions, "partition");
-            format!("No replica is known to have all acknowledged records of {partitions}.")
-        });
+        let loses = topic.incomplete_partitions > 0;
+        let request = UndeleteRequest {
+            new_name: name.to_owned(),
+            accept_loss: accepts_loss,
+            ..UndeleteRequest::default()
+        };
+        let plan = Box::pin(Plan::new(app.admin(), topic.clone(), request)).await?;
         let command = Command::new("klamm topic undelete").argument(&topic.name).option("--id", topic.id);
         let command = command.options("--as", (name != topic.name).then_some(name));
         let preview = Preview {
-            effects: vec![format!(
-                "The topic comes back as {name}, with its records and settings, but without the offsets of its groups."
-            )],
+            effects: plan.effects(),
             commands: vec![command.flag_if(accepts_loss, "--accept-loss")],
             button: "Undelete",
-            is_destructive: loss.is_some(),
-            blocked: (loss.is_some() && !accepts_loss)
+            is_destructive: loses,
+            blocked: (loses && !accepts_loss)
                 .then(|| "This loses records. Accept the loss in the form first.".to_owned()),
-            warnings: Vec::from_iter(loss),
-            basis: topic.incomplete_partitions.to_string(),
+            warnings: plan.warnings(),
+            basis: format!("{} {:?} {:?}", topic.incomplete_partitions, plan.request.aside_name, plan.facts),
             ..Preview::default()
         };
-        Ok((preview, topic))
+        Ok((preview, plan))
     }
 
-    async fn apply(&self, app: &App, topic: DeletedTopic) -> Result<String, Failure> {
-        let name = self.name(&topic);
-        TrashAdmin::new(app.admin().clone()).undelete(&topic, name, self.0.has("accept_loss")).await?;
-        // The topic is back even if this times out, and its page shows the partitions without a leader.
-        _ = app.admin().wait_for_leaders(name).await;
-        wait_for_partition_count(app, name, Some(topic.partitions)).await;
-        Ok(format!("/topics/{name}/partitions"))
+    async fn apply(&self, app: &App, plan: Plan) -> Result<String, Failure> {
+        let name = &plan.request.new_name;
+        // The topic is back even if a partition has no leader, which its page shows.
+        let outcome = Box::pin(plan.apply(app.admin(), Duration::from_secs(DRAIN_SECONDS))).await?;
+        wait_for_partition_count(app, name, Some(plan.topic.partitions)).await;
+        let Some((aside, interim)) = plan.request.aside_name.as_ref().zip(plan.interim.as_ref()) else {
+            return Ok(format!("/topics/{name}/partitions"));
+        };
+        wait_for_partition_count(app, aside, Some(interim.partitions.len())).await;
+        Ok(match outcome.unfinished_groups.is_empty() {
+            true => format!("/topics/{name}/partitions"),
+            false => format!("/topics/{aside}/groups"),
+        })
     }
 }
 

@@ -137,6 +137,7 @@ impl DescribeConfigsHandler {
             PrivateResource::TierStatus => tiers::status(self.plane.as_ref()?, name),
             PrivateResource::RegistryFacts => Ok(registry_facts::entries(&self.cluster, view.image(), name)),
             PrivateResource::Trash if name.is_empty() => trash::entries(view.image()),
+            PrivateResource::Trash if name.contains('/') => trash::entries_of_topic(view.image(), name),
             PrivateResource::MirrorTopics if name.is_empty() => Ok(mirrors::topics(self.plane.as_ref()?)),
             PrivateResource::MirrorLag if name.is_empty() => Ok(mirrors::lags(self.plane.as_ref()?)),
             _ => return None,

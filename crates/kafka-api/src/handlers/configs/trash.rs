@@ -4,7 +4,8 @@
 //! | request | name of the resource | entries |
 //! | --- | --- | --- |
 //! | DescribeConfigs | empty | `/retention.ms`, and one for each deleted topic, oldest first, with `NAME=VALUE` pairs |
-//! | IncrementalAlterConfigs | a topic | `id`, and `erase`, or `undelete` with the new name and perhaps `accept.loss` |
+//! | DescribeConfigs | `NAME/ID` of a topic | `acl.removed` and `acl.added` for each changed ACL if it is deleted, or `retention.hold` if it is back |
+//! | IncrementalAlterConfigs | a topic | `id`, and `erase`, or `undelete` with the new name and perhaps `accept.loss`, `aside`, `pause.ms` and `keep.acls` |
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,6 +26,12 @@ use crate::handlers::cluster::controller_request::{ApiError, submit};
 /// The name of the entry with the grace. No topic can have it.
 pub(crate) const RETENTION: &str = "/retention.ms";
 pub(crate) const UNDELETE: &str = "undelete";
+pub(crate) const ASIDE: &str = "aside";
+/// The entry that the authorization adds for a user who may not change ACLs.
+pub(crate) const RESTRICTED: &str = "restricted";
+pub(crate) const RETENTION_HOLD: &str = "retention.hold";
+const PAUSE_MS: &str = "pause.ms";
+const KEEP_ACLS: &str = "keep.acls";
 const ERASE: &str = "erase";
 const ID: &str = "id";
 const ACCEPT_LOSS: &str = "accept.loss";
@@ -36,15 +43,33 @@ pub(crate) fn entries(image: &MetadataImage) -> Result<Vec<Entry>, ApiError> {
         );
         return Err(ApiError::new(ErrorCode::UnsupportedVersion, reason));
     }
-    let entry = |name: &str, value| Entry {
-        name: name.to_owned(),
-        value: Some(value),
-        documentation: None,
-        ..Entry::default()
-    };
     let topics =
         image.trash.topics().map(|trashed| entry(trashed.topic.name.as_str(), describe(image, trashed)));
     Ok(std::iter::once(entry(RETENTION, image.trash_retention_ms().to_string())).chain(topics).collect())
+}
+
+/// What an undelete needs to know about the topic `NAME/ID`, which exists or is deleted.
+pub(crate) fn entries_of_topic(image: &MetadataImage, resource: &str) -> Result<Vec<Entry>, ApiError> {
+    if !image.features.has_undo_level() {
+        return Err(ApiError::new(ErrorCode::UnsupportedVersion, format!("this needs {DELETION_VERSION} 2")));
+    }
+    let topic = resource.split_once('/').and_then(|(name, id)| {
+        image.live_or_trashed_topic(id.parse().ok()?).filter(|topic| topic.name.as_str() == name)
+    });
+    let unknown = || ApiError::new(ErrorCode::UnknownTopicId, "no topic has this name and id".to_owned());
+    let id = topic.ok_or_else(unknown)?.id;
+    let Some(trashed) = image.trash.topic(id) else {
+        let hold = image.undeletion(id).map(|back| back.retention_hold.map_or(-1, |end| end.0));
+        return Ok(hold.map(|end| entry(RETENTION_HOLD, end.to_string())).into_iter().collect());
+    };
+    let difference = image.acl_difference(trashed);
+    let removed = difference.removed.iter().map(|acl| ("acl.removed", acl));
+    let changes = removed.chain(difference.added.iter().map(|acl| ("acl.added", acl)));
+    Ok(changes.map(|(name, acl)| entry(name, format!("{} {}", acl.pattern, acl.entry))).collect())
+}
+
+fn entry(name: &str, value: String) -> Entry {
+    Entry { name: name.to_owned(), value: Some(value), documentation: None, ..Entry::default() }
 }
 
 fn describe(image: &MetadataImage, trashed: &TrashedTopic) -> String {
@@ -75,18 +100,22 @@ pub(crate) fn decode<'a>(
     let mut id = None;
     let mut new_name = None;
     let mut erases = false;
-    let mut accept_loss = false;
+    let mut undelete = Undelete::default();
     for entry in entries {
         match entry {
             (ID, Some(value)) if id.is_none() => id = Some(value.parse::<TopicId>().map_err(|_| invalid())?),
             (UNDELETE, Some(value)) if new_name.is_none() => new_name = Some(value.to_owned()),
             (ERASE, Some("true")) => erases = true,
-            (ACCEPT_LOSS, Some("true")) => accept_loss = true,
+            (ACCEPT_LOSS, Some("true")) => undelete.accept_loss = true,
+            (KEEP_ACLS, Some("true")) => undelete.keeps_acls = true,
+            (RESTRICTED, Some("true")) => undelete.is_restricted = true,
+            (ASIDE, Some(value)) => value.clone_into(&mut undelete.aside_name),
+            (PAUSE_MS, Some(value)) => undelete.pause_ms = Some(value.parse().map_err(|_| invalid())?),
             _ => return Err(invalid()),
         }
     }
     let action = match (new_name, erases) {
-        (Some(new_name), false) => Action::Undelete(Undelete { new_name, accept_loss }),
+        (Some(new_name), false) => Action::Undelete(Undelete { new_name, ..undelete }),
         (None, true) => Action::Erase(Erase {}),
         _ => return Err(invalid()),
     };

@@ -63,6 +63,7 @@ fn producer_code(error: &ProducerError) -> ErrorCode {
         // After this error clients abort and take a new epoch (KIP-360); after OUT_OF_ORDER_SEQUENCE_NUMBER librdkafka ends.
         ProducerError::SequenceReused { .. } => ErrorCode::UnknownProducerId,
         ProducerError::HiddenByDamage { .. } => ErrorCode::KafkaStorageError,
+        ProducerError::MarkerAwaited { .. } => ErrorCode::NotEnoughReplicas,
         ProducerError::TransactionOpen { .. } | ProducerError::TransactionNotOpen { .. } => {
             ErrorCode::InvalidTxnState
         }

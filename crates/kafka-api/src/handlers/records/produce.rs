@@ -387,12 +387,21 @@ impl Job {
             if is_ambiguous { Err(ErrorCode::UnknownTopicId) } else { Ok(topic) }
         });
         let TopicProduceData { name, topic_id, partition_data } = topic;
+        // With `acks=0`, a refused batch would be lost.
+        let is_paused =
+            options.acks != Acks::None && found.as_ref().is_ok_and(|one| image.pauses_writes(one.id));
         let append = |data: PartitionProduceData| {
             let index = data.index;
             let header = records_of(&data).and_then(|records| header_of(records));
             let batch =
                 header.zip(records_of(&data)).and_then(|(header, bytes)| Sequenced::of(&header, bytes));
             let outcome = found.as_ref().map_err(|code| Failure::from(*code)).and_then(|topic| {
+                // The coordinator pauses transactions, so that open ones can end.
+                if is_paused && !header.is_some_and(|header| header.attributes().is_transactional()) {
+                    let message =
+                        Some("writes pause while a deleted topic of this name comes back".to_owned());
+                    return Err(Failure { message, ..ErrorCode::NotEnoughReplicas.into() });
+                }
                 // Two batches for the same partition in one request have no defined order.
                 let is_first = seen.insert((topic.id, index));
                 let again = || ErrorCode::InvalidRequest.into();
@@ -491,7 +500,8 @@ impl Job {
                 rejected.forget(&names_of(topic, index), batch, Instant::now());
             }
             (Some(code), Ok(topic)) if comes_again(code, batch, client) => {
-                let name = PartitionKey { topic: TopicKey::Id(topic.id), partition: index };
+                // The batch goes to the topic that has the name when it is resent.
+                let [_, name] = names_of(topic, index);
                 rejected.remember(name, batch, Instant::now());
             }
             (Some(code), Err(key)) if comes_again(code, batch, client) && may_be_topic(key) => {

@@ -191,8 +191,8 @@ impl Run {
         self.ledger.is_in_trash = false;
         if ticks < grace_ticks {
             // The image does not know which replicas are in sync, so only the ledger can tell of a loss.
-            let wanted = Undelete { id, name: topic_name(), new_name: topic_name(), accept_loss: true };
-            let undeleted = self.cluster.metadata.control().undelete_topic(&wanted);
+            let wanted = Undelete { accept_loss: true, ..Undelete::of(id, topic_name()) };
+            let undeleted = self.cluster.metadata.control().undelete_topic(&wanted, self.site.now);
             self.cluster.metadata.commit(undeleted.expect("a topic can come back during its grace"));
             self.cluster.apply_settings(&self.site);
         } else {

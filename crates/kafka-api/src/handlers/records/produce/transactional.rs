@@ -20,12 +20,17 @@ const ABORTABLE_SINCE: i16 = 11;
 
 /// Whether each transactional batch of a request may be appended, and how, by topic and partition.
 #[derive(Default)]
-pub(super) struct Admissions(HashMap<(TopicId, i32), Result<AppendOrigin, ErrorCode>>);
+pub(super) struct Admissions {
+    decided: HashMap<(TopicId, i32), Result<AppendOrigin, ErrorCode>>,
+    has_transactional_id: bool,
+}
 
 impl Admissions {
     pub(super) fn origin(&self, topic: TopicId, partition: i32) -> Result<AppendOrigin, ErrorCode> {
-        // There is no entry if the request has no transactional id.
-        self.0.get(&(topic, partition)).copied().unwrap_or(Err(ErrorCode::InvalidTxnState))
+        // The topic may have got its name while the request waited for the coordinator. Then the client resends.
+        let missing =
+            if self.has_transactional_id { ErrorCode::NotEnoughReplicas } else { ErrorCode::InvalidTxnState };
+        self.decided.get(&(topic, partition)).copied().unwrap_or(Err(missing))
     }
 }
 
@@ -47,6 +52,7 @@ impl Job {
     /// any, for [`admit_confirmed`](Self::admit_confirmed).
     pub(super) fn admit_open(&mut self, request: &ProduceRequest) -> Option<Questions> {
         let id = request.transactional_id.as_deref()?;
+        self.admissions.has_transactional_id = true;
         let mut by_producer: BTreeMap<Producer, Vec<Question>> = BTreeMap::new();
         let image = self.plane.image();
         for topic_data in &request.topic_data {
@@ -60,7 +66,7 @@ impl Job {
                 let key = (topic.id, data.index);
                 let epoch = header.producer_epoch();
                 match partition.begin_transaction(header.producer_id(), epoch) {
-                    Ok(None) => _ = self.admissions.0.insert(key, Ok(AppendOrigin::Transaction(None))),
+                    Ok(None) => _ = self.admissions.decided.insert(key, Ok(AppendOrigin::Transaction(None))),
                     Ok(Some(guard)) => {
                         let at = TopicPartition::new(topic.name.clone(), PartitionId(data.index));
                         let ProducerEpoch(epoch) = epoch;
@@ -70,9 +76,9 @@ impl Job {
                     // The batch is admitted only so that the append refuses it, with a message for the
                     // client.
                     Err(AppendFailure::Refused(MirrorRefusal::ForeignProducerId(_))) => {
-                        self.admissions.0.insert(key, Ok(AppendOrigin::Transaction(None)));
+                        self.admissions.decided.insert(key, Ok(AppendOrigin::Transaction(None)));
                     }
-                    Err(failure) => _ = self.admissions.0.insert(key, Err(append_code(&failure))),
+                    Err(failure) => _ = self.admissions.decided.insert(key, Err(append_code(&failure))),
                 }
             }
         }
@@ -93,7 +99,7 @@ impl Job {
                     ErrorCode::None => Ok(AppendOrigin::Transaction(Some(guard))),
                     code => Err(code),
                 };
-                self.admissions.0.insert(key, admission);
+                self.admissions.decided.insert(key, admission);
             }
         }
     }

@@ -1,0 +1,158 @@
+//! Brings a deleted topic back while its applications run, for the command line and the console.
+//!
+//! A [`Plan`] says beforehand what will happen. If a new topic has the name, applying it pauses the writes to that
+//! topic until its running groups have finished it (`drain`), and then swaps the two.
+
+mod drain;
+mod sentences;
+
+use std::time::Duration;
+
+use klamm_protocol::ErrorCode;
+use klamm_types::{Timestamp, TopicId};
+use tokio::time::{Instant, sleep};
+
+use crate::Permission;
+use crate::admin::{Admin, DeletedTopic, GroupSummary, TrashAdmin, UndeleteRequest, UndoFacts};
+use crate::error::{ApiError, ClientError};
+use crate::view::TopicView;
+use drain::Readers;
+
+/// How long writes pause at most by default, in seconds. aiokafka gives up a batch after 40.
+pub const DRAIN_SECONDS: u64 = 20;
+/// How much longer than the drain a pause lasts, so that it covers the swap.
+const PAUSE_MARGIN: Duration = Duration::from_secs(10);
+/// An election waits 15 seconds for replicas that are down, and large logs take a while to open.
+const LEADERS_WAIT: Duration = Duration::from_secs(60);
+
+/// An undelete, with all that is known about its effects.
+#[derive(Clone, Debug)]
+pub struct Plan {
+    pub topic: DeletedTopic,
+    pub request: UndeleteRequest,
+    /// `None` if the cluster keeps only the records and settings of deleted topics.
+    pub facts: Option<UndoFacts>,
+    /// The groups whose positions come back; `None` if they cannot be listed.
+    pub groups: Option<Vec<GroupSummary>>,
+    /// The topic that has taken the name, and is put aside.
+    pub interim: Option<TopicView>,
+}
+
+/// A topic that is back.
+#[derive(Debug)]
+pub struct Outcome {
+    /// The topic with a leader for each partition, or why it has none yet.
+    pub view: Result<TopicView, ClientError>,
+    /// When retention by time applies again.
+    pub retention_hold: Option<Timestamp>,
+    /// The groups that may not have finished the topic that was put aside.
+    pub unfinished_groups: Vec<String>,
+}
+
+impl Plan {
+    /// Changes nothing. If `request` has no name for a topic that is in the way, this chooses one.
+    pub async fn new(
+        admin: &Admin,
+        topic: DeletedTopic,
+        mut request: UndeleteRequest,
+    ) -> Result<Self, ClientError> {
+        let facts = TrashAdmin::new(admin.clone()).facts(&topic.name, topic.id).await?;
+        let mut interim = None;
+        let mut groups = None;
+        if facts.is_some() {
+            groups = admin.groups_with_positions(topic.id).await.ok();
+            if request.new_name == topic.name {
+                interim = find(admin, &topic.name).await?.filter(|other| other.topic_id.0 != topic.id.0);
+            }
+        }
+        if interim.is_none() {
+            request.aside_name = None;
+        } else if request.aside_name.is_none() {
+            request.aside_name = Some(free_name(admin, &topic.name).await?);
+        }
+        Ok(Self { topic, request, facts, groups, interim })
+    }
+
+    /// Fails as [`apply`](Self::apply) would.
+    pub async fn check(&self, admin: &Admin) -> Result<(), ClientError> {
+        TrashAdmin::new(admin.clone()).undelete(&self.topic, &self.request, true).await
+    }
+
+    /// Whether a user gets a permission back that was removed, perhaps on purpose.
+    pub fn restores_access(&self) -> bool {
+        let mut removed = self.facts.iter().flat_map(|facts| &facts.removed_acls);
+        !self.request.keeps_acls && removed.any(|acl| acl.entry.permission == Permission::Allow)
+    }
+
+    /// Whether the topic that is in the way has come back from the trash itself.
+    pub async fn displaces_undeleted(&self, admin: &Admin) -> Result<bool, ClientError> {
+        let Some(interim) = &self.interim else { return Ok(false) };
+        let facts = TrashAdmin::new(admin.clone()).facts(&interim.name, TopicId(interim.topic_id.0)).await?;
+        Ok(facts.is_some_and(|facts| facts.is_undeleted))
+    }
+
+    /// Brings the topic back, and waits for its leaders. Writes to a topic in the way pause for up to `drain`.
+    pub async fn apply(&self, admin: &Admin, drain: Duration) -> Result<Outcome, ClientError> {
+        let trash = TrashAdmin::new(admin.clone());
+        let mut readers = Readers::default();
+        if let Some(interim) = &self.interim {
+            readers = Readers::of(admin, interim, self.groups.as_deref().unwrap_or_default()).await;
+            if !drain.is_zero() {
+                trash.pause_writes(&self.topic, &self.request, drain + PAUSE_MARGIN).await?;
+                // What the groups have not finished by then is in the outcome.
+                _ = tokio::time::timeout(drain, Box::pin(readers.drain(admin, interim))).await;
+            }
+        }
+        if let Err(error) = trash.undelete(&self.topic, &self.request, false).await {
+            if self.interim.is_some() {
+                // If this fails too, the pause ends by itself.
+                _ = trash.pause_writes(&self.topic, &self.request, Duration::ZERO).await;
+            }
+            return Err(error);
+        }
+        let name = &self.request.new_name;
+        let view = wait_for_leaders(admin, name, self.topic.id).await;
+        let mut unfinished_groups = Vec::new();
+        if let Some(aside_name) = &self.request.aside_name {
+            let aside = admin.wait_for_leaders(aside_name).await.ok();
+            unfinished_groups = Box::pin(readers.unfinished(admin, aside.as_ref())).await;
+        }
+        let facts = trash.facts(name, self.topic.id).await.ok().flatten();
+        Ok(Outcome { view, retention_hold: facts.and_then(|facts| facts.retention_hold), unfinished_groups })
+    }
+}
+
+/// Waits until each partition of the topic has a leader. A broker may still show the topic that had the name.
+pub async fn wait_for_leaders(admin: &Admin, name: &str, id: TopicId) -> Result<TopicView, ClientError> {
+    let deadline = Instant::now() + LEADERS_WAIT;
+    loop {
+        let error = match admin.wait_for_leaders(name).await {
+            Ok(view) if view.topic_id.0 == id.0 => return Ok(view),
+            Ok(_) => ApiError { code: ErrorCode::UnknownTopicId, message: None }.into(),
+            Err(error) => error,
+        };
+        if error.is_denied() || Instant::now() >= deadline {
+            return Err(error);
+        }
+        sleep(Duration::from_millis(100)).await;
+    }
+}
+
+/// The topic with this name, if it exists and the client may describe it.
+pub async fn find(admin: &Admin, name: &str) -> Result<Option<TopicView>, ClientError> {
+    let topics = admin.cluster().metadata(Some(&[name.to_owned()])).await?.topics;
+    Ok(topics.iter().find(|topic| topic.error_code == 0).map(TopicView::from_wire))
+}
+
+/// A free name that begins like `name`, so that the same prefixed ACLs apply.
+async fn free_name(admin: &Admin, name: &str) -> Result<String, ClientError> {
+    // A name has at most 249 characters.
+    let first = format!("{name:.235}-interim");
+    let mut candidate = first.clone();
+    let mut number = 1;
+    while find(admin, &candidate).await?.is_some() {
+        number += 1;
+        candidate = format!("{first}-{number}");
+    }
+    Ok(candidate)
+}

@@ -1,0 +1,93 @@
+//! Says what an undelete brings back, and what it does not.
+
+use super::Plan;
+use crate::AclBinding;
+use crate::access::{Resource, operation_name, permission_name};
+
+impl Plan {
+    /// What comes back, in whole sentences.
+    pub fn effects(&self) -> Vec<String> {
+        let name = &self.topic.name;
+        let new_name = &self.request.new_name;
+        let renamed = if new_name == name { String::new() } else { format!(" as {new_name}") };
+        let mut effects =
+            vec![format!("The topic {name} comes back{renamed} with its records and settings.")];
+        let Some(facts) = &self.facts else { return effects };
+        let groups: Vec<_> = self.groups.iter().flatten().map(|one| one.group.as_str()).collect();
+        effects.push(match &self.groups {
+            None => "Its groups and queues continue where they were, but cannot be listed at the moment."
+                .to_owned(),
+            Some(_) if groups.is_empty() => {
+                "No group or queue that you may see has a position in it.".to_owned()
+            }
+            Some(_) => format!("These groups and queues continue where they were: {}.", groups.join(", ")),
+        });
+        effects.push(
+            "Retention by time pauses at first, so the time in the trash deletes no record.".to_owned(),
+        );
+        if let Some(aside) = &self.request.aside_name {
+            effects.push(format!(
+                "A new topic has taken the name. Its writes pause while running groups finish it, and then it becomes {aside}, with its records."
+            ));
+        }
+        if !self.request.keeps_acls {
+            let restored = facts.removed_acls.iter();
+            effects.extend(
+                restored.map(|acl| format!("A removed ACL comes back for this topic: {}.", shown(acl))),
+            );
+        }
+        effects
+    }
+
+    /// What does not come back or needs attention, in whole sentences.
+    pub fn warnings(&self) -> Vec<String> {
+        let topic = &self.topic;
+        let mut warnings = Vec::new();
+        if topic.incomplete_partitions > 0 {
+            warnings.push(format!(
+                "No replica is known to have all acknowledged records of {} of its {} partitions.",
+                topic.incomplete_partitions, topic.partitions
+            ));
+        }
+        let Some(facts) = &self.facts else {
+            warnings.push(
+                "Until `klamm cluster upgrade` has raised the features, the positions of groups and removed ACLs do not come back, and retention applies at once."
+                    .to_owned(),
+            );
+            return warnings;
+        };
+        if self.request.keeps_acls {
+            let removed = facts.removed_acls.iter();
+            warnings.extend(removed.map(|acl| format!("A removed ACL does not come back: {}.", shown(acl))));
+        }
+        let added = facts.added_acls.iter().filter(|acl| acl.pattern.matches(&self.request.new_name));
+        warnings
+            .extend(added.map(|acl| format!("An ACL from after the deletion applies too: {}.", shown(acl))));
+        let Some(interim) = &self.interim else { return warnings };
+        if interim.partitions.len() > topic.partitions {
+            warnings.push(format!(
+                "The new topic has {} partitions, and the old one {}. Records that producers still hold for the others will fail.",
+                interim.partitions.len(),
+                topic.partitions
+            ));
+        }
+        if self.groups.iter().flatten().any(|group| group.state == "Empty") {
+            warnings.push(
+                "A running consumer that assigns its partitions by hand must be restarted afterwards."
+                    .to_owned(),
+            );
+        }
+        warnings
+    }
+}
+
+fn shown(AclBinding { pattern, entry }: &AclBinding) -> String {
+    let host = if entry.host == "*" { String::new() } else { format!(" from {}", entry.host) };
+    format!(
+        "{} {} {} on {}{host}",
+        permission_name(entry.permission),
+        entry.principal,
+        operation_name(entry.operation),
+        Resource(pattern.clone())
+    )
+}

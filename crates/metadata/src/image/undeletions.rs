@@ -1,0 +1,72 @@
+//! What an undelete leaves in the metadata: the note of a topic that is back, and the pause of writes to a
+//! topic that is about to be put aside. Both are settings of [`ConfigResource::Planner`].
+
+use klamm_types::{LeaderEpoch, Timestamp, TopicId};
+
+use crate::{ConfigResource, MetadataImage, MetadataRecord, PlannerKey};
+
+/// The last return of a topic from the trash. A topic that is put aside passes through the trash too.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Undeletion {
+    /// The controller's time, which is later than that of the topic's previous return.
+    pub at: Timestamp,
+    /// Whether another topic is known to have had its name meanwhile.
+    pub name_was_reused: bool,
+    /// The epoch with which all its partitions came back. Batches of lower epochs are from before the deletion.
+    pub leader_epoch: LeaderEpoch,
+    /// While this is set, no record is deleted for its age. The controller removes it at that time.
+    pub retention_hold: Option<Timestamp>,
+}
+
+impl Undeletion {
+    /// The record that stores this for `topic`.
+    pub fn record(self, topic: TopicId) -> MetadataRecord {
+        let hold = self.retention_hold.map_or_else(|| "-".to_owned(), |end| end.0.to_string());
+        let value = format!("{} {} {} {hold}", self.at.0, self.name_was_reused, self.leader_epoch.0);
+        PlannerKey::Undeleted.record(topic, Some(value))
+    }
+
+    fn parse(value: &str) -> Option<Self> {
+        let mut fields = value.split(' ');
+        Some(Self {
+            at: Timestamp(fields.next()?.parse().ok()?),
+            name_was_reused: fields.next()?.parse().ok()?,
+            leader_epoch: LeaderEpoch(fields.next()?.parse().ok()?),
+            retention_hold: fields.next()?.parse().ok().map(Timestamp),
+        })
+    }
+}
+
+impl MetadataImage {
+    pub fn undeletion(&self, topic: TopicId) -> Option<Undeletion> {
+        // Most clusters have no such topic, and then no key is built.
+        self.configs.planner_names(PlannerKey::Undeleted).next()?;
+        Undeletion::parse(self.configs.value(&ConfigResource::Planner, &PlannerKey::Undeleted.with(topic))?)
+    }
+
+    pub fn undeletions(&self) -> impl Iterator<Item = (TopicId, Undeletion)> {
+        let values = self.planner_values_by_topic(PlannerKey::Undeleted);
+        values.filter_map(|(topic, value)| Some((topic, Undeletion::parse(value)?)))
+    }
+
+    /// When retention by time applies to the topic again, if an undelete holds it back.
+    pub fn retention_hold(&self, topic: TopicId) -> Option<Timestamp> {
+        self.undeletion(topic)?.retention_hold
+    }
+
+    /// The topics whose writes are paused, each with the time at which the controller ends that.
+    pub fn write_pauses(&self) -> impl Iterator<Item = (TopicId, Timestamp)> {
+        let values = self.planner_values_by_topic(PlannerKey::WritePause);
+        values.filter_map(|(topic, end)| Some((topic, Timestamp(end.parse().ok()?))))
+    }
+
+    /// Whether producers must wait, so that groups can finish the topic before it is put aside.
+    pub fn pauses_writes(&self, topic: TopicId) -> bool {
+        self.write_pauses().any(|(paused, _)| paused == topic)
+    }
+
+    fn planner_values_by_topic(&self, kind: PlannerKey) -> impl Iterator<Item = (TopicId, &str)> {
+        let stored = self.configs.of_planner(kind.text());
+        stored.filter_map(move |(key, value)| Some((kind.name_in(key)?.parse().ok()?, value)))
+    }
+}
