@@ -6,7 +6,7 @@ use std::process::Command;
 
 use bytes::Bytes;
 use klamm_client::{OwnedRecord, Producer, ProducerOptions};
-use klamm_tests::cluster::{Cluster, wait_for};
+use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
 use klamm_tests::node_process::binary;
 use klamm_tests::setup;
 use klamm_tests::stores::{BUCKET, TestStore};
@@ -17,6 +17,7 @@ use crate::backups::SECRET;
 use crate::replicas::{self, spec};
 use crate::restore::{create, produce, restore, until_uploaded};
 use crate::topic::until;
+use crate::trash;
 
 /// Runs a command against the cluster, which must succeed.
 pub(crate) fn klamm(cluster: &Cluster, arguments: &[&str]) {
@@ -146,4 +147,67 @@ async fn plain_backups_go_once_two_brokers_have_the_same_key() {
     until_nowhere(&backups, "confidential").await;
     let (code, text) = restore(&cluster, &["--dry-run"]);
     assert!(code == Some(0) && text.contains("confidential"), "{text}");
+}
+
+/// Waits until `klamm why` has the finding `code` and no other, and returns its command without `klamm`.
+async fn advice_for(cluster: &Cluster, code: &str) -> String {
+    let is_found = async || {
+        tokio::time::sleep(std::time::Duration::from_millis(500)).await;
+        let said = trash::klamm(cluster, "why --json").await.err().unwrap_or_default();
+        let finding = serde_json::from_str::<serde_json::Value>(&said).ok();
+        finding.filter(|finding| finding["code"] == code).ok_or(said)
+    };
+    let finding = wait_for(code, 2 * PATIENCE, is_found).await.unwrap();
+    finding["command"].as_str().unwrap().strip_prefix("klamm ").unwrap().to_owned()
+}
+
+#[tokio::test]
+async fn stray_logs_go_with_their_erased_topic_or_on_request() {
+    let mut cluster = Cluster::start(&ClusterSpec { nodes: 3, ..ClusterSpec::default() }).await.unwrap();
+    let home = [cluster.home(3)];
+    let topics = [("seen", "seen-value"), ("missed", "missed-value"), ("kept", "kept-value")];
+    for (name, value) in topics {
+        klamm(&cluster, &["topic", "create", name, "-p", "1", "-r", "3"]);
+        klamm(&cluster, &["topic", "produce", name, "--value", value]);
+        until(value, async || search(&home, value).is_some_and(|found| found.contains(".log"))).await;
+    }
+    cluster.node(3).kill().unwrap();
+    trash::eventually(&cluster, "partition move seen-0=1,2 missed-0=1,2 kept-0=1,2 --wait").await;
+    cluster.node(3).restart().unwrap();
+    let list = advice_for(&cluster, "stray-logs").await;
+    assert_eq!(trash::eventually(&cluster, &list).await.matches("-stray").count(), 3);
+    assert!(trash::klamm(&cluster, &format!("{list} --remove")).await.unwrap_err().contains("--yes"));
+
+    let is_left = |cluster: &Cluster, name| !trash::dirs(cluster, 3, name).is_empty();
+    trash::eventually(&cluster, "topic delete seen --permanently --if-exists --yes").await;
+    until("the running broker erases", async || !is_left(&cluster, "seen")).await;
+    cluster.node(3).kill().unwrap();
+    trash::eventually(&cluster, "topic delete missed --permanently --if-exists --yes").await;
+    trash::eventually(&cluster, "topic delete kept --if-exists --yes").await;
+    cluster.node(3).restart().unwrap();
+    until("the returning broker erases", async || !is_left(&cluster, "missed")).await;
+
+    let removed = trash::eventually(&cluster, &format!("{list} --remove --yes")).await;
+    assert!(removed.contains("kept-0") && removed.contains("erased 1 of 1"), "{removed}");
+    until("the removal", async || !is_left(&cluster, "kept")).await;
+    trash::eventually(&cluster, "cluster health").await;
+}
+
+#[tokio::test]
+#[ignore = "a deletion is overdue only after a minute"]
+async fn a_throttled_cleaner_is_unhealthy_until_the_advice_is_followed() {
+    let store = TestStore::directory().unwrap();
+    let settings = [("log.cleaner.backoff.ms", "100"), ("log.cleaner.io.max.bytes.per.second", "1")];
+    let cluster = Cluster::start(&spec(2, &store, &settings)).await.unwrap();
+    let compacted = [("cleanup.policy", "compact"), ("max.compaction.lag.ms", "1000")];
+    let people = replicas::create(&cluster, &store, "people", &[1, 2], &compacted).await;
+    produce(&cluster, people.at(), 0..200).await;
+    send(&cluster, people.at(), "key", Some("private-value")).await;
+    send(&cluster, people.at(), "key", None).await;
+    let remedy = advice_for(&cluster, "deletion-overdue").await;
+    let problems = trash::klamm(&cluster, "cluster health").await.unwrap_err();
+    assert!(problems.contains("replaced values of people-0"), "{problems}");
+    trash::klamm(&cluster, &remedy).await.unwrap();
+    until_nowhere(&[cluster.home(1), cluster.home(2)], "private-value").await;
+    trash::eventually(&cluster, "cluster health").await;
 }

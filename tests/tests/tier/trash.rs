@@ -32,7 +32,7 @@ pub(crate) async fn klamm(cluster: &Cluster, line: &str) -> Result<String, Strin
 }
 
 /// Runs a command line until it succeeds. A broker that has just started is not active yet.
-async fn eventually(cluster: &Cluster, line: &str) -> String {
+pub(crate) async fn eventually(cluster: &Cluster, line: &str) -> String {
     wait_for(line, PATIENCE, async || klamm(cluster, line).await).await.unwrap()
 }
 
@@ -53,7 +53,7 @@ async fn erase_deleted(cluster: &Cluster, name: &str) {
 }
 
 /// The directories of a node whose names contain `part`.
-fn dirs(cluster: &Cluster, node: u16, part: &str) -> Vec<String> {
+pub(crate) fn dirs(cluster: &Cluster, node: u16, part: &str) -> Vec<String> {
     let entries = std::fs::read_dir(cluster.home(node).join("data")).unwrap();
     let names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());
     names.filter(|name| name.contains(part)).collect()

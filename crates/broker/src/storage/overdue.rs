@@ -27,6 +27,8 @@ const PAUSE_MS: (i64, i64) = (1_000, 30_000);
 const SLACK_MS: i64 = 60_000;
 /// A sound cleaner is at least this fast. A log may have to wait for a pass over all others.
 const CLEANER_BYTES_PER_MS: u64 = 10_000;
+/// A cleaner that is late and has a lower limit should get this one.
+const ADVISED_CLEANER_BYTES_PER_SECOND: f64 = 100e6;
 /// Within this many backup intervals a broker that has just started may delete in the store.
 const BACKUP_INTERVALS: i64 = 6;
 /// The cause if no better one is known.
@@ -146,15 +148,14 @@ impl Round<'_> {
         let partition = replica.partition();
         if let Some(offsets) = &backlog.uncompacted {
             let what = format!("replaced values of {partition}");
-            let mut due = Due::new(what, patience_ms, why_not_compacted(log));
+            let mut due = self.due_for_cleaner(what, patience_ms, log);
             if is_held_by_transaction(log, self.now) {
                 due.cause = format!("a transaction is open since offset {}", log.last_stable_offset());
                 due.command = Some(format!("klamm why {partition}"));
             }
             self.due.push(due.between(offsets.start.0, offsets.end.0));
         } else if backlog.has_expired_tombstones {
-            let due =
-                Due::new(format!("expired tombstones of {partition}"), patience_ms, why_not_compacted(log));
+            let due = self.due_for_cleaner(format!("expired tombstones of {partition}"), patience_ms, log);
             let passes = log.cleaner_passes().cast_signed();
             self.due.push(due.between(passes, passes + 1));
         }
@@ -174,6 +175,23 @@ impl Round<'_> {
                 Due::new(what, patience_ms.saturating_add(lag_ms), cause).between(first.0, first.0 + 1),
             );
         }
+    }
+
+    fn due_for_cleaner(&self, what: String, patience_ms: i64, log: &Log) -> Due {
+        if LogMove::is_copying(log) {
+            return Due::new(what, patience_ms, "compaction waits until the replica is in its new directory");
+        }
+        let config = self.replicas.cleaner_config();
+        let (cause, setting) = if config.io_bytes_per_second_max < ADVISED_CLEANER_BYTES_PER_SECOND {
+            (
+                "the cleaner is throttled",
+                format!("io.max.bytes.per.second={ADVISED_CLEANER_BYTES_PER_SECOND}"),
+            )
+        } else {
+            ("the cleaner does not keep up", format!("threads={}", config.threads + 1))
+        };
+        let command = Some(format!("klamm config set brokers log.cleaner.{setting}"));
+        Due { command, ..Due::new(what, patience_ms, cause) }
     }
 
     fn add_remote_retention(&mut self, replica: &PartitionHandle) {
@@ -230,9 +248,8 @@ impl Round<'_> {
         if let Some(id) = tiering.unswept_topic() {
             self.due.push(Due::new(format!("the objects of the erased topic {id}"), patience_ms, SEE_LOG));
         }
-        let advice = "give all brokers the same klamm.remote.backup.key.file";
         if backups.has_key_error {
-            let cause = format!("this broker cannot open the newest backup; {advice}");
+            let cause = "this broker cannot open the newest backup; give all brokers the same klamm.remote.backup.key.file";
             self.due.push(Due::new("backups without the current key".to_owned(), patience_ms, cause));
         }
     }
@@ -245,12 +262,4 @@ fn store_patience_ms(limits: &klamm_tier::TierLimits) -> i64 {
 
 fn is_held_by_transaction(log: &Log, now: Timestamp) -> bool {
     matches!(log.cleanable_range(now), Ok(Some(range)) if range.held_bytes > 0 && range.dirty_bytes == 0)
-}
-
-fn why_not_compacted(log: &Log) -> &'static str {
-    if LogMove::is_copying(log) {
-        return "compaction waits until the replica has moved to its new directory";
-    }
-    "the cleaner does not keep up; raise log.cleaner.io.max.bytes.per.second or log.cleaner.threads with \
-     `klamm config set brokers`"
 }

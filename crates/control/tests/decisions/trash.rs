@@ -261,36 +261,69 @@ fn an_erasure_needs_the_name_that_belongs_to_the_id() {
     }
 }
 
+/// Creates `count` topics, and deletes them in one request that is later than all others.
+fn churn(cluster: &mut Cluster, count: usize) -> Vec<TopicId> {
+    let topic = |number| NewTopic { name: format!("t{number}"), ..NewTopic::default() };
+    let wanted: Vec<_> = (0..count).map(topic).collect();
+    let offset = cluster.next_offset().0;
+    let mut chance = SplitMix64::new(offset.unsigned_abs());
+    let result = cluster.replication().create_topics(&wanted, &crate::context::Schema, &mut chance);
+    let topics: Vec<_> = cluster.commit(result).into_iter().flatten().map(|created| created.id).collect();
+    delete(cluster, &topics, Some(NOON.plus_millis(offset)));
+    topics
+}
+
+/// The trash after an eviction, for which `brokers` have reported on all its topics.
+fn evict(cluster: &mut Cluster, brokers: &[i32], has_records: impl Fn(i32, TopicId) -> bool) -> Vec<TopicId> {
+    let trashed = |cluster: &Cluster| Vec::from_iter(cluster.image.trash.topics().map(|one| one.topic.id));
+    let mut reports = TrashReports::default();
+    for &broker in brokers {
+        let content =
+            |id| if has_records(broker, id) { TrashedContent::Records } else { TrashedContent::Empty };
+        reports.on_report(b(broker), trashed(cluster).into_iter().map(|id| (id, content(id))).collect());
+    }
+    let result = reports.evict(&cluster.image);
+    cluster.commit(result);
+    trashed(cluster)
+}
+
 #[test]
-fn deleting_10_000_topics_leaves_the_metadata_bounded() {
-    let (mut cluster, _) = cluster();
-    let mut sizes = Vec::new();
-    let mut last = TopicId::ZERO;
-    for round in 1..=10_000 {
-        last = cluster.topic(&format!("t{round:05}"), 1, &[&[1]]);
-        delete(&mut cluster, &[last], Some(NOON));
-        if round % 2_000 == 0 {
-            sizes.push(SnapshotWriter::new(&cluster.image).parts().map(|part| part.len()).sum::<usize>());
+fn the_trash_keeps_the_newest_deletions_whatever_the_brokers_report() {
+    for has_records in [false, true] {
+        let (mut cluster, _) = cluster();
+        let mut deleted = Vec::new();
+        for _ in 0..15 {
+            deleted.extend(churn(&mut cluster, 100));
+            let newest = &deleted[deleted.len().saturating_sub(TrashImage::TOPICS_MAX)..];
+            assert_eq!(evict(&mut cluster, &[1, 2, 3], |_, _| has_records), newest);
         }
     }
-    assert!(sizes.iter().all(|size| size.abs_diff(sizes[0]) < 100), "{sizes:?}");
-    let trash = &cluster.image.trash;
-    assert_eq!(trash.topic_count(), TRASH_TOPICS_MAX);
-    assert_eq!(trash.topics().next().map(|oldest| oldest.topic.name.as_str()), Some("t09001"));
-    assert!(trash.topic(last).is_some());
+}
+
+#[test]
+fn empty_topics_displace_only_those_that_are_known_to_be_empty() {
+    let (mut cluster, written) = cluster();
+    let tiered = cluster.topic("tiered", 1, &[&[1]]);
+    give_objects(&mut cluster, tiered);
+    let unreported = cluster.topic("unreported", 1, &[&[1], &[3]]);
+    let empty = cluster.topic("empty", 1, &[&[1, 3]]);
+    delete(&mut cluster, &[written, tiered, unreported, empty], Some(NOON));
+    let flood = churn(&mut cluster, TrashImage::TOPICS_MAX);
+    assert_eq!(evict(&mut cluster, &[], |_, _| false).len(), flood.len() + 4, "the controller is new");
+    let left = evict(&mut cluster, &[1, 2], |broker, id| (broker, id) == (2, written));
+    assert_eq!(left, [vec![written, tiered, unreported], flood].concat());
 }
 
 #[test]
 fn one_request_stays_in_the_trash_beyond_the_limit() {
     let (mut cluster, earlier) = cluster();
     delete(&mut cluster, &[earlier], Some(NOON));
-    let topic = |number| NewTopic { name: format!("t{number}"), ..NewTopic::default() };
-    let wanted: Vec<_> = (0..TRASH_TOPICS_MAX + 5).map(topic).collect();
-    let result =
-        cluster.replication().create_topics(&wanted, &crate::context::Schema, &mut SplitMix64::new(1));
-    let many: Vec<_> = cluster.commit(result).into_iter().flatten().map(|created| created.id).collect();
-    delete(&mut cluster, &many, Some(NOON));
-    assert!(cluster.image.trash.topics().map(|trashed| trashed.topic.id).eq(many));
+    let many = churn(&mut cluster, TrashImage::TOPICS_MAX + 5);
+    assert_eq!(evict(&mut cluster, &[1], |_, _| true), many);
+    let later = churn(&mut cluster, TrashImage::TOPICS_MAX + 4);
+    assert!(evict(&mut cluster, &[1], |_, _| true).starts_with(&many));
+    let last = churn(&mut cluster, 1);
+    assert_eq!(evict(&mut cluster, &[1], |_, _| true), [later, last].concat());
 }
 
 #[test]

@@ -563,6 +563,31 @@ async fn the_trash_lists_only_topics_that_the_client_may_describe() {
 }
 
 #[tokio::test]
+async fn only_an_administrator_removes_a_stray_log_and_no_other_directory() {
+    use incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+    let request = |_| IncrementalAlterConfigsRequest {
+        resources: vec![AlterConfigsResource {
+            resource_type: PrivateResource::StrayLogs.code(),
+            resource_name: "1".to_owned(),
+            configs: vec![AlterableConfig { name: "/data/t-0".to_owned(), config_operation: 1, value: None }],
+        }],
+        validate_only: false,
+    };
+    for (operation, code) in [
+        (Operation::AlterConfigs, ErrorCode::ClusterAuthorizationFailed),
+        (Operation::Alter, ErrorCode::LogDirNotFound),
+    ] {
+        let check = |_, response: IncrementalAlterConfigsResponse| {
+            assert_eq!(response.responses[0].error_code, code.code());
+        };
+        guarded(&[allowed(ResourceType::Cluster, "kafka-cluster", operation)])
+            .await
+            .sweep(request, check)
+            .await;
+    }
+}
+
+#[tokio::test]
 async fn mirrors_need_alter_for_appends_and_describe_for_their_listing() {
     let mut records = vec![allowed(ResourceType::Topic, "t", Operation::Write)];
     let secret = klamm_types::TopicName::new("secret").unwrap();

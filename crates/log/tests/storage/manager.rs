@@ -934,7 +934,13 @@ fn a_saved_tail_outlasts_its_truncation() {
     assert_eq!(manager.strays().len(), 1, "the first tick finds it");
     manager.tick(NOW.plus_millis(1_000_000)).unwrap();
     let strays: Vec<_> = manager.strays().into_iter().map(|stray| (stray.path, stray.bytes)).collect();
-    assert_eq!(strays, [(place, 7 * batch_bytes)]);
+    assert_eq!(strays, [(place.clone(), 7 * batch_bytes)]);
+
+    let brought_back = manager.bring_back(&partition(0), TopicId([1; 16]), log.config(), NOW).unwrap();
+    assert!(brought_back.is_none(), "a tail is no whole log");
+    assert_eq!(manager.strays_of(|topic| topic == TopicId([2; 16])), []);
+    manager.erase_stray(&manager.strays_of(|topic| topic == TopicId([1; 16]))[0], NOW).unwrap();
+    assert!(manager.strays().is_empty() && !place.exists());
 }
 
 #[test]

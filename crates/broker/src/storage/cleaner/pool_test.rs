@@ -104,6 +104,28 @@ fn an_idle_segment_is_rolled_only_for_a_deadline_of_compaction() {
     assert_eq!(log.segment_count(), segments + 1);
 }
 
+#[test]
+fn the_backlog_has_what_the_settings_ask_for_until_it_is_done() {
+    let bed = Bed::new(1);
+    let log = bed.logs.get(&partition(0)).unwrap();
+    let tomorrow = Clock::start().wall().plus_millis(86_400_000);
+    let with_lags = |min_compaction_lag_ms, max_compaction_lag_ms| {
+        let base = LogConfig::clone(&config(true));
+        log.set_config(Arc::new(LogConfig { min_compaction_lag_ms, max_compaction_lag_ms, ..base }));
+        log.cleanup_backlog(tomorrow).unwrap().uncompacted.map(|offsets| offsets.start)
+    };
+    assert_eq!([with_lags(0, i64::MAX), with_lags(0, 1 << 40), with_lags(1 << 40, 1)], [None; 3]);
+    assert_eq!(with_lags(0, 1), Some(Offset::ZERO));
+    bed.cleaner.set_config(eager(defaults()));
+    eventually(|| log.cleanup_backlog(tomorrow).is_ok_and(|backlog| backlog.uncompacted.is_none()));
+    bed.cleaner.stop();
+
+    log.set_config(Arc::new(LogConfig { retention_ms: Some(1), ..LogConfig::default() }));
+    assert_eq!(log.cleanup_backlog(tomorrow).unwrap().expired.map(|offsets| offsets.end), Some(Offset(200)));
+    log.apply_retention(tomorrow).unwrap();
+    assert_eq!(log.cleanup_backlog(tomorrow).unwrap().expired, None);
+}
+
 /// The log may be from an earlier version, or from before a change of the topic's policy.
 #[test]
 fn a_log_that_was_there_before_is_cleaned_after_a_start() {

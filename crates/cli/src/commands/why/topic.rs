@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use klamm_client::why::Finding;
 use klamm_client::{Admin, Isolation, OffsetSpec, TopicView};
-use klamm_types::{TopicName, TopicPartition};
+use klamm_types::{AlarmCode, TopicName, TopicPartition};
 use tokio::time::timeout;
 
 use crate::commands::txn::why::holding_transaction;
@@ -53,6 +53,12 @@ pub(super) async fn of_topic(
 /// when there are other findings, which explain that.
 fn with_transaction(mut findings: Vec<Finding>, transaction: Option<Finding>) -> Vec<Finding> {
     let is_explained = !findings.is_empty();
+    if transaction.as_ref().is_some_and(|finding| finding.code != "unseen") {
+        // A deletion that waits for a transaction only refers to this command.
+        findings.retain(|finding| {
+            finding.code != AlarmCode::DeletionOverdue.name() || !finding.command.starts_with("klamm why ")
+        });
+    }
     findings.extend(transaction.filter(|finding| !is_explained || finding.code != "unseen"));
     findings
 }

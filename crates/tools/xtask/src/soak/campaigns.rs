@@ -75,9 +75,12 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
     },
     Campaign {
         name: "trash",
-        what: "10,000 topics are created and deleted",
-        minutes: 3,
-        work: with_nodes(&["tier"], &["deleting_and_creating_10_000_topics"]),
+        what: "10,000 topics are created and deleted, and an erasure is overdue",
+        minutes: 5,
+        work: with_nodes(
+            &["tier"],
+            &["deleting_and_creating_10_000_topics", "a_throttled_cleaner_is_unhealthy"],
+        ),
     },
     Campaign {
         name: "churn",
