@@ -60,6 +60,7 @@ pub use admin::{ClaimPreview, ClaimedTopic, PartitionTiers, TierAdmin, TierStatu
 pub use admin::{DeadLetterProblem, DeadLetterTopic, ShareGroup, ShareRecords, StreamsMember, StreamsStatus};
 pub use admin::{DeletedTopic, Trash, TrashAdmin, UndeleteRequest, UndoFacts};
 pub use admin::{FeatureDescription, GoalChange, LifecycleAdmin, PlannerAdmin};
+pub use admin::{Recovery, RecoveryPlan, RecoveryStep};
 pub use admin::{StrayLog, TrashOutlook};
 pub use cluster::Cluster;
 pub use connection::{Connection, PendingResponse};

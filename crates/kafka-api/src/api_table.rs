@@ -62,6 +62,8 @@ pub struct ApiDependencies {
     pub share_coordinator: Arc<dyn ShareStateApi>,
     /// The backups in the object store; `None` if the broker has no store.
     pub backups: Option<Arc<klamm_broker::backup::Backups>>,
+    /// Copies deleted records from the object store; `None` if the broker has no store.
+    pub recovery: Option<Arc<klamm_broker::tier::Recovery>>,
     pub groups: Arc<dyn Groups>,
     pub transactions: Arc<dyn TransactionApi>,
 }
@@ -78,6 +80,7 @@ pub fn api_table(dependencies: ApiDependencies) -> Result<ApiTable, TableError> 
         data,
         share_coordinator,
         backups,
+        recovery,
         groups,
         transactions,
     } = dependencies;
@@ -89,6 +92,7 @@ pub fn api_table(dependencies: ApiDependencies) -> Result<ApiTable, TableError> 
     let describe_configs = DescribeConfigsHandler::new(cluster.clone(), log_levels, alarms)
         .with_data_plane(plane.clone())
         .with_backups(backups)
+        .with_recovery(recovery)
         .with_traffic(Traffic { plane: plane.clone(), produce_durations: table.produce_durations() })
         .with_share_partitions(data.share_partitions.clone());
     let of_transactions = TransactionDependencies {

@@ -26,6 +26,8 @@ pub enum ResourcePermission {
     WriteSchemas,
     /// `Delete` on the topic that the resource names, and what it takes to create the topic that comes back.
     DeleteTopic,
+    /// `Read` on the topic that the resource names, and what it takes to create the one in its first key.
+    CopyTopic,
 }
 
 macro_rules! private_resources {
@@ -94,6 +96,8 @@ private_resources! {
     Traffic = 121, VisibleKeys, ClusterConfigs;
     /// Pairs for each stray log of the broker whose id is the name. Deleting an entry erases that log.
     StrayLogs = 122, DescribeCluster, AlterCluster;
+    /// Plans the recovery of deleted records of the named topic, or copies the next ones, and returns pairs.
+    TierRecovery = 125, CopyTopic, ClusterConfigs;
     /// Pairs for each key, which is a topic, on the broker's room for it in the trash. The name is ignored.
     TrashRoom = 126, VisibleKeys, ClusterConfigs;
 }

@@ -13,6 +13,7 @@ use crate::exit::{Exit, Failure};
 use crate::session::{ConnectArgs, block_on};
 
 mod claim;
+mod recover;
 mod status;
 mod verify;
 
@@ -23,6 +24,8 @@ pub enum TierCommand {
     Status(status::StatusArgs),
     /// Read the objects of tiered partitions and compare them with their checksums. Exits with 1 if one is damaged.
     Verify(verify::VerifyArgs),
+    /// Copy the records that retention or a trim has deleted from a tiered topic into a new topic.
+    Recover(recover::RecoverArgs),
     /// Make this cluster the only owner of its object store. Shows what it would then delete, and asks.
     Claim(claim::ClaimArgs),
 }
@@ -32,6 +35,7 @@ impl TierCommand {
         match self {
             Self::Status(args) => block_on(status::run(&args, stdout)),
             Self::Verify(args) => block_on(verify::run(&args, stdout)),
+            Self::Recover(args) => block_on(Box::pin(recover::run(&args, stdout))),
             Self::Claim(args) => claim::run(&args, stdout),
         }
     }

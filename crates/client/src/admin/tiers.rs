@@ -250,7 +250,7 @@ fn verified(response: &DescribeConfigsResponse, start: Offset) -> Result<Verifie
     })
 }
 
-fn field<T: FromStr>(entry: &Entry, name: &str) -> Result<T, ApiError> {
+pub(super) fn field<T: FromStr>(entry: &Entry, name: &str) -> Result<T, ApiError> {
     pair_value(entry, name).ok_or_else(malformed)
 }
 
@@ -261,7 +261,7 @@ pub(crate) fn pair_value<T: FromStr>(entry: &Entry, name: &str) -> Option<T> {
     pairs.find(|pair| pair.0 == name).and_then(|pair| pair.1.parse().ok())
 }
 
-fn malformed() -> ApiError {
+pub(super) fn malformed() -> ApiError {
     let message = Some("the description of a partition's tiers cannot be decoded".to_owned());
     ApiError { code: ErrorCode::UnknownServerError, message }
 }

@@ -60,6 +60,7 @@ impl Whole {
             share_coordinator: Arc::new(crate::fixtures::share_state::NoShareState),
             data: test.data_dependencies(Arc::new(NoProducerIds)),
             backups: None,
+            recovery: None,
             groups: groups.clone(),
             transactions: Arc::new(crate::fixtures::transactions::NoTransactions),
         };

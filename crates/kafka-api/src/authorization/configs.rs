@@ -1,6 +1,5 @@
 //! Requests for the settings of topics, groups, brokers and metrics subscriptions.
 
-use std::iter;
 use std::sync::Arc;
 
 use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -83,7 +82,7 @@ fn permission(operation: Operation, kind: i8) -> ResourcePermission {
     }
 }
 
-/// `new_names` are those under which a change of the trash brings a topic back.
+/// `new_names` are those under which a change of the trash brings a topic back, or the keys of a recovery.
 fn is_allowed<'a>(
     access: &AccessCheck,
     operation: Operation,
@@ -110,15 +109,21 @@ fn is_allowed<'a>(
             let is_known = registry_facts::topics(&access.cluster, &access.image).contains(name);
             access.topic(Operation::Write, name) && (is_known || access.cluster(operation))
         }
+        ResourcePermission::CopyTopic => {
+            let may_create =
+                |name| access.allows_all_topics(Operation::Create) || access.topic(Operation::Create, name);
+            access.topic(Operation::Read, name) && new_names.take(1).all(may_create)
+        }
         ResourcePermission::DeleteTopic => may_change_trash(access, name, new_names),
     }
 }
 
 /// The error for a denied resource of this type.
 fn code_of(kind: i8) -> i16 {
-    use ResourcePermission::{DeleteTopic, DescribeTopic, WriteSchemas};
-    let is_of_topic =
-        |operation| matches!(permission(operation, kind), DescribeTopic | WriteSchemas | DeleteTopic);
+    use ResourcePermission::{CopyTopic, DeleteTopic, DescribeTopic, WriteSchemas};
+    let is_of_topic = |operation| {
+        matches!(permission(operation, kind), DescribeTopic | WriteSchemas | DeleteTopic | CopyTopic)
+    };
     match kind {
         TOPIC => TOPIC_DENIED,
         GROUP => GROUP_DENIED,
@@ -136,7 +141,7 @@ impl Authorize for DescribeConfigsRequest {
                     Operation::DescribeConfigs,
                     one.resource_type,
                     &one.resource_name,
-                    iter::empty(),
+                    one.configuration_keys.iter().flatten().map(String::as_str),
                 )
         });
         for one in &mut self.resources {
@@ -226,8 +231,8 @@ mod tests {
     fn the_private_types_keep_their_released_numbers_and_errors() {
         let all = |is_wanted: fn(i8) -> bool| Vec::from_iter((0..=i8::MAX).filter(|kind| is_wanted(*kind)));
         let private = all(|kind| PrivateResource::from_code(kind).is_some());
-        assert_eq!(private, [107, 108, 109, 110, 111, 112, 115, 117, 118, 119, 121, 122, 126]);
-        assert_eq!(all(|kind| code_of(kind) == TOPIC_DENIED), [TOPIC, 110, 112, 115]);
+        assert_eq!(private, [107, 108, 109, 110, 111, 112, 115, 117, 118, 119, 121, 122, 125, 126]);
+        assert_eq!(all(|kind| code_of(kind) == TOPIC_DENIED), [TOPIC, 110, 112, 115, 125]);
         assert_eq!(all(|kind| is_topic_list(kind, "")), [112, 115, 118, 119]);
     }
 

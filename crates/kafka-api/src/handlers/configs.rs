@@ -14,6 +14,7 @@ pub(crate) mod resource;
 pub(crate) mod share_records;
 pub(crate) mod store_claim;
 pub(crate) mod strays;
+pub(crate) mod tier_recovery;
 pub(crate) mod tiers;
 pub(crate) mod traffic;
 pub(crate) mod trash;

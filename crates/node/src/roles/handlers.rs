@@ -69,6 +69,7 @@ pub(crate) fn socket_server(parts: HandlerDependencies<'_>) -> Result<Arc<Socket
             share_partitions: coordinators.share_partitions.clone(),
         },
         backups: broker.backups(),
+        recovery: broker.tier_service().map(|service| Arc::new(service.recovery())),
         groups: Arc::new(coordinators.groups.clone()),
         transactions: Arc::new(coordinators.transactions.clone()),
     })?;

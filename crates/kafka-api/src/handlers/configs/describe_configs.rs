@@ -8,6 +8,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use klamm_broker::backup::Backups;
+use klamm_broker::tier::Recovery;
 use klamm_broker_coordinators::SharePartitions;
 use klamm_protocol::alarms::decode_filter;
 use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -32,6 +33,7 @@ use crate::handlers::configs::resource::{ResourceKind, broker_of};
 use crate::handlers::configs::share_records;
 use crate::handlers::configs::store_claim;
 use crate::handlers::configs::strays;
+use crate::handlers::configs::tier_recovery;
 use crate::handlers::configs::tiers;
 use crate::handlers::configs::traffic::Traffic;
 use crate::handlers::configs::trash;
@@ -51,6 +53,7 @@ pub(crate) struct DescribeConfigsHandler {
     share_partitions: Option<SharePartitions>,
     plane: Option<Arc<DataPlane>>,
     backups: Option<Arc<Backups>>,
+    recovery: Option<Arc<Recovery>>,
     traffic: Option<Traffic>,
 }
 
@@ -58,7 +61,16 @@ type Entries = Vec<DescribeConfigsResourceResult>;
 
 impl DescribeConfigsHandler {
     pub(crate) fn new(cluster: Arc<Cluster>, loggers: Arc<dyn LogLevels>, alarms: Arc<dyn Alarms>) -> Self {
-        Self { cluster, loggers, alarms, share_partitions: None, plane: None, backups: None, traffic: None }
+        Self {
+            cluster,
+            loggers,
+            alarms,
+            share_partitions: None,
+            plane: None,
+            backups: None,
+            recovery: None,
+            traffic: None,
+        }
     }
 
     pub(crate) fn with_share_partitions(self, partitions: SharePartitions) -> Self {
@@ -71,6 +83,10 @@ impl DescribeConfigsHandler {
 
     pub(crate) fn with_backups(self, backups: Option<Arc<Backups>>) -> Self {
         Self { backups, ..self }
+    }
+
+    pub(crate) fn with_recovery(self, recovery: Option<Arc<Recovery>>) -> Self {
+        Self { recovery, ..self }
     }
 
     pub(crate) fn with_traffic(self, traffic: Traffic) -> Self {
@@ -163,6 +179,14 @@ impl DescribeConfigsHandler {
                 let resource = resources.pop()?;
                 PendingResponse::later(async move {
                     response(vec![store_claim::describe(backups.as_deref(), resource).await])
+                })
+            }
+            PrivateResource::TierRecovery => {
+                let plane = self.plane.clone()?;
+                let recovery = self.recovery.clone();
+                let resource = resources.pop()?;
+                PendingResponse::later(async move {
+                    response(vec![tier_recovery::describe(&plane, recovery.as_deref(), resource).await])
                 })
             }
             PrivateResource::TierVerify => {

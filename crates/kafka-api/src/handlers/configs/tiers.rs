@@ -21,7 +21,7 @@ use crate::handlers::records::fetch::sessions::TopicKey;
 
 type Entries = Vec<DescribeConfigsResourceResult>;
 
-fn entry(name: impl ToString, value: String) -> DescribeConfigsResourceResult {
+pub(super) fn entry(name: impl ToString, value: String) -> DescribeConfigsResourceResult {
     DescribeConfigsResourceResult {
         name: name.to_string(),
         value: Some(value),
