@@ -98,7 +98,7 @@ async fn an_undelete_after_kills_a_replaced_broker_and_a_new_topic_gives_the_sam
     start_all(&mut cluster).await;
     let listed = eventually(&cluster, "topic list --deleted --json").await;
     assert_eq!(listed.matches("\"incomplete_partitions\":0").count(), 2, "{listed}");
-    let refused = klamm(&cluster, "topic undelete plain").await.unwrap_err();
+    let refused = klamm(&cluster, "topic undelete tiered --as plain").await.unwrap_err();
     assert!(refused.contains("--as NEW"), "{refused}");
     eventually(&cluster, "topic undelete plain --as archive").await;
     eventually(&cluster, "topic undelete tiered").await;

@@ -1,5 +1,7 @@
 //! Deleted topics wait in the trash, and come back from it.
 
+mod undo;
+
 use std::collections::BTreeSet;
 
 use klamm_control::*;

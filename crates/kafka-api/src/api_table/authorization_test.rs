@@ -521,6 +521,7 @@ async fn an_undelete_under_another_name_needs_the_permissions_for_a_copy() {
         (request("erase", "true"), &copy[..1]),
         (request("undelete", "old"), &[("old", Delete), ("old", Create)][..]),
         (request("undelete", "new"), &copy[..]),
+        (request("aside", "new"), &copy[..]),
     ];
     for (request, needed) in cases {
         for left_out in 0..=needed.len() {

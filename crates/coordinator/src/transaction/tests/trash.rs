@@ -112,3 +112,17 @@ fn a_deletion_after_the_decision_postpones_the_marker_until_the_topic_is_erased(
     bed.wait(86_400_000);
     assert!(!bed.shard.has_pending_work());
 }
+
+#[test]
+fn a_pause_of_writes_holds_back_only_the_next_transaction() {
+    let pause =
+        |end: Option<&str>| klamm_metadata::PlannerKey::WritePause.record(OLD, end.map(str::to_owned));
+    let (mut bed, producer) = Bed::writing();
+    bed.change(&[pause(Some("1"))]);
+    assert_eq!(bed.add(producer, false), ErrorCode::None);
+    bed.end(producer, true, false).unwrap();
+    bed.mark();
+    assert_eq!(bed.add(producer, false), ErrorCode::ConcurrentTransactions);
+    bed.change(&[pause(None)]);
+    assert_eq!(bed.add(producer, false), ErrorCode::None);
+}

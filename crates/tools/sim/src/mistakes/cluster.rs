@@ -17,7 +17,7 @@ use klamm_types::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, TierPointer, Times
 
 use self::backups::Surveyor;
 use self::replicas::Log;
-use super::metadata::{Metadata, topic_name};
+use super::metadata::{Metadata, PARTITION, topic_name};
 use super::store::{Record, Store};
 use super::{FOREVER, Site};
 
@@ -247,6 +247,31 @@ impl Cluster {
         }
         self.leader = None;
         self.elect();
+    }
+
+    pub(super) fn in_sync_set(&self) -> BTreeSet<usize> {
+        self.in_sync.clone()
+    }
+
+    /// Serves a topic that has taken its name back, and had this in-sync set at its deletion.
+    pub(super) fn resume_topic(&mut self, in_sync: BTreeSet<usize>, site: &Site) {
+        self.in_sync = in_sync;
+        for process in self.brokers.iter_mut().filter_map(|broker| broker.process.as_mut()) {
+            process.tiering = Tiering::new();
+            process.sighting = None;
+        }
+        self.apply_settings(site);
+        self.leader = None;
+        self.elect();
+    }
+
+    /// Whether a disk or the store has this record of any topic.
+    pub(super) fn keeps(&self, site: &Site, topic: TopicId, offset: Offset, record: Record) -> bool {
+        let pointer = self.metadata.image.tiers.pointer(topic, PARTITION);
+        let local = self.brokers.iter().filter_map(|broker| broker.logs.get(&topic)?.get(offset));
+        local
+            .chain(pointer.and_then(|pointer| site.store.read(topic, pointer, offset)))
+            .any(|kept| kept == record)
     }
 
     pub(super) fn set_tiered(&mut self, is_on: bool, site: &Site) {

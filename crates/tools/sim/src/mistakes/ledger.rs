@@ -25,6 +25,13 @@ pub(super) struct Ledger {
     needed_at: BTreeMap<(TopicId, SegmentName), Timestamp>,
 }
 
+/// What is owed of a topic that does not have the name at the moment.
+#[derive(Default)]
+pub(super) struct OwedTopic {
+    pub(super) records: BTreeMap<Offset, Record>,
+    retention_ms: Option<i64>,
+}
+
 fn comparable(retention_ms: i64) -> i64 {
     if retention_ms == FOREVER { i64::MAX } else { retention_ms }
 }
@@ -37,6 +44,15 @@ impl Ledger {
     pub(super) fn acknowledge(&mut self, offset: Offset, record: Record) {
         self.acknowledged += 1;
         assert_eq!(self.owed.insert(offset, record), None, "two records are acknowledged at {offset}");
+    }
+
+    /// The name passes to `next`. Returns the topic that had it.
+    pub(super) fn exchange(&mut self, next: OwedTopic) -> OwedTopic {
+        self.is_in_trash = false;
+        OwedTopic {
+            records: std::mem::replace(&mut self.owed, next.records),
+            retention_ms: std::mem::replace(&mut self.retention_ms, next.retention_ms),
+        }
     }
 
     pub(super) fn give_up_below(&mut self, offset: Offset) {

@@ -2,9 +2,10 @@
 //! broker is down, and a disk is replaced only while the cluster is healthy.
 
 use klamm_control::{TopicReference, Undelete};
-use klamm_types::Offset;
+use klamm_types::{Offset, TopicId, TopicName};
 
 use super::cluster::Cluster;
+use super::ledger::OwedTopic;
 use super::metadata::{Metadata, topic_name};
 use super::store::Record;
 use super::{FOREVER, MINUTE_MS, Run, TICK_MS};
@@ -187,6 +188,9 @@ impl Run {
         self.ledger.is_in_trash = true;
         let grace_ticks = (self.site.grace_ms / TICK_MS).unsigned_abs();
         let ticks = self.site.chance.range(1, grace_ticks + 4);
+        if ticks < grace_ticks && self.site.chance.per_mille(500) {
+            return self.swap_back(id, ticks);
+        }
         self.pass(ticks);
         self.ledger.is_in_trash = false;
         if ticks < grace_ticks {
@@ -200,6 +204,32 @@ impl Run {
             self.ledger.retention_ms = None;
             self.cluster.create_topic(&mut self.site, true);
         }
+    }
+
+    /// A producer creates the name of the deleted topic again, and `ticks` later the undelete puts that topic aside.
+    fn swap_back(&mut self, id: TopicId, ticks: u64) {
+        self.note("a new topic takes the name");
+        let in_sync = self.cluster.in_sync_set();
+        let deleted = self.ledger.exchange(OwedTopic::default());
+        self.cluster.create_topic(&mut self.site, true);
+        let interim = self.cluster.topic().expect("it was just created");
+        self.pass(ticks);
+        let aside = TopicName::new(&format!("aside-{}", self.ticks)).expect("a legal name");
+        let wanted =
+            Undelete { aside_name: Some(aside.clone()), accept_loss: true, ..Undelete::of(id, topic_name()) };
+        let swapped = self.cluster.metadata.control().undelete_topic(&wanted, self.site.now);
+        self.cluster.metadata.commit(swapped.expect("a topic can come back during its grace"));
+        self.cluster.resume_topic(in_sync, &self.site);
+        let put_aside = self.ledger.exchange(deleted);
+        self.pass(ticks + 4);
+        for (offset, record) in put_aside.records {
+            assert!(
+                self.cluster.keeps(&self.site, interim, offset, record),
+                "{offset} was put aside, and is lost"
+            );
+        }
+        let erased = self.cluster.metadata.control().erase_topic(interim, &aside);
+        self.cluster.metadata.commit(erased.expect("it has the other name"));
     }
 
     /// A clone starts from the last snapshot, or from one of this instant.

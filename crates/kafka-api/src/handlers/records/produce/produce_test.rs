@@ -1,5 +1,5 @@
 use klamm_log::LogSlice;
-use klamm_metadata::{MetadataRecord, PartitionChanged, PartitionRegistration};
+use klamm_metadata::{MetadataRecord, PartitionChanged, PartitionRegistration, PlannerKey, Undeletion};
 use klamm_protocol::messages::produce_response::{LeaderIdAndEpoch, PartitionProduceResponse};
 use klamm_record::{BatchBuilder, Batches, Compression, EndTxnMarker, TimestampType, TransactionResult};
 use klamm_types::{
@@ -333,6 +333,68 @@ async fn a_renamed_topic_takes_records_only_by_its_name() {
     assert_eq!(produce(&test, batch(&["a"])).await.base_offset, 0);
 }
 
+/// Aborts the transaction of [`sequenced`] in partition 0.
+async fn abort(test: &TestBroker) {
+    let abort = EndTxnMarker { result: TransactionResult::Abort, coordinator_epoch: CoordinatorEpoch(0) };
+    let abort = abort.batch(ProducerId(4000), ProducerEpoch(0), wall(), LeaderEpoch(0)).unwrap();
+    let options = AppendOptions {
+        acks: Acks::All,
+        timeout: Duration::from_secs(5),
+        leader_epoch: None,
+        origin: AppendOrigin::Internal,
+        first_sequence: None,
+    };
+    test.partition(0).append(abort.into(), &options).done().await.unwrap();
+}
+
+/// Lets partition 0 begin a leader epoch as after an undelete.
+async fn undelete(test: &TestBroker) {
+    let image = test.plane.image();
+    let old = image.topics.partition(topic_id(1), PartitionId(0)).unwrap();
+    let leader_epoch = old.leader_epoch.next().unwrap();
+    let partition_epoch = old.partition_epoch.next().unwrap();
+    let new = PartitionRegistration { leader_epoch, partition_epoch, ..PartitionRegistration::clone(old) };
+    let change = PartitionChanged::between(topic_id(1), PartitionId(0), old, &new);
+    let undeletion = Undeletion { at: wall(), name_was_reused: true, leader_epoch, retention_hold: None };
+    test.learn(&[MetadataRecord::PartitionChanged(change), undeletion.record(topic_id(1))]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_an_undelete_a_producer_skips_sequences_once_and_stays_in_order() {
+    let test = TestBroker::new().await;
+    let send = async |sequence| {
+        let answer = produce(&test, sequenced(0, sequence, false)).await;
+        if answer.error_code == 0 { Ok(answer.base_offset) } else { Err(code(&answer)) }
+    };
+    assert_eq!(send(0).await, Ok(0));
+    undelete(&test).await;
+    assert_eq!(send(0).await, Ok(0), "a retry from before the deletion");
+    test.learn(&[PlannerKey::WritePause.record(topic_id(1), Some("1".to_owned()))]).await;
+    assert_eq!(send(50).await, Err(ErrorCode::NotEnoughReplicas));
+    test.learn(&[PlannerKey::WritePause.record(topic_id(1), None)]).await;
+    assert!(send(52).await.unwrap_err().is_retriable(), "the refused batch comes first");
+    assert_eq!([send(50).await, send(52).await, send(50).await], [Ok(2), Ok(4), Ok(2)]);
+    assert!(send(20).await.is_err(), "a skipped batch is not in this log");
+    assert!(send(60).await.is_err(), "a second gap");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_an_undelete_a_later_transaction_does_not_join_the_one_that_was_open() {
+    let test = TestBroker::new().await;
+    let send = async |sequence| {
+        let records = vec![data(0, sequenced(0, sequence, true))];
+        let request = ProduceRequest { transactional_id: Some("id".to_owned()), ..request(-1, records) };
+        code(&ask(&test, 10, request).await.responses[0].partition_responses[0])
+    };
+    assert_eq!(send(0).await, ErrorCode::None);
+    undelete(&test).await;
+    let guard = test.partition(0).begin_transaction(ProducerId(4000), ProducerEpoch(0)).unwrap();
+    assert!(guard.is_some(), "the coordinator is asked again");
+    assert_eq!(send(50).await, ErrorCode::NotEnoughReplicas);
+    abort(&test).await;
+    assert_eq!(send(50).await, ErrorCode::None);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_cannot_be_open() {
     let test = TestBroker::new().await;
@@ -351,16 +413,7 @@ async fn a_batch_does_not_hide_that_the_one_before_it_reuses_a_sequence() {
         code(&ask(&test, 10, request).await.responses[0].partition_responses[0])
     };
     assert_eq!(send(0).await, ErrorCode::None);
-    let abort = EndTxnMarker { result: TransactionResult::Abort, coordinator_epoch: CoordinatorEpoch(0) };
-    let abort = abort.batch(ProducerId(4000), ProducerEpoch(0), wall(), LeaderEpoch(0)).unwrap();
-    let options = AppendOptions {
-        acks: Acks::All,
-        timeout: Duration::from_secs(5),
-        leader_epoch: None,
-        origin: AppendOrigin::Internal,
-        first_sequence: None,
-    };
-    test.partition(0).append(abort.into(), &options).done().await.unwrap();
+    abort(&test).await;
 
     let until = test.lease.until();
     test.lease.end();
