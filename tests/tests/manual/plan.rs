@@ -57,6 +57,8 @@ const NOT_RUN: &[&str] = &[
     "klamm server server.properties --override",
     // It needs a lost cluster. `tier/restore.rs` runs it.
     "klamm restore ",
+    // It needs deleted records in a store. `tier/recovery.rs` runs it.
+    "klamm tier recover",
     // It needs a contested store. `tier/histories.rs` runs it.
     "klamm tier claim",
     // They need a damaged log. `cluster/damage.rs` reads them from the page and runs them.

@@ -14,6 +14,7 @@ mod missing_store;
 mod mistakes;
 mod questions;
 mod reads;
+mod recovery;
 mod replicas;
 mod restore;
 mod retention;

@@ -117,6 +117,8 @@ async fn a_wrong_retention_and_a_trim_are_undone_in_a_copy_and_in_place() {
     for row in ["expired 100 0 0", "trimmed 60 0 10", "erased 0 100 0"] {
         assert!(has_row(&plan, row), "{row}: {plan}");
     }
+    let key = plan.split([' ', ',']).find(|word| word.starts_with("cluster/")).unwrap();
+    expect(&copy, &["--from", &url, "--backup", key, "--dry-run"], 0, "- expired: retention.ms=3000000\n");
     assert!(target.keys("").await.unwrap().is_empty() && !copy.home(1).join("data").exists());
 
     // The source runs, and keeps its store.

@@ -29,7 +29,7 @@ impl ConfigSchema for Schema {
             UNCLEAN_LEADER_ELECTION_ENABLE => bad("true or false"),
             "cleanup.policy" | "retention.ms" | WRITE_CACHING | DEFAULT_WRITE_CACHING => Ok(()),
             "log.retention.ms" | REMOTE_STORAGE_ENABLE | "remote.log.delete.on.disable" => Ok(()),
-            "klamm.mirror.source" | "klamm.mirror.state" => Ok(()),
+            "klamm.mirror.source" | "klamm.mirror.state" | "klamm.recovery.source" => Ok(()),
             _ => Err(ConfigValueError::Unknown { key: key() }),
         }
     }

@@ -85,6 +85,23 @@ fn a_mirror_keeps_its_settings() {
     assert_eq!(cluster.image.mirror(&name("t")), Some(kept));
 }
 
+#[test]
+fn only_a_new_topic_becomes_a_recovery_and_it_stays_one() {
+    let recovery = (RECOVERY_SOURCE, "id");
+    assert_eq!(create(&mut with_level(1), "t", &[recovery]), Err(ErrorCode::InvalidConfig));
+    let mut cluster = with_level(2);
+    assert_eq!(create(&mut cluster, "t", &[recovery, MIRROR[0], MIRROR[1]]), Err(ErrorCode::InvalidConfig));
+    assert_eq!(create(&mut cluster, "__consumer_offsets", &[recovery]), Err(ErrorCode::InvalidConfig));
+    create(&mut cluster, "u", &[]).expect("an ordinary topic");
+    assert!(cluster.set_config(ConfigResource::Topic(name("u")), RECOVERY_SOURCE, "id").is_err());
+    create(&mut cluster, "t", &[recovery]).expect("a recovery");
+    assert!(cluster.set_config(topic(), RECOVERY_SOURCE, "another").is_err());
+    let replaced = AlterResource { resource: topic(), operations: Vec::new(), replace_all: true };
+    cluster.alter_config(replaced).expect("AlterConfigs works on a recovery");
+    assert_eq!(cluster.image.admit_to_mirror(&name("t"), ProducerId::NONE), Err(MirrorRefusal::Recovery));
+    assert!(may_be_foreign(cluster.image.producer_ids.end()), "the ids are unchanged");
+}
+
 /// Redpanda #31659 and #28295: the ids changed after the topic had become writable.
 #[test]
 fn the_first_mirror_comes_with_new_producer_ids() {

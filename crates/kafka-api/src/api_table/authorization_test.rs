@@ -536,6 +536,23 @@ async fn an_undelete_under_another_name_needs_the_permissions_for_a_copy() {
 }
 
 #[tokio::test]
+async fn a_recovery_needs_the_permissions_to_read_and_to_create() {
+    let request = |_| DescribeConfigsRequest {
+        resources: vec![describe_configs_request::DescribeConfigsResource {
+            resource_type: PrivateResource::TierRecovery.code(),
+            resource_name: "old".to_owned(),
+            configuration_keys: Some(["new", "copy", "0", "9"].map(str::to_owned).into()),
+        }],
+        ..Default::default()
+    };
+    let needed = [("old", Operation::Read), ("new", Operation::Create)];
+    let acls = needed.map(|(name, right)| allowed(ResourceType::Topic, name, right));
+    guarded(&acls[..1]).await.refuses(TOPIC, request).await;
+    guarded(&acls[1..]).await.refuses(TOPIC, request).await;
+    guarded(&acls).await.refuses(ErrorCode::UnknownTopicOrPartition.code(), request).await;
+}
+
+#[tokio::test]
 async fn the_trash_lists_only_topics_that_the_client_may_describe() {
     let level = |name: &str, level| MetadataRecord::FeatureLevelSet { name: name.to_owned(), level };
     let mut records = vec![

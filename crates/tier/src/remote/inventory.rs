@@ -166,3 +166,7 @@ fn unless_damaged<T>(result: Result<T, RemoteError>) -> Result<Option<T>, Remote
         result => result.map(Some),
     }
 }
+
+#[cfg(test)]
+#[path = "inventory_test.rs"]
+mod tests;
