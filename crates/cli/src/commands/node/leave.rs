@@ -121,9 +121,7 @@ pub(in crate::commands) fn carry_out(
     let goals: Vec<_> = nodes.iter().map(|id| leave.goal(*id)).collect();
     let plan = block_on(async { preview(&PlannerAdmin::new(args.connect.admin().await?), &goals).await })?;
     check(&plan, nodes, leave != Leave::Drain && voter.is_none())?;
-    if leave != Leave::Drain {
-        block_on(warn_of_trash(&args.connect, nodes))?;
-    }
+    block_on(warn_of_trash(&args.connect, nodes, leave))?;
     let moves = || {
         plan.moves.iter().filter(|one: &&PlannedMove| {
             nodes.iter().any(|id| one.from.contains(&id.0) && !one.to.contains(&id.0))
@@ -152,7 +150,7 @@ pub(in crate::commands) fn carry_out(
 }
 
 /// Names the deleted topics that need these nodes to come back whole. Their logs do not move.
-async fn warn_of_trash(connect: &ConnectArgs, nodes: &[BrokerId]) -> Result<(), Failure> {
+async fn warn_of_trash(connect: &ConnectArgs, nodes: &[BrokerId], leave: Leave) -> Result<(), Failure> {
     let Ok(trash) = TrashAdmin::new(connect.admin().await?).list().await? else { return Ok(()) };
     let mut needed = trash.topics.iter().rev().filter(|topic| topic.may_depend_on(nodes));
     if let Some(newest) = needed.next() {
@@ -160,8 +158,9 @@ async fn warn_of_trash(connect: &ConnectArgs, nodes: &[BrokerId]) -> Result<(), 
             0 => String::new(),
             count => format!(" and {count} more"),
         };
+        let verb = if leave == Leave::Drain { "does not move" } else { "loses" };
         say(&format!(
-            "this loses the last local copy of records of the deleted topic {}{more}; to keep them, run \
+            "this {verb} the last local copy of records of the deleted topic {}{more}; to keep them, run \
              `klamm topic undelete` first",
             newest.name
         ));
