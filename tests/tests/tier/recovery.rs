@@ -4,7 +4,7 @@ use std::process::Command;
 
 use klamm_client::OffsetSpec;
 use klamm_tests::cluster::Cluster;
-use klamm_tests::node::binary;
+use klamm_tests::node_process::binary;
 use klamm_tests::stores::TestStore;
 use klamm_types::{Offset, PartitionId, TopicName, TopicPartition};
 

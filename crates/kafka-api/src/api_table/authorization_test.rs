@@ -536,7 +536,7 @@ async fn an_undelete_under_another_name_needs_the_permissions_for_a_copy() {
 }
 
 #[tokio::test]
-async fn a_recovery_needs_the_permissions_to_read_and_to_create() {
+async fn a_recovery_needs_the_permissions_to_read_to_delete_and_to_create() {
     let request = |_| DescribeConfigsRequest {
         resources: vec![describe_configs_request::DescribeConfigsResource {
             resource_type: PrivateResource::TierRecovery.code(),
@@ -545,10 +545,11 @@ async fn a_recovery_needs_the_permissions_to_read_and_to_create() {
         }],
         ..Default::default()
     };
-    let needed = [("old", Operation::Read), ("new", Operation::Create)];
+    let needed = [("old", Operation::Read), ("old", Operation::Delete), ("new", Operation::Create)];
     let acls = needed.map(|(name, right)| allowed(ResourceType::Topic, name, right));
-    guarded(&acls[..1]).await.refuses(TOPIC, request).await;
-    guarded(&acls[1..]).await.refuses(TOPIC, request).await;
+    for left_out in 0..acls.len() {
+        guarded(&[&acls[..left_out], &acls[left_out + 1..]].concat()).await.refuses(TOPIC, request).await;
+    }
     guarded(&acls).await.refuses(ErrorCode::UnknownTopicOrPartition.code(), request).await;
 }
 

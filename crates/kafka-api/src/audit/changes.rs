@@ -29,7 +29,13 @@ macro_rules! changes {
 }
 
 changes! { |request|
-    CreateTopicsRequest unless validate_only => request.topics.iter().map(|topic| &topic.name);
+    CreateTopicsRequest unless validate_only => request.topics.iter().map(|topic| {
+        let source = topic.configs.iter().find(|config| config.name == klamm_types::RECOVERY_SOURCE);
+        match source.and_then(|config| config.value.as_ref()) {
+            Some(id) => format!("{}, which recovers the topic {id}", topic.name),
+            None => topic.name.clone(),
+        }
+    });
     CreatePartitionsRequest unless validate_only => request.topics.iter().map(|topic| &topic.name);
     DeleteTopicsRequest => request.topic_names.iter().cloned().chain(request.topics.iter().map(|topic| {
         topic.name.clone().unwrap_or_else(|| klamm_types::TopicId::from(topic.topic_id).to_string())

@@ -110,9 +110,12 @@ fn is_allowed<'a>(
             access.topic(Operation::Write, name) && (is_known || access.cluster(operation))
         }
         ResourcePermission::CopyTopic => {
-            let may_create =
-                |name| access.allows_all_topics(Operation::Create) || access.topic(Operation::Create, name);
-            access.topic(Operation::Read, name) && new_names.take(1).all(may_create)
+            let may =
+                |operation, name: &str| access.allows_all_topics(operation) || access.topic(operation, name);
+            // A reader alone must not undo a deletion that was meant.
+            access.topic(Operation::Read, name)
+                && may(Operation::Delete, name)
+                && new_names.take(1).all(|new_name| may(Operation::Create, new_name))
         }
         ResourcePermission::DeleteTopic => may_change_trash(access, name, new_names),
     }

@@ -228,7 +228,10 @@ fn failed(recovery: &Recovery, error: ClientError) -> Failure {
             ("this cluster cannot recover records".to_owned(), "upgrade its brokers")
         }
         ErrorCode::TopicAuthorizationFailed => (
-            format!("this needs Read on {}, and Create and Describe on {}", partition.topic, recovery.target),
+            format!(
+                "this needs Read and Delete on {}, and Create and Describe on {}",
+                partition.topic, recovery.target
+            ),
             "ask an administrator for the permissions, or choose another name with --as",
         ),
         _ => return Failure::Partition { partition, error },
