@@ -31,6 +31,8 @@ const CLEANER_BYTES_PER_MS: u64 = 10_000;
 const ADVISED_CLEANER_BYTES_PER_SECOND: f64 = 100e6;
 /// Within this many backup intervals a broker that has just started may delete in the store.
 const BACKUP_INTERVALS: i64 = 6;
+/// A recovery of records may hold objects for the grace, but for no longer than about this.
+const RECOVERY_HOLD_MS: i64 = 3_600_000;
 /// The cause if no better one is known.
 const SEE_LOG: &str = "look for errors in the broker's log, and restart the broker if there are none";
 
@@ -245,6 +247,16 @@ impl Round<'_> {
         );
         let due = Due::new("unused objects in the store".to_owned(), patience_ms, cause);
         self.due.push(due.between(permitted, self.image.provenance.last_offset.0));
+        let held_ms = patience_ms.saturating_add(self.image.trash_retention_ms().min(RECOVERY_HOLD_MS));
+        for (key, last) in tiering.due_collections() {
+            let Ok(replica) = self.replicas.partition(key.topic, key.partition) else { continue };
+            let what = format!("unused objects of {}", replica.partition());
+            let cause =
+                "they wait for a running upload or `klamm tier recover`, or for a backup that cannot be read";
+            let delay_ms = replica.log().config().file_delete_delay_ms;
+            self.due
+                .push(Due::new(what, held_ms.saturating_add(delay_ms), cause).between(last.0, last.0 + 1));
+        }
         if let Some(id) = tiering.unswept_topic() {
             self.due.push(Due::new(format!("the objects of the erased topic {id}"), patience_ms, SEE_LOG));
         }

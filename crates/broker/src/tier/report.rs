@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use klamm_replica::tier::{TierSegment, TierStatus, TierTask, TierView};
+use klamm_replica::tier::{TierSegment, TierStatus, TierTask, TierView, Tiering};
 use klamm_tier::TierLimits;
 use klamm_tier::segment::PartitionKey;
 use klamm_types::{Alarm, AlarmCode, Offset, Timestamp, TopicId, TopicPartition};
@@ -59,6 +59,8 @@ pub(super) struct Backlog {
     pending_bytes: u64,
     /// The first offset of an open transaction, if everything before it is uploaded.
     blocked_at: Option<Offset>,
+    /// See [`Tiering::collection_due_after`].
+    collection_due_after: Option<Timestamp>,
 }
 
 #[derive(Clone, Debug)]
@@ -112,7 +114,8 @@ impl Failure {
 }
 
 impl Backlog {
-    pub(super) fn new(view: &TierView<'_>, status: &TierStatus) -> Self {
+    pub(super) fn new(view: &TierView<'_>, machine: &Tiering) -> Self {
+        let status = machine.status();
         let log = &view.log;
         let start = view.pending_start();
         // The estimate assumes that all offsets of a segment have the same size.
@@ -128,6 +131,7 @@ impl Backlog {
             stored_bytes: view.pointer.map_or(0, |pointer| pointer.bytes),
             pending_bytes: status.pending_since.map_or(0, |_| log.segments.iter().map(pending_part).sum()),
             blocked_at: is_blocked.then_some(log.last_stable_offset),
+            collection_due_after: machine.collection_due_after(view),
         }
     }
 
@@ -147,6 +151,14 @@ impl Reports {
             Some(report) => by_replica.insert(key, report),
             None => by_replica.remove(&key),
         };
+    }
+
+    pub(super) fn due_collections(&self) -> Vec<(PartitionKey, Timestamp)> {
+        let by_replica = self.by_replica.lock();
+        by_replica
+            .iter()
+            .filter_map(|(key, report)| Some((*key, report.backlog.as_ref()?.collection_due_after?)))
+            .collect()
     }
 
     pub(super) fn gauges(&self, now: Timestamp) -> TierGauges {
@@ -243,7 +255,7 @@ fn others(count: usize) -> String {
 
 #[cfg(test)]
 mod tests {
-    use klamm_replica::tier::{TierLog, TierMode, TierSettings, Tiering};
+    use klamm_replica::tier::{TierLog, TierMode, TierSettings};
     use klamm_types::{LeaderEpoch, PartitionId, TierPointer, TopicId, TopicName};
 
     use super::*;
@@ -333,7 +345,7 @@ mod tests {
                 aged_pointer: None,
             };
             machine.poll(&view, &mut Vec::new());
-            add(&reports, 0, Backlog::new(&view, machine.status()), None);
+            add(&reports, 0, Backlog::new(&view, &machine), None);
             messages(&reports, now.0).concat()
         };
         assert_eq!([poll(0, 4, 0), poll(75, 4, 4)], ["", ""]);

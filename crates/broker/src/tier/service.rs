@@ -7,7 +7,7 @@ use std::time::Duration;
 use klamm_log::LogManager;
 use klamm_rpc::LogLimiter;
 use klamm_tier::segment::PartitionKey;
-use klamm_types::{Alarm, TopicId};
+use klamm_types::{Alarm, Timestamp, TopicId};
 use tokio::sync::Semaphore;
 use tokio::task::{self, JoinSet};
 use tokio_util::sync::CancellationToken;
@@ -126,6 +126,11 @@ impl TierService {
     /// The erased topic that has waited longest for this broker to delete its objects.
     pub(crate) fn unswept_topic(&self) -> Option<TopicId> {
         *self.context.reports.unswept_topic.lock()
+    }
+
+    /// The led partitions whose search for unused objects is due, each with the end of its last search.
+    pub(crate) fn due_collections(&self) -> Vec<(PartitionKey, Timestamp)> {
+        self.context.reports.due_collections()
     }
 
     pub(crate) fn alarms(&self) -> Vec<Alarm> {

@@ -184,7 +184,7 @@ fn show(
         aged_pointer: context.bucket.aged_pointer(&image, partition.tier_key(), pointer),
     };
     machine.poll(&view, effects);
-    Ok(role.is_leader.then(|| Backlog::new(&view, machine.status())))
+    Ok(role.is_leader.then(|| Backlog::new(&view, machine)))
 }
 
 fn segments(log: &Log) -> Result<Vec<TierSegment>, LogError> {

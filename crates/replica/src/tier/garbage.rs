@@ -62,6 +62,14 @@ impl Garbage {
         self.is_suspected = true;
     }
 
+    /// The end of the last round, if the next one is due or running.
+    pub(super) fn due_after(&self, view: &TierView<'_>) -> Option<Timestamp> {
+        let is_expected = self.is_suspected || self.collected_sequence < self.suspected_sequence;
+        let intervals = if is_expected { 1 } else { QUIET_INTERVALS };
+        let pause_ms = view.settings.garbage_interval_ms.saturating_mul(intervals);
+        (self.round.is_some() || view.now.millis_since(self.listed_at) >= pause_ms).then_some(self.listed_at)
+    }
+
     /// Returns the pointer whose dead objects may be deleted now, if a round is ready.
     pub(super) fn poll(
         &mut self,
@@ -69,10 +77,7 @@ impl Garbage {
         seen: Seen,
         effects: &mut Vec<TierEffect>,
     ) -> Option<TierPointer> {
-        let is_expected = self.is_suspected || self.collected_sequence < self.suspected_sequence;
-        let intervals = if is_expected { 1 } else { QUIET_INTERVALS };
-        let pause_ms = view.settings.garbage_interval_ms.saturating_mul(intervals);
-        let is_due = view.now.millis_since(self.listed_at) >= pause_ms;
+        let is_due = self.due_after(view).is_some();
         if is_due && self.round.is_none() && !self.has_strays_above(&seen.pointer) {
             self.round = Some(seen);
             if std::mem::take(&mut self.is_suspected) {

@@ -142,6 +142,11 @@ impl Tiering {
         ends.filter(|at| *at > now).min()
     }
 
+    /// The end of this leader's last round of garbage collection, if the next one is due or running.
+    pub fn collection_due_after(&self, view: &TierView<'_>) -> Option<Timestamp> {
+        self.seen.and(self.leadership.as_ref())?.garbage.due_after(view)
+    }
+
     pub const fn status(&self) -> &TierStatus {
         &self.status
     }
