@@ -100,7 +100,7 @@ async fn remove(args: &StraysArgs, logs: &[StrayLog]) -> Result<Exit, Failure> {
         match log.remove(&admin).await {
             Ok(()) => erased += 1,
             Err(error) => {
-                exit = exit.max(report(format!("{} on broker {}", printable(&log.path), log.broker), error))
+                exit = exit.max(report(format!("{} on broker {}", printable(&log.path), log.broker), error));
             }
         }
     }
