@@ -45,8 +45,8 @@ pub struct Outcome {
     pub view: Result<TopicView, ClientError>,
     /// When retention by time applies again.
     pub retention_hold: Option<Timestamp>,
-    /// The groups that may not have finished the topic that was put aside.
-    pub unfinished_groups: Vec<String>,
+    /// The groups that may not have finished the topic that was put aside; `None` if groups cannot be listed.
+    pub unfinished_groups: Option<Vec<String>>,
 }
 
 impl Plan {
@@ -94,13 +94,20 @@ impl Plan {
     /// Brings the topic back, and waits for its leaders. Writes to a topic in the way pause for up to `drain`.
     pub async fn apply(&self, admin: &Admin, drain: Duration) -> Result<Outcome, ClientError> {
         let trash = TrashAdmin::new(admin.clone());
-        let mut readers = Readers::default();
+        let mut readers = None;
         if let Some(interim) = &self.interim {
-            readers = Readers::of(admin, interim, self.groups.as_deref().unwrap_or_default()).await;
+            if let Some(earlier) = &self.groups {
+                readers = Readers::of(admin, interim, earlier).await.ok();
+            }
             if !drain.is_zero() {
                 trash.pause_writes(&self.topic, &self.request, drain + PAUSE_MARGIN).await?;
                 // What the groups have not finished by then is in the outcome.
-                _ = tokio::time::timeout(drain, Box::pin(readers.drain(admin, interim))).await;
+                match &mut readers {
+                    Some(readers) => {
+                        _ = tokio::time::timeout(drain, Box::pin(readers.drain(admin, interim))).await
+                    }
+                    None => sleep(drain).await,
+                }
             }
         }
         if let Err(error) = trash.undelete(&self.topic, &self.request, false).await {
@@ -112,10 +119,13 @@ impl Plan {
         }
         let name = &self.request.new_name;
         let view = wait_for_leaders(admin, name, self.topic.id).await;
-        let mut unfinished_groups = Vec::new();
+        let mut unfinished_groups = Some(Vec::new());
         if let Some(aside_name) = &self.request.aside_name {
             let aside = admin.wait_for_leaders(aside_name).await.ok();
-            unfinished_groups = Box::pin(readers.unfinished(admin, aside.as_ref())).await;
+            unfinished_groups = match &readers {
+                Some(readers) => Some(Box::pin(readers.unfinished(admin, aside.as_ref())).await),
+                None => None,
+            };
         }
         let facts = trash.facts(name, self.topic.id).await.ok().flatten();
         Ok(Outcome { view, retention_hold: facts.and_then(|facts| facts.retention_hold), unfinished_groups })

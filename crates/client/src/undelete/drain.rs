@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::admin::{Admin, CommittedOffset, GroupSummary};
 use crate::consumer::{Consumer, ConsumerOptions, Position, Reset};
+use crate::error::ClientError;
 use crate::offsets::{Isolation, OffsetSpec};
 use crate::view::TopicView;
 
@@ -20,7 +21,7 @@ const SEARCH_MAX: Duration = Duration::from_secs(2);
 type Ends = BTreeMap<TopicPartition, Offset>;
 
 /// The groups that read a topic or its deleted namesake.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Readers(Vec<Reader>);
 
 #[derive(Debug)]
@@ -31,15 +32,19 @@ struct Reader {
 }
 
 impl Readers {
-    pub(super) async fn of(admin: &Admin, topic: &TopicView, earlier: &[GroupSummary]) -> Self {
-        let mut groups = admin.groups_with_positions(TopicId(topic.topic_id.0)).await.unwrap_or_default();
+    pub(super) async fn of(
+        admin: &Admin,
+        topic: &TopicView,
+        earlier: &[GroupSummary],
+    ) -> Result<Self, ClientError> {
+        let mut groups = admin.groups_with_positions(TopicId(topic.topic_id.0)).await?;
         groups.extend_from_slice(earlier);
         groups.sort_by(|one, other| one.group.cmp(&other.group));
         groups.dedup_by(|one, other| one.group == other.group);
         let mut readers =
             Self(groups.into_iter().map(|summary| Reader { summary, positions: BTreeMap::new() }).collect());
         readers.refresh(admin, &topic.name).await;
-        readers
+        Ok(readers)
     }
 
     /// Waits until the topic has stopped growing, its transactions have ended, and its running groups have
@@ -52,7 +57,8 @@ impl Readers {
             let Some(stable) = stable else { continue };
             let mut checks = Vec::new();
             for reader in &self.0 {
-                if reader.summary.state != "Empty" {
+                // Consumers that assign their partitions by hand commit without being members.
+                if reader.summary.state != "Empty" || !reader.positions.is_empty() {
                     checks.push(reader.has_finished(admin, &stable));
                 }
             }

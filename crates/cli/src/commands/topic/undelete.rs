@@ -61,8 +61,8 @@ struct UndeletedRow<'a> {
     incomplete_partitions: Option<usize>,
     /// The new name of the topic that had taken the name.
     put_aside_as: Option<&'a str>,
-    /// The groups that may have records left in that topic.
-    unfinished_groups: &'a [String],
+    /// The groups that may have records left in that topic, if that is known.
+    unfinished_groups: Option<&'a [String]>,
     retention_paused_until: Option<i64>,
     dry_run: bool,
 }
@@ -125,10 +125,7 @@ pub(super) async fn run(args: &UndeleteArgs, stdout: &mut impl Write) -> Result<
         partitions: topic.partitions,
         incomplete_partitions: Some(topic.incomplete_partitions),
         put_aside_as: plan.request.aside_name.as_deref(),
-        unfinished_groups: outcome
-            .as_ref()
-            .map(|outcome| outcome.unfinished_groups.as_slice())
-            .unwrap_or_default(),
+        unfinished_groups: outcome.as_ref().and_then(|outcome| outcome.unfinished_groups.as_deref()),
         retention_paused_until: outcome.as_ref().and_then(|outcome| outcome.retention_hold).map(|end| end.0),
         dry_run: args.dry_run,
     };
@@ -184,12 +181,18 @@ fn note_next_steps(plan: &Plan, outcome: &Outcome) {
         say(&format!("Retention by time applies again at {end}, or when you change retention.ms of {name}."));
     }
     let Some(aside) = &plan.request.aside_name else { return };
-    say(&format!("The records that were sent meanwhile are in {aside}. Delete it when they are processed."));
-    if !outcome.unfinished_groups.is_empty() {
-        say(&format!(
+    say(&format!(
+        "The records that were sent meanwhile are in {aside}. A group that did not begin at its start has skipped the first ones."
+    ));
+    match outcome.unfinished_groups.as_deref() {
+        Some([]) => {}
+        Some(groups) => say(&format!(
             "These groups have not finished {aside}: {}. Let them read it too; their positions in it are kept.",
-            outcome.unfinished_groups.join(", ")
-        ));
+            groups.join(", ")
+        )),
+        None => {
+            say(&format!("Its groups cannot be listed; `klamm group describe` shows their lag in {aside}."))
+        }
     }
 }
 
@@ -211,7 +214,7 @@ async fn not_in_trash(admin: &Admin, args: &UndeleteArgs, stdout: &mut impl Writ
                 partitions,
                 incomplete_partitions: None,
                 put_aside_as: None,
-                unfinished_groups: &[],
+                unfinished_groups: None,
                 retention_paused_until: None,
                 dry_run: false,
             };

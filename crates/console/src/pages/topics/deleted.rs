@@ -181,7 +181,7 @@ impl Change for Undelete {
             return Ok(format!("/topics/{name}/partitions"));
         };
         wait_for_partition_count(app, aside, Some(interim.partitions.len())).await;
-        Ok(match outcome.unfinished_groups.is_empty() {
+        Ok(match outcome.unfinished_groups.is_some_and(|groups| groups.is_empty()) {
             true => format!("/topics/{name}/partitions"),
             false => format!("/topics/{aside}/groups"),
         })
