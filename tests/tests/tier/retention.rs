@@ -150,7 +150,10 @@ async fn a_value_that_differs_changes_nothing_and_its_alarm_has_the_remedy() {
     run("config set broker/2 log.retention.bytes=8000000").await;
     let remedy = command_of_alarm(&cluster, 1, "which no broker has").await;
     assert!(klamm(&cluster, "cluster health").await.unwrap_err().contains("log.retention.bytes=-1"));
+    assert_eq!(remedy, "config set brokers log.retention.bytes=-1");
     run(&remedy).await;
-    run(&command_of_alarm(&cluster, 2, "this broker's dynamic setting").await).await;
+    for broker in [1, 2] {
+        run(&command_of_alarm(&cluster, broker, "this broker's dynamic setting").await).await;
+    }
     wait_for("the end of all findings", PATIENCE, async || klamm(&cluster, "why").await).await.unwrap();
 }

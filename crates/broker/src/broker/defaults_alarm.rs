@@ -23,10 +23,15 @@ pub(super) fn differing_defaults(
         Some(image.with_dynamic(DefaultsOwner::Broker(known.id), file))
     });
     let of_brokers: Vec<_> = of_brokers.collect();
-    // During a rolling change some broker still has the cluster's value, so this does not hold it up. Nor
-    // does it hold up an upgrade, or a restore to files that lack the setting.
+    // During a rolling change some broker still has the cluster's value.
     let of_no_broker = of_brokers.iter().copied().fold(applied, DeletionDefaults::without);
-    let not_applied = differing.only_those_of(of_no_broker).without(DeletionDefaults::of_file(|_| None));
+    let of_all = image.dynamic_defaults(&ConfigResource::BrokerDefault);
+    let not_applied = differing.only_those_of(of_no_broker.without(of_all));
+    // The health check must hold up neither an upgrade nor a restore to files that lack the setting.
+    let fails_health = image.features.has_undo_level()
+        && !not_applied.without(DeletionDefaults::of_file(|_| None)).is_empty();
+    // The command of an alarm must delete nothing.
+    let safe = not_applied.shared_with(not_applied.longest(applied)).or(applied.only_those_of(not_applied));
     let dynamic = image.dynamic_defaults(&ConfigResource::Broker(broker));
     let dynamic = differing.without(not_applied).shared_with(dynamic);
     let in_file = differing.without(not_applied).without(dynamic);
@@ -43,15 +48,14 @@ pub(super) fn differing_defaults(
     let names: Vec<_> = dynamic.iter().map(|(name, _)| name).collect();
     let alarms = [
         alarm(
-            if image.features.has_undo_level() {
-                AlarmCode::DefaultsNotApplied
-            } else {
-                AlarmCode::DefaultsDiffer
-            },
+            if fails_health { AlarmCode::DefaultsNotApplied } else { AlarmCode::DefaultsDiffer },
             not_applied,
-            ", which no broker has, such as the value of a removed broker or of a backup; set the value that you \
-             want for all brokers",
-            set(not_applied),
+            &format!(
+                ", which no broker has, such as the value of a removed broker or of a backup; `{}` applies this \
+                 broker's, and with --dry-run says what that deletes",
+                set(not_applied)
+            ),
+            set(safe),
         ),
         alarm(
             AlarmCode::DefaultsDiffer,
