@@ -238,12 +238,13 @@ impl ReplicationControl<'_> {
         if together.contains_key(MIRROR_STATE) {
             mirrors::leave_foreign_producer_ids(draft, randomness);
         }
-        draft.push(MetadataRecord::TopicCreated { id, name });
+        draft.push(MetadataRecord::TopicCreated { id, name: name.clone() });
         push_partitions(draft, id, 0, partitions);
         for (key, value) in &topic.configs {
             let (key, value) = (key.clone(), Some(value.clone()));
             draft.push(MetadataRecord::ConfigChanged { resource: resource.clone(), key, value });
         }
+        crate::trash::protect_recovery(draft, self.image, &name);
         Ok(created)
     }
 

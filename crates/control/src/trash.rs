@@ -17,7 +17,7 @@ use klamm_types::{BrokerId, ErrorCode, PartitionId, Timestamp, TopicId, TopicNam
 use crate::decision::draft::Draft;
 use crate::{ControlResult, HasErrorCode, ReplicationControl};
 pub use acls::AclPolicy;
-pub(crate) use acls::note_acl_changes;
+pub(crate) use acls::{note_acl_changes, protect_recovery};
 pub use eviction::{TrashReports, TrashedContent};
 pub(crate) use holds::release_retention;
 pub use undelete::Undelete;

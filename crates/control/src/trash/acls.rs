@@ -47,6 +47,15 @@ pub(crate) fn note_acl_changes(draft: &mut Draft, before: &MetadataImage) {
     }
 }
 
+/// If the new topic `name` recovers the records of another, it gets that one's ACLs, as far as any user may
+/// pass them on.
+pub(crate) fn protect_recovery(draft: &mut Draft, before: &MetadataImage, name: &TopicName) {
+    let source = draft.image().recovery_source(name).and_then(|id| id.parse().ok());
+    if let Some(source) = source.and_then(|id| before.live_or_trashed_topic(id)) {
+        AclPolicy::Restricted.give(draft, &before.acls_of_topic(&source.name), name);
+    }
+}
+
 /// Dates the new changes: at `now`, but not before any deletion. The changes of a topic whose grace has yet to
 /// begin, as after a restore, are dated again, so that they stay after its deletion.
 pub(super) fn date_changes(image: &MetadataImage, now: Timestamp) -> Vec<MetadataRecord> {
@@ -93,7 +102,7 @@ impl AclPolicy {
         if self == Self::Keep || !draft.image().features.has_undo_level() {
             return;
         }
-        // If a restricted user may write to a name without ACLs, it is open to all, and any ACL narrows that.
+        // If a restricted user may use a name without ACLs, it is open to all, and any ACL narrows that.
         let may_allow = self == Self::Restore || draft.image().acls_of_topic(name).is_empty();
         let pattern = StoredAcl::pattern_of(name);
         for &acl in acls.iter().filter(|acl| may_allow || acl.denies()) {

@@ -545,12 +545,28 @@ async fn a_recovery_needs_the_permissions_to_read_to_delete_and_to_create() {
         }],
         ..Default::default()
     };
-    let needed = [("old", Operation::Read), ("old", Operation::Delete), ("new", Operation::Create)];
+    let needed = [
+        ("old", Operation::Read),
+        ("old", Operation::Delete),
+        ("new", Operation::Create),
+        ("new", Operation::Read),
+    ];
     let acls = needed.map(|(name, right)| allowed(ResourceType::Topic, name, right));
     for left_out in 0..acls.len() {
         guarded(&[&acls[..left_out], &acls[left_out + 1..]].concat()).await.refuses(TOPIC, request).await;
     }
     guarded(&acls).await.refuses(ErrorCode::UnknownTopicOrPartition.code(), request).await;
+    let source = create_topics_request::CreatableTopicConfig {
+        name: klamm_types::RECOVERY_SOURCE.to_owned(),
+        value: Some("id".to_owned()),
+    };
+    let topic = create_topics_request::CreatableTopic {
+        name: "new".to_owned(),
+        configs: vec![source],
+        ..Default::default()
+    };
+    let creation = |_| CreateTopicsRequest { topics: vec![topic.clone()], ..Default::default() };
+    guarded(&acls[..3]).await.refuses(TOPIC, creation).await;
 }
 
 #[tokio::test]

@@ -115,7 +115,9 @@ fn is_allowed<'a>(
             // A reader alone must not undo a deletion that was meant.
             access.topic(Operation::Read, name)
                 && may(Operation::Delete, name)
-                && new_names.take(1).all(|new_name| may(Operation::Create, new_name))
+                && new_names.take(1).all(|new_name| {
+                    may(Operation::Create, new_name) && access.topic(Operation::Read, new_name)
+                })
         }
         ResourcePermission::DeleteTopic => may_change_trash(access, name, new_names),
     }

@@ -173,7 +173,10 @@ impl Authorize for CreateTopicsRequest {
     fn authorize(&mut self, access: &Arc<AccessCheck>) -> Decision<CreateTopicsResponse> {
         let may_create_all = access.allows_all_topics(Operation::Create);
         let denied = remove_denied(&mut self.topics, |topic| {
-            may_create_all || access.topic(Operation::Create, &topic.name)
+            // A recovery may get the ACLs of its source, which must not open a name that is closed to the client.
+            let is_recovery = topic.configs.iter().any(|config| config.name == klamm_types::RECOVERY_SOURCE);
+            (may_create_all || access.topic(Operation::Create, &topic.name))
+                && (!is_recovery || access.topic(Operation::Read, &topic.name))
         });
         let access = Arc::clone(access);
         Decision::partly(move |response: &mut CreateTopicsResponse| {

@@ -229,7 +229,7 @@ fn failed(recovery: &Recovery, error: ClientError) -> Failure {
         }
         ErrorCode::TopicAuthorizationFailed => (
             format!(
-                "this needs Read and Delete on {}, and Create and Describe on {}",
+                "this needs Read and Delete on {}, and Read and Create on {}",
                 partition.topic, recovery.target
             ),
             "ask an administrator for the permissions, or choose another name with --as",

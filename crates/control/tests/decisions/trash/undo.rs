@@ -150,6 +150,29 @@ fn acls_that_went_with_the_topic_come_back_for_it_alone_and_only_for_an_administ
 }
 
 #[test]
+fn recovered_records_stay_closed_to_denied_users() {
+    let (mut cluster, id) = upgraded();
+    let allow_all = "User:eve\0*\0ALL\0ALLOW";
+    set_acl(&mut cluster, "PREFIXED/shared", allow_all, true);
+    set_acl(&mut cluster, "LITERAL/t", ALLOW_APP, true);
+    set_acl(&mut cluster, "LITERAL/t", DENY_EVE, true);
+    for (new_name, allowed) in [("open", ALLOW_APP), ("shared", allow_all)] {
+        let configs = vec![(RECOVERY_SOURCE.to_owned(), id.to_string())];
+        cluster
+            .create(NewTopic {
+                name: new_name.to_owned(),
+                replication_factor: Some(1),
+                configs,
+                ..NewTopic::default()
+            })
+            .unwrap();
+        let mut found = acls(&cluster, new_name);
+        found.sort_unstable();
+        assert_eq!(found, [allowed, DENY_EVE]);
+    }
+}
+
+#[test]
 fn a_tenant_gains_nothing_by_an_undelete() {
     let (mut cluster, id) = upgraded();
     let allow_all = "User:eve\0*\0ALL\0ALLOW";
