@@ -144,6 +144,9 @@ async fn a_value_that_differs_changes_nothing_and_its_alarm_has_the_remedy() {
         (Some("2"), "klamm.cluster.default")
     );
     run("cluster health --wait 60").await;
+    run("config set brokers min.insync.replicas=1").await;
+    run(&command_of_alarm(&cluster, 1, "overrides that and keeps less").await).await;
+    until_alarm(&cluster, "defaults-differ", None).await;
     run(&remedy).await;
 
     run("config set broker/1 log.retention.bytes=7000000").await;

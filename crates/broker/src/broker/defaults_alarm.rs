@@ -45,7 +45,6 @@ pub(super) fn differing_defaults(
         (!own.is_empty()).then(|| Alarm::new(code, message).with_command(command))
     };
     let set = |values| format!("klamm config set brokers {}", pairs(values));
-    let names: Vec<_> = dynamic.iter().map(|(name, _)| name).collect();
     let alarms = [
         alarm(
             if fails_health { AlarmCode::DefaultsNotApplied } else { AlarmCode::DefaultsDiffer },
@@ -61,17 +60,33 @@ pub(super) fn differing_defaults(
             AlarmCode::DefaultsDiffer,
             dynamic,
             "; remove this broker's dynamic setting",
-            format!("klamm config unset broker/{broker} {}", names.join(" ")),
+            format!("klamm config unset broker/{broker} {}", names(dynamic)),
         ),
         alarm(
             AlarmCode::DefaultsDiffer,
             in_file,
-            "; correct the brokers' files, or override them with the value that you want",
+            "; give all brokers' files the same value, or override the files until an unset",
             set(applied.only_those_of(in_file)),
         ),
+        of_override(image, file),
         of_controller(image, of_brokers.into_iter().fold(applied, DeletionDefaults::shared_with)),
     ];
     alarms.into_iter().flatten().collect()
+}
+
+/// An operator who raises a value in all files may have forgotten the dynamic setting that overrides them.
+fn of_override(image: &MetadataImage, file: DeletionDefaults) -> Option<Alarm> {
+    let of_all = image.dynamic_defaults(&ConfigResource::BrokerDefault);
+    let adopted = file.without(DeletionDefaults::of_file(|_| None)).shared_with(image.stored_defaults()?);
+    let longer = adopted.only_those_of(of_all).shared_with(adopted.longest(of_all)).without(of_all);
+    let message = format!(
+        "has {}, but the dynamic setting {} of all brokers overrides that and keeps less; correct the files, or \
+         remove that setting",
+        pairs(longer),
+        pairs(of_all.only_those_of(longer))
+    );
+    let command = format!("klamm config unset brokers {}", names(longer));
+    (!longer.is_empty()).then(|| Alarm::new(AlarmCode::DefaultsDiffer, message).with_command(command))
 }
 
 /// Kafka reads two settings from the controllers' files. So an operator may have set them there alone, while
@@ -90,6 +105,10 @@ fn of_controller(image: &MetadataImage, agreed: DeletionDefaults) -> Option<Alar
     );
     let command = format!("klamm config set brokers {name}={value}");
     Some(Alarm::new(AlarmCode::DefaultsDiffer, message).with_command(command))
+}
+
+fn names(values: DeletionDefaults) -> String {
+    values.iter().map(|(name, _)| name).collect::<Vec<_>>().join(" ")
 }
 
 /// The values as arguments of a command.
