@@ -12,10 +12,10 @@ use klamm_protocol::ErrorCode;
 use klamm_types::{Timestamp, TopicId};
 use tokio::time::{Instant, sleep};
 
-use crate::Permission;
 use crate::admin::{Admin, DeletedTopic, GroupSummary, TrashAdmin, UndeleteRequest, UndoFacts};
 use crate::error::{ApiError, ClientError};
 use crate::view::TopicView;
+use crate::{Operation, Permission};
 use drain::Readers;
 
 /// How long writes pause at most by default, in seconds. aiokafka gives up a batch after 40.
@@ -61,8 +61,9 @@ impl Plan {
         let mut groups = None;
         if facts.is_some() {
             groups = admin.groups_with_positions(topic.id).await.ok();
-            if request.new_name == topic.name {
-                interim = find(admin, &topic.name).await?.filter(|other| other.topic_id.0 != topic.id.0);
+            if request.new_name == topic.name || request.aside_name.is_some() {
+                interim =
+                    find(admin, &request.new_name).await?.filter(|other| other.topic_id.0 != topic.id.0);
             }
         }
         if interim.is_none() {
@@ -78,10 +79,15 @@ impl Plan {
         TrashAdmin::new(admin.clone()).undelete(&self.topic, &self.request, true).await
     }
 
-    /// Whether a user gets a permission back that was removed, perhaps on purpose.
-    pub fn restores_access(&self) -> bool {
-        let mut removed = self.facts.iter().flat_map(|facts| &facts.removed_acls);
-        !self.request.keeps_acls && removed.any(|acl| acl.entry.permission == Permission::Allow)
+    /// Whether a user gets a permission back that was removed, perhaps on purpose, or can read the topic for the
+    /// first time. A request that keeps the ACLs has decided both.
+    pub fn gives_access(&self) -> bool {
+        let Some(facts) = self.facts.as_ref().filter(|_| !self.request.keeps_acls) else { return false };
+        let new_readers = facts.added_acls.iter().filter(|acl| {
+            matches!(acl.entry.operation, Operation::Read | Operation::All)
+                && acl.pattern.matches(&self.request.new_name)
+        });
+        facts.removed_acls.iter().chain(new_readers).any(|acl| acl.entry.permission == Permission::Allow)
     }
 
     /// Whether the topic that is in the way has come back from the trash itself.

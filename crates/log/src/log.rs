@@ -59,6 +59,7 @@ pub struct Log {
     pub(crate) moved_queues: Mutex<Option<Arc<Queues<Self>>>>,
     /// Whether retention is off. Segments are then removed only if they are below the log start.
     keeps_all: AtomicBool,
+    keeps_tombstones: AtomicBool,
     /// Compaction and repair hold this lock, because they write files of the same names. Its value is the
     /// offset for which the last repair found no copy.
     pub(crate) rewriting: Mutex<Option<Offset>>,
@@ -142,6 +143,7 @@ impl Log {
             flush,
             moved_queues: Mutex::default(),
             keeps_all: AtomicBool::new(false),
+            keeps_tombstones: AtomicBool::new(false),
             rewriting: Mutex::default(),
             summary: Mutex::default(),
             writer: Mutex::new(WriterState {
@@ -174,6 +176,15 @@ impl Log {
     /// may skip sequences.
     pub fn set_undelete_epoch(&self, epoch: LeaderEpoch) {
         self.reader.undelete_epoch.store(epoch.0, Ordering::Release);
+    }
+
+    /// Lets compaction keep expired tombstones and markers, while consumers catch up after an undelete.
+    pub fn keep_tombstones(&self, is_on: bool) {
+        self.keeps_tombstones.store(is_on, Ordering::Release);
+    }
+
+    pub fn keeps_tombstones(&self) -> bool {
+        self.keeps_tombstones.load(Ordering::Acquire)
     }
 
     pub(crate) fn keeps_all(&self) -> bool {

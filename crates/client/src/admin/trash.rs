@@ -65,7 +65,7 @@ impl Trash {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UndeleteRequest {
     pub new_name: String,
-    /// The name for a topic that has taken the deleted one's name.
+    /// The name for a topic that has `new_name`.
     pub aside_name: Option<String>,
     /// Whether it also comes back if acknowledged records may be missing.
     pub accept_loss: bool,
@@ -91,6 +91,7 @@ pub struct UndoFacts {
     pub removed_acls: Vec<AclBinding>,
     /// The ACLs that were created for its name after the deletion.
     pub added_acls: Vec<AclBinding>,
+    pub is_compacted: bool,
     pub is_undeleted: bool,
     /// When retention by time applies again.
     pub retention_hold: Option<Timestamp>,
@@ -225,6 +226,7 @@ fn decode_facts(response: &DescribeConfigsResponse) -> Result<Option<UndoFacts>,
         match entry.name.as_str() {
             "acl.removed" => facts.removed_acls.push(parse_acl(value).ok_or_else(malformed)?),
             "acl.added" => facts.added_acls.push(parse_acl(value).ok_or_else(malformed)?),
+            "cleanup.policy" => facts.is_compacted = value.contains("compact"),
             "retention.hold" => {
                 facts.is_undeleted = true;
                 facts.retention_hold = value.parse().ok().map(Timestamp).filter(|end| end.0 >= 0);

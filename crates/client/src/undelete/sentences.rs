@@ -15,12 +15,15 @@ impl Plan {
         let Some(facts) = &self.facts else { return effects };
         let groups: Vec<_> = self.groups.iter().flatten().map(|one| one.group.as_str()).collect();
         effects.push(match &self.groups {
-            None => "Its groups and queues continue where they were, but cannot be listed at the moment."
+            None => "Its groups and queues get their positions back, but cannot be listed at the moment."
                 .to_owned(),
             Some(_) if groups.is_empty() => {
                 "No group or queue that you may see has a position in it.".to_owned()
             }
-            Some(_) => format!("These groups and queues continue where they were: {}.", groups.join(", ")),
+            Some(_) => format!(
+                "These groups and queues get their positions in {new_name} back: {}.",
+                groups.join(", ")
+            ),
         });
         effects.push(
             "Retention by time pauses at first, so the time in the trash deletes no record.".to_owned(),
@@ -64,6 +67,12 @@ impl Plan {
         warnings
             .extend(added.map(|acl| format!("An ACL from after the deletion applies too: {}.", shown(acl))));
         let Some(interim) = &self.interim else { return warnings };
+        if facts.is_compacted {
+            warnings.push(
+                "The topic is compacted, and will lack the newer values and tombstones of the one put aside. Let their source send those keys again."
+                    .to_owned(),
+            );
+        }
         if interim.partitions.len() > topic.partitions {
             warnings.push(format!(
                 "The new topic has {} partitions, and the old one {}. Records that producers still hold for the others will fail.",

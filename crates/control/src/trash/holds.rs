@@ -1,40 +1,57 @@
 //! Begins and ends what an undelete holds back: retention in the topic that is back, and writes to the topic that
 //! is about to be put aside.
 
+use std::collections::BTreeMap;
+
 use klamm_metadata::{ConfigResource, MetadataImage, MetadataRecord, PlannerKey, TrashedTopic, Undeletion};
 use klamm_types::{Timestamp, TopicId};
 
 use crate::decision::draft::Draft;
 
-const RETENTION_MS: &str = "retention.ms";
 /// The time in which an operator can raise the retention of a topic that is back.
 const RETENTION_HOLD_MS_MIN: i64 = 15 * 60_000;
 /// The longest pause of writes. Java's producers retry for two minutes by default.
 const WRITE_PAUSE_MS_MAX: i64 = 90_000;
 
-/// Until when a topic that comes back at `now` keeps its records; `None` if it has no retention by time. Consumers
-/// get back the time in the trash, but no record had more time left than the whole retention.
+/// How long a topic with these settings keeps its records, and how long its tombstones; `None` for no limit.
+fn limits_ms(image: &MetadataImage, settings: &BTreeMap<String, String>) -> [Option<i64>; 2] {
+    let defaults = image.cluster_defaults();
+    let value = |own: &str, default| settings.get(own).cloned().or_else(|| defaults.get(default));
+    let limit = |own, default| {
+        let millis = value(own, default).and_then(|text| text.trim().parse().ok()).unwrap_or(i64::MAX);
+        (millis >= 0).then_some(millis)
+    };
+    let is_compacted =
+        value("cleanup.policy", "log.cleanup.policy").is_some_and(|policy| policy.contains("compact"));
+    [
+        limit("retention.ms", "log.retention.ms"),
+        limit("delete.retention.ms", "log.cleaner.delete.retention.ms").filter(|_| is_compacted),
+    ]
+}
+
+/// Until when a topic that comes back at `now` keeps its records and tombstones; `None` if they never expire.
+/// Consumers get back the time in the trash, but no record had more time left than the whole retention.
 pub(super) fn retention_hold(
     image: &MetadataImage,
     trashed: &TrashedTopic,
     now: Timestamp,
 ) -> Option<Timestamp> {
-    let own = trashed.settings.get(RETENTION_MS).cloned();
-    let retention = own.or_else(|| image.cluster_defaults().get("log.retention.ms"));
-    let retention_ms = retention.and_then(|text| text.trim().parse().ok()).unwrap_or(i64::MAX);
+    let retention_ms = limits_ms(image, &trashed.settings).into_iter().flatten().max()?;
     let deleted_ms = trashed.deleted_at.map_or(i64::MAX, |at| now.millis_since(at));
-    let hold_ms = deleted_ms.min(retention_ms).max(RETENTION_HOLD_MS_MIN);
-    (retention_ms >= 0).then(|| Timestamp(now.0.saturating_add(hold_ms.min(image.trash_retention_ms()))))
+    let hold_ms = deleted_ms.min(retention_ms).max(RETENTION_HOLD_MS_MIN).min(image.trash_retention_ms());
+    Some(Timestamp(now.0.saturating_add(hold_ms))).max(image.retention_hold(trashed.topic.id))
 }
 
-/// Ends the holds of the topics whose `retention.ms` differs from that in `before`, since the operator has acted.
+/// Ends the holds of the topics whose own settings have lowered a retention since `before`.
 pub(crate) fn release_retention(draft: &mut Draft, before: &MetadataImage) {
     for (id, undeletion) in before.undeletions().filter(|(_, one)| one.retention_hold.is_some()) {
         let Some(topic) = before.topics.topic(id) else { continue };
         let resource = ConfigResource::Topic(topic.name.clone());
-        if before.configs.value(&resource, RETENTION_MS)
-            != draft.image().configs.value(&resource, RETENTION_MS)
-        {
+        let limits = |image: &MetadataImage| {
+            let settings = image.configs.resource(&resource).cloned().unwrap_or_default();
+            limits_ms(before, &settings).map(|limit| limit.unwrap_or(i64::MAX))
+        };
+        if limits(draft.image()).into_iter().zip(limits(before)).any(|(new, old)| new < old) {
             draft.push(Undeletion { retention_hold: None, ..undeletion }.record(id));
         }
     }

@@ -23,7 +23,7 @@ pub struct Undelete {
     /// The name that the topic had.
     pub name: TopicName,
     pub new_name: TopicName,
-    /// The name for a topic that has taken `name`, if the deleted one is to get that back.
+    /// The name for a topic that has `new_name`; without it, such a topic is an error.
     pub aside_name: Option<TopicName>,
     /// Whether a partition may come back without the brokers that are known to have all its records.
     pub accept_loss: bool,
@@ -67,7 +67,6 @@ impl ReplicationControl<'_> {
         if let Some((id, aside_name)) = self.topic_to_put_aside(wanted) {
             self.put_aside(&mut draft, id, aside_name, now)?;
             wanted.acls.give(&mut draft, &self.image.acls_of_topic(name), aside_name);
-            wanted.acls.give(&mut draft, &acls, aside_name);
         }
         let if_leaderless = if wanted.accept_loss { IfLeaderless::AcceptLoss } else { IfLeaderless::Refuse };
         let retention_hold = holds::retention_hold(self.image, trashed, now);
@@ -92,8 +91,9 @@ impl ReplicationControl<'_> {
     }
 
     fn topic_to_put_aside<'a>(&self, wanted: &'a Undelete) -> Option<(TopicId, &'a TopicName)> {
-        let other = self.image.topics.topic_by_name(&wanted.name).filter(|other| other.id != wanted.id)?;
-        let is_possible = wanted.new_name == wanted.name && self.image.features.has_undo_level();
+        let other =
+            self.image.topics.topic_by_name(&wanted.new_name).filter(|other| other.id != wanted.id)?;
+        let is_possible = self.image.features.has_undo_level();
         Some((other.id, wanted.aside_name.as_ref().filter(|_| is_possible)?))
     }
 

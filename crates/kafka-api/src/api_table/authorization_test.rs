@@ -517,11 +517,16 @@ async fn an_undelete_under_another_name_needs_the_permissions_for_a_copy() {
         IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false }
     };
     let copy = [("old", Delete), ("old", Read), ("old", DescribeConfigs), ("new", Create), ("new", Write)];
+    let mut swap = request("undelete", "new");
+    swap.resources[0].configs.append(&mut request("aside", "aside").resources[0].configs);
+    let aside =
+        [("new", Delete), ("new", Read), ("new", DescribeConfigs), ("aside", Create), ("aside", Write)];
+    let both = [copy, aside].concat();
     let cases = [
         (request("erase", "true"), &copy[..1]),
         (request("undelete", "old"), &[("old", Delete), ("old", Create)][..]),
         (request("undelete", "new"), &copy[..]),
-        (request("aside", "new"), &copy[..]),
+        (swap, &both[..]),
     ];
     for (request, needed) in cases {
         for left_out in 0..=needed.len() {

@@ -174,7 +174,7 @@ impl Authorize for DescribeConfigsRequest {
             }
             for one in &mut response.results {
                 if hides_acls && topic_of_trash(one.resource_type, &one.resource_name).is_some() {
-                    one.configs.retain(|entry| entry.name == trash::RETENTION_HOLD);
+                    one.configs.retain(|entry| !entry.name.starts_with("acl."));
                 }
             }
             response.results.extend(denied.into_iter().map(|one| DescribeConfigsResult {
@@ -193,10 +193,16 @@ macro_rules! alter {
         $(impl Authorize for $request {
             fn authorize(&mut self, access: &Arc<AccessCheck>) -> Decision<$response> {
                 let denied = remove_denied(&mut self.resources, |one| {
-                    let names = one.configs.iter();
-                    let names = names.filter(|config| [trash::UNDELETE, trash::ASIDE].contains(&&*config.name));
-                    let names = names.filter_map(|config| config.value.as_deref());
-                    is_allowed(access, Operation::AlterConfigs, one.resource_type, &one.resource_name, names)
+                    let values = |key: &'static str| {
+                        let entries = one.configs.iter().filter(move |config| config.name == key);
+                        entries.filter_map(|config| config.value.as_deref())
+                    };
+                    // The handler refuses a second entry with a new name.
+                    let new_name = values(trash::UNDELETE).next();
+                    let displaced = new_name.filter(|_| values(trash::ASIDE).next().is_some());
+                    let kind = one.resource_type;
+                    is_allowed(access, Operation::AlterConfigs, kind, &one.resource_name, values(trash::UNDELETE))
+                        && displaced.is_none_or(|name| may_change_trash(access, name, values(trash::ASIDE)))
                 });
                 // The controller checks the ACLs of the deleted topic, since this broker's image may be old.
                 for one in self.resources.iter_mut().filter(|one| one.resource_type == PrivateResource::Trash.code()) {

@@ -39,7 +39,9 @@ impl Log {
             uncompacted: self.uncompacted(&config, now)?,
             has_expired_tombstones: kept.last_horizon.is_some_and(|at| at <= now)
                 && self.first_dirty_offset() > removable.start,
-            first_retained: kept.first_retained.filter(|first| removable.contains(first)),
+            first_retained: kept
+                .first_retained
+                .filter(|first| removable.contains(first) && !self.keeps_tombstones()),
         })
     }
 

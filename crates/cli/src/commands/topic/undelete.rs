@@ -30,8 +30,8 @@ pub struct UndeleteArgs {
     /// Bring back what is left, even if that loses acknowledged records.
     #[arg(long)]
     accept_loss: bool,
-    /// If a new topic has the name, put that one aside under this name. Default: NAME-interim.
-    #[arg(long, value_name = "OTHER", conflicts_with = "new_name")]
+    /// If a new topic has the name, put that one aside under this name. Default without --as: NAME-interim.
+    #[arg(long, value_name = "OTHER")]
     aside: Option<TopicName>,
     /// Pause writes to such a topic for at most this long, until its running groups have finished it.
     #[arg(long, value_name = "SECONDS", default_value_t = DRAIN_SECONDS, value_parser = clap::value_parser!(u64).range(0..=80))]
@@ -145,7 +145,7 @@ async fn planned(admin: &Admin, args: &UndeleteArgs, topic: &DeletedTopic) -> Re
     // Otherwise a repeated command would replace the topic that it has brought back with an older one.
     if args.id.is_none() && plan.displaces_undeleted(admin).await? {
         return Err(Failure::Impossible {
-            message: format!("{name} exists, and has come back from the trash itself"),
+            message: format!("{} exists, and has come back from the trash itself", plan.request.new_name),
             hint: "to put it aside for another deleted one, choose that with --id; or use --as NEW",
         });
     }
@@ -167,9 +167,9 @@ async fn carry_out(
     if args.dry_run {
         return Ok(Ok(None));
     }
-    if plan.restores_access() {
-        let hint = "--yes gives these permissions back, and --keep-acls leaves all ACLs as they are";
-        args.confirm.confirm("give these permissions back?", hint)?;
+    if plan.gives_access() {
+        let hint = "--yes gives these users access, and --keep-acls leaves all ACLs as they are";
+        args.confirm.confirm("give these users access?", hint)?;
     }
     Ok(Box::pin(plan.apply(admin, Duration::from_secs(args.drain))).await.map(Some))
 }
@@ -178,7 +178,7 @@ fn note_next_steps(plan: &Plan, outcome: &Outcome) {
     let name = &plan.request.new_name;
     if outcome.retention_hold.is_some() {
         let end = clock::shown(outcome.retention_hold);
-        say(&format!("Retention by time applies again at {end}, or when you change retention.ms of {name}."));
+        say(&format!("Retention by time applies again at {end}, or when you lower retention.ms of {name}."));
     }
     let Some(aside) = &plan.request.aside_name else { return };
     say(&format!(

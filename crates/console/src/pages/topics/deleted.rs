@@ -128,7 +128,7 @@ impl Change for Undelete {
     type Plan = Plan;
     type Form = ChangeForm;
 
-    const FIELDS: &'static [&'static str] = &["id", "name", "accept_loss"];
+    const FIELDS: &'static [&'static str] = &["id", "name", "accept_loss", "keep_acls"];
 
     fn new(fields: Fields) -> Self {
         Self(fields)
@@ -138,7 +138,9 @@ impl Change for Undelete {
         let topic = find(app, self.0.get("id")).await?.topic;
         let name = Field::text("name", "Bring it back as").value(&topic.name).required();
         let name = name.hint("If a new topic has the old name, that topic is put aside under another");
-        let form = form_for("Undelete", &topic).field(name).complete_if(true);
+        let acls = [("on", "Leave all ACLs as they are, even those that were removed with the topic")];
+        let acls = Field::checks("keep_acls", "ACLs").options(acls);
+        let form = form_for("Undelete", &topic).field(name).field(acls).complete_if(true);
         let loss = [("on", "Bring back what is left, and lose the rest")];
         let loss = Field::checks("accept_loss", "Lost records").options(loss);
         Ok(if topic.incomplete_partitions > 0 || self.0.has("accept_loss") { form.field(loss) } else { form })
@@ -153,6 +155,7 @@ impl Change for Undelete {
         let request = UndeleteRequest {
             new_name: name.to_owned(),
             accept_loss: accepts_loss,
+            keeps_acls: self.0.has("keep_acls"),
             ..UndeleteRequest::default()
         };
         let plan = Box::pin(Plan::new(app.admin(), topic.clone(), request)).await?;
@@ -160,7 +163,11 @@ impl Change for Undelete {
         let command = command.options("--as", (name != topic.name).then_some(name));
         let preview = Preview {
             effects: plan.effects(),
-            commands: vec![command.flag_if(accepts_loss, "--accept-loss")],
+            commands: vec![
+                command
+                    .flag_if(accepts_loss, "--accept-loss")
+                    .flag_if(plan.request.keeps_acls, "--keep-acls"),
+            ],
             button: "Undelete",
             is_destructive: loses,
             blocked: (loses && !accepts_loss)

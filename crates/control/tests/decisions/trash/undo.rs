@@ -65,6 +65,18 @@ fn one_entry_puts_the_new_topic_aside_and_gives_the_old_one_higher_epochs() {
 }
 
 #[test]
+fn a_topic_that_came_back_under_another_name_can_still_take_its_first_one() {
+    let (mut cluster, old) = upgraded();
+    delete(&mut cluster, &[old], Some(NOON));
+    let new = cluster.topic("t", 1, &[&[3]]);
+    undelete(&mut cluster, old, "look", false).unwrap();
+    delete(&mut cluster, &[old], Some(NOON));
+    apply(&mut cluster, &Undelete { name: name("look"), ..swap(old) }, NOON).unwrap();
+    let id_of = |topic| cluster.image.topics.topic_by_name(&name(topic)).unwrap().id;
+    assert_eq!([id_of("t"), id_of("aside")], [old, new]);
+}
+
+#[test]
 fn nothing_is_put_aside_before_the_features_are_raised() {
     let (mut cluster, old) = cluster();
     delete(&mut cluster, &[old], Some(NOON));
@@ -105,11 +117,15 @@ fn retention_waits_for_the_lost_time_or_for_the_operator() {
         delete(&mut cluster, &[id], Some(NOON));
         apply(&mut cluster, &swap(id), NOON.plus_millis(deleted * MINUTE_MS)).unwrap();
         let end = NOON.plus_millis((deleted + held) * MINUTE_MS);
+        set_retention(&mut cluster, 2 * retention);
+        let soon = NOON.plus_millis(deleted * MINUTE_MS);
+        delete(&mut cluster, &[id], Some(soon));
+        apply(&mut cluster, &swap(id), soon).unwrap();
         expire(&mut cluster, None);
         expire(&mut cluster, Some(end.plus_millis(-1)));
         assert_eq!(cluster.image.retention_hold(id), Some(end));
         match retention {
-            1 => set_retention(&mut cluster, 2),
+            1 => set_retention(&mut cluster, 1),
             _ => _ = expire(&mut cluster, Some(end)),
         }
         assert_eq!(cluster.image.retention_hold(id), None);

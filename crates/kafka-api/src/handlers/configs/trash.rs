@@ -4,7 +4,7 @@
 //! | request | name of the resource | entries |
 //! | --- | --- | --- |
 //! | DescribeConfigs | empty | `/retention.ms`, and one for each deleted topic, oldest first, with `NAME=VALUE` pairs |
-//! | DescribeConfigs | `NAME/ID` of a topic | `acl.removed` and `acl.added` for each changed ACL if it is deleted, or `retention.hold` if it is back |
+//! | DescribeConfigs | `NAME/ID` of a topic | `cleanup.policy`, and `acl.removed` or `acl.added` for each changed ACL, if it is deleted, or `retention.hold` if it is back |
 //! | IncrementalAlterConfigs | a topic | `id`, and `erase`, or `undelete` with the new name and perhaps `accept.loss`, `aside`, `pause.ms` and `keep.acls` |
 
 use std::sync::Arc;
@@ -29,7 +29,7 @@ pub(crate) const UNDELETE: &str = "undelete";
 pub(crate) const ASIDE: &str = "aside";
 /// The entry that the authorization adds for a user who may not change ACLs.
 pub(crate) const RESTRICTED: &str = "restricted";
-pub(crate) const RETENTION_HOLD: &str = "retention.hold";
+const RETENTION_HOLD: &str = "retention.hold";
 const PAUSE_MS: &str = "pause.ms";
 const KEEP_ACLS: &str = "keep.acls";
 const ERASE: &str = "erase";
@@ -65,7 +65,10 @@ pub(crate) fn entries_of_topic(image: &MetadataImage, resource: &str) -> Result<
     let difference = image.acl_difference(trashed);
     let removed = difference.removed.iter().map(|acl| ("acl.removed", acl));
     let changes = removed.chain(difference.added.iter().map(|acl| ("acl.added", acl)));
-    Ok(changes.map(|(name, acl)| entry(name, format!("{} {}", acl.pattern, acl.entry))).collect())
+    let changes = changes.map(|(name, acl)| entry(name, format!("{} {}", acl.pattern, acl.entry)));
+    let policy = trashed.settings.get("cleanup.policy").cloned();
+    let policy = policy.or_else(|| image.cluster_defaults().get("log.cleanup.policy"));
+    Ok(changes.chain(policy.map(|policy| entry("cleanup.policy", policy))).collect())
 }
 
 fn entry(name: &str, value: String) -> Entry {

@@ -193,6 +193,9 @@ pub(crate) fn last_offset(log: &Log) -> Offset {
 
 /// The offset below which expired tombstones and markers may be removed.
 pub(super) fn removable_end(log: &Log) -> Offset {
+    if log.keeps_tombstones() {
+        return Offset::ZERO;
+    }
     let end = log.compaction.cleaned_by_others().min(last_offset(log));
     // An export may have read a value, and not yet its tombstone.
     log.tiered.first_export_start().map_or(end, |start| start.min(end))
