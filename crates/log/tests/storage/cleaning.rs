@@ -278,6 +278,9 @@ fn tombstones_and_markers_wait_for_the_other_replicas() {
     bed.log().expire_producers(bed.now, &limits);
     bed.clean();
     bed.now = bed.now.plus_millis(10 * HORIZON_MS);
+    bed.log().keep_tombstones(true);
+    assert_eq!(bed.clean().first_retained, Some(Offset(2)), "they also wait after an undelete");
+    bed.log().keep_tombstones(false);
     for (cleaned, rows, markers, retained) in
         [(0, 2, vec![3], Some(2)), (2, 2, vec![3], Some(2)), (3, 1, vec![3], Some(3)), (4, 1, vec![], None)]
     {
