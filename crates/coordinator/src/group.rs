@@ -13,6 +13,7 @@
 //! | `streams` | Streams groups, whose members run the tasks of Kafka Streams (KIP-1071) |
 //! | `assignor` | the server-side assignors `uniform` and `range` |
 //! | `offsets` | committed offsets: commit, fetch, deletion, expiry |
+//! | `fencing` | removes members whose positions belong to a deleted topic or its namesake |
 //! | `administration` | describes, lists and deletes groups |
 //! | `record`, `ids` | the stored records, and the ids in them |
 //! | `codec` | their encoding |
@@ -26,6 +27,7 @@ mod config;
 mod consumer;
 mod dispatch;
 mod error;
+mod fencing;
 mod ids;
 mod modern;
 mod offsets;

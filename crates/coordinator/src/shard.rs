@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use klamm_metadata::MetadataImage;
+use klamm_metadata::{MetadataImage, TopicImage};
 use klamm_types::{Offset, ProducerId, Timestamp, TopicId, TopicName};
 
 /// Identifies a pending request. The runtime never reuses an id.
@@ -31,6 +31,13 @@ impl Context {
     /// Whether groups keep their positions in `topic` although it was deleted: it is in the trash, or is back.
     pub(crate) fn keeps_positions(&self, topic: TopicId) -> bool {
         self.image.features.has_undo_level() && self.image.live_or_trashed_topic(topic).is_some()
+    }
+
+    /// The last topic in the trash that had the name of `topic`, if `topic` is new and has not come back itself.
+    pub(crate) fn deleted_namesake(&self, topic: &TopicImage) -> Option<&TopicImage> {
+        let trashed = self.image.trash.topics().rfind(|trashed| trashed.topic.name == topic.name)?;
+        let applies = self.image.features.has_undo_level() && self.image.undeletion(topic.id).is_none();
+        applies.then_some(&*trashed.topic)
     }
 }
 
@@ -66,6 +73,8 @@ pub struct RecordPosition {
 pub struct TopicChanges {
     /// Topics that were created, got more partitions, or whose replicas moved to other racks.
     pub changed: BTreeSet<TopicName>,
+    /// Those of them that were created or have come back.
+    pub created: BTreeSet<TopicId>,
     /// Topics that were deleted, with the names that they had. They may have come back since.
     pub deleted: BTreeSet<(TopicName, TopicId)>,
     /// Topics that were erased from the trash.

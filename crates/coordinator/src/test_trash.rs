@@ -1,9 +1,10 @@
 //! Changes the trash of a metadata image as the controller does, for tests.
 
 use klamm_metadata::{
-    DELETION_VERSION, MetadataDelta, MetadataImage, MetadataProvenance, MetadataRecord, Undeletion,
+    DELETION_VERSION, MetadataDelta, MetadataImage, MetadataProvenance, MetadataRecord,
+    PartitionRegistration, Undeletion,
 };
-use klamm_types::{LeaderEpoch, Timestamp, TopicId, TopicName};
+use klamm_types::{BrokerId, LeaderEpoch, PartitionId, Timestamp, TopicId, TopicName};
 
 use crate::TopicChanges;
 
@@ -28,10 +29,15 @@ impl TrashStep {
         self.delta.image()
     }
 
+    /// Creates a topic with one partition.
     pub(crate) fn create(mut self, id: TopicId, name: &str) -> Self {
         let name = TopicName::new(name).unwrap();
         self.changes.changed.insert(name.clone());
-        self.with(&MetadataRecord::TopicCreated { id, name })
+        self.changes.created.insert(id);
+        let registration = PartitionRegistration::new(vec![BrokerId(1)], vec![BrokerId(1)]);
+        let partition =
+            MetadataRecord::PartitionCreated { topic: id, partition: PartitionId(0), registration };
+        self.with(&MetadataRecord::TopicCreated { id, name }).with(&partition)
     }
 
     pub(crate) fn delete(mut self, id: TopicId) -> Self {
@@ -44,6 +50,7 @@ impl TrashStep {
     pub(crate) fn undelete(mut self, id: TopicId, name: &str) -> Self {
         let name = TopicName::new(name).unwrap();
         self.changes.changed.insert(name.clone());
+        self.changes.created.insert(id);
         let trashed = self.image().trash.topic(id).unwrap().topic.clone();
         let at = self.image().undeletion(id).map_or(self.wall, |last| last.at.max(self.wall)).plus_millis(1);
         let undeletion =

@@ -12,19 +12,6 @@ use super::timer::TimerKey;
 use super::{GroupId, GroupQuery, GroupRecord, GroupRequest, GroupResponse, codec};
 use crate::{Context, Effects, MalformedRecord, RecordPosition, RequestId, Shard, Timers, TopicChanges};
 
-impl GroupShard {
-    /// Removes all members of a group. On `UNKNOWN_MEMBER_ID`, clients drop their positions, join again and
-    /// fetch the committed offsets. In an ordinary rebalance they would commit or keep those positions.
-    fn fence_members(&mut self, step: &mut Step<'_>, id: &GroupId) {
-        match self.group(id).map(|group| &group.membership) {
-            Some(Membership::Classic(_)) => self.fence_classic_members(step, id),
-            Some(Membership::Consumer(_)) => ConsumerStep::new(self, step, id).fence_members(),
-            Some(Membership::Streams(_)) => StreamsStep::new(self, step, id).fence_members(),
-            Some(Membership::Simple | Membership::Share(_)) | None => {}
-        }
-    }
-}
-
 impl Shard for GroupShard {
     type Request = GroupRequest;
     type Query = GroupQuery;
@@ -101,6 +88,9 @@ impl Shard for GroupShard {
             GroupQuery::DescribeStreams(group) => {
                 GroupResponse::DescribeStreams(Box::new(self.describe_streams_group(context, &group)))
             }
+            GroupQuery::HasMember(group, member) => {
+                GroupResponse::HasMember(self.has_member(&group, &member))
+            }
             GroupQuery::ListWithPositions(topic) => GroupResponse::List(self.list_with_positions(topic)),
             GroupQuery::List { states, types } => GroupResponse::List(self.list_groups(&states, &types)),
         }
@@ -145,6 +135,7 @@ impl Shard for GroupShard {
         let step = &mut Step { context, effects };
         OffsetStep::new(self, step).delete_offsets_of_topics(changes);
         OffsetStep::new(self, step).follow_topics(changes);
+        self.continue_in_new_topics(step, changes);
         self.on_topics_changed_for_consumer_groups(step, changes);
         self.forget_topics_of_share_groups(step, &changes.erased(context));
     }

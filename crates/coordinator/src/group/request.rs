@@ -22,7 +22,7 @@ use klamm_protocol::messages::{
 use klamm_types::TopicId;
 
 use super::share::{ShareQuery, ShareRequest, ShareResponse};
-use super::{Caller, GroupId};
+use super::{Caller, GroupId, MemberId};
 
 /// A request that may change a group.
 #[derive(Clone, PartialEq, Debug)]
@@ -56,6 +56,8 @@ pub enum GroupQuery {
     Share(GroupId, ShareQuery),
     /// One group of a StreamsGroupDescribe.
     DescribeStreams(GroupId),
+    /// Whether a group that commits offsets has this member.
+    HasMember(GroupId, MemberId),
     /// The groups of this shard with offsets or share state in a topic, which may be in the trash.
     ListWithPositions(TopicId),
     /// The groups of this shard, filtered by state and type in lower case. An empty list matches all groups.
@@ -82,6 +84,7 @@ pub enum GroupResponse {
     Describe(describe_groups_response::DescribedGroup),
     DescribeConsumer(consumer_group_describe_response::DescribedGroup),
     List(Vec<list_groups_response::ListedGroup>),
+    HasMember(bool),
     Share(ShareResponse),
     StreamsHeartbeat(Box<StreamsHeartbeatOutcome>),
     DescribeStreams(Box<streams_group_describe_response::DescribedGroup>),

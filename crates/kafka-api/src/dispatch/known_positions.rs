@@ -23,9 +23,16 @@ struct Origin {
     undeleted_at: Option<Timestamp>,
 }
 
-/// The origins by the hashes of group and topic name, because a group id may be 32 kB long.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct KnownPositions(Arc<Mutex<BTreeMap<(u64, u64), Origin>>>);
+pub(crate) struct KnownPositions(Arc<Mutex<Known>>);
+
+#[derive(Debug, Default)]
+struct Known {
+    /// The keys are hashes of the group and the topic's name, because a group id may be 32 kB long.
+    origins: BTreeMap<(u64, u64), Origin>,
+    /// The last renaming of a topic that the connection reads as a queue, and its fetches of such topics since.
+    renamed: Option<(Timestamp, u64)>,
+}
 
 impl KnownPositions {
     /// Notes that the client has the group's current positions in the topics with these names and ids.
@@ -36,7 +43,7 @@ impl KnownPositions {
         topics: impl Iterator<Item = (&'a str, TopicId)>,
     ) {
         let group = hash(group);
-        let mut known = self.0.lock();
+        let known = &mut self.0.lock().origins;
         for (name, topic) in topics {
             let key = (group, hash(name));
             if known.len() < ENTRIES_MAX || known.contains_key(&key) {
@@ -49,7 +56,7 @@ impl KnownPositions {
     /// Notes that the client has fetched all offsets of the group, as administrators' tools do.
     pub(crate) fn forget(&self, group: &str) {
         let group = hash(group);
-        self.0.lock().retain(|(known, _), _| *known != group);
+        self.0.lock().origins.retain(|(known, _), _| *known != group);
     }
 
     /// Whether one of the topics has come back since the client got its position, and that position may be
@@ -64,14 +71,41 @@ impl KnownPositions {
         let known = self.0.lock();
         topics.any(|(name, topic)| {
             let Some(undeletion) = image.undeletion(topic) else { return false };
-            known.get(&(group, hash(name))).is_some_and(|origin| {
+            known.origins.get(&(group, hash(name))).is_some_and(|origin| {
                 origin.topic != topic
                     || (undeletion.name_was_reused && origin.undeleted_at != Some(undeletion.at))
             })
         })
     }
+
+    /// Counts a ShareFetch for renamed topics, and returns whether they get `UNKNOWN_TOPIC_ID` this time.
+    ///
+    /// Java's share consumer keeps the id of a name until it gets that error (`shareSessionTopicIdMap` in
+    /// `ShareConsumeRequestManager` of 4.4), so it would stay with a topic that was put aside. One error is not
+    /// enough if its metadata is old. The gaps double, because it may read the topic by its new name.
+    pub(crate) fn refuses_renamed(&self, renamed_at: Timestamp) -> bool {
+        let mut known = self.0.lock();
+        known.renamed.take_if(|(at, _)| *at < renamed_at);
+        let (_, fetches) = known.renamed.get_or_insert((renamed_at, 0));
+        *fetches += 1;
+        fetches.is_power_of_two()
+    }
 }
 
 fn hash(text: &str) -> u64 {
     BuildHasherDefault::<DefaultHasher>::default().hash_one(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_renamed_id_is_refused_ever_more_rarely_until_the_next_renaming() {
+        let known = KnownPositions::default();
+        for renamed_at in [1, 2].map(Timestamp) {
+            let refused: Vec<u32> = (1..=20).filter(|_| known.refuses_renamed(renamed_at)).collect();
+            assert_eq!(refused, [1, 2, 4, 8, 16]);
+        }
+    }
 }

@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use klamm_metadata::MetadataImage;
-use klamm_types::{PartitionId, TopicId, TopicName};
+use klamm_metadata::{MetadataImage, TopicImage};
+use klamm_types::{Offset, PartitionId, TopicId, TopicName};
 
 use super::deletion::Subscriptions;
 use super::placement::{Misplaced, is_suspended, suspended_name};
@@ -54,6 +54,36 @@ impl OffsetStep<'_, '_> {
                 }
             }
         }
+    }
+
+    /// Gives the group the offset 0 in all partitions of `new`, if it has read the deleted topic `old` of that
+    /// name and still subscribes to it. Returns whether it does. A reset to the end would skip the records that
+    /// arrive before the members get the new partitions.
+    pub(in crate::group) fn maybe_begin_at_zero(
+        &mut self,
+        id: &GroupId,
+        old: &TopicImage,
+        new: &TopicImage,
+    ) -> bool {
+        let Some(group) = self.shard.group(id) else { return false };
+        if !group.offsets.has_topic(old.id) || !Subscriptions::of(group).contain(&new.name) {
+            return false;
+        }
+        let value = CommittedOffset {
+            offset: Offset::ZERO,
+            leader_epoch: None,
+            metadata: Arc::default(),
+            commit_time: self.step.context.wall,
+            expire_time: None,
+            topic_id: new.id,
+        };
+        // The offsets of `old` may still be under the name, so these wait for a move.
+        let name = suspended_name(new.id);
+        for (partition, _) in new.partitions() {
+            self.write_offset(id, &name, partition, Some(value.clone()));
+        }
+        self.schedule_moves(id, 0);
+        true
     }
 
     /// Returns whether the group has misplaced offsets.

@@ -48,11 +48,12 @@ impl ShareStep<'_, '_> {
             self.remove_member(&member);
             return ShareResponse::Heartbeat(response, None);
         }
+        let previous = self.group().members.get(&member).cloned();
         let subscription = self.write_subscription(&member, caller, request);
         self.maybe_assign();
         let before = self.group().assignment(&member);
         let after = self.reconcile(&member, &subscription);
-        let change = self.maybe_begin_initialization(&subscription);
+        let change = self.maybe_begin_initialization(&subscription, previous.as_deref());
         self.start_session(&member);
 
         // A member with the previous epoch has missed the last response.

@@ -18,10 +18,12 @@ use crate::group::timer::ShareTimer;
 use crate::group::{ApiError, GroupId, GroupResponse};
 
 impl ShareStep<'_, '_> {
-    /// Begins to initialize the partitions of a member's topics that have no state yet.
+    /// Begins to initialize the partitions of a member's topics that have no state yet. `previous` is its
+    /// subscription before this heartbeat.
     pub(super) fn maybe_begin_initialization(
         &mut self,
         member: &ShareMemberValue,
+        previous: Option<&ShareMemberValue>,
     ) -> Option<Arc<StateChange>> {
         let group = self.group();
         if group.pending.is_some() {
@@ -35,8 +37,10 @@ impl ShareStep<'_, '_> {
                 continue;
             }
             // A new partition of a topic that the group already reads starts at 0, or its first records would
-            // be lost.
-            let start = initialized.map(|_| Offset(0));
+            // be lost. So does a new topic that takes the name of a deleted one while the member runs.
+            let continues = previous.is_some_and(|previous| previous.topics.contains(topic.name.as_str()))
+                && self.step.context.deleted_namesake(topic).is_some_and(|old| group.has_topic(old.id));
+            let start = (initialized.is_some() || continues).then_some(Offset(0));
             let partitions = topic.partitions().map(|(partition, _)| partition);
             let missing = partitions.filter(|partition| !known.is_initialized(topic.id, *partition));
             offsets.insert(topic.id, missing.map(|partition| (partition, start)).collect_small());

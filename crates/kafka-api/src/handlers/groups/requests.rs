@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use klamm_broker_coordinators::{CoordinatorError, Groups, PendingReply, RequestGuard};
-use klamm_coordinator::group::{Caller, GroupRequest, GroupResponse, VisibleTopics};
+use klamm_coordinator::group::{Caller, GroupQuery, GroupRequest, GroupResponse, VisibleTopics};
 use klamm_protocol::ErrorCode;
 
 use crate::dispatch::context::{RequestContext, RequestMemory};
@@ -23,6 +23,16 @@ pub(crate) fn caller(context: &RequestContext) -> Caller {
             VisibleTopics::only(move |topic| access.sees_topic(topic))
         }),
     }
+}
+
+/// Whether the sender of a commit was removed from its group. Partitions that do not exist must report that,
+/// because Java repeats a commit for them until it times out, and does not join again meanwhile.
+pub(crate) async fn is_fenced(groups: &dyn Groups, group: &str, member: &str) -> bool {
+    if member.is_empty() {
+        return false;
+    }
+    let response = groups.query(group, GroupQuery::HasMember(group.into(), member.into())).await;
+    matches!(response, Ok(GroupResponse::HasMember(false)))
 }
 
 /// The error code for a request that the coordinator did not carry out.

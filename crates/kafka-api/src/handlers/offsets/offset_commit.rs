@@ -19,7 +19,7 @@ use klamm_types::{PartitionId, TopicId, TopicName};
 use crate::dispatch::context::RequestContext;
 use crate::dispatch::table::{Handler, PendingResponse, Response};
 use crate::handlers::cluster::Cluster;
-use crate::handlers::groups::requests::{Asked, caller, picked};
+use crate::handlers::groups::requests::{Asked, caller, is_fenced, picked};
 
 /// First version with topic ids instead of names (KIP-848).
 const IDS_SINCE: i16 = 10;
@@ -46,12 +46,7 @@ impl Handler for OffsetCommitHandler {
         mut request: OffsetCommitRequest,
     ) -> PendingResponse<OffsetCommitResponse> {
         let image = self.cluster.metadata.image();
-        let (existing, outline) = divide(&image, context.version, std::mem::take(&mut request.topics));
-        if existing.is_empty() {
-            return PendingResponse::ready(Response::Message(
-                outline.response(&HashMap::new(), ErrorCode::None),
-            ));
-        }
+        let (existing, mut outline) = divide(&image, context.version, std::mem::take(&mut request.topics));
         if request.generation_id_or_member_epoch < 0 {
             let topics = || existing.iter().map(|topic| (topic.name.as_str(), TopicId::from(topic.topic_id)));
             if context.positions.has_stale(&image, &request.group_id, topics()) {
@@ -63,8 +58,23 @@ impl Handler for OffsetCommitHandler {
         }
         request.topics = existing;
         let group = request.group_id.clone();
-        let asked = Asked::new(&self.groups, &group, GroupRequest::CommitOffsets(caller(&context), request));
+        let sender = outline
+            .rejections()
+            .next()
+            .is_some()
+            .then(|| (Arc::clone(&self.groups), request.member_id.clone()));
+        let has_partitions = !request.topics.is_empty();
+        let commit = GroupRequest::CommitOffsets(caller(&context), request);
+        let asked = has_partitions.then(|| Asked::new(&self.groups, &group, commit));
         PendingResponse::later(async move {
+            if let Some((groups, member)) = sender
+                && is_fenced(&*groups, &group, &member).await
+            {
+                outline.rejections().for_each(|code| *code = ErrorCode::UnknownMemberId);
+            }
+            let Some(asked) = asked else {
+                return Response::Message(outline.response(&HashMap::new(), ErrorCode::None));
+            };
             Response::Message(match asked.response(picked!(CommitOffsets)).await {
                 Ok(committed) => outline.response(&codes(committed), ErrorCode::UnknownServerError),
                 Err(code) => outline.response(&HashMap::new(), code),
@@ -138,6 +148,11 @@ fn codes(response: OffsetCommitResponse) -> Codes {
 }
 
 impl Outline {
+    /// The codes of the partitions that do not exist.
+    fn rejections(&mut self) -> impl Iterator<Item = &mut ErrorCode> {
+        self.0.iter_mut().flat_map(|topic| &mut topic.partitions).filter_map(|(_, code)| code.as_mut())
+    }
+
     /// The response: partitions that exist get their code from `codes`, or `otherwise`.
     fn response(self, codes: &Codes, otherwise: ErrorCode) -> OffsetCommitResponse {
         let topics = self.0.into_iter().map(|TopicOutline { name, id, partitions }| {

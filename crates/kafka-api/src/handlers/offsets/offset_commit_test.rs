@@ -131,3 +131,17 @@ fn a_position_that_may_be_from_another_topic_is_refused_until_the_client_fetches
         assert!(!is_refused(consumer));
     }
 }
+
+#[test]
+fn a_fenced_member_learns_that_from_a_partition_that_does_not_exist() {
+    for (is_member, code) in [(true, ErrorCode::UnknownTopicOrPartition), (false, ErrorCode::UnknownMemberId)]
+    {
+        let (test, groups) = (TestCluster::with_brokers(&[(1, false)]), TestGroups::new());
+        groups.reply(Ok(GroupResponse::HasMember(is_member)));
+        let topics = vec![wanted("t", 0, &[1])];
+        let request = OffsetCommitRequest { member_id: "m".to_owned(), topics, ..Default::default() };
+        let handler = OffsetCommitHandler::new(test.cluster(), groups);
+        let response = answer(handler.handle(context_of::<OffsetCommitRequest>(9), request));
+        assert_eq!(response.topics[0].partitions[0].error_code, code.code());
+    }
+}

@@ -19,7 +19,7 @@ use klamm_types::{PartitionId, TopicId, TopicName};
 use super::add_offsets_to_txn::offsets_partition;
 use crate::dispatch::context::RequestContext;
 use crate::dispatch::table::{Handler, PendingResponse, Response};
-use crate::handlers::groups::requests::{Asked, caller, picked};
+use crate::handlers::groups::requests::{Asked, caller, is_fenced, picked};
 use crate::handlers::transactions::requests::{TransactionDependencies, producer};
 
 /// First version in which this request adds the partition to the transaction.
@@ -70,6 +70,11 @@ impl Handler for TxnOffsetCommitHandler {
         });
         request.topics.retain(|topic| !topic.partitions.is_empty());
         PendingResponse::later(async move {
+            if !rejected.is_empty()
+                && is_fenced(&*dependencies.groups, &request.group_id, &request.member_id).await
+            {
+                return Response::Message(respond(outline, &Codes::new(), &Err(ErrorCode::UnknownMemberId)));
+            }
             let codes = if request.topics.is_empty() {
                 Ok(Codes::new())
             } else {

@@ -216,11 +216,16 @@ fn a_transaction_commits_its_offsets_during_a_rebalance() {
 }
 
 #[test]
-fn members_are_fenced_once_when_their_topic_comes_back() {
+fn members_are_fenced_once_whenever_the_name_gets_another_topic() {
     let [old, new] = [1, 2].map(|number| TopicId([number; 16]));
     let (mut test, clients) = stable_group(2);
     test.commit_for(&clients[0], &["t"]);
     test.change_trash(|step| step.delete(old).create(new, "t"));
+    assert_eq!(test.try_commit_for(&clients[0], &["t"]), ErrorCode::UnknownMemberId);
+    assert_eq!(test.topics_with_offsets(), ["t"], "the group begins the new topic at 0");
+    let mut clients = vec![Client::new(); 2];
+    test.join_all(&mut clients);
+    test.sync_all(&clients);
     test.commit_for(&clients[0], &["t"]);
     test.change_trash(|step| step.delete(new).undelete(new, "aside").undelete(old, "t"));
     assert_eq!(test.topics_with_offsets(), ["aside", "t"]);

@@ -244,3 +244,13 @@ fn a_topic_that_comes_back_is_not_initialized_again() {
     test.change_trash(|step| step.purge(T));
     assert!(!test.share_group().topics().contains(T));
 }
+
+#[test]
+fn only_a_running_member_begins_a_new_topic_of_the_name_at_zero() {
+    for (request, start) in [(beat("a", 3), Some(0)), (join("b", &["t"]), None)] {
+        let mut test = shard();
+        test.settle(join("a", &["t"]));
+        test.change_trash(|step| step.delete(T).create(U, "t"));
+        assert_eq!(test.share_beat(request).1.unwrap().initialize, offsets(U, &[(0, start)]));
+    }
+}

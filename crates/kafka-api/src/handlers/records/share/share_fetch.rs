@@ -125,6 +125,20 @@ fn reject(
     })
 }
 
+/// Removes and returns the partitions of renamed topics, if the client has to look their ids up again.
+fn take_renamed(check: &PartitionCheck<'_>, partitions: &mut Vec<TopicIdPartition>) -> Vec<TopicIdPartition> {
+    let PartitionCheck { image, context, .. } = check;
+    if context.software.name() != Some("apache-kafka-java") {
+        return Vec::new();
+    }
+    let renamed = partitions.iter().filter(|(topic, _)| image.is_renamed(*topic));
+    let renamed_at = renamed.filter_map(|(topic, _)| Some(image.undeletion(*topic)?.at)).max();
+    if !renamed_at.is_some_and(|at| context.positions.refuses_renamed(at)) {
+        return Vec::new();
+    }
+    partitions.extract_if(.., |(topic, _)| image.is_renamed(*topic)).collect()
+}
+
 impl ShareFetchHandler {
     fn accept(&self, context: &RequestContext, mut request: ShareFetchRequest) -> Result<Accepted, ApiError> {
         let shares = &self.0;
@@ -159,6 +173,9 @@ impl ShareFetchHandler {
         if adds_unknown && unknown > UNKNOWN_PARTITIONS_MAX {
             shares.sessions.close(&key, context.connection);
             return Err(invalid("the share session has more than 1000 partitions that do not exist"));
+        }
+        for partition in take_renamed(&check, &mut partitions) {
+            responder.fail(partition, ApiError::plain(ErrorCode::UnknownTopicId));
         }
         let acknowledged = Acknowledged::apply(&member, &named, request.is_renew_ack, &mut check);
         if epoch == CLOSE_EPOCH {
