@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use klamm_record::{BatchBuilder, BuildError, Codec};
 use klamm_tier::segment::PartitionKey;
 use klamm_tier::{Hold, Inventory, RemoteError, StoreError};
 use klamm_types::{Offset, TierPointer};
@@ -27,8 +26,8 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How far the new log may exceed its local retention. The deleted records may be more than the disks hold.
 const BACKLOG_BYTES_MAX: u64 = 512 << 20;
 /// For how many partitions the inventory is kept between steps, and for how long.
-const COPIES_MAX: usize = 16;
-const COPY_IDLE_MAX: Duration = Duration::from_secs(10);
+const COPIES_MAX: usize = 64;
+const COPY_IDLE_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Debug, thiserror::Error)]
 pub enum RecoveryError {
@@ -38,8 +37,6 @@ pub enum RecoveryError {
     Bucket(#[from] BucketError),
     #[error(transparent)]
     Append(#[from] AppendFailure),
-    #[error(transparent)]
-    Batch(#[from] BuildError),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -51,7 +48,7 @@ pub struct RecoveryRequest {
 }
 
 /// What one step has done.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RecoveryStep {
     /// The offset up to which the recovery is complete and committed.
     pub end: Offset,
@@ -62,6 +59,10 @@ pub struct RecoveryStep {
 /// What the next step of a partition would otherwise have to ask the store again.
 struct PartitionCopy {
     request: RecoveryRequest,
+    target: PartitionKey,
+    /// From the target's log end to the next offset to read. These offsets have no records to copy. A batch
+    /// without records would keep that on disk, but groups could then never commit the log end.
+    passed: Range<Offset>,
     inventory: Inventory,
     hold: Hold,
 }
@@ -98,8 +99,8 @@ impl Recovery {
         target: &PartitionHandle,
     ) -> Result<RecoveryStep, RecoveryError> {
         let end = append(target, probe(&request)).await?;
-        let mut step = RecoveryStep { end, ..RecoveryStep::default() };
-        let copy = Box::pin(self.resume(request)).await?;
+        let mut copy = Box::pin(self.resume(request, target.tier_key(), end)).await?;
+        let mut step = RecoveryStep { end: copy.passed.end, gaps: Vec::new() };
         let deadline = Instant::now() + STEP;
         // A gap ends the step, or a later error would hide it from the client.
         while step.end < request.end && step.gaps.is_empty() && Instant::now() < deadline {
@@ -107,7 +108,7 @@ impl Recovery {
                 target.remote_records.needs_poll.notify_one();
                 tokio::time::sleep_until(deadline).await;
             } else {
-                Box::pin(self.copy_chunk(&copy, target, &mut step)).await?;
+                Box::pin(self.copy_chunk(&mut copy, target, &mut step)).await?;
             }
         }
         if step.end < request.end {
@@ -119,12 +120,19 @@ impl Recovery {
     }
 
     /// Renews the hold. It comes before the inventory, so that the listed objects stay.
-    async fn resume(&self, request: RecoveryRequest) -> Result<PartitionCopy, RecoveryError> {
+    async fn resume(
+        &self,
+        request: RecoveryRequest,
+        target: PartitionKey,
+        log_end: Offset,
+    ) -> Result<PartitionCopy, RecoveryError> {
         let context = &self.context;
         let known = {
             let mut copies = self.copies.lock();
             copies.retain(|(used_at, _)| used_at.elapsed() < COPY_IDLE_MAX);
-            let index = copies.iter().position(|(_, copy)| copy.request == request);
+            let index = copies.iter().position(|(_, copy)| {
+                (copy.request, copy.target, copy.passed.start) == (request, target, log_end)
+            });
             index.and_then(|index| copies.remove(index)).map(|(_, copy)| copy)
         };
         let hold = Hold::new(request.source.topic, context.wall(), context.host.image().trash_retention_ms());
@@ -132,16 +140,16 @@ impl Recovery {
             context.bucket.confirm().await?;
             context.tier.store().put(&hold.key(), Bytes::new()).await.map_err(RemoteError::from)?;
         }
-        let inventory = match known {
-            Some(known) => known.inventory,
-            None => self.inventory(request.source).await?,
-        };
-        Ok(PartitionCopy { request, inventory, hold })
+        if let Some(known) = known {
+            return Ok(PartitionCopy { hold, ..known });
+        }
+        let inventory = self.inventory(request.source).await?;
+        Ok(PartitionCopy { request, target, passed: log_end..log_end, inventory, hold })
     }
 
     async fn copy_chunk(
         &self,
-        copy: &PartitionCopy,
+        copy: &mut PartitionCopy,
         target: &PartitionHandle,
         step: &mut RecoveryStep,
     ) -> Result<(), RecoveryError> {
@@ -157,24 +165,24 @@ impl Recovery {
         };
         let remote = self.context.tier.remote();
         let (end, read) = remote.read_committed(request.source, entry, start..request.end).await;
-        let mut batches = match read {
+        let batches = match read {
             Err(error) if error.is_damage() && request.skips_damage => {
                 step.gaps.push(start..end);
                 Vec::new()
             }
             read => read?,
         };
-        if batches.is_empty() {
-            // The log end must pass offsets without committed records too.
-            batches = BatchBuilder::new(Codec::None.into()).base_offset(Offset(end.0 - 1)).build()?;
+        if !batches.is_empty() {
+            let next = MirrorAppend {
+                expected_end: Some(copy.passed.start),
+                source_start: (copy.passed.start == Offset::ZERO).then_some(start),
+                records: batches.into(),
+                ..probe(request)
+            };
+            copy.passed.start = append(target, next).await?;
         }
-        let next = MirrorAppend {
-            expected_end: Some(step.end),
-            source_start: (step.end == Offset::ZERO).then_some(start),
-            records: batches.into(),
-            ..probe(request)
-        };
-        step.end = append(target, next).await?;
+        copy.passed.end = end;
+        step.end = end;
         Ok(())
     }
 }

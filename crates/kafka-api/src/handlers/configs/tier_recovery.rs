@@ -115,7 +115,6 @@ fn failed(error: &RecoveryError) -> ApiError {
         RecoveryError::Append(failure) => append_code(failure),
         RecoveryError::Remote(error) if error.is_damage() => ErrorCode::InvalidRecord,
         RecoveryError::Remote(_) | RecoveryError::Bucket(_) => ErrorCode::KafkaStorageError,
-        RecoveryError::Batch(_) => ErrorCode::UnknownServerError,
     };
     ApiError::new(code, error.to_string())
 }
