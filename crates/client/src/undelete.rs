@@ -9,7 +9,7 @@ mod sentences;
 use std::time::Duration;
 
 use klamm_protocol::ErrorCode;
-use klamm_types::{Timestamp, TopicId};
+use klamm_types::{BrokerId, Timestamp, TopicId};
 use tokio::time::{Instant, sleep};
 
 use crate::admin::{Admin, DeletedTopic, GroupSummary, TrashAdmin, UndeleteRequest, UndoFacts};
@@ -36,6 +36,8 @@ pub struct Plan {
     pub groups: Option<Vec<GroupSummary>>,
     /// The topic that has taken the name, and is put aside.
     pub interim: Option<TopicView>,
+    /// The brokers that are down, if the request accepts the loss of what only they have.
+    pub lost_brokers: Vec<BrokerId>,
 }
 
 /// A topic that is back.
@@ -71,7 +73,13 @@ impl Plan {
         } else if request.aside_name.is_none() {
             request.aside_name = Some(free_name(admin, &topic.name).await?);
         }
-        Ok(Self { topic, request, facts, groups, interim })
+        let mut lost_brokers = Vec::new();
+        if request.accept_loss {
+            let running = admin.cluster().metadata(Some(&[])).await?.brokers;
+            lost_brokers.extend(topic.fewest_copies.iter().map(|(broker, _)| *broker));
+            lost_brokers.retain(|broker| running.iter().all(|one| one.node_id != broker.0));
+        }
+        Ok(Self { topic, request, facts, groups, interim, lost_brokers })
     }
 
     /// Fails as [`apply`](Self::apply) would.
@@ -110,7 +118,7 @@ impl Plan {
                 // What the groups have not finished by then is in the outcome.
                 match &mut readers {
                     Some(readers) => {
-                        _ = tokio::time::timeout(drain, Box::pin(readers.drain(admin, interim))).await
+                        _ = tokio::time::timeout(drain, Box::pin(readers.drain(admin, interim))).await;
                     }
                     None => sleep(drain).await,
                 }
@@ -133,9 +141,17 @@ impl Plan {
                 None => None,
             };
         }
-        let facts = trash.facts(name, self.topic.id).await.ok().flatten();
-        Ok(Outcome { view, retention_hold: facts.and_then(|facts| facts.retention_hold), unfinished_groups })
+        Ok(Outcome {
+            view,
+            retention_hold: retention_hold(admin, name, self.topic.id).await,
+            unfinished_groups,
+        })
     }
+}
+
+/// When retention by time applies to a topic again, if it is known to pause after an undelete.
+pub async fn retention_hold(admin: &Admin, name: &str, id: TopicId) -> Option<Timestamp> {
+    TrashAdmin::new(admin.clone()).facts(name, id).await.ok()??.retention_hold
 }
 
 /// Waits until each partition of the topic has a leader. A broker may still show the topic that had the name.

@@ -128,6 +128,7 @@ impl ReplicaManager {
             self.host(change, config_of(&change.name), may_create);
             touched.insert((change.topic, change.partition));
         }
+        self.expect_earlier_producers(image, changes.leaders.iter().chain(&changes.followers));
         touched.extend(self.touched_by_brokers(delta, image));
         touched.extend(delta.changed_pointers());
         for key in touched {

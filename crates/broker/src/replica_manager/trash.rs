@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use klamm_log::{Log, LogConfig, Revival, TrashedLog};
 use klamm_metadata::{HistoryPosition, MetadataDelta, MetadataImage, ReplicaChange, TrashedLogFate};
-use klamm_types::{PartitionId, TopicId, TopicName, TopicPartition};
+use klamm_types::{LeaderEpoch, PartitionId, TopicId, TopicName, TopicPartition};
 use tracing::{error, info, warn};
 
 use super::{Hosted, ReplicaManager};
@@ -97,6 +97,26 @@ impl ReplicaManager {
             let is_replica = registration.is_some_and(|known| known.replicas.contains(&self.config.node_id));
             if was_deleted && is_replica && !self.removed.contains(&log) {
                 self.maybe_trash(name, topic.id, image);
+            }
+        }
+    }
+
+    /// Lets the producers of a deleted topic continue in a new topic of its name, as they do after an undelete.
+    /// Otherwise the marker of a transaction that was open at the deletion would make the log expect sequence 0.
+    pub(super) fn expect_earlier_producers<'a>(
+        &self,
+        image: &MetadataImage,
+        changes: impl Iterator<Item = &'a ReplicaChange>,
+    ) {
+        let mut deleted_names: Option<BTreeSet<&TopicName>> = None;
+        for change in changes.filter(|change| change.is_new_leader_epoch()) {
+            let names = deleted_names
+                .get_or_insert_with(|| image.trash.topics().map(|one| &one.topic.name).collect());
+            if names.contains(&change.name)
+                && image.undeletion(change.topic).is_none()
+                && let Ok(replica) = self.partition(change.topic, change.partition)
+            {
+                replica.log().set_undelete_epoch(LeaderEpoch(0));
             }
         }
     }

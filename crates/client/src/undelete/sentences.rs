@@ -26,7 +26,7 @@ impl Plan {
             ),
         });
         effects.push(
-            "Retention by time pauses at first, so the time in the trash deletes no record.".to_owned(),
+            "Retention by time pauses at first, so the time in the trash deletes no record; `klamm topic describe` then says until when.".to_owned(),
         );
         if let Some(aside) = &self.request.aside_name {
             effects.push(format!(
@@ -50,6 +50,13 @@ impl Plan {
             warnings.push(format!(
                 "No replica is known to have all acknowledged records of {} of its {} partitions.",
                 topic.incomplete_partitions, topic.partitions
+            ));
+        }
+        if topic.may_depend_on(&self.lost_brokers) {
+            let brokers: Vec<_> = self.lost_brokers.iter().map(ToString::to_string).collect();
+            warnings.push(format!(
+                "The records that are only on these stopped brokers do not come back: {}.",
+                brokers.join(", ")
             ));
         }
         let Some(facts) = &self.facts else {

@@ -72,8 +72,13 @@ pub(super) fn expire(image: &MetadataImage, agreed: Option<Timestamp>) -> Vec<Me
         if image.live_or_trashed_topic(id).is_none() {
             return Some(PlannerKey::Undeleted.record(id, None));
         }
-        let is_over = undeletion.retention_hold? <= agreed?;
-        is_over.then(|| Undeletion { retention_hold: None, ..undeletion }.record(id))
+        // The grace may have been lowered since.
+        let end = undeletion
+            .retention_hold?
+            .min(Timestamp(undeletion.at.0.saturating_add(image.trash_retention_ms())));
+        let retention_hold = (end > agreed?).then_some(end);
+        (retention_hold != undeletion.retention_hold)
+            .then(|| Undeletion { retention_hold, ..undeletion }.record(id))
     });
     pauses.map(|(id, _)| PlannerKey::WritePause.record(id, None)).chain(undeletions).collect()
 }

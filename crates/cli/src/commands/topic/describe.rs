@@ -3,14 +3,16 @@
 use std::io::Write;
 
 use klamm_client::status::min_isr;
+use klamm_client::undelete::retention_hold;
 use klamm_client::{
     Admin, ConfigEntry, ConfigResource, ConfigSource, FollowerLag, FollowerLags, PartitionDescription,
     TopicDescription,
 };
 use klamm_registry::client::schema_topics;
-use klamm_types::BrokerId;
+use klamm_types::{BrokerId, TopicId};
 use serde::Serialize;
 
+use super::undelete::note_retention_hold;
 use super::{complain, say};
 use crate::commands::config::get::SettingRow;
 use crate::exit::{Exit, Failure};
@@ -112,6 +114,13 @@ pub(super) async fn run(args: &DescribeArgs, stdout: &mut impl Write) -> Result<
                 }
             }
             Format::Table => print(stdout, described, &lags)?,
+        }
+        if args.names.len() == 1 {
+            let topic = &described.topic;
+            note_retention_hold(
+                &topic.name,
+                retention_hold(&admin, &topic.name, TopicId(topic.topic_id.0)).await,
+            );
         }
         if args.settings {
             let resource = format!("topic/{}", described.topic.name);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use klamm_client::undelete::{self, DRAIN_SECONDS, Outcome, Plan};
 use klamm_client::{Admin, ClientError, DeletedTopic, Isolation, OffsetSpec, TopicView, UndeleteRequest};
 use klamm_protocol::ErrorCode;
-use klamm_types::{TopicId, TopicName, TopicPartition};
+use klamm_types::{Timestamp, TopicId, TopicName, TopicPartition};
 use serde::Serialize;
 
 use super::{say, trash};
@@ -73,7 +73,7 @@ impl UndeletedRow<'_> {
         match format {
             Format::Json => json::line(stdout, self)?,
             Format::Table if self.dry_run => {
-                writeln!(stdout, "{deleted_as} can come back; nothing was changed")?
+                writeln!(stdout, "{deleted_as} can come back; nothing was changed")?;
             }
             Format::Table if topic == deleted_as => writeln!(stdout, "{topic} is back")?,
             Format::Table => writeln!(stdout, "{deleted_as} is back as {topic}")?,
@@ -95,6 +95,10 @@ pub(super) async fn run(args: &UndeleteArgs, stdout: &mut impl Write) -> Result<
             "this is the {name} that was deleted last; --id chooses one of the {} before it",
             older.len()
         ));
+        for one in candidates.iter().rev().take(5) {
+            let at = clock::shown(one.deleted_at);
+            say(&format!("  --id={} was deleted at {at}; partitions: {}", one.id, one.partitions));
+        }
     }
     let mut plan = Box::pin(planned(&admin, args, topic)).await?;
     let mut result = Box::pin(carry_out(&admin, args, &plan)).await?;
@@ -174,12 +178,15 @@ async fn carry_out(
     Ok(Box::pin(plan.apply(admin, Duration::from_secs(args.drain))).await.map(Some))
 }
 
-fn note_next_steps(plan: &Plan, outcome: &Outcome) {
-    let name = &plan.request.new_name;
-    if outcome.retention_hold.is_some() {
-        let end = clock::shown(outcome.retention_hold);
-        say(&format!("Retention by time applies again at {end}, or when you lower retention.ms of {name}."));
+pub(super) fn note_retention_hold(name: &str, end: Option<Timestamp>) {
+    if end.is_some() {
+        let end = clock::shown(end);
+        say(&format!("Retention by time pauses in {name} until {end}, or until you lower its retention.ms."));
     }
+}
+
+fn note_next_steps(plan: &Plan, outcome: &Outcome) {
+    note_retention_hold(&plan.request.new_name, outcome.retention_hold);
     let Some(aside) = &plan.request.aside_name else { return };
     say(&format!(
         "The records that were sent meanwhile are in {aside}. A group that did not begin at its start has skipped the first ones."
@@ -191,7 +198,7 @@ fn note_next_steps(plan: &Plan, outcome: &Outcome) {
             groups.join(", ")
         )),
         None => {
-            say(&format!("Its groups cannot be listed; `klamm group describe` shows their lag in {aside}."))
+            say(&format!("Its groups cannot be listed; `klamm group describe` shows their lag in {aside}."));
         }
     }
 }

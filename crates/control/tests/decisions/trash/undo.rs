@@ -138,6 +138,22 @@ fn retention_waits_for_the_lost_time_or_for_the_operator() {
 }
 
 #[test]
+fn a_grace_of_zero_ends_the_hold_of_retention() {
+    let (mut cluster, id) = upgraded();
+    delete(&mut cluster, &[id], Some(NOON));
+    apply(&mut cluster, &swap(id), NOON).unwrap();
+    assert!(cluster.image.retention_hold(id).is_some());
+    let key = "klamm.trash.retention.ms".to_owned();
+    let value = Some("0".to_owned());
+    commit(
+        &mut cluster,
+        MetadataRecord::ConfigChanged { resource: ConfigResource::BrokerDefault, key, value },
+    );
+    expire(&mut cluster, Some(NOON));
+    assert_eq!(cluster.image.retention_hold(id), None);
+}
+
+#[test]
 fn acls_that_went_with_the_topic_come_back_for_it_alone_and_only_for_an_administrator() {
     for (new_name, policy) in [("t", AclPolicy::Restore), ("u", AclPolicy::Restore), ("t", AclPolicy::Keep)] {
         let (mut cluster, id) = upgraded();

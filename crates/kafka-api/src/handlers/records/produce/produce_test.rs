@@ -333,8 +333,8 @@ async fn a_renamed_topic_takes_records_only_by_its_name() {
     assert_eq!(produce(&test, batch(&["a"])).await.base_offset, 0);
 }
 
-/// Aborts the transaction of [`sequenced`] in partition 0.
-async fn abort(test: &TestBroker) {
+/// Aborts the transaction of [`sequenced`].
+async fn abort(partition: &PartitionHandle) {
     let abort = EndTxnMarker { result: TransactionResult::Abort, coordinator_epoch: CoordinatorEpoch(0) };
     let abort = abort.batch(ProducerId(4000), ProducerEpoch(0), wall(), LeaderEpoch(0)).unwrap();
     let options = AppendOptions {
@@ -344,7 +344,7 @@ async fn abort(test: &TestBroker) {
         origin: AppendOrigin::Internal,
         first_sequence: None,
     };
-    test.partition(0).append(abort.into(), &options).done().await.unwrap();
+    partition.append(abort.into(), &options).done().await.unwrap();
 }
 
 /// Lets partition 0 begin a leader epoch as after an undelete.
@@ -391,8 +391,18 @@ async fn after_an_undelete_a_later_transaction_does_not_join_the_one_that_was_op
     let guard = test.partition(0).begin_transaction(ProducerId(4000), ProducerEpoch(0)).unwrap();
     assert!(guard.is_some(), "the coordinator is asked again");
     assert_eq!(send(50).await, ErrorCode::NotEnoughReplicas);
-    abort(&test).await;
+    abort(&test.partition(0)).await;
     assert_eq!(send(50).await, ErrorCode::None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_marker_for_a_deleted_topic_does_not_stop_its_producer_in_the_next_one() {
+    let test = TestBroker::new().await;
+    test.learn(&[MetadataRecord::TopicTrashed { id: topic_id(1), sequence: 0, deleted_at: None }]).await;
+    test.learn(&crate::fixtures::cluster::topic(2, "t", &[&[1]])).await;
+    abort(&test.plane.replicas.partition(topic_id(2), PartitionId(0)).unwrap()).await;
+    assert_eq!(code(&produce(&test, sequenced(0, 50, false)).await), ErrorCode::None);
+    assert_ne!(code(&produce(&test, sequenced(0, 60, false)).await), ErrorCode::None);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -413,7 +423,7 @@ async fn a_batch_does_not_hide_that_the_one_before_it_reuses_a_sequence() {
         code(&ask(&test, 10, request).await.responses[0].partition_responses[0])
     };
     assert_eq!(send(0).await, ErrorCode::None);
-    abort(&test).await;
+    abort(&test.partition(0)).await;
 
     let until = test.lease.until();
     test.lease.end();
