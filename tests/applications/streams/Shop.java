@@ -79,7 +79,8 @@ public record Shop(String bootstrap, String topic) {
             var records = consumer.poll(STEP);
             reportEach(role, "processed", records);
             if (!records.isEmpty()) {
-                consumer.commitSync(records.nextOffsets());
+                // By default, the client repeats a commit for a deleted topic for a minute.
+                consumer.commitSync(records.nextOffsets(), Duration.ofSeconds(3));
                 reportEach(role, "committed", records);
             } else if (consumer.assignment().isEmpty()) {
                 report(role, "idle", System.currentTimeMillis());
