@@ -1,19 +1,22 @@
 //! Remembers to which topics the positions of a connection's consumer belong.
 //!
-//! When a topic comes back from the trash, the coordinator fences the members of its groups. A consumer that
-//! assigns its partitions by hand cannot be fenced. It keeps its position when the name gets another topic id,
-//! and its commits look like an administrator's. Only the earlier requests of its connection tell them apart.
+//! Consumers keep their positions when a name gets another topic id, so the coordinator fences their group. That
+//! does not reach a consumer that assigns its partitions by hand, or kafka-python 3.0 if it is joining just then
+//! (`_on_join_prepare_async`). Only the earlier requests of its connection show that its commit is stale.
 
 use std::collections::BTreeMap;
-use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
 use std::sync::Arc;
 
 use klamm_metadata::MetadataImage;
 use klamm_types::{Timestamp, TopicId};
 use parking_lot::Mutex;
 
-/// Limits the memory of a connection. Commits for further topics are not checked.
+/// Limits the memory of a connection. Commits for further partitions are not checked.
 const ENTRIES_MAX: usize = 1_000;
+
+/// The name and the id of a topic, and one of its partitions.
+pub(crate) type NamedPartition<'a> = (&'a str, TopicId, i32);
 
 /// What a topic's name stood for when the client got its position.
 #[derive(Clone, Copy, Debug)]
@@ -28,53 +31,58 @@ pub(crate) struct KnownPositions(Arc<Mutex<Known>>);
 
 #[derive(Debug, Default)]
 struct Known {
-    /// The keys are hashes of the group and the topic's name, because a group id may be 32 kB long.
+    /// The keys are hashes of the group and of the partition, because a group id may be 32 kB long.
     origins: BTreeMap<(u64, u64), Origin>,
     /// The last renaming of a topic that the connection reads as a queue, and its fetches of such topics since.
     renamed: Option<(Timestamp, u64)>,
 }
 
 impl KnownPositions {
-    /// Notes that the client has the group's current positions in the topics with these names and ids.
+    /// Notes that the client has the group's current positions in these partitions.
     pub(crate) fn note<'a>(
         &self,
         image: &MetadataImage,
         group: &str,
-        topics: impl Iterator<Item = (&'a str, TopicId)>,
+        partitions: impl Iterator<Item = NamedPartition<'a>>,
     ) {
         let group = hash(group);
-        let known = &mut self.0.lock().origins;
-        for (name, topic) in topics {
-            let key = (group, hash(name));
-            if known.len() < ENTRIES_MAX || known.contains_key(&key) {
+        let mut known = self.0.lock();
+        for (name, topic, partition) in partitions.take(ENTRIES_MAX) {
+            let key = (group, hash((name, partition)));
+            if known.origins.len() < ENTRIES_MAX || known.origins.contains_key(&key) {
                 let undeleted_at = image.undeletion(topic).map(|undeletion| undeletion.at);
-                known.insert(key, Origin { topic, undeleted_at });
+                known.origins.insert(key, Origin { topic, undeleted_at });
             }
         }
     }
 
-    /// Notes that the client has fetched all offsets of the group, as administrators' tools do.
+    /// Notes that the client is fenced, or has fetched all offsets of the group as administrators' tools do.
     pub(crate) fn forget(&self, group: &str) {
         let group = hash(group);
         self.0.lock().origins.retain(|(known, _), _| *known != group);
     }
 
-    /// Whether one of the topics has come back since the client got its position, and that position may be
-    /// from another topic or from a reset.
+    /// Whether the client's position in one of the partitions may be from another topic or from a reset. In a
+    /// topic that has not come back, this counts only for a member, which recovers from it without a restart.
     pub(crate) fn has_stale<'a>(
         &self,
         image: &MetadataImage,
         group: &str,
-        mut topics: impl Iterator<Item = (&'a str, TopicId)>,
+        is_member: bool,
+        mut partitions: impl Iterator<Item = NamedPartition<'a>>,
     ) -> bool {
+        if !image.features.has_undo_level() {
+            return false;
+        }
         let group = hash(group);
         let known = self.0.lock();
-        topics.any(|(name, topic)| {
-            let Some(undeletion) = image.undeletion(topic) else { return false };
-            known.origins.get(&(group, hash(name))).is_some_and(|origin| {
-                origin.topic != topic
-                    || (undeletion.name_was_reused && origin.undeleted_at != Some(undeletion.at))
-            })
+        partitions.any(|(name, topic, partition)| {
+            let Some(origin) = known.origins.get(&(group, hash((name, partition)))) else { return false };
+            let Some(undeletion) = image.undeletion(topic) else {
+                return is_member && image.trash.topic(origin.topic).is_some();
+            };
+            origin.topic != topic
+                || (undeletion.name_was_reused && origin.undeleted_at != Some(undeletion.at))
         })
     }
 
@@ -92,8 +100,8 @@ impl KnownPositions {
     }
 }
 
-fn hash(text: &str) -> u64 {
-    BuildHasherDefault::<DefaultHasher>::default().hash_one(text)
+fn hash(value: impl Hash) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one(value)
 }
 
 #[cfg(test)]

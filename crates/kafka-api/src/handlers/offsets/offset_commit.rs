@@ -17,6 +17,7 @@ use klamm_protocol::{ErrorCode, Uuid, VersionRange};
 use klamm_types::{PartitionId, TopicId, TopicName};
 
 use crate::dispatch::context::RequestContext;
+use crate::dispatch::known_positions::NamedPartition;
 use crate::dispatch::table::{Handler, PendingResponse, Response};
 use crate::handlers::cluster::Cluster;
 use crate::handlers::groups::requests::{Asked, caller, is_fenced, picked};
@@ -33,6 +34,28 @@ impl OffsetCommitHandler {
     pub(crate) fn new(cluster: Arc<Cluster>, groups: Arc<dyn Groups>) -> Self {
         Self { cluster, groups }
     }
+
+    /// Refuses a member's stale positions, and fences its group. That happens once for a connection, because an
+    /// application that keeps its own positions never fetches.
+    fn fence(
+        &self,
+        context: &RequestContext,
+        request: OffsetCommitRequest,
+        mut outline: Outline,
+    ) -> PendingResponse<OffsetCommitResponse> {
+        let (group, positions) = (request.group_id, context.positions.clone());
+        let fence = GroupRequest::Fence(group.as_str().into(), request.member_id.into());
+        let asked = Asked::new(&self.groups, &group, fence);
+        PendingResponse::later(async move {
+            let was_member = asked.response(picked!(HasMember)).await;
+            if was_member == Ok(true) {
+                positions.forget(&group);
+            }
+            let code = was_member.err().unwrap_or(ErrorCode::UnknownMemberId);
+            outline.rejections().for_each(|rejection| *rejection = code);
+            Response::Message(outline.response(&HashMap::new(), code))
+        })
+    }
 }
 
 impl Handler for OffsetCommitHandler {
@@ -47,16 +70,19 @@ impl Handler for OffsetCommitHandler {
     ) -> PendingResponse<OffsetCommitResponse> {
         let image = self.cluster.metadata.image();
         let (existing, mut outline) = divide(&image, context.version, std::mem::take(&mut request.topics));
-        if request.generation_id_or_member_epoch < 0 {
-            let topics = || existing.iter().map(|topic| (topic.name.as_str(), TopicId::from(topic.topic_id)));
-            if context.positions.has_stale(&image, &request.group_id, topics()) {
-                // On UNKNOWN_MEMBER_ID, librdkafka would give up the partitions of its other topics too.
-                let response = outline.response(&HashMap::new(), ErrorCode::RebalanceInProgress);
-                return PendingResponse::ready(Response::Message(response));
-            }
-            context.positions.note(&image, &request.group_id, topics());
-        }
         request.topics = existing;
+        let is_member = request.generation_id_or_member_epoch >= 0;
+        if context.positions.has_stale(&image, &request.group_id, is_member, partitions(&request)) {
+            if is_member {
+                return self.fence(&context, request, outline);
+            }
+            // On UNKNOWN_MEMBER_ID, librdkafka would give up the partitions of its other topics too.
+            let response = outline.response(&HashMap::new(), ErrorCode::RebalanceInProgress);
+            return PendingResponse::ready(Response::Message(response));
+        }
+        if !is_member {
+            context.positions.note(&image, &request.group_id, partitions(&request));
+        }
         let group = request.group_id.clone();
         let sender = outline
             .rejections()
@@ -81,6 +107,13 @@ impl Handler for OffsetCommitHandler {
             })
         })
     }
+}
+
+fn partitions(request: &OffsetCommitRequest) -> impl Iterator<Item = NamedPartition<'_>> {
+    request.topics.iter().flat_map(|topic| {
+        let indexes = topic.partitions.iter().map(|partition| partition.partition_index);
+        indexes.map(move |index| (topic.name.as_str(), TopicId::from(topic.topic_id), index))
+    })
 }
 
 /// Error codes by topic name and partition.

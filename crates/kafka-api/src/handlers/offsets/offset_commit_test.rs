@@ -1,6 +1,6 @@
 use klamm_broker_coordinators::CoordinatorError;
 use klamm_coordinator::group::GroupResponse;
-use klamm_metadata::Undeletion;
+use klamm_metadata::{DELETION_VERSION, MetadataRecord, Undeletion};
 use klamm_protocol::messages::OffsetFetchRequest;
 use klamm_protocol::messages::offset_commit_request::OffsetCommitRequestPartition;
 use klamm_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
@@ -22,6 +22,10 @@ fn wanted(name: &str, id: u8, partitions: &[i32]) -> OffsetCommitRequestTopic {
         topic_id: Uuid([id; 16]),
         partitions: partitions.collect(),
     }
+}
+
+fn undo_level() -> MetadataRecord {
+    MetadataRecord::FeatureLevelSet { name: DELETION_VERSION.into(), level: 2 }
 }
 
 fn committed(name: &str, partitions: &[(i32, ErrorCode)]) -> GroupResponse {
@@ -112,14 +116,14 @@ fn a_position_that_may_be_from_another_topic_is_refused_until_the_client_fetches
             response.topics[0].partitions[0].error_code == ErrorCode::RebalanceInProgress.code()
         };
         let consumer = context_of::<OffsetCommitRequest>(9);
-        consumer.positions.note(&test.cluster().metadata.image(), "g", [("t", origin)].into_iter());
+        consumer.positions.note(&test.cluster().metadata.image(), "g", [("t", origin, 0)].into_iter());
         let undeletion = Undeletion {
             at: Timestamp(1),
             name_was_reused,
             leader_epoch: LeaderEpoch(1),
             retention_hold: None,
         };
-        test.learn(&[undeletion.record(topic_id(1))]);
+        test.learn(&[undo_level(), undeletion.record(topic_id(1))]);
         assert_eq!([is_refused(consumer.clone()), is_refused(consumer.clone())], [is_stale; 2]);
         assert!(!is_refused(context_of::<OffsetCommitRequest>(9)), "an administrator on a new connection");
 
@@ -142,6 +146,37 @@ fn a_fenced_member_learns_that_from_a_partition_that_does_not_exist() {
         let request = OffsetCommitRequest { member_id: "m".to_owned(), topics, ..Default::default() };
         let handler = OffsetCommitHandler::new(test.cluster(), groups);
         let response = answer(handler.handle(context_of::<OffsetCommitRequest>(9), request));
+        assert_eq!(response.topics[0].partitions[0].error_code, code.code());
+    }
+}
+
+#[test]
+fn a_member_that_has_kept_its_position_through_a_fence_is_fenced_once_more() {
+    let (test, groups) = (TestCluster::with_brokers(&[(1, false)]), TestGroups::new());
+    test.learn(&topic(2, "t", &[&[1]]));
+    test.learn(&[
+        undo_level(),
+        MetadataRecord::TopicTrashed { id: topic_id(2), sequence: 0, deleted_at: None },
+    ]);
+    test.learn(&topic(1, "t", &[&[1], &[1]]));
+    let context = context_of::<OffsetCommitRequest>(9);
+    let fetched = [("t", topic_id(2), 0), ("t", topic_id(1), 1)];
+    context.positions.note(&test.cluster().metadata.image(), "g", fetched.into_iter());
+    let handler = OffsetCommitHandler::new(test.cluster(), groups.clone());
+    for (reply, code) in [
+        (GroupResponse::HasMember(false), ErrorCode::UnknownMemberId),
+        (GroupResponse::HasMember(true), ErrorCode::UnknownMemberId),
+        (committed("t", &[(0, ErrorCode::None)]), ErrorCode::None),
+    ] {
+        groups.reply(Ok(reply));
+        let topics = vec![wanted("t", 0, &[0])];
+        let request = OffsetCommitRequest {
+            group_id: "g".to_owned(),
+            generation_id_or_member_epoch: 1,
+            topics,
+            ..Default::default()
+        };
+        let response = answer(handler.handle(context.clone(), request));
         assert_eq!(response.topics[0].partitions[0].error_code, code.code());
     }
 }

@@ -140,8 +140,13 @@ impl GroupFetch {
 
     fn note_positions(&self, image: &MetadataImage, group: &OffsetFetchRequestGroup) {
         let Some(topics) = &group.topics else { return self.positions.forget(&group.group_id) };
-        let topics = topics.iter().map(|topic| (topic.name.as_str(), TopicId::from(topic.topic_id)));
-        self.positions.note(image, &group.group_id, topics);
+        let partitions = topics.iter().flat_map(|topic| {
+            topic
+                .partition_indexes
+                .iter()
+                .map(move |index| (topic.name.as_str(), TopicId::from(topic.topic_id), *index))
+        });
+        self.positions.note(image, &group.group_id, partitions);
     }
 
     async fn fetch(&self, group: OffsetFetchRequestGroup) -> Result<OffsetFetchResponseGroup, ErrorCode> {
