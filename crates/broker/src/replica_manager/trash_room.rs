@@ -14,7 +14,7 @@ use crate::blocking::run_blocking;
 /// The room that one broker has for the logs of a topic in its trash.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct TrashRoom {
-    /// How full the fullest disk with records of the topic is.
+    /// How full the fullest disk with records of the topic is, rounded up as by `df`.
     pub used_percent: u64,
     /// Whether the broker would erase the logs of the existing topic as soon as it is deleted.
     pub erases_at_once: bool,
@@ -50,7 +50,8 @@ impl ReplicaManager {
         rooms: &mut BTreeMap<TopicName, TrashRoom>,
     ) {
         let Ok(Some(space)) = dir.fs().space(dir.path()) else { return };
-        let used_percent = space.total.saturating_sub(space.available) / (space.total / 100).max(1);
+        let used_percent =
+            space.total.saturating_sub(space.available).div_ceil(space.total.div_ceil(100).max(1));
         let mut note = |name: &TopicName, erases_at_once: bool| {
             let room = rooms.entry(name.clone()).or_default();
             room.used_percent = room.used_percent.max(used_percent);

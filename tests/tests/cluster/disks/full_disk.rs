@@ -148,7 +148,7 @@ async fn the_oldest_deleted_topic_gives_way_before_the_disk_is_nearly_full() {
     assert!(matches!(&left[..], [only] if only["topic"] == "newer"), "{left:?}");
     assert_eq!(verbs.rows("topic undelete newer").await[0]["incomplete_partitions"], 0);
 
-    fill_but(&data.join("second-filler"), space.f_blocks * space.f_frsize / 100 * 13);
+    disk::fill_but(&data.join("second-filler"), space.f_blocks * space.f_frsize / 100 * 13).unwrap();
     for flag in ["--dry-run", "--yes"] {
         let said = String::from_utf8(verbs.run(&["topic", "delete", "newer", flag]).await.stderr).unwrap();
         assert!(said.contains("cannot be undone for newer") && !said.contains("topic undelete"), "{said}");
