@@ -66,8 +66,8 @@ async fn all_uploaded_records_come_back_although_no_pointer_has_named_them_toget
     start_all(&mut cluster).await;
     cluster.admin().wait_for_leaders("t").await.unwrap();
     trim(&cluster, &topic, 30).await;
-    for _ in 0..2 {
-        expect(&cluster, "tier recover t", 0, "0-9,20-29");
+    for wanted in ["0-9,20-29", "is continued at its end"] {
+        expect(&cluster, "tier recover t", 0, wanted);
         assert_eq!(read(&cluster, "t-recovered").await, [numbered(0..10), numbered(20..30)].concat());
     }
 }

@@ -80,20 +80,25 @@ pub(super) async fn run(args: &RecoverArgs, stdout: &mut impl Write) -> Result<E
         hint: "choose another name with --as",
     })?;
     let admin = args.connect.admin().await?;
-    let source =
-        admin.cluster().topic(topic.as_str()).await.map_err(|error| Failure::of_topic(topic, error))?;
+    let source = admin.cluster().topic(topic.as_str()).await.map_err(|error| not_found(topic, error))?;
     let recoveries = deleted_offsets(&admin, topic, &source, &target).await?;
     let plans = plan(&admin, &recoveries).await?;
     show(args, &plans, stdout)?;
+    let mut new_topic = NewTopic::recovering(&source, &name);
+    new_topic.replication_factor = args.replication_factor.or(new_topic.replication_factor);
+    let is_new = create(&admin, new_topic, args.dry_run).await?;
+    if !is_new {
+        say(&format!(
+            "{target} exists, and is continued at its end; offsets that an earlier run has left out come back only \
+             in another topic, with --as"
+        ));
+    }
     if args.dry_run {
         say(&format!(
             "nothing was changed; without --dry-run these records are copied into the topic {target}"
         ));
         return Ok(Exit::Done);
     }
-    let mut new_topic = NewTopic::recovering(&source, &name);
-    new_topic.replication_factor = args.replication_factor.or(new_topic.replication_factor);
-    create(&admin, new_topic).await?;
     let progress = RefCell::new(Progress::new());
     let copies = recoveries.iter().zip(&plans).filter(|(_, plan)| !plan.recoverable.is_empty());
     let copies =
@@ -103,7 +108,8 @@ pub(super) async fn run(args: &RecoverArgs, stdout: &mut impl Write) -> Result<E
     drop(progress);
     let exits =
         copied.inspect_err(|_| say(&format!("{target} is incomplete; the same command continues it")))?;
-    say(&format!("the records are in {target}, at their old offsets; it keeps them until you delete it"));
+    let which = if is_new { "the records" } else { "the remaining records" };
+    say(&format!("{which} are in {target}, at their old offsets; it keeps them until you delete it"));
     say(&format!(
         "a group gets those that it missed by reading {target}; set its start with `klamm group reset-offsets GROUP \
          --topic {target} --to-earliest --execute`, or with --to-datetime"
@@ -174,13 +180,12 @@ fn show(args: &RecoverArgs, plans: &[PlanRow], stdout: &mut impl Write) -> Resul
     Ok(())
 }
 
-/// An earlier run may have created the topic. Brokers copy into no other topic of that name.
-async fn create(admin: &Admin, topic: NewTopic) -> Result<(), Failure> {
-    match admin.create_topics(&[topic], false).await?.pop() {
-        Some((name, Err(error))) if error.code != ErrorCode::TopicAlreadyExists => {
-            Err(Failure::Rejected { subject: format!("topic {name}"), error })
-        }
-        _ => Ok(()),
+/// Returns `false` if an earlier run has created the topic. Brokers copy into no other topic of that name.
+async fn create(admin: &Admin, topic: NewTopic, validate_only: bool) -> Result<bool, Failure> {
+    match admin.create_topics(&[topic], validate_only).await?.pop() {
+        Some((_, Err(error))) if error.code == ErrorCode::TopicAlreadyExists => Ok(false),
+        Some((name, Err(error))) => Err(Failure::Rejected { subject: format!("topic {name}"), error }),
+        _ => Ok(true),
     }
 }
 
@@ -213,6 +218,16 @@ async fn copy(
         }
     }
     Ok(exit)
+}
+
+fn not_found(topic: &TopicName, error: ClientError) -> Failure {
+    match error {
+        ClientError::Api(error) if error.code == ErrorCode::UnknownTopicOrPartition => Failure::Impossible {
+            message: format!("topic {topic} does not exist"),
+            hint: "if it was deleted, first bring it back with `klamm topic undelete`",
+        },
+        error => Failure::of_topic(topic, error),
+    }
 }
 
 fn failed(recovery: &Recovery, error: ClientError) -> Failure {
