@@ -137,12 +137,8 @@ async fn a_value_that_differs_changes_nothing_and_its_alarm_has_the_remedy() {
 
     let remedy = command_of_alarm(&cluster, 2, "min.insync.replicas=1, but").await;
     assert_eq!(remedy, "config set brokers offsets.retention.minutes=5 min.insync.replicas=2");
-    let entries = cluster.admin().describe_configs(&ConfigResource::Broker(BrokerId(2))).await.unwrap();
-    let shown = entries.iter().find(|entry| entry.name == "min.insync.replicas").unwrap();
-    assert_eq!(
-        (shown.value.as_deref(), shown.synonyms[0].name.as_str()),
-        (Some("2"), "klamm.cluster.default")
-    );
+    let shown = run("config get broker/2 min.insync.replicas").await;
+    assert!(Vec::from_iter(shown.split_whitespace()).ends_with(&["2", "cluster"]), "{shown}");
     run("cluster health --wait 60").await;
     run("config set brokers min.insync.replicas=1").await;
     run(&command_of_alarm(&cluster, 1, "overrides that and keeps less").await).await;

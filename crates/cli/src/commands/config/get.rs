@@ -41,11 +41,13 @@ pub(crate) struct SettingRow {
 
 impl SettingRow {
     pub(crate) fn new(resource: &str, entry: ConfigEntry) -> Self {
+        let is_of_cluster =
+            entry.synonyms.first().is_some_and(|first| first.name == klamm_config::CLUSTER_DEFAULT);
         Self {
             resource: resource.to_owned(),
             name: entry.name,
             value: entry.value,
-            source: source_name(entry.source),
+            source: if is_of_cluster { "cluster" } else { source_name(entry.source) },
             read_only: entry.is_read_only,
             sensitive: entry.is_sensitive,
         }
