@@ -73,4 +73,4 @@ pub use replay_error::ReplayError;
 pub use shown_level::{meant_level, shown_level};
 pub use snapshot::{SnapshotError, SnapshotReader, SnapshotWriter};
 pub use snapshot_records::snapshot_records;
-pub use trashed_logs::{TrashedLogFate, trash_bytes_to_free};
+pub use trashed_logs::{TrashedLogFate, topics_to_give_up};

@@ -62,11 +62,36 @@ fn descends_from(history: &HistoryImage, position: HistoryPosition) -> bool {
         && later.all(|timeline| timeline.restored_at.is_none())
 }
 
+/// The topics that give way on a disk. `trash` has their sizes there, the oldest deletion first.
+///
+/// The oldest go, except for those that can stay because a later and larger one has to go anyway.
+pub fn topics_to_give_up(total_bytes: u64, free_bytes: u64, trash: &[(TopicId, u64)]) -> Vec<TopicId> {
+    let needed = trash_bytes_to_free(total_bytes, free_bytes, trash.iter().map(|(_, bytes)| bytes).sum());
+    let mut chosen = Vec::new();
+    let mut freed = 0;
+    for &(topic, bytes) in trash {
+        if freed < needed {
+            chosen.push((topic, bytes));
+            freed += bytes;
+        }
+    }
+    let mut given_up = Vec::new();
+    for (topic, bytes) in chosen.into_iter().rev() {
+        if freed - bytes >= needed {
+            freed -= bytes;
+        } else {
+            given_up.push(topic);
+        }
+    }
+    given_up.reverse();
+    given_up
+}
+
 /// How many of the `trash_bytes` on a disk must be deleted, so that `FREE_PER_MILLE_MIN` of it are free.
 ///
 /// A remainder that is tiny beside the disk and its free space stays. Deleting it would not help, and a disk
 /// that other programs have filled would have no trash at all.
-pub fn trash_bytes_to_free(total_bytes: u64, free_bytes: u64, trash_bytes: u64) -> u64 {
+fn trash_bytes_to_free(total_bytes: u64, free_bytes: u64, trash_bytes: u64) -> u64 {
     let missing = (total_bytes / 1_000 * FREE_PER_MILLE_MIN).saturating_sub(free_bytes);
     let negligible = (total_bytes / 1_000).min(free_bytes / 100);
     missing.min(trash_bytes.saturating_sub(negligible))
@@ -75,6 +100,17 @@ pub fn trash_bytes_to_free(total_bytes: u64, free_bytes: u64, trash_bytes: u64) 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn no_topic_gives_way_in_vain() {
+        let trash = [(1, 8_000), (2, 2), (3, 0), (4, 9_000)].map(|(id, bytes)| (TopicId([id; 16]), bytes));
+        let given_up =
+            |free| Vec::from_iter(topics_to_give_up(1_000_000, free, &trash).iter().map(|id| id.0[0]));
+        assert!(given_up(150_000).is_empty());
+        assert_eq!(given_up(149_000), [1]);
+        assert_eq!(given_up(141_500), [4]);
+        assert_eq!(given_up(130_000), [1, 4]);
+    }
 
     #[test]
     fn the_trash_gives_way_below_15_percent_unless_it_is_negligible() {

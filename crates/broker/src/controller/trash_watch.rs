@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use klamm_log::LogDir;
-use klamm_metadata::{MetadataImage, trash_bytes_to_free};
+use klamm_metadata::{MetadataImage, topics_to_give_up};
 use klamm_pb::controller::v1 as pb;
 use klamm_pb::controller::v1::change_trash::Action;
 use klamm_types::TopicId;
@@ -81,21 +81,16 @@ impl TrashWatch {
     }
 
     async fn make_room(&self, dir: &Arc<LogDir>) -> Reported {
-        let sizes = self.replicas.log_dirs().manager.trash_bytes(dir.path());
+        let image = self.replicas.image();
+        let sizes = self.replicas.trash_sizes(dir, &image);
         if sizes.is_empty() {
             return Reported::All;
         }
         let disk = Arc::clone(dir);
         let measure = move || (disk.fs().space(disk.path()), disk.missing_room().is_some());
         let Ok((Ok(Some(space)), is_full)) = run_blocking(measure).await else { return Reported::All };
-        let mut excess = trash_bytes_to_free(space.total, space.available, sizes.values().sum());
-        let image = self.replicas.image();
         let mut has_controller = true;
-        for topic in image.trash.topics().map(|trashed| trashed.topic.id) {
-            if excess == 0 {
-                break;
-            }
-            let Some(&bytes) = sizes.get(&topic).filter(|bytes| **bytes > 0) else { continue };
+        for topic in topics_to_give_up(space.total, space.available, &sizes) {
             if has_controller {
                 match self.report(&image, topic, Action::LogsGivenUpOn).await {
                     Ok(()) => {}
@@ -108,7 +103,6 @@ impl TrashWatch {
                 return Reported::All;
             }
             self.give_up(topic).await;
-            excess = excess.saturating_sub(bytes);
         }
         if has_controller { Reported::All } else { Reported::NotAll }
     }

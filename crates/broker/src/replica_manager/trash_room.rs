@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use klamm_log::LogDir;
-use klamm_metadata::{MetadataImage, trash_bytes_to_free};
+use klamm_metadata::{MetadataImage, topics_to_give_up};
 use klamm_types::{TopicId, TopicName};
 
 use super::ReplicaManager;
@@ -41,7 +41,13 @@ impl ReplicaManager {
         run_blocking(measure).await.ok()
     }
 
-    /// Follows the order in which `TrashWatch` makes room: the oldest deletion goes first.
+    /// The sizes of the deleted topics with records in `dir`, the oldest deletion first.
+    pub(crate) fn trash_sizes(&self, dir: &LogDir, image: &MetadataImage) -> Vec<(TopicId, u64)> {
+        let sizes = self.logs().trash_bytes(dir.path());
+        let ids = image.trash.topics().map(|trashed| trashed.topic.id);
+        ids.filter_map(|id| Some((id, *sizes.get(&id)?))).filter(|(_, bytes)| *bytes > 0).collect()
+    }
+
     fn add_room_in(
         &self,
         dir: &LogDir,
@@ -52,32 +58,21 @@ impl ReplicaManager {
         let Ok(Some(space)) = dir.fs().space(dir.path()) else { return };
         let used_percent =
             space.total.saturating_sub(space.available).div_ceil(space.total.div_ceil(100).max(1));
-        let mut note = |name: &TopicName, erases_at_once: bool| {
-            let room = rooms.entry(name.clone()).or_default();
-            room.used_percent = room.used_percent.max(used_percent);
-            room.erases_at_once |= erases_at_once;
-        };
         let mut wanted = BTreeSet::new();
         let existing = names.iter().filter(|name| wanted.insert(*name)).filter_map(|name| {
             let topic = image.topics.topic_by_name(name)?;
             let replicas = topic.partitions().filter_map(|(id, _)| self.partition(topic.id, id).ok());
             let here = replicas.filter(|replica| replica.log().log_dir().path() == dir.path());
-            Some((name, here.map(|replica| replica.log().size_bytes()).sum::<u64>()))
+            Some((topic.id, here.map(|replica| replica.log().size_bytes()).sum::<u64>()))
         });
-        let existing: Vec<_> = existing.filter(|(_, bytes)| *bytes > 0).collect();
-        let trashed = self.logs().trash_bytes(dir.path());
-        let mut older_bytes: u64 = trashed.values().sum();
-        let all_bytes = older_bytes + existing.iter().map(|(_, bytes)| bytes).sum::<u64>();
-        let excess = trash_bytes_to_free(space.total, space.available, all_bytes);
-        for (name, bytes) in existing {
-            note(name, older_bytes < excess);
-            older_bytes += bytes;
-        }
-        let with_records = trashed.iter().filter(|(_, bytes)| **bytes > 0);
-        for deleted in with_records.filter_map(|(id, _)| image.trash.topic(*id)) {
-            if wanted.contains(&deleted.topic.name) {
-                note(&deleted.topic.name, false);
-            }
+        let mut sizes = self.trash_sizes(dir, image);
+        sizes.extend(existing.filter(|(_, bytes)| *bytes > 0));
+        let given_up = BTreeSet::from_iter(topics_to_give_up(space.total, space.available, &sizes));
+        let topics = sizes.iter().filter_map(|(id, _)| image.live_or_trashed_topic(*id));
+        for topic in topics.filter(|topic| wanted.contains(&topic.name)) {
+            let room = rooms.entry(topic.name.clone()).or_default();
+            room.used_percent = room.used_percent.max(used_percent);
+            room.erases_at_once |= given_up.contains(&topic.id) && image.trash.topic(topic.id).is_none();
         }
     }
 

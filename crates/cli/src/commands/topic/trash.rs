@@ -12,7 +12,7 @@ use crate::exit::{Exit, Failure};
 use crate::output::{Format, columns, rows};
 
 /// The hint for a topic that the trash does not have.
-pub(super) const LIST_HINT: &str = "`klamm topic list --deleted` shows what can come back";
+pub(super) const LIST_HINT: &str = "`klamm topic list --deleted` shows what can come back; topics leave the trash after their grace, or for a full disk";
 
 /// A deleted topic, in JSON.
 #[derive(Serialize)]
