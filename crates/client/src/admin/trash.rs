@@ -119,7 +119,7 @@ impl TrashAdmin {
     }
 
     /// Returns `None` if the cluster keeps only the records and settings of deleted topics.
-    pub(crate) async fn facts(&self, name: &str, id: TopicId) -> Result<Option<UndoFacts>, ClientError> {
+    pub async fn facts(&self, name: &str, id: TopicId) -> Result<Option<UndoFacts>, ClientError> {
         let resource = DescribeConfigsResource {
             resource_type: PrivateResource::Trash.code(),
             resource_name: format!("{name}/{id}"),

@@ -4,7 +4,9 @@ use std::io::Write;
 use std::time::Duration;
 
 use klamm_client::undelete::{self, DRAIN_SECONDS, Outcome, Plan};
-use klamm_client::{Admin, ClientError, DeletedTopic, Isolation, OffsetSpec, TopicView, UndeleteRequest};
+use klamm_client::{
+    Admin, ClientError, DeletedTopic, Isolation, OffsetSpec, TopicView, TrashAdmin, UndeleteRequest,
+};
 use klamm_protocol::ErrorCode;
 use klamm_types::{Timestamp, TopicId, TopicName, TopicPartition};
 use serde::Serialize;
@@ -232,7 +234,10 @@ async fn not_in_trash(admin: &Admin, args: &UndeleteArgs, stdout: &mut impl Writ
             message: format!(
                 "{new_name} exists with the id {id}, and no deleted {name} is left in the trash"
             ),
-            hint: "an earlier undelete may have brought it back; `klamm topic describe` shows its records",
+            hint: match TrashAdmin::new(admin.clone()).facts(new_name, id).await {
+                Ok(Some(facts)) if !facts.is_undeleted => trash::LIST_HINT,
+                _ => "an earlier undelete may have brought it back; `klamm topic describe` shows its records",
+            },
         }),
         (_, wanted) => {
             let id = wanted.map(|id| format!(" with the id {id}")).unwrap_or_default();
