@@ -75,9 +75,12 @@ fn adopt(
 ) -> (DeletionDefaults, DeletionDefaults) {
     let declined = DeletionDefaults::parse(entry(image, PlannerKey::DeclinedDefaults).unwrap_or_default());
     let agreed = files.iter().copied().reduce(DeletionDefaults::shared_with).unwrap_or_default();
-    let earlier = image.cluster.brokers().filter_map(|broker| file_of(before, broker.id));
-    let unchanged = earlier.fold(agreed, DeletionDefaults::shared_with);
-    let new = agreed.without(unchanged).without(declined);
+    let earlier = || image.cluster.brokers().filter_map(|broker| file_of(before, broker.id));
+    let unchanged = earlier().fold(agreed, DeletionDefaults::shared_with);
+    // Removing a line that the cluster has not applied does not ask for the built-in value.
+    let of_no_broker = earlier().fold(stored, DeletionDefaults::without);
+    let removed = DeletionDefaults::of_file(|_| None).only_those_of(of_no_broker);
+    let new = agreed.without(unchanged).without(declined).without(removed);
     let stored = new.or(agreed.shared_with(image.cluster_defaults())).or(stored);
     (stored, agreed.or(declined).without(stored))
 }

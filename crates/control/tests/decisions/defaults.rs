@@ -9,6 +9,7 @@ use klamm_types::{BrokerEpoch, Offset, QuorumId};
 use crate::context::*;
 
 const RETENTION: &str = "log.retention.ms";
+const BUILT_IN: &str = "604800000";
 const ALL: ConfigResource = ConfigResource::BrokerDefault;
 
 /// A cluster whose brokers' files have only one setting.
@@ -110,7 +111,7 @@ impl Files {
 
 #[test]
 fn a_default_changes_with_the_last_file() {
-    for new in ["5", "-1"] {
+    for new in ["5", "-1", BUILT_IN] {
         let mut files = Files::new(2, RETENTION, &["9", "9"]);
         files.cluster.fence(2);
         files.start(1, new);
@@ -195,6 +196,15 @@ fn a_restore_keeps_the_values_of_the_backup_until_the_files_agree_on_new_ones() 
         files.start(2, "7");
         assert_eq!(files.applied(), "7");
     }
+}
+
+#[test]
+fn removing_a_wrong_line_after_a_restore_changes_nothing() {
+    let mut files = Files::new(2, RETENTION, &["-1", "-1"]).restored(2);
+    for (id, value) in [(1, "5"), (2, "6"), (1, BUILT_IN), (2, BUILT_IN)] {
+        files.start(id, value);
+    }
+    assert_eq!(files.applied(), "-1");
 }
 
 #[test]
