@@ -14,6 +14,9 @@ use parking_lot::Mutex;
 
 /// Limits the memory of a connection. Commits for further partitions are not checked.
 const ENTRIES_MAX: usize = 1_000;
+/// How often stale positions fence their group. A client may miss a fence, but an application that keeps its
+/// own positions never fetches, and must be able to commit in the end.
+const FENCES_MAX: u8 = 3;
 
 /// The name and the id of a topic, and one of its partitions.
 pub(crate) type NamedPartition<'a> = (&'a str, TopicId, i32);
@@ -24,6 +27,8 @@ struct Origin {
     /// [`TopicId::ZERO`] if no topic had the name.
     topic: TopicId,
     undeleted_at: Option<Timestamp>,
+    /// How often the connection has had its group fenced since.
+    fences: u8,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -51,12 +56,20 @@ impl KnownPositions {
             let key = (group, hash((name, partition)));
             if known.origins.len() < ENTRIES_MAX || known.origins.contains_key(&key) {
                 let undeleted_at = image.undeletion(topic).map(|undeletion| undeletion.at);
-                known.origins.insert(key, Origin { topic, undeleted_at });
+                known.origins.insert(key, Origin { topic, undeleted_at, fences: 0 });
             }
         }
     }
 
-    /// Notes that the client is fenced, or has fetched all offsets of the group as administrators' tools do.
+    pub(crate) fn on_fenced(&self, group: &str) {
+        let group = hash(group);
+        self.0.lock().origins.retain(|(known, _), origin| {
+            origin.fences += u8::from(*known == group);
+            origin.fences < FENCES_MAX
+        });
+    }
+
+    /// Notes that the client has fetched all offsets of the group, as administrators' tools do.
     pub(crate) fn forget(&self, group: &str) {
         let group = hash(group);
         self.0.lock().origins.retain(|(known, _), _| *known != group);

@@ -35,8 +35,7 @@ impl OffsetCommitHandler {
         Self { cluster, groups }
     }
 
-    /// Refuses a member's stale positions, and fences its group. That happens once for a connection, because an
-    /// application that keeps its own positions never fetches.
+    /// Refuses a member's stale positions, and fences its group.
     fn fence(
         &self,
         context: &RequestContext,
@@ -49,7 +48,7 @@ impl OffsetCommitHandler {
         PendingResponse::later(async move {
             let was_member = asked.response(picked!(HasMember)).await;
             if was_member == Ok(true) {
-                positions.forget(&group);
+                positions.on_fenced(&group);
             }
             let code = was_member.err().unwrap_or(ErrorCode::UnknownMemberId);
             outline.rejections().for_each(|rejection| *rejection = code);

@@ -151,7 +151,7 @@ fn a_fenced_member_learns_that_from_a_partition_that_does_not_exist() {
 }
 
 #[test]
-fn a_member_that_has_kept_its_position_through_a_fence_is_fenced_once_more() {
+fn a_member_that_has_kept_its_position_through_a_fence_is_fenced_up_to_three_times() {
     let (test, groups) = (TestCluster::with_brokers(&[(1, false)]), TestGroups::new());
     test.learn(&topic(2, "t", &[&[1]]));
     test.learn(&[
@@ -165,6 +165,8 @@ fn a_member_that_has_kept_its_position_through_a_fence_is_fenced_once_more() {
     let handler = OffsetCommitHandler::new(test.cluster(), groups.clone());
     for (reply, code) in [
         (GroupResponse::HasMember(false), ErrorCode::UnknownMemberId),
+        (GroupResponse::HasMember(true), ErrorCode::UnknownMemberId),
+        (GroupResponse::HasMember(true), ErrorCode::UnknownMemberId),
         (GroupResponse::HasMember(true), ErrorCode::UnknownMemberId),
         (committed("t", &[(0, ErrorCode::None)]), ErrorCode::None),
     ] {
