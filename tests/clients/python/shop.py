@@ -5,14 +5,12 @@ with the same client. The README beside this directory describes what they print
 """
 
 import asyncio
-import functools
 import os
 import sys
 import threading
 import time
 
 from aiokafka import AIOKafkaProducer
-from aiokafka.structs import RecordMetadata
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer
 
 STEP_S = 0.25
@@ -54,25 +52,23 @@ def produce_with_librdkafka(bootstrap: str, topic: str) -> None:
 async def produce_with_aiokafka(bootstrap: str, topic: str) -> None:
     role = "aiokafka"
 
-    def on_delivery(value: str, result: asyncio.Future[RecordMetadata]) -> None:
-        if result.exception():
-            report(role, "failed", repr(result.exception()))
-        else:
-            report(role, "acknowledged", f"{value} {result.result().partition}")
+    async def send(value: str) -> None:
+        try:
+            stored = await producer.send_and_wait(topic, key=value.encode(), value=value.encode())
+            report(role, "acknowledged", f"{value} {stored.partition}")
+        except Exception as error:
+            report(role, "failed", repr(error))
 
+    # Each record has a task, as in a web server, so a missing partition does not hold up the others.
+    sends: set[asyncio.Task[None]] = set()
     async with AIOKafkaProducer(bootstrap_servers=bootstrap, enable_idempotence=True) as producer:
         while True:
             await asyncio.sleep(STEP_S)
-            try:
-                if os.path.exists("quiet"):
-                    await producer.flush()
-                    report(role, "idle", now_ms())
-                else:
-                    value = f"{role}@{now_ms()}"
-                    result = await producer.send(topic, key=value.encode(), value=value.encode())
-                    result.add_done_callback(functools.partial(on_delivery, value))
-            except Exception as error:
-                report(role, "failed", repr(error))
+            sends = {task for task in sends if not task.done()}
+            if not os.path.exists("quiet"):
+                sends.add(asyncio.create_task(send(f"{role}@{now_ms()}")))
+            elif not sends:
+                report(role, "idle", now_ms())
 
 
 def consume_with_librdkafka(bootstrap: str, topic: str) -> None:
