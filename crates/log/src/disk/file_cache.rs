@@ -34,6 +34,12 @@ impl FileCache {
     /// descriptors.
     pub(super) fn opened(&self, file: &Arc<dyn Closable>, is_short: bool) {
         let mut clock = self.clock.lock();
+        // A weak pointer keeps the memory of a deleted file, so those go before the queue grows.
+        if clock.len() == clock.capacity() {
+            clock.retain(|other| other.strong_count() > 0);
+            let left = clock.len();
+            clock.reserve(left);
+        }
         let capacity = if is_short { self.capacity.min(clock.len() * 3 / 4).max(1) } else { self.capacity };
         clock.push_back(Arc::downgrade(file));
         let mut unsynced = Vec::new();
@@ -91,4 +97,41 @@ pub(crate) trait Closable: Debug + Send + Sync {
 
     /// Returns whether the file is closed: not if the sync failed, or if it was written meanwhile.
     fn sync_and_close(&self) -> bool;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    impl Closable for () {
+        fn is_open(&self) -> bool {
+            true
+        }
+
+        fn is_on_avoided_disk(&self) -> bool {
+            false
+        }
+
+        fn close_if_unused(&self) -> Closing {
+            Closing::Used
+        }
+
+        fn sync_and_close(&self) -> bool {
+            false
+        }
+    }
+
+    #[test]
+    fn deleted_files_are_forgotten_long_before_the_cache_is_full() {
+        let cache = FileCache::new(1_000_000);
+        let open = || {
+            let file: Arc<dyn Closable> = Arc::new(());
+            cache.opened(&file, false);
+            file
+        };
+        let _kept = [(); 10].map(|()| open());
+        (0..10_000).for_each(|_| drop(open()));
+        assert_eq!(cache.open_files(), 10);
+        assert!(cache.clock.lock().len() <= 40);
+    }
 }
