@@ -112,6 +112,12 @@ impl Shard for GroupShard {
                 TimerKey::OffsetExpiry => return OffsetStep::new(self, step).expire_offsets(),
                 TimerKey::TopicDeletion => return OffsetStep::new(self, step).sweep_deleted_topics(),
                 TimerKey::GroupDeletion(group, request) => return self.delete_group(step, request, &group),
+                TimerKey::NewTopic(group, topic) => {
+                    OffsetStep::new(self, step).begin_at_zero(&group, topic);
+                    if step.effects.records.len() >= MOVE_RECORDS_MAX {
+                        return;
+                    }
+                }
                 TimerKey::OffsetMoves(group) => {
                     if OffsetStep::new(self, step).has_stale_members(&group) {
                         self.fence_members(step, &group);

@@ -56,7 +56,7 @@ impl OffsetStep<'_, '_> {
         }
     }
 
-    /// Gives the group the offset 0 in all partitions of `new`, if it has read the deleted topic `old` of that
+    /// Schedules the offset 0 for the group in all partitions of `new`, if it has read the deleted topic `old` of that
     /// name and still subscribes to it. Returns whether it does. A reset to the end would skip the records that
     /// arrive before the members get the new partitions.
     pub(in crate::group) fn maybe_begin_at_zero(
@@ -66,8 +66,20 @@ impl OffsetStep<'_, '_> {
         new: &TopicImage,
     ) -> bool {
         let Some(group) = self.shard.group(id) else { return false };
-        if !group.offsets.has_topic(old.id) || !Subscriptions::of(group).contain(&new.name) {
-            return false;
+        let continues = group.offsets.has_topic(old.id)
+            && !group.offsets.has_topic(new.id)
+            && Subscriptions::of(group).contain(&new.name);
+        if continues {
+            self.shard.timers.set(TimerKey::NewTopic(Arc::clone(id), new.id), self.step.context.now);
+        }
+        continues
+    }
+
+    pub(in crate::group) fn begin_at_zero(&mut self, id: &GroupId, topic: TopicId) {
+        let context = self.step.context;
+        let Some(new) = context.image.topics.topic(topic) else { return };
+        if self.shard.group(id).is_none_or(|group| group.offsets.has_topic(topic)) {
+            return;
         }
         let value = CommittedOffset {
             offset: Offset::ZERO,
@@ -77,13 +89,12 @@ impl OffsetStep<'_, '_> {
             expire_time: None,
             topic_id: new.id,
         };
-        // The offsets of `old` may still be under the name, so these wait for a move.
+        // The offsets of the deleted topic may still be under the name, so these wait for a move.
         let name = suspended_name(new.id);
         for (partition, _) in new.partitions() {
             self.write_offset(id, &name, partition, Some(value.clone()));
         }
         self.schedule_moves(id, 0);
-        true
     }
 
     /// Returns whether the group has misplaced offsets.

@@ -115,6 +115,11 @@ fn a_consumer_group_is_fenced_only_if_it_subscribes_to_the_topic() {
         let epoch = beat(&mut test, 0).member_epoch;
         test.change_trash(|step| step.delete(id(1)).create(id(2), "t"));
         assert_eq!(test.all_offsets(), Vec::from_iter((subscribed == "t").then(|| ("t".to_owned(), 0, 0))));
+        let written = test.log.len();
+        let repeated = TopicChanges { created: [id(2)].into(), ..TopicChanges::default() };
+        test.change_topics((*test.image).clone(), &repeated);
+        test.advance(0);
+        assert_eq!(test.log.len(), written, "a creation that is reported again changes nothing");
         assert!(test.shard.has_member(GROUP, "m"), "it has no partition of the deleted topic");
         test.change_trash(|step| step.delete(id(2)).undelete(id(1), "t"));
         assert_eq!(beat(&mut test, epoch).error_code, expected.code());
