@@ -14,6 +14,9 @@ from aiokafka import AIOKafkaProducer
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer
 
 STEP_S = 0.25
+# By default, librdkafka may look for a missing topic only every five minutes. It also distrusts a deletion in its first
+# 30 seconds, so it would not behave like an application that has run for long.
+METADATA_TIMES = {"topic.metadata.refresh.interval.ms": 3000, "topic.metadata.propagation.max.ms": 3000}
 
 
 def now_ms() -> int:
@@ -27,7 +30,7 @@ def report(role: str, event: str, detail: object) -> None:
 
 def produce_with_librdkafka(bootstrap: str, topic: str) -> None:
     role = "librdkafka"
-    producer = Producer({"bootstrap.servers": bootstrap, "enable.idempotence": True})
+    producer = Producer({"bootstrap.servers": bootstrap, "enable.idempotence": True, **METADATA_TIMES})
 
     def on_delivery(error: KafkaError | None, message: Message) -> None:
         if error:
@@ -75,9 +78,7 @@ def consume_with_librdkafka(bootstrap: str, topic: str) -> None:
     role = "librdkafka-group"
     consumer = Consumer({
         "bootstrap.servers": bootstrap, "group.id": f"{topic}-{role}", "auto.offset.reset": "earliest",
-        "auto.commit.interval.ms": 1000,
-        # By default, the client looks for a missing topic every five minutes.
-        "topic.metadata.refresh.interval.ms": 3000,
+        "auto.commit.interval.ms": 1000, **METADATA_TIMES,
     })
     consumer.subscribe([topic])
     while True:

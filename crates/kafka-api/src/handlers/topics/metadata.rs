@@ -20,6 +20,7 @@ use klamm_protocol::messages::{MetadataRequest, MetadataResponse};
 use klamm_protocol::{ErrorCode, Uuid, VersionRange};
 use klamm_types::{BrokerId, PartitionId, TopicId, TopicName};
 use parking_lot::Mutex;
+use tokio_util::sync::CancellationToken;
 
 use crate::dispatch::context::RequestContext;
 use crate::dispatch::table::{Handler, PendingResponse, Response};
@@ -78,7 +79,8 @@ impl Handler for MetadataHandler {
             return PendingResponse::ready(Response::Message(describe(&cluster, &view, &request, &context)));
         }
         let creations = self.creations.clone();
-        PendingResponse::later(async move {
+        let creates = !missing.is_empty();
+        let response = async move {
             if includes_leaders {
                 cluster.metadata.failures_noticed().await;
                 let view = cluster.view(&context.listener);
@@ -91,6 +93,16 @@ impl Handler for MetadataHandler {
             }
             let view = cluster.view(&context.listener);
             Response::Message(describe(&cluster, &view, &request, &context))
+        };
+        if !creates {
+            return PendingResponse::later(response);
+        }
+        // The connection's next request waits, or its response could lack a topic that this one has. librdkafka 2.16
+        // takes that for a deletion, and then refuses records until its periodic refresh (`rd_kafka_topic_set_exists`).
+        let described = CancellationToken::new();
+        PendingResponse::staged(described.clone().cancelled_owned(), async move {
+            let _guard = described.drop_guard();
+            response.await
         })
     }
 }

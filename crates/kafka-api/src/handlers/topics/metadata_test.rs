@@ -193,6 +193,16 @@ fn a_missing_topic_is_created_and_then_returned() {
 }
 
 #[test]
+fn only_a_creation_holds_up_the_next_request_of_its_connection() {
+    let handler = MetadataHandler::new(test().cluster());
+    let holds_up = |request| handler.handle(context_of::<MetadataRequest>(9), request).waits_for_order();
+    assert_eq!(
+        [named(&["fresh"]), quiet(&["fresh"]), named(&["orders"])].map(holds_up),
+        [true, false, false]
+    );
+}
+
+#[test]
 fn topics_that_must_not_be_created_are_not() {
     let test = test();
     ask(&test, 4, quiet(&["fresh"]));
