@@ -6,8 +6,8 @@ use klamm_types::{
 };
 
 use crate::{
-    BrokerChanged, BrokerRegistration, ConfigResource, DefaultsOwner, DeletionDefaults, MetadataImage,
-    PartitionChanged, PartitionRegistration, PlannerKey, RegistryFact, Timeline,
+    AclChange, BrokerChanged, BrokerRegistration, ConfigResource, DefaultsOwner, DeletionDefaults,
+    MetadataImage, PartitionChanged, PartitionRegistration, PlannerKey, RegistryFact, Timeline, Undeletion,
 };
 
 /// A record of the metadata log. An image changes only by replaying records in the order of the log.
@@ -133,6 +133,25 @@ impl PlannerKey {
     /// The record that sets or removes the key with this name after the prefix.
     pub fn record(self, name: impl std::fmt::Display, value: Option<String>) -> MetadataRecord {
         MetadataRecord::ConfigChanged { resource: ConfigResource::Planner, key: self.with(name), value }
+    }
+}
+
+impl Undeletion {
+    /// The record that stores this for `topic`.
+    pub fn record(self, topic: TopicId) -> MetadataRecord {
+        PlannerKey::Undeleted.record(topic, Some(self.value()))
+    }
+}
+
+impl AclChange<'_> {
+    /// The record that stores the change.
+    pub fn record(self) -> MetadataRecord {
+        PlannerKey::AclChange.record(self.name(), Some(self.value()))
+    }
+
+    /// The record that forgets the change.
+    pub fn tombstone(self) -> MetadataRecord {
+        PlannerKey::AclChange.record(self.name(), None)
     }
 }
 

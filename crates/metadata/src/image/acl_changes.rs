@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use klamm_types::{Timestamp, TopicName};
 
-use crate::{ConfigResource, MetadataImage, MetadataRecord, PlannerKey, TrashedTopic};
+use crate::{ConfigResource, MetadataImage, PlannerKey, TrashedTopic};
 
 const LITERAL: &str = "TOPIC/LITERAL/";
 const PREFIXED: &str = "TOPIC/PREFIXED/";
@@ -60,20 +60,15 @@ impl<'a> AclChange<'a> {
     /// A removal belongs to a deletion that follows within this time, since scripts may remove the ACLs first.
     pub const LEAD_MS: i64 = 10 * 60_000;
 
-    /// The record that stores the change.
-    pub fn record(self) -> MetadataRecord {
+    pub(crate) fn value(self) -> String {
         let at = self.at.map_or_else(|| "-".to_owned(), |at| at.0.to_string());
         let verb = if self.is_removal { "removed" } else { "added" };
-        self.record_with(Some(format!("{at} {verb} {} {}", self.acl.pattern, self.acl.entry)))
+        format!("{at} {verb} {} {}", self.acl.pattern, self.acl.entry)
     }
 
-    /// The record that forgets the change.
-    pub fn tombstone(self) -> MetadataRecord {
-        self.record_with(None)
-    }
-
-    fn record_with(self, value: Option<String>) -> MetadataRecord {
-        PlannerKey::AclChange.record(format!("{:020}", self.number), value)
+    /// The end of its key, which sorts like the number.
+    pub(crate) fn name(self) -> String {
+        format!("{:020}", self.number)
     }
 
     fn parse(key: &str, value: &'a str) -> Option<Self> {

@@ -3,7 +3,7 @@
 
 use klamm_types::{LeaderEpoch, Timestamp, TopicId};
 
-use crate::{ConfigResource, MetadataImage, MetadataRecord, PlannerKey};
+use crate::{ConfigResource, MetadataImage, PlannerKey};
 
 /// The last return of a topic from the trash. A topic that is put aside passes through the trash too.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -19,11 +19,9 @@ pub struct Undeletion {
 }
 
 impl Undeletion {
-    /// The record that stores this for `topic`.
-    pub fn record(self, topic: TopicId) -> MetadataRecord {
+    pub(crate) fn value(self) -> String {
         let hold = self.retention_hold.map_or_else(|| "-".to_owned(), |end| end.0.to_string());
-        let value = format!("{} {} {} {hold}", self.at.0, self.name_was_reused, self.leader_epoch.0);
-        PlannerKey::Undeleted.record(topic, Some(value))
+        format!("{} {} {} {hold}", self.at.0, self.name_was_reused, self.leader_epoch.0)
     }
 
     fn parse(value: &str) -> Option<Self> {
