@@ -141,7 +141,13 @@ impl OffsetStep<'_, '_> {
         }
         if self.awaits_move(group, offered) {
             self.schedule_moves(&id, 0);
-            return vec![ErrorCode::CoordinatorLoadInProgress; offered.len()];
+            // A transaction must not wait for itself. Clients abort it on UNKNOWN_MEMBER_ID.
+            let error = if self.blocks_move(group) {
+                ErrorCode::UnknownMemberId
+            } else {
+                ErrorCode::CoordinatorLoadInProgress
+            };
+            return vec![error; offered.len()];
         }
         let errors = offered.iter().map(|partition| {
             let topic = partition.topic.clone().ok_or(ErrorCode::UnknownTopicOrPartition)?;
@@ -160,6 +166,14 @@ impl OffsetStep<'_, '_> {
             let partitions = of_topic.iter().map(|offered| PartitionId(offered.partition));
             group.offsets.awaits_move(&self.step.context.image, (name, *topic_id), partitions)
         })
+    }
+
+    /// Whether a move in the group waits for the transaction of this step.
+    fn blocks_move(&self, group: &str) -> bool {
+        let Some(((producer, _), group)) = self.step.effects.producer.zip(self.shard.group(group)) else {
+            return false;
+        };
+        group.offsets.misplaced(&self.step.context.image).any(|from| from.producer == Some(producer))
     }
 
     fn check_commit(

@@ -63,7 +63,7 @@ pub(super) struct Misplaced<'a> {
     pub(super) partition: PartitionId,
     pub(super) offset: &'a StoredOffset,
     /// The producer in whose transaction the offset is pending.
-    producer: Option<ProducerId>,
+    pub(super) producer: Option<ProducerId>,
     pub(super) place: Place,
 }
 

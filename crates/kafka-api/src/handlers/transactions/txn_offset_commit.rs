@@ -24,6 +24,8 @@ use crate::handlers::transactions::requests::{TransactionDependencies, producer}
 
 /// First version in which this request adds the partition to the transaction.
 const ADDS_SINCE: i16 = 5;
+/// First version with a member id, whose clients abort their transaction on UNKNOWN_MEMBER_ID.
+const MEMBERS_SINCE: i16 = 3;
 /// First version with topic ids instead of names.
 const IDS_SINCE: i16 = 6;
 /// First version whose clients know TRANSACTION_ABORTABLE.
@@ -69,6 +71,10 @@ impl Handler for TxnOffsetCommitHandler {
             topic.partitions.retain(|one| !rejected.contains_key(&(topic.name.clone(), one.partition_index)));
         });
         request.topics.retain(|topic| !topic.partitions.is_empty());
+        if take_stale(&image, &context, &request) {
+            let response = respond(outline, &Codes::new(), &Err(ErrorCode::UnknownMemberId));
+            return PendingResponse::ready(Response::Message(response));
+        }
         PendingResponse::later(async move {
             if !rejected.is_empty()
                 && is_fenced(&*dependencies.groups, &request.group_id, &request.member_id).await
@@ -83,6 +89,21 @@ impl Handler for TxnOffsetCommitHandler {
             Response::Message(respond(outline, &rejected, &codes))
         })
     }
+}
+
+/// Whether a client without membership may commit its position in another topic. That is refused only once,
+/// because the application goes back to the committed offsets when it aborts.
+fn take_stale(image: &MetadataImage, context: &RequestContext, request: &TxnOffsetCommitRequest) -> bool {
+    if context.version < MEMBERS_SINCE || !request.member_id.is_empty() {
+        return false;
+    }
+    let partitions = request.topics.iter().flat_map(|topic| {
+        let indexes = topic.partitions.iter().map(|partition| partition.partition_index);
+        indexes.map(move |index| (topic.name.as_str(), TopicId::from(topic.topic_id), index))
+    });
+    let is_stale = context.positions.has_stale(image, &request.group_id, false, partitions.clone());
+    context.positions.note(image, &request.group_id, partitions);
+    is_stale
 }
 
 /// Sets the name and id of every topic. Returns the error codes of partitions that do not exist.
@@ -178,4 +199,41 @@ fn respond(outline: Outline, rejected: &Codes, codes: &Result<Codes, ErrorCode>)
         TxnOffsetCommitResponseTopic { name, topic_id, partitions }
     });
     TxnOffsetCommitResponse { throttle_time_ms: 0, topics: topics.collect() }
+}
+
+#[cfg(test)]
+mod tests {
+    use klamm_metadata::{DELETION_VERSION, MetadataRecord, Undeletion};
+    use klamm_types::{LeaderEpoch, Timestamp};
+
+    use super::*;
+    use crate::fixtures::cluster::{TestCluster, context_of, topic, topic_id};
+
+    #[test]
+    fn the_first_commit_after_a_swap_is_stale() {
+        let test = TestCluster::with_brokers(&[(1, false)]);
+        test.learn(&topic(1, "t", &[&[1]]));
+        let level = MetadataRecord::FeatureLevelSet { name: DELETION_VERSION.into(), level: 2 };
+        let undeletion = Undeletion {
+            at: Timestamp(1),
+            name_was_reused: true,
+            leader_epoch: LeaderEpoch(1),
+            retention_hold: None,
+        };
+        test.learn(&[level, undeletion.record(topic_id(1))]);
+        let (image, context) = (test.cluster().metadata.image(), context_of::<TxnOffsetCommitRequest>(3));
+        let found = [2, 1, 1].map(|id| {
+            let topic = TxnOffsetCommitRequestTopic {
+                name: "t".to_owned(),
+                topic_id: topic_id(id).into(),
+                partitions: vec![Default::default()],
+            };
+            take_stale(
+                &image,
+                &context,
+                &TxnOffsetCommitRequest { topics: vec![topic], ..Default::default() },
+            )
+        });
+        assert_eq!(found, [false, true, false]);
+    }
 }

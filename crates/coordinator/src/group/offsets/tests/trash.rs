@@ -84,6 +84,19 @@ fn an_offset_without_a_topic_id_follows_its_topic() {
 }
 
 #[test]
+fn a_transaction_does_not_wait_for_its_own_offsets_to_move() {
+    let mut test = group_at_100();
+    test.commit_in_transaction(PRODUCER, "t", &[(0, 110)]);
+    test.change_trash(|step| step.delete(id(1)).undelete(id(1), "t"));
+    assert_eq!(test.commit_by_name(Some(ProducerId(1)), "t", (0, 120)), ErrorCode::CoordinatorLoadInProgress);
+    assert_eq!(test.commit_by_name(Some(PRODUCER), "t", (0, 120)), ErrorCode::UnknownMemberId);
+    test.end_transaction(PRODUCER, false);
+    test.advance(100);
+    assert_eq!(test.fetch(true), Ok(100));
+    assert_eq!(test.commit_by_name(Some(PRODUCER), "t", (0, 120)), ErrorCode::None);
+}
+
+#[test]
 fn many_offsets_move_in_several_steps() {
     let mut test = TestShard::new(GroupConfig::default());
     test.commit("t", &(0..600).map(|partition| (partition, 1)).collect::<Vec<_>>());
@@ -167,6 +180,7 @@ impl World {
         let model = if producer.is_some() { &mut self.pending } else { &mut self.committed };
         match self.test.commit_by_name(producer, name, (partition, offset)) {
             ErrorCode::None => _ = model.insert((topic, partition), offset),
+            ErrorCode::UnknownMemberId => assert!(producer.is_some() && !model.is_empty()),
             error => assert_eq!(error, ErrorCode::CoordinatorLoadInProgress),
         }
     }
