@@ -28,7 +28,7 @@ import org.apache.kafka.streams.kstream.Produced;
  * what they print, and the files that they obey.
  */
 public record Shop(String bootstrap, String topic) {
-    private static final Duration STEP = Duration.ofMillis(250);
+    private static final Duration STEP = Duration.ofMillis(500);
 
     public static void main(String[] arguments) throws IOException {
         Shop shop = new Shop(arguments[0], arguments[1]);
@@ -112,7 +112,7 @@ public record Shop(String bootstrap, String topic) {
     private void stream(String role, Map<String, String> protocol) {
         Properties settings = settings(role, protocol);
         settings.putAll(Map.of("application.id", topic + "-" + role, "state.dir", role));
-        settings.putAll(Map.of("processing.guarantee", "exactly_once_v2", "commit.interval.ms", "1000"));
+        settings.putAll(Map.of("processing.guarantee", "exactly_once_v2", "commit.interval.ms", "2000"));
         StreamsBuilder builder = new StreamsBuilder();
         builder.stream(topic, Consumed.with(Serdes.String(), Serdes.String()))
             .selectKey((key, value) -> role)
@@ -149,6 +149,7 @@ public record Shop(String bootstrap, String topic) {
     private Properties settings(String role, Map<String, String> more) {
         Properties settings = new Properties();
         settings.putAll(Map.of("bootstrap.servers", bootstrap, "client.id", role, "metric.reporters", "", "enable.metrics.push", "false"));
+        settings.put("fetch.max.wait.ms", "1000");
         settings.putAll(more);
         return settings;
     }

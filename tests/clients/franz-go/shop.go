@@ -35,7 +35,7 @@ func (d *driver) shop(topic string) error {
 		}
 	}
 	for {
-		time.Sleep(250 * time.Millisecond)
+		time.Sleep(500 * time.Millisecond)
 		// The client never adopts a new id of a topic, on Apache Kafka too. "Topic recreation" in its README has this remedy.
 		if hasStaleID.Swap(false) {
 			client.PurgeTopicsFromClient(topic)

@@ -13,7 +13,7 @@ import time
 from aiokafka import AIOKafkaProducer
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer
 
-STEP_S = 0.25
+STEP_S = 0.5
 # By default, librdkafka may look for a missing topic only every five minutes. It also distrusts a deletion in its first
 # 30 seconds, so it would not behave like an application that has run for long.
 METADATA_TIMES = {"topic.metadata.refresh.interval.ms": 3000, "topic.metadata.propagation.max.ms": 3000}

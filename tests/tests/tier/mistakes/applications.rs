@@ -102,6 +102,8 @@ impl Applications {
             reports: Reports::default(),
             kept_since: Timestamp(0),
         };
+        // Java starts last, and the others would take the processors from it.
+        applications.pause_producers().await;
         applications.write(cluster).await;
         applications.process().await;
         applications
