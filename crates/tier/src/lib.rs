@@ -16,7 +16,6 @@ mod hold;
 mod key;
 pub mod ownership;
 mod remote;
-mod retry;
 pub mod segment;
 pub mod store;
 mod tier;
@@ -27,7 +26,7 @@ pub use hold::Hold;
 pub use ownership::{Claimant, Ownership, OwnershipError};
 pub use remote::{
     Inventory, LoadWaiter, NotReady, Remote, RemoteError, RemoteRange, RemoteRead, RemoteStats, Verified,
+    with_retries,
 };
-pub use retry::with_retries;
 pub use store::{Call, FailingCall, Fault, MemoryStore, Object, Store, StoreError};
 pub use tier::Tier;

@@ -12,8 +12,8 @@ use klamm_metadata::HistoryImage;
 use klamm_types::{Offset, SegmentName, SegmentRef, TierPointer};
 
 use super::load::{PartLoad, off_thread};
+use super::retry::with_retries;
 use super::{Remote, RemoteError, until_ready};
-use crate::retry::with_retries;
 use crate::segment::{FormatError, PartitionKey, Receipt, SegmentEntry, Trailer};
 use crate::store::Object;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use klamm_types::Backoff;
 
-use crate::RemoteError;
+use super::RemoteError;
 
 const ATTEMPTS: usize = 6;
 /// The pauses between attempts. They are longer than the cache's backoff, during which the cache would return
