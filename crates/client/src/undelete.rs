@@ -88,14 +88,15 @@ impl Plan {
     }
 
     /// Whether a user gets a permission back that was removed, perhaps on purpose, or can read the topic for the
-    /// first time. A request that keeps the ACLs has decided both.
+    /// first time.
     pub fn gives_access(&self) -> bool {
-        let Some(facts) = self.facts.as_ref().filter(|_| !self.request.keeps_acls) else { return false };
+        let Some(facts) = &self.facts else { return false };
         let new_readers = facts.added_acls.iter().filter(|acl| {
             matches!(acl.entry.operation, Operation::Read | Operation::All)
                 && acl.pattern.matches(&self.request.new_name)
         });
-        facts.removed_acls.iter().chain(new_readers).any(|acl| acl.entry.permission == Permission::Allow)
+        let restored = facts.removed_acls.iter().filter(|_| !self.request.keeps_acls);
+        restored.chain(new_readers).any(|acl| acl.entry.permission == Permission::Allow)
     }
 
     /// Whether the topic that is in the way has come back from the trash itself.

@@ -69,7 +69,7 @@ pub struct UndeleteRequest {
     pub aside_name: Option<String>,
     /// Whether it also comes back if acknowledged records may be missing.
     pub accept_loss: bool,
-    /// Whether all ACLs stay as they are.
+    /// Whether removed ACLs stay removed.
     pub keeps_acls: bool,
 }
 

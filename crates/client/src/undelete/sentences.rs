@@ -87,12 +87,7 @@ impl Plan {
                 topic.partitions
             ));
         }
-        if self.groups.iter().flatten().any(|group| group.state == "Empty") {
-            warnings.push(
-                "A running consumer that assigns its partitions by hand must be restarted afterwards."
-                    .to_owned(),
-            );
-        }
+        warnings.push("Consumers that assign partitions by hand or keep their own offsets must not run during the swap.".to_owned());
         warnings
     }
 }

@@ -14,7 +14,7 @@ use crate::decision::draft::Draft;
 pub enum AclPolicy {
     /// Each topic gets the ACLs that it had, under the name that it has afterwards.
     Restore,
-    /// No ACL changes.
+    /// No removed ACL comes back.
     Keep,
     /// The user may not change ACLs, so the undelete must give no access.
     Restricted,
@@ -92,18 +92,20 @@ impl AclPolicy {
             return Err(TrashError::AclsChanged);
         }
         let mut acls = image.acls_of_topic(&trashed.topic.name);
-        acls.retain(|acl| !difference.added.contains(acl));
-        acls.extend(difference.removed);
+        acls.retain(|acl| acl.denies() || !difference.added.contains(acl));
+        if self == Self::Restore {
+            acls.extend(difference.removed);
+        }
         Ok(acls)
     }
 
     /// Makes `acls` apply to `name`. The new ones are literal, so that they affect no other topic.
     pub(super) fn give(self, draft: &mut Draft, acls: &[StoredAcl<'_>], name: &TopicName) {
-        if self == Self::Keep || !draft.image().features.has_undo_level() {
+        if !draft.image().features.has_undo_level() {
             return;
         }
         // If a restricted user may use a name without ACLs, it is open to all, and any ACL narrows that.
-        let may_allow = self == Self::Restore || draft.image().acls_of_topic(name).is_empty();
+        let may_allow = self != Self::Restricted || draft.image().acls_of_topic(name).is_empty();
         let pattern = StoredAcl::pattern_of(name);
         for &acl in acls.iter().filter(|acl| may_allow || acl.denies()) {
             let applies = (acl.applies_to(name) && draft.image().has_acl(acl))

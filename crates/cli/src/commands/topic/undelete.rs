@@ -38,7 +38,7 @@ pub struct UndeleteArgs {
     /// Pause writes to such a topic for at most this long, until its running groups have finished it.
     #[arg(long, value_name = "SECONDS", default_value_t = DRAIN_SECONDS, value_parser = clap::value_parser!(u64).range(0..=80))]
     drain: u64,
-    /// Leave all ACLs as they are, even those that were removed with the topic.
+    /// Do not bring back the ACLs that were removed with the topic.
     #[arg(long)]
     keep_acls: bool,
     /// Only say what would come back.
@@ -174,7 +174,7 @@ async fn carry_out(
         return Ok(Ok(None));
     }
     if plan.gives_access() {
-        let hint = "--yes gives these users access, and --keep-acls leaves all ACLs as they are";
+        let hint = "--yes gives these users access; to refuse it, use --keep-acls for a removed ACL, and `klamm acl remove` for a newer one";
         args.confirm.confirm("give these users access?", hint)?;
     }
     Ok(Box::pin(plan.apply(admin, Duration::from_secs(args.drain))).await.map(Some))
@@ -266,7 +266,9 @@ fn refusal(name: &TopicName, plan: &Plan, error: ClientError) -> Failure {
             "a new topic has the name; to put it aside, you also need Read and DescribeConfigs on it, and Create and Write on the name of --aside"
         }
         ErrorCode::PolicyViolation => "ask an administrator, whose undelete also brings the ACLs back",
-        ErrorCode::TopicAlreadyExists | ErrorCode::InvalidTopicException => "--as NEW chooses another name",
+        ErrorCode::TopicAlreadyExists | ErrorCode::InvalidTopicException => {
+            "--as NEW chooses another name, and --aside OTHER moves a topic that has it"
+        }
         ErrorCode::EligibleLeadersNotAvailable => {
             "--accept-loss brings back what is left, and loses the rest"
         }

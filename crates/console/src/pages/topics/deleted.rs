@@ -138,7 +138,7 @@ impl Change for Undelete {
         let topic = find(app, self.0.get("id")).await?.topic;
         let name = Field::text("name", "Bring it back as").value(&topic.name).required();
         let name = name.hint("If a new topic has the old name, that topic is put aside under another");
-        let acls = [("on", "Leave all ACLs as they are, even those that were removed with the topic")];
+        let acls = [("on", "Do not bring back the ACLs that were removed with the topic")];
         let acls = Field::checks("keep_acls", "ACLs").options(acls);
         let form = form_for("Undelete", &topic).field(name).field(acls).complete_if(true);
         let loss = [("on", "Bring back what is left, and lose the rest")];
@@ -159,10 +159,15 @@ impl Change for Undelete {
             ..UndeleteRequest::default()
         };
         let plan = Box::pin(Plan::new(app.admin(), topic.clone(), request)).await?;
+        let next_page = plan.request.aside_name.as_ref().map(|aside| {
+            format!(
+                "If groups have not finished {aside} by then, the next page lists them. Let them read it too."
+            )
+        });
         let command = Command::new("klamm topic undelete").argument(&topic.name).option("--id", topic.id);
         let command = command.options("--as", (name != topic.name).then_some(name));
         let preview = Preview {
-            effects: plan.effects(),
+            effects: plan.effects().into_iter().chain(next_page).collect(),
             commands: vec![
                 command
                     .flag_if(accepts_loss, "--accept-loss")

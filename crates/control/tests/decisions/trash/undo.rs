@@ -205,6 +205,21 @@ fn recovered_records_stay_closed_to_denied_users() {
 }
 
 #[test]
+fn a_denial_follows_a_topic_to_another_name_under_every_policy() {
+    for policy in [AclPolicy::Restore, AclPolicy::Keep, AclPolicy::Restricted] {
+        for (new_name, other) in [("t", "aside"), ("u", "u")] {
+            let (mut cluster, id) = upgraded();
+            delete(&mut cluster, &[id], Some(NOON));
+            cluster.topic("t", 1, &[&[1]]);
+            set_acl(&mut cluster, "LITERAL/t", DENY_EVE, true);
+            apply(&mut cluster, &Undelete { new_name: name(new_name), acls: policy, ..swap(id) }, NOON)
+                .unwrap();
+            assert_eq!(acls(&cluster, other), [DENY_EVE], "{policy:?}");
+        }
+    }
+}
+
+#[test]
 fn a_tenant_gains_nothing_by_an_undelete() {
     let (mut cluster, id) = upgraded();
     let allow_all = "User:eve\0*\0ALL\0ALLOW";
