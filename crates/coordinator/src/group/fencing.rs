@@ -24,7 +24,8 @@ impl GroupShard {
     }
 
     /// Lets the running readers of a topic in the trash continue at the start of a new topic of its name.
-    /// Members that still have partitions of the deleted topic would use its offsets in the new one.
+    /// Members that still have partitions of the deleted topic would use its offsets in the new one, and those
+    /// that already have the new one have found no offsets.
     pub(super) fn continue_in_new_topics(&mut self, step: &mut Step<'_>, changes: &TopicChanges) {
         let context = step.context;
         for new in changes.created.iter().filter_map(|id| context.image.topics.topic(*id)) {
@@ -32,7 +33,7 @@ impl GroupShard {
             let groups = self.groups.clone();
             for (id, group) in groups.iter() {
                 if OffsetStep::new(self, step).maybe_begin_at_zero(id, old, new)
-                    && group.membership.holds(old)
+                    && (group.membership.holds(old) || group.membership.holds(new))
                 {
                     self.fence_members(step, id);
                 }

@@ -4,7 +4,7 @@
 //! does not reach a consumer that assigns its partitions by hand, or kafka-python 3.0 if it is joining just then
 //! (`_on_join_prepare_async`). Only the earlier requests of its connection show that its commit is stale.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
 use std::sync::Arc;
 
@@ -38,6 +38,8 @@ pub(crate) struct KnownPositions(Arc<Mutex<Known>>);
 struct Known {
     /// The keys are hashes of the group and of the partition, because a group id may be 32 kB long.
     origins: BTreeMap<(u64, u64), Origin>,
+    /// The hash of the group from which the client was last removed, until it fetches offsets again.
+    removed_from: Option<u64>,
     /// The last renaming of a topic that the connection reads as a queue, and its fetches of such topics since.
     renamed: Option<(Timestamp, u64)>,
 }
@@ -61,6 +63,15 @@ impl KnownPositions {
         }
     }
 
+    /// Notes that the client has got `UNKNOWN_MEMBER_ID`. aiokafka then commits once more, without membership.
+    pub(crate) fn on_removed(&self, group: &str) {
+        self.0.lock().removed_from = Some(hash(group));
+    }
+
+    pub(crate) fn on_fetch(&self, group: &str) {
+        self.0.lock().removed_from.take_if(|removed_from| *removed_from == hash(group));
+    }
+
     pub(crate) fn on_fenced(&self, group: &str) {
         let group = hash(group);
         self.0.lock().origins.retain(|(known, _), origin| {
@@ -76,7 +87,7 @@ impl KnownPositions {
     }
 
     /// Whether the client's position in one of the partitions may be from another topic or from a reset. In a
-    /// topic that has not come back, this counts only for a member, which recovers from it without a restart.
+    /// topic that has not come back, this counts only for a present or removed member, which recovers from it.
     pub(crate) fn has_stale<'a>(
         &self,
         image: &MetadataImage,
@@ -89,6 +100,12 @@ impl KnownPositions {
         }
         let group = hash(group);
         let known = self.0.lock();
+        if !is_member && known.removed_from == Some(group) {
+            let deleted: BTreeSet<&str> =
+                image.trash.topics().map(|trashed| trashed.topic.name.as_str()).collect();
+            return partitions
+                .any(|(name, topic, _)| deleted.contains(name) || image.undeletion(topic).is_some());
+        }
         partitions.any(|(name, topic, partition)| {
             let Some(origin) = known.origins.get(&(group, hash((name, partition)))) else { return false };
             let Some(undeletion) = image.undeletion(topic) else {

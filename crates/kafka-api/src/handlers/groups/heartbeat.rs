@@ -33,8 +33,15 @@ impl Handler for HeartbeatHandler {
     ) -> PendingResponse<HeartbeatResponse> {
         let group = request.group_id.clone();
         let asked = Asked::new(&self.groups, &group, GroupRequest::Heartbeat(caller(&context), request));
+        let positions = context.positions;
         PendingResponse::later(async move {
             let response = asked.response(picked!(Heartbeat)).await;
+            if response
+                .as_ref()
+                .is_ok_and(|response| response.error_code == ErrorCode::UnknownMemberId.code())
+            {
+                positions.on_removed(&group);
+            }
             Response::Message(response.unwrap_or_else(|code| {
                 // Not an error for the member: after loading, the coordinator gives every member a full session
                 // timeout.

@@ -47,6 +47,7 @@ impl OffsetCommitHandler {
         let asked = Asked::new(&self.groups, &group, fence);
         PendingResponse::later(async move {
             let was_member = asked.response(picked!(HasMember)).await;
+            positions.on_removed(&group);
             if was_member == Ok(true) {
                 positions.on_fenced(&group);
             }
@@ -90,6 +91,7 @@ impl Handler for OffsetCommitHandler {
             .then(|| (Arc::clone(&self.groups), request.member_id.clone()));
         let has_partitions = !request.topics.is_empty();
         let commit = GroupRequest::CommitOffsets(caller(&context), request);
+        let positions = context.positions;
         let asked = has_partitions.then(|| Asked::new(&self.groups, &group, commit));
         PendingResponse::later(async move {
             if let Some((groups, member)) = sender
@@ -97,13 +99,25 @@ impl Handler for OffsetCommitHandler {
             {
                 outline.rejections().for_each(|code| *code = ErrorCode::UnknownMemberId);
             }
-            let Some(asked) = asked else {
-                return Response::Message(outline.response(&HashMap::new(), ErrorCode::None));
+            let committed = match asked {
+                Some(asked) => asked.response(picked!(CommitOffsets)).await,
+                None => Ok(OffsetCommitResponse::default()),
             };
-            Response::Message(match asked.response(picked!(CommitOffsets)).await {
+            let response = match committed {
                 Ok(committed) => outline.response(&codes(committed), ErrorCode::UnknownServerError),
                 Err(code) => outline.response(&HashMap::new(), code),
-            })
+            };
+            let unknown = ErrorCode::UnknownMemberId.code();
+            if is_member
+                && response
+                    .topics
+                    .iter()
+                    .flat_map(|topic| &topic.partitions)
+                    .any(|one| one.error_code == unknown)
+            {
+                positions.on_removed(&group);
+            }
+            Response::Message(response)
         })
     }
 }

@@ -182,3 +182,32 @@ fn a_member_that_has_kept_its_position_through_a_fence_is_fenced_up_to_three_tim
         assert_eq!(response.topics[0].partitions[0].error_code, code.code());
     }
 }
+
+#[test]
+fn a_removed_member_cannot_commit_without_membership_where_the_name_had_another_topic() {
+    let (test, groups) = (TestCluster::with_brokers(&[(1, false)]), TestGroups::new());
+    test.learn(&topic(2, "t", &[&[1]]));
+    test.learn(&[
+        undo_level(),
+        MetadataRecord::TopicTrashed { id: topic_id(2), sequence: 0, deleted_at: None },
+    ]);
+    test.learn(&topic(1, "t", &[&[1]]));
+    let context = context_of::<OffsetCommitRequest>(2);
+    let handler = OffsetCommitHandler::new(test.cluster(), groups.clone());
+    let commit = |generation_id_or_member_epoch| {
+        let topics = vec![wanted("t", 0, &[0])];
+        let request = OffsetCommitRequest {
+            group_id: "g".to_owned(),
+            generation_id_or_member_epoch,
+            topics,
+            ..Default::default()
+        };
+        answer(handler.handle(context.clone(), request)).topics[0].partitions[0].error_code
+    };
+    groups.reply(Ok(committed("t", &[(0, ErrorCode::UnknownMemberId)])));
+    groups.reply(Ok(committed("t", &[(0, ErrorCode::None)])));
+    assert_eq!(commit(1), ErrorCode::UnknownMemberId.code());
+    assert_eq!(commit(-1), ErrorCode::RebalanceInProgress.code());
+    context.positions.on_fetch("g");
+    assert_eq!(commit(-1), 0);
+}

@@ -139,6 +139,7 @@ impl GroupFetch {
     }
 
     fn note_positions(&self, image: &MetadataImage, group: &OffsetFetchRequestGroup) {
+        self.positions.on_fetch(&group.group_id);
         let Some(topics) = &group.topics else { return self.positions.forget(&group.group_id) };
         let partitions = topics.iter().flat_map(|topic| {
             topic
