@@ -113,6 +113,8 @@ public record Shop(String bootstrap, String topic) {
         Properties settings = settings(role, protocol);
         settings.putAll(Map.of("application.id", topic + "-" + role, "state.dir", role));
         settings.putAll(Map.of("processing.guarantee", "exactly_once_v2", "commit.interval.ms", "2000"));
+        // On a busy machine, the default of ten seconds can abort every transaction.
+        settings.put("transaction.timeout.ms", "30000");
         StreamsBuilder builder = new StreamsBuilder();
         builder.stream(topic, Consumed.with(Serdes.String(), Serdes.String()))
             .selectKey((key, value) -> role)
