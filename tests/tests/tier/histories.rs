@@ -146,7 +146,10 @@ async fn objects_and_backups_stay_for_the_grace_across_a_restart_and_then_go() {
         .await;
     cluster.node(1).kill().unwrap();
     start_all(&mut cluster).await;
-    let has_lost_one = async || topic.keys().await != objects || !backups(&store).await.contains(&before);
+    let has_lost_one = async || {
+        let left = topic.keys().await;
+        objects.iter().any(|key| !left.contains(key)) || !backups(&store).await.contains(&before)
+    };
     until("the first deletion", has_lost_one).await;
     assert!(trimmed_at.elapsed() >= GRACE, "{:?}", trimmed_at.elapsed());
     until("the deletion of all objects", async || topic.keys().await.is_empty()).await;
