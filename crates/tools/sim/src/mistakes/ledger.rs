@@ -55,6 +55,11 @@ impl Ledger {
         }
     }
 
+    /// The objects of a topic that is erased on request have no grace.
+    pub(super) fn on_erased(&mut self, topic: TopicId) {
+        self.needed_at.retain(|(of, _), _| *of != topic);
+    }
+
     pub(super) fn give_up_below(&mut self, offset: Offset) {
         self.owed = self.owed.split_off(&offset);
     }

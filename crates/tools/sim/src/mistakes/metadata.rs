@@ -19,6 +19,8 @@ use crate::chance::Chance;
 use crate::quorum::{AnySetting, TOPIC};
 
 pub(super) const PARTITION: PartitionId = PartitionId(0);
+/// The names of topics that an undelete has put aside begin with this. No client uses them.
+pub(super) const ASIDE_PREFIX: &str = "aside-";
 
 #[derive(Clone)]
 pub(crate) struct Metadata {
@@ -129,7 +131,11 @@ impl Metadata {
     }
 
     pub(crate) fn topic(&self) -> Option<TopicId> {
-        self.image.topics.topics().next().map(|topic| topic.id)
+        self.image
+            .topics
+            .topics()
+            .find(|topic| !topic.name.as_str().starts_with(ASIDE_PREFIX))
+            .map(|topic| topic.id)
     }
 
     pub(super) fn pointer(&self) -> Option<TierPointer> {

@@ -6,7 +6,7 @@ use klamm_types::{Offset, TopicId, TopicName};
 
 use super::cluster::Cluster;
 use super::ledger::OwedTopic;
-use super::metadata::{Metadata, topic_name};
+use super::metadata::{ASIDE_PREFIX, Metadata, topic_name};
 use super::store::Record;
 use super::{FOREVER, MINUTE_MS, Run, TICK_MS};
 
@@ -214,7 +214,7 @@ impl Run {
         self.cluster.create_topic(&mut self.site, true);
         let interim = self.cluster.topic().expect("it was just created");
         self.pass(ticks);
-        let aside = TopicName::new(&format!("aside-{}", self.ticks)).expect("a legal name");
+        let aside = TopicName::new(&format!("{ASIDE_PREFIX}{}", self.ticks)).expect("a legal name");
         let wanted =
             Undelete { aside_name: Some(aside.clone()), accept_loss: true, ..Undelete::of(id, topic_name()) };
         let swapped = self.cluster.metadata.control().undelete_topic(&wanted, self.site.now);
@@ -230,6 +230,7 @@ impl Run {
         }
         let erased = self.cluster.metadata.control().erase_topic(interim, &aside);
         self.cluster.metadata.commit(erased.expect("it has the other name"));
+        self.ledger.on_erased(interim);
     }
 
     /// A clone starts from the last snapshot, or from one of this instant.

@@ -347,16 +347,21 @@ async fn abort(partition: &PartitionHandle) {
     partition.append(abort.into(), &options).done().await.unwrap();
 }
 
-/// Lets partition 0 begin a leader epoch as after an undelete.
+/// Deletes the topic, and brings its partition 0 back with a leader.
 async fn undelete(test: &TestBroker) {
     let image = test.plane.image();
     let old = image.topics.partition(topic_id(1), PartitionId(0)).unwrap();
     let leader_epoch = old.leader_epoch.next().unwrap();
     let partition_epoch = old.partition_epoch.next().unwrap();
     let new = PartitionRegistration { leader_epoch, partition_epoch, ..PartitionRegistration::clone(old) };
-    let change = PartitionChanged::between(topic_id(1), PartitionId(0), old, &new);
     let undeletion = Undeletion { at: wall(), name_was_reused: true, leader_epoch, retention_hold: None };
-    test.learn(&[MetadataRecord::PartitionChanged(change), undeletion.record(topic_id(1))]).await;
+    test.learn(&[
+        MetadataRecord::TopicTrashed { id: topic_id(1), sequence: 0, deleted_at: None },
+        MetadataRecord::TopicUndeleted { id: topic_id(1), name: TopicName::new("t").unwrap() },
+        crate::fixtures::cluster::partition(1, 0, new),
+        undeletion.record(topic_id(1)),
+    ])
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -607,12 +612,14 @@ async fn a_producer_that_is_not_known_begins_with_any_sequence() {
     };
     assert_eq!(ask(sequenced(0, 2, true)).await, ErrorCode::InvalidTxnState);
     assert_eq!(ask(sequenced(0, 4, false)).await, ErrorCode::None);
-    // The topic is deleted and created again. Batches that the deleted one rejected no longer matter.
+    // The topic is deleted and created again. The batch that the deleted one rejected is resent to the new one.
     let until = test.lease.until();
     test.lease.end();
     assert_eq!(ask(sequenced(0, 6, false)).await, ErrorCode::NotLeaderOrFollower);
     test.lease.extend(until);
     test.learn(&[MetadataRecord::TopicDeleted { id: topic_id(2) }]).await;
     test.learn(&crate::fixtures::cluster::topic(3, "u", &[&[1]])).await;
+    assert_eq!(ask(sequenced(0, 8, false)).await, ErrorCode::NotEnoughReplicas);
+    assert_eq!(ask(sequenced(0, 6, false)).await, ErrorCode::None);
     assert_eq!(ask(sequenced(0, 8, false)).await, ErrorCode::None);
 }
