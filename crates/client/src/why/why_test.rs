@@ -208,7 +208,7 @@ fn a_late_response_of_an_overloaded_broker_is_no_lost_quorum() {
 #[test]
 fn an_alarm_with_fields_is_judged_by_them_and_not_by_its_text() {
     for (code, sent, shown) in [
-        ("overloaded", AlarmSeverity::Warning, Severity::AtRisk),
+        ("defaults-differ", AlarmSeverity::Warning, Severity::AtRisk),
         ("of-a-later-release", AlarmSeverity::Failing, Severity::Failing),
     ] {
         let fields = AlarmFields { command: Some("klamm quota list".to_owned()), ..AlarmFields::default() };
