@@ -4,7 +4,7 @@ use bytes::Bytes;
 use klamm_types::{Offset, ProducerId, Timestamp};
 
 use super::consumer::ConsumerStep;
-use super::offsets::{MOVE_RECORDS_MAX, OffsetStep, Sweeps};
+use super::offsets::{MOVE_RECORDS_MAX, OffsetStep, SUSPENDED_PREFIX, Sweeps};
 use super::shard::{GroupShard, Membership, Step};
 use super::share::ShareStep;
 use super::streams::StreamsStep;
@@ -180,8 +180,10 @@ impl Shard for GroupShard {
     }
 
     fn expired_by(record: &GroupRecord) -> Option<&'static str> {
-        let what = "group offsets beyond offsets.retention.minutes, or of deleted topics";
-        matches!(record, GroupRecord::Offset { value: None, .. }).then_some(what)
+        let what =
+            "group offsets beyond offsets.retention.minutes, or of deleted topics, unless those come back";
+        let GroupRecord::Offset { topic, value: None, .. } = record else { return None };
+        (!topic.as_str().starts_with(SUSPENDED_PREFIX)).then_some(what)
     }
 
     fn encode(record: &GroupRecord) -> (Bytes, Option<Bytes>) {

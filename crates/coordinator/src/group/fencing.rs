@@ -55,7 +55,8 @@ impl Membership {
     /// Whether a member may have a partition of `topic`, to which the group subscribes.
     fn holds(&self, topic: &TopicImage) -> bool {
         match self {
-            Self::Classic(group) => group.has_assigned(&topic.name),
+            // A cooperative member revokes and commits partitions after its assignment has lost them.
+            Self::Classic(_) => true,
             Self::Consumer(group) => group.has_assigned(topic.id),
             Self::Streams(group) => group.has_assigned_tasks(),
             Self::Simple | Self::Share(_) => false,

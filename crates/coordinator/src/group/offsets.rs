@@ -17,5 +17,6 @@ mod store;
 mod tests;
 
 pub(super) use moves::MOVE_RECORDS_MAX;
+pub(super) use placement::SUSPENDED_PREFIX;
 pub(super) use step::OffsetStep;
 pub(super) use store::{GroupOffsets, OpenTransactions, Sweeps};

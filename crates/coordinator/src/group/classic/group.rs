@@ -171,11 +171,6 @@ impl ClassicGroup {
         Some(topics)
     }
 
-    /// Whether the last assignment of a member may have partitions of `topic`.
-    pub(in crate::group) fn has_assigned(&self, topic: &TopicName) -> bool {
-        self.members.iter().any(|(_, member)| subscription::assigns(&member.assignment, topic) != Some(false))
-    }
-
     /// How long members may take to join: the maximum of their rebalance timeouts.
     pub(super) fn rebalance_timeout_ms(&self) -> i32 {
         self.members.iter().map(|(_, member)| member.rebalance_timeout_ms).max().unwrap_or(0).max(0)

@@ -1,4 +1,4 @@
-//! Decodes the topics in a consumer's subscription and assignment.
+//! Decodes the topics in a consumer's subscription.
 
 use std::collections::BTreeSet;
 
@@ -20,31 +20,4 @@ pub(super) fn topics(subscription: &[u8]) -> Option<BTreeSet<TopicName>> {
     })();
     // Ignore invalid topic names, since no such topic can exist.
     names.ok().map(|names| names.iter().filter_map(|name| TopicName::new(name).ok()).collect())
-}
-
-/// Whether a consumer's assignment has partitions of `topic`, or `None` if it cannot be decoded.
-pub(super) fn assigns(assignment: &[u8], topic: &TopicName) -> Option<bool> {
-    if assignment.is_empty() {
-        return Some(false);
-    }
-    let mut reader = Reader::new(assignment, Budget::for_request(assignment.len()));
-    reader.int16().ok()?;
-    let matches = reader.array(false, 6, |reader| {
-        let name = reader.string(false)?;
-        let partitions = reader.array(false, 4, Reader::int32)?;
-        Ok(name == topic.as_str() && !partitions.is_empty())
-    });
-    Some(matches.ok()?.contains(&true))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_topic_is_assigned_if_it_has_partitions() {
-        let assignment = b"\0\x01\0\0\0\x02\0\x01t\0\0\0\x01\0\0\0\x07\0\x01u\0\0\0\0\xff\xff\xff\xff";
-        let found = ["t", "u", "v"].map(|name| assigns(assignment, &TopicName::new(name).unwrap()));
-        assert_eq!(found, [Some(true), Some(false), Some(false)]);
-    }
 }

@@ -11,7 +11,7 @@ use klamm_types::{PartitionId, ProducerId, Timestamp, TopicId, TopicName};
 
 use super::store::{GroupOffsets, StoredOffset};
 
-const SUSPENDED_PREFIX: &str = "__deleted.";
+pub(in crate::group) const SUSPENDED_PREFIX: &str = "__deleted.";
 
 /// The name under which the offsets of `topic` are suspended.
 pub(super) fn suspended_name(topic: TopicId) -> TopicName {

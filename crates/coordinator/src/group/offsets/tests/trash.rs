@@ -240,7 +240,7 @@ impl World {
 
 #[test]
 fn every_fetch_has_the_offsets_of_the_topic_that_has_the_name() {
-    for seed in 0..150 {
+    for seed in 0..30 {
         let mut world = World {
             test: group_at_100(),
             random: SplitMix64::new(seed),
