@@ -231,13 +231,14 @@ fn one_node_of_three_replaces_the_quorum_and_a_former_controller_changes_nothing
 
     // Only one node is left, so only the operator can accept its logs.
     nodes.kill(&[1, 2]);
-    nodes.on(1, r#"sed -i -e '/voters=/s/,.*//' -e 's/replicas=2/replicas=1/' server.properties"#);
+    nodes.on(1, r#"sed -i '/voters=/s/,.*//' server.properties"#);
     nodes.on(1, recover);
     nodes.up(&[1]);
     nodes.wait_until_ready(1);
     nodes.up(&[2]);
     assert!(nodes.wait_for_failure(2).contains("whose log this node's controller still has"));
     nodes.on(1, elect);
+    nodes.on(1, "klamm config set brokers min.insync.replicas=1");
     nodes.verify();
 
     nodes.kill(&[1]);
