@@ -71,7 +71,8 @@ async fn applications_survive_every_undo() {
         return;
     };
     let store = TestStore::directory().unwrap();
-    let mut site = Site::start(spec(3, &store).on_disks(), store, &binary().unwrap()).await;
+    let count = rounds::number_in("KLAMM_UNDO_NODES").map_or(3, |count| u16::try_from(count).unwrap());
+    let mut site = Site::start(spec(count, &store).on_disks(), store, &binary().unwrap()).await;
     let chosen = rounds::number_in("KLAMM_UNDO_CASES").map(|digits| digits.to_string());
     for (digit, case) in ('1'..).zip(CASES) {
         if chosen.as_ref().is_none_or(|digits| digits.contains(digit)) {
