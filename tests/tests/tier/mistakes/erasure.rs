@@ -40,6 +40,8 @@ pub(super) async fn assert_records_go(site: &Site, seed: u64, has_grace: bool) {
         must(cluster, &format!("topic produce {name} --key key --value {secret}{name}")).await;
     }
     must(cluster, "topic trim by-trim --before end --yes").await;
+    // A segment goes by size only if the later ones reach the limit.
+    must(cluster, "topic produce by-upload --value next").await;
     must(cluster, &format!("topic produce by-size --value {}", "x".repeat(RETENTION_BYTES))).await;
     must(cluster, "topic produce by-key --key key --value none --null none").await;
     until_nowhere(&disks(site), &secret).await;
