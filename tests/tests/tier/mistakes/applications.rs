@@ -208,7 +208,7 @@ impl Applications {
     }
 
     /// All producers must go on. Each acknowledged record must be stored once, and be processed by every
-    /// consumer, but never again after its commit.
+    /// consumer, which never commits it twice.
     pub(super) async fn verify(&mut self, cluster: &Cluster) {
         self.write(cluster).await;
         let mut owed = self.reports().acknowledged();
@@ -225,7 +225,7 @@ impl Applications {
         .await;
         self.process().await;
         let repeats = self.reports.check(&CONSUMERS, |role| none("has repeated", &role.repeated));
-        repeats.unwrap_or_else(|problems| panic!("committed records were processed again:{problems}"));
+        repeats.unwrap_or_else(|problems| panic!("records were committed twice:{problems}"));
     }
 }
 
