@@ -543,6 +543,7 @@ async fn a_topic_with_the_same_name_is_another_one(secured: &Secured, twin: &Sec
     let undelete =
         anna.post(&format!("/deleted-topic/undelete?id={}", encoded(&id)), &[("name", "archive")]).await;
     let erase = anna.get(&format!("/deleted-topic/erase?id={}", encoded(&id))).await;
-    secured.run(&commands(&undelete.body)[0]).await;
+    // The command asks, because an ACL of the topic was removed just before its deletion.
+    secured.run(&format!("{} --yes", commands(&undelete.body)[0])).await;
     secured.run(&commands(&erase.body)[0].replace("orders", "archive")).await;
 }
