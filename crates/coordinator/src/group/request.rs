@@ -39,9 +39,8 @@ pub enum GroupRequest {
     FetchStableOffsets(Caller, offset_fetch_request::OffsetFetchRequestGroup),
     DeleteOffsets(Caller, OffsetDeleteRequest),
     DeleteGroup(GroupId),
-    /// Removes all members if the group has this one, whose positions in one of these topics are stale. The
-    /// response says whether they were removed.
-    Fence(GroupId, MemberId, Vec<TopicId>),
+    /// Removes all members if the group has this one, whose positions are stale. The response says whether it had.
+    Fence(GroupId, MemberId),
     ConsumerHeartbeat(Caller, ConsumerGroupHeartbeatRequest),
     Share(GroupId, ShareRequest),
     StreamsHeartbeat(Caller, Box<StreamsGroupHeartbeatRequest>),
