@@ -8,6 +8,7 @@
 //! such other work, or only leader epochs, which they leave to a later flush.
 
 mod burst;
+mod chore_pace;
 pub(crate) mod flusher;
 pub(crate) mod group_flush;
 pub(crate) mod journal;

@@ -228,6 +228,9 @@ impl FlushQueue {
                 // After an error the journal stays full, and the next flush tries again.
                 succeeds(journal.dir(), || journal.reset());
                 self.lock().uses_journal = true;
+            } else if journal.begin_preparing_reset() {
+                self.lock().nearly_full = Some(Arc::clone(journal));
+                self.0.wake.notify_one();
             }
         }
     }
@@ -242,16 +245,16 @@ impl FlushQueue {
                 self.wait_for_burst(&mut state, expected);
             }
         }
+        state.chore_pace.on_flush(now());
         state.uses_journal = !state.small_flushes.is_empty();
         state.uses_journal.then(|| std::mem::take(&mut state.small_flushes))
     }
 
-    #[expect(clippy::disallowed_methods, reason = "a pause of the thread")]
     fn wait_for_burst(&self, state: &mut MutexGuard<'_, State<Log>>, expected: Expected) {
-        let end = Instant::now() + expected.within;
+        let end = now() + expected.within;
         let arrived =
             |state: &State<Log>| state.small_flushes.iter().map(|log| log.flush.new_batches()).sum::<u64>();
-        while arrived(state) < expected.batches && Instant::now() < end {
+        while arrived(state) < expected.batches && now() < end {
             self.0.wake_journal.wait_for(state, BURST_CHECK_INTERVAL);
         }
     }
@@ -316,11 +319,10 @@ impl FlushQueue {
         }
     }
 
-    #[expect(clippy::disallowed_methods, reason = "a metric of the disk")]
     fn measured<T>(&self, work: impl FnOnce() -> T) -> (T, Duration) {
-        let begun = Instant::now();
+        let begun = now();
         let done = work();
-        let duration = begun.elapsed();
+        let duration = now() - begun;
         self.0.durations.add(duration);
         (done, duration)
     }
@@ -337,22 +339,38 @@ impl FlushQueue {
                 state.log_starts_due = Some(due).filter(|_| !state.log_starts.is_empty());
                 state.flushes_log_starts = false;
             }
+            if let Some(journal) = state.nearly_full.take() {
+                MutexGuard::unlocked(&mut state, || succeeds(journal.dir(), || journal.prepare_reset()));
+            }
             if let Some(log) = state.flushes.pop_front() {
+                state.chore_pace.on_flush(now());
                 return Some((log, Task::Flush));
             }
             if are_log_starts_due(&mut state) {
                 continue;
             }
-            if let Some(chore) = state.chores.pop_front() {
+            let paused_until = state.chore_pace.paused_until(now()).filter(|_| !state.stopping);
+            if paused_until.is_none()
+                && let Some(chore) = state.chores.pop_front()
+            {
+                let waiting = state.chores.len();
+                state.chore_pace.on_chore(now(), waiting);
+                if waiting > 0 {
+                    // The next chore does not wait for the end of this one.
+                    self.0.wake.notify_one();
+                }
                 return Some(chore);
             }
             if state.stopping {
                 return None;
             }
-            match state.log_starts_due {
+            let chore_due = paused_until.filter(|_| !state.chores.is_empty() && !state.awaits_chore);
+            state.awaits_chore |= chore_due.is_some();
+            match state.log_starts_due.into_iter().chain(chore_due).min() {
                 Some(due) => _ = self.0.wake.wait_until(&mut state, due),
                 None => self.0.wake.wait(&mut state),
             }
+            state.awaits_chore &= chore_due.is_none();
         }
     }
 
@@ -361,25 +379,28 @@ impl FlushQueue {
     }
 }
 
-#[expect(clippy::disallowed_methods, reason = "a pause of the thread")]
+#[expect(clippy::disallowed_methods, reason = "pauses of the threads, and a metric of the disk")]
+fn now() -> Instant {
+    Instant::now()
+}
+
 fn are_log_starts_due(state: &mut State<Log>) -> bool {
-    state.log_starts_due.take_if(|due| state.stopping || *due <= Instant::now());
+    state.log_starts_due.take_if(|due| state.stopping || *due <= now());
     state.log_starts_due.is_none() && !state.log_starts.is_empty() && !state.flushes_log_starts
 }
 
 /// Flushes the log starts of `logs`, and calls their listeners. The directory's listener reports an error.
 /// Returns when the next flush may begin.
-#[expect(clippy::disallowed_methods, reason = "a pause of the thread")]
 fn flush_requested_starts(mut logs: Vec<Arc<Log>>) -> Instant {
-    let begun = Instant::now();
+    let begun = now();
     logs.sort_unstable_by_key(Arc::as_ptr);
     logs.dedup_by_key(|log| Arc::as_ptr(log));
     let Some(first) = logs.first() else { return begun };
     let borrowed: Vec<&Log> = logs.iter().map(Arc::as_ref).collect();
     succeeds(first.log_dir(), || flush_log_starts(&borrowed));
     logs.iter().for_each(|log| log.notify_listener());
-    let pause = begun.elapsed().saturating_sub(LOG_STARTS_QUICK) * LOG_STARTS_PAUSE_FACTOR;
-    Instant::now() + pause.min(LOG_STARTS_PAUSE_MAX)
+    let pause = (now() - begun).saturating_sub(LOG_STARTS_QUICK) * LOG_STARTS_PAUSE_FACTOR;
+    now() + pause.min(LOG_STARTS_PAUSE_MAX)
 }
 
 /// The result of `work` on the files of `dir`, or `None` if it fails. A panic takes the directory out of

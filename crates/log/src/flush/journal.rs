@@ -14,6 +14,7 @@
 //! journal that was shortened or removed differs from one whose last write a power cut has torn.
 
 mod format;
+mod preparation;
 mod replay;
 
 use std::collections::HashMap;
@@ -65,6 +66,16 @@ pub struct JournalLimits {
     pub unsynced_bytes_max: u64,
 }
 
+impl JournalLimits {
+    /// The size of a full journal that has bytes of so many segments.
+    fn capacity(&self, segments: usize) -> u64 {
+        self.unsynced_bytes_max
+            .saturating_mul(segments as u64)
+            .min(self.grown_bytes_max)
+            .max(self.file_bytes_max)
+    }
+}
+
 impl Default for JournalLimits {
     fn default() -> Self {
         Self {
@@ -92,6 +103,17 @@ struct State {
     file: Option<OpenFile>,
     /// The segment files with bytes in the journal, by their address in memory.
     segments: HashMap<usize, Arc<CachedFile>, foldhash::fast::FixedState>,
+    preparation: Preparation,
+}
+
+/// How far the segments have been synced ahead of the next reset.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+enum Preparation {
+    #[default]
+    NotBegun,
+    Running,
+    /// A reset is as short as it gets, so the journal counts as full.
+    Done,
 }
 
 #[derive(Debug)]
@@ -185,8 +207,7 @@ impl Journal {
         };
         let bytes = frame.finish(file.salt, file.end);
         let end = file.end + bytes.len() as u64;
-        let grown = self.limits.unsynced_bytes_max.saturating_mul(state.segments.len() as u64);
-        if end > grown.min(self.limits.grown_bytes_max).max(self.limits.file_bytes_max) {
+        if end > self.limits.capacity(state.segments.len()) || state.preparation == Preparation::Done {
             return Ok(WriteOutcome::Full);
         }
         if end > file.len {
@@ -268,6 +289,7 @@ impl Journal {
             Err(error) => return Err(self.dir.fail(error)),
         }
         state.segments.clear();
+        state.preparation = Preparation::NotBegun;
         Ok(())
     }
 

@@ -10,6 +10,9 @@ use std::time::Instant;
 use klamm_types::DurationHistogram;
 use parking_lot::{Condvar, Mutex};
 
+use crate::flush::chore_pace::ChorePace;
+use crate::flush::journal::Journal;
+
 /// The queues of one flusher, and the signals that wake its threads.
 pub(crate) struct Queues<L> {
     pub(super) state: Mutex<State<L>>,
@@ -30,6 +33,8 @@ pub(super) struct State<L> {
     /// False without a journal, during its reset, and after its thread has ended.
     pub(super) uses_journal: bool,
     pub(super) journal_stopping: bool,
+    /// Set while the journal waits for a thread that prepares its reset.
+    pub(super) nearly_full: Option<Arc<Journal>>,
     /// The logs whose log start waits for its flush. A log may be here several times.
     pub(super) log_starts: Vec<Arc<L>>,
     /// A thread flushes log starts. The others leave new requests to it, since they would wait for the same file.
@@ -38,6 +43,9 @@ pub(super) struct State<L> {
     pub(super) log_starts_due: Option<Instant>,
     /// Background work, done when there are no such flushes; each log at most once.
     pub(super) chores: VecDeque<(Arc<L>, Task)>,
+    pub(super) chore_pace: ChorePace,
+    /// A thread waits for the end of the pause between two chores, so the others need not wake for it.
+    pub(super) awaits_chore: bool,
     /// Flushes that no client waits for. The pacer thread requests them after a short pause; each log is here
     /// at most once.
     pub(super) soon: Vec<Arc<L>>,
@@ -65,10 +73,13 @@ impl<L> Default for Queues<L> {
             small_flushes: Vec::new(),
             uses_journal: false,
             journal_stopping: false,
+            nearly_full: None,
             log_starts: Vec::new(),
             flushes_log_starts: false,
             log_starts_due: None,
             chores: VecDeque::new(),
+            chore_pace: ChorePace::default(),
+            awaits_chore: false,
             soon: Vec::new(),
             pacer_stopping: false,
             stopping: false,
