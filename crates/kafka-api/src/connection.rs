@@ -179,6 +179,7 @@ impl Connection {
                 break cause;
             }
         };
+        self.count_held();
         if self.login.has_failed() {
             self.server.metrics.login_failed();
         }
@@ -442,11 +443,15 @@ impl Connection {
         if self.window.held_until().is_some() { Ok(()) } else { self.write() }
     }
 
-    fn write(&mut self) -> Result<(), CloseCause> {
+    fn count_held(&mut self) {
         for (mut served, since) in self.held.drain(..) {
             served.duration += since.elapsed();
             self.server.request_counts.count(Some(served), &[]);
         }
+    }
+
+    fn write(&mut self) -> Result<(), CloseCause> {
+        self.count_held();
         if let Some(size) =
             self.send_buffer.on_bytes(self.writer.len(), self.socket.socket(), &self.server.config)
         {
