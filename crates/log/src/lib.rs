@@ -71,7 +71,7 @@ pub use manager::{
 pub use producers::{BatchMetadata, ForgottenProducers, ProducerEntry, TransactionGuard};
 pub use read::offsets::{DamagedRange, Offsets as LogOffsets};
 pub use read::reader::LogReader;
-pub use read::{FetchIsolation, LogSlice, ReadOutcome, TimestampedOffset};
+pub use read::{FetchIsolation, LogSlice, ReadOutcome, RecentBytes, TimestampedOffset};
 pub use recovery::{FlushPoint, OpenOptions, RecoveryReport};
 pub use segment::index::{AbortedTxn, OffsetEntry, TimeEntry};
 pub use summary::kept::LogSummary;

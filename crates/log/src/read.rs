@@ -48,7 +48,23 @@ pub struct LogSlice {
     first: Option<BatchHeader>,
 }
 
+/// The last bytes of a segment, as far as they are still in memory. Holding this keeps none of them there.
+#[derive(Clone, Debug)]
+pub struct RecentBytes(Arc<Segment>);
+
+impl RecentBytes {
+    /// Fills `buffer` with the bytes from `position` in the file on. Returns false if the file must be read instead.
+    pub fn read(&self, buffer: &mut [u8], position: u64) -> bool {
+        self.0.recent.read(buffer, position)
+    }
+}
+
 impl LogSlice {
+    /// A way to read the bytes without a system call, if they were appended a moment ago.
+    pub fn recent(&self) -> RecentBytes {
+        RecentBytes(Arc::clone(&self.segment))
+    }
+
     /// The open file. It stays readable even if the segment is deleted.
     pub fn file(&self) -> &Arc<dyn LogFile> {
         &self.file
@@ -73,6 +89,9 @@ impl LogSlice {
     /// if the log has been truncated since.
     pub fn read_into(&self, buffer: &mut Vec<u8>) -> Result<(), ReadError> {
         buffer.resize(self.len, 0);
+        if self.segment.recent.read(buffer, self.position) {
+            return Ok(());
+        }
         let read = read_up_to_at(self.file.as_ref(), buffer, self.position);
         buffer.truncate(read.describe_with("read", || self.segment.log().path())?);
         Ok(())
@@ -225,7 +244,12 @@ impl LogReader {
                 Some(next_base) if next_base <= bound => segment.size(),
                 _ => self.bound_position(segment, bound, generation).inspect_err(suspect)?,
             };
-            if let Some(batch) = segment.locate(offset, end)? {
+            let is_past_recovery_point = next_base.is_none() && offset >= self.recovery_point();
+            let first = match segment.recent.locate(offset, end).filter(|_| is_past_recovery_point) {
+                None => segment.locate(offset, end)?,
+                recent => recent,
+            };
+            if let Some(batch) = first {
                 let bound = next_base.map_or(bound, |next_base| next_base.min(bound));
                 if batch.header.last_offset() >= bound {
                     return Err(segment.displaced(&batch)).inspect_err(suspect);
@@ -235,9 +259,7 @@ impl LogReader {
                 let len = bytes_max.max(batch.header.size()).min(left);
                 let len = segment.len_in_place(offset, batch.position..batch.position + len as u64)?;
                 // The tail was just written, or read by recovery, and is still in the page cache.
-                let is_tail = next_base.is_none()
-                    && offset >= self.recovery_point()
-                    && self.check_transactions(offset).is_ok();
+                let is_tail = is_past_recovery_point && self.check_transactions(offset).is_ok();
                 let checked = (!is_tail).then(|| self.check_batches(segment, &batch, len, bound));
                 let checked = checked.transpose().inspect_err(suspect)?;
                 return Ok(Some(LogSlice {
@@ -271,7 +293,10 @@ impl LogReader {
                 return Ok(known.position);
             }
         }
-        let position = segment.position_of(bound, size)?;
+        let position = match segment.recent.locate(bound, size) {
+            Some(batch) => batch.position,
+            None => segment.position_of(bound, size)?,
+        };
         let found = BoundPosition { bound, segment_base, position };
         let mut remembered = self.bound.lock();
         // The files have been truncated since the look-up: `found` is stale.

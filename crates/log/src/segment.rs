@@ -9,6 +9,7 @@ pub(crate) mod fingerprint;
 pub(crate) mod gaps;
 pub(crate) mod index;
 pub(crate) mod indexing;
+pub(crate) mod recent;
 pub(crate) mod scan;
 pub(crate) mod time_check;
 pub(crate) mod txn_digest;
@@ -30,6 +31,7 @@ use crate::error::{Describe as _, ReadError, StorageError};
 use crate::segment::condition::Condition;
 use crate::segment::dating::Dating;
 use crate::segment::index::{AbortedTxn, Index, OffsetEntry, TimeEntry};
+use crate::segment::recent::RecentAppends;
 use crate::segment::scan::{BatchScanner, Fit, Promise, ScanError, Scanned, Sound, SoundScanner};
 
 /// The index of the first of `segments` that may contain `offset` or a later one.
@@ -80,6 +82,7 @@ pub(crate) struct Segment {
     /// `None` until needed, in a segment that was loaded.
     max_timestamp: Mutex<Option<MaxTimestamp>>,
     pub(crate) condition: Condition,
+    pub(crate) recent: RecentAppends,
 }
 
 impl Segment {
@@ -96,6 +99,7 @@ impl Segment {
             has_empty_batch: AtomicBool::new(false),
             max_timestamp: Mutex::new(Some(MaxTimestamp::NONE)),
             condition: Condition::of_new(base_offset),
+            recent: RecentAppends::default(),
         })
     }
 
@@ -129,6 +133,7 @@ impl Segment {
             has_empty_batch: AtomicBool::new(false),
             max_timestamp: Mutex::new(None),
             condition: Condition::default(),
+            recent: RecentAppends::default(),
         })
     }
 

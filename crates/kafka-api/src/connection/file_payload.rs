@@ -5,8 +5,8 @@ use std::io;
 use std::sync::Arc;
 
 use klamm_broker::partition::RecordSlice;
-use klamm_log::LogSlice;
 use klamm_log::fs::{LogFile, read_up_to_at};
+use klamm_log::{LogSlice, RecentBytes};
 use klamm_protocol::{External, Payload, Records};
 use klamm_tier::RemoteRange;
 
@@ -71,19 +71,23 @@ impl PartialEq for Stored {
 #[derive(Clone, Debug)]
 pub(crate) struct FileRange {
     file: Arc<dyn LogFile>,
+    recent: Option<RecentBytes>,
     position: u64,
     len: usize,
 }
 
 impl From<&LogSlice> for FileRange {
     fn from(slice: &LogSlice) -> Self {
-        Self::new(Arc::clone(slice.file()), slice.position(), slice.len())
+        Self {
+            recent: Some(slice.recent()),
+            ..Self::new(Arc::clone(slice.file()), slice.position(), slice.len())
+        }
     }
 }
 
 impl FileRange {
     pub(crate) fn new(file: Arc<dyn LogFile>, position: u64, len: usize) -> Self {
-        Self { file, position, len }
+        Self { file, recent: None, position, len }
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -108,6 +112,9 @@ impl FileRange {
     /// `WouldBlock` if the first byte may have to be read from the disk; any other I/O error.
     pub(crate) fn read_cached(&self, buffer: &mut [u8]) -> io::Result<usize> {
         let (buffer, _) = buffer.split_at_mut(self.len.min(buffer.len()));
+        if self.recent.as_ref().is_some_and(|recent| recent.read(buffer, self.position)) {
+            return Ok(buffer.len());
+        }
         let Some(file) = self.file.as_std_file() else { return self.read(buffer) };
         match klamm_os::read_cached(file, buffer, self.position) {
             Err(error) if error.kind() == io::ErrorKind::Unsupported => self.read(buffer),

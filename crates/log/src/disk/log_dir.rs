@@ -3,7 +3,7 @@
 mod offsets;
 
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
@@ -52,6 +52,8 @@ pub struct LogDir {
     /// The `-stray` directories in which logs have set files aside, until the manager has added them to its
     /// list.
     pub(crate) new_strays: Mutex<Vec<PathBuf>>,
+    /// The memory that the copies of its logs' recent appends take, in bytes.
+    pub(crate) recent_memory: Arc<AtomicUsize>,
     /// Keeps some space free of records, if set.
     room: Option<Room>,
 }
@@ -97,6 +99,7 @@ impl LogDir {
             log_starts: Mutex::default(),
             cleaned: Mutex::default(),
             fingerprints: Mutex::default(),
+            recent_memory: Arc::default(),
             new_strays: Mutex::default(),
             room,
         }

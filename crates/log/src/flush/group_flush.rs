@@ -91,7 +91,11 @@ impl GroupFlush {
         let len = u32::try_from(tail.flushed_bytes - position).ok()?;
         let entry = Entry { partition: log.partition().clone(), base_offset: tail.base_offset, position };
         let file = segment.open_log().ok()?;
-        self.frame.add(&entry, len, |room| read_exact_at(file.as_ref(), room, position)).ok()?;
+        let read = |room: &mut [u8]| match segment.recent.read(room, position) {
+            true => Ok(()),
+            false => read_exact_at(file.as_ref(), room, position),
+        };
+        self.frame.add(&entry, len, read).ok()?;
         Some(PendingFlush { log, _running: running, segment, end, tail })
     }
 

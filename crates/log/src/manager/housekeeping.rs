@@ -113,6 +113,7 @@ impl LogManager {
             managed.dir.doubt_room();
             let logs = self.logs_in(&managed.dir);
             for log in &logs {
+                log.active_segment().recent.clear_if_old(now);
                 self.schedule_disk_work(managed.flusher.queue(), log, checkpoints, now);
                 if retention {
                     observer.on_deleted(

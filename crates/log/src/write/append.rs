@@ -17,6 +17,7 @@ use crate::read::offsets::Offsets;
 use crate::segment::Segment;
 use crate::segment::index::AbortedTxn;
 use crate::segment::indexing::index_batch;
+use crate::segment::recent::RecentAppend;
 use crate::write::preallocation::range_to_allocate;
 use crate::write::ready::{Assigned, Place, Ready, marker_of};
 use crate::write::writer::LogWriter;
@@ -296,6 +297,7 @@ impl LogWriter<'_> {
         let active = self.active_segment();
         self.note_gaps(&active, ready).map_err(|error| self.write_error(error))?;
         self.preallocate(&active, bytes);
+        let copy = RecentAppend::copy(records, active.size(), now, &self.dir.log_dir().recent_memory);
         if let Err(error) = active.write(records) {
             return Err(self.write_error(error));
         }
@@ -311,6 +313,7 @@ impl LogWriter<'_> {
             position += header.size() as u64;
         }
         active.set_max_timestamp(self.state.active.max_timestamp);
+        active.recent.on_appended(copy);
         active.publish_size(position);
         self.state.bytes_since_checkpoint += bytes;
         self.publish_first_unstable();

@@ -284,6 +284,7 @@ impl<'a> LogWriter<'a> {
     /// Cuts the file of what is now the active segment, and its indexes, and makes that durable.
     fn cut_segment(&self, active: &Segment, position: u64, end: Offset) -> Result<(), LogError> {
         let watch = |result: Result<(), StorageError>| self.dir.log_dir().fail_on_error(result);
+        active.recent.clear();
         active.publish_size(position);
         watch(self.flush.release_from_journal(active))?;
         watch(truncate_indexes(active, position, end))?;

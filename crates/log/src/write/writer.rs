@@ -109,6 +109,8 @@ impl LogWriter<'_> {
     pub(crate) fn publish_segments(&self, segments: Vec<Arc<Segment>>) {
         assert!(!segments.is_empty(), "a log has an active segment");
         debug_assert!(segments.is_sorted_by_key(|segment| segment.base_offset()));
+        // The segment may be sealed or removed, and the periodic work drops only the copies of the active one.
+        self.active_segment().recent.clear();
         *self.reader.segments.write() = segments.into();
     }
 

@@ -118,6 +118,9 @@ impl BatchReader {
 fn read_slice(slice: &LogSlice, buffer: &mut Vec<u8>) -> Result<(), ReadError> {
     let Some(file) = slice.file().as_std_file() else { return slice.read_into(buffer) };
     buffer.resize(slice.len(), 0);
+    if slice.recent().read(buffer, slice.position()) {
+        return Ok(());
+    }
     match klamm_os::read_cached(file, buffer, slice.position()) {
         Ok(count) if count == slice.len() => Ok(()),
         Err(error) if error.kind() == ErrorKind::Unsupported => slice.read_into(buffer),
