@@ -37,6 +37,8 @@ const DELETION_TIME_MAX: Duration = Duration::from_secs(120);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum System {
     Klamm,
+    /// This build on the disks of `--slow-disks`, without TLS.
+    OnSlowDisks,
     /// Another build of Klamm.
     Baseline,
     Kafka,
@@ -60,11 +62,14 @@ pub(crate) struct BedSpec<'a> {
     pub(crate) baseline: Option<&'a Path>,
     /// As [`ClusterSpec::data_disks`].
     pub(crate) data_disks: &'a [PathBuf],
+    /// The same for [`System::OnSlowDisks`], which is not started without any.
+    pub(crate) slow_disks: &'a [PathBuf],
 }
 
 /// A cluster of each system, all with the same number of nodes.
 pub(crate) struct Bed {
     pub(crate) klamm: Cluster,
+    on_slow_disks: IfChosen<Cluster>,
     baseline: IfChosen<Cluster>,
     pub(crate) kafka: IfChosen<Kafka>,
     pub(crate) store: IfChosen<TestStore>,
@@ -110,6 +115,7 @@ impl Bed {
         if let Some(store) = &store {
             ours = store::configure(ours, store);
         }
+        let slow = ClusterSpec { data_disks: spec.slow_disks.to_vec(), ..ours.clone() };
         let mut older = ours.clone();
         let secured =
             (spec.has_tls || spec.has_tls_listener).then(|| SecuredListener::new(nodes)).transpose()?;
@@ -120,6 +126,10 @@ impl Bed {
         }
         // First, because it waits until no test runs a cluster.
         let klamm = Cluster::start(&ours).await.context("start Klamm")?;
+        let mut on_slow_disks = None;
+        if !spec.slow_disks.is_empty() && !spec.has_tls && !spec.has_store {
+            on_slow_disks = Some(Cluster::start(&slow).await.context("start Klamm on slow disks")?);
+        }
         let (mut baseline, mut kafka) = (None, None);
         if let Some(program) = spec.baseline {
             baseline =
@@ -130,6 +140,7 @@ impl Bed {
         }
         Ok(Self {
             klamm,
+            on_slow_disks: IfChosen(on_slow_disks),
             baseline: IfChosen(baseline),
             kafka: IfChosen(kafka),
             store: IfChosen(store),
@@ -146,6 +157,7 @@ impl Bed {
             System::Klamm => true,
             // The bare programs have no TLS.
             System::Bare => !self.is_secured(),
+            System::OnSlowDisks => self.on_slow_disks.is_chosen(),
             System::Baseline => self.baseline.is_chosen(),
             System::Kafka => self.kafka.is_chosen(),
         }
@@ -153,7 +165,7 @@ impl Bed {
 
     /// The systems that have a cluster.
     pub(crate) fn systems(&self) -> Vec<System> {
-        [System::Klamm, System::Baseline, System::Kafka]
+        [System::Klamm, System::OnSlowDisks, System::Baseline, System::Kafka]
             .into_iter()
             .filter(|system| self.has(*system))
             .collect()
@@ -161,11 +173,19 @@ impl Bed {
 
     /// The cluster of a system other than Kafka.
     fn build(&self, system: System) -> &Cluster {
-        if system == System::Baseline { &self.baseline } else { &self.klamm }
+        match system {
+            System::Baseline => &self.baseline,
+            System::OnSlowDisks => &self.on_slow_disks,
+            _ => &self.klamm,
+        }
     }
 
     fn build_mut(&mut self, system: System) -> &mut Cluster {
-        if system == System::Baseline { &mut self.baseline } else { &mut self.klamm }
+        match system {
+            System::Baseline => &mut self.baseline,
+            System::OnSlowDisks => &mut self.on_slow_disks,
+            _ => &mut self.klamm,
+        }
     }
 
     pub(crate) fn is_secured(&self) -> bool {

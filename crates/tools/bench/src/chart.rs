@@ -1,4 +1,4 @@
-//! Draws the chart of `docs/concepts/performance.md`: the rates of real clients with three replicas.
+//! Draws the chart of `docs/concepts/performance.md`: the rates of librdkafka with three replicas.
 
 use std::collections::HashMap;
 use std::fmt::Write as _;
@@ -20,13 +20,15 @@ const LOADS: [(&str, &str); 4] = [
     ("replicated-wide", "batches of 16 KiB, 64 partitions"),
     ("replicated-single", "one record per request"),
 ];
-const CLIENTS: [(Tool, &str); 2] = [(Tool::Librdkafka, "librdkafka"), (Tool::Java, "Java")];
+const CLIENT: Tool = Tool::Librdkafka;
+const COLUMNS: usize = 2;
 /// The contenders, each with its label and colour.
-const BARS: [(&str, &str, &str); 4] = [
-    ("Klamm", "Klamm durable", "#0b5cad"),
-    ("Kafka, flush.messages=1", "Kafka durable", "#a8480b"),
-    ("Klamm, write.caching=true", "Klamm cached", "#7db4e8"),
+const BARS: [(&str, &str, &str); 5] = [
     ("Kafka", "Kafka cached", "#eeae7c"),
+    ("Klamm, write.caching=true", "Klamm cached", "#7db4e8"),
+    ("Klamm", "Klamm durable", "#0b5cad"),
+    ("Klamm, 1 ms disks", "on 1 ms disks", "#0b5cad"),
+    ("Klamm, 3 ms disks", "on 3 ms disks", "#0b5cad"),
 ];
 /// Distances in pixels.
 const MARGIN: usize = 16;
@@ -53,7 +55,7 @@ pub(crate) fn print(samples: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The rates of each row, tool and contender in its newest table without a slow disk.
+/// The rates of each row, tool and contender in its newest table on the machine's own disk.
 fn newest_rates(samples: &str) -> HashMap<[String; 3], Vec<f64>> {
     let mut rates: HashMap<_, Vec<f64>> = HashMap::new();
     // Lines with single figures have other fields.
@@ -66,31 +68,29 @@ fn newest_rates(samples: &str) -> HashMap<[String; 3], Vec<f64>> {
     rates
 }
 
-/// Each load and client has a panel with a scale of its own.
+/// Each load has a panel with a scale of its own.
 fn draw(samples: &str) -> anyhow::Result<String> {
     let rates = newest_rates(samples);
-    let width = MARGIN + CLIENTS.len() * PANEL_WIDTH;
-    let height = MARGIN + LOADS.len() * PANEL_HEIGHT;
+    let width = MARGIN + COLUMNS * PANEL_WIDTH;
+    let height = MARGIN + LOADS.len().div_ceil(COLUMNS) * PANEL_HEIGHT;
     let mut svg = format!(
         "<svg xmlns='http://www.w3.org/2000/svg' width='{width}' height='{height}' font-family='sans-serif' font-size='13'>\n\
          <rect width='100%' height='100%' fill='white'/>\n"
     );
-    for (line, (row, load)) in LOADS.into_iter().enumerate() {
-        for (column, (tool, client)) in CLIENTS.into_iter().enumerate() {
-            let rate = |(contender, ..): &(&str, &str, &str)| {
-                let passes = rates.get(&[row, tool.name(), contender].map(str::to_owned));
-                passes
-                    .map(|passes| median(passes))
-                    .with_context(|| format!("no samples of {contender} in {row} with {client}"))
-            };
-            let values = BARS.iter().map(rate).collect::<anyhow::Result<Vec<_>>>()?;
-            let left = MARGIN + column * PANEL_WIDTH;
-            let top = MARGIN + line * PANEL_HEIGHT + LINE / 2;
-            writeln!(svg, "<g transform='translate({left} {top})'>")?;
-            writeln!(svg, "<text font-weight='bold'>{client}: {load} (MiB/s)</text>")?;
-            draw_bars(&mut svg, &values)?;
-            svg += "</g>\n";
-        }
+    for (index, (row, load)) in LOADS.into_iter().enumerate() {
+        let rate = |(contender, ..): &(&str, &str, &str)| {
+            let passes = rates.get(&[row, CLIENT.name(), contender].map(str::to_owned));
+            passes
+                .map(|passes| median(passes))
+                .with_context(|| format!("no samples of {contender} in {row} with librdkafka"))
+        };
+        let values = BARS.iter().map(rate).collect::<anyhow::Result<Vec<_>>>()?;
+        let left = MARGIN + index % COLUMNS * PANEL_WIDTH;
+        let top = MARGIN + index / COLUMNS * PANEL_HEIGHT + LINE / 2;
+        writeln!(svg, "<g transform='translate({left} {top})'>")?;
+        writeln!(svg, "<text font-weight='bold'>{load} (MiB/s)</text>")?;
+        draw_bars(&mut svg, &values)?;
+        svg += "</g>\n";
     }
     Ok(svg + "</svg>\n")
 }
@@ -120,13 +120,13 @@ mod tests {
     /// The samples of a run in which durable Klamm has `rates` in each table, and all others half of 400.
     fn run(rates: [f64; 3]) -> String {
         let mut lines = String::from("{\"row\":\"disk\",\"values\":[1.0]}\n");
-        for ((row, _), (tool, _)) in LOADS.iter().flat_map(|load| CLIENTS.map(|client| (load, client))) {
+        for (row, _) in LOADS {
             for (contender, ..) in BARS {
                 for (pass, rate) in rates.into_iter().enumerate() {
                     let rate = if contender == "Klamm" { rate } else { 200.0 };
                     let line = serde_json::json!({
                         "disk": "the disk as it is",
-                        "row": row, "tool": tool.name(), "contender": contender, "pass": pass, "mib_per_second": rate
+                        "row": row, "tool": CLIENT.name(), "contender": contender, "pass": pass, "mib_per_second": rate
                     });
                     writeln!(lines, "{line}").unwrap();
                 }
@@ -140,7 +140,7 @@ mod tests {
         let slow = run([7.0; 3]).replace("the disk as it is", "a disk of 250 MB/s");
         let svg = draw(&(run([1.0, 2.0, 3.0]) + &run([900.0, 400.0, 300.0]) + &slow)).unwrap();
         let count = |text| svg.matches(text).count();
-        assert_eq!([count("width='220'"), count(">400<"), count("width='110'")], [8, 8, 24], "{svg}");
+        assert_eq!([count("width='220'"), count(">400<"), count("width='110'")], [4, 4, 16], "{svg}");
         let error = draw("").unwrap_err().to_string();
         assert_eq!(error, "no samples of Klamm in replicated-large with librdkafka");
     }

@@ -25,6 +25,8 @@ use crate::report::Report;
 
 /// Enough for every benchmark. The image file is sparse.
 const SIZE: u64 = 16 << 30;
+/// Half of it takes a pass at 250 MB/s. The images fill up over a run, and must leave room for the other contenders.
+const CONTENDER_SIZE: u64 = 6 << 30;
 /// The defaults of ext4, as users have them: an `fdatasync` flushes the device twice if the file has grown, and otherwise
 /// once. Only the background writes to a new file system are turned off.
 const EXT4_OPTIONS: &str = "loop,noinit_itable";
@@ -39,18 +41,31 @@ const MIB_PER_SYNC: usize = 16;
 const KIB_PER_SMALL_SYNC: usize = 80;
 const SYNCS: u64 = 200;
 
-/// The slow disks of a run. The first also holds all temporary directories of this process.
+/// The slow disks of a run.
 pub(crate) struct SlowDisks(Vec<SlowDisk>);
 
 impl SlowDisks {
-    /// Sets up `count` disks, or none if there are no limits.
-    pub(crate) fn set_up(limits: &Limits, count: u16) -> anyhow::Result<Self> {
-        let count = if limits.is_slow() { count } else { 0 };
-        let disks = (0..count).map(|_| SlowDisk::set_up(limits)).collect::<anyhow::Result<_>>();
-        let disks = Self(disks.map_err(|error| {
+    fn new(limits: &Limits, count: u16, size: u64) -> anyhow::Result<Self> {
+        let disks = (0..count).map(|_| SlowDisk::set_up(limits, size)).collect::<anyhow::Result<_>>();
+        disks.map(Self).map_err(|error| {
             let reason = error.to_string().split_whitespace().collect::<Vec<_>>().join(" ");
             anyhow!("cannot set up a slow disk, which needs root, FUSE, loop devices and mkfs.ext4: {reason}")
-        })?);
+        })
+    }
+
+    /// Sets up `count` disks for the contenders of `--slow-disks`.
+    pub(crate) fn for_contenders(count: u16) -> anyhow::Result<Self> {
+        Self::new(&Limits::CLOUD_VOLUME, count, CONTENDER_SIZE)
+    }
+
+    pub(crate) fn set_sync(&self, ms: u32) -> std::io::Result<()> {
+        self.0.iter().try_for_each(|disk| disk.set_sync(ms))
+    }
+
+    /// Sets up `count` disks for all data, or none if there are no limits. The first also holds all temporary
+    /// directories of this process.
+    pub(crate) fn set_up(limits: &Limits, count: u16) -> anyhow::Result<Self> {
+        let disks = Self::new(limits, if limits.is_slow() { count } else { 0 }, SIZE)?;
         if let Some(first) = disks.directories().first() {
             tempfile::env::override_temp_dir(first).map_err(|_| anyhow!("there is a slow disk already"))?;
         }
@@ -59,7 +74,7 @@ impl SlowDisks {
 
     /// Makes the disks flush with `speed`, and reports how fast the first one is now.
     pub(crate) fn set_speed(&self, speed: Speed, report: &mut Report) -> anyhow::Result<()> {
-        self.0.iter().try_for_each(|disk| disk.set_sync(speed.sync_ms.unwrap_or(0)))?;
+        self.set_sync(speed.sync_ms.unwrap_or(0))?;
         report.disk = speed.to_string();
         measure(report)
     }
@@ -79,13 +94,13 @@ struct SlowDisk {
 }
 
 impl SlowDisk {
-    fn set_up(limits: &Limits) -> anyhow::Result<Self> {
+    fn set_up(limits: &Limits, size: u64) -> anyhow::Result<Self> {
         let fuse = File::options().read(true).write(true).open("/dev/fuse");
         let fuse = fuse.map_err(|error| anyhow!("/dev/fuse: {error}"))?;
         let mut slow =
             Self { mounted: None, server: None, directory: TempDir::with_prefix("klamm-bench-disk-")? };
         let [image, device, at] = ["image", "device", "disk"].map(|name| slow.directory.path().join(name));
-        disk::format(&image, SIZE)?;
+        disk::format(&image, size)?;
         let stored = File::options().read(true).write(true).open(&image)?;
         fs::remove_file(&image)?;
         File::create(&device)?;

@@ -101,6 +101,9 @@ pub(crate) struct Options {
     /// Give each node its own slow disk, instead of one for all
     #[arg(long, requires = "Limits")]
     disk_per_node: bool,
+    /// Add Klamm on disks of 250 MB/s that flush in 1 and in 3 ms as contenders. The others keep the machine's disk
+    #[arg(long, conflicts_with = "Limits")]
+    slow_disks: bool,
     /// The file for all samples, as lines of JSON
     #[arg(long, value_name = "FILE", default_value = "target/bench.jsonl")]
     samples: PathBuf,

@@ -52,6 +52,7 @@ struct Run<'a> {
     bed: &'a mut Bed,
     report: &'a mut Report,
     ballast: &'a mut Ballast,
+    slow_disks: &'a SlowDisks,
     /// Topics so far: each pass has its own.
     topics: u32,
     /// The processes that have had their warm-up.
@@ -239,17 +240,10 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
 fn run_in_turns(options: &Options, rows: &[&Row]) -> anyhow::Result<()> {
     // Dropped last, after the clusters that have their files on it.
     let disks = SlowDisks::set_up(&options.disk, if options.disk_per_node { NODES_MAX } else { 1 })?;
+    let slow_disks = SlowDisks::for_contenders(if options.slow_disks { NODES_MAX } else { 0 })?;
     let data_disks = disks.directories();
     let has_kafka = !options.without.contains(&Contender::Kafka);
-    let needs = |tool| {
-        let is_used = |row: &&Row| row.work.uses(tool) && tool.works(row.has_tls);
-        // The groups at the tail have no other client.
-        rows.iter()
-            .copied()
-            .filter(is_used)
-            .any(|row| options.tools.contains(&tool) || matches!(row.work, Work::Tail))
-    };
-    let tools = Tools::find(needs(Tool::Librdkafka), needs(Tool::Java), has_kafka)?;
+    let tools = find_tools(options, rows, has_kafka)?;
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
     let mut report = Report::open(&tools::workspace().join(&options.samples))?;
     let mut ballast = Ballast::new(!options.no_fill)?;
@@ -267,6 +261,7 @@ fn run_in_turns(options: &Options, rows: &[&Row]) -> anyhow::Result<()> {
             has_store: first.has_store(),
             kafka: (has_kafka && first.has_others()).then(|| &*tools.jars),
             data_disks: &data_disks,
+            slow_disks: &slow_disks.directories(),
             // An older build may lack the settings.
             baseline: options.baseline.as_deref().filter(|_| !first.has_tls && first.has_others()),
         };
@@ -282,6 +277,7 @@ fn run_in_turns(options: &Options, rows: &[&Row]) -> anyhow::Result<()> {
                 bed: &mut bed,
                 report,
                 ballast,
+                slow_disks: &slow_disks,
                 topics: 0,
                 warmed: Vec::new(),
                 is_kafka_warm: false,
@@ -296,6 +292,18 @@ fn run_in_turns(options: &Options, rows: &[&Row]) -> anyhow::Result<()> {
     }
     ensure!(report.failures == 0, "{} turns have failed; see the lines with FAILED", report.failures);
     Ok(())
+}
+
+fn find_tools(options: &Options, rows: &[&Row], has_kafka: bool) -> anyhow::Result<Tools> {
+    let needs = |tool| {
+        let is_used = |row: &&Row| row.work.uses(tool) && tool.works(row.has_tls);
+        // The groups at the tail have no other client.
+        rows.iter()
+            .copied()
+            .filter(is_used)
+            .any(|row| options.tools.contains(&tool) || matches!(row.work, Work::Tail))
+    };
+    Tools::find(needs(Tool::Librdkafka), needs(Tool::Java), has_kafka)
 }
 
 /// The rows of `--rows`, or all that the contenders allow, in the order of [`ROWS`].

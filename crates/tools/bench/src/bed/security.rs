@@ -83,7 +83,7 @@ impl SecuredListener {
         match system {
             System::Kafka => self.kafka_port,
             System::Baseline => self.baseline_port,
-            System::Klamm | System::Bare => self.klamm_port,
+            System::Klamm | System::OnSlowDisks | System::Bare => self.klamm_port,
         }
     }
 

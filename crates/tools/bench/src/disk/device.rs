@@ -66,6 +66,8 @@ pub(crate) struct Speed {
 }
 
 impl Limits {
+    pub(super) const CLOUD_VOLUME: Self = Self { disk_rate: Some(250), disk_sync: Vec::new() };
+
     pub(crate) fn is_slow(&self) -> bool {
         *self != Self::default()
     }

@@ -10,7 +10,7 @@ use serde::Serialize;
 use tokio::time::Instant;
 
 use super::bare_nodes::BareNodes;
-use super::produce::{KAFKA, KLAMM, KLAMM_CACHED};
+use super::produce::{KAFKA, KLAMM, KLAMM_1_MS, KLAMM_3_MS, KLAMM_CACHED};
 use super::warm_up::Compilers;
 use super::{Entry, Run, floor};
 use crate::bed::nodes::at;
@@ -21,7 +21,7 @@ use crate::usage::Usage;
 
 pub(super) const ROW: &str = "ordinary";
 /// The report compares the first with the last.
-const ENTRIES: [Entry; 4] = [KLAMM, KLAMM_CACHED, floor::JOURNAL, KAFKA];
+const ENTRIES: [Entry; 6] = [KLAMM, KLAMM_CACHED, KLAMM_1_MS, KLAMM_3_MS, floor::JOURNAL, KAFKA];
 const P99_MS_MAX: f64 = 50.0;
 /// The smallest segments that Kafka allows, and the records that nearly fill one.
 const RETENTION: [(&str, &str); 2] = [("segment.bytes", "1048576"), ("retention.bytes", "1048576")];
@@ -128,6 +128,18 @@ struct Case {
     generator: Option<Generator>,
 }
 
+impl Case {
+    /// The other clients only confirm how the systems compare with their defaults.
+    fn includes(&self, entry: &Entry) -> bool {
+        match entry.system {
+            _ if self.generator.is_some() => entry.contender.is_none(),
+            System::Bare => self.variation.has_floor(),
+            System::OnSlowDisks => self.variation == Variation::Calm,
+            _ => true,
+        }
+    }
+}
+
 #[derive(Clone, Copy, Serialize)]
 struct Pass {
     rate: u32,
@@ -171,9 +183,7 @@ pub(super) async fn run(run: &mut Run<'_>) -> anyhow::Result<()> {
 async fn table(run: &mut Run<'_>, case: &Case) -> anyhow::Result<()> {
     let options = run.options;
     let mut entries = run.entries(&ENTRIES);
-    entries.retain(|entry| {
-        entry.system != System::Bare || case.variation.has_floor() && case.generator.is_none()
-    });
+    entries.retain(|entry| case.includes(entry));
     let is_ladder = case.variation == Variation::Ladder;
     let turns = if is_ladder { 1 } else { options.passes.min(3) };
     let found: Vec<Vec<Vec<Pass>>> = run

@@ -23,6 +23,14 @@ pub(super) const KAFKA_SYNCED: Entry = Entry {
     replicas: 3,
     ..super::KAFKA_SYNCED
 };
+pub(super) const KLAMM_1_MS: Entry = Entry {
+    name: "Klamm, 1 ms disks",
+    system: System::OnSlowDisks,
+    sync_ms: 1,
+    contender: Some(Contender::SlowDisks),
+    ..KLAMM
+};
+pub(super) const KLAMM_3_MS: Entry = Entry { name: "Klamm, 3 ms disks", sync_ms: 3, ..KLAMM_1_MS };
 /// Each system with and without a sync before the acknowledgement.
 pub(super) const BROKERS: [Entry; 4] = [KLAMM, KLAMM_CACHED, KAFKA_SYNCED, KAFKA];
 /// The same load on the same nodes for one replica: what the other two cost.
@@ -66,7 +74,17 @@ pub(super) const LARGE: [Case; 1] = [Case {
     what: "one partition, acks=all, batches of 1,000,000 bytes of records of 1 KiB, 5 in flight",
     load: MIB_BATCH,
     partitions: 1,
-    entries: &[KLAMM, KLAMM_CACHED, KAFKA, KAFKA_SYNCED, floor::SEGMENTS, floor::CACHED, KLAMM_ALONE],
+    entries: &[
+        KLAMM,
+        KLAMM_CACHED,
+        KLAMM_1_MS,
+        KLAMM_3_MS,
+        KAFKA,
+        KAFKA_SYNCED,
+        floor::SEGMENTS,
+        floor::CACHED,
+        KLAMM_ALONE,
+    ],
     tools: OTHER_TOOLS,
 }];
 
@@ -77,6 +95,8 @@ pub(super) const SMALL: [Case; 1] = [Case {
     entries: &[
         KLAMM,
         KLAMM_CACHED,
+        KLAMM_1_MS,
+        KLAMM_3_MS,
         KAFKA,
         KAFKA_SYNCED,
         floor::SEGMENTS,
@@ -94,6 +114,8 @@ pub(super) const MANY: [Case; 1] = [Case {
     entries: &[
         KLAMM,
         KLAMM_CACHED,
+        KLAMM_1_MS,
+        KLAMM_3_MS,
         KAFKA,
         KAFKA_SYNCED,
         floor::SEGMENTS,
@@ -109,7 +131,17 @@ pub(super) const SINGLE: [Case; 2] = [
         what: "one partition, acks=all, one record of 1 KiB per request, 1 connection with 5 in flight",
         load: RECORD,
         partitions: 1,
-        entries: &[KLAMM, KLAMM_CACHED, KAFKA, KAFKA_SYNCED, floor::SEGMENTS, floor::JOURNAL, floor::CACHED],
+        entries: &[
+            KLAMM,
+            KLAMM_CACHED,
+            KLAMM_1_MS,
+            KLAMM_3_MS,
+            KAFKA,
+            KAFKA_SYNCED,
+            floor::SEGMENTS,
+            floor::JOURNAL,
+            floor::CACHED,
+        ],
         tools: OTHER_TOOLS,
     },
     Case {
@@ -131,7 +163,7 @@ pub(super) async fn run(run: &mut Run<'_>, row: &'static str, cases: &[Case]) ->
 }
 
 async fn table(run: &mut Run<'_>, row: &'static str, case: &Case, tool: Tool) -> anyhow::Result<()> {
-    if !run.has_tool(tool) || run.skips(case.what) {
+    if !run.has_tool(tool) || run.skips(&format!("{}; {}", case.what, tool.name())) {
         return Ok(());
     }
     let is_ours = tool == Tool::Perf;
@@ -148,19 +180,27 @@ async fn table(run: &mut Run<'_>, row: &'static str, case: &Case, tool: Tool) ->
     }
     let rates: Vec<f64> = run.take_turns(&entries, 1, measure).await?.concat();
     let seconds = f64::from(run.options.pass_time);
-    let records_max = records_max(run, case)?;
+    let mut needed: Vec<f64> = rates.iter().map(|rate| rate * seconds * MARGIN).collect();
     let found = run.take_passes(&entries, 1..=passes, async |run, entry| {
-        let records = (deciding_rate(entry, &entries, &rates) * seconds * MARGIN) as u64;
-        let sample = sample(run, entry, case, tool, records.min(records_max)).await?;
-        let remark = if sample.seconds() < seconds { "; too short" } else { "" };
-        let text = format!(
-            "{} records in {:.1} s, {:.1} MiB/s{remark}",
-            sample.records,
-            sample.seconds(),
-            sample.mib_per_second
-        );
-        run.report.pass([row, tool.name(), entry.name], &text, &sample)?;
-        Ok(sample)
+        let records_max = records_max(run, entry, case)?;
+        let own = entries.iter().position(|other| other.name == entry.name);
+        loop {
+            let records = (deciding_count(entry, &entries, &needed) as u64).min(records_max);
+            let sample = sample(run, entry, case, tool, records).await?;
+            let is_short = sample.seconds() < seconds;
+            let remark = if is_short { "; too short" } else { "" };
+            let text = format!(
+                "{} records in {:.1} s, {:.1} MiB/s{remark}",
+                sample.records,
+                sample.seconds(),
+                sample.mib_per_second
+            );
+            run.report.pass([row, tool.name(), entry.name], &text, &sample)?;
+            match own.and_then(|own| needed.get_mut(own)).filter(|_| is_short && records < records_max) {
+                Some(needed) => *needed = sample.records_per_second * seconds * MARGIN,
+                None => return Ok(sample),
+            }
+        }
     });
     let found = found.await?;
     let lines =
@@ -168,24 +208,25 @@ async fn table(run: &mut Run<'_>, row: &'static str, case: &Case, tool: Tool) ->
     run.add_table(row, case.what.to_owned(), tool, Figures::Throughput, lines.collect())
 }
 
-/// The rate that decides how many records an entry gets. Klamm, the baseline and Kafka with their defaults get the same
-/// number, which the fastest of them needs. The others can be twenty times as fast or slow, and go by their own rates.
-fn deciding_rate(entry: &Entry, entries: &[Entry], rates: &[f64]) -> f64 {
+/// How many records an entry gets. Klamm, the baseline and Kafka with their defaults get the same
+/// number, which the fastest of them needs. The others can be twenty times as fast or slow, and get what they need.
+fn deciding_count(entry: &Entry, entries: &[Entry], needed: &[f64]) -> f64 {
     let counts = |other: &Entry| other.name == entry.name || entry.contender.or(other.contender).is_none();
-    entries.iter().zip(rates).filter(|(other, _)| counts(other)).map(|(_, rate)| *rate).fold(0.0, f64::max)
+    entries.iter().zip(needed).filter(|(other, _)| counts(other)).map(|(_, count)| *count).fold(0.0, f64::max)
 }
 
 /// The records that fill half of the free space of a disk.
-fn records_max(run: &Run<'_>, case: &Case) -> anyhow::Result<u64> {
-    let disk = rustix::fs::statvfs(run.bed.disk_of(0))?;
-    let copies = if run.options.disk_per_node { 1 } else { u64::from(run.bed.nodes) };
+fn records_max(run: &Run<'_>, entry: &Entry, case: &Case) -> anyhow::Result<u64> {
+    let slow = run.slow_disks.directories().pop().filter(|_| entry.system == System::OnSlowDisks);
+    let disk = rustix::fs::statvfs(slow.as_deref().unwrap_or(run.bed.disk_of(0)))?;
+    let copies = if run.options.disk_per_node || slow.is_some() { 1 } else { u64::from(run.bed.nodes) };
     Ok(disk.f_bavail * disk.f_frsize / 2 / copies / case.load.record_size as u64)
 }
 
 /// The records per second in a run of at least a fifth of a pass. A shorter one mostly measures how a client starts.
 async fn probe(run: &mut Run<'_>, entry: &Entry, case: &Case, tool: Tool) -> anyhow::Result<f64> {
     let seconds = f64::from(run.options.pass_time) / 5.0;
-    let records_max = records_max(run, case)?;
+    let records_max = records_max(run, entry, case)?;
     let mut records = run.scaled(case.load.records);
     loop {
         let sample = sample(run, entry, case, tool, records.min(records_max)).await?;
@@ -220,7 +261,7 @@ mod tests {
 
     #[test]
     fn klamm_and_kafka_get_the_records_that_the_faster_one_needs() {
-        let rates = BROKERS.map(|entry| deciding_rate(&entry, &BROKERS, &[3.0, 9.0, 1.0, 5.0]));
+        let rates = BROKERS.map(|entry| deciding_count(&entry, &BROKERS, &[3.0, 9.0, 1.0, 5.0]));
         assert_eq!(rates, [5.0, 9.0, 1.0, 5.0]);
     }
 }

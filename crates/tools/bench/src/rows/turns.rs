@@ -22,6 +22,8 @@ pub(crate) enum Contender {
     Cached,
     /// Klamm with one replica, in rows of three
     OneReplica,
+    /// Klamm on the disks of --slow-disks
+    SlowDisks,
     /// The same work without a broker
     Bare,
 }
@@ -43,12 +45,14 @@ pub(super) struct Entry {
     pub(super) system: System,
     pub(super) topic: &'static [(&'static str, &'static str)],
     pub(super) replicas: i16,
+    /// How long the disks of `--slow-disks` take to flush in its turns.
+    pub(super) sync_ms: u32,
     /// Its name in `--without`.
     pub(super) contender: Option<Contender>,
 }
 
 pub(super) const KLAMM: Entry =
-    Entry { name: "Klamm", system: System::Klamm, topic: &[], replicas: 1, contender: None };
+    Entry { name: "Klamm", system: System::Klamm, topic: &[], replicas: 1, sync_ms: 0, contender: None };
 pub(super) const KLAMM_CACHED: Entry = Entry {
     name: "Klamm, write.caching=true",
     topic: &[("write.caching", "true")],
@@ -123,6 +127,9 @@ impl Run<'_> {
             order.retain(|(entry, _)| pass > 0 || self.options.first_pass.includes(entry.system));
             for (entry, found) in order {
                 self.bed.pause_others(entry.system).await?;
+                // The writeback of the turn before must not fall into this one.
+                rustix::fs::sync();
+                self.slow_disks.set_sync(entry.sync_ms)?;
                 self.ballast.fill()?;
                 if pass == 0 && entry.system == System::Kafka {
                     let pids = self.bed.side(System::Kafka).pids;
