@@ -21,6 +21,7 @@ mod node;
 mod oracle;
 mod plain_log;
 mod races;
+mod recent;
 mod repair;
 mod rot;
 mod small_logs;

@@ -51,3 +51,60 @@ impl Journal {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use klamm_record::{BatchBuilder, Compression, NewRecord};
+    use klamm_types::{BrokerId, LeaderEpoch, PartitionId, Timestamp, TopicId, TopicName, TopicPartition};
+
+    use super::*;
+    use crate::fs::{CrashPlan, MemoryFs, Operation};
+    use crate::{AppendOrigin, GroupFlush, JournalLimits, Log, LogManager, ManagerOptions};
+
+    const NOW: Timestamp = Timestamp(1_700_000_000_000);
+
+    fn open(fs: &MemoryFs) -> LogManager {
+        let journal =
+            JournalLimits { file_bytes_max: 8_000, grown_bytes_max: 64_000, ..JournalLimits::default() };
+        let options =
+            ManagerOptions { journal, ..ManagerOptions::new(vec!["/data".into()], BrokerId(1), "cluster") };
+        LogManager::open(Arc::new(fs.clone()), options, &|_| Arc::default(), NOW).unwrap().0
+    }
+
+    fn append(log: &Log) {
+        let mut builder = BatchBuilder::new(Compression::NONE);
+        builder.append(&NewRecord::new(NOW, None, Some(b"value"))).unwrap();
+        log.append_as_leader(&builder.build().unwrap(), LeaderEpoch(0), AppendOrigin::Client, NOW).unwrap();
+    }
+
+    #[test]
+    fn a_prepared_reset_syncs_only_what_was_written_since_and_loses_nothing() {
+        let fs = MemoryFs::new();
+        let manager = open(&fs);
+        for number in 0..20 {
+            let partition = TopicPartition::new(TopicName::new("orders").unwrap(), PartitionId(number));
+            let log = manager.create(&partition, TopicId([1; 16]), Arc::default(), NOW).unwrap();
+            append(&log);
+            log.flush().unwrap();
+        }
+        let logs = manager.logs();
+        let journal = logs[0].flush.journal.read().clone().unwrap();
+        let mut group = GroupFlush::new(Arc::clone(&journal));
+        let ends = |logs: &[Arc<Log>]| logs.iter().map(|log| log.log_end_offset().0).sum::<i64>();
+        for _ in 0..2 {
+            while !journal.begin_preparing_reset() {
+                logs.iter().for_each(|log| append(log));
+                assert!(group.flush(&logs).unwrap().logs.is_empty());
+            }
+            assert!(!journal.begin_preparing_reset(), "one thread prepares");
+            journal.prepare_reset().unwrap();
+            append(&logs[0]);
+            assert!(group.flush(&logs).unwrap().is_full);
+            let syncs = fs.calls(Operation::SyncData);
+            journal.reset().unwrap();
+            assert_eq!(fs.calls(Operation::SyncData) - syncs, 2, "one segment and the journal");
+            let recovered = open(&fs.crash_point().power_cut(&CrashPlan::nothing_pending()));
+            assert_eq!(ends(&recovered.logs()), ends(&logs));
+        }
+    }
+}
