@@ -188,6 +188,16 @@ async fn unknown_topics_have_codes_of_their_own() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn records_that_wait_for_more_are_counted_once() {
+    let test = TestBroker::new().await;
+    append(&test, 0, &["a"]).await;
+    ask(&test, LATEST, FetchRequest { min_bytes: 10_000, max_wait_ms: 20, ..request(vec![wanted(0, 0)]) })
+        .await;
+    let partition = test.partition(0);
+    assert_eq!(partition.traffic().bytes_out.get(), partition.log().size_bytes());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_unknown_partition_does_not_end_the_wait_for_others() {
     let test = TestBroker::new().await;
     let waiting = |partitions| FetchRequest { max_wait_ms: 60_000, ..request(partitions) };

@@ -214,6 +214,15 @@ impl Search {
         self.selections.len().max(self.session.partition_count())
     }
 
+    /// Counts the records of the response. A fetch that waits for more finds the same ones several times.
+    pub(super) fn count_bytes_out(&self, found: &Found) {
+        for (target, (_, records)) in self.targets.iter().zip(&found.partitions) {
+            if let (Ok((partition, _)), Some(records)) = (&target.found, records) {
+                partition.count_bytes_out(records.size());
+            }
+        }
+    }
+
     /// Passes the partitions that have become idle to the session.
     pub(super) fn finish(self) {
         let idle = self.targets.into_iter().filter(|target| target.at_end.is_some());
@@ -350,11 +359,9 @@ impl Search {
         request: &ReadRequest,
         is_first: bool,
     ) -> Result<(PartitionRead, Option<RecordSlice>), ReadFailure> {
-        match (partition.read(request), &self.remote) {
+        match (partition.read_ahead(request), &self.remote) {
             (Err(ReadFailure::Log(ReadError::Remote { .. })), Some(remote)) => {
-                let (read, records) = remote.try_read(partition, request, is_first)?;
-                partition.count_bytes_out(records.as_ref().map_or(0, RecordSlice::size));
-                Ok((read, records))
+                remote.try_read(partition, request, is_first)
             }
             (local, _) => {
                 let mut read = local?;
