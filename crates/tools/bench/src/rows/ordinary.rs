@@ -104,7 +104,7 @@ impl Variation {
     }
 
     fn has_floor(self) -> bool {
-        matches!(self, Self::Calm | Self::Narrow | Self::Wide | Self::Crowd)
+        matches!(self, Self::Calm | Self::Narrow | Self::Wide | Self::Crowd | Self::Ladder)
     }
 
     /// The numbers of records in the batches that a partition has before the load.
