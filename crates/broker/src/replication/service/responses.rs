@@ -1,5 +1,7 @@
 //! Builds the response to the fetch of one partition.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use klamm_pb::replication::v1 as pb;
 use klamm_record::Batches;
@@ -7,6 +9,17 @@ use klamm_replica::{FetchBounds, FetchError, FollowerFetch};
 use klamm_types::Offset;
 
 use crate::replication::fetcher::wire::fetch_error_to_pb;
+
+/// How long a response without records may wait to be sent together with others.
+pub(super) const BOUNDS_LINGER: Duration = Duration::from_millis(5);
+
+/// How long a high watermark may wait if no consumer reads from followers. The next records often take it along.
+///
+/// Below `min.insync.replicas`, a new leader cannot raise the watermark that it has received. So a follower that would
+/// be left there by the loss of this leader gets it soon.
+pub(super) fn watermark_linger(in_sync: usize, min_in_sync: usize) -> Duration {
+    if in_sync > min_in_sync { Duration::from_millis(50) } else { BOUNDS_LINGER }
+}
 
 /// What a response to a fetch could contain now.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -24,7 +24,10 @@ use crate::replication::fetcher::wire::{PartitionKey, continued, fetch_from_pb};
 
 use super::Context;
 use super::reader::{BatchReader, read_state};
-use super::responses::{FetchReadiness, continuation_after, readiness, records, rejected, response};
+use super::responses::{
+    BOUNDS_LINGER, FetchReadiness, continuation_after, readiness, records, rejected, response,
+    watermark_linger,
+};
 
 /// A message is sent when its batches have this many bytes. A batch that is larger is sent in parts of this
 /// size.
@@ -40,10 +43,6 @@ const ANSWERS_MAX: usize = 1024;
 const CHECKS_PER_TURN: usize = 1024;
 /// No more requests are read while this many responses wait for the transport.
 const ANSWERS_WAITING_MAX: usize = 1 << 16;
-/// How long a response without records may wait to be sent together with others.
-const BOUNDS_LINGER: Duration = Duration::from_millis(5);
-/// The same for a high watermark that no consumer waits for. The next records often take it along.
-const WATERMARK_LINGER: Duration = Duration::from_millis(50);
 /// A response with so many batches uses up the credits. Its round trip costs each of them little, and sending
 /// ahead would only make the flushes smaller.
 const BATCHES_PER_ROUND_TRIP: usize = 8;
@@ -133,7 +132,7 @@ pub(super) struct FollowerSession {
     /// Partitions with new bounds to send, and how long that may wait.
     lingering: VecDeque<PartitionKey>,
     linger_until: Option<Instant>,
-    watermark_linger: Duration,
+    redirects_consumers: bool,
     rest: Option<Remaining>,
     reader: BatchReader,
 }
@@ -147,11 +146,7 @@ impl FollowerSession {
         responses: mpsc::Sender<Result<pb::FetchResponse, Status>>,
     ) -> Self {
         Self {
-            watermark_linger: if context.hosted.redirects_consumers() {
-                BOUNDS_LINGER
-            } else {
-                WATERMARK_LINGER
-            },
+            redirects_consumers: context.hosted.redirects_consumers(),
             context,
             follower,
             partition_bytes_max,
@@ -411,7 +406,10 @@ impl FollowerSession {
                 self.has_backlog |= is_behind;
                 self.readable.push_back(key);
             }
-            Ok(FetchReadiness::Bounds) if has_start => self.linger(key, self.watermark_linger),
+            Ok(FetchReadiness::Bounds) if has_start && !self.redirects_consumers => {
+                let role = followed.partition.role();
+                self.linger(key, watermark_linger(role.in_sync_replicas.len(), role.min_in_sync_replicas));
+            }
             Ok(FetchReadiness::Bounds) => self.linger(key, BOUNDS_LINGER),
             Ok(FetchReadiness::Nothing) => {}
         }
