@@ -21,6 +21,8 @@ use std::collections::HashMap;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use klamm_types::mutant;
 use parking_lot::Mutex;
@@ -50,6 +52,8 @@ const FIRST_LEN: u64 = 64 << 10;
 const ERASE_LEN: u64 = 1 << 20;
 /// How many segments a reset or a replay syncs at once.
 const SYNC_THREADS: usize = 8;
+/// How often a write that waits for the journal checks whether a reset has begun.
+const RESET_CHECK_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Decides which flushes use the journal. It writes their bytes twice, which pays only for small ones.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -95,6 +99,8 @@ pub struct Journal {
     limits: JournalLimits,
     /// Held throughout a write or a reset. Taken after the locks of logs, never before them.
     state: Mutex<State>,
+    /// Set while a reset syncs the segments. It is quicker for a flush to sync its own than to wait for all.
+    is_resetting: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -132,7 +138,7 @@ struct OpenFile {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum WriteOutcome {
     Durable,
-    /// The journal or its disk is full, and nothing was written.
+    /// The journal or its disk is full, or a reset is in progress. Nothing was written.
     Full,
 }
 
@@ -155,7 +161,16 @@ impl Journal {
         }
         Self::discard(dir)?;
         let path = dir.path().join(JOURNAL_FILE);
-        Ok((Arc::new(Self { dir: Arc::clone(dir), path, limits, state: Mutex::default() }), replayed))
+        Ok((
+            Arc::new(Self {
+                dir: Arc::clone(dir),
+                path,
+                limits,
+                state: Mutex::default(),
+                is_resetting: AtomicBool::new(false),
+            }),
+            replayed,
+        ))
     }
 
     /// Durably removes the journal of `dir` without a replay.
@@ -186,7 +201,13 @@ impl Journal {
         frame: &mut Frame,
         segments: impl Iterator<Item = &'a Arc<CachedFile>>,
     ) -> Result<WriteOutcome, LogError> {
-        let mut state = self.state.lock();
+        let mut state = loop {
+            match self.state.try_lock_for(RESET_CHECK_INTERVAL) {
+                Some(state) => break state,
+                None if self.is_resetting.load(Ordering::Relaxed) => return Ok(WriteOutcome::Full),
+                None => {}
+            }
+        };
         self.dir.check()?;
         match self.append(&mut state, frame) {
             Ok(WriteOutcome::Durable) => {}
@@ -280,7 +301,10 @@ impl Journal {
         if state.segments.is_empty() {
             return Ok(());
         }
-        self.sync_segments(state)?;
+        self.is_resetting.store(true, Ordering::Relaxed);
+        let synced = self.sync_segments(state);
+        self.is_resetting.store(false, Ordering::Relaxed);
+        synced?;
         let Some(file) = state.file.take() else { return Ok(()) };
         match self.start_over(file.handle, file.len) {
             Ok(empty) => state.file = Some(OpenFile { used_end: file.used_end, ..empty }),

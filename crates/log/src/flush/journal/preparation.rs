@@ -15,7 +15,8 @@ const ROOM_PART: u64 = 8;
 impl Journal {
     /// Returns whether the caller must now have [`prepare_reset`](Self::prepare_reset) run on another thread.
     pub(crate) fn begin_preparing_reset(&self) -> bool {
-        let mut state = self.state.lock();
+        // The caller must not wait for a reset.
+        let Some(mut state) = self.state.try_lock() else { return false };
         let capacity = self.limits.capacity(state.segments.len());
         let is_due = state.preparation == Preparation::NotBegun
             && capacity > self.limits.file_bytes_max

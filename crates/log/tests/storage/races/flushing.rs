@@ -240,3 +240,21 @@ fn a_failed_sync_of_a_checkpoint_file_ends_the_service_of_its_directory() {
         append(&log, batch(1)).unwrap_err();
     }
 }
+
+#[test]
+fn other_logs_are_flushed_while_a_truncation_resets_the_journal() {
+    let disk = Disk::new(LogConfig::default());
+    let manager = disk.manage();
+    let [truncated, other] = [0, 1].map(|number| create(&manager, number, &disk.config));
+    let queue = manager.flush_queue(&other).unwrap().clone();
+    let append_durably = move |log: &Arc<klamm_log::Log>| {
+        append(log, batch(1)).unwrap();
+        queue.request(log);
+        assert!(log.wait_flushed(log.log_end_offset(), LONG));
+    };
+    [&truncated, &other, &truncated, &other].into_iter().for_each(&append_durably);
+    disk.hooks.within(Moment::Sync, "orders-0/00000000000000000000.log", move || append_durably(&other));
+    truncated.truncate_to(Offset(1), NOW).unwrap();
+    let recovered = disk.cut(&CrashPlan::nothing_pending()).manage();
+    assert_eq!(recovered.logs().iter().map(|log| log.log_end_offset().0).collect::<Vec<_>>(), [1, 3]);
+}
