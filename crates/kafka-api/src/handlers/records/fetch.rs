@@ -49,6 +49,8 @@ const WAIT_MS_MAX: u64 = 5 * 60 * 1000;
 pub(super) const DEFERRED_FREELY_MAX: usize = 1000;
 /// The memory of a waiting fetch for each partition, beyond the first few that belong to its connection.
 const WAITING_PARTITION_BYTES: usize = 256;
+/// The same in a session, whose own memory includes the watch on each partition.
+const WAITING_SESSION_PARTITION_BYTES: usize = 160;
 const WAITING_PARTITIONS_FREE: usize = 32;
 /// A fetch without the memory to wait is answered at once, and the next one is read after its wait, or at most this time.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -83,8 +85,11 @@ impl Handler for FetchHandler {
         let limits = limits.within(self.plane.config.fetch_bytes_max.min(context.fetch_bytes_max()));
         let reader = Reader { rack, listener: Arc::clone(&context.listener), access: context.access.clone() };
         let mut search = Search::new(&self.plane, plan, limits, reader);
-        let bytes =
-            search.len().saturating_sub(WAITING_PARTITIONS_FREE).saturating_mul(WAITING_PARTITION_BYTES);
+        let each = match search.session.partition_count() {
+            0 => WAITING_PARTITION_BYTES,
+            _ => WAITING_SESSION_PARTITION_BYTES,
+        };
+        let bytes = search.len().saturating_sub(WAITING_PARTITIONS_FREE).saturating_mul(each);
         let responder = FetchResponder { plane: Arc::clone(&self.plane), context };
         let found = search.look(max_wait, Duration::ZERO);
         if found.wait_left(max_wait, Duration::ZERO).is_none() {
