@@ -383,7 +383,7 @@ impl Connection {
     }
 
     fn read(&mut self, permit: Permit) -> Result<(), CloseCause> {
-        match self.reader.read(&self.socket, permit)? {
+        match self.reader.read(&self.socket, permit, self.window.is_pipelining())? {
             ReadOutcome::NotYet => Ok(()),
             ReadOutcome::End if self.reader.is_between_frames() => self.close(CloseCause::Client),
             ReadOutcome::End => self.close(CloseCause::ClientWithinRequest),

@@ -19,6 +19,8 @@ const WINDOW: usize = 5;
 const REQUEST_BYTES_MAX: usize = 24 << 10;
 /// A request that is quicker has not waited for two slow syncs.
 const WAIT_MIN: Duration = Duration::from_millis(2);
+/// On a faster disk, the work between the syncs takes most of the time, and requests gain more if it overlaps.
+const SYNC_MIN: Duration = Duration::from_millis(1);
 /// Two syncs and the work around them take no longer than this many.
 const WAIT_SYNCS_MAX: u32 = 4;
 /// The longest time for which a response is held.
@@ -33,6 +35,8 @@ pub(crate) struct FullWindow {
     small_writes: usize,
     /// The client has had more than five requests in flight, so it does not wait for a response after five.
     is_wider: bool,
+    /// The newest request has arrived while another was pending.
+    has_overlapped: bool,
     held_until: Option<Instant>,
 }
 
@@ -40,6 +44,7 @@ impl FullWindow {
     pub(crate) fn on_request(&mut self, key: Option<ApiKey>, bytes: usize) {
         let is_small_write = key == Some(ApiKey::Produce) && bytes <= REQUEST_BYTES_MAX;
         self.small_writes = if is_small_write { self.small_writes.saturating_add(1) } else { 0 };
+        self.has_overlapped = self.pending > 0;
         self.pending = self.pending.saturating_add(1);
         self.is_wider |= self.pending > WINDOW || self.held_until.is_some();
         self.release();
@@ -57,7 +62,7 @@ impl FullWindow {
             && self.small_writes >= WINDOW
             && !self.is_wider
             && waited >= WAIT_MIN
-            && waited / WAIT_SYNCS_MAX <= sync_time()
+            && (waited / WAIT_SYNCS_MAX).max(SYNC_MIN) <= sync_time()
         {
             self.held_until = Some(now + waited.min(HOLD_MAX));
         }
@@ -65,6 +70,11 @@ impl FullWindow {
         if self.pending == 0 {
             self.release();
         }
+    }
+
+    /// Whether the client sends requests without waiting for the responses to earlier ones.
+    pub(crate) fn is_pipelining(&self) -> bool {
+        self.has_overlapped || self.pending > 0
     }
 
     /// While this is `Some`, nothing is sent. The caller must call [`Self::release`] at that time.
@@ -116,10 +126,12 @@ mod tests {
 
     #[test]
     fn a_wait_that_the_disk_does_not_explain_holds_nothing() {
-        let mut window = FullWindow::default();
-        (0..5).for_each(|_| window.on_request(WRITE.0, WRITE.1));
-        window.on_response(Instant::now(), Duration::from_millis(30), || Duration::from_millis(3));
-        assert_eq!(window.held_until(), None);
+        for (waited, sync_time) in [(SLOW * 5, SLOW / 2), (WAIT_MIN, SYNC_MIN / 2)] {
+            let mut window = FullWindow::default();
+            (0..5).for_each(|_| window.on_request(WRITE.0, WRITE.1));
+            window.on_response(Instant::now(), waited, || sync_time);
+            assert_eq!(window.held_until(), None);
+        }
     }
 
     #[test]

@@ -32,7 +32,7 @@ const AHEAD_LEN_MAX: usize = 2 << 20;
 /// A client that makes no progress for this long loses the memory that it has not filled.
 const AHEAD_TIME: Duration = Duration::from_secs(2);
 
-/// A client that sends no more than this usually waits for the response. One that sends more, such as a producer, has
+/// A client that sends no more than this usually waits for the response. One that pipelines larger requests has
 /// often sent further requests by the time that these are handled.
 const SMALL_READ_LEN: usize = 512;
 
@@ -81,7 +81,7 @@ impl SingleRequest {
         self.bytes.reserve_exact(room);
         let now = Instant::now();
         let progress = self.progress.get_or_insert_with(|| ProgressWindow::open(now, AHEAD_TIME));
-        let count = read_once(socket, &mut (&mut self.bytes).limit(room))?;
+        let count = read_once(socket, &mut (&mut self.bytes).limit(room), SMALL_READ_LEN)?;
         progress.moved(now, count);
         self.progress.take_if(|_| count == room);
         Ok(count)
@@ -155,7 +155,12 @@ impl RequestReader {
     ///
     /// # Errors
     /// Any error of the socket except `WouldBlock`.
-    pub(crate) fn read(&mut self, socket: &Transport, permit: Permit) -> io::Result<ReadOutcome> {
+    pub(crate) fn read(
+        &mut self,
+        socket: &Transport,
+        permit: Permit,
+        is_pipelining: bool,
+    ) -> io::Result<ReadOutcome> {
         self.held.merge(permit);
         let read = if let Some(single) = &mut self.single {
             single.read(socket, &mut self.held)
@@ -163,7 +168,7 @@ impl RequestReader {
             let buffer = self.decoder.buffer();
             // The permit never shrinks with the buffer's capacity, since frames that are cut off keep the allocation.
             self.held.cover(as_u64(buffer.capacity()));
-            read_once(socket, buffer)
+            read_once(socket, buffer, if is_pipelining { SMALL_READ_LEN } else { FIRST_LEN })
         };
         match read {
             Ok(0) => Ok(ReadOutcome::End),
@@ -236,21 +241,21 @@ impl RequestReader {
     }
 }
 
-fn read_once(socket: &Transport, buffer: &mut impl BufMut) -> io::Result<usize> {
+fn read_once(socket: &Transport, buffer: &mut impl BufMut, small_len: usize) -> io::Result<usize> {
     match socket {
-        Transport::Plain(socket) => read_plain(socket, buffer),
+        Transport::Plain(socket) => read_plain(socket, buffer, small_len),
         Transport::Tls(_) => socket.try_read_buf(buffer),
     }
 }
 
 /// Reads once. A read that does not fill `buffer` has emptied the socket. After a small one the socket counts as not
 /// readable until more arrives, which saves the system call that would only confirm this.
-fn read_plain(socket: &TcpStream, buffer: &mut impl BufMut) -> io::Result<usize> {
+fn read_plain(socket: &TcpStream, buffer: &mut impl BufMut, small_len: usize) -> io::Result<usize> {
     let room = buffer.chunk_mut().len();
     let mut emptied = None;
     // `try_io` clears only the readiness that it saw before the read, so bytes that arrive after it are not missed.
     let read = socket.try_io(Interest::READABLE, || match socket.try_read_buf(buffer)? {
-        count @ 1..=SMALL_READ_LEN if count < room => {
+        count @ 1.. if count <= small_len && count < room => {
             emptied = Some(count);
             Err(io::ErrorKind::WouldBlock.into())
         }
@@ -270,7 +275,7 @@ mod tests {
     async fn read(socket: &TcpStream, room: usize) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(room);
         socket.readable().await.unwrap();
-        read_plain(socket, &mut (&mut bytes).limit(room)).unwrap();
+        read_plain(socket, &mut (&mut bytes).limit(room), SMALL_READ_LEN).unwrap();
         bytes
     }
 
