@@ -183,7 +183,7 @@ mod tests {
         std::fs::write(&file, vec![1; 200_000]).unwrap();
         let opened = RealFs.open(file.path(), OpenMode::Read).unwrap();
         let cached = |position, len, len_max| {
-            let range = FileRange { file: Arc::clone(&opened), position, len };
+            let range = FileRange { file: Arc::clone(&opened), recent: None, position, len };
             range.cached_front(len_max)
         };
         assert_eq!(cached(7, 199_993, usize::MAX), Some(199_993));
@@ -202,7 +202,7 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, "ab").unwrap();
         let range =
-            FileRange { file: RealFs.open(file.path(), OpenMode::Read).unwrap(), position: 2, len: 2 };
+            FileRange { file: RealFs.open(file.path(), recent: None, OpenMode::Read).unwrap(), position: 2, len: 2 };
         let mut buffer = [0; 2];
         let expected = match klamm_os::read_cached(file.as_file(), &mut buffer, 0) {
             Ok(_) => io::ErrorKind::WouldBlock,
