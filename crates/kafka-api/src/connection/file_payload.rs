@@ -201,8 +201,12 @@ mod tests {
     fn only_a_blocking_read_reports_the_end_of_a_file() {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, "ab").unwrap();
-        let range =
-            FileRange { file: RealFs.open(file.path(), recent: None, OpenMode::Read).unwrap(), position: 2, len: 2 };
+        let range = FileRange {
+            file: RealFs.open(file.path(), OpenMode::Read).unwrap(),
+            recent: None,
+            position: 2,
+            len: 2,
+        };
         let mut buffer = [0; 2];
         let expected = match klamm_os::read_cached(file.as_file(), &mut buffer, 0) {
             Ok(_) => io::ErrorKind::WouldBlock,
