@@ -142,6 +142,6 @@ mod tests {
         let count = |text| svg.matches(text).count();
         assert_eq!([count("width='220'"), count(">400<"), count("width='110'")], [4, 4, 16], "{svg}");
         let error = draw("").unwrap_err().to_string();
-        assert_eq!(error, "no samples of Klamm in replicated-large with librdkafka");
+        assert_eq!(error, "no samples of Kafka in replicated-large with librdkafka");
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use klamm_log::{FetchIsolation, LogConfig, ReadError};
+use klamm_log::{FetchIsolation, Log, LogConfig, ReadError};
 use klamm_record::Batches;
 use klamm_types::Offset;
 
@@ -12,6 +12,13 @@ use super::bed::{
 };
 use super::hooked_fs::Moment;
 
+/// Appends 20 batches. The last is too large to be kept in memory, so that a read must look them up in the file.
+fn append_to_file(log: &Log, value_bytes: usize) {
+    for len in [value_bytes; 19].into_iter().chain([10_000]) {
+        append(log, large_batch(len)).unwrap();
+    }
+}
+
 /// A reader looked up where the high watermark is; before it remembered the position, the log was cut and grown
 /// again. The next reader took the old position for the new one and saw past its bound.
 #[test]
@@ -20,9 +27,7 @@ fn a_position_looked_up_before_a_truncation_bounds_no_read_after_it() {
     let (log, _) = disk.open();
     let mut overtaken = 0;
     for nth in 0..30 {
-        for _ in 0..20 {
-            append(&log, large_batch(2000)).unwrap();
-        }
+        append_to_file(&log, 2000);
         log.advance_high_watermark(Offset(10));
         let cut = Arc::clone(&log);
         let truncation = disk.hooks.meanwhile_after(Moment::AfterRead, ".log", nth, move || {
@@ -51,7 +56,7 @@ fn the_bounds_of_an_answer_are_those_of_one_moment() {
     let (log, _) = disk.open();
     let mut overtaken = 0;
     for (moment, nth) in (0..8).flat_map(|nth| [(Moment::Read, nth), (Moment::AfterRead, nth)]) {
-        append_many(&log, 20, 1);
+        append_to_file(&log, 2);
         let bound = Offset(10);
         log.advance_high_watermark(bound);
         let grown = Arc::clone(&log);
@@ -78,7 +83,7 @@ fn a_truncation_in_the_middle_of_a_read_does_not_look_like_corruption() {
     let mut overtaken = 0;
     for (moment, nth) in (0..8).flat_map(|nth| [(Moment::Read, nth), (Moment::AfterRead, nth)]) {
         let (log, _) = disk.open();
-        append_many(&log, 20, 1);
+        append_to_file(&log, 2);
         let cut = Arc::clone(&log);
         let truncation = disk.hooks.meanwhile_after(moment, ".log", nth, move || {
             cut.truncate_to(Offset(3), NOW).unwrap();
