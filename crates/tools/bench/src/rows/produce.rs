@@ -181,31 +181,68 @@ async fn table(run: &mut Run<'_>, row: &'static str, case: &Case, tool: Tool) ->
     let rates: Vec<f64> = run.take_turns(&entries, 1, measure).await?.concat();
     let seconds = f64::from(run.options.pass_time);
     let mut needed: Vec<f64> = rates.iter().map(|rate| rate * seconds * MARGIN).collect();
-    let found = run.take_passes(&entries, 1..=passes, async |run, entry| {
-        let records_max = records_max(run, entry, case)?;
-        let own = entries.iter().position(|other| other.name == entry.name);
-        loop {
-            let records = (deciding_count(entry, &entries, &needed) as u64).min(records_max);
-            let sample = sample(run, entry, case, tool, records).await?;
-            let is_short = sample.seconds() < seconds;
-            let remark = if is_short { "; too short" } else { "" };
-            let text = format!(
-                "{} records in {:.1} s, {:.1} MiB/s{remark}",
-                sample.records,
-                sample.seconds(),
-                sample.mib_per_second
-            );
-            run.report.pass([row, tool.name(), entry.name], &text, &sample)?;
-            match own.and_then(|own| needed.get_mut(own)).filter(|_| is_short && records < records_max) {
-                Some(needed) => *needed = sample.records_per_second * seconds * MARGIN,
-                None => return Ok(sample),
-            }
+    let mut lines: Vec<Line> =
+        entries.iter().map(|entry| Line { contender: entry.name.to_owned(), samples: Vec::new() }).collect();
+    for number in 1..=passes {
+        let pass = Pass { row, case, tool, number };
+        for (line, sample) in lines.iter_mut().zip(pass.take(run, &entries, &mut needed).await?) {
+            line.samples.push(sample);
         }
-    });
-    let found = found.await?;
-    let lines =
-        entries.iter().zip(found).map(|(entry, samples)| Line { contender: entry.name.to_owned(), samples });
-    run.add_table(row, case.what.to_owned(), tool, Figures::Throughput, lines.collect())
+    }
+    run.bed.resume_all().await?;
+    run.add_table(row, case.what.to_owned(), tool, Figures::Throughput, lines)
+}
+
+/// One counted turn of each entry of a table.
+struct Pass<'a> {
+    row: &'static str,
+    case: &'a Case,
+    tool: Tool,
+    number: usize,
+}
+
+impl Pass<'_> {
+    /// A turn that ends early raises the records that its entry has `needed`. It is then repeated, and so are the turns
+    /// of the entries that must get the same number.
+    async fn take(
+        &self,
+        run: &mut Run<'_>,
+        entries: &[Entry],
+        needed: &mut [f64],
+    ) -> anyhow::Result<Vec<Sample>> {
+        let seconds = f64::from(run.options.pass_time);
+        let mut taken: Vec<Option<(u64, Sample)>> = entries.iter().map(|_| None).collect();
+        loop {
+            let counts: Vec<u64> =
+                entries.iter().map(|entry| deciding_count(entry, entries, needed) as u64).collect();
+            let is_due =
+                |index: &usize| taken[*index].as_ref().is_none_or(|(count, _)| *count != counts[*index]);
+            let mut due = (0..entries.len()).filter(is_due);
+            let Some(index) = (if self.number % 2 == 1 { due.next_back() } else { due.next() }) else {
+                return Ok(taken.into_iter().flatten().map(|(_, sample)| sample).collect());
+            };
+            let records = counts[index].min(records_max(run, &entries[index], self.case)?);
+            let sample = self.turn(run, &entries[index], records).await?;
+            if sample.seconds() < seconds && records == counts[index] {
+                needed[index] = sample.records_per_second * seconds * MARGIN;
+            }
+            taken[index] = Some((counts[index], sample));
+        }
+    }
+
+    async fn turn(&self, run: &mut Run<'_>, entry: &Entry, records: u64) -> anyhow::Result<Sample> {
+        run.prepare_turn(entry).await?;
+        let sample = sample(run, entry, self.case, self.tool, records).await.context(entry.name)?;
+        let remark = if sample.seconds() < f64::from(run.options.pass_time) { "; too short" } else { "" };
+        let text = format!(
+            "{} records in {:.1} s, {:.1} MiB/s{remark}",
+            sample.records,
+            sample.seconds(),
+            sample.mib_per_second
+        );
+        run.report.pass([self.row, self.tool.name(), entry.name], &text, &sample)?;
+        Ok(sample)
+    }
 }
 
 /// How many records an entry gets. Klamm, the baseline and Kafka with their defaults get the same

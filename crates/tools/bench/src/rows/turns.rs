@@ -126,11 +126,7 @@ impl Run<'_> {
             }
             order.retain(|(entry, _)| pass > 0 || self.options.first_pass.includes(entry.system));
             for (entry, found) in order {
-                self.bed.pause_others(entry.system).await?;
-                // The writeback of the turn before must not fall into this one.
-                rustix::fs::sync();
-                self.slow_disks.set_sync(entry.sync_ms)?;
-                self.ballast.fill()?;
+                self.prepare_turn(entry).await?;
                 if pass == 0 && entry.system == System::Kafka {
                     let pids = self.bed.side(System::Kafka).pids;
                     let is_warm =
@@ -146,6 +142,16 @@ impl Run<'_> {
         }
         self.bed.resume_all().await?;
         Ok(found)
+    }
+
+    /// Gives `entry` the machine. The other clusters stay paused until the caller resumes them.
+    pub(super) async fn prepare_turn(&mut self, entry: &Entry) -> anyhow::Result<()> {
+        self.bed.pause_others(entry.system).await?;
+        // The writeback of the turn before must not fall into this one.
+        rustix::fs::sync();
+        self.slow_disks.set_sync(entry.sync_ms)?;
+        self.ballast.fill()?;
+        Ok(())
     }
 
     /// Repeats a pass while the JVMs `pids` compile: each load runs some code that no other has run. Returns whether
