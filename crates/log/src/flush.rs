@@ -52,7 +52,7 @@ impl Log {
     }
 
     pub(crate) fn flusher(&self) -> LogFlusher<'_> {
-        LogFlusher { reader: self.reader(), flush: &self.flush }
+        LogFlusher::new(self.reader(), &self.flush)
     }
 
     /// Lets small flushes use `journal`, which must be that of the log's directory.
@@ -98,7 +98,7 @@ impl Log {
 
 impl LogWriter<'_> {
     pub(crate) fn flusher(&self) -> LogFlusher<'_> {
-        LogFlusher { reader: self.reader, flush: self.flush }
+        LogFlusher::new(self.reader, self.flush)
     }
 }
 
@@ -116,7 +116,11 @@ impl Deref for LogFlusher<'_> {
     }
 }
 
-impl LogFlusher<'_> {
+impl<'a> LogFlusher<'a> {
+    pub(crate) fn new(reader: &'a LogReader, flush: &'a FlushState) -> Self {
+        Self { reader, flush }
+    }
+
     /// Like [`Log::flush`], without calling the listener.
     pub(crate) fn flush(&self) -> Result<Offset, LogError> {
         self.dir.log_dir().check()?;

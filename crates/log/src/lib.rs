@@ -60,7 +60,7 @@ pub use disk::{checkpoint, fs};
 pub use error::{AppendError, DirOffline, LogError, ProducerError, ReadError, StorageError};
 pub use flush::flusher::{FlushQueue, Flusher};
 pub use flush::group_flush::{GroupFlush, LeftOver};
-pub use flush::journal::{JOURNAL_FILE, Journal, JournalLimits, JournalReplay};
+pub use flush::journal::{JOURNAL_FILE, Journal, JournalLimits, JournalReplay, OldFrames};
 pub use flush::state::FlushListener;
 pub use log::{Log, ProducerLimits};
 pub use manager::{Deleted, Revival, TickObserver, TrashedLog};
@@ -71,9 +71,10 @@ pub use manager::{
 pub use producers::{BatchMetadata, ForgottenProducers, ProducerEntry, TransactionGuard};
 pub use read::offsets::{DamagedRange, Offsets as LogOffsets};
 pub use read::reader::LogReader;
-pub use read::{FetchIsolation, LogSlice, ReadOutcome, RecentBytes, TimestampedOffset};
+pub use read::{FetchIsolation, LogSlice, ReadOutcome, TimestampedOffset};
 pub use recovery::{FlushPoint, OpenOptions, RecoveryReport};
 pub use segment::index::{AbortedTxn, OffsetEntry, TimeEntry};
+pub use segment::source::SegmentSource;
 pub use summary::kept::LogSummary;
 pub use tiered::{
     Agreement, CutState, CutStateError, Export, ExportError, Exported, LocalSegment, TakeoverError,

@@ -64,6 +64,8 @@ pub struct Log {
     /// offset for which the last repair found no copy.
     pub(crate) rewriting: Mutex<Option<Offset>>,
     pub(crate) summary: Mutex<Option<KeptSummary>>,
+    /// Held for every change of the log but an append. Taken before `writer`.
+    changing: Mutex<()>,
     writer: Mutex<WriterState>,
 }
 
@@ -146,6 +148,7 @@ impl Log {
             keeps_tombstones: AtomicBool::new(false),
             rewriting: Mutex::default(),
             summary: Mutex::default(),
+            changing: Mutex::default(),
             writer: Mutex::new(WriterState {
                 producers: state.producers,
                 active: state.active,
@@ -199,7 +202,7 @@ impl Log {
             return false;
         }
         if self.offsets.first_unstable.load(Ordering::Acquire) != Offsets::STABLE {
-            let mut writer = self.writer();
+            let mut writer = self.appender();
             if writer.state.producers.on_high_watermark(to) {
                 writer.publish_first_unstable();
             }
@@ -214,7 +217,7 @@ impl Log {
     /// lives. Otherwise a starting broker would write a file for each of its partitions before serving the
     /// first one.
     pub fn assign_epoch_start(&self, epoch: LeaderEpoch) -> bool {
-        let mut writer = self.writer();
+        let mut writer = self.appender();
         let mut epochs = self.epochs.write();
         let is_new = epochs.assign(epoch, self.log_end_offset());
         writer.state.has_silent_epoch |= is_new;
@@ -243,6 +246,13 @@ impl Log {
 
     /// Waits for the writer's lock.
     pub(crate) fn writer(&self) -> LogWriter<'_> {
-        LogWriter { reader: &self.reader, flush: &self.flush, state: self.writer.lock() }
+        let changing = self.changing.lock();
+        LogWriter { _changing: Some(changing), ..self.appender() }
+    }
+
+    /// Like [`writer`](Self::writer), for appends and the offsets that move with them. It does not wait for a writer
+    /// that [lets appends pass](LogWriter::beside_appends).
+    pub(crate) fn appender(&self) -> LogWriter<'_> {
+        LogWriter { reader: &self.reader, flush: &self.flush, state: self.writer.lock(), _changing: None }
     }
 }

@@ -17,10 +17,10 @@ use klamm_record::BatchHeader;
 use klamm_types::{Offset, Timestamp};
 
 use crate::damage::Checked;
-use crate::disk::fs::{LogFile, read_up_to_at};
 use crate::error::{Describe as _, ReadError};
 use crate::read::reader::{BoundPosition, BoundPositions, LogReader};
 use crate::segment::index::AbortedTxn;
+use crate::segment::source::SegmentSource;
 use crate::segment::{Segment, floor_segment};
 
 /// How far a read may see.
@@ -38,7 +38,7 @@ pub enum FetchIsolation {
 /// limit and is not the first.
 #[derive(Clone, Debug)]
 pub struct LogSlice {
-    file: Arc<dyn LogFile>,
+    source: SegmentSource,
     segment: Arc<Segment>,
     position: u64,
     len: usize,
@@ -48,26 +48,10 @@ pub struct LogSlice {
     first: Option<BatchHeader>,
 }
 
-/// The last bytes of a segment, as far as they are still in memory. Holding this keeps none of them there.
-#[derive(Clone, Debug)]
-pub struct RecentBytes(Arc<Segment>);
-
-impl RecentBytes {
-    /// Fills `buffer` with the bytes from `position` in the file on. Returns false if the file must be read instead.
-    pub fn read(&self, buffer: &mut [u8], position: u64) -> bool {
-        self.0.recent.read(buffer, position)
-    }
-}
-
 impl LogSlice {
-    /// A way to read the bytes without a system call, if they were appended a moment ago.
-    pub fn recent(&self) -> RecentBytes {
-        RecentBytes(Arc::clone(&self.segment))
-    }
-
-    /// The open file. It stays readable even if the segment is deleted.
-    pub fn file(&self) -> &Arc<dyn LogFile> {
-        &self.file
+    /// Where the bytes are read from.
+    pub fn source(&self) -> &SegmentSource {
+        &self.source
     }
 
     /// The start of the bytes in the file.
@@ -89,10 +73,7 @@ impl LogSlice {
     /// if the log has been truncated since.
     pub fn read_into(&self, buffer: &mut Vec<u8>) -> Result<(), ReadError> {
         buffer.resize(self.len, 0);
-        if self.segment.recent.read(buffer, self.position) {
-            return Ok(());
-        }
-        let read = read_up_to_at(self.file.as_ref(), buffer, self.position);
+        let read = self.source.read(buffer, self.position);
         buffer.truncate(read.describe_with("read", || self.segment.log().path())?);
         Ok(())
     }
@@ -263,7 +244,7 @@ impl LogReader {
                 let checked = (!is_tail).then(|| self.check_batches(segment, &batch, len, bound));
                 let checked = checked.transpose().inspect_err(suspect)?;
                 return Ok(Some(LogSlice {
-                    file: segment.open_log()?,
+                    source: SegmentSource::open(segment)?,
                     segment: Arc::clone(segment),
                     position: batch.position,
                     len: checked.map_or(len, |checked| checked.len),

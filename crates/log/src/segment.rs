@@ -11,6 +11,7 @@ pub(crate) mod index;
 pub(crate) mod indexing;
 pub(crate) mod recent;
 pub(crate) mod scan;
+pub(crate) mod source;
 pub(crate) mod time_check;
 pub(crate) mod txn_digest;
 

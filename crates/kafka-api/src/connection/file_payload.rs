@@ -5,8 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use klamm_broker::partition::RecordSlice;
-use klamm_log::fs::{LogFile, read_up_to_at};
-use klamm_log::{LogSlice, RecentBytes};
+use klamm_log::{LogSlice, SegmentSource};
 use klamm_protocol::{External, Payload, Records};
 use klamm_tier::RemoteRange;
 
@@ -59,7 +58,7 @@ impl PartialEq for Stored {
         let bytes = |slice: &LogSlice| (slice.position(), slice.len());
         match (self, other) {
             (Self::Local(one), Self::Local(other)) => {
-                Arc::ptr_eq(one.file(), other.file()) && bytes(one) == bytes(other)
+                Arc::ptr_eq(one.source().file(), other.source().file()) && bytes(one) == bytes(other)
             }
             (Self::Remote(one), Self::Remote(other)) => one == other,
             _ => false,
@@ -70,24 +69,20 @@ impl PartialEq for Stored {
 /// File bytes that are still to be sent. The file stays readable even if it is renamed or deleted.
 #[derive(Clone, Debug)]
 pub(crate) struct FileRange {
-    file: Arc<dyn LogFile>,
-    recent: Option<RecentBytes>,
+    source: SegmentSource,
     position: u64,
     len: usize,
 }
 
 impl From<&LogSlice> for FileRange {
     fn from(slice: &LogSlice) -> Self {
-        Self {
-            recent: Some(slice.recent()),
-            ..Self::new(Arc::clone(slice.file()), slice.position(), slice.len())
-        }
+        Self::new(slice.source().clone(), slice.position(), slice.len())
     }
 }
 
 impl FileRange {
-    pub(crate) fn new(file: Arc<dyn LogFile>, position: u64, len: usize) -> Self {
-        Self { file, recent: None, position, len }
+    pub(crate) fn new(source: SegmentSource, position: u64, len: usize) -> Self {
+        Self { source, position, len }
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -112,18 +107,11 @@ impl FileRange {
     /// `WouldBlock` if the first byte may have to be read from the disk; any other I/O error.
     pub(crate) fn read_cached(&self, buffer: &mut [u8]) -> io::Result<usize> {
         let (buffer, _) = buffer.split_at_mut(self.len.min(buffer.len()));
-        if self.recent.as_ref().is_some_and(|recent| recent.read(buffer, self.position)) {
-            return Ok(buffer.len());
-        }
-        let Some(file) = self.file.as_std_file() else { return self.read(buffer) };
-        match klamm_os::read_cached(file, buffer, self.position) {
-            Err(error) if error.kind() == io::ErrorKind::Unsupported => self.read(buffer),
-            read => read,
-        }
+        at_least_one(self.source.read_cached(buffer, self.position)?)
     }
 
     pub(crate) fn std_file(&self) -> Option<&File> {
-        self.file.as_std_file()
+        self.source.file().as_std_file()
     }
 
     /// How many bytes at the front of the range are in the page cache, up to `len_max`. `None` if none
@@ -131,7 +119,7 @@ impl FileRange {
     ///
     /// Only samples are checked, so a gap of less than [`PROBE_DISTANCE`] can be missed.
     pub(crate) fn cached_front(&self, len_max: usize) -> Option<usize> {
-        let file = self.file.as_std_file()?;
+        let file = self.std_file()?;
         let is_cached = |index: usize| {
             let position = self.position.saturating_add(index as u64);
             // If the system cannot tell, every other way to read blocks as well.
@@ -149,17 +137,14 @@ impl FileRange {
     /// `UnexpectedEof` if the file has become shorter; any other I/O error.
     pub(crate) fn load(&self, len_max: usize) -> io::Result<Vec<u8>> {
         let mut buffer = vec![0; self.len.min(len_max)];
-        let count = self.read(&mut buffer)?;
+        let count = at_least_one(self.source.read(&mut buffer, self.position)?)?;
         buffer.truncate(count);
         Ok(buffer)
     }
+}
 
-    fn read(&self, buffer: &mut [u8]) -> io::Result<usize> {
-        match read_up_to_at(self.file.as_ref(), buffer, self.position)? {
-            0 => Err(io::ErrorKind::UnexpectedEof.into()),
-            count => Ok(count),
-        }
-    }
+fn at_least_one(count: usize) -> io::Result<usize> {
+    if count == 0 { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(count) }
 }
 
 #[cfg(test)]
@@ -183,7 +168,7 @@ mod tests {
         std::fs::write(&file, vec![1; 200_000]).unwrap();
         let opened = RealFs.open(file.path(), OpenMode::Read).unwrap();
         let cached = |position, len, len_max| {
-            let range = FileRange { file: Arc::clone(&opened), recent: None, position, len };
+            let range = FileRange::new(Arc::clone(&opened).into(), position, len);
             range.cached_front(len_max)
         };
         assert_eq!(cached(7, 199_993, usize::MAX), Some(199_993));
@@ -201,12 +186,7 @@ mod tests {
     fn only_a_blocking_read_reports_the_end_of_a_file() {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, "ab").unwrap();
-        let range = FileRange {
-            file: RealFs.open(file.path(), OpenMode::Read).unwrap(),
-            recent: None,
-            position: 2,
-            len: 2,
-        };
+        let range = FileRange::new(RealFs.open(file.path(), OpenMode::Read).unwrap().into(), 2, 2);
         let mut buffer = [0; 2];
         let expected = match klamm_os::read_cached(file.as_file(), &mut buffer, 0) {
             Ok(_) => io::ErrorKind::WouldBlock,

@@ -453,7 +453,7 @@ mod tests {
     fn writer_of(file: &NamedTempFile, ranges: &[Range<usize>]) -> ResponseWriter {
         let file = RealFs.open(file.path(), OpenMode::Read).unwrap();
         let pieces = ranges.iter().flat_map(|range| {
-            let range = FileRange::new(file.clone(), range.start as u64, range.len());
+            let range = FileRange::new(file.clone().into(), range.start as u64, range.len());
             [Piece::File(range), Piece::Memory(Bytes::from_static(b"end"))]
         });
         let pieces: VecDeque<_> = pieces.collect();

@@ -217,7 +217,7 @@ fn read(scale: Scale) {
         let mut total = 0;
         let elapsed = seconds(|| {
             for slice in &slices {
-                let file = slice.file().as_std_file().unwrap();
+                let file = slice.source().file().as_std_file().unwrap();
                 total += file.read_at(&mut bare_buffer[..slice.len()], slice.position()).unwrap();
             }
         });

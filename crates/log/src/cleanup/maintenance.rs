@@ -82,7 +82,7 @@ impl Log {
         if active.txns.file().take_created() | active.times.file().take_created() {
             self.dir.sync()?;
         }
-        let _writer = self.writer();
+        let mut writer = self.writer();
         if self.truncations() != truncations {
             // A truncation happened meanwhile, so what was just synced may have been replaced by newer,
             // unsynced data.
@@ -90,7 +90,7 @@ impl Log {
         }
         let point = end.min(self.flushed_end_offset()).max(self.recovery_point());
         Offsets::store(&self.offsets.recovery_point, point);
-        self.remove_stray_snapshot(before.filter(|before| *before < end))?;
+        writer.beside_appends(|| self.remove_stray_snapshot(before.filter(|before| *before < end)))?;
         Ok(point)
     }
 

@@ -7,6 +7,7 @@ use klamm_types::{Offset, Timestamp};
 
 use super::expiry::{DeletionTime, LocalRetention, Removal, SegmentFacts};
 use crate::error::{AppendError, LogError};
+use crate::flush::LogFlusher;
 use crate::log::Log;
 use crate::read::offsets::Offsets;
 use crate::read::reader::LogReader;
@@ -20,7 +21,7 @@ impl Log {
     /// whether it increased. A crash may undo this until [`flush_log_start`](Self::flush_log_start).
     pub fn advance_log_start(&self, to: Offset) -> Result<bool, LogError> {
         self.dir.log_dir().check()?;
-        let writer = self.writer();
+        let writer = self.appender();
         if to > self.high_watermark() {
             return Err(self.out_of_range("move the log start", to));
         }
@@ -49,9 +50,11 @@ impl Log {
         if self.dir.is_deleted() {
             return Ok(Vec::new());
         }
-        // The segments are dated without the writer's lock, since appends must not wait for that. A segment that
-        // cannot be read becomes suspect, and its examination reports the error.
-        _ = self.expired(self.keeps_all(), time.agreed, read_budget);
+        // The segments are dated and flushed without the writer's lock, since appends must not wait for that. A
+        // segment that cannot be read becomes suspect, and its examination reports the error.
+        if self.expired(self.keeps_all(), time.agreed, read_budget).is_ok_and(|found| !found.is_empty()) {
+            self.flush()?;
+        }
         let removals = self.writer().retire_expired(self.keeps_all(), time)?;
         if !removals.is_empty() {
             self.notify_listener();
@@ -111,11 +114,14 @@ impl LogWriter<'_> {
             let end = self.log_end_offset();
             self.roll_at(end, now).map_err(into_log_error)?;
         }
-        // The name of the remaining segment must be durable before the others are removed.
-        self.flusher().flush()?;
         let segments = self.segments();
         count = count.min(segments.len() - 1);
         let (gone, kept) = segments.split_at(count);
+        // The name of the remaining segment must be durable before the others are removed. It is once one of its
+        // records is.
+        if self.flushed_end_offset() <= kept[0].base_offset() || self.flush.lock().is_urgent() {
+            self.flusher().flush()?;
+        }
         self.raise_log_start(kept[0].base_offset());
         let was_trimmed = self.tiered.clear_trimmed_end();
         self.publish_segments(kept.to_vec());
@@ -130,17 +136,23 @@ impl LogWriter<'_> {
     }
 
     /// Stores the list of the segments that the log must have, and renames the files of `gone` to `.deleted`.
-    /// The oldest go first, so that a crash leaves a log without a hole.
+    /// The oldest go first, so that a crash leaves a log without a hole. Appends go on while it waits for the disk.
     pub(crate) fn retire(&mut self, gone: &[Arc<Segment>], now: Timestamp) -> Result<(), LogError> {
-        let running = self.flush.exclude();
-        self.flusher().sync_segment_list(Offset::ZERO)?;
-        drop(running);
+        let LogWriter { reader, flush, .. } = *self;
+        self.beside_appends(|| {
+            let running = flush.exclude();
+            LogFlusher::new(reader, flush).sync_segment_list(Offset::ZERO)?;
+            drop(running);
+            gone.iter().try_for_each(|segment| flush.release_from_journal(segment))
+        })?;
         for segment in gone {
-            self.delete_segment(segment, now)?;
+            self.delete_released_segment(segment, now)?;
         }
         let start = self.segments()[0].base_offset();
-        self.remove_snapshots(|offset| offset < start)?;
-        Ok(self.dir.sync()?)
+        self.beside_appends(|| {
+            reader.remove_snapshots(|offset| offset < start)?;
+            Ok(reader.dir.sync()?)
+        })
     }
 }
 

@@ -228,8 +228,8 @@ impl FlushQueue {
                 // After an error the journal stays full, and the next flush tries again.
                 succeeds(journal.dir(), || journal.reset());
                 self.lock().uses_journal = true;
-            } else if journal.begin_preparing_reset() {
-                self.lock().nearly_full = Some(Arc::clone(journal));
+            } else if let Some(frames) = journal.frames_due() {
+                self.lock().old_frames = Some((Arc::clone(journal), frames));
                 self.0.wake.notify_one();
             }
         }
@@ -339,8 +339,8 @@ impl FlushQueue {
                 state.log_starts_due = Some(due).filter(|_| !state.log_starts.is_empty());
                 state.flushes_log_starts = false;
             }
-            if let Some(journal) = state.nearly_full.take() {
-                MutexGuard::unlocked(&mut state, || succeeds(journal.dir(), || journal.prepare_reset()));
+            if let Some((journal, frames)) = state.old_frames.take() {
+                MutexGuard::unlocked(&mut state, || succeeds(journal.dir(), || journal.reclaim(frames)));
             }
             if let Some(log) = state.flushes.pop_front() {
                 state.chore_pace.on_flush(now());

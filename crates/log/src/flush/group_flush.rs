@@ -6,12 +6,12 @@ use std::sync::Arc;
 use klamm_types::Offset;
 use parking_lot::MutexGuard;
 
-use crate::disk::fs::read_exact_at;
 use crate::error::LogError;
 use crate::flush::journal::{Entry, Frame, Journal, WriteOutcome};
 use crate::flush::state::FlushedTail;
 use crate::log::Log;
 use crate::segment::Segment;
+use crate::segment::source::SegmentSource;
 
 /// A frame, which is one write to the journal, takes further logs until its length reaches the journal's size
 /// divided by this number.
@@ -90,10 +90,10 @@ impl GroupFlush {
         let (segment, position, tail) = log.flusher().journal_range()?;
         let len = u32::try_from(tail.flushed_bytes - position).ok()?;
         let entry = Entry { partition: log.partition().clone(), base_offset: tail.base_offset, position };
-        let file = segment.open_log().ok()?;
-        let read = |room: &mut [u8]| match segment.recent.read(room, position) {
-            true => Ok(()),
-            false => read_exact_at(file.as_ref(), room, position),
+        let source = SegmentSource::open(&segment).ok()?;
+        let read = |room: &mut [u8]| match source.read(room, position) {
+            Ok(count) if count == room.len() => Ok(()),
+            Ok(_) | Err(_) => Err(()),
         };
         self.frame.add(&entry, len, read).ok()?;
         Some(PendingFlush { log, _running: running, segment, end, tail })

@@ -6,16 +6,18 @@
 //!
 //! A *reset* syncs all segments with bytes in the journal and then empties it. That happens when it is full,
 //! and before such a segment is truncated, replaced or deleted, because a replay would undo that change
-//! (`journal-reset-order`). The file keeps its length, so that later syncs only overwrite blocks and need not
-//! update the file system's metadata. The frames from before a reset are overwritten with zeros later, since
-//! they may hold records that have been erased from their logs.
+//! (`journal-reset-order`). A journal with many segments [reclaims](reclaim) its oldest frames before it is full.
+//! The file keeps its length, so that later syncs only overwrite blocks and need not update the file system's
+//! metadata. Dropped frames are overwritten with zeros later, since they may hold records that have been erased
+//! from their logs.
 //!
 //! The file is extended in a few large steps ahead of its frames, and a second file records that length. So a
 //! journal that was shortened or removed differs from one whose last write a power cut has torn.
 
 mod format;
-mod preparation;
+mod reclaim;
 mod replay;
+mod ring;
 
 use std::collections::HashMap;
 use std::io;
@@ -27,7 +29,7 @@ use std::time::Duration;
 use klamm_types::mutant;
 use parking_lot::Mutex;
 
-use self::format::{HEADER_LEN, Salt};
+use self::format::{Laps, Salt};
 use crate::disk::cached_file::CachedFile;
 use crate::disk::fs::{LogFile, OpenMode, replace_file, write_all_at};
 use crate::disk::log_dir::LogDir;
@@ -35,6 +37,7 @@ use crate::disk::parallel::in_parallel;
 use crate::error::{Describe as _, LogError, StorageError};
 
 pub(crate) use format::{Entry, Frame};
+pub use reclaim::OldFrames;
 pub use replay::JournalReplay;
 
 /// The journal's name in its log directory. It exists only while the directory is in use, and after a crash.
@@ -60,7 +63,7 @@ const RESET_CHECK_INTERVAL: Duration = Duration::from_millis(1);
 pub struct JournalLimits {
     /// The size of the file while it has bytes of few segments.
     pub file_bytes_max: u64,
-    /// A reset of many segments delays all producers, so it must be rare. The file therefore grows by
+    /// All its segments must be synced to make room, so that must be rare. The file therefore grows by
     /// `unsynced_bytes_max` for each segment, up to this size. A replay reads all of it into memory.
     pub grown_bytes_max: u64,
     /// A larger flush syncs its segment. The default has room for five of the clients' default batches.
@@ -103,35 +106,40 @@ pub struct Journal {
     is_resetting: AtomicBool,
 }
 
+/// Segment files by their address in memory.
+type Segments = HashMap<usize, Arc<CachedFile>, foldhash::fast::FixedState>;
+
 #[derive(Debug, Default)]
 struct State {
     /// `None` until the first write.
     file: Option<OpenFile>,
-    /// The segment files with bytes in the journal, by their address in memory.
-    segments: HashMap<usize, Arc<CachedFile>, foldhash::fast::FixedState>,
-    preparation: Preparation,
+    /// The segments of the frames that are being reclaimed.
+    reclaimed_segments: Segments,
+    /// The segments of all other frames.
+    segments: Segments,
 }
 
-/// How far the segments have been synced ahead of the next reset.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-enum Preparation {
-    #[default]
-    NotBegun,
-    Running,
-    /// A reset is as short as it gets, so the journal counts as full.
-    Done,
+impl State {
+    fn has(&self, segment: &Arc<CachedFile>) -> bool {
+        [&self.segments, &self.reclaimed_segments].iter().any(|known| known.contains_key(&address(segment)))
+    }
+
+    fn all_segments(&self) -> impl Iterator<Item = &Arc<CachedFile>> {
+        let only_reclaimed =
+            self.reclaimed_segments.iter().filter(|(key, _)| !self.segments.contains_key(key));
+        self.segments.iter().chain(only_reclaimed).map(|(_, segment)| segment)
+    }
 }
 
 #[derive(Debug)]
 struct OpenFile {
     handle: Arc<dyn LogFile>,
-    salt: Salt,
-    /// The position of the next frame.
-    end: u64,
+    /// These agree with the header on disk.
+    laps: Laps,
     /// What [`LENGTH_FILE`] has; 0 without that file.
     len: u64,
-    /// The bytes from `end` to here may be left from earlier frames.
-    used_end: u64,
+    /// Below this position, the bytes outside of `laps` may be left from earlier frames.
+    stale_end: u64,
 }
 
 /// The result of [`Journal::write`].
@@ -195,6 +203,10 @@ impl Journal {
         &self.limits
     }
 
+    fn capacity(&self, state: &State) -> u64 {
+        self.limits.capacity(state.segments.len().max(state.reclaimed_segments.len()))
+    }
+
     /// Appends `frame`, which has bytes of `segments`, and syncs the journal.
     pub(crate) fn write<'a>(
         &self,
@@ -222,22 +234,27 @@ impl Journal {
     }
 
     fn append(&self, state: &mut State, frame: &mut Frame) -> Result<WriteOutcome, StorageError> {
-        let file = match &mut state.file {
-            Some(file) => file,
-            missing => missing.insert(self.create()?),
+        let laps = match &mut state.file {
+            Some(file) => file.laps,
+            missing => missing.insert(self.create()?).laps,
         };
-        let bytes = frame.finish(file.salt, file.end);
-        let end = file.end + bytes.len() as u64;
-        if end > self.limits.capacity(state.segments.len()) || state.preparation == Preparation::Done {
-            return Ok(WriteOutcome::Full);
+        if frame.len() > laps.room_in_lap(self.capacity(state)) {
+            if frame.len() > laps.room_in_next_lap() {
+                return Ok(WriteOutcome::Full);
+            }
+            self.replace_laps(state, laps.with_next_lap(Salt::random()))?;
         }
+        let Some(file) = &mut state.file else { return Ok(WriteOutcome::Full) };
+        let position = file.laps.current.end;
+        let bytes = frame.finish(file.laps.current.salt, position);
+        let end = position + bytes.len() as u64;
         if end > file.len {
             file.len = self.extend(file.handle.as_ref(), end)?;
         }
-        file.used_end = file.used_end.max(end);
-        write_all_at(file.handle.as_ref(), bytes, file.end).describe("write", &self.path)?;
+        let written = write_all_at(file.handle.as_ref(), bytes, position).describe("write", &self.path);
+        written.inspect_err(|_| file.stale_end = file.stale_end.max(end))?;
         self.sync(file.handle.as_ref())?;
-        file.end = end;
+        file.laps.current.end = end;
         Ok(WriteOutcome::Durable)
     }
 
@@ -259,17 +276,31 @@ impl Journal {
     fn create(&self) -> Result<OpenFile, StorageError> {
         let (fs, parent) = (self.dir.fs(), self.dir.path());
         let handle = fs.open(&self.path, OpenMode::Truncate).describe("create", &self.path)?;
-        let file = self.start_over(handle, 0)?;
+        let laps = Laps::empty(Salt::random());
+        self.write_header(handle.as_ref(), &laps)?;
         self.dir.fail_on_error(fs.sync_dir(parent).describe("sync", parent))?;
-        Ok(file)
+        Ok(OpenFile { handle, laps, len: 0, stale_end: 0 })
     }
 
-    /// Durably writes a header with a new salt, which invalidates all frames.
-    fn start_over(&self, handle: Arc<dyn LogFile>, len: u64) -> Result<OpenFile, StorageError> {
-        let salt = Salt::random();
-        write_all_at(handle.as_ref(), &format::header(salt), 0).describe("write", &self.path)?;
-        self.sync(handle.as_ref())?;
-        Ok(OpenFile { handle, salt, end: HEADER_LEN, len, used_end: HEADER_LEN })
+    fn write_header(&self, file: &dyn LogFile, laps: &Laps) -> Result<(), StorageError> {
+        write_all_at(file, &format::header(laps), 0).describe("write", &self.path)?;
+        self.sync(file)
+    }
+
+    /// Durably changes which frames a replay reads. The segments of those that `laps` lacks must be synced. On a full
+    /// disk, this may close the journal.
+    fn replace_laps(&self, state: &mut State, laps: Laps) -> Result<(), StorageError> {
+        let Some(file) = &mut state.file else { return Ok(()) };
+        match self.write_header(file.handle.as_ref(), &laps) {
+            Ok(()) => {
+                file.stale_end = file.stale_end.max(file.laps.highest_end());
+                file.laps = laps;
+                Ok(())
+            }
+            // A copy-on-write file system needs space even to overwrite.
+            Err(error) if error.is_full() && self.dir.check().is_ok() => self.close_locked(state),
+            Err(error) => Err(self.dir.fail(error)),
+        }
     }
 
     fn sync(&self, file: &dyn LogFile) -> Result<(), StorageError> {
@@ -284,72 +315,74 @@ impl Journal {
     /// Like [`reset`](Self::reset), unless small flushes would have to wait for the syncs of many segments.
     pub(crate) fn reset_if_quick(&self) -> Result<(), StorageError> {
         let mut state = self.state.lock();
-        let is_quick = state.segments.values().filter(|file| file.is_dirty()).nth(SYNC_THREADS).is_none();
+        let is_quick = state.all_segments().filter(|file| file.is_dirty()).nth(SYNC_THREADS).is_none();
         if is_quick { self.reset_locked(&mut state) } else { Ok(()) }
     }
 
     /// Makes sure that a replay does not write to `segment`. Durable on return.
     pub(crate) fn release(&self, segment: &Arc<CachedFile>) -> Result<(), StorageError> {
         let mut state = self.state.lock();
-        if !state.segments.contains_key(&address(segment)) {
-            return Ok(());
-        }
-        self.reset_locked(&mut state)
+        if state.has(segment) { self.reset_locked(&mut state) } else { Ok(()) }
     }
 
     fn reset_locked(&self, state: &mut State) -> Result<(), StorageError> {
-        if state.segments.is_empty() {
+        if state.file.as_ref().is_none_or(|file| file.laps.is_unused()) {
             return Ok(());
         }
         self.is_resetting.store(true, Ordering::Relaxed);
-        let synced = self.sync_segments(state);
+        let synced = self.sync_segments(state.all_segments(), SYNC_THREADS);
         self.is_resetting.store(false, Ordering::Relaxed);
         synced?;
-        let Some(file) = state.file.take() else { return Ok(()) };
-        match self.start_over(file.handle, file.len) {
-            Ok(empty) => state.file = Some(OpenFile { used_end: file.used_end, ..empty }),
-            // A copy-on-write file system needs space even to overwrite.
-            Err(error) if error.is_full() && self.dir.check().is_ok() => Self::discard(&self.dir)?,
-            Err(error) => return Err(self.dir.fail(error)),
-        }
+        self.replace_laps(state, Laps::empty(Salt::random()))?;
         state.segments.clear();
-        state.preparation = Preparation::NotBegun;
+        state.reclaimed_segments.clear();
         Ok(())
     }
 
-    fn sync_segments(&self, state: &State) -> Result<(), StorageError> {
+    fn sync_segments<'a>(
+        &self,
+        segments: impl Iterator<Item = &'a Arc<CachedFile>>,
+        threads: usize,
+    ) -> Result<(), StorageError> {
         if !mutant!("journal-emptied-before-sync") {
-            let synced = in_parallel(state.segments.values().collect(), SYNC_THREADS, |file| file.sync());
+            let synced = in_parallel(segments.collect(), threads, |file| file.sync());
             synced.into_iter().try_for_each(|(_, result)| result)?;
         }
         // After another thread's sync has failed, the journal may have the only copy of the bytes.
         self.dir.check().map_err(io::Error::other).describe("reset", &self.path)
     }
 
-    /// Overwrites what is left of the frames from before the last reset. A replay ignores those frames and a start
-    /// removes the file, so this syncs only to keep each flush from waiting for all the zeros.
-    pub(crate) fn erase_old_frames(&self) -> Result<(), StorageError> {
+    /// Overwrites what is left of dropped frames. A replay ignores those frames and a start removes the file, so this
+    /// syncs only to keep each flush from waiting for all the zeros.
+    pub fn erase_old_frames(&self) -> Result<(), StorageError> {
         let mut state = self.state.lock();
-        while let Some(file) = state.file.as_mut().filter(|file| file.used_end > file.end) {
-            let start = file.used_end.saturating_sub(ERASE_LEN).max(file.end);
-            let zeros = vec![0; (file.used_end - start) as usize];
+        let mut end = state.file.as_mut().map_or(0, |file| std::mem::take(&mut file.stale_end));
+        while let Some(file) = &mut state.file
+            && let Some(free) = file.laps.last_free_range(end.min(file.len))
+        {
+            let start = free.end.saturating_sub(ERASE_LEN).max(free.start);
+            let zeros = vec![0; (free.end - start) as usize];
             match write_all_at(file.handle.as_ref(), &zeros, start).describe("write", &self.path) {
-                Ok(()) => file.used_end = start,
-                Err(error) if error.is_full() => break,
+                Ok(()) => end = start,
+                Err(error) if error.is_full() => {
+                    file.stale_end = file.stale_end.max(end);
+                    break;
+                }
                 Err(error) => return Err(self.dir.fail(error)),
             }
-            if start > file.end {
-                self.sync(file.handle.as_ref())?;
-                parking_lot::MutexGuard::bump(&mut state);
-            }
+            self.sync(file.handle.as_ref())?;
+            parking_lot::MutexGuard::bump(&mut state);
         }
         Ok(())
     }
 
     /// Syncs all segments with bytes in the journal, and removes its file. A later write creates it again.
     pub fn close(&self) -> Result<(), StorageError> {
-        let mut state = self.state.lock();
-        self.sync_segments(&state)?;
+        self.close_locked(&mut self.state.lock())
+    }
+
+    fn close_locked(&self, state: &mut State) -> Result<(), StorageError> {
+        self.sync_segments(state.all_segments(), SYNC_THREADS)?;
         if state.file.is_some() {
             Self::discard(&self.dir)?;
         }

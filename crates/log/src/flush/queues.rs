@@ -11,7 +11,7 @@ use klamm_types::DurationHistogram;
 use parking_lot::{Condvar, Mutex};
 
 use crate::flush::chore_pace::ChorePace;
-use crate::flush::journal::Journal;
+use crate::flush::journal::{Journal, OldFrames};
 
 /// The queues of one flusher, and the signals that wake its threads.
 pub(crate) struct Queues<L> {
@@ -33,8 +33,8 @@ pub(super) struct State<L> {
     /// False without a journal, during its reset, and after its thread has ended.
     pub(super) uses_journal: bool,
     pub(super) journal_stopping: bool,
-    /// Set while the journal waits for a thread that prepares its reset.
-    pub(super) nearly_full: Option<Arc<Journal>>,
+    /// Set while the journal waits for a thread that reclaims these frames.
+    pub(super) old_frames: Option<(Arc<Journal>, OldFrames)>,
     /// The logs whose log start waits for its flush. A log may be here several times.
     pub(super) log_starts: Vec<Arc<L>>,
     /// A thread flushes log starts. The others leave new requests to it, since they would wait for the same file.
@@ -73,7 +73,7 @@ impl<L> Default for Queues<L> {
             small_flushes: Vec::new(),
             uses_journal: false,
             journal_stopping: false,
-            nearly_full: None,
+            old_frames: None,
             log_starts: Vec::new(),
             flushes_log_starts: false,
             log_starts_due: None,

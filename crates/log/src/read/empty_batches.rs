@@ -54,7 +54,8 @@ impl LogReader {
 
 fn layout_of(slice: &LogSlice) -> Result<Layout, ReadError> {
     let end = slice.position + slice.len as u64;
-    let mut scanner = BatchScanner::new(slice.file.as_ref(), slice.position, end, BatchScanner::CHECK_BUFFER);
+    let mut scanner =
+        BatchScanner::new(slice.source.file().as_ref(), slice.position, end, BatchScanner::CHECK_BUFFER);
     let mut leading = None;
     let mut has_records = false;
     let mut empty_from = None;

@@ -22,7 +22,7 @@ impl LogSlice {
             return Ok(vec![only]);
         }
         let end = self.position + self.len as u64;
-        let mut scanner = BatchScanner::new(self.file.as_ref(), self.position, end, HEADERS_BUFFER);
+        let mut scanner = BatchScanner::new(self.source.file().as_ref(), self.position, end, HEADERS_BUFFER);
         let mut headers = Vec::new();
         loop {
             match scanner.next() {

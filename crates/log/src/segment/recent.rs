@@ -17,7 +17,10 @@ use crate::segment::scan::Scanned;
 
 /// A larger append is not copied.
 const APPEND_BYTES_MAX: usize = 8 << 10;
-const APPENDS_MAX: usize = 32;
+/// Enough for many producers that each wait for one append to the same partition.
+const APPENDS_MAX: usize = 256;
+/// A queue has room for at most this many times its entries. One with a single entry has room for four.
+const ROOM_PER_APPEND: usize = 4;
 /// The most memory for the copies of all logs in one log directory.
 const MEMORY_MAX: usize = 4 << 20;
 /// An older copy is dropped by the next append, or by the periodic work.
@@ -72,9 +75,8 @@ impl Drop for RecentAppend {
     }
 }
 
-/// A queue with one entry has room for four.
 fn memory_of(len: usize) -> usize {
-    len + 4 * size_of::<RecentAppend>()
+    len + ROOM_PER_APPEND * size_of::<RecentAppend>()
 }
 
 impl RecentAppends {
@@ -89,6 +91,10 @@ impl RecentAppends {
             appends.pop_front();
         }
         appends.push_back(copy);
+        let len = appends.len();
+        if appends.capacity() > ROOM_PER_APPEND * len {
+            appends.shrink_to(2 * len);
+        }
     }
 
     pub(crate) fn clear(&self) {
@@ -105,7 +111,7 @@ impl RecentAppends {
     /// The first batch of the append that begins exactly at `offset`, if it is within the first `end` bytes.
     pub(crate) fn locate(&self, offset: Offset, end: u64) -> Option<Scanned> {
         let appends = self.0.lock();
-        let append = appends.iter().rfind(|append| append.base_offset == offset)?;
+        let append = &appends[appends.binary_search_by_key(&offset, |append| append.base_offset).ok()?];
         let batch = Scanned { position: append.position, header: BatchHeader::parse(&append.bytes).ok()? };
         (batch.end() <= end).then_some(batch)
     }
@@ -114,7 +120,7 @@ impl RecentAppends {
     pub(crate) fn read(&self, mut buffer: &mut [u8], position: u64) -> bool {
         let appends = self.0.lock();
         let end = position + buffer.len() as u64;
-        let Some(first) = appends.iter().rposition(|append| append.position <= position) else {
+        let Some(first) = appends.partition_point(|append| append.position <= position).checked_sub(1) else {
             return false;
         };
         if appends.back().is_none_or(|last| last.end() < end) {

@@ -129,7 +129,7 @@ impl Log {
         records: &[u8],
         epoch: LeaderEpoch,
     ) -> Result<AppendInfo, AppendError> {
-        let mut writer = self.writer();
+        let mut writer = self.appender();
         self.check_online()?;
         writer.append_prepared(prepared, records, epoch)
     }
@@ -155,7 +155,7 @@ impl Log {
         }
         let (Some(first), Some(last)) = (ready.first(), ready.last()) else { return Err(AppendError::Empty) };
         let (first_offset, last_offset) = (first.header.base_offset(), last.header.last_offset());
-        let mut writer = self.writer();
+        let mut writer = self.appender();
         self.check_online()?;
         writer.check_continues(&ready)?;
         writer.write(&mut [IoSlice::new(records)], &ready, now)?;
@@ -173,7 +173,7 @@ impl Log {
         producer: ProducerId,
         epoch: ProducerEpoch,
     ) -> Result<Option<TransactionGuard>, ProducerError> {
-        let mut writer = self.writer();
+        let mut writer = self.appender();
         match writer.state.producers.begin_transaction(producer, epoch)? {
             // Only the coordinator knows whether the transaction has ended while the topic was deleted.
             None if writer.is_returning(producer) => Ok(Some(writer.state.producers.verify(producer, epoch))),

@@ -25,6 +25,8 @@ pub(crate) struct LogWriter<'a> {
     pub(crate) reader: &'a LogReader,
     pub(crate) flush: &'a FlushState,
     pub(crate) state: MutexGuard<'a, WriterState>,
+    /// `None` for an [appender](crate::Log::appender).
+    pub(crate) _changing: Option<MutexGuard<'a, ()>>,
 }
 
 impl Deref for LogWriter<'_> {
@@ -53,6 +55,12 @@ pub(crate) struct WriterState {
 }
 
 impl LogWriter<'_> {
+    /// Runs `work`, which waits for the disk, and lets only [appenders](crate::Log::appender) change the log meanwhile.
+    /// They may roll it and raise its log start.
+    pub(crate) fn beside_appends<T>(&mut self, work: impl FnOnce() -> T) -> T {
+        MutexGuard::unlocked(&mut self.state, work)
+    }
+
     /// Takes the files of a segment out of the log: they are removed later, so that readers have time to
     /// finish. Another segment of the same base offset may still wait for that.
     pub(crate) fn delete_segment(
@@ -61,6 +69,15 @@ impl LogWriter<'_> {
         now: Timestamp,
     ) -> Result<(), StorageError> {
         self.flush.release_from_journal(segment)?;
+        self.delete_released_segment(segment, now)
+    }
+
+    /// Like [`delete_segment`](Self::delete_segment), for a segment that has no bytes in the journal.
+    pub(crate) fn delete_released_segment(
+        &mut self,
+        segment: &Arc<Segment>,
+        now: Timestamp,
+    ) -> Result<(), StorageError> {
         let same =
             self.state.deleted.iter().filter(|(_, other)| other.base_offset() == segment.base_offset());
         let newest = same.filter_map(|(_, other)| other.deletion_number()).max();

@@ -11,6 +11,7 @@ use klamm_log::fs::{CrashPlan, CrashPoint, MemoryFs};
 use klamm_types::{SplitMix64, Timestamp};
 
 use self::plans::{Effort, fingerprint, plans};
+use crate::journal::previous_lap_end;
 use crate::node::Node;
 use crate::oracle::{self, Broken};
 use crate::timeline::{Expectation, Promise};
@@ -272,6 +273,26 @@ fn journaled() -> Vec<Step> {
     steps
 }
 
+/// A journal whose oldest frames are reclaimed: within a lap, across two laps, and with a reset in between.
+fn lapped() -> Vec<Step> {
+    let append = Step::Append { records: 1, value_len: 60, producer: None, transactional: false };
+    // A lap has room for ten of these.
+    let flushed = |times| [append, Step::Flush].repeat(times);
+    let reclaimed = |times| [vec![Step::ChooseOldFrames], flushed(times), vec![Step::Reclaim]].concat();
+    let mut steps = vec![Step::StartEpoch { by: 1 }];
+    steps.extend([flushed(6), reclaimed(2), flushed(1), reclaimed(4)].concat());
+    steps.push(Step::EraseOldFrames);
+    steps.extend([flushed(2), reclaimed(1), flushed(6)].concat());
+    steps.extend([Step::ChooseOldFrames, Step::Truncate { batches: 1, inside: false }]);
+    steps.extend(flushed(3));
+    steps.push(Step::Reclaim);
+    // The journal is not reset for this truncation, and still has the bytes of the removed batches.
+    steps.extend(reclaimed(0));
+    steps.push(Step::Truncate { batches: 2, inside: false });
+    steps.extend(flushed(2));
+    steps
+}
+
 /// Summaries that are used, and summaries that an append, a truncation or a deletion makes outdated.
 fn summarized() -> Vec<Step> {
     let append =
@@ -295,10 +316,11 @@ fn summarized() -> Vec<Step> {
     steps
 }
 
-fn scripted() -> [(&'static str, Vec<Step>); 6] {
+fn scripted() -> [(&'static str, Vec<Step>); 7] {
     [
         ("summarized", summarized()),
         ("journaled", journaled()),
+        ("lapped", lapped()),
         ("leader", leader()),
         ("follower", follower()),
         ("raft", raft()),
@@ -338,6 +360,20 @@ fn crashes_with_a_journal_lose_and_resurrect_nothing() {
     let search =
         Search { effort: Effort::SAMPLE, instant_one_in: 1, nested_one_in: 1_000, second_life_one_in: 1_000 };
     search.enumerate("journaled", &journaled(), 2, &mut Tally::default());
+    search.enumerate("lapped", &lapped(), 2, &mut Tally::default());
+}
+
+#[test]
+fn the_lapped_workload_reclaims_a_part_of_a_lap_and_a_whole_one() {
+    let fs = MemoryFs::new();
+    let mut run = Run::start_empty(&fs, 1);
+    let mut laps_left = Vec::new();
+    for step in lapped() {
+        let had_two_laps = step == Step::Reclaim && previous_lap_end(&fs) > 0;
+        run.step(step);
+        laps_left.extend(had_two_laps.then(|| if previous_lap_end(&fs) > 0 { 2 } else { 1 }));
+    }
+    assert!(laps_left.starts_with(&[2, 1]), "{laps_left:?}");
 }
 
 /// The segment list still names the segment when the truncation has removed its epochs.

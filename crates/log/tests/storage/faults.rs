@@ -26,7 +26,11 @@ fn steps() -> Vec<Step> {
     steps.push(Step::Compact);
     steps.extend([Step::DeleteRecords { batches: 4 }, Step::Retain, Step::RemoveDeleted, Step::Release]);
     steps.extend([append(Some(1), true), Step::Reopen, append(Some(2), false), Step::Flush]);
-    steps.extend([Step::Restart { ahead: 3 }, append(None, false), Step::Flush, Step::Reopen]);
+    steps.extend([Step::Restart { ahead: 3 }, append(None, false), Step::Flush]);
+    let journaled =
+        [Step::Append { records: 1, value_len: 600, producer: None, transactional: false }, Step::Flush];
+    steps.extend([&journaled[..], &[Step::ChooseOldFrames, Step::Reclaim], &journaled[..]].concat());
+    steps.extend([Step::EraseOldFrames, Step::Reopen]);
     steps
 }
 

@@ -8,7 +8,10 @@ use std::time::Duration;
 use klamm_log::checkpoint::{LEADER_EPOCH_FILE, read_epochs};
 use klamm_log::fs::{CrashPlan, LogFs as _, MemoryFs, OpenMode, Operation, read_file, write_file};
 use klamm_log::inspect::{Finding, Problem, verify};
-use klamm_log::{AppendOrigin, JOURNAL_FILE, JournalLimits, JournalReplay, Log, LogManager, ManagerOptions};
+use klamm_log::{
+    AppendOrigin, GroupFlush, JOURNAL_FILE, Journal, JournalLimits, JournalReplay, Log, LogManager,
+    ManagerOptions,
+};
 use klamm_record::{BatchBuilder, Compression, NewRecord};
 use klamm_types::{
     BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionId, Timestamp, TopicId, TopicName, TopicPartition,
@@ -36,14 +39,17 @@ fn create(manager: &LogManager, number: i32) -> Arc<Log> {
     log
 }
 
-/// Appends a record of `len` bytes to each log, and waits until the manager's threads have flushed them.
-fn append_durably(manager: &LogManager, logs: &[Arc<Log>], len: usize) {
+fn append(log: &Log, len: usize) {
     let mut builder = BatchBuilder::new(Compression::NONE);
     builder.append(&NewRecord::new(NOW, None, Some(&vec![b'v'; len]))).unwrap();
-    let batch = builder.build().unwrap();
+    let epoch = log.leader_epochs().latest().map_or(LeaderEpoch(0), |latest| latest.epoch);
+    log.append_as_leader(&builder.build().unwrap(), epoch, AppendOrigin::Client, NOW).unwrap();
+}
+
+/// Appends a record of `len` bytes to each log, and waits until the manager's threads have flushed them.
+fn append_durably(manager: &LogManager, logs: &[Arc<Log>], len: usize) {
     for log in logs {
-        let epoch = log.leader_epochs().latest().map_or(LeaderEpoch(0), |latest| latest.epoch);
-        log.append_as_leader(&batch, epoch, AppendOrigin::Client, NOW).unwrap();
+        append(log, len);
         manager.flush_queue(log).unwrap().request(log);
     }
     for log in logs {
@@ -132,6 +138,70 @@ fn a_full_journal_grows_and_is_reused_and_nothing_is_lost() {
         assert_eq!((ends(&recovered), replayed.is_damaged), (vec![end; 8], false));
     }
     assert_eq!(fs.stat(&Path::new(DIR).join(JOURNAL_FILE)).unwrap().unwrap().len, limits.grown_bytes_max);
+}
+
+/// The end of the previous lap according to the journal's header; 0 if there is none.
+pub(crate) fn previous_lap_end(fs: &MemoryFs) -> usize {
+    let file = read_file(fs, &Path::new(DIR).join(JOURNAL_FILE), u64::MAX).unwrap();
+    u64::from_be_bytes(file[46..54].try_into().unwrap()) as usize
+}
+
+#[test]
+fn the_threads_reclaim_a_journal_of_many_segments_and_nothing_is_lost() {
+    let fs = MemoryFs::new();
+    let limits = JournalLimits { file_bytes_max: 8_000, grown_bytes_max: 64_000, ..JournalLimits::default() };
+    let (manager, _) = open(&fs, limits);
+    let logs: Vec<_> = (0..20).map(|number| create(&manager, number)).collect();
+    let mut rounds_with_two_laps = 0;
+    for end in 2..1_000 {
+        append_durably(&manager, &logs, 20);
+        let disk = after_power_cut(&fs);
+        rounds_with_two_laps += usize::from(previous_lap_end(&disk) > 0);
+        let (recovered, replayed) = open(&disk, limits);
+        assert_eq!((ends(&recovered), replayed.is_damaged), (vec![end; 20], false));
+        if rounds_with_two_laps == 20 {
+            return;
+        }
+    }
+    panic!("the journal was reset instead");
+}
+
+#[test]
+fn a_journal_that_is_reclaimed_in_time_never_fills_and_reports_damage_in_both_laps() {
+    let fs = MemoryFs::new();
+    let limits = JournalLimits { file_bytes_max: 8_000, grown_bytes_max: 8_000, ..JournalLimits::default() };
+    let (manager, _) = open(&fs, limits);
+    let logs = [create(&manager, 0), create(&manager, 1)];
+    let (journal, _) = Journal::open(logs[0].log_dir(), limits).unwrap();
+    logs.iter().for_each(|log| log.use_journal(&journal));
+    let mut group = GroupFlush::new(Arc::clone(&journal));
+    let mut flush = |times| {
+        for _ in 0..times {
+            logs.iter().for_each(|log| append(log, 100));
+            assert!(group.flush(&logs).unwrap().logs.is_empty());
+        }
+    };
+    for round in 0.. {
+        flush(5);
+        let frames = journal.old_frames().unwrap();
+        assert!(journal.old_frames().is_none(), "one thread reclaims");
+        flush(3);
+        if round >= 10 && previous_lap_end(&fs) > 0 {
+            break;
+        }
+        journal.reclaim(frames).unwrap();
+        assert!(round < 100, "there are never two laps");
+    }
+    let path = Path::new(DIR).join(JOURNAL_FILE);
+    let (recovered, replayed) = open(&after_power_cut(&fs), limits);
+    assert_eq!((ends(&recovered), replayed.is_damaged), (ends(&manager), false));
+    for position in [30, 600, previous_lap_end(&fs) - 1] {
+        let disk = after_power_cut(&fs);
+        let mut bytes = read_file(&disk, &path, u64::MAX).unwrap();
+        bytes[position] ^= 1;
+        write_file(&disk, &path, &bytes).unwrap();
+        assert!(open(&disk, limits).1.is_damaged, "byte {position}");
+    }
 }
 
 #[test]

@@ -8,7 +8,7 @@ use klamm_log::checkpoint::OffsetCheckpoint;
 use klamm_log::fs::{LogFs, MemoryFs, read_file, replace_file};
 use klamm_log::{
     FileCache, FlushPoint, GroupFlush, Journal, JournalLimits, Log, LogConfig, LogDir, LogError, LogSummary,
-    OpenOptions, ProducerLimits, RecoveryReport, StorageError,
+    OldFrames, OpenOptions, ProducerLimits, RecoveryReport, StorageError,
 };
 use klamm_types::{Offset, PartitionId, Timestamp, TopicId, TopicName, TopicPartition};
 
@@ -33,6 +33,7 @@ pub(crate) struct Node {
     journal: Arc<Journal>,
     log: Arc<Log>,
     report: RecoveryReport,
+    old_frames: Option<OldFrames>,
 }
 
 pub(crate) fn partition() -> TopicPartition {
@@ -74,7 +75,7 @@ impl Node {
         log.use_journal(&journal);
         // It has no other replicas.
         log.set_cleaned_by_others(Offset(i64::MAX));
-        Ok(Self { dir, journal, log, report })
+        Ok(Self { dir, journal, log, report, old_frames: None })
     }
 
     pub(crate) fn log(&self) -> &Arc<Log> {
@@ -93,6 +94,21 @@ impl Node {
             self.journal.reset()?;
         }
         if left_over.logs.is_empty() { Ok(self.log.flushed_end_offset()) } else { self.log.flush() }
+    }
+
+    pub(crate) fn choose_old_frames(&mut self) {
+        self.old_frames = self.journal.old_frames().or(self.old_frames.take());
+    }
+
+    pub(crate) fn reclaim(&mut self) -> Result<(), LogError> {
+        self.dir.check()?;
+        self.old_frames.take().map_or(Ok(()), |frames| self.journal.reclaim(frames))?;
+        Ok(())
+    }
+
+    pub(crate) fn erase_old_frames(&self) -> Result<(), LogError> {
+        self.dir.check()?;
+        Ok(self.journal.erase_old_frames()?)
     }
 
     /// Writes all checkpoints, the recovery point first made true.

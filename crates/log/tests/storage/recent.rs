@@ -35,9 +35,11 @@ fn read(log: &Log, offset: Offset, isolation: FetchIsolation) -> LogSlice {
     log.read(offset, 1 << 20, isolation).unwrap().slice.unwrap()
 }
 
-fn is_in_memory(log: &Log, offset: Offset) -> bool {
+fn is_in_memory(fs: &MemoryFs, log: &Log, offset: Offset) -> bool {
     let slice = read(log, offset, FetchIsolation::LogEnd);
-    slice.recent().read(&mut vec![0; slice.len()], slice.position())
+    let reads = fs.calls(Operation::Read);
+    slice.to_vec().unwrap();
+    fs.calls(Operation::Read) == reads
 }
 
 #[test]
@@ -65,15 +67,16 @@ fn the_journal_followers_and_consumers_do_not_read_the_file() {
 
 #[test]
 fn the_memory_is_limited_and_idle_logs_give_it_back() {
-    let manager = open(&MemoryFs::new());
+    let fs = MemoryFs::new();
+    let manager = open(&fs);
     let logs: Vec<_> = (0..30).map(|number| create(&manager, number)).collect();
     for log in &logs {
         (0..32).for_each(|_| _ = append(log, &[1; 7800]));
     }
-    assert_eq!(logs.iter().filter(|log| is_in_memory(log, Offset::ZERO)).count(), 16);
+    assert_eq!(logs.iter().filter(|log| is_in_memory(&fs, log, Offset::ZERO)).count(), 16);
     manager.tick(NOW.plus_millis(1000)).unwrap();
-    assert!(!logs.iter().any(|log| is_in_memory(log, Offset(31))));
-    assert!(logs.iter().all(|log| is_in_memory(log, append(log, &[1; 7800]))));
+    assert!(!logs.iter().any(|log| is_in_memory(&fs, log, Offset(31))));
+    assert!(logs.iter().all(|log| is_in_memory(&fs, log, append(log, &[1; 7800]))));
 }
 
 proptest! {
@@ -96,7 +99,7 @@ proptest! {
             prop_assert_eq!(&whole.to_vec().unwrap()[..8], offset.0.to_be_bytes());
             for slice in [whole.part(start..start * 2), whole] {
                 let mut stored = vec![0; slice.len()];
-                read_up_to_at(slice.file().as_ref(), &mut stored, slice.position()).unwrap();
+                read_up_to_at(slice.source().file().as_ref(), &mut stored, slice.position()).unwrap();
                 prop_assert_eq!(slice.to_vec().unwrap(), stored);
             }
         }

@@ -42,6 +42,10 @@ pub(crate) enum Step {
         by: i32,
     },
     Flush,
+    /// Chooses the journal's frames so far for the next `Reclaim`.
+    ChooseOldFrames,
+    Reclaim,
+    EraseOldFrames,
     Checkpoint,
     /// Cuts off this many batches, at an offset within the first of them if `inside`.
     Truncate {
@@ -271,6 +275,9 @@ impl Run {
                 let end = self.node.as_ref().unwrap().flush()?;
                 self.note_flush(end);
             }
+            Step::ChooseOldFrames => self.node.as_mut().unwrap().choose_old_frames(),
+            Step::Reclaim => self.node.as_mut().unwrap().reclaim()?,
+            Step::EraseOldFrames => self.node.as_ref().unwrap().erase_old_frames()?,
             Step::Checkpoint => {
                 self.node.as_ref().unwrap().checkpoint()?;
                 self.note_flush(self.log().flushed_end_offset());

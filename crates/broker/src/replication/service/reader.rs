@@ -1,7 +1,6 @@
 //! Reading batches for followers, into buffers that are used again.
 
 use std::collections::VecDeque;
-use std::io::ErrorKind;
 
 use bytes::Bytes;
 use klamm_log::{LogSlice, ReadError};
@@ -116,14 +115,9 @@ impl BatchReader {
 
 /// Reads the slice into `buffer`. If the page cache lacks a part of it, the thread's other tasks do not wait for the disk.
 fn read_slice(slice: &LogSlice, buffer: &mut Vec<u8>) -> Result<(), ReadError> {
-    let Some(file) = slice.file().as_std_file() else { return slice.read_into(buffer) };
     buffer.resize(slice.len(), 0);
-    if slice.recent().read(buffer, slice.position()) {
-        return Ok(());
-    }
-    match klamm_os::read_cached(file, buffer, slice.position()) {
+    match slice.source().read_cached(buffer, slice.position()) {
         Ok(count) if count == slice.len() => Ok(()),
-        Err(error) if error.kind() == ErrorKind::Unsupported => slice.read_into(buffer),
         _ => block_in_place(|| slice.read_into(buffer)),
     }
 }

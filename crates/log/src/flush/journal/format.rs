@@ -3,7 +3,9 @@
 //!
 //! ```text
 //! file    header (512 bytes), frames
-//! header  magic (8), version (2), salt (8), CRC-32C of these (4), zeros
+//! header  magic (8), version (2), salt (8), CRC-32C of these (4), laps in version 2, zeros
+//! laps    start of the current lap (8); salt (8), start (8) and end (8) of the previous one, or zeros;
+//!         CRC-32C of the header up to here (4)
 //! frame   salt (8), CRC-32C (4), length of the entries (4), entries
 //! entry   length of the name (2), name of the partition's directory, base offset of the segment (8),
 //!         position in the segment (8), length of the bytes (4), bytes
@@ -11,6 +13,8 @@
 //!
 //! A frame is one write, and is synced before the next one begins. Its checksum covers its position in the
 //! file, its length and its entries.
+//!
+//! The header has version 1 while the frames begin right after it, so that older releases can replay the file.
 
 use std::io::Write as _;
 
@@ -22,7 +26,8 @@ const SECTOR_LEN: usize = 512;
 /// A whole sector, so that a torn frame cannot damage the header.
 pub(super) const HEADER_LEN: u64 = SECTOR_LEN as u64;
 const MAGIC: &[u8; 8] = b"KLAMMJNL";
-const VERSION: u16 = 1;
+const VERSION_WITHOUT_LAPS: u16 = 1;
+const VERSION_WITH_LAPS: u16 = 2;
 const FRAME_HEADER_LEN: usize = 16;
 /// The polynomial of CRC-32C, with the lowest bit first.
 const CRC_POLYNOMIAL: u32 = 0x82f6_3b78;
@@ -31,7 +36,7 @@ const CRC_POLYNOMIAL: u32 = 0x82f6_3b78;
 /// chance.
 const DISTINCT_LEN: usize = 16;
 
-/// Marks the frames since the last reset. It is random, because older frames contain records, and a producer
+/// Marks the frames of one lap. It is random, because older frames contain records, and a producer
 /// could otherwise send a record that looks like a future frame.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Salt([u8; 8]);
@@ -49,6 +54,22 @@ impl Salt {
     }
 }
 
+/// Frames with one salt, which follow each other in the file.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Lap {
+    pub(super) salt: Salt,
+    pub(super) start: u64,
+    pub(super) end: u64,
+}
+
+/// The frames that a replay needs. [`ring`](super::ring) shows their places.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Laps {
+    /// The header does not have its end.
+    pub(super) current: Lap,
+    pub(super) previous: Option<Lap>,
+}
+
 /// Why a header cannot be used.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum HeaderError {
@@ -56,23 +77,51 @@ pub(super) enum HeaderError {
     UnknownVersion(u16),
 }
 
-pub(super) fn header(salt: Salt) -> Vec<u8> {
-    let mut bytes = [MAGIC.as_slice(), &VERSION.to_be_bytes(), &salt.0].concat();
+pub(super) fn header(laps: &Laps) -> Vec<u8> {
+    let Laps { current, previous } = laps;
+    let has_laps = current.start > HEADER_LEN || previous.is_some();
+    let version = if has_laps { VERSION_WITH_LAPS } else { VERSION_WITHOUT_LAPS };
+    let mut bytes = [MAGIC.as_slice(), &version.to_be_bytes(), &current.salt.0].concat();
     bytes.extend(crc32c::crc32c(&bytes).to_be_bytes());
+    if has_laps {
+        let previous = previous.unwrap_or(Lap { salt: Salt([0; 8]), start: 0, end: 0 });
+        bytes.extend(current.start.to_be_bytes());
+        bytes.extend(previous.salt.0);
+        bytes.extend(previous.start.to_be_bytes());
+        bytes.extend(previous.end.to_be_bytes());
+        bytes.extend(crc32c::crc32c(&bytes).to_be_bytes());
+    }
     bytes.resize(HEADER_LEN as usize, 0);
     bytes
 }
 
-pub(super) fn parse_header(file: &[u8]) -> Result<Salt, HeaderError> {
-    let parse = |mut rest: &[u8]| {
-        let (magic, version, salt) = (take::<8>(&mut rest)?, take(&mut rest)?, take(&mut rest)?);
+/// In the result, the current lap ends where it starts.
+pub(super) fn parse_header(file: &[u8]) -> Result<Laps, HeaderError> {
+    let mut rest = file;
+    let check = |rest: &mut &[u8]| {
         let crc = crc32c::crc32c(&file[..file.len() - rest.len()]);
-        (magic == *MAGIC && take(&mut rest)? == crc.to_be_bytes()).then_some((version, Salt(salt)))
+        (take(rest)? == crc.to_be_bytes()).then_some(())
     };
-    match parse(file).map(|(version, salt)| (u16::from_be_bytes(version), salt)) {
-        Some((VERSION, salt)) => Ok(salt),
-        Some((version, _)) => Err(HeaderError::UnknownVersion(version)),
-        None => Err(HeaderError::Invalid),
+    let parse_start = |rest: &mut &[u8]| {
+        take(rest).filter(|magic| magic == MAGIC)?;
+        let fields = (u16::from_be_bytes(take(rest)?), Salt(take(rest)?));
+        check(rest).map(|()| fields)
+    };
+    let (version, salt) = parse_start(&mut rest).ok_or(HeaderError::Invalid)?;
+    let starting_at = |start: u64| Lap { salt, start, end: start };
+    let parse_laps = |rest: &mut &[u8]| {
+        let current = starting_at(u64::from_be_bytes(take(rest)?));
+        let previous = Lap {
+            salt: Salt(take(rest)?),
+            start: u64::from_be_bytes(take(rest)?),
+            end: u64::from_be_bytes(take(rest)?),
+        };
+        check(rest).map(|()| Laps { current, previous: Some(previous).filter(|lap| lap.end > 0) })
+    };
+    match version {
+        VERSION_WITHOUT_LAPS => Ok(Laps { current: starting_at(HEADER_LEN), previous: None }),
+        VERSION_WITH_LAPS => parse_laps(&mut rest).ok_or(HeaderError::Invalid),
+        unknown => Err(HeaderError::UnknownVersion(unknown)),
     }
 }
 
@@ -268,13 +317,30 @@ mod tests {
 
     #[test]
     fn a_header_of_a_newer_version_differs_from_a_damaged_one() {
-        let salt = Salt::random();
-        let mut bytes = header(salt);
-        assert_eq!(parse_header(&bytes), Ok(salt));
-        bytes[9] = 2;
+        let laps = Laps::empty(Salt::random());
+        let mut bytes = header(&laps);
+        assert_eq!((parse_header(&bytes), bytes[9]), (Ok(laps), 1));
+        bytes[9] = 3;
         assert_eq!(parse_header(&bytes), Err(HeaderError::Invalid));
         let crc = crc32c::crc32c(&bytes[..18]);
         bytes[18..22].copy_from_slice(&crc.to_be_bytes());
-        assert_eq!(parse_header(&bytes), Err(HeaderError::UnknownVersion(2)));
+        assert_eq!(parse_header(&bytes), Err(HeaderError::UnknownVersion(3)));
+    }
+
+    #[test]
+    fn a_header_with_laps_is_read_as_written_or_not_at_all() {
+        let lap = |start, end| Lap { salt: Salt::random(), start, end };
+        for laps in [
+            Laps { current: lap(900, 900), previous: None },
+            Laps { current: lap(HEADER_LEN, HEADER_LEN), previous: Some(lap(900, 2_000)) },
+        ] {
+            let bytes = header(&laps);
+            assert_eq!((parse_header(&bytes), bytes[9]), (Ok(laps), 2));
+            for position in 0..58 {
+                let mut damaged = bytes.clone();
+                damaged[position] ^= 1;
+                assert_eq!(parse_header(&damaged), Err(HeaderError::Invalid), "byte {position}");
+            }
+        }
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::format::{HEADER_LEN, HeaderError, has_flipped_bit, parse_frame, parse_header};
+use super::format::{HEADER_LEN, HeaderError, Lap, has_flipped_bit, parse_frame, parse_header};
 use super::{JOURNAL_FILE, LENGTH_FILE, SYNC_THREADS};
 use crate::disk::fs::{LogFs, OpenMode, read_file, write_all_at};
 use crate::disk::names::{FileKind, segment_file_name};
@@ -36,8 +36,8 @@ pub(super) fn replay(fs: &dyn LogFs, dir: &Path) -> Result<JournalReplay, LogErr
     // has lost bytes, so it is no damage.
     let recorded = String::from_utf8(read_or_empty(fs, &dir.join(LENGTH_FILE))?).unwrap_or_default();
     let is_short = recorded.trim_end().parse().is_ok_and(|len: usize| file.len() < len);
-    let salt = match parse_header(&file) {
-        Ok(salt) => salt,
+    let laps = match parse_header(&file) {
+        Ok(laps) => laps,
         // Frames are written only after the header is durable.
         Err(HeaderError::Invalid) => {
             return Ok(JournalReplay { segments: 0, is_damaged: is_short || file.len() as u64 > HEADER_LEN });
@@ -48,12 +48,33 @@ pub(super) fn replay(fs: &dyn LogFs, dir: &Path) -> Result<JournalReplay, LogErr
         }
     };
     let mut segments: BTreeMap<PathBuf, Writes<'_>> = BTreeMap::new();
-    let mut position = HEADER_LEN as usize;
     let mut is_damaged = is_short;
-    let frame_at = |position| Some((position, parse_frame(&file, position, salt)?));
-    while let Some((start, frame)) = salt.positions_in(&file, position).find_map(frame_at) {
-        // Only the last frame can be torn, so invalid bytes before a valid frame are damage.
-        is_damaged |= start != position;
+    if let Some(previous) = laps.previous {
+        let end = previous.end as usize;
+        is_damaged |= collect(&file[..end.min(file.len())], previous, dir, &mut segments) != (end, false);
+    }
+    // Only the last frame can be torn, so invalid bytes before a valid frame are damage.
+    let (end, has_gap) = collect(&file, laps.current, dir, &mut segments);
+    is_damaged |= has_gap || has_flipped_bit(&file, end, laps.current.salt);
+    let replayed = JournalReplay { segments: segments.len(), is_damaged };
+    let restore = |(path, writes): &(PathBuf, Writes<'_>)| restore_segment(fs, path, writes);
+    let restored = in_parallel(segments.into_iter().collect(), SYNC_THREADS, restore);
+    restored.into_iter().try_for_each(|(_, result)| result)?;
+    Ok(replayed)
+}
+
+/// Adds the entries of `lap` to `segments`. Returns where its last valid frame ends, and whether one before is invalid.
+fn collect<'a>(
+    file: &'a [u8],
+    lap: Lap,
+    dir: &Path,
+    segments: &mut BTreeMap<PathBuf, Writes<'a>>,
+) -> (usize, bool) {
+    let mut position = lap.start as usize;
+    let mut has_gap = false;
+    let frame_at = |position| Some((position, parse_frame(file, position, lap.salt)?));
+    while let Some((start, frame)) = lap.salt.positions_in(file, position).find_map(frame_at) {
+        has_gap |= start != position;
         position = frame.end;
         for (entry, bytes) in frame.entries {
             let name = segment_file_name(entry.base_offset, FileKind::Log);
@@ -61,12 +82,7 @@ pub(super) fn replay(fs: &dyn LogFs, dir: &Path) -> Result<JournalReplay, LogErr
             segments.entry(segment).or_default().push((entry.position, bytes));
         }
     }
-    is_damaged |= has_flipped_bit(&file, position, salt);
-    let replayed = JournalReplay { segments: segments.len(), is_damaged };
-    let restore = |(path, writes): &(PathBuf, Writes<'_>)| restore_segment(fs, path, writes);
-    let restored = in_parallel(segments.into_iter().collect(), SYNC_THREADS, restore);
-    restored.into_iter().try_for_each(|(_, result)| result)?;
-    Ok(replayed)
+    (position, has_gap)
 }
 
 fn read_or_empty(fs: &dyn LogFs, path: &Path) -> Result<Vec<u8>, StorageError> {

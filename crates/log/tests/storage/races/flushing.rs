@@ -6,7 +6,7 @@ use std::thread;
 use std::time::Duration;
 
 use klamm_log::fs::{CrashPlan, FaultKind, FaultRule, LogFs, MemoryFs, Operation};
-use klamm_log::{FileCache, FlushListener, JOURNAL_FILE, LogConfig, LogDir};
+use klamm_log::{FileCache, FlushListener, JOURNAL_FILE, Log, LogConfig, LogDir};
 use klamm_types::Offset;
 use parking_lot::Mutex;
 
@@ -60,6 +60,52 @@ fn a_flush_listener_may_raise_the_high_watermark_during_retention() {
     assert!(gone > 0);
     // The listener was called for the flush by retention.
     eventually(|| log.high_watermark() == log.log_end_offset());
+}
+
+/// A log of several segments, all but the last of which retention removes.
+fn at_retention_limit() -> (Disk, Arc<Log>) {
+    let disk = Disk::new(LogConfig { retention_bytes: Some(1), ..small_segments() });
+    let (log, _) = disk.open();
+    append_many(&log, 30, 5);
+    log.advance_high_watermark(log.flush().unwrap());
+    (disk, log)
+}
+
+/// An append that waits for a lock holds a thread that serves many clients.
+#[test]
+fn appends_and_rolls_go_on_while_retention_syncs() {
+    for (moment, path) in [(Moment::Sync, "segment-list"), (Moment::SyncDir, "orders-3")] {
+        let (disk, log) = at_retention_limit();
+        let appending = Arc::clone(&log);
+        disk.hooks.within(moment, path, move || {
+            let (done, waited) = mpsc::channel();
+            thread::spawn(move || {
+                append_many(&appending, 20, 5);
+                done.send(appending.advance_log_start(Offset(149)).unwrap())
+            });
+            assert_eq!(waited.recv_timeout(LONG), Ok(true), "the appends wait for retention");
+        });
+        assert!(log.apply_retention(NOW).unwrap() > 0);
+        assert_eq!(log.flush().unwrap(), Offset(250));
+        let (log, _) = disk.cut(&CrashPlan::nothing_pending()).open();
+        assert_eq!((log.log_end_offset(), log.damage()), (Offset(250), Vec::new()));
+        assert!(log.log_start_offset() > Offset::ZERO);
+    }
+}
+
+#[test]
+fn a_restart_of_the_log_waits_for_the_end_of_retention() {
+    let (disk, log) = at_retention_limit();
+    let restarted = Arc::clone(&log);
+    let restart = disk.hooks.meanwhile(Moment::Sync, "segment-list", move || {
+        restarted.truncate_fully_and_start_at(Offset::ZERO, NOW).unwrap();
+        append(&restarted, batch(1)).unwrap();
+        restarted.flush().unwrap();
+    });
+    log.apply_retention(NOW).unwrap();
+    restart.join();
+    let (log, _) = disk.cut(&CrashPlan::nothing_pending()).open();
+    assert_eq!((log.log_start_offset(), log.log_end_offset()), (Offset::ZERO, Offset(1)));
 }
 
 /// To open a file of one directory, the shared cache had to sync one of another: the failure of that disk took the

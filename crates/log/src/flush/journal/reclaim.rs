@@ -1,0 +1,79 @@
+//! Makes room in a journal that has bytes of many segments, while it keeps taking flushes.
+//!
+//! A reset would stop the journal until all these segments are synced. So they are synced before it is full, and then
+//! the header drops the frames that were written before those syncs began (`journal-reset-order`).
+
+use std::sync::Arc;
+
+use super::ring::RingPosition;
+use super::{Journal, SYNC_THREADS, State};
+use crate::disk::cached_file::CachedFile;
+use crate::error::StorageError;
+
+/// Reclaiming begins when the journal's free room is its capacity divided by this number.
+const ROOM_PART: u64 = 4;
+/// So many segments are synced between two looks at the journal's room.
+const SEGMENTS_PER_STEP: usize = 4 * SYNC_THREADS;
+
+/// The oldest frames of a journal, whose segments are being synced.
+#[derive(Debug)]
+#[must_use = "the room is free only after `Journal::reclaim`"]
+pub struct OldFrames {
+    end: RingPosition,
+    segments: Vec<Arc<CachedFile>>,
+    /// The journal's free room when they were chosen.
+    room: u64,
+}
+
+impl Journal {
+    /// The frames that another thread must now [reclaim](Self::reclaim), if the journal is nearly full and its reset
+    /// would be slow.
+    pub(crate) fn frames_due(&self) -> Option<OldFrames> {
+        // The caller must not wait for a reset.
+        let mut state = self.state.try_lock()?;
+        let capacity = self.capacity(&state);
+        let is_due = state.segments.len() > SYNC_THREADS
+            && state.file.as_ref()?.laps.room(capacity) <= capacity / ROOM_PART;
+        if is_due { self.choose_frames(&mut state) } else { None }
+    }
+
+    /// All frames so far. `None` if there are none, or others are being reclaimed.
+    pub fn old_frames(&self) -> Option<OldFrames> {
+        self.choose_frames(&mut self.state.lock())
+    }
+
+    fn choose_frames(&self, state: &mut State) -> Option<OldFrames> {
+        if state.segments.is_empty() || !state.reclaimed_segments.is_empty() {
+            return None;
+        }
+        let laps = state.file.as_ref()?.laps;
+        let room = laps.room(self.capacity(state));
+        state.reclaimed_segments = std::mem::take(&mut state.segments);
+        let segments = state.reclaimed_segments.values().map(Arc::clone).collect();
+        Some(OldFrames { end: laps.end(), segments, room })
+    }
+
+    /// Syncs the segments of `frames`, and frees their room. A reset that comes first ends this.
+    pub fn reclaim(&self, frames: OldFrames) -> Result<(), StorageError> {
+        let OldFrames { end, segments, room } = frames;
+        let count = segments.len() as u64;
+        let mut left = count;
+        for step in segments.chunks(SEGMENTS_PER_STEP) {
+            let state = self.state.lock();
+            let laps = state.file.as_ref().map(|file| file.laps);
+            let Some(laps) = laps.filter(|laps| laps.starting_at(end).is_some()) else { return Ok(()) };
+            // Flushes queue behind parallel syncs, so these are used only if the room shrinks faster than the work.
+            let is_late = laps.room(self.capacity(&state)) * count < room * left;
+            drop(state);
+            self.sync_segments(step.iter(), if is_late { SYNC_THREADS } else { 1 })?;
+            left -= step.len() as u64;
+        }
+        let mut state = self.state.lock();
+        let Some(laps) = state.file.as_ref().and_then(|file| file.laps.starting_at(end)) else {
+            return Ok(());
+        };
+        self.replace_laps(&mut state, laps)?;
+        state.reclaimed_segments.clear();
+        Ok(())
+    }
+}
