@@ -13,6 +13,7 @@
 
 mod lags;
 mod logs;
+mod order;
 mod reader;
 mod responses;
 mod session;

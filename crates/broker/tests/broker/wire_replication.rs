@@ -170,12 +170,16 @@ impl HandFollower {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stream_without_a_pending_fetch_does_not_keep_a_deleted_log() {
+async fn a_stream_without_a_pending_fetch_or_without_credits_does_not_keep_a_deleted_log() {
     let cluster = Cluster::wired(&[1, 2], FetcherConfig::default()).await;
     cluster.create_topic(&[1, 2], &[]).await;
     cluster.append(1, Acks::All, &["a"]).await.unwrap();
-    let mut follower = HandFollower::open(&cluster, 1 << 20, 0).await;
-    follower.next_records().await;
+    let mut without_fetch = HandFollower::open(&cluster, 1 << 20, 0).await;
+    without_fetch.next_records().await;
+    let mut without_credits = HandFollower::open(&cluster, 1 << 20, 2).await;
+    without_credits.next_records().await;
+    cluster.append(1, Acks::Leader, &["b"]).await.unwrap();
+    without_credits.next_records().await;
     let log = Arc::downgrade(cluster.partition(1).log());
     cluster.publish(vec![MetadataRecord::TopicTrashed { id: TOPIC, sequence: 0, deleted_at: None }]).await;
     until("the log is freed", || (log.strong_count() == 0).then_some(())).await;

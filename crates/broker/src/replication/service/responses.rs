@@ -71,3 +71,18 @@ pub(super) fn rejected(fetch_id: u64, rejection: FetchError) -> pb::PartitionRes
     let outcome = pb::partition_response::Outcome::Refusal(fetch_error_to_pb(rejection));
     pb::PartitionResponse { fetch_id, outcome: Some(outcome) }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_watermark_waits_for_records_only_if_the_next_leader_could_raise_it() {
+        for (in_sync, min_in_sync) in [(2, 2), (3, 3), (2, 3)] {
+            assert_eq!(watermark_linger(in_sync, min_in_sync), BOUNDS_LINGER);
+        }
+        for (in_sync, min_in_sync) in [(3, 2), (2, 1)] {
+            assert!(watermark_linger(in_sync, min_in_sync) > BOUNDS_LINGER);
+        }
+    }
+}

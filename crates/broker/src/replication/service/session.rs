@@ -1,6 +1,7 @@
 //! One follower's stream: its pending fetches and their responses.
 
 use std::collections::VecDeque;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -23,6 +24,7 @@ use crate::partition::{Interest, PartitionHandle, WakeTarget, Watch};
 use crate::replication::fetcher::wire::{PartitionKey, continued, fetch_from_pb};
 
 use super::Context;
+use super::order::after_ready_tasks;
 use super::reader::{BatchReader, read_state};
 use super::responses::{
     BOUNDS_LINGER, FetchReadiness, continuation_after, readiness, records, rejected, response,
@@ -193,6 +195,7 @@ impl FollowerSession {
         let changed = Arc::clone(&self.changed);
         let mut releases = tokio::time::interval(RELEASE_INTERVAL);
         releases.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut linger = pin!(tokio::time::sleep(Duration::ZERO));
         loop {
             if let Err(status) = outcome {
                 // An error means that the follower has disconnected.
@@ -203,7 +206,9 @@ impl FollowerSession {
                 self.checks = 0;
                 tokio::task::yield_now().await;
             }
-            let linger_until = self.linger_until;
+            if let Some(until) = self.linger_until.filter(|until| *until != linger.deadline()) {
+                linger.as_mut().reset(until);
+            }
             outcome = tokio::select! {
                 biased;
                 request = requests.message(), if self.answers.len() < ANSWERS_WAITING_MAX => match request {
@@ -218,10 +223,12 @@ impl FollowerSession {
                     }
                 },
                 () = changed.notify.notified() => {
+                    // Other producers may be about to append, and their records can share the message.
+                    after_ready_tasks().await;
                     self.on_changed();
                     Ok(())
                 }
-                () = sleep_until(linger_until) => {
+                () = &mut linger, if self.linger_until.is_some() => {
                     self.on_lingered();
                     Ok(())
                 }
@@ -248,12 +255,15 @@ impl FollowerSession {
     }
 
     /// Forgets the replicas that were deleted or moved away. The rejection of a fetch does that too, but a
-    /// follower that learns of the change first leaves no fetch to reject.
+    /// follower that learns of the change first leaves no fetch to reject, and a fetch without credits is not checked.
     fn release_removed(&mut self) {
         let hosted = &self.context.hosted;
-        self.followed.retain(|key, followed| {
-            followed.fetch.is_some() || hosted.hosted(key.topic, key.partition).is_some()
-        });
+        let is_removed = |key: &PartitionKey| hosted.hosted(key.topic, key.partition).is_none();
+        let removed: Vec<_> = self.followed.keys().copied().filter(is_removed).collect();
+        for key in removed {
+            self.on_checked(key, Err(FetchError::NotLeader));
+            self.followed.remove(&key);
+        }
     }
 
     fn on_request(&mut self, request: &pb::FetchRequest) -> Result<(), Status> {
@@ -372,7 +382,10 @@ impl FollowerSession {
     /// A partition has changed, or may have.
     fn recheck(&mut self, key: PartitionKey) {
         let Some(followed) = self.followed.get_mut(&key) else { return };
-        let Some(pending) = followed.fetch.filter(|_| !followed.queued) else { return };
+        // Without credits there is nothing to send, so appends need not wake the session until they are renewed.
+        let Some(pending) = followed.fetch.filter(|pending| !followed.queued && pending.credits > 0) else {
+            return;
+        };
         followed.waker.armed.store(true, Ordering::Release);
         let checked = followed.partition.check_follower_fetch(&pending.fetch);
         self.on_checked(key, checked);
@@ -579,11 +592,4 @@ impl FollowedPartition {
 /// Takes the oldest keys, as many as one turn handles.
 fn take_turn(keys: &mut VecDeque<PartitionKey>) -> Vec<PartitionKey> {
     keys.drain(..keys.len().min(CHECKS_PER_TURN)).collect()
-}
-
-async fn sleep_until(deadline: Option<Instant>) {
-    match deadline {
-        Some(deadline) => tokio::time::sleep_until(deadline).await,
-        None => std::future::pending().await,
-    }
 }
