@@ -224,7 +224,9 @@ impl FollowerSession {
                 },
                 () = changed.notify.notified() => {
                     // Other producers may be about to append, and their records can share the message.
-                    after_ready_tasks().await;
+                    if !self.has_answers() {
+                        after_ready_tasks().await;
+                    }
                     self.on_changed();
                     Ok(())
                 }
