@@ -32,6 +32,14 @@ impl StorageError {
     }
 }
 
+/// Ignores a full disk, for work that frees space and so must not need any.
+pub(crate) fn unless_full(result: Result<(), LogError>) -> Result<(), LogError> {
+    match result {
+        Err(LogError::Storage(error)) if error.is_full() => Ok(()),
+        result => result,
+    }
+}
+
 /// Turns the error of a disk call into a [`StorageError`].
 pub(crate) trait Describe<T>: Sized {
     fn describe(self, verb: &'static str, path: &Path) -> Result<T, StorageError> {

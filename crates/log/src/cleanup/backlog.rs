@@ -25,7 +25,7 @@ pub struct CleanupBacklog {
 impl Log {
     /// Changes nothing, but may read from the disk.
     pub fn cleanup_backlog(&self, now: Timestamp) -> Result<CleanupBacklog, LogError> {
-        let removals = self.expired(self.keeps_all(), Some(now), &mut 0)?;
+        let removals = self.expired(self.keeps_all(), Some(now), self.high_watermark(), &mut 0)?;
         let ends = removals.first().zip(removals.last());
         let expired = ends.map(|(first, last)| first.offsets.start..last.offsets.end);
         let config = self.config();

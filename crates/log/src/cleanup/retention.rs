@@ -6,7 +6,7 @@ use std::sync::Arc;
 use klamm_types::{Offset, Timestamp};
 
 use super::expiry::{DeletionTime, LocalRetention, Removal, SegmentFacts};
-use crate::error::{AppendError, LogError};
+use crate::error::{AppendError, LogError, unless_full};
 use crate::flush::LogFlusher;
 use crate::log::Log;
 use crate::read::offsets::Offsets;
@@ -52,8 +52,9 @@ impl Log {
         }
         // The segments are dated and flushed without the writer's lock, since appends must not wait for that. A
         // segment that cannot be read becomes suspect, and its examination reports the error.
-        if self.expired(self.keeps_all(), time.agreed, read_budget).is_ok_and(|found| !found.is_empty()) {
-            self.flush()?;
+        let expired = self.expired(self.keeps_all(), time.agreed, self.high_watermark(), read_budget);
+        if expired.is_ok_and(|found| !found.is_empty()) {
+            unless_full(self.flush().map(drop))?;
         }
         let removals = self.writer().retire_expired(self.keeps_all(), time)?;
         if !removals.is_empty() {
@@ -105,22 +106,23 @@ impl LogWriter<'_> {
 
     fn retire_expired(&mut self, keeps_all: bool, time: DeletionTime) -> Result<Vec<Removal>, LogError> {
         let now = time.wall;
-        let removals = self.expired(keeps_all, time.agreed, &mut 0)?;
-        let mut count: usize = removals.iter().map(|removal| removal.segments).sum();
-        if count == 0 {
-            return Ok(removals);
-        }
-        if count == self.segments().len() {
-            let end = self.log_end_offset();
-            self.roll_at(end, now).map_err(into_log_error)?;
+        let count_of = |removals: &[Removal]| removals.iter().map(|removal| removal.segments).sum::<usize>();
+        let mut removals = self.expired(keeps_all, time.agreed, self.high_watermark(), &mut 0)?;
+        match self.make_successor_durable(count_of(&removals), now) {
+            // Retention frees space, so it must not need any.
+            Err(LogError::Storage(error)) if error.is_full() => {
+                let end = self.high_watermark().min(Offset(self.flushed_end_offset().0 - 1));
+                removals = self.expired(keeps_all, time.agreed, end, &mut 0)?;
+                if removals.is_empty() {
+                    return Err(error.into());
+                }
+            }
+            made => made?,
         }
         let segments = self.segments();
-        count = count.min(segments.len() - 1);
-        let (gone, kept) = segments.split_at(count);
-        // The name of the remaining segment must be durable before the others are removed. It is once one of its
-        // records is.
-        if self.flushed_end_offset() <= kept[0].base_offset() || self.flush.lock().is_urgent() {
-            self.flusher().flush()?;
+        let (gone, kept) = segments.split_at(count_of(&removals).min(segments.len() - 1));
+        if gone.is_empty() {
+            return Ok(removals);
         }
         self.raise_log_start(kept[0].base_offset());
         let was_trimmed = self.tiered.clear_trimmed_end();
@@ -133,6 +135,20 @@ impl LogWriter<'_> {
         self.forget_epochs_below(kept[0].base_offset());
         self.check_invariants();
         Ok(removals)
+    }
+
+    /// The name of the segment after the first `count` must be durable before these are removed. It is once one of its
+    /// records is.
+    fn make_successor_durable(&mut self, count: usize, now: Timestamp) -> Result<(), LogError> {
+        let base = self.segments().get(count).map(|successor| successor.base_offset());
+        if count == 0 || base.is_some_and(|base| base < self.flushed_end_offset()) {
+            return Ok(());
+        }
+        if base.is_none() {
+            let end = self.log_end_offset();
+            self.roll_at(end, now).map_err(into_log_error)?;
+        }
+        self.flusher().flush().map(drop)
     }
 
     /// Stores the list of the segments that the log must have, and renames the files of `gone` to `.deleted`.
@@ -157,16 +173,17 @@ impl LogWriter<'_> {
 }
 
 impl LogReader {
-    /// The segments, from the oldest, that need not be kept. With `keeps_all`, as on a follower, these are
-    /// only the segments below the log start.
+    /// The segments, from the oldest, that need not be kept and reach at most to `end`. With `keeps_all`, as on a
+    /// follower, these are only the segments below the log start.
     pub(super) fn expired(
         &self,
         keeps_all: bool,
         agreed: Option<Timestamp>,
+        end: Offset,
         read_budget: &mut u64,
     ) -> Result<Vec<Removal>, LogError> {
         let segments = self.segments();
-        let mut retention = LocalRetention::new(self.log_start_offset()..self.high_watermark());
+        let mut retention = LocalRetention::new(self.log_start_offset()..end);
         // The limits do not apply here while the object store has records of this log: those are the oldest,
         // so they must be deleted first, and the leader decides that.
         if !keeps_all && self.remote_offsets().is_none() {

@@ -12,7 +12,7 @@ use super::{Agreement, CutState, ExportError};
 use crate::cleanup::expiry::DeletionTime;
 use crate::cleanup::retention::into_log_error;
 use crate::config::LogConfig;
-use crate::error::LogError;
+use crate::error::{LogError, unless_full};
 use crate::log::Log;
 use crate::read::offsets::DamagedRange;
 use crate::segment::Segment;
@@ -240,14 +240,6 @@ impl Log {
 /// segment expires.
 fn agreed_or_earliest(time: DeletionTime) -> Timestamp {
     time.agreed.unwrap_or(Timestamp(i64::MIN))
-}
-
-/// Ignores a full disk: trimming frees space, so it must not need any.
-fn unless_full(result: Result<(), LogError>) -> Result<(), LogError> {
-    match result {
-        Err(LogError::Storage(error)) if error.is_full() => Ok(()),
-        result => result,
-    }
 }
 
 fn is_locally_expired(segment: &Segment, config: &LogConfig, now: Timestamp) -> Result<bool, LogError> {

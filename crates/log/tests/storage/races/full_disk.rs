@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use klamm_log::fs::{LogFs as _, Operation};
+use klamm_log::fs::{CrashPlan, LogFs as _, Operation};
 use klamm_log::{AppendError, LogConfig};
 use klamm_types::Offset;
 
@@ -27,6 +27,29 @@ fn retention_frees_room_on_a_full_disk() {
     assert!(used < full / 2, "{used} of {full} bytes are still taken");
     append_many(&log, 30, 5);
     assert_eq!(log.flush().unwrap(), Offset(450));
+}
+
+/// Each retention changes the leader epochs, so the flush of the next one had to replace their file.
+#[test]
+fn a_log_at_its_retention_limit_frees_room_on_a_full_disk() {
+    let by_size = LogConfig { retention_bytes: Some(1), ..small_segments() };
+    let all_by_age = LogConfig { retention_ms: Some(1), ..small_segments() };
+    for shorter in [by_size, all_by_age] {
+        let disk = Disk::new(LogConfig { retention_bytes: Some(15_000), ..small_segments() });
+        let (log, _) = disk.open();
+        append_many(&log, 150, 5);
+        log.advance_high_watermark(log.flush().unwrap());
+        assert!(log.apply_retention(NOW).unwrap() > 0);
+        let full = disk.fs.space_used();
+        disk.fs.set_capacity(Some(full));
+        log.set_config(shorter.into());
+        assert!(log.apply_retention(NOW.plus_millis(1_000)).unwrap() > 0);
+        let (recovered, _) = disk.cut(&CrashPlan::nothing_pending()).open();
+        assert_eq!((recovered.log_end_offset(), recovered.damage()), (Offset(750), Vec::new()));
+        log.remove_deleted(NOW.plus_millis(1_000 + log.config().file_delete_delay_ms)).unwrap();
+        let used = disk.fs.space_used();
+        assert!(used < full / 4, "{used} of {full} bytes are still taken");
+    }
 }
 
 /// A producer snapshot that found no room kept records from being called flushed that stood on the disk.
