@@ -226,7 +226,7 @@ impl Log {
 
     /// The state of each producer, by id.
     pub fn producers(&self) -> Vec<(ProducerId, ProducerEntry)> {
-        self.writer().state.producers.entries()
+        self.appender().state.producers.entries()
     }
 
     /// Removes producers that have been idle for longer than `limits` allow. A producer's idle time begins at

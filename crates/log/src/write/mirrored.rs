@@ -31,7 +31,7 @@ impl Log {
         let (Some(first), Some(last)) = (batches.first(), batches.last()) else {
             return Err(AppendError::Empty);
         };
-        let mut writer = self.writer();
+        let mut writer = self.appender();
         self.check_online()?;
         writer.check_continues(&assigned.ready)?;
         let end = self.log_end_offset();
@@ -71,7 +71,7 @@ impl Log {
     }
 
     pub fn open_transaction_count(&self) -> usize {
-        self.writer().state.producers.open_before(self.log_end_offset()).len()
+        self.appender().state.producers.open_before(self.log_end_offset()).len()
     }
 
     /// Appends an abort marker for each open transaction, and returns their number.
@@ -79,7 +79,7 @@ impl Log {
     /// # Errors
     /// [`AppendError`]. The markers before a failed one stay.
     pub fn abort_open_transactions(&self, epoch: LeaderEpoch, now: Timestamp) -> Result<usize, AppendError> {
-        let open = self.writer().state.producers.open_before(self.log_end_offset());
+        let open = self.appender().state.producers.open_before(self.log_end_offset());
         for txn in &open {
             let coordinator_epoch = txn.coordinator_epoch.max(CoordinatorEpoch(0));
             let marker = EndTxnMarker { result: TransactionResult::Abort, coordinator_epoch };

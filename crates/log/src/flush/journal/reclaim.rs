@@ -12,8 +12,6 @@ use crate::error::StorageError;
 
 /// Reclaiming begins when the journal's free room is its capacity divided by this number.
 const ROOM_PART: u64 = 4;
-/// So many segments are synced between two looks at the journal's room.
-const SEGMENTS_PER_STEP: usize = 4 * SYNC_THREADS;
 
 /// The oldest frames of a journal, whose segments are being synced.
 #[derive(Debug)]
@@ -58,7 +56,7 @@ impl Journal {
         let OldFrames { end, segments, room } = frames;
         let count = segments.len() as u64;
         let mut left = count;
-        for step in segments.chunks(SEGMENTS_PER_STEP) {
+        for step in segments.chunks(SYNC_THREADS) {
             let state = self.state.lock();
             let laps = state.file.as_ref().map(|file| file.laps);
             let Some(laps) = laps.filter(|laps| laps.starting_at(end).is_some()) else { return Ok(()) };
