@@ -12,6 +12,9 @@ use crate::error::StorageError;
 
 /// Reclaiming begins when the journal's free room is its capacity divided by this number.
 const ROOM_PART: u64 = 4;
+/// So many segments are synced between two looks at the journal's room, by one thread or by several.
+const SERIAL_STEP: usize = 4;
+const PARALLEL_STEP: usize = 4 * SYNC_THREADS;
 
 /// The oldest frames of a journal, whose segments are being synced.
 #[derive(Debug)]
@@ -54,17 +57,19 @@ impl Journal {
     /// Syncs the segments of `frames`, and frees their room. A reset that comes first ends this.
     pub fn reclaim(&self, frames: OldFrames) -> Result<(), StorageError> {
         let OldFrames { end, segments, room } = frames;
-        let count = segments.len() as u64;
-        let mut left = count;
-        for step in segments.chunks(SYNC_THREADS) {
+        let mut left = segments.as_slice();
+        while !left.is_empty() {
             let state = self.state.lock();
             let laps = state.file.as_ref().map(|file| file.laps);
             let Some(laps) = laps.filter(|laps| laps.starting_at(end).is_some()) else { return Ok(()) };
             // Flushes queue behind parallel syncs, so these are used only if the room shrinks faster than the work.
-            let is_late = laps.room(self.capacity(&state)) * count < room * left;
+            let work = left.len().saturating_sub(SERIAL_STEP) as u64;
+            let is_late = laps.room(self.capacity(&state)) * (segments.len() as u64) < room * work;
             drop(state);
-            self.sync_segments(step.iter(), if is_late { SYNC_THREADS } else { 1 })?;
-            left -= step.len() as u64;
+            let (step, threads) = if is_late { (PARALLEL_STEP, SYNC_THREADS) } else { (SERIAL_STEP, 1) };
+            let (now, later) = left.split_at(step.min(left.len()));
+            self.sync_segments(now.iter(), threads)?;
+            left = later;
         }
         let mut state = self.state.lock();
         let Some(laps) = state.file.as_ref().and_then(|file| file.laps.starting_at(end)) else {
