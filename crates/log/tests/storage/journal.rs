@@ -172,6 +172,8 @@ fn a_journal_that_is_reclaimed_in_time_never_fills_and_reports_damage_in_both_la
     let limits = JournalLimits { file_bytes_max: 8_000, grown_bytes_max: 8_000, ..JournalLimits::default() };
     let (manager, _) = open(&fs, limits);
     let logs = [create(&manager, 0), create(&manager, 1)];
+    // The manager's threads may still hold the logs' locks for flushes, and a group flush does not wait for these.
+    logs.iter().for_each(|log| _ = log.flush().unwrap());
     let (journal, _) = Journal::open(logs[0].log_dir(), limits).unwrap();
     logs.iter().for_each(|log| log.use_journal(&journal));
     let mut group = GroupFlush::new(Arc::clone(&journal));

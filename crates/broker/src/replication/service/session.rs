@@ -24,7 +24,7 @@ use crate::partition::{Interest, PartitionHandle, WakeTarget, Watch};
 use crate::replication::fetcher::wire::{PartitionKey, continued, fetch_from_pb};
 
 use super::Context;
-use super::order::after_ready_tasks;
+use super::order::OtherProducers;
 use super::reader::{BatchReader, read_state};
 use super::responses::{
     BOUNDS_LINGER, FetchReadiness, continuation_after, readiness, records, rejected, response,
@@ -137,6 +137,7 @@ pub(super) struct FollowerSession {
     redirects_consumers: bool,
     rest: Option<Remaining>,
     reader: BatchReader,
+    others: OtherProducers,
 }
 
 impl FollowerSession {
@@ -165,6 +166,7 @@ impl FollowerSession {
             linger_until: None,
             rest: None,
             reader: BatchReader::default(),
+            others: OtherProducers::default(),
         }
     }
 
@@ -223,9 +225,8 @@ impl FollowerSession {
                     }
                 },
                 () = changed.notify.notified() => {
-                    // Other producers may be about to append, and their records can share the message.
                     if !self.has_answers() {
-                        after_ready_tasks().await;
+                        self.others.let_pass().await;
                     }
                     self.on_changed();
                     Ok(())
@@ -516,6 +517,7 @@ impl FollowerSession {
                     self.credits > 1 && followed.partition.role().in_sync_replicas.contains(&self.follower);
                 let continuation = may_continue.then(|| continuation_after(&batches, &bounds)).flatten();
                 let is_large = Batches::new(&batches).nth(BATCHES_PER_ROUND_TRIP - 1).is_some();
+                self.others.on_response(is_large);
                 let credits = if is_large { 0 } else { pending.credits.saturating_sub(1) };
                 let pending = PendingFetch { credits, ..pending };
                 let records = pb::FetchedRecords { continuation, ..records(batches, &bounds, removed_end) };
