@@ -81,7 +81,7 @@ async fn an_interrupted_recovery_holds_its_objects_beyond_the_grace_and_skips_da
     tokio::join!(upload(&cluster, &topic, 0), upload(&cluster, &witness, 0));
     let damaged = topic.keys().await;
     upload(&cluster, &topic, 10).await;
-    trim(&cluster, &topic, 20).await;
+    trim(&cluster, &topic, 10).await;
     for key in damaged {
         let mut bytes = store.objects().get_all(&key).await.unwrap().to_vec();
         bytes[30] ^= 1;
@@ -89,7 +89,11 @@ async fn an_interrupted_recovery_holds_its_objects_beyond_the_grace_and_skips_da
     }
     expect(&cluster, "tier recover t", 1, "--skip-damaged");
 
+    // The pointer loses its last segment when only the hold keeps the objects.
     expect(&cluster, "config set brokers klamm.trash.retention.ms=0 --yes", 0, "");
+    trim(&cluster, &topic, 20).await;
+    until("an empty pointer", async || topic.pointer(&cluster).is_some_and(|pointer| pointer.is_empty()))
+        .await;
     trim(&cluster, &witness, 10).await;
     until("the deletion of a later trim's objects", async || witness.keys().await.is_empty()).await;
     expect(&cluster, "tier recover t --skip-damaged", 1, "-9 are damaged or gone");

@@ -29,10 +29,11 @@ impl Receipts {
         Self { tier, bucket, metadata, unwritten: Mutex::default() }
     }
 
-    /// `pointer` must be from an image that this broker has had.
+    /// `pointer` must be from an image that this broker has had. The receipt is also written if there is no grace,
+    /// because a hold may keep the segments.
     pub(super) async fn keep(&self, key: PartitionKey, pointer: TierPointer) {
         let image = self.metadata.image();
-        let segment = pointer.newest.filter(|_| !pointer.is_copy && image.trash_retention_ms() > 0);
+        let segment = pointer.newest.filter(|_| !pointer.is_copy);
         let Some((segment, position)) = segment.zip(image.history.position()) else { return };
         let receipt = Receipt { segment, position };
         self.unwritten.lock().insert((key, segment.name), receipt);
