@@ -17,6 +17,9 @@ STEP_S = 0.5
 # By default, librdkafka may look for a missing topic only every five minutes. It also distrusts a deletion in its first
 # 30 seconds, so it would not behave like an application that has run for long.
 METADATA_TIMES = {"topic.metadata.refresh.interval.ms": 3000, "topic.metadata.propagation.max.ms": 3000}
+# aiokafka knows no topic ids. Unless a request fails just as a name changes hands, only its periodic refresh, by default
+# after five minutes, shows it that the name has more partitions now. On Kafka, it learns of added partitions the same way.
+AIOKAFKA_METADATA_AGE_MS = 20_000
 
 
 def now_ms() -> int:
@@ -64,7 +67,9 @@ async def produce_with_aiokafka(bootstrap: str, topic: str) -> None:
 
     # Each record has a task, as in a web server, so a missing partition does not hold up the others.
     sends: set[asyncio.Task[None]] = set()
-    async with AIOKafkaProducer(bootstrap_servers=bootstrap, enable_idempotence=True) as producer:
+    async with AIOKafkaProducer(
+        bootstrap_servers=bootstrap, enable_idempotence=True, metadata_max_age_ms=AIOKAFKA_METADATA_AGE_MS,
+    ) as producer:
         while True:
             await asyncio.sleep(STEP_S)
             sends = {task for task in sends if not task.done()}
