@@ -81,15 +81,12 @@ impl Mirror {
             let sending = stream::iter(partitions).map(|partition| {
                 Box::pin(async move {
                     let mut sender = Sender::resume(self, partition).await?;
-                    match sender.send_records(on_sent).await {
-                        // Two runs may each lose another partition. If that ended them, neither would send.
-                        Err(BackError::Overtaken) => Ok(None),
-                        sent => sent.map(|()| Some(sender)),
-                    }
+                    sender.send_records(on_sent).await?;
+                    Ok::<_, BackError>(sender)
                 })
             });
-            let senders: Vec<_> = sending.buffer_unordered(PARTITIONS_AT_ONCE).try_collect().await?;
-            let mut senders = senders.into_iter().collect::<Option<Vec<_>>>().ok_or(BackError::Overtaken)?;
+            let mut senders: Vec<Sender<'_>> =
+                sending.buffer_unordered(PARTITIONS_AT_ONCE).try_collect().await?;
             sleep_until(quiet_at).await;
             check_quiet(self, &senders).await?;
             let mut notes = Vec::new();

@@ -4,7 +4,7 @@ use std::process::Stdio;
 
 use klamm_tests::mirror::committed_values;
 use klamm_tests::transactional::{Generation, TransactionalProducer};
-use klamm_types::Offset;
+use klamm_types::{Offset, TopicPartition};
 
 use crate::sites::{PATIENT, Sites, commit, create, nodes, rows, until, until_offset, until_status, write};
 
@@ -44,16 +44,7 @@ async fn the_way_back_sends_each_record_once_and_places_the_groups() {
         planned.len() == 3 && planned.iter().all(|it| it["same_offsets"] == (it["topic"] != "new")),
         "{planned:?}"
     );
-    let mut killed = [(); 2].map(|()| mirror.command(&back).stdout(Stdio::null()).spawn().unwrap());
-    until("the first records", async || {
-        let values = committed_values(&source.client(), "plain").await?;
-        if values[&plain].len() > 3 { Ok(()) } else { Err(format!("{values:?}")) }
-    })
-    .await;
-    for process in &mut killed {
-        process.kill().unwrap();
-        process.wait().unwrap();
-    }
+    kill_two_runs_after_their_first_records(&sites, &back, &plain).await;
     let finish = async || {
         let printed = mirror.output(&back).await;
         if printed.code == Some(0) { Ok(()) } else { Err(printed.stderr) }
@@ -78,6 +69,25 @@ async fn the_way_back_sends_each_record_once_and_places_the_groups() {
     assert_eq!(committed_values(&source.client(), "plain").await.unwrap()[&plain].len(), 61);
     assert_eq!(source.admin().committed_offsets("readers").await.unwrap()[&plain].offset, Offset(2));
     a_shorter_retention_at_the_source_is_refused(&sites).await;
+}
+
+async fn kill_two_runs_after_their_first_records(sites: &Sites, back: &[&str], plain: &TopicPartition) {
+    let Sites { source, mirror, .. } = sites;
+    let start_two = || [(); 2].map(|()| mirror.command(back).stdout(Stdio::null()).spawn().unwrap());
+    let mut killed = start_two();
+    until("the first records", async || {
+        // Each run may lose another partition to the other one. Both then fail, and ask to be run again.
+        if killed.iter_mut().all(|run| run.try_wait().unwrap().is_some_and(|exit| !exit.success())) {
+            killed = start_two();
+        }
+        let values = committed_values(&source.client(), "plain").await?;
+        if values[plain].len() > 3 { Ok(()) } else { Err(format!("{values:?}")) }
+    })
+    .await;
+    for process in &mut killed {
+        process.kill().unwrap();
+        process.wait().unwrap();
+    }
 }
 
 async fn a_shorter_retention_at_the_source_is_refused(sites: &Sites) {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use klamm_client::mirror::MirrorState;
 use klamm_client::{ClientError, Cluster, Isolation, NewTopic, OffsetSpec, TopicView};
 use klamm_protocol::ErrorCode;
-use klamm_types::{Offset, PartitionRecord, TopicName, TopicPartition};
+use klamm_types::{Offset, PartitionId, PartitionRecord, TopicName, TopicPartition};
 use tokio::time::{Instant, sleep};
 
 use super::progress::Progress;
@@ -54,7 +54,7 @@ pub enum BackError {
     Denied(String),
     #[error("the source refuses {0}: {1}")]
     Refused(String, ClientError),
-    #[error("another `klamm mirror back` is at work")]
+    #[error("another `klamm mirror back` has been at work at the same time")]
     Overtaken,
     #[error("the records so far are sent, but {0} has a producer or an open transaction here")]
     Written(TopicPartition),
@@ -92,6 +92,23 @@ pub(super) struct BackTopic {
 }
 
 impl BackTopic {
+    fn fact(&self, partition: PartitionId) -> String {
+        format!("{}/{partition}", self.facts)
+    }
+
+    /// Returns `error`, unless another run has stored a progress after `version`. Its records then explain the error.
+    pub(super) async fn unless_overtaken(
+        &self,
+        mirror: &Mirror,
+        partition: PartitionId,
+        version: i64,
+        error: BackError,
+    ) -> BackError {
+        let facts = Box::pin(mirror.copies().facts(&self.source_cluster)).await.ok().flatten();
+        let stored = facts.and_then(|facts| Progress::parse(facts.get(&self.fact(partition))?));
+        if stored.is_some_and(|stored| stored.version > version) { BackError::Overtaken } else { error }
+    }
+
     pub(super) fn is_compacted(&self) -> bool {
         self.settings.value(POLICY).is_some_and(|policy| policy.contains("compact"))
     }
@@ -129,7 +146,7 @@ impl BackPartition {
     }
 
     pub(super) fn fact(&self) -> String {
-        format!("{}/{}", self.topic.facts, self.partition.partition)
+        self.topic.fact(self.partition.partition)
     }
 
     /// Sets `shift`, for which it may have to read all records that are to be sent.
@@ -269,7 +286,10 @@ async fn of_topic(
             plan.progress = Progress::parse(text).ok_or_else(unrelated)?;
         } else if source_end > Offset::ZERO {
             let tail = tail.transpose()?.filter(|tail| tail.problem() != Some(Problem::Incomparable));
-            plan.progress = Progress::new(tail.ok_or_else(unrelated)?.missing.start, source_end);
+            let Some(tail) = tail else {
+                return Err(topic.unless_overtaken(mirror, at.partition, 0, unrelated()).await);
+            };
+            plan.progress = Progress::new(tail.missing.start, source_end);
         }
         plan.from = plan.progress.next;
         if source_end < plan.progress.source_end || plan.end < plan.from {

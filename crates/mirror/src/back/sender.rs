@@ -187,9 +187,14 @@ impl<'a> Sender<'a> {
         let source_from = self.plan.source_end.unwrap_or_default().max(self.progress.source_end);
         self.progress.intent = Some(Intent { end, count, source_from });
         self.store().await?;
-        let base = batch::send(self.mirror.source.cluster(), &self.plan.partition, bytes.into()).await;
-        let base = base.map_err(|error| self.refusal(error))?;
-        self.progress.on_landed(base, count);
+        let BackPartition { partition: at, topic, .. } = &self.plan;
+        match batch::send(self.mirror.source.cluster(), at, bytes.into()).await {
+            Ok(base) => self.progress.on_landed(base, count),
+            Err(error) => {
+                let (version, refusal) = (self.progress.version, self.refusal(error));
+                return Err(topic.unless_overtaken(self.mirror, at.partition, version, refusal).await);
+            }
+        }
         Ok(offsets)
     }
 

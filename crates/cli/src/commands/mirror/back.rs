@@ -133,7 +133,7 @@ impl From<BackError> for Failure {
             BackError::Stricter { .. } => "nothing was sent; the records keep their old timestamps",
             BackError::Diverged(_) => "add the topic to topics.exclude, and reset its groups at the source",
             BackError::Denied(_) => "nothing was sent; add that ACL there, and run it again",
-            BackError::Overtaken => "wait for its end, and run it again",
+            BackError::Overtaken => "run it again when no other one runs",
             BackError::Written(_) | BackError::ActiveGroup(_) => {
                 "stop the applications here, and run it again"
             }
