@@ -15,6 +15,8 @@ const ROOM_PART: u64 = 4;
 /// So many segments are synced between two looks at the journal's room, by one thread or by several.
 const SERIAL_STEP: usize = 4;
 const PARALLEL_STEP: usize = 4 * SYNC_THREADS;
+/// Reclaiming aims to end while the room with which it began, divided by this number, is still free.
+const SPARE_PART: u64 = 8;
 
 /// The oldest frames of a journal, whose segments are being synced.
 #[derive(Debug)]
@@ -24,6 +26,23 @@ pub struct OldFrames {
     segments: Vec<Arc<CachedFile>>,
     /// The journal's free room when they were chosen.
     room: u64,
+}
+
+/// The work and the free room with which reclaiming began.
+struct Pace {
+    segments: usize,
+    room: u64,
+}
+
+impl Pace {
+    /// How many segments to sync next, and with how many threads. Flushes queue behind parallel syncs, so these are
+    /// used only if the room has shrunk faster than the work.
+    fn next_step(&self, segments_left: usize, room_left: u64) -> (usize, usize) {
+        let spare = self.room / SPARE_PART;
+        let needed = spare + (self.room - spare) * segments_left as u64 / self.segments as u64;
+        let is_late = segments_left < self.segments && room_left < needed;
+        if is_late { (PARALLEL_STEP, SYNC_THREADS) } else { (SERIAL_STEP, 1) }
+    }
 }
 
 impl Journal {
@@ -57,16 +76,14 @@ impl Journal {
     /// Syncs the segments of `frames`, and frees their room. A reset that comes first ends this.
     pub fn reclaim(&self, frames: OldFrames) -> Result<(), StorageError> {
         let OldFrames { end, segments, room } = frames;
+        let pace = Pace { segments: segments.len(), room };
         let mut left = segments.as_slice();
         while !left.is_empty() {
             let state = self.state.lock();
             let laps = state.file.as_ref().map(|file| file.laps);
             let Some(laps) = laps.filter(|laps| laps.starting_at(end).is_some()) else { return Ok(()) };
-            // Flushes queue behind parallel syncs, so these are used only if the room shrinks faster than the work.
-            let work = left.len().saturating_sub(SERIAL_STEP) as u64;
-            let is_late = laps.room(self.capacity(&state)) * (segments.len() as u64) < room * work;
+            let (step, threads) = pace.next_step(left.len(), laps.room(self.capacity(&state)));
             drop(state);
-            let (step, threads) = if is_late { (PARALLEL_STEP, SYNC_THREADS) } else { (SERIAL_STEP, 1) };
             let (now, later) = left.split_at(step.min(left.len()));
             self.sync_segments(now.iter(), threads)?;
             left = later;
@@ -78,5 +95,39 @@ impl Journal {
         self.replace_laps(&mut state, laps)?;
         state.reclaimed_segments.clear();
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ROOM: u64 = 16 << 20;
+
+    /// Reclaims while flushes fill `percent` of the room in the time of syncing all segments one by one. Returns the
+    /// room that is left, and the most threads that were used.
+    fn reclaim(segments: usize, percent: u64) -> (u64, usize) {
+        let pace = Pace { segments, room: ROOM };
+        let filled_per_sync = ROOM * percent / 100 / segments as u64;
+        let (mut left, mut room, mut most_threads) = (segments, ROOM, 1);
+        while left > 0 {
+            let (step, threads) = pace.next_step(left, room.saturating_sub(1));
+            let step = step.min(left);
+            room = room.saturating_sub(filled_per_sync * step.div_ceil(threads) as u64);
+            left -= step;
+            most_threads = most_threads.max(threads);
+        }
+        (room, most_threads)
+    }
+
+    #[test]
+    fn reclaiming_ends_before_the_room_and_hurries_only_if_it_must() {
+        for segments in [12, 30, 64, 100, 1_000] {
+            for percent in 1..=200 {
+                let (room, threads) = reclaim(segments, percent);
+                assert!(room > 0, "{segments} segments at {percent} % are late");
+                assert!(percent > 80 || threads == 1, "{segments} segments at {percent} % hurry");
+            }
+        }
     }
 }
