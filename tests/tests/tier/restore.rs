@@ -17,6 +17,7 @@ use klamm_tests::setup;
 use klamm_tests::stores::TestStore;
 use klamm_tests::transactional::{Generation, TransactionalProducer};
 use klamm_tests::workload::read_logs;
+use klamm_tier::segment::{PartitionKey, Receipt};
 use klamm_types::{Offset, PartitionId, TopicId, TopicName, TopicPartition};
 
 use crate::{PATIENCE, nodes};
@@ -281,8 +282,11 @@ async fn a_replaced_cluster_that_still_runs_deletes_nothing_that_the_new_one_nee
     produce(&new, &marker, 0..1).await;
     until_uploaded(&new, &marker, 1).await;
     new.admin().delete_topics(&["marker".to_owned()]).await.unwrap().remove(0).1.unwrap();
-    let is_segment =
-        |key: &String| !["cluster/", "owner/", "probe/"].iter().any(|prefix| key.starts_with(prefix));
+    // The old cluster may have added a receipt to the expired segments before it noticed the new one.
+    let is_segment = |key: &String| {
+        !["cluster/", "owner/", "probe/"].iter().any(|prefix| key.starts_with(prefix))
+            && PartitionKey::parse(key).is_none_or(|(_, _, piece)| piece < Receipt::FIRST_PIECE)
+    };
     let needed: BTreeSet<_> = needed.into_iter().filter(is_segment).collect();
     let collected = async || {
         let left: BTreeSet<_> = store.keys("").await?.into_iter().filter(is_segment).collect();
