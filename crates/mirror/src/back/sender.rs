@@ -191,7 +191,8 @@ impl<'a> Sender<'a> {
         match batch::send(self.mirror.source.cluster(), at, bytes.into()).await {
             Ok(base) => self.progress.on_landed(base, count),
             Err(error) => {
-                let (version, refusal) = (self.progress.version, self.refusal(error));
+                let version = self.progress.version;
+                let refusal = self.refusal(error);
                 return Err(topic.unless_overtaken(self.mirror, at.partition, version, refusal).await);
             }
         }

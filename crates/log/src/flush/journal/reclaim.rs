@@ -109,7 +109,9 @@ mod tests {
     fn reclaim(segments: usize, percent: u64) -> (u64, usize) {
         let pace = Pace { segments, room: ROOM };
         let filled_per_sync = ROOM * percent / 100 / segments as u64;
-        let (mut left, mut room, mut most_threads) = (segments, ROOM, 1);
+        let mut left = segments;
+        let mut room = ROOM;
+        let mut most_threads = 1;
         while left > 0 {
             let (step, threads) = pace.next_step(left, room.saturating_sub(1));
             let step = step.min(left);
