@@ -44,7 +44,14 @@ impl<'a> LeaderHints<'a> {
     }
 
     /// The leader of a partition, or `None` if the partition is unknown. Its endpoint is added to the response.
+    ///
+    /// A renamed topic has no hints either. A consumer may know its id by the old name, and only its old leader epoch
+    /// makes it look that name up again. With the new epoch, it would read this topic and commit for the other one
+    /// (`handleFetchSuccess` in Java's `AbstractFetch`).
     pub(crate) fn leader(&mut self, topic: TopicId, partition: i32) -> Option<Leader> {
+        if self.image.is_renamed(topic) {
+            return None;
+        }
         let registration = self.image.topics.partition(topic, PartitionId(partition))?;
         let id = registration.leader.unwrap_or(BrokerId::NONE);
         self.add_endpoint(id);

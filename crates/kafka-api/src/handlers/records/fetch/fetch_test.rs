@@ -176,6 +176,17 @@ async fn partitions_that_are_not_here_are_refused_one_by_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_renamed_topic_names_no_leader_so_that_its_consumers_look_the_name_up_again() {
+    let test = TestBroker::new().await;
+    test.learn(&test.plane.image().records_of_renaming(topic_id(1))).await;
+    let response = ask(&test, LATEST, request(vec![wanted(2, 0)])).await;
+    let answer = &answers(&response)[0];
+    assert_eq!(code(answer), ErrorCode::NotLeaderOrFollower);
+    assert_eq!(answer.current_leader, LeaderIdAndEpoch::default());
+    assert_eq!(response.node_endpoints, []);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn unknown_topics_have_codes_of_their_own() {
     let test = TestBroker::new().await;
     let mut asked = request(vec![wanted(0, 0)]);
