@@ -111,7 +111,8 @@ impl LogWriter<'_> {
         match self.make_successor_durable(count_of(&removals), now) {
             // Retention frees space, so it must not need any.
             Err(LogError::Storage(error)) if error.is_full() => {
-                let end = self.high_watermark().min(Offset(self.flushed_end_offset().0 - 1));
+                self.dir.sync()?;
+                let end = self.high_watermark().min(self.removable_end_without_flush());
                 removals = self.expired(keeps_all, time.agreed, end, &mut 0)?;
                 if removals.is_empty() {
                     return Err(error.into());
@@ -151,6 +152,15 @@ impl LogWriter<'_> {
         self.flusher().flush().map(drop)
     }
 
+    /// The offset up to which segments may go once the names in the directory are durable. The last durable record stays
+    /// if nothing else would show its leader epoch after a crash.
+    fn removable_end_without_flush(&self) -> Offset {
+        let last = Offset(self.flushed_end_offset().0 - 1);
+        let is_epoch_stored = self.epochs.read().epoch_at(last) <= Some(self.flush.stored_epoch());
+        let end = if is_epoch_stored { self.flushed_end_offset() } else { last };
+        end.min(self.active_segment().base_offset())
+    }
+
     /// Stores the list of the segments that the log must have, and renames the files of `gone` to `.deleted`.
     /// The oldest go first, so that a crash leaves a log without a hole. Appends go on while it waits for the disk.
     pub(crate) fn retire(&mut self, gone: &[Arc<Segment>], now: Timestamp) -> Result<(), LogError> {
@@ -163,6 +173,8 @@ impl LogWriter<'_> {
         })?;
         for segment in gone {
             self.delete_released_segment(segment, now)?;
+            // A flush that has found the disk full may still owe its indexes.
+            flush.lock().sealed.retain(|sealed| !Arc::ptr_eq(sealed, segment));
         }
         let start = self.segments()[0].base_offset();
         self.beside_appends(|| {

@@ -52,6 +52,31 @@ fn a_log_at_its_retention_limit_frees_room_on_a_full_disk() {
     }
 }
 
+/// No record follows that would make the name of the next segment durable, and the flush needs room for the epochs.
+#[test]
+fn the_only_segment_of_an_idle_log_expires_on_a_full_disk() {
+    let disk = Disk::new(LogConfig { retention_bytes: Some(1), ..small_segments() });
+    let (log, _) = disk.open();
+    append_many(&log, 30, 5);
+    log.advance_high_watermark(log.flush().unwrap());
+    log.apply_retention(NOW).unwrap();
+    let later = NOW.plus_millis(log.config().file_delete_delay_ms);
+    log.remove_deleted(later).unwrap();
+    let epoch = log.latest_epoch();
+
+    disk.fs.set_capacity(Some(disk.fs.space_used()));
+    log.set_config(LogConfig { retention_ms: Some(1), ..small_segments() }.into());
+    assert_eq!(log.apply_retention(later).unwrap(), 1);
+    assert_eq!(log.size_bytes(), 0);
+    let (recovered, _) = disk.cut(&CrashPlan::nothing_pending()).open();
+    assert_eq!((recovered.log_end_offset(), recovered.damage()), (Offset(150), Vec::new()));
+    assert_eq!(recovered.latest_epoch(), epoch);
+
+    log.remove_deleted(later.plus_millis(log.config().file_delete_delay_ms)).unwrap();
+    append(&log, batch(1)).unwrap();
+    assert_eq!(log.flush().unwrap(), Offset(151));
+}
+
 /// A producer snapshot that found no room kept records from being called flushed that stood on the disk.
 #[test]
 fn what_was_appended_is_flushed_on_a_full_disk() {
