@@ -216,7 +216,8 @@ impl<'a> LogFlusher<'a> {
             store(self.dir.fs(), &path, text.as_bytes()).describe("replace", &path)?;
         }
         let mut postponed = Vec::new();
-        for sealed in &work.sealed {
+        // On a full disk, retention removes segments whose indexes are not written yet.
+        for sealed in work.sealed.iter().filter(|sealed| sealed.deletion_number().is_none()) {
             sealed.sync(false)?;
             match sealed.spill_indexes() {
                 Ok(()) => sealed.sync(true)?,

@@ -173,8 +173,6 @@ impl LogWriter<'_> {
         })?;
         for segment in gone {
             self.delete_released_segment(segment, now)?;
-            // A flush that has found the disk full may still owe its indexes.
-            flush.lock().sealed.retain(|sealed| !Arc::ptr_eq(sealed, segment));
         }
         let start = self.segments()[0].base_offset();
         self.beside_appends(|| {

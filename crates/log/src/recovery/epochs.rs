@@ -40,7 +40,12 @@ pub(super) fn pass(
         epochs = local_start.continued_by(&epochs);
     }
     epochs.truncate_from_start(log_start);
-    let changed = stored != Some(&epochs);
+    // Epochs below the log start may stay in the file, so a log that retention has shortened opens on a full disk.
+    let mut stored = stored.cloned();
+    if let Some(stored) = &mut stored {
+        stored.truncate_from_start(log_start);
+    }
+    let changed = stored.as_ref() != Some(&epochs);
     Ok((epochs, changed))
 }
 

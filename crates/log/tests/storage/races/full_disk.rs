@@ -68,7 +68,9 @@ fn the_only_segment_of_an_idle_log_expires_on_a_full_disk() {
     log.set_config(LogConfig { retention_ms: Some(1), ..small_segments() }.into());
     assert_eq!(log.apply_retention(later).unwrap(), 1);
     assert_eq!(log.size_bytes(), 0);
-    let (recovered, _) = disk.cut(&CrashPlan::nothing_pending()).open();
+    let after_cut = disk.cut(&CrashPlan::nothing_pending());
+    after_cut.fs.set_capacity(Some(0));
+    let (recovered, _) = after_cut.open();
     assert_eq!((recovered.log_end_offset(), recovered.damage()), (Offset(150), Vec::new()));
     assert_eq!(recovered.latest_epoch(), epoch);
 
