@@ -239,7 +239,7 @@ impl ReplicationControl<'_> {
             mirrors::leave_foreign_producer_ids(draft, randomness);
         }
         draft.push(MetadataRecord::TopicCreated { id, name: name.clone() });
-        push_partitions(draft, id, 0, partitions);
+        push_partitions(draft, id, &name, 0, partitions);
         for (key, value) in &topic.configs {
             let (key, value) = (key.clone(), Some(value.clone()));
             draft.push(MetadataRecord::ConfigChanged { resource: resource.clone(), key, value });
@@ -381,7 +381,7 @@ impl ReplicationControl<'_> {
         } else {
             self.assign(current, wanted.assignments.clone(), factor, room)?
         };
-        push_partitions(draft, topic.id, current, partitions);
+        push_partitions(draft, topic.id, &topic.name, current, partitions);
         Ok(())
     }
 
@@ -427,8 +427,20 @@ fn replication_factor(topic: &TopicImage) -> usize {
     topic.partition(PartitionId(0)).map_or(1, |first| first.target_replicas().len())
 }
 
-fn push_partitions(draft: &mut Draft, topic: TopicId, first: usize, partitions: Vec<PartitionRegistration>) {
-    for (i, registration) in partitions.into_iter().enumerate() {
+/// The partitions begin at the highest leader epoch that a topic with this name has in the trash. librdkafka ignores
+/// metadata with a lower epoch than it has seen for a name, so its consumers would never read them.
+fn push_partitions(
+    draft: &mut Draft,
+    topic: TopicId,
+    name: &TopicName,
+    first: usize,
+    partitions: Vec<PartitionRegistration>,
+) {
+    let namesakes = draft.image().trash.topics().filter(|trashed| trashed.topic.name == *name);
+    let earlier = namesakes.flat_map(|trashed| trashed.topic.partitions());
+    let highest = earlier.map(|(_, partition)| partition.leader_epoch).max();
+    for (i, mut registration) in partitions.into_iter().enumerate() {
+        registration.leader_epoch = highest.unwrap_or(registration.leader_epoch);
         let partition =
             PartitionId(i32::try_from(first + i).expect("a request adds at most 10,000 partitions"));
         draft.push(MetadataRecord::PartitionCreated { topic, partition, registration });

@@ -120,6 +120,19 @@ fn a_topic_comes_back_with_its_id_settings_pointers_and_later_epochs() {
 }
 
 #[test]
+fn a_new_topic_has_no_lower_leader_epoch_than_its_namesake_in_the_trash() {
+    let (mut cluster, id) = cluster();
+    cluster.reassign("t", Some(&[2, 3])).expect("it is accepted");
+    let old = cluster.partition("t", 0).leader_epoch;
+    delete(&mut cluster, &[id], Some(NOON));
+    for new in ["t", "u"] {
+        cluster.topic(new, 1, &[&[1]]);
+    }
+    assert!(old.0 > 0);
+    assert_eq!(["t", "u"].map(|new| cluster.partition(new, 0).leader_epoch.0), [old.0, 0]);
+}
+
+#[test]
 fn only_a_topic_that_comes_back_under_another_name_counts_as_renamed() {
     let (mut cluster, topic) = cluster();
     for (new_name, is_renamed) in [("t", false), ("t-old", true)] {
