@@ -9,6 +9,7 @@ use klamm_types::{Offset, PartitionId, TopicId, TopicName};
 
 use super::reconciliation::MemberState;
 use super::subscriptions::Subscriptions;
+use super::subscriptions::regex::TopicRegex;
 use crate::group::caller::Committer;
 use crate::group::modern::{ModernGroup, put};
 use crate::group::{
@@ -80,6 +81,12 @@ impl ConsumerGroup {
             resolved.topics.binary_search_by(|known| known.as_str().cmp(name)).is_ok()
         };
         self.subscriptions.has_topic(name) || self.regexes.values().any(by_regex)
+    }
+
+    /// Whether a member's regular expression matches `topic`, also if it has not been resolved for that yet.
+    pub(in crate::group) fn has_regex_for(&self, topic: &TopicName) -> bool {
+        let mut regexes = self.subscriptions.regexes().filter_map(|regex| TopicRegex::new(regex).ok());
+        regexes.any(|regex| regex.is_match(topic.as_str()))
     }
 
     /// Checks whether `committer` may commit offsets for `partitions`. If one partition has a stale epoch,

@@ -87,6 +87,11 @@ impl Subscriptions<'_> {
             Self::Unknown => true,
         }
     }
+
+    /// Like [`Self::contain`], for a topic that has just got its name. It compiles regular expressions.
+    pub(super) fn will_contain(&self, topic: &TopicName) -> bool {
+        self.contain(topic) || matches!(self, Self::Consumers(group) if group.has_regex_for(topic))
+    }
 }
 
 impl GroupOffsets {

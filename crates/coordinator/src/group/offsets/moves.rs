@@ -70,7 +70,7 @@ impl OffsetStep<'_, '_> {
         if !group.offsets.has_topic(old.id) || group.offsets.has_topic(new.id) {
             return false;
         }
-        let subscribes = Subscriptions::of(group).contain(&new.name);
+        let subscribes = Subscriptions::of(group).will_contain(&new.name);
         if subscribes || may_wait_for_name(group, old.id) {
             self.shard.timers.set(TimerKey::NewTopic(Arc::clone(id), new.id), self.step.context.now);
         }
@@ -126,7 +126,7 @@ impl OffsetStep<'_, '_> {
             names.extend([from.name.clone(), from.place.name]);
         }
         let subscriptions = Subscriptions::of(group);
-        names.iter().any(|name| has_come_back(name) && subscriptions.contain(name))
+        names.iter().any(|name| has_come_back(name) && subscriptions.will_contain(name))
     }
 
     /// Moves as many offsets of the group as fit into this step, and schedules the rest.

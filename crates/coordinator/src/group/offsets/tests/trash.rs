@@ -140,6 +140,25 @@ fn a_consumer_group_is_fenced_only_if_it_subscribes_to_the_topic() {
     }
 }
 
+#[test]
+fn a_regular_expression_counts_for_a_new_topic_before_it_is_resolved() {
+    for regex in ["t.*", "other.*"] {
+        let mut test = group_at_100();
+        test.change_trash(|step| step.delete(id(1)));
+        let request = ConsumerGroupHeartbeatRequest {
+            group_id: GROUP.into(),
+            member_id: "m".into(),
+            rebalance_timeout_ms: 60_000,
+            subscribed_topic_regex: Some(regex.into()),
+            topic_partitions: Some(Vec::new()),
+            ..ConsumerGroupHeartbeatRequest::default()
+        };
+        test.call(GroupRequest::ConsumerHeartbeat(caller(1), request));
+        test.change_trash(|step| step.create(id(2), "t"));
+        assert_eq!(test.all_offsets(), Vec::from_iter((regex == "t.*").then(|| ("t".to_owned(), 0, 0))));
+    }
+}
+
 const NAMES: [&str; 3] = ["t", "u", "v"];
 
 /// A coordinator, and a model that keeps offsets by topic id. Each commit has a higher offset than the last.
