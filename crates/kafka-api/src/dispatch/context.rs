@@ -47,6 +47,15 @@ impl ClientSoftware {
     pub(crate) fn version(&self) -> Option<&str> {
         self.0.get().map(|[_, version]| &**version)
     }
+
+    pub(crate) fn is_java(&self) -> bool {
+        self.name() == Some("apache-kafka-java")
+    }
+
+    /// Whether this is librdkafka, or a client that is built on it.
+    pub(crate) fn is_librdkafka(&self) -> bool {
+        self.name().is_some_and(|name| name.contains("rdkafka") || name.starts_with("confluent-kafka-"))
+    }
 }
 
 /// Calls functions when a connection takes no more requests, for state that must not outlive it.

@@ -42,6 +42,8 @@ struct Known {
     removed_from: Option<u64>,
     /// The last renaming of a topic that the connection reads as a queue, and its fetches of such topics since.
     renamed: Option<(Timestamp, u64)>,
+    /// When the client first joined a group, a name had last changed hands at this time, or else this is 0.
+    joined_after: Option<Timestamp>,
 }
 
 impl KnownPositions {
@@ -66,6 +68,13 @@ impl KnownPositions {
     /// Notes that the client has got `UNKNOWN_MEMBER_ID`. aiokafka then commits once more, without membership.
     pub(crate) fn on_removed(&self, group: &str) {
         self.0.lock().removed_from = Some(hash(group));
+    }
+
+    /// Notes that the client joins a classic group. Returns whether a name has changed hands since it first did.
+    pub(crate) fn on_join(&self, image: &MetadataImage) -> bool {
+        let reuses = image.undeletions().filter(|(_, undeletion)| undeletion.name_was_reused);
+        let last = reuses.map(|(_, undeletion)| undeletion.at).max().unwrap_or(Timestamp(0));
+        *self.0.lock().joined_after.get_or_insert(last) < last
     }
 
     pub(crate) fn on_fetch(&self, group: &str) {

@@ -38,7 +38,7 @@ pub(crate) fn add_group_apis(
     groups: &Arc<dyn Groups>,
 ) -> ApiTableBuilder {
     share::add_share_group_apis(table, cluster, groups)
-        .handler(JoinGroupHandler::new(groups.clone()))
+        .handler(JoinGroupHandler::new(cluster.clone(), groups.clone()))
         .handler(SyncGroupHandler::new(groups.clone()))
         .handler(HeartbeatHandler::new(groups.clone()))
         .handler(LeaveGroupHandler::new(groups.clone()))

@@ -12,7 +12,7 @@ use klamm_protocol::{
     ApiKey, ApiMessage, EncodeError, Encoded, VersionRange, Writer, encode_response_header,
 };
 
-use crate::dispatch::context::RequestContext;
+use crate::dispatch::context::{ClientSoftware, RequestContext};
 use crate::dispatch::table::{ApiTable, ApiTableBuilder, Handler, PendingResponse, Response};
 use crate::errors::{ApiVersionsError, TableError};
 
@@ -58,8 +58,8 @@ pub trait FeatureSource: Send + Sync {
         true
     }
 
-    /// The APIs whose newest versions clients may not use at present, each with the newest that they may.
-    fn version_limits(&self) -> &'static [(ApiKey, i16)] {
+    /// The APIs whose newest versions a client may not use at present, each with the newest that it may.
+    fn version_limits(&self, _client: &ClientSoftware) -> &'static [(ApiKey, i16)] {
         &[]
     }
 }
@@ -145,7 +145,7 @@ impl Handler for ApiVersionsHandler {
             Ok(()) => {
                 context.software.set(&request.client_software_name, &request.client_software_version);
                 let mut response = self.response(context.version);
-                for &(key, max) in self.features.version_limits() {
+                for &(key, max) in self.features.version_limits(&context.software) {
                     let limited = response.api_keys.iter_mut().filter(|api| api.api_key == key.code());
                     limited.for_each(|api| api.max_version = max);
                 }

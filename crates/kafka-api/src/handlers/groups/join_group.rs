@@ -9,18 +9,30 @@ use klamm_protocol::{ErrorCode, VersionRange};
 
 use crate::dispatch::context::RequestContext;
 use crate::dispatch::table::{Handler, PendingResponse, Response};
+use crate::handlers::cluster::Cluster;
 use crate::handlers::groups::requests::{Asked, caller, picked};
 
 /// First version whose error responses have no protocol name, instead of an empty one.
 const NO_PROTOCOL_SINCE: i16 = 7;
 
 pub(crate) struct JoinGroupHandler {
+    cluster: Arc<Cluster>,
     groups: Arc<dyn Groups>,
 }
 
 impl JoinGroupHandler {
-    pub(crate) fn new(groups: Arc<dyn Groups>) -> Self {
-        Self { groups }
+    pub(crate) fn new(cluster: Arc<Cluster>, groups: Arc<dyn Groups>) -> Self {
+        Self { cluster, groups }
+    }
+
+    /// Whether the member may take a name for the topic that had it before an undelete.
+    ///
+    /// Java's consumer refreshes its metadata after an error of a fetch or a lost connection, and a member without
+    /// partitions gets no such error. Neither does aiokafka, which gives no name. They would leave the partitions unread
+    /// that only the returned topic has.
+    fn may_have_old_metadata(&self, context: &RequestContext) -> bool {
+        let needs_reconnect = context.software.is_java() || context.software.name().is_none();
+        needs_reconnect && context.positions.on_join(&self.cluster.metadata.image())
     }
 }
 
@@ -44,6 +56,9 @@ impl Handler for JoinGroupHandler {
         context: RequestContext,
         request: JoinGroupRequest,
     ) -> PendingResponse<JoinGroupResponse> {
+        if self.may_have_old_metadata(&context) {
+            return PendingResponse::ready(Response::CloseConnection);
+        }
         let (group, member_id) = (request.group_id.clone(), request.member_id.clone());
         let request = GroupRequest::Join(caller(&context), request);
         let asked = Asked::deferred(&self.groups, &group, request, &context.memory);
@@ -51,5 +66,46 @@ impl Handler for JoinGroupHandler {
             let response = asked.response(picked!(Join)).await;
             Response::Message(response.unwrap_or_else(|code| failed_join(code, member_id, context.version)))
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use klamm_metadata::Undeletion;
+    use klamm_types::{LeaderEpoch, Timestamp};
+
+    use super::*;
+    use crate::fixtures::broker::outcome;
+    use crate::fixtures::cluster::{TestCluster, context_of, topic_id};
+    use crate::fixtures::groups::TestGroups;
+
+    #[tokio::test]
+    async fn java_and_aiokafka_reconnect_once_after_a_name_has_changed_hands() {
+        for (software, name_was_reused, reconnects) in [
+            ("apache-kafka-java", true, true),
+            ("apache-kafka-java", false, false),
+            ("", true, true),
+            ("kafka-python", true, false),
+        ] {
+            let test = TestCluster::with_brokers(&[(1, false)]);
+            let handler = JoinGroupHandler::new(test.cluster(), TestGroups::new());
+            let is_closed = async |context: &RequestContext| {
+                context.software.set(software, "1");
+                let response = outcome(handler.handle(context.clone(), JoinGroupRequest::default())).await;
+                matches!(response, Response::CloseConnection)
+            };
+            let old = context_of::<JoinGroupRequest>(9);
+            assert!(!is_closed(&old).await && !is_closed(&old).await);
+            let undeletion = Undeletion {
+                at: Timestamp(1),
+                name_was_reused,
+                leader_epoch: LeaderEpoch(1),
+                retention_pause: None,
+            };
+            test.learn(&[undeletion.record(topic_id(1))]);
+            assert_eq!(is_closed(&old).await, reconnects);
+            let new = context_of::<JoinGroupRequest>(9);
+            assert!(!is_closed(&new).await && !is_closed(&new).await);
+        }
     }
 }

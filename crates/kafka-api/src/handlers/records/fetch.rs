@@ -38,7 +38,7 @@ use read::{Limits, Reader, Search};
 use response::FetchResponder;
 
 /// First version with topic ids instead of names (KIP-516).
-const BY_ID_SINCE: i16 = 13;
+pub(crate) const BY_ID_SINCE: i16 = 13;
 /// First version with fetch sessions, and with an error code for the whole response (KIP-227).
 const SESSIONS_SINCE: i16 = 7;
 /// First version in which consumers may fetch from followers (KIP-392).
@@ -64,6 +64,17 @@ impl FetchHandler {
     pub(crate) fn new(plane: Arc<DataPlane>) -> Self {
         Self { plane }
     }
+
+    /// Whether the client must reconnect, to get a version with names. librdkafka aborts its process if it finds
+    /// the id in a response under a name that it has not asked for (`rd_kafka_fetch_reply_handle_partition`).
+    fn needs_names(&self, context: &RequestContext, request: &FetchRequest) -> bool {
+        if context.version < BY_ID_SINCE || !context.software.is_librdkafka() {
+            return false;
+        }
+        let image = self.plane.image();
+        request.topics.iter().any(|topic| image.is_renamed(topic.topic_id.into()))
+            && image.has_renamed_topic()
+    }
 }
 
 impl Handler for FetchHandler {
@@ -72,6 +83,9 @@ impl Handler for FetchHandler {
     const VERSIONS: VersionRange = FetchRequest::VERSIONS;
 
     fn handle(&self, context: RequestContext, request: FetchRequest) -> PendingResponse<FetchResponse> {
+        if self.needs_names(&context, &request) {
+            return PendingResponse::ready(Response::CloseConnection);
+        }
         let asked = match Asked::new(&context, request) {
             Ok(asked) => asked,
             Err(rejected) => return PendingResponse::ready(Response::Message(rejected)),

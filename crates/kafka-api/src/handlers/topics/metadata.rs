@@ -208,7 +208,7 @@ fn describe(
 ) -> MetadataResponse {
     let version = context.version;
     // Java's share consumer (4.4) keeps to a dead leader for as long as that broker is listed.
-    let is_java = context.software.name() == Some("apache-kafka-java");
+    let is_java = context.software.is_java();
     let recently_fenced = if is_java { BTreeSet::new() } else { cluster.metadata.recently_fenced() };
     let asked = request.include_cluster_authorized_operations && (8..=10).contains(&version);
     MetadataResponse {

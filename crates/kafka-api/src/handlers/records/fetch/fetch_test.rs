@@ -15,6 +15,8 @@ use crate::fixtures::broker::{TestBroker, batch, context, outcome};
 use crate::fixtures::cluster::topic_id;
 use crate::handlers::records::data_plane::DataConfig;
 
+#[path = "renamed_test.rs"]
+mod renamed;
 #[path = "tiered_test.rs"]
 mod tiered;
 
@@ -173,17 +175,6 @@ async fn partitions_that_are_not_here_are_refused_one_by_one() {
     assert_eq!(nodes, [(2, 9002)]);
     let older = ask(&test, 15, request(vec![wanted(2, 0)])).await;
     assert_eq!((older.node_endpoints.len(), answers(&older)[0].current_leader.leader_id), (0, -1));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_renamed_topic_names_no_leader_so_that_its_consumers_look_the_name_up_again() {
-    let test = TestBroker::new().await;
-    test.learn(&test.plane.image().records_of_renaming(topic_id(1))).await;
-    let response = ask(&test, LATEST, request(vec![wanted(2, 0)])).await;
-    let answer = &answers(&response)[0];
-    assert_eq!(code(answer), ErrorCode::NotLeaderOrFollower);
-    assert_eq!(answer.current_leader, LeaderIdAndEpoch::default());
-    assert_eq!(response.node_endpoints, []);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -8,6 +8,7 @@ use klamm_types::{
 };
 
 use super::*;
+use crate::dispatch::context::ClientSoftware;
 use crate::fixtures::broker::{TestBroker, append, batch, compressed, context, outcome, stamped, wall};
 use crate::fixtures::cluster::topic_id;
 use crate::fixtures::malformed::malformed_batches;
@@ -329,7 +330,8 @@ async fn a_renamed_topic_takes_records_only_by_its_name() {
     assert!(pending.waits_for_order());
     assert!(matches!(outcome(pending).await, Response::CloseConnection));
     let features = ClusterFeatures::new(test.plane.cluster.clone(), Vec::new());
-    let limits = features.version_limits().iter().map(|(key, max)| (key.code(), *max));
+    let limits =
+        features.version_limits(&ClientSoftware::default()).iter().map(|(key, max)| (key.code(), *max));
     assert_eq!(Vec::from_iter(limits), [(0, BY_ID_SINCE - 1), (28, 5)]);
     assert_eq!(produce(&test, batch(&["a"])).await.base_offset, 0);
 }

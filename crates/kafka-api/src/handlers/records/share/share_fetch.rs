@@ -128,7 +128,7 @@ fn reject(
 /// Removes and returns the partitions of renamed topics, if the client has to look their ids up again.
 fn take_renamed(check: &PartitionCheck<'_>, partitions: &mut Vec<TopicIdPartition>) -> Vec<TopicIdPartition> {
     let PartitionCheck { image, context, .. } = check;
-    if context.software.name() != Some("apache-kafka-java") {
+    if !context.software.is_java() {
         return Vec::new();
     }
     let renamed = partitions.iter().filter(|(topic, _)| image.is_renamed(*topic));

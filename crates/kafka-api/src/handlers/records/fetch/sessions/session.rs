@@ -100,21 +100,22 @@ impl Session {
         std::mem::take(&mut self.cost)
     }
 
-    /// Applies the changes from a request.
+    /// Applies the changes from a request. A partition that it both forgets and names stays: Java's client sends that
+    /// when an id gets another name.
     pub(super) fn update(
         &mut self,
         selections: Vec<(PartitionKey, PartitionFetch)>,
         forgotten: &[PartitionKey],
     ) {
-        for (key, selection) in selections {
-            self.ask(&key, selection);
-        }
         for key in forgotten {
             if let Some(place) = self.places.remove(key) {
                 self.partitions.remove(&place);
                 self.active.remove(&place);
                 self.cost = self.cost.saturating_sub(key.cost());
             }
+        }
+        for (key, selection) in selections {
+            self.ask(&key, selection);
         }
         // After 2^31 - 1 the epoch continues with 1, since 0 would open a session.
         self.epoch = self.epoch.checked_add(1).unwrap_or(1);
