@@ -252,7 +252,14 @@ impl<'a> LogWriter<'a> {
             return Ok(());
         }
         if self.flush.stored_epoch() > epochs.latest().map_or(LeaderEpoch::NONE, |latest| latest.epoch) {
-            let written = write_epochs(self.dir.fs(), &self.dir.file(LEADER_EPOCH_FILE), &epochs);
+            let path = self.dir.file(LEADER_EPOCH_FILE);
+            let written = match write_epochs(self.dir.fs(), &path, &epochs) {
+                // A missing file says the same and needs no room, so an emptied log can lead on a full disk.
+                Err(LogError::Storage(error)) if error.is_full() && epochs.latest().is_none() => {
+                    self.dir.fs().remove_file(&path).describe("remove", &path).map_err(LogError::from)
+                }
+                written => written,
+            };
             self.dir.log_dir().fail_on_disk_error(written)?;
             self.dir.sync()?;
             self.flush.set_stored_epoch(&epochs);

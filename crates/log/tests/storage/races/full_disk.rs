@@ -73,6 +73,10 @@ fn the_only_segment_of_an_idle_log_expires_on_a_full_disk() {
     let (recovered, _) = after_cut.open();
     assert_eq!((recovered.log_end_offset(), recovered.damage()), (Offset(150), Vec::new()));
     assert_eq!(recovered.latest_epoch(), epoch);
+    // A new leader begins with this.
+    assert_eq!(recovered.truncate_to(Offset(150), later).unwrap(), Offset(150));
+    let (reopened, _) = after_cut.cut(&CrashPlan::nothing_pending()).open();
+    assert_eq!((reopened.log_end_offset(), reopened.damage()), (Offset(150), Vec::new()));
 
     log.remove_deleted(later.plus_millis(log.config().file_delete_delay_ms)).unwrap();
     append(&log, batch(1)).unwrap();
