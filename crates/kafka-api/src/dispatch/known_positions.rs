@@ -42,8 +42,8 @@ struct Known {
     removed_from: Option<u64>,
     /// The last renaming of a topic that the connection reads as a queue, and its fetches of such topics since.
     renamed: Option<(Timestamp, u64)>,
-    /// When the client first joined a group, a name had last changed hands at this time, or else this is 0.
-    joined_after: Option<Timestamp>,
+    /// The [`last_name_change`] at the first request of a classic group's member.
+    member_since: Option<Timestamp>,
 }
 
 impl KnownPositions {
@@ -70,11 +70,15 @@ impl KnownPositions {
         self.0.lock().removed_from = Some(hash(group));
     }
 
-    /// Notes that the client joins a classic group. Returns whether a name has changed hands since it first did.
+    /// Notes that the client is a member of a classic group. After a reconnect it does not join again.
+    pub(crate) fn on_heartbeat(&self, image: &MetadataImage) {
+        self.0.lock().member_since.get_or_insert_with(|| last_name_change(image));
+    }
+
+    /// Notes that the client joins a classic group. Returns whether a name has changed hands while it was a member.
     pub(crate) fn on_join(&self, image: &MetadataImage) -> bool {
-        let reuses = image.undeletions().filter(|(_, undeletion)| undeletion.name_was_reused);
-        let last = reuses.map(|(_, undeletion)| undeletion.at).max().unwrap_or(Timestamp(0));
-        *self.0.lock().joined_after.get_or_insert(last) < last
+        let last = last_name_change(image);
+        *self.0.lock().member_since.get_or_insert(last) < last
     }
 
     pub(crate) fn on_fetch(&self, group: &str) {
@@ -137,6 +141,12 @@ impl KnownPositions {
         *fetches += 1;
         fetches.is_power_of_two()
     }
+}
+
+/// When an undelete last gave a topic a name that another had meanwhile, or else 0.
+fn last_name_change(image: &MetadataImage) -> Timestamp {
+    let reuses = image.undeletions().filter(|(_, undeletion)| undeletion.name_was_reused);
+    reuses.map(|(_, undeletion)| undeletion.at).max().unwrap_or(Timestamp(0))
 }
 
 fn hash(value: impl Hash) -> u64 {

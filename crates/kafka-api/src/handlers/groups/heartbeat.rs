@@ -9,15 +9,17 @@ use klamm_protocol::{ErrorCode, VersionRange};
 
 use crate::dispatch::context::RequestContext;
 use crate::dispatch::table::{Handler, PendingResponse, Response};
+use crate::handlers::cluster::Cluster;
 use crate::handlers::groups::requests::{Asked, caller, picked};
 
 pub(crate) struct HeartbeatHandler {
+    cluster: Arc<Cluster>,
     groups: Arc<dyn Groups>,
 }
 
 impl HeartbeatHandler {
-    pub(crate) fn new(groups: Arc<dyn Groups>) -> Self {
-        Self { groups }
+    pub(crate) fn new(cluster: Arc<Cluster>, groups: Arc<dyn Groups>) -> Self {
+        Self { cluster, groups }
     }
 }
 
@@ -34,6 +36,7 @@ impl Handler for HeartbeatHandler {
         let group = request.group_id.clone();
         let asked = Asked::new(&self.groups, &group, GroupRequest::Heartbeat(caller(&context), request));
         let positions = context.positions;
+        positions.on_heartbeat(&self.cluster.metadata.image());
         PendingResponse::later(async move {
             let response = asked.response(picked!(Heartbeat)).await;
             if response

@@ -72,12 +72,14 @@ impl Handler for JoinGroupHandler {
 #[cfg(test)]
 mod tests {
     use klamm_metadata::Undeletion;
+    use klamm_protocol::messages::HeartbeatRequest;
     use klamm_types::{LeaderEpoch, Timestamp};
 
     use super::*;
     use crate::fixtures::broker::outcome;
     use crate::fixtures::cluster::{TestCluster, context_of, topic_id};
     use crate::fixtures::groups::TestGroups;
+    use crate::handlers::groups::heartbeat::HeartbeatHandler;
 
     #[tokio::test]
     async fn java_and_aiokafka_reconnect_once_after_a_name_has_changed_hands() {
@@ -96,6 +98,9 @@ mod tests {
             };
             let old = context_of::<JoinGroupRequest>(9);
             assert!(!is_closed(&old).await && !is_closed(&old).await);
+            let reconnected = context_of::<JoinGroupRequest>(9);
+            let heartbeats = HeartbeatHandler::new(test.cluster(), TestGroups::new());
+            outcome(heartbeats.handle(reconnected.clone(), HeartbeatRequest::default())).await;
             let undeletion = Undeletion {
                 at: Timestamp(1),
                 name_was_reused,
@@ -103,7 +108,7 @@ mod tests {
                 retention_pause: None,
             };
             test.learn(&[undeletion.record(topic_id(1))]);
-            assert_eq!(is_closed(&old).await, reconnects);
+            assert_eq!([is_closed(&old).await, is_closed(&reconnected).await], [reconnects; 2]);
             let new = context_of::<JoinGroupRequest>(9);
             assert!(!is_closed(&new).await && !is_closed(&new).await);
         }
