@@ -203,6 +203,10 @@ impl Relay {
     async fn pass(&self, mut from: OwnedReadHalf, mut to: OwnedWriteHalf, slowed: bool) {
         let mut buffer = vec![0; 64 << 10];
         while let Ok(len @ 1..) = from.read(&mut buffer).await {
+            // The task may not have seen the cut yet, and nothing that was sent after it must pass.
+            if self.is_cut() {
+                return;
+            }
             // An HTTP/2 PING frame has 17 bytes, and begins with its length and type (RFC 9113, section 6.7).
             let is_ping = |frame: &[u8]| frame.len() == 17 && frame.starts_with(&[0, 0, 8, 6]);
             if !buffer[..len].chunks(17).all(is_ping) {
