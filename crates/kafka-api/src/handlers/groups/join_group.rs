@@ -56,7 +56,8 @@ impl Handler for JoinGroupHandler {
         context: RequestContext,
         request: JoinGroupRequest,
     ) -> PendingResponse<JoinGroupResponse> {
-        if self.may_have_old_metadata(&context) {
+        // The undelete has fenced the members of the topic's groups, so they have no id.
+        if self.may_have_old_metadata(&context) && request.member_id.is_empty() {
             return PendingResponse::ready(Response::CloseConnection);
         }
         let (group, member_id) = (request.group_id.clone(), request.member_id.clone());
@@ -108,6 +109,8 @@ mod tests {
                 retention_pause: None,
             };
             test.learn(&[undeletion.record(topic_id(1))]);
+            let unfenced = JoinGroupRequest { member_id: "m".to_owned(), ..JoinGroupRequest::default() };
+            assert!(matches!(outcome(handler.handle(old.clone(), unfenced)).await, Response::Message(_)));
             assert_eq!([is_closed(&old).await, is_closed(&reconnected).await], [reconnects; 2]);
             let new = context_of::<JoinGroupRequest>(9);
             assert!(!is_closed(&new).await && !is_closed(&new).await);
