@@ -71,7 +71,10 @@ pub(crate) fn check_contents(log: &Log, expected: &Expectation<'_>) -> Result<Pr
     let epochs: Vec<_> =
         log.leader_epochs().entries().iter().map(|entry| (entry.epoch.0, entry.start_offset.0)).collect();
     let batches = plain.between(i64::MIN, end).to_vec();
-    let (durable_epochs, assigned_epochs) = (epochs.clone(), epochs.clone());
+    let durable_epochs = epochs.clone();
+    // Segments below the log start may still exist. If a later crash leaves only those, they show their epochs again.
+    let below_start = expected.assigned_epochs.iter().copied().filter(|(_, at)| *at < start);
+    let assigned_epochs = below_start.chain(epochs.clone()).collect();
     // The checkpoint may be above the log end. It applies again as the log grows.
     let high_watermark = expected.high_watermark_max;
     let compacted_end = plain.compacted_end.min(end);
