@@ -84,13 +84,17 @@ impl ServiceDependencies {
     /// Waits until a quorum confirms that this leader had not been replaced at `at`. Fails if it steps down first.
     async fn until_confirmed(&self, at: Instant) -> Result<(), Status> {
         let slack = self.leader_silence.map_or(self.lease, |silence| silence * 2 / 3);
-        let mut status = self.status.clone();
         let is_confirmed = tokio::select! {
             biased;
             is_confirmed = until_acknowledged(&self.raft, at, slack) => is_confirmed,
-            _ = status.wait_for(|status| !status.is_active) => false,
+            () = self.until_inactive() => false,
         };
         if is_confirmed { Ok(()) } else { Err(self.not_active()) }
+    }
+
+    /// Waits until this controller is not active, or has stopped.
+    async fn until_inactive(&self) {
+        drop(self.status.clone().wait_for(|status| !status.is_active).await);
     }
 
     /// The status that a controller returns while it is not active.

@@ -367,10 +367,11 @@ impl LifecycleTask {
         registrar: &mut Registrar,
     ) -> Result<Option<klamm_pb::controller::v1::Registered>, ControllerError> {
         let mut requested = self.requested.clone();
+        // An error means that all handles are gone, so there will be no more requests.
+        let must_stop = async { requested.wait_for(|requested| requested.shutdown).await.is_ok() };
         tokio::select! {
             biased;
-            // An error means that all handles are gone, so there will be no more requests.
-            Ok(_) = requested.wait_for(|requested| requested.shutdown) => Ok(None),
+            true = must_stop => Ok(None),
             registered = registrar.register(&self.options.client) => registered.map(Some),
         }
     }

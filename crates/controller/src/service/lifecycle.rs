@@ -241,13 +241,12 @@ impl Session {
         responses: mpsc::Sender<Unconfirmed>,
     ) {
         let _open = self.dependencies.handle.hold_session();
-        let mut status = self.dependencies.status.clone();
         let failure = loop {
             let heartbeat = tokio::select! {
                 heartbeat = heartbeats.message() => heartbeat,
                 // End the stream when this controller steps down, or the broker would learn of that only with
                 // its next heartbeat.
-                _ = status.wait_for(|status| !status.is_active), if self.opened.is_some() => {
+                () = self.dependencies.until_inactive(), if self.opened.is_some() => {
                     break Some(self.dependencies.not_active());
                 }
                 () = responses.closed() => break None,

@@ -18,6 +18,7 @@ mod source;
 mod text;
 mod top_level;
 mod tracked;
+mod watch_guards;
 
 use std::fmt;
 
@@ -57,6 +58,7 @@ pub(crate) fn check(workspace: &Workspace) -> anyhow::Result<()> {
     findings.extend(layers::check(workspace));
     findings.extend(purity::check(workspace, &sources));
     findings.extend(cycles::check(&sources));
+    findings.extend(watch_guards::check(&sources));
     findings.extend(sizes::check(&sources));
     findings.extend(names::check(&files, &sources));
     findings.extend(text::check(&files));
