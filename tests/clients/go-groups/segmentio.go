@@ -13,6 +13,7 @@ type segmentioMember struct {
 	bootstrap []string
 	group     *kafka.ConsumerGroup
 	report    reporter
+	watcher   *watcherProbe
 
 	lock       sync.Mutex
 	generation *kafka.Generation
@@ -25,8 +26,10 @@ func joinSegmentio(bootstrap []string, work command, report reporter) (member, e
 	if work.Reset == "latest" {
 		start = kafka.LastOffset
 	}
+	watcher := new(watcherProbe)
 	group, err := kafka.NewConsumerGroup(kafka.ConsumerGroupConfig{
 		ID: work.Group, Brokers: bootstrap, Topics: work.Topics, StartOffset: start,
+		Dialer:            &kafka.Dialer{Timeout: kafka.DefaultDialer.Timeout, DialFunc: watcher.dial},
 		GroupBalancers:    []kafka.GroupBalancer{kafka.RangeGroupBalancer{}},
 		HeartbeatInterval: work.heartbeat(), SessionTimeout: work.session(), RebalanceTimeout: work.rebalance(),
 		JoinGroupBackoff: 100 * time.Millisecond, WatchPartitionChanges: true, PartitionWatchInterval: time.Second,
@@ -36,7 +39,7 @@ func joinSegmentio(bootstrap []string, work command, report reporter) (member, e
 	if err != nil {
 		return nil, err
 	}
-	joined := &segmentioMember{bootstrap: bootstrap, group: group, report: report}
+	joined := &segmentioMember{bootstrap: bootstrap, group: group, report: report, watcher: watcher}
 	go joined.consume()
 	return joined, nil
 }
@@ -51,6 +54,7 @@ func (m *segmentioMember) consume() {
 			m.report.emit("noted", map[string]any{"reason": err.Error()})
 			continue
 		}
+		m.watcher.wait()
 		m.lock.Lock()
 		m.generation, m.positions = generation, map[string]map[int]int64{}
 		m.lock.Unlock()
