@@ -56,12 +56,21 @@ fn stat(pid: &str, field: usize) -> anyhow::Result<f64> {
 
 /// The time for which the machine's processors were busy so far, summed, in seconds.
 pub(crate) fn busy() -> anyhow::Result<f64> {
-    let text = fs::read_to_string("/proc/stat").context("/proc/stat")?;
-    let line = text.lines().next().unwrap_or_default();
-    let ticks: Vec<f64> = line.split_whitespace().skip(1).filter_map(|field| field.parse().ok()).collect();
-    // user nice system idle iowait irq softirq steal
+    let ticks = processor_ticks()?;
     let idle: f64 = ticks.iter().skip(3).take(2).sum();
     Ok((ticks.iter().take(8).sum::<f64>() - idle) * TICK_SECONDS)
+}
+
+/// The time for which the host of a virtual machine has kept its processors waiting so far, summed, in seconds.
+pub(crate) fn stolen() -> anyhow::Result<f64> {
+    Ok(processor_ticks()?.get(7).context("/proc/stat has no steal time")? * TICK_SECONDS)
+}
+
+/// The ticks of all processors, in the order of `proc_stat(5)`: user, nice, system, idle, iowait, irq, softirq, steal.
+fn processor_ticks() -> anyhow::Result<Vec<f64>> {
+    let text = fs::read_to_string("/proc/stat").context("/proc/stat")?;
+    let line = text.lines().next().unwrap_or_default();
+    Ok(line.split_whitespace().skip(1).filter_map(|field| field.parse().ok()).collect())
 }
 
 /// A size of `/proc/PID/status` in KiB, such as `VmRSS` or `VmHWM`, summed over processes.

@@ -15,6 +15,8 @@ use crate::machine;
 pub(crate) struct Usage {
     pub(crate) node_cores: f64,
     pub(crate) client_cores: f64,
+    /// The cores that the host of a virtual machine gave to others, although this machine had work for them.
+    stolen_cores: f64,
     pub(crate) switches: f64,
     /// The context switches in which a thread began to wait.
     waits: f64,
@@ -29,6 +31,7 @@ struct Counters {
     at: Instant,
     node_cpu: f64,
     client_cpu: f64,
+    stolen_cpu: f64,
     /// The voluntary and the other context switches of each thread.
     threads: HashMap<PathBuf, [f64; 2]>,
     reads: f64,
@@ -53,6 +56,7 @@ pub(crate) fn watch(nodes: &[u32], client: u32, time: Duration, rate: u32) -> an
     Ok(Usage {
         node_cores: (after.node_cpu - before.node_cpu) / seconds,
         client_cores: (after.client_cpu - before.client_cpu) / seconds,
+        stolen_cores: (after.stolen_cpu - before.stolen_cpu) / seconds,
         switches: (waits + preemptions) / records,
         waits: waits / records,
         reads: (after.reads - before.reads) / records,
@@ -67,6 +71,7 @@ impl Counters {
             at: Instant::now(),
             node_cpu: machine::cpu_of(nodes)?,
             client_cpu: machine::cpu_of(&[client])?,
+            stolen_cpu: machine::stolen()?,
             threads: HashMap::new(),
             reads: 0.0,
             writes: 0.0,
@@ -100,8 +105,9 @@ fn sent_segments(snmp: &str) -> Option<f64> {
 
 impl std::fmt::Display for Usage {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Self { node_cores, client_cores, switches, waits, reads, writes, tcp_segments } = self;
-        write!(f, "cores: nodes {node_cores:.3}, client {client_cores:.3}; ")?;
+        let Self { node_cores, client_cores, stolen_cores, switches, waits, reads, writes, tcp_segments } =
+            self;
+        write!(f, "cores: nodes {node_cores:.3}, client {client_cores:.3}, stolen {stolen_cores:.3}; ")?;
         write!(f, "per record: {switches:.2} switches ({waits:.2} waits), ")?;
         write!(f, "{reads:.2} reads, {writes:.2} writes, {tcp_segments:.2} TCP segments")
     }
