@@ -10,7 +10,7 @@ use klamm_tests::single_node::poll;
 use klamm_tests::{ports, skip, tools};
 use serde_json::Value;
 
-use crate::installed::Installed;
+use crate::chaos::installed::Installed;
 
 /// Grafana makes its own of this, by the interval between scrapes.
 const RATE_INTERVAL: (&str, &str) = ("$__rate_interval", "10s");

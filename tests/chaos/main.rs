@@ -9,8 +9,6 @@
 //!
 //! `docs/internals/campaigns.md` describes the long forms.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
-
 mod accounts;
 mod applications;
 mod campaign;

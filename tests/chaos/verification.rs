@@ -134,7 +134,7 @@ fn check_results(verification: &mut Verification, client: &str, results: &Produc
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::producers::Ack;
+    use crate::chaos::producers::Ack;
 
     fn results_of(acked: &[(u64, i64)], rejected: &[u64], sent: u64) -> ProducerResults {
         let mut results = ProducerResults { sent: Some(sent), ..ProducerResults::default() };

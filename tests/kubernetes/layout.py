@@ -50,7 +50,7 @@ class Tools:
         tools = Tools(Path(os.environ.get("KLAMM_TOOLS", target / "tools")).resolve())
         for needed in (tools.conda / "bin/kubelet", tools.debian / "usr/bin/containerd", tools.base_image):
             if not needed.exists():
-                install = "cargo test -p klamm-tests --test chaos -- --ignored kubernetes_is_installed"
+                install = "cargo test -p klamm-tests --test system -- --ignored kubernetes_is_installed"
                 raise Failure(f"{needed} is missing; install it with `{install}`")
         return tools
 

@@ -1,8 +1,6 @@
 //! Linters for the Python, JavaScript, workflows and Helm chart of this repository, and type checkers for what is
 //! not a test.
 
-#![allow(clippy::unwrap_used, reason = "a test may unwrap")]
-
 use std::process::Command;
 
 use klamm_tests::node_process::binary;

@@ -4,8 +4,6 @@
 //! `tests/released`, beside the scripts that check them. A folder `../shared/released` beside the checkout may have newer
 //! releases.
 
-#![allow(clippy::unwrap_used, reason = "a test may unwrap")]
-
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;

@@ -3,8 +3,6 @@
 //! The drivers, one for each client, are in `tests/clients`, with a description of their protocol. The test
 //! cases and the checks are here, for all of them.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
-
 mod admin;
 mod batches;
 mod client;

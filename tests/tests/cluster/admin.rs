@@ -20,7 +20,7 @@ async fn a_single_node_is_administered() {
     steps!(&cluster;
         quotas::a_client_over_its_quota_is_not_read_for_the_throttle_time,
         features::a_feature_is_upgraded_only_when_that_is_confirmed,
-        crate::planner::goals::the_last_voter_stays,
+        crate::cluster::planner::goals::the_last_voter_stays,
         mistakes::each_mistake_has_a_cause_and_a_fix,
         consuming::a_read_stops_before_an_offset_or_a_time,
         consuming::a_group_commits_only_what_was_printed,

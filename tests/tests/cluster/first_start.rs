@@ -10,7 +10,7 @@ use klamm_tests::cluster::{Cluster, wait_for};
 use klamm_tests::node_process::{CLUSTER_ID, binary};
 
 use super::{SECOND, create, three};
-use crate::disks::damage::flip;
+use crate::cluster::disks::damage::flip;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn controllers_find_each_other_by_bootstrap_servers() {

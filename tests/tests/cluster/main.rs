@@ -1,9 +1,7 @@
 //! Tests with three real nodes and real faults.
 //!
 //! Each case runs in a short form; the long forms are ignored by default:
-//! `cargo test --release -p klamm-tests --test cluster -- --ignored --nocapture`.
-
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+//! `cargo test --release -p klamm-tests --test system -- --ignored --nocapture cluster::`.
 
 mod admin;
 mod changes;

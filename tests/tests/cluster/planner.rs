@@ -10,8 +10,8 @@ use klamm_tests::http::Http;
 use klamm_tests::requests::admin_page;
 use serde_json::Value;
 
-use crate::admin::verbs::Verbs;
-use crate::{SECOND, three};
+use crate::cluster::admin::verbs::Verbs;
+use crate::cluster::{SECOND, three};
 
 /// Three nodes without retention, which would remove the writers' records for their old timestamps.
 fn keeping() -> ClusterSpec {

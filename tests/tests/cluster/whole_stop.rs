@@ -8,7 +8,7 @@ use klamm_tests::setup;
 use klamm_tests::workload::{Writers, assert_nothing_lost, read_all};
 use klamm_types::TopicPartition;
 
-use crate::{SECOND, create, three};
+use crate::cluster::{SECOND, create, three};
 
 #[tokio::test]
 async fn all_brokers_are_released_and_return_with_their_records() {

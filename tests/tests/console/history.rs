@@ -148,7 +148,7 @@ pub(crate) async fn users_get_only_their_figures(
     for name in ["orders", "wages"] {
         topics.push(Arc::new(admin.wait_for_leaders(name).await.unwrap()));
     }
-    let password = Secret::new(crate::login::PASSWORD);
+    let password = Secret::new(crate::console::login::PASSWORD);
     let login = Login::new(SaslMechanism::Plain, "ben".to_owned(), password);
     let security = ClientSecurity { login: Some(login), tls: None };
     let options = ClientOptions { security, ..ClientOptions::default() };

@@ -1,7 +1,5 @@
 //! The web console against a node, with texts that would harm a careless page.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
-
 mod apache;
 mod browser;
 mod changes;
@@ -18,9 +16,6 @@ mod messages;
 mod mirrors;
 mod outage;
 mod pages;
-#[path = "../security/pki.rs"]
-#[expect(dead_code, reason = "the tests of listeners use the rest")]
-mod pki;
 mod queues;
 mod registry;
 mod round_trip;

@@ -14,7 +14,7 @@ use tokio::process::{Child, Command};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use crate::browser::is_loading;
+use crate::console::browser::is_loading;
 
 use super::browser::Browser;
 use super::connect::mock::{LOGIN, Worker};

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use klamm_protocol::Request;
 use tokio::time::Instant;
 
-use crate::browser::is_loading;
+use crate::console::browser::is_loading;
 
 use super::browser::Browser;
 use super::large_broker::LargeBroker;

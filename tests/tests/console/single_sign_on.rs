@@ -21,8 +21,8 @@ use super::browser::Browser;
 use super::forms::Session;
 use super::history::{is_positive, legend, newest};
 use super::login::{token, with_logins};
-use super::pki::Pki;
 use super::produce;
+use crate::security::pki::Pki;
 
 const HEADER: &str = "X-Forwarded-Access-Token";
 const PATIENCE: Duration = Duration::from_secs(120);

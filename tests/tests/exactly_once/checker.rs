@@ -123,7 +123,7 @@ fn check_transactions(result: &mut CheckResult, evidence: &Evidence) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::dependencies::tests::history;
+    use crate::exactly_once::dependencies::tests::history;
 
     /// Two partitions with two inputs each, copied by two transactions.
     fn good() -> Evidence {

@@ -1,7 +1,5 @@
 //! Programs that rely on transactions, as their makers publish them: Kafka Streams, Kafka Connect, Flink, Spark, and copy jobs.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
-
 mod absence;
 mod application;
 mod checker;

@@ -1,7 +1,5 @@
 //! Consumer groups, as unmodified clients use them, on live nodes.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
-
 mod compaction;
 mod coordinator_kill;
 mod first_exercise;

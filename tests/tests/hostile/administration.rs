@@ -8,7 +8,7 @@ use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use klamm_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use klamm_protocol::messages::{CreateTopicsRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest};
 
-use crate::bed::Bed;
+use crate::hostile::bed::Bed;
 
 /// The most that a string of the protocol can have.
 const STRING_BYTES_MAX: usize = 32_767;

@@ -2,7 +2,7 @@
 
 use klamm_protocol::{ApiKey, Writer};
 
-use crate::bed::Bed;
+use crate::hostile::bed::Bed;
 
 pub(crate) async fn send_all(bed: &mut Bed) {
     array_lengths(bed).await;

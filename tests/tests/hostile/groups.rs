@@ -15,7 +15,7 @@ use klamm_protocol::messages::{
 use klamm_protocol::{ApiKey, ApiMessage as _, ErrorCode, Writer};
 use klamm_tests::cluster::wait_for;
 
-use crate::bed::{Bed, PATIENCE};
+use crate::hostile::bed::{Bed, PATIENCE};
 
 /// The last version of JoinGroup in which a member joins without asking for its id first.
 const JOIN_VERSION: i16 = 3;

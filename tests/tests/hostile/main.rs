@@ -4,8 +4,6 @@
 //! Malformed frames, headers and batches have tests with more cases in `crates/kafka-api`; this covers the whole
 //! node, including its controller and its disk.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
-
 mod administration;
 mod bed;
 mod frames;

@@ -16,7 +16,7 @@ use klamm_protocol::messages::{
 use klamm_protocol::{ApiKey, ApiRequest, ErrorCode, Uuid, Writer};
 use tokio::time::Instant;
 
-use crate::bed::{Bed, batch, fetch, produce};
+use crate::hostile::bed::{Bed, batch, fetch, produce};
 
 /// The last versions that identify topics by name.
 const PRODUCE: i16 = 12;

@@ -4,7 +4,7 @@ use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::streams_group_heartbeat_request::KeyValue;
 use klamm_tests::streams_requests::{heartbeat, join, subtopology};
 
-use crate::bed::Bed;
+use crate::hostile::bed::Bed;
 
 /// The group coordinator must be running.
 pub(crate) async fn send_all(bed: &mut Bed) {

@@ -3,7 +3,7 @@
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::{GetTelemetrySubscriptionsRequest, PushTelemetryRequest};
 
-use crate::bed::Bed;
+use crate::hostile::bed::Bed;
 
 const ZSTD: i8 = 4;
 

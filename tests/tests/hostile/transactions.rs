@@ -12,7 +12,7 @@ use klamm_record::{BatchBuilder, Compression, EndTxnMarker, NewRecord, Transacti
 use klamm_tests::cluster::wait_for;
 use klamm_types::{CoordinatorEpoch, LeaderEpoch, ProducerEpoch, ProducerId, Timestamp};
 
-use crate::bed::{Bed, PATIENCE, produce};
+use crate::hostile::bed::{Bed, PATIENCE, produce};
 
 const NOW: Timestamp = Timestamp(1_700_000_000_000);
 /// Versions of clients that keep their epoch.

@@ -10,9 +10,9 @@ use klamm_types::{CoordinatorEpoch, LeaderEpoch, Offset, ProducerEpoch, Producer
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use crate::expected::{RecordFacts, interop, run};
-use crate::golden_batches::read_as_written;
-use crate::our_batches::{Shape, record_sets};
+use crate::interop::expected::{RecordFacts, interop, run};
+use crate::interop::golden_batches::read_as_written;
+use crate::interop::our_batches::{Shape, record_sets};
 
 const LEADER_EPOCH: LeaderEpoch = LeaderEpoch(5);
 

@@ -8,7 +8,7 @@ use klamm_record::{
 };
 use klamm_types::Timestamp;
 
-use crate::expected::{
+use crate::interop::expected::{
     DECOMPRESSED_BYTES_MAX, HeaderFacts, RecordFacts, Written, batches_of, interop, read_bytes, records_of,
 };
 

@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 use klamm_record::{ControlRecord, RecordBatch, TransactionResult};
 use serde::Deserialize;
 
-use crate::dump_tool::{Dump, Line};
-use crate::expected::{
+use crate::interop::dump_tool::{Dump, Line};
+use crate::interop::expected::{
     DECOMPRESSED_BYTES_MAX, HeaderFacts, RecordFacts, batches_of, interop, read_bytes, read_json, records_of,
 };
-use crate::kafka_log::Fetched;
-use crate::kafka_tools::files_of_kind;
+use crate::interop::kafka_log::Fetched;
+use crate::interop::kafka_tools::files_of_kind;
 
 /// The records that Kafka's consumer read from a partition.
 #[derive(Deserialize)]

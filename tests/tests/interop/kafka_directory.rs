@@ -5,11 +5,11 @@ use std::path::Path;
 
 use klamm_tests::skip;
 
-use crate::expected::{read_bytes, read_json};
-use crate::golden_segments::{Consumed, KafkaDirectory, read_segments};
-use crate::kafka_log::{opens_as_it_was_left, recovers_from_segments};
-use crate::kafka_tools::{KafkaTools, base_offset, files_of_kind};
-use crate::our_log::{self, OurPartition};
+use crate::interop::expected::{read_bytes, read_json};
+use crate::interop::golden_segments::{Consumed, KafkaDirectory, read_segments};
+use crate::interop::kafka_log::{opens_as_it_was_left, recovers_from_segments};
+use crate::interop::kafka_tools::{KafkaTools, base_offset, files_of_kind};
+use crate::interop::our_log::{self, OurPartition};
 
 #[ignore = "starts Apache Kafka, and takes a minute"]
 #[test]

@@ -10,12 +10,12 @@ use klamm_types::{Offset, Timestamp};
 use serde::Deserialize;
 use tempfile::TempDir;
 
-use crate::dump_tool::Line;
-use crate::expected::{DECOMPRESSED_BYTES_MAX, RecordFacts, batches_of, records_of};
-use crate::golden_segments::{Consumed, KafkaDirectory};
-use crate::kafka_tools::files_of_kind;
-use crate::our_directory::OurDirectory;
-use crate::our_log::{ProducerFacts, read_all};
+use crate::interop::dump_tool::Line;
+use crate::interop::expected::{DECOMPRESSED_BYTES_MAX, RecordFacts, batches_of, records_of};
+use crate::interop::golden_segments::{Consumed, KafkaDirectory};
+use crate::interop::kafka_tools::files_of_kind;
+use crate::interop::our_directory::OurDirectory;
+use crate::interop::our_log::{ProducerFacts, read_all};
 
 #[test]
 fn the_golden_directory_of_kafka_opens_and_reads_back_identically() {

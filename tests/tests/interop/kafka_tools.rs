@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use klamm_tests::tools::{self, Jars, ToolError};
 
-use crate::dump_tool::Dump;
-use crate::expected::{interop, run};
+use crate::interop::dump_tool::Dump;
+use crate::interop::expected::{interop, run};
 
 /// The jars of Kafka, and the Python that runs its broker.
 pub(crate) struct KafkaTools {

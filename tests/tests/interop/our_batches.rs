@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use klamm_record::{BatchBuilder, Compression, NewRecord};
 use klamm_types::{ProducerEpoch, ProducerId, Timestamp};
 
-use crate::expected::{Blob, RecordFacts, Written, interop};
+use crate::interop::expected::{Blob, RecordFacts, Written, interop};
 
 /// The records of the generators' workload, by the name of the set.
 pub(crate) fn record_sets() -> BTreeMap<String, Vec<RecordFacts>> {

@@ -7,12 +7,12 @@ use std::path::Path;
 use klamm_record::RecordBatch;
 use klamm_tests::skip;
 
-use crate::dump_tool::Dump;
-use crate::expected::records_of;
-use crate::golden_segments::{KafkaDirectory, compare_header, listed_batches};
-use crate::kafka_log::dumped_producers;
-use crate::kafka_tools::{KafkaTools, base_offset, files_of_kind};
-use crate::our_log::{self, OurPartition};
+use crate::interop::dump_tool::Dump;
+use crate::interop::expected::records_of;
+use crate::interop::golden_segments::{KafkaDirectory, compare_header, listed_batches};
+use crate::interop::kafka_log::dumped_producers;
+use crate::interop::kafka_tools::{KafkaTools, base_offset, files_of_kind};
+use crate::interop::our_log::{self, OurPartition};
 
 #[test]
 fn the_dump_tool_finds_our_directory_as_it_was_written() {

@@ -8,11 +8,11 @@ use klamm_log::{AppendOrigin, FetchIsolation, Log, LogConfig};
 use klamm_record::{Codec, Compression, EndTxnMarker, RecordBatchMut, TimestampType, TransactionResult};
 use klamm_types::{CoordinatorEpoch, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 
-use crate::dump_tool::Line;
-use crate::expected::{Blob, RecordFacts};
-use crate::golden_segments::{Consumed, Transactions};
-use crate::our_batches::{Shape, record_sets};
-use crate::our_directory::{NOW, OurDirectory, kept};
+use crate::interop::dump_tool::Line;
+use crate::interop::expected::{Blob, RecordFacts};
+use crate::interop::golden_segments::{Consumed, Transactions};
+use crate::interop::our_batches::{Shape, record_sets};
+use crate::interop::our_directory::{NOW, OurDirectory, kept};
 
 const BASE_TIMESTAMP_MS: i64 = 1_700_000_000_000;
 

@@ -10,10 +10,10 @@ use klamm_tests::cluster::wait_for;
 use tempfile::TempDir;
 use tokio::time::Instant;
 
-use crate::normal::Normal;
-use crate::own_tools::OwnTools;
-use crate::script::{Repeat, Step};
-use crate::tool_runner::ToolRunner;
+use crate::kafka_tools::normal::Normal;
+use crate::kafka_tools::own_tools::OwnTools;
+use crate::kafka_tools::script::{Repeat, Step};
+use crate::kafka_tools::tool_runner::ToolRunner;
 
 /// How long a step that reads may be repeated.
 const REPEAT_TIME_MAX: Duration = Duration::from_secs(15);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::differences::DIFFERENCES;
+use crate::kafka_tools::differences::DIFFERENCES;
 
 /// A line that only one of two has.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -114,7 +114,7 @@ fn differing<'a>(kafka: &'a [String], klamm: &'a [String]) -> Vec<Only<'a>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::script::Script;
+    use crate::kafka_tools::script::Script;
 
     fn lines(text: &str) -> Vec<String> {
         text.split(' ').map(str::to_owned).collect()
@@ -152,8 +152,8 @@ mod tests {
     #[test]
     fn a_listed_difference_that_never_occurs_is_reported() {
         let count: usize = DIFFERENCES.iter().map(|entry| entry.kafka.len() + entry.klamm.len()).sum();
-        let files = ["steps.txt", crate::share_groups::STEPS, "streams-groups.txt"];
-        let scripts = files.map(|file| Script::parse(&crate::read(file)));
+        let files = ["steps.txt", crate::kafka_tools::share_groups::STEPS, "streams-groups.txt"];
+        let scripts = files.map(|file| Script::parse(&crate::kafka_tools::read(file)));
         let steps: Vec<&str> = scripts.iter().flat_map(Script::names).collect();
         assert_eq!(Hits::default().never(&steps).len(), count);
     }

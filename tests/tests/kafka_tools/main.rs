@@ -4,8 +4,6 @@
 //! The output with Kafka is in `kafka-4.4.0.txt`, a recording that an ignored test compares with a live Kafka. Every
 //! difference must be in the table in `differences.rs`, from which a part of `docs/reference/differences.md` is generated.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
-
 mod bench;
 mod compare;
 mod differences;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::tool_runner::Printed;
+use crate::kafka_tools::tool_runner::Printed;
 
 /// The names of one cluster's own things.
 #[derive(Debug)]

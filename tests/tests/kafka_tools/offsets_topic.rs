@@ -8,8 +8,8 @@ use klamm_types::{PartitionId, TopicName, TopicPartition};
 use serde_json::{Deserializer, Value};
 use tokio::process::Command;
 
-use crate::jars;
-use crate::tool_runner::{Printed, ToolRunner};
+use crate::kafka_tools::jars;
+use crate::kafka_tools::tool_runner::{Printed, ToolRunner};
 
 const TOPIC: &str = "lines";
 const RECORDS: usize = 3;

@@ -10,8 +10,8 @@ use tempfile::TempDir;
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
 
-use crate::script::Step;
-use crate::tool_runner::Printed;
+use crate::kafka_tools::script::Step;
+use crate::kafka_tools::tool_runner::Printed;
 
 /// The paths of Kafka's tools.
 const NAMES: [(&str, &str); 7] = [

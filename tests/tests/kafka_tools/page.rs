@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use crate::differences::DIFFERENCES;
+use crate::kafka_tools::differences::DIFFERENCES;
 
 /// The part's heading, and what follows it.
 const HEADING: &str = "## Differences in tool output\n";

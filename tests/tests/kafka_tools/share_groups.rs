@@ -12,11 +12,11 @@ use klamm_tests::kafka::{Kafka, KafkaSpec};
 use klamm_tests::skip;
 use klamm_tests::tools::Jars;
 
-use crate::bench::{Bench, Tools};
-use crate::compare::{Hits, unexplained};
-use crate::recording::Recording;
-use crate::script::Script;
-use crate::tool_runner::ToolRunner;
+use crate::kafka_tools::bench::{Bench, Tools};
+use crate::kafka_tools::compare::{Hits, unexplained};
+use crate::kafka_tools::recording::Recording;
+use crate::kafka_tools::script::Script;
+use crate::kafka_tools::tool_runner::ToolRunner;
 
 pub(crate) const STEPS: &str = "share-groups.txt";
 const RECORDING: &str = "share-groups-4.4.0.txt";
@@ -36,16 +36,17 @@ const SETTINGS: [(&str, &str); 8] = [
 #[tokio::test]
 async fn share_tools_print_what_they_print_against_kafka() {
     let test = "share_tools_print_what_they_print_against_kafka";
-    let Some(jars) = skip::unless(test, crate::jars().await) else { return };
+    let Some(jars) = skip::unless(test, crate::kafka_tools::jars().await) else { return };
     let one = ClusterSpec { nodes: 1, ..ClusterSpec::default() };
     let spec = SETTINGS.iter().fold(one, |spec, (name, value)| spec.with(name, value));
     let cluster = Cluster::start(&spec).await.unwrap();
-    let script = Script::parse(&crate::read(STEPS));
-    let recording = Recording::parse(&crate::read(RECORDING));
+    let script = Script::parse(&crate::kafka_tools::read(STEPS));
+    let recording = Recording::parse(&crate::kafka_tools::read(RECORDING));
     assert_eq!(recording.names(), script.names(), "the recording is of another script: record it again");
     let is_expected =
         |step: &str, lines: &[String]| unexplained(step, recording.printed(step), lines).is_empty();
-    let found = run(&jars, cluster.bootstrap(), crate::names_of_nodes(&cluster), is_expected).await;
+    let found =
+        run(&jars, cluster.bootstrap(), crate::kafka_tools::names_of_nodes(&cluster), is_expected).await;
     let mut hits = Hits::default();
     let mut findings = Vec::new();
     for step in script.names() {
@@ -61,15 +62,15 @@ async fn share_tools_print_what_they_print_against_kafka() {
 #[tokio::test]
 async fn the_recording_is_what_kafka_has_its_share_tools_print() {
     let test = "the_recording_is_what_kafka_has_its_share_tools_print";
-    let Some(jars) = skip::unless(test, crate::jars().await) else { return };
+    let Some(jars) = skip::unless(test, crate::kafka_tools::jars().await) else { return };
     let spec = SETTINGS.iter().fold(KafkaSpec::light(1), |spec, (name, value)| spec.with(name, value));
     let kafka = Kafka::start(&jars, &spec).await.unwrap();
-    let recording = Recording::parse(&crate::read(RECORDING));
+    let recording = Recording::parse(&crate::kafka_tools::read(RECORDING));
     let is_expected = |step: &str, lines: &[String]| {
         let expected = recording.printed(step);
         lines == expected || expected.is_empty()
     };
-    let found = run(&jars, kafka.bootstrap(), crate::names_of(&kafka), is_expected).await;
+    let found = run(&jars, kafka.bootstrap(), crate::kafka_tools::names_of(&kafka), is_expected).await;
     if found != recording {
         let copy = std::env::temp_dir().join(RECORDING);
         fs::write(&copy, found.to_string()).unwrap();
@@ -86,7 +87,7 @@ async fn run(
     let node = nodes[0].clone();
     let mut bench = Bench::new(Tools::Kafka(Box::new(ToolRunner::start(jars).unwrap())), nodes, names);
     let mut found = Recording::default();
-    for step in Script::parse(&crate::read(STEPS)).steps() {
+    for step in Script::parse(&crate::kafka_tools::read(STEPS)).steps() {
         if step.name.starts_with("share-active-") {
             keep_member(&node).await;
         }

@@ -16,10 +16,10 @@ use klamm_tests::streams_requests::{heartbeat, join, subtopology};
 use klamm_tests::tools::Jars;
 use klamm_types::{Offset, PartitionId, TopicName, TopicPartition};
 
-use crate::bench::{Bench, Tools};
-use crate::compare::unexplained;
-use crate::script::Script;
-use crate::tool_runner::ToolRunner;
+use crate::kafka_tools::bench::{Bench, Tools};
+use crate::kafka_tools::compare::unexplained;
+use crate::kafka_tools::script::Script;
+use crate::kafka_tools::tool_runner::ToolRunner;
 
 /// Tasks are assigned within the heartbeat, and members stay without further heartbeats.
 const SETTINGS: [(&str, &str); 8] = [
@@ -42,18 +42,20 @@ type Transcript = Vec<(String, Vec<String>)>;
 #[ignore = "starts a node of Apache Kafka, and takes a minute"]
 #[tokio::test]
 async fn streams_groups_look_as_they_do_in_kafka() {
-    let Some(jars) = skip::unless("streams_groups_look_as_they_do_in_kafka", crate::jars().await) else {
+    let Some(jars) =
+        skip::unless("streams_groups_look_as_they_do_in_kafka", crate::kafka_tools::jars().await)
+    else {
         return;
     };
     let expected = {
         let spec = SETTINGS.iter().fold(KafkaSpec::light(1), |spec, (name, value)| spec.with(name, value));
         let kafka = Kafka::start(&jars, &spec).await.unwrap();
-        transcript(&jars, kafka.bootstrap(), crate::names_of(&kafka)).await
+        transcript(&jars, kafka.bootstrap(), crate::kafka_tools::names_of(&kafka)).await
     };
     let one = ClusterSpec { nodes: 1, ..ClusterSpec::default() };
     let spec = SETTINGS.iter().fold(one, |spec, (name, value)| spec.with(name, value));
     let cluster = Cluster::start(&spec).await.unwrap();
-    let found = transcript(&jars, cluster.bootstrap(), crate::names_of_nodes(&cluster)).await;
+    let found = transcript(&jars, cluster.bootstrap(), crate::kafka_tools::names_of_nodes(&cluster)).await;
     let mut findings = Vec::new();
     for ((step, kafka), (_, klamm)) in expected.iter().zip(&found) {
         println!("== {step}\n{}", kafka.join("\n"));
@@ -79,7 +81,7 @@ async fn transcript(jars: &Jars, nodes: Vec<NodeAddress>, names: BTreeMap<String
 
     let mut bench = Bench::new(Tools::Kafka(Box::new(ToolRunner::start(jars).unwrap())), nodes, names);
     let mut have_left = false;
-    for step in Script::parse(&crate::read("streams-groups.txt")).steps() {
+    for step in Script::parse(&crate::kafka_tools::read("streams-groups.txt")).steps() {
         if step.name.starts_with(AFTER_LEAVING) && !std::mem::replace(&mut have_left, true) {
             members.send("a leaves", heartbeat("app", "a", -1)).await;
             members.send("b leaves", heartbeat("app", "b", -1)).await;

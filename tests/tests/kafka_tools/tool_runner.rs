@@ -36,7 +36,7 @@ pub(crate) struct ToolRunner {
 
 impl ToolRunner {
     pub(crate) fn start(jars: &Jars) -> io::Result<Self> {
-        let source = crate::java().join("ToolRunner.java").display().to_string();
+        let source = crate::kafka_tools::java().join("ToolRunner.java").display().to_string();
         let mut command = Command::from(jars.command_with(&MACHINE, &source));
         let mut machine = command.stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true).spawn()?;
         let (Some(steps), Some(answers)) = (machine.stdin.take(), machine.stdout.take()) else {

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use klamm_tests::tools::workspace;
 use klamm_types::{AlarmCode, AlarmSeverity};
 
-use crate::pages::Page;
+use crate::manual::pages::Page;
 
 const PAGES: [&str; 6] = [
     "deploy/monitoring/alerts.yml",

@@ -8,8 +8,8 @@ use klamm_tests::tools::{PythonEnvironment, workspace};
 use klamm_tests::{disk, skip};
 use klamm_types::AlarmCode;
 
-use crate::advice::{messages, sources};
-use crate::pages::Page;
+use crate::manual::advice::{messages, sources};
+use crate::manual::pages::Page;
 
 /// These look like codes of findings, but are a note, and reasons for a blocked move or a failed mirror.
 const NO_FINDINGS: [&str; 4] = ["sync-bound", "no-target", "no-room", "source-behind"];

@@ -9,9 +9,9 @@ use klamm_tests::hosts::Namespace;
 use klamm_tests::skip;
 use klamm_tests::tools::{Jars, ToolError, workspace};
 
-use crate::languages;
-use crate::pages::{Page, Step};
-use crate::walkthrough::{Server, Walkthrough};
+use crate::manual::languages;
+use crate::manual::pages::{Page, Step};
+use crate::manual::walkthrough::{Server, Walkthrough};
 
 /// The records that are written before each kill, and again after it.
 const BATCH: usize = 500;

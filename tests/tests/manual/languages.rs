@@ -8,7 +8,7 @@ use std::process::Command;
 
 use klamm_tests::tools::{self, Jars, NodePackages, PythonEnvironment, ToolError, workspace};
 
-use crate::pages::Page;
+use crate::manual::pages::Page;
 
 /// The tests of the registry install the same packages under the same name.
 const PYTHON_PACKAGES: [&str; 4] = [

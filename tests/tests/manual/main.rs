@@ -3,8 +3,6 @@
 //! Every `console` or `sh` block on the pages for users and operators is run, unless [`plan`] says why not. The
 //! pages for developers run in a reader's order on one cluster, and their output is compared: see [`reader`].
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
-
 mod advice;
 mod findings;
 mod iceberg;
@@ -24,9 +22,9 @@ use klamm_tests::cluster::{Cluster, ClusterSpec};
 use klamm_tests::ports;
 use klamm_tests::stores::TestStore;
 
-use crate::pages::Page;
-use crate::reader::Reader;
-use crate::shell::Shell;
+use crate::manual::pages::Page;
+use crate::manual::reader::Reader;
+use crate::manual::shell::Shell;
 
 #[tokio::test]
 async fn the_commands_of_each_page_succeed() {

@@ -10,8 +10,8 @@ use klamm_tests::requests::admin_page;
 use klamm_tests::share_member::ShareMember;
 use klamm_tests::stores::TestStore;
 
-use crate::pages::Page;
-use crate::shell::Shell;
+use crate::manual::pages::Page;
+use crate::manual::shell::Shell;
 
 const PAGE: &str = "docs/reference/metrics.md";
 /// The page is written by hand up to this line.

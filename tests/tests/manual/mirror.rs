@@ -13,8 +13,8 @@ use klamm_tests::skip;
 use klamm_tests::tools::{Jars, workspace};
 use tokio::process::Child;
 
-use crate::pages::{Page, ShownCommand, Step};
-use crate::shell::{Shell, with_addresses};
+use crate::manual::pages::{Page, ShownCommand, Step};
+use crate::manual::shell::{Shell, with_addresses};
 
 const PATIENCE: Duration = Duration::from_secs(120);
 /// Each look starts a program, which must leave the processors to the nodes.

@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 
 use klamm_tests::node_process::binary;
 
-use crate::pages::Page;
+use crate::manual::pages::Page;
 
 #[test]
 fn the_program_knows_every_command_and_option() {

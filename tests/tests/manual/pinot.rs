@@ -4,8 +4,8 @@ use klamm_tests::hosts::Namespace;
 use klamm_tests::skip;
 use klamm_tests::tools::{self, Jars, JavaProgram, ToolError};
 
-use crate::pages::Page;
-use crate::walkthrough::Walkthrough;
+use crate::manual::pages::Page;
+use crate::manual::walkthrough::Walkthrough;
 
 /// The records that are written before each kill, and again after it.
 const BATCH: usize = 500;

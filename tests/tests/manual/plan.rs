@@ -1,6 +1,6 @@
 //! Which blocks of the manual are not run here, and what the others need.
 
-use crate::pages::Page;
+use crate::manual::pages::Page;
 
 /// These pages continue each other: they run in one shell, on the cluster that the first one starts.
 pub(crate) const WORKED_PATH: [&str; 6] = [

@@ -8,9 +8,9 @@ use std::fs;
 
 use klamm_tests::skip;
 
-use crate::pages::{Page, ShownCommand, Step};
-use crate::shell::{Shell, with_addresses};
-use crate::{languages, plan};
+use crate::manual::pages::{Page, ShownCommand, Step};
+use crate::manual::shell::{Shell, with_addresses};
+use crate::manual::{languages, plan};
 
 /// The directory of the shell that holds the page's files and shown outputs, by the number of their step.
 const STEPS: &str = ".steps";

@@ -13,9 +13,9 @@ use klamm_tests::hosts::Namespace;
 use klamm_tests::process::Process;
 use klamm_tests::setup;
 
-use crate::pages::{Page, ShownCommand, Step};
-use crate::plan;
-use crate::shell::{Shell, with_addresses};
+use crate::manual::pages::{Page, ShownCommand, Step};
+use crate::manual::plan;
+use crate::manual::shell::{Shell, with_addresses};
 
 /// After a kill, several sessions of 45 s may have to end one after the other.
 const PATIENCE: Duration = Duration::from_secs(400);

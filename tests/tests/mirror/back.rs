@@ -6,7 +6,9 @@ use klamm_tests::mirror::committed_values;
 use klamm_tests::transactional::{Generation, TransactionalProducer};
 use klamm_types::{Offset, TopicPartition};
 
-use crate::sites::{PATIENT, Sites, commit, create, nodes, rows, until, until_offset, until_status, write};
+use crate::mirror::sites::{
+    PATIENT, Sites, commit, create, nodes, rows, until, until_offset, until_status, write,
+};
 
 #[tokio::test]
 async fn the_way_back_sends_each_record_once_and_places_the_groups() {

@@ -15,7 +15,7 @@ use klamm_tests::transactional::{Generation, TransactionalProducer};
 use klamm_tests::workload::{Writers, assert_nothing_lost};
 use klamm_types::{Offset, TopicPartition};
 
-use crate::sites::{PATIENCE, PATIENT, Sites, create, nodes, until};
+use crate::mirror::sites::{PATIENCE, PATIENT, Sites, create, nodes, until};
 
 const ROUNDS: usize = 6;
 const HIGH_START: Offset = Offset(1 << 33);

@@ -1,7 +1,5 @@
 //! `klamm mirror` between live clusters.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
-
 mod back;
 mod faults;
 mod kafka;

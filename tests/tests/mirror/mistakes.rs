@@ -19,7 +19,7 @@ use klamm_tests::workload::{Writers, assert_nothing_lost};
 use klamm_types::{Offset, TopicPartition};
 use serde_json::json;
 
-use crate::sites::{
+use crate::mirror::sites::{
     PATIENCE, PATIENT, Sites, commit, create, mirror_between, nodes, rows, until, until_logged, until_offset,
     until_status, write,
 };

@@ -12,7 +12,7 @@ use klamm_tests::transactional::{Generation, TransactionalProducer};
 use klamm_types::{Offset, TopicPartition};
 use serde_json::json;
 
-use crate::sites::{
+use crate::mirror::sites::{
     Sites, commit, create, nodes, rows, until, until_logged, until_offset, until_status, write,
 };
 

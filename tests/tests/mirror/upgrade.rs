@@ -8,7 +8,7 @@ use klamm_tests::mirror::source_spec;
 use klamm_tests::node_process::binary;
 use klamm_types::Offset;
 
-use crate::sites::{PATIENCE, PATIENT, Sites, create, mirror_between, nodes, until_status, write};
+use crate::mirror::sites::{PATIENCE, PATIENT, Sites, create, mirror_between, nodes, until_status, write};
 
 #[ignore = "needs a released build in KLAMM_OLD_BIN"]
 #[expect(clippy::disallowed_methods, reason = "a long run that is started by hand has parameters")]

@@ -9,7 +9,7 @@ use klamm_tests::mirror::Mirror;
 use klamm_tests::steps;
 use klamm_types::{Offset, TopicPartition};
 
-use crate::sites::{PATIENT, Sites, commit, create, nodes, rows, until, until_offset, write};
+use crate::mirror::sites::{PATIENT, Sites, commit, create, nodes, rows, until, until_offset, write};
 
 #[tokio::test]
 async fn each_wave_keeps_its_offsets_and_rights() {

@@ -15,7 +15,7 @@ use klamm_types::TopicPartition;
 use tokio::task::{JoinSet, LocalSet};
 use tokio::time::timeout;
 
-use crate::create;
+use crate::overload::create;
 
 const APPLICATIONS: usize = 3_000;
 /// After so many, each of a node's threads has served requests, and so has its buffers and its pages of the allocator.

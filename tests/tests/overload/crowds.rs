@@ -11,7 +11,7 @@ use klamm_tests::quiet::{QuietClients, patient_client};
 use klamm_tests::workload;
 use tokio::time::Instant;
 
-use crate::create;
+use crate::overload::create;
 
 const MEMBERS: usize = 600;
 /// Many times as long as the nodes take to fence a silent one.

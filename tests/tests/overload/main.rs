@@ -1,8 +1,6 @@
 //! Clusters in which nothing fails, and whose clients are too many or too short-lived. The rows `overload-*` of the
 //! benchmarks measure the times and rates.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
-
 mod churn;
 mod crowds;
 

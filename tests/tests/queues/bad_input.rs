@@ -18,7 +18,7 @@ use klamm_tests::setup;
 use klamm_tests::share_member::ShareMember;
 use klamm_types::{PartitionId, TopicName, TopicPartition};
 
-use crate::{PATIENCE, create_queue};
+use crate::queues::{PATIENCE, create_queue};
 
 const ACCEPT: &[i8] = &[1];
 

@@ -22,8 +22,8 @@ use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 
-use crate::dead_letters::{LIMIT_MESSAGE, REJECTED_MESSAGE, create_topic, read_letters};
-use crate::{PATIENCE, create_queue, nodes};
+use crate::queues::dead_letters::{LIMIT_MESSAGE, REJECTED_MESSAGE, create_topic, read_letters};
+use crate::queues::{PATIENCE, create_queue, nodes};
 
 const LOCK: &str = "share.record.lock.duration.ms";
 

@@ -13,8 +13,8 @@ use klamm_tests::cluster::{Cluster, wait_for};
 use klamm_tests::setup;
 use klamm_types::{PartitionId, TopicName, TopicPartition};
 
-use crate::session::{Member, Place, Verdict};
-use crate::{PATIENCE, nodes};
+use crate::queues::session::{Member, Place, Verdict};
+use crate::queues::{PATIENCE, nodes};
 
 pub(crate) const REJECTED_MESSAGE: &str = "Offset rejected by client.";
 pub(crate) const LIMIT_MESSAGE: &str = "Offset delivery count exceeded the threshold.";

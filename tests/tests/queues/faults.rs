@@ -23,9 +23,9 @@ use tokio_util::sync::CancellationToken;
 
 use self::history::{BACKOFF_MS, DELIVERY_LIMIT, History, LOCK_MS};
 use self::load::{Observed, Worker};
-use crate::dead_letters::{create_topic, read_dated_letters};
-use crate::session::{GROUP_KEY, SHARE_KEY, find_coordinator};
-use crate::{PATIENCE, nodes};
+use crate::queues::dead_letters::{create_topic, read_dated_letters};
+use crate::queues::session::{GROUP_KEY, SHARE_KEY, find_coordinator};
+use crate::queues::{PATIENCE, nodes};
 
 const GROUP: &str = "workers";
 const TOPIC: &str = "jobs";

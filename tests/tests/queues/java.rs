@@ -11,7 +11,7 @@ use klamm_tests::tools::{Jars, JavaProgram, workspace};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::Command;
 
-use crate::{PATIENCE, create_queue, nodes};
+use crate::queues::{PATIENCE, create_queue, nodes};
 
 /// A command that runs a program of `tests/clients/java`.
 async fn java(test: &str, class: &str) -> Option<Command> {

@@ -1,7 +1,5 @@
 //! Share groups on live nodes.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
-
 mod bad_input;
 mod clients;
 mod dead_letters;

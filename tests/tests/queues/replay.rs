@@ -17,8 +17,8 @@ use klamm_tests::transactional::{Generation, TransactionalProducer};
 use klamm_types::{Offset, TopicPartition};
 use tokio::process::Command;
 
-use crate::dead_letters::{ACCEPTS_LETTERS, create_topic, set, until_letters};
-use crate::{PATIENCE, create_queue};
+use crate::queues::dead_letters::{ACCEPTS_LETTERS, create_topic, set, until_letters};
+use crate::queues::{PATIENCE, create_queue};
 
 const REJECT: i8 = 3;
 

@@ -7,7 +7,7 @@ use klamm_schema::{Policy, References, Schema, SchemaFormat};
 use klamm_tests::skip;
 use klamm_tests::tools::{Jars, JavaProgram, workspace};
 
-use crate::avro_pairs::pair;
+use crate::registry::avro_pairs::pair;
 
 /// Schemas at the edge of what is valid, one on each line.
 const UNUSUAL: &str = include_str!("avro_unusual.txt");

@@ -9,8 +9,8 @@ use klamm_tests::skip;
 use klamm_tests::tools::{self, GoProgram, NodePackages, PythonEnvironment, ToolError};
 use serde_json::{Value, json};
 
-use crate::harness::{leader, start};
-use crate::terminal::{Terminal, registry_url};
+use crate::registry::harness::{leader, start};
+use crate::registry::terminal::{Terminal, registry_url};
 
 const TEST: &str = "serializers_read_what_the_others_and_the_command_line_write";
 

@@ -9,11 +9,11 @@ use klamm_tests::node_process::binary;
 use klamm_tests::{ports, tools};
 use serde_json::{Value, json};
 
-use crate::harness::{Api, one_node, produce, start};
-use crate::pki::Pki;
-use crate::records::assert_records_are_taken_as_written;
-use crate::security::PLAIN;
-use crate::terminal::{Terminal, registry_url};
+use crate::registry::harness::{Api, one_node, produce, start};
+use crate::registry::records::assert_records_are_taken_as_written;
+use crate::registry::security::PLAIN;
+use crate::registry::terminal::{Terminal, registry_url};
+use crate::security::pki::Pki;
 
 const FIRST: &str = r#"{"type":"record","name":"Order","fields":[{"name":"id","type":"long"}]}"#;
 const SECOND: &str = r#"{"type": "record", "name": "Order", "doc": "Für Zoë",

@@ -18,7 +18,9 @@ use serde_json::Value;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use crate::harness::{Api, PATIENCE, Standalone, leader, metric, numbered_schema, one_node, records, start};
+use crate::registry::harness::{
+    Api, PATIENCE, Standalone, leader, metric, numbered_schema, one_node, records, start,
+};
 
 /// Few, so that registries compete for the numbers of versions as well as for ids.
 const SUBJECTS: usize = 7;
@@ -164,7 +166,7 @@ async fn registrations_survive_faults(times: usize, per_step: usize) -> Vec<Dura
 
 async fn recover(cluster: &Cluster, load: &mut Load, count: usize) {
     let since = Instant::now();
-    setup::until_in_sync(&cluster.admin(), crate::harness::TOPIC).await;
+    setup::until_in_sync(&cluster.admin(), crate::registry::harness::TOPIC).await;
     for api in &load.apis {
         api.wait_ready().await;
     }

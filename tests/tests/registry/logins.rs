@@ -9,8 +9,8 @@ use klamm_tests::ports;
 use klamm_tests::single_node::SingleNode;
 use tempfile::TempDir;
 
-use crate::harness::{Api, Standalone, numbered_schema};
-use crate::terminal::Terminal;
+use crate::registry::harness::{Api, Standalone, numbered_schema};
+use crate::registry::terminal::Terminal;
 
 /// This is 127.0.0.1 for the system, but the commands take it for the name of another machine.
 const ELSEWHERE: &str = "127.1";

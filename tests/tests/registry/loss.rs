@@ -8,8 +8,8 @@ use klamm_tests::cluster::{Cluster, wait_for};
 use klamm_tests::setup;
 use serde_json::json;
 
-use crate::harness::{PATIENCE, Standalone, numbered_schema, one_node};
-use crate::terminal::Terminal;
+use crate::registry::harness::{PATIENCE, Standalone, numbered_schema, one_node};
+use crate::registry::terminal::Terminal;
 
 /// Not the default, and not in the settings of the broker either.
 const TOPIC: &str = "meanings";

@@ -1,8 +1,6 @@
 //! The schema registry of live nodes: with faults, with the topics of other registries, with logins, and with real
 //! clients.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
-
 mod avro_pairs;
 mod avro_verdicts;
 mod clients;
@@ -11,9 +9,6 @@ mod faults;
 mod harness;
 mod logins;
 mod loss;
-#[path = "../security/pki.rs"]
-#[expect(dead_code, reason = "the tests of listeners use the rest")]
-mod pki;
 mod protobuf_files;
 mod protobuf_verdicts;
 mod records;

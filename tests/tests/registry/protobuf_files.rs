@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use crate::avro_pairs::Random;
+use crate::registry::avro_pairs::Random;
 
 const GRAMMAR: &str = include_str!("protobuf_grammar.txt");
 

@@ -15,7 +15,7 @@ use klamm_tests::skip;
 use klamm_tests::tools::{protoc, workspace};
 use tempfile::TempDir;
 
-use crate::protobuf_files::{Grammar, IMPORTS};
+use crate::registry::protobuf_files::{Grammar, IMPORTS};
 
 /// The rows of the manual's table of files that only `protoc` accepts, each with the text that causes the
 /// difference and a replacement that avoids it.

@@ -4,7 +4,7 @@ use std::fs::File;
 
 use serde_json::{Value, json};
 
-use crate::terminal::{Outcome, Terminal};
+use crate::registry::terminal::{Outcome, Terminal};
 
 const VISIT: &str = r#"{"type":"record","name":"Visit","fields":[
     {"name":"who","type":"string"},

@@ -4,7 +4,7 @@
 use klamm_tests::steps;
 use serde_json::{Value, json};
 
-use crate::harness::{Api, numbered_schema, one_node, start};
+use crate::registry::harness::{Api, numbered_schema, one_node, start};
 
 const PROTO: &str = "syntax = \"proto3\";\npackage shop;\n\nmessage Order {\n  int32 id = 1;\n}\n";
 
@@ -39,7 +39,7 @@ async fn every_route_responds_as_clients_expect() {
         modes_and_contexts,
         protobuf_with_references,
         metadata_and_tags,
-        crate::security::references_are_not_fetched_and_large_bodies_and_web_pages_are_refused,
+        crate::registry::security::references_are_not_fetched_and_large_bodies_and_web_pages_are_refused,
     );
 }
 

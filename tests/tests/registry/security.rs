@@ -17,8 +17,8 @@ use klamm_tests::{ports, setup};
 use serde_json::json;
 use tempfile::TempDir;
 
-use crate::harness::{Api, PATIENCE, Standalone, metric, numbered_schema};
-use crate::pki::Pki;
+use crate::registry::harness::{Api, PATIENCE, Standalone, metric, numbered_schema};
+use crate::security::pki::Pki;
 
 const PASSWORD: &str = "geheimß:1";
 pub(crate) const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
@@ -248,7 +248,7 @@ async fn a_node_applies_its_users_and_acls() {
     secured.assert_audited("audit").await;
     assert_eq!(api.with_tls(tls(pki, "alice")).get("/subjects").await.ok(), json!(["orders-value"]));
     assert!(api.with_tls(tls(pki, "foreign")).call("GET", "/subjects", None).await.is_err());
-    crate::commands::assert_login_is_used(&secured.node.bootstrap(), pki, api).await;
+    crate::registry::commands::assert_login_is_used(&secured.node.bootstrap(), pki, api).await;
     secured.assert_refusals_keep_schemas_secret().await;
 
     let guesser = api.with_header("Authorization", "Bearer guess");

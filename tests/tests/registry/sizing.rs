@@ -10,7 +10,7 @@ use klamm_tests::cluster::Cluster;
 use serde_json::json;
 use tokio::time::Instant;
 
-use crate::harness::{Api, Standalone, create_topic, metric, one_node, produce};
+use crate::registry::harness::{Api, Standalone, create_topic, metric, one_node, produce};
 
 const SCHEMAS: usize = 100_000;
 const VERSIONS_PER_SUBJECT: usize = 10;

@@ -4,7 +4,7 @@ use klamm_client::{ConfigOperation, ConfigResource};
 use klamm_tests::cluster::{Cluster, wait_for};
 use serde_json::{Value, json};
 
-use crate::harness::{
+use crate::registry::harness::{
     Api, PATIENCE, Standalone, TOPIC, create_topic, metric, numbered_schema, one_node, produce, records,
     start,
 };

@@ -18,7 +18,7 @@ use klamm_types::{BrokerId, ProducerEpoch, ProducerId};
 use serde_json::json;
 
 use self::sender::{Record, Sender, batch, code};
-use crate::harness::{Api, PATIENCE, Standalone, TOPIC, numbered_schema, one_node, start};
+use crate::registry::harness::{Api, PATIENCE, Standalone, TOPIC, numbered_schema, one_node, start};
 
 const KEYS: (&str, &str) = ("confluent.key.schema.validation", "true");
 const VALUES: (&str, &str) = ("confluent.value.schema.validation", "true");

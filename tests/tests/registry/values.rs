@@ -69,7 +69,8 @@ fn compare(test: &str, schema_count: usize) {
     let sources = workspace().join("tests/clients/values");
     let jars = Jars::of_pom("values", &sources.join("pom.xml"));
     let java = jars.and_then(|jars| JavaProgram::compile(jars, &sources.join("Values.java")));
-    let Some((java, python)) = skip::unless(test, java).zip(skip::unless(test, crate::clients::python()))
+    let Some((java, python)) =
+        skip::unless(test, java).zip(skip::unless(test, crate::registry::clients::python()))
     else {
         return;
     };

@@ -7,9 +7,9 @@ use klamm_tests::tools::{GoProgram, JavaProgram, NodePackages, PythonEnvironment
 use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
 
-use crate::node::{MECHANISMS, Node, PASSWORD};
-use crate::pki::Pki;
-use crate::{PATIENCE, jars};
+use crate::security::node::{MECHANISMS, Node, PASSWORD};
+use crate::security::pki::Pki;
+use crate::security::{PATIENCE, jars};
 
 const CLIENTS: [&str; 7] =
     ["java", "librdkafka", "kafka-python", "aiokafka", "franz-go", "sarama", "kafkajs"];

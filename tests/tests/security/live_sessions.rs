@@ -22,10 +22,10 @@ use sha2::{Digest as _, Sha256};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use crate::PATIENCE;
-use crate::abuse::hostile::{FAILED, sasl};
-use crate::node::{Node, PASSWORD, login};
-use crate::socket::Socket;
+use crate::security::PATIENCE;
+use crate::security::abuse::hostile::{FAILED, sasl};
+use crate::security::node::{Node, PASSWORD, login};
+use crate::security::socket::Socket;
 
 fn plain_batch() -> BatchBuilder {
     BatchBuilder::new(Compression::NONE)

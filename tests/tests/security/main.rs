@@ -1,15 +1,13 @@
 //! TLS, logins, ACLs and quotas of live nodes: with real clients, with Apache Kafka's tools and authorizer, with common
 //! mistakes in the settings, and with invalid input.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
-
 mod abuse;
 mod authorization;
 mod clients;
 mod live_sessions;
 mod mirror_source;
 mod node;
-mod pki;
+pub(crate) mod pki;
 mod settings;
 mod socket;
 mod tls;

@@ -10,9 +10,9 @@ use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
 use klamm_tests::mirror::{Mirror, source_spec, until_same_logs};
 use klamm_types::{Offset, PartitionId, TopicName, TopicPartition};
 
-use crate::node::Node;
-use crate::pki::Pki;
-use crate::{PATIENCE, create_topic};
+use crate::security::node::Node;
+use crate::security::pki::Pki;
+use crate::security::{PATIENCE, create_topic};
 
 #[tokio::test]
 async fn a_mirror_logs_in_by_oauth_and_fails_for_groups_that_it_may_not_see() {

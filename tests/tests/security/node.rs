@@ -10,8 +10,8 @@ use klamm_protocol::messages::MetadataRequest;
 use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
 use klamm_tests::ports;
 
-use crate::pki::Pki;
-use crate::{PATIENCE, create_topic, options, tls};
+use crate::security::pki::Pki;
+use crate::security::{PATIENCE, create_topic, options, tls};
 
 pub(crate) const MECHANISMS: [&str; 4] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"];
 /// With characters that are not ASCII, which must be sent as UTF-8.

@@ -12,7 +12,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
 
-use crate::PATIENCE;
+use crate::security::PATIENCE;
 
 pub(crate) struct Socket(pub(crate) TcpStream);
 

@@ -9,9 +9,9 @@ use klamm_tests::tools::Jars;
 use tokio::process::Command;
 use tokio::task::spawn_blocking;
 
-use crate::node::{Node, PASSWORD, login};
-use crate::pki::Pki;
-use crate::{PATIENCE, jars};
+use crate::security::node::{Node, PASSWORD, login};
+use crate::security::pki::Pki;
+use crate::security::{PATIENCE, jars};
 
 const ADMIN_PASSWORD: &str = "first-admin-password";
 const BOB_PASSWORD: &str = "password-of-bob";

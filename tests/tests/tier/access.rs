@@ -4,9 +4,9 @@ use klamm_client::OffsetSpec;
 use klamm_tests::cluster::Cluster;
 use klamm_tests::stores::{StoreFault, TestStore};
 
-use crate::topic::{Topic, metric, until};
-use crate::uploads::until_alarm;
-use crate::{PATIENCE, nodes};
+use crate::tier::topic::{Topic, metric, until};
+use crate::tier::uploads::until_alarm;
+use crate::tier::{PATIENCE, nodes};
 
 /// Checks that the alarm lasts while the broker makes twenty more failed calls of this kind.
 async fn assert_lasts(cluster: &Cluster, code: &str, call: &str) {

@@ -4,8 +4,8 @@ use klamm_tests::cluster::{Cluster, wait_for};
 use klamm_tests::stores::TestStore;
 use klamm_tier::backup;
 
-use crate::restore::create;
-use crate::{PATIENCE, nodes};
+use crate::tier::restore::create;
+use crate::tier::{PATIENCE, nodes};
 
 pub(crate) const SECRET: &str = "0123456789abcdef0123456789abcdef\n";
 
@@ -43,9 +43,9 @@ async fn a_key_file_hides_the_metadata_and_is_needed_to_read_it() {
     let spec = nodes(1, &store).with("klamm.remote.backup.key.file", &key.display().to_string());
     let cluster = Cluster::start(&spec).await.unwrap();
     let at = create(&cluster, "confidential", "remote.storage.enable=true").await;
-    crate::restore::until_uploaded(&cluster, &at, 0).await;
+    crate::tier::restore::until_uploaded(&cluster, &at, 0).await;
     assert_eq!(newest_has(&store, "confidential").await, Ok(false));
     std::fs::write(&key, SECRET.to_uppercase()).unwrap();
-    let (code, text) = crate::restore::restore(&cluster, &["--dry-run"]);
+    let (code, text) = crate::tier::restore::restore(&cluster, &["--dry-run"]);
     assert!(code == Some(1) && text.contains("encrypted with a key that"), "{text}");
 }

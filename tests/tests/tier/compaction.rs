@@ -7,9 +7,9 @@ use klamm_tests::cluster::Cluster;
 use klamm_tests::stores::TestStore;
 use klamm_tests::workload::read_logs;
 
-use crate::replicas::{create, directory, reassign, spec};
-use crate::restore::{restore, start_all, until_uploaded, wipe};
-use crate::topic::{Topic, until};
+use crate::tier::replicas::{create, directory, reassign, spec};
+use crate::tier::restore::{restore, start_all, until_uploaded, wipe};
+use crate::tier::topic::{Topic, until};
 
 const COMPACT: (&str, &str) = ("cleanup.policy", "compact");
 /// Tombstones go as soon as possible.

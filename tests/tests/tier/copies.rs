@@ -7,11 +7,11 @@ use klamm_tests::cluster::Cluster;
 use klamm_tests::stores::{BUCKET, TestStore};
 use klamm_tier::ownership::{Place, PlaceMark};
 
-use crate::histories::{CONTESTED, claim, klamm, outlast_the_notice};
-use crate::restore::{create, start_all, until_uploaded, wipe};
-use crate::topic::{Topic, until};
-use crate::uploads::{TRIMMED, copy_tree, until_alarm};
-use crate::{PATIENCE, nodes};
+use crate::tier::histories::{CONTESTED, claim, klamm, outlast_the_notice};
+use crate::tier::restore::{create, start_all, until_uploaded, wipe};
+use crate::tier::topic::{Topic, until};
+use crate::tier::uploads::{TRIMMED, copy_tree, until_alarm};
+use crate::tier::{PATIENCE, nodes};
 
 /// Returns stopped nodes with other ports, whose settings name `store`, and which have no directories.
 async fn staging(count: u16, store: &TestStore) -> Cluster {

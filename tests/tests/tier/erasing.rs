@@ -12,12 +12,12 @@ use klamm_tests::setup;
 use klamm_tests::stores::{BUCKET, TestStore};
 use klamm_types::{BrokerId, TopicPartition};
 
-use crate::PATIENCE;
-use crate::backups::SECRET;
-use crate::replicas::{self, spec};
-use crate::restore::{create, produce, restore, until_uploaded};
-use crate::topic::until;
-use crate::trash;
+use crate::tier::PATIENCE;
+use crate::tier::backups::SECRET;
+use crate::tier::replicas::{self, spec};
+use crate::tier::restore::{create, produce, restore, until_uploaded};
+use crate::tier::topic::until;
+use crate::tier::trash;
 
 /// Runs a command against the cluster, which must succeed.
 pub(crate) fn klamm(cluster: &Cluster, arguments: &[&str]) {

@@ -11,8 +11,8 @@ use klamm_tests::workload::{Writers, assert_nothing_lost};
 use klamm_types::SplitMix64;
 use tokio::time::sleep;
 
-use crate::nodes;
-use crate::topic::Topic;
+use crate::tier::nodes;
+use crate::tier::topic::Topic;
 
 const TOPICS: [&str; 3] = ["orders", "payments", "refunds"];
 /// The writers' timestamps are old, so segments roll and leave the local disks all the time.

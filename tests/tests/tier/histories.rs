@@ -13,10 +13,10 @@ use klamm_tier::backup::{self, BackupName, HistoryMark};
 use klamm_types::Offset;
 use tokio::time::Instant;
 
-use crate::nodes;
-use crate::restore::{create, restore, start_all, stated_end, until_uploaded};
-use crate::topic::{Topic, until};
-use crate::uploads::{TRIMMED, copy_tree, until_alarm};
+use crate::tier::nodes;
+use crate::tier::restore::{create, restore, start_all, stated_end, until_uploaded};
+use crate::tier::topic::{Topic, until};
+use crate::tier::uploads::{TRIMMED, copy_tree, until_alarm};
 
 pub(crate) const CONTESTED: &str = "store-contested";
 

@@ -15,7 +15,7 @@ use klamm_tests::stores::TestStore;
 use klamm_tests::tools::{Jars, workspace};
 use tempfile::TempDir;
 
-use crate::nodes;
+use crate::tier::nodes;
 
 const RECORDING: &str = include_str!("kafka/kafka-4.4.0.txt");
 

@@ -1,7 +1,5 @@
 //! Tiered storage on live nodes, with a directory and with MinIO as their store.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
-
 mod access;
 mod backups;
 mod compaction;

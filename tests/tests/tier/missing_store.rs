@@ -7,9 +7,9 @@ use klamm_tests::cluster::Cluster;
 use klamm_tests::stores::TestStore;
 use klamm_types::BrokerId;
 
-use crate::PATIENCE;
-use crate::replicas::{KEPT, TRIMMED, create, directory, reassign, segments, spec, until_in_sync};
-use crate::topic::{Topic, until};
+use crate::tier::PATIENCE;
+use crate::tier::replicas::{KEPT, TRIMMED, create, directory, reassign, segments, spec, until_in_sync};
+use crate::tier::topic::{Topic, until};
 
 const OFF: [(&str, &str); 2] = [("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")];
 

@@ -10,8 +10,8 @@ use klamm_tests::node_process::binary;
 use klamm_tests::stores::TestStore;
 use klamm_tests::{setup, skip, tools};
 
-use crate::nodes;
-use crate::topic::{Topic, until};
+use crate::tier::nodes;
+use crate::tier::topic::{Topic, until};
 
 /// Runs a command without a terminal, and returns its standard error. It must succeed.
 fn in_a_script(cluster: &Cluster, line: &str) -> String {

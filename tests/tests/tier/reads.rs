@@ -29,9 +29,9 @@ use klamm_types::{BrokerId, Offset, PartitionId, Timestamp, TopicId, TopicName, 
 use serde_json::{Value, json};
 use tokio::process::Command;
 
-use crate::topic::{Topic, until};
-use crate::uploads::until_alarm;
-use crate::{PATIENCE, nodes};
+use crate::tier::topic::{Topic, until};
+use crate::tier::uploads::until_alarm;
+use crate::tier::{PATIENCE, nodes};
 
 const TIERED: [(&str, &str); 2] = [("remote.storage.enable", "true"), ("retention.ms", "-1")];
 
@@ -358,8 +358,10 @@ async fn status_needs_describe_on_the_topic_and_verify_and_claim_alter_on_the_cl
     let admin = TierAdmin::new(cluster.admin());
     admin.claim().await.unwrap();
     let audit = || std::fs::read_to_string(cluster.home(1).join("audit")).unwrap_or_default();
-    crate::topic::until("the claim in the audit log", async || audit().contains("object-store : claim"))
-        .await;
+    crate::tier::topic::until("the claim in the audit log", async || {
+        audit().contains("object-store : claim")
+    })
+    .await;
 
     allow_only(&cluster, ResourceType::Topic, "orders", Operation::Describe).await;
     allow_only(&cluster, ResourceType::Topic, "salaries", Operation::Create).await;

@@ -8,9 +8,9 @@ use klamm_tests::node_process::binary;
 use klamm_tests::stores::TestStore;
 use klamm_types::{Offset, PartitionId, TopicName, TopicPartition};
 
-use crate::replicas::spec;
-use crate::restore::{numbered, produce, records, start_all};
-use crate::topic::{Topic, until};
+use crate::tier::replicas::spec;
+use crate::tier::restore::{numbered, produce, records, start_all};
+use crate::tier::topic::{Topic, until};
 
 const TIERED: [(&str, &str); 1] = [("remote.storage.enable", "true")];
 

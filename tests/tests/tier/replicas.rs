@@ -17,9 +17,9 @@ use klamm_tests::stores::{StoreFault, TestStore};
 use klamm_tests::transactional::{Generation, TransactionalProducer};
 use klamm_types::{BrokerId, LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 
-use crate::reads::klamm_tier;
-use crate::topic::{Topic, metric, until};
-use crate::{PATIENCE, nodes};
+use crate::tier::reads::klamm_tier;
+use crate::tier::topic::{Topic, metric, until};
+use crate::tier::{PATIENCE, nodes};
 
 const TIERED: (&str, &str) = ("remote.storage.enable", "true");
 /// Records leave the local disks as soon as they are uploaded.

@@ -20,7 +20,7 @@ use klamm_tests::workload::read_logs;
 use klamm_tier::segment::{PartitionKey, Receipt};
 use klamm_types::{Offset, PartitionId, TopicId, TopicName, TopicPartition};
 
-use crate::{PATIENCE, nodes};
+use crate::tier::{PATIENCE, nodes};
 
 const TIERED: &str = "remote.storage.enable=true";
 
@@ -160,7 +160,7 @@ fn acl() -> AclBinding {
 }
 
 fn secured(store: &TestStore) -> ClusterSpec {
-    std::fs::write(store.file("key"), crate::backups::SECRET).unwrap();
+    std::fs::write(store.file("key"), crate::tier::backups::SECRET).unwrap();
     nodes(3, store)
         .with("klamm.remote.backup.key.file", &store.file("key").display().to_string())
         .with("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")
@@ -274,8 +274,8 @@ async fn a_replaced_cluster_that_still_runs_deletes_nothing_that_the_new_one_nee
     until_logged(&mut old, "belongs to another cluster").await;
     start_all(&mut new).await;
     // The old cluster has objected, so the new one deletes nothing until an operator has chosen it.
-    crate::uploads::until_alarm(&new, "store-contested", Some("another history")).await;
-    let (code, text) = crate::histories::claim(&new, &["--yes"]);
+    crate::tier::uploads::until_alarm(&new, "store-contested", Some("another history")).await;
+    let (code, text) = crate::tier::histories::claim(&new, &["--yes"]);
     assert_eq!(code, Some(0), "{text}");
     // By the time that the new cluster has collected garbage of its own, the old one would have too.
     let marker = create(&new, "marker", TIERED).await;

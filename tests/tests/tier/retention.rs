@@ -12,11 +12,11 @@ use klamm_tests::setup;
 use klamm_tests::stores::TestStore;
 use klamm_types::{BrokerId, TopicPartition};
 
-use crate::restore::{create, restore, start_all, until_uploaded, wipe};
-use crate::topic::Topic;
-use crate::trash::klamm;
-use crate::uploads::until_alarm;
-use crate::{PATIENCE, nodes};
+use crate::tier::restore::{create, restore, start_all, until_uploaded, wipe};
+use crate::tier::topic::Topic;
+use crate::tier::trash::klamm;
+use crate::tier::uploads::until_alarm;
+use crate::tier::{PATIENCE, nodes};
 
 const FOREVER: &str = "log.retention.hours=-1";
 

@@ -19,8 +19,8 @@ use klamm_types::{BrokerId, SplitMix64, TopicPartition};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use crate::restore::{restore, start_all, stated_end, until_uploaded, wipe};
-use crate::{PATIENCE, nodes};
+use crate::tier::restore::{restore, start_all, stated_end, until_uploaded, wipe};
+use crate::tier::{PATIENCE, nodes};
 
 /// Not the default, which is copied by its name.
 const SCHEMAS: &str = "meanings";

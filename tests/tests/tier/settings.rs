@@ -16,7 +16,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
 use tokio_rustls::rustls::pki_types::PrivateKeyDer;
 
-use crate::nodes;
+use crate::tier::nodes;
 
 const ON: &str = "remote.storage.enable=true";
 
@@ -76,9 +76,9 @@ async fn a_default_cannot_compact_a_topic_with_remote_records() {
     let store = TestStore::directory().unwrap();
     let cluster = Cluster::start(&nodes(1, &store)).await.unwrap();
     let admin = cluster.admin();
-    let at = crate::restore::create(&cluster, "orders", ON).await;
-    crate::restore::produce(&cluster, &at, 0..1).await;
-    crate::restore::until_uploaded(&cluster, &at, 1).await;
+    let at = crate::tier::restore::create(&cluster, "orders", ON).await;
+    crate::tier::restore::produce(&cluster, &at, 0..1).await;
+    crate::tier::restore::until_uploaded(&cluster, &at, 1).await;
     let compact = async || alter(&admin, ConfigResource::AllBrokers, "log.cleanup.policy=compact").await;
     assert!(compact().await.unwrap_err().contains("the topic orders has remote records"));
     alter(&admin, ConfigResource::Topic("orders".to_owned()), "cleanup.policy=delete").await.unwrap();

@@ -19,7 +19,7 @@ use klamm_tier::segment::PartitionKey;
 use klamm_tier::{Remote, Store, TierLimits};
 use klamm_types::{Offset, PartitionId, SplitMix64, TierPointer, TopicId, TopicName, TopicPartition};
 
-use crate::PATIENCE;
+use crate::tier::PATIENCE;
 
 /// Ten records fit into a segment.
 pub(crate) const RECORD_BYTES: u64 = 100_000;

@@ -12,10 +12,10 @@ use klamm_tests::workload;
 use klamm_types::TopicPartition;
 use tokio::process::Command;
 
-use crate::restore::{create, restore, start_all, until_uploaded, wipe};
-use crate::topic::{Topic, until};
-use crate::uploads::TRIMMED;
-use crate::{PATIENCE, nodes};
+use crate::tier::restore::{create, restore, start_all, until_uploaded, wipe};
+use crate::tier::topic::{Topic, until};
+use crate::tier::uploads::TRIMMED;
+use crate::tier::{PATIENCE, nodes};
 
 fn with_grace(count: u16, store: &TestStore) -> ClusterSpec {
     nodes(count, store).with("klamm.trash.retention.ms", "86400000")

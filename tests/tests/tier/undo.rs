@@ -10,12 +10,12 @@ use klamm_tests::setup;
 use klamm_tests::stores::{BUCKET, TestStore};
 use klamm_types::{Offset, TopicId, TopicPartition};
 
-use crate::erasing::klamm;
-use crate::replicas::spec;
-use crate::restore::{
+use crate::tier::erasing::klamm;
+use crate::tier::replicas::spec;
+use crate::tier::restore::{
     create, numbered, produce, records, restore, start_all, until_logged, until_planned, until_uploaded, wipe,
 };
-use crate::topic::until;
+use crate::tier::topic::until;
 
 /// Records leave the disks as soon as they are uploaded.
 const TIERED: &str = "remote.storage.enable=true local.retention.ms=1";

@@ -13,11 +13,11 @@ use klamm_tests::stores::{StoreFault, TestStore};
 use klamm_types::{BrokerId, LeaderEpoch, Offset, SegmentName};
 use tokio::process::Command;
 
-use crate::histories::claim;
-use crate::restore::{start_all, until_uploaded};
-use crate::topic::{RECORD_BYTES, Topic, metric, until, until_metric};
-use crate::trash::klamm;
-use crate::{PATIENCE, nodes};
+use crate::tier::histories::claim;
+use crate::tier::restore::{start_all, until_uploaded};
+use crate::tier::topic::{RECORD_BYTES, Topic, metric, until, until_metric};
+use crate::tier::trash::klamm;
+use crate::tier::{PATIENCE, nodes};
 
 /// Records leave the local disks as soon as they are uploaded.
 pub(crate) const TRIMMED: [(&str, &str); 2] =

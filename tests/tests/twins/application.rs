@@ -15,9 +15,9 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::driver::{Driver, Event, Failure};
-use crate::ledger::{Harm, Harms, Ledger, Logs, Outcome, Partition, Stored, is_about_rebalance};
-use crate::program::{ACTS, Client, DELETED_TOPIC, Oddity, Program, Step};
+use crate::twins::driver::{Driver, Event, Failure};
+use crate::twins::ledger::{Harm, Harms, Ledger, Logs, Outcome, Partition, Stored, is_about_rebalance};
+use crate::twins::program::{ACTS, Client, DELETED_TOPIC, Oddity, Program, Step};
 
 /// A step that takes longer hangs. No fault lasts nearly as long.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(75);

@@ -15,7 +15,7 @@ use tokio::process::{Child, ChildStdin};
 use tokio::sync::Mutex;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-use crate::program::Client;
+use crate::twins::program::Client;
 
 /// An error, as a client reports it.
 #[derive(Clone, Debug, Deserialize)]

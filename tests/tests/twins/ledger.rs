@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::driver::Failure;
+use crate::twins::driver::Failure;
 
 /// The number of a topic in its program, and a partition.
 pub(crate) type Partition = (usize, i32);

@@ -1,8 +1,6 @@
 //! Twin runs: the same programs of clients' calls run on Klamm and on Apache Kafka, and Klamm must do no harm that Kafka
 //! does not do. `docs/internals/campaigns.md` describes them.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
-
 mod application;
 mod driver;
 mod ledger;
@@ -16,10 +14,10 @@ use std::path::{Path, PathBuf};
 
 use klamm_tests::{rounds, skip};
 
-use crate::driver::Installed;
-use crate::ledger::{Harm, Harms};
-use crate::program::Client;
-use crate::run::{System, run};
+use crate::twins::driver::Installed;
+use crate::twins::ledger::{Harm, Harms};
+use crate::twins::program::Client;
+use crate::twins::run::{System, run};
 
 /// So many seeds share a cluster and its faults. With more, two cores cannot keep a quorum.
 const SEEDS_PER_ROUND: u64 = 25;

@@ -14,10 +14,10 @@ use tokio::sync::watch;
 use tokio::task::{LocalSet, spawn_local};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::application::{Application, PATIENCE};
-use crate::driver::{Driver, Installed};
-use crate::ledger::Harms;
-use crate::program::{Client, Program};
+use crate::twins::application::{Application, PATIENCE};
+use crate::twins::driver::{Driver, Installed};
+use crate::twins::ledger::Harms;
+use crate::twins::program::{Client, Program};
 
 /// How long the next act waits for the slowest program. One that needs the failed node falls behind, and catches up later.
 const ACT_TIME_MAX: Duration = Duration::from_secs(3);

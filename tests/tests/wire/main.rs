@@ -2,8 +2,6 @@
 //!
 //! Samples of every message in every version, whole and damaged, go to a small Java program that decodes them
 //! with the classes of `kafka-clients` and encodes the result again.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
-
 mod every_version;
 mod kafka_serializers;
 mod records;

@@ -8,7 +8,7 @@ use klamm_protocol::records::{GroupCoordinatorRecord, ShareCoordinatorRecord, Tr
 use klamm_tests::skip;
 use klamm_tests::tools::workspace;
 
-use crate::kafka_serializers::{Case, KafkaSerializers};
+use crate::wire::kafka_serializers::{Case, KafkaSerializers};
 
 const SAMPLES: u64 = 12;
 

@@ -14,7 +14,7 @@ use klamm_protocol::{ApiKey, Budget, DecodeError, ErrorCode, Reader, Request, Re
 use klamm_tests::skip;
 use klamm_tests::tools::workspace;
 
-use crate::kafka_serializers::{Case, KafkaSerializers};
+use crate::wire::kafka_serializers::{Case, KafkaSerializers};
 
 const SAMPLES: u64 = 6;
 

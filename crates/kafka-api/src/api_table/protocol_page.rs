@@ -43,7 +43,7 @@ with `tests/requests.txt`, and fails when they differ.
 To generate the page again, with the tools that those tests need:
 
 ```sh
-KLAMM_RECORD_REQUESTS=1 cargo test -p klamm-tests --test wire --test clients --test kafka_tools --test cluster
+KLAMM_RECORD_REQUESTS=1 cargo xtask system wire clients kafka_tools cluster
 cargo test -p klamm-kafka-api the_table_is_written_down
 ```
 

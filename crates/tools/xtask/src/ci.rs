@@ -14,6 +14,7 @@ use clap::Args;
 
 use self::skips::Skips;
 use self::steps::{NODES, STEPS, Step, Tier};
+use crate::system_tests;
 use crate::workspace::Workspace;
 
 /// The options of all three commands.
@@ -33,7 +34,7 @@ pub(crate) struct Options {
 /// The command line of `system`.
 #[derive(Args)]
 pub(crate) struct SystemOptions {
-    /// Test programs of `tests/`, such as `cluster` or `tier`, or steps, such as `mutants`. The default is all but
+    /// Modules of the system tests, such as `cluster` or `tier`, or steps, such as `mutants`. The default is all but
     /// `bench` and `fuzz`
     #[arg(value_name = "AREA", conflicts_with = "only")]
     areas: Vec<String>,
@@ -46,8 +47,8 @@ struct Context<'a> {
     workspace: &'a Workspace,
     skips: Skips,
     fuzz_time: Duration,
-    /// The test programs that the step `nodes` runs; all if empty.
-    programs: Vec<&'a str>,
+    /// The modules of the system tests that the step `nodes` runs; all if empty.
+    modules: Vec<&'a str>,
 }
 
 enum Outcome {
@@ -63,11 +64,11 @@ pub(crate) fn check(workspace: &Workspace, options: &Options) -> anyhow::Result<
 
 /// `cargo xtask system`.
 pub(crate) fn system(workspace: &Workspace, system: &SystemOptions) -> anyhow::Result<()> {
-    let known = workspace.package(nextest::NODE_TESTS).into_iter();
-    let known: Vec<_> = known.flat_map(|package| package.targets_of_kind("test")).collect();
-    let (mut only, programs) = sort_areas(&system.areas, &known)?;
+    let known = system_tests::areas(workspace)?;
+    let known: Vec<_> = known.iter().map(String::as_str).collect();
+    let (mut only, modules) = sort_areas(&system.areas, &known)?;
     only.extend(&system.options.only);
-    run(workspace, &system.options, &choose(&[Tier::System], &only), programs)
+    run(workspace, &system.options, &choose(&[Tier::System], &only), modules)
 }
 
 /// `cargo xtask ci`: `cargo test`, `check` and `system`.
@@ -84,33 +85,32 @@ fn choose(tiers: &[Tier], only: &[&str]) -> Vec<&'static Step> {
     STEPS.iter().filter(is_chosen).collect()
 }
 
-/// The steps that these areas need, and the areas that are test programs.
+/// The steps that these areas need, and the areas that are modules of the system tests.
 fn sort_areas<'a>(areas: &'a [String], known: &[&str]) -> anyhow::Result<(Vec<&'static str>, Vec<&'a str>)> {
     let of_system: Vec<_> = choose(&[Tier::System, Tier::Soak], &[]).iter().map(|step| step.name).collect();
     let mut steps = Vec::new();
-    let mut programs = Vec::new();
+    let mut modules = Vec::new();
     for area in areas {
         if known.contains(&area.as_str()) {
             steps.extend(NODES);
-            programs.push(area.as_str());
+            modules.push(area.as_str());
         } else {
             let step = of_system.iter().find(|step| *step == area);
             ensure!(step.is_some(), "no area {area}; there are {}", [known, &of_system].concat().join(", "));
             steps.extend(step);
         }
     }
-    Ok((steps, programs))
+    Ok((steps, modules))
 }
 
 fn run<'a>(
     workspace: &'a Workspace,
     options: &Options,
     steps: &[&Step],
-    programs: Vec<&'a str>,
+    modules: Vec<&'a str>,
 ) -> anyhow::Result<()> {
     let skips = Skips::new(workspace, options.no_skips)?;
-    let context =
-        Context { workspace, skips, fuzz_time: Duration::from_secs(options.fuzz_seconds), programs };
+    let context = Context { workspace, skips, fuzz_time: Duration::from_secs(options.fuzz_seconds), modules };
     let mut outcomes = Vec::new();
     let mut goes_on = true;
     for step in steps {
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn an_area_is_a_test_program_or_a_step() {
+    fn an_area_is_a_module_or_a_step() {
         let areas = ["tier", "mutants"].map(str::to_owned);
         let sorted = sort_areas(&areas, &["cluster", "tier"]).unwrap();
         assert_eq!(sorted, (vec!["install", "nodes", "mutants"], vec!["tier"]));

@@ -12,6 +12,7 @@ use clap::{Args, ValueEnum};
 use crate::command::{self, cargo};
 use crate::dist;
 use crate::foreign_tools;
+use crate::system_tests;
 use crate::workspace::Workspace;
 
 const DASHBOARD: &str = "dashboard::each_query_of_the_dashboard_has_data_under_load";
@@ -79,8 +80,8 @@ fn check_dashboard(workspace: &Workspace, program: &Path) -> anyhow::Result<()> 
 /// Runs one ignored test of `tests/chaos` with `program`. The tests have the harness that starts nodes.
 fn test_command(workspace: &Workspace, program: &Path, test: &str) -> Command {
     let mut cargo = cargo(&workspace.root);
-    cargo.args(["test", "--locked", "-p", "klamm-tests", "--test", "chaos", "--"]);
-    cargo.args(["--ignored", "--nocapture", "--exact", test]);
+    cargo.args(["test", "--locked", "-p", system_tests::PACKAGE, "--test", system_tests::BINARY, "--"]);
+    cargo.args(["--ignored", "--nocapture", "--exact", &format!("chaos::{test}")]);
     // This test was requested explicitly, so a skip is an error.
     cargo.env("KLAMM_BIN", program).env("KLAMM_NO_SKIPS", "1");
     cargo

@@ -22,6 +22,7 @@ mod foreign_tools;
 mod mutants;
 mod side_by_side;
 mod soak;
+mod system_tests;
 mod test_programs;
 mod tidy;
 mod verdict;

@@ -14,9 +14,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, ensure};
 use clap::Args;
 
-use self::campaigns::{CAMPAIGNS, Campaign, Part, RELEASED_COMMIT, Work};
+use self::campaigns::{CAMPAIGNS, Campaign, LongTests, Part, RELEASED_COMMIT, Work};
 use self::results::{Outcome, Results};
 use crate::command::{self, cargo, stdout_of};
+use crate::system_tests;
 use crate::verdict::count_passed;
 use crate::workspace::Workspace;
 
@@ -121,9 +122,8 @@ impl Runner<'_> {
         let mut command = cargo(&self.workspace.root);
         match work {
             Work::Tests(tests) | Work::Upgrade(tests) => {
-                command.args(["test", "--locked", "--profile", self.profile, "--package", tests.package]);
-                command.args(tests.programs.iter().flat_map(|program| ["--test", program]));
-                command.args(["--", "--ignored", "--nocapture", "--test-threads", "1"]).args(tests.names);
+                command.args(self.cargo_test(tests)).args(["--nocapture", "--test-threads", "1"]);
+                command.args(self.filters(tests)?);
             }
             Work::Simulation(args) => {
                 command.args(["run", "--locked", "--profile", self.profile, "--package", "klamm-sim", "--"]);
@@ -135,6 +135,29 @@ impl Runner<'_> {
             command.env("KLAMM_OLD_BIN", self.released_program()?);
         }
         Ok(command)
+    }
+
+    /// Cargo's arguments for all ignored tests in the binaries that contain `tests`.
+    fn cargo_test(&self, tests: &LongTests) -> Vec<&str> {
+        let binaries = match tests.package {
+            system_tests::PACKAGE => &[system_tests::BINARY],
+            _ => tests.programs,
+        };
+        let mut args = vec!["test", "--locked", "--profile", self.profile, "--package", tests.package];
+        args.extend(binaries.iter().flat_map(|binary| ["--test", *binary]));
+        args.extend(["--", "--ignored"]);
+        args
+    }
+
+    /// The arguments that select `tests` in those binaries.
+    fn filters(&self, tests: &LongTests) -> anyhow::Result<Vec<String>> {
+        if tests.package != system_tests::PACKAGE {
+            return Ok(tests.names.iter().copied().map(str::to_owned).collect());
+        }
+        let listing = stdout_of(cargo(&self.workspace.root).args(self.cargo_test(tests)).arg("--list"))?;
+        let selected = system_tests::select(&listing, tests.programs, tests.names);
+        ensure!(!selected.is_empty(), "no test in {:?} has the names {:?}", tests.programs, tests.names);
+        Ok(["--exact"].into_iter().chain(selected).map(str::to_owned).collect())
     }
 
     /// Builds the last release from the history, once.

@@ -13,9 +13,9 @@ use tokio::process::{ChildStdin, ChildStdout};
 use tokio::task::{JoinSet, LocalSet, spawn_blocking};
 use tokio::time::timeout;
 
-use crate::client::{CLIENTS, Driver, parse};
-use crate::work::at;
-use crate::{DRIVER_TIME_MAX, three};
+use crate::clients::client::{CLIENTS, Driver, parse};
+use crate::clients::work::at;
+use crate::clients::{DRIVER_TIME_MAX, three};
 
 const TEST: &str = "every_client_is_fenced_times_out_and_recovers";
 const MESSAGE_BYTES_MAX: usize = 1_000;

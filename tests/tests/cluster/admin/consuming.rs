@@ -12,7 +12,7 @@ use klamm_tests::process::Process;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::verbs::Verbs;
-use crate::SECOND;
+use crate::cluster::SECOND;
 
 /// The standard output of a command that must succeed, with spaces between its lines.
 async fn printed(cluster: &Cluster, line: &str) -> String {

@@ -7,7 +7,7 @@ use klamm_tests::cluster::{Cluster, wait_for};
 use serde_json::json;
 
 use super::verbs::Verbs;
-use crate::{SECOND, three};
+use crate::cluster::{SECOND, three};
 
 /// The message of a command that ends with the exit code for wrong usage.
 async fn refusal(verbs: &Verbs, line: &str) -> String {

@@ -14,7 +14,7 @@ use klamm_types::{Timestamp, TopicPartition};
 use serde_json::{Value, json};
 use tokio::process::Command;
 
-use crate::{SECOND, broker, create, create_with, three};
+use crate::cluster::{SECOND, broker, create, create_with, three};
 
 const RECORDS: u64 = 12;
 
@@ -121,7 +121,8 @@ async fn partitions_without_a_leader_and_elections_are_counted() {
         ])
     };
     let led = admin.wait_for_leaders("orders").await.unwrap().partitions;
-    let led = led.iter().filter(|partition| partition.leader == Some(crate::broker(killed))).count() as u64;
+    let led = led.iter().filter(|partition| partition.leader == Some(crate::cluster::broker(killed))).count()
+        as u64;
     assert!(led > 0, "three partitions have leaders on three brokers");
     let mut before = Vec::new();
     for id in &survivors {

@@ -8,7 +8,7 @@ use klamm_tests::node_process::binary;
 use tokio::process::Command;
 
 use super::verbs::Verbs;
-use crate::SECOND;
+use crate::cluster::SECOND;
 
 /// The arguments, the exit code, the cause, and a part of the fix.
 const MISTAKES: [(&str, i32, &str, &str); 12] = [

@@ -8,7 +8,7 @@ use klamm_tests::node_process::binary;
 use tokio::process::Command;
 use tokio::time::Instant;
 
-use crate::SECOND;
+use crate::cluster::SECOND;
 
 /// Sends a request of a little over 11,000 bytes. Returns its throttle time.
 async fn produce(connection: &Connection) -> i32 {

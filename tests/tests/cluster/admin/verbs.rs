@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::Command;
 
-use crate::{SECOND, create_with, three};
+use crate::cluster::{SECOND, create_with, three};
 
 /// The verbs of one cluster.
 pub(crate) struct Verbs(String);
@@ -95,12 +95,12 @@ async fn topics_are_created_listed_described_and_deleted() {
 
 /// Waits until each of `nodes` reports this leader and these replicas of orders-0, all in sync.
 async fn placed(cluster: &Cluster, nodes: &[u16], leader: u16, replicas: &[u16]) {
-    let replicas: Vec<_> = replicas.iter().copied().map(crate::broker).collect();
+    let replicas: Vec<_> = replicas.iter().copied().map(crate::cluster::broker).collect();
     for id in nodes {
         let known = wait_for("the partition is in its place", 60 * SECOND, async || {
             let topic = cluster.client_at(*id).topic("orders").await.map_err(|error| error.to_string())?;
             let found = &topic.partitions[0];
-            let is_placed = found.leader == Some(crate::broker(leader))
+            let is_placed = found.leader == Some(crate::cluster::broker(leader))
                 && found.replicas == replicas
                 && found.in_sync_replicas.len() == replicas.len();
             if is_placed { Ok(()) } else { Err(format!("{found:?}")) }

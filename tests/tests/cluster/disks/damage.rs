@@ -17,8 +17,8 @@ use klamm_tests::transactional::{Generation, TransactionalProducer};
 use klamm_types::{Offset, PartitionId, Timestamp, TopicName, TopicPartition};
 use tokio::process::Command;
 
-use crate::admin::verbs::Verbs;
-use crate::{SECOND, broker, three};
+use crate::cluster::admin::verbs::Verbs;
+use crate::cluster::{SECOND, broker, three};
 
 const MANUAL: &str = include_str!("../../../../docs/operate/damaged-files.md");
 const RECOVERY: &str = include_str!("../../../../docs/operate/recovery.md");
@@ -168,7 +168,7 @@ async fn a_loss_without_a_sound_copy_is_reported_until_it_is_accepted() {
     let accept = documented("klamm partition accept-loss");
     let suggested = format!("`klamm {}`", accept[..accept.len() - 1].join(" "));
     assert!(!health_with(&cluster, &suggested).await);
-    let finding = crate::planner::why::expect(&Verbs::at(&cluster, 1), "", "no-sound-copy").await;
+    let finding = crate::cluster::planner::why::expect(&Verbs::at(&cluster, 1), "", "no-sound-copy").await;
     assert!(finding["what"].as_str().unwrap().contains(&format!("{suggested}, which loses")), "{finding}");
     assert_eq!(finding["command"], "klamm cluster health --wait 600");
     let alarms =
@@ -290,7 +290,7 @@ async fn with_coordinators() -> (Cluster, Vec<TransactionalProducer>) {
     let spec =
         three().with("offsets.topic.num.partitions", "1").with("transaction.state.log.num.partitions", "1");
     let cluster = Cluster::start(&spec).await.unwrap();
-    crate::create(&cluster.admin(), "orders", 1).await;
+    crate::cluster::create(&cluster.admin(), "orders", 1).await;
     let mut producers = Vec::new();
     for name in GROUPS {
         let offsets = BTreeMap::from([(orders(), Offset(7))]);
@@ -472,8 +472,8 @@ async fn the_cost_of_checked_reads_and_of_the_scrub() {
     let spec = spec.with("log.flush.offset.checkpoint.interval.ms", "3600000");
     let mut cluster = Cluster::start(&spec).await.unwrap();
     // Each log stays below the 64 MiB after which it is checkpointed, so all of it is tail until the restart.
-    crate::create_with(&cluster.admin(), "old", 24, 1).await;
-    crate::create_with(&cluster.admin(), "new", 1, 1).await;
+    crate::cluster::create_with(&cluster.admin(), "old", 24, 1).await;
+    crate::cluster::create_with(&cluster.admin(), "new", 1, 1).await;
     perf(&cluster, "perf produce --topic old --records 1000000 --duration 600").await;
     let (unchecked, reads) = catch_up(&mut cluster).await;
     assert!(reads < 1.5, "the tail was checked: {reads:.2} reads of each byte");

@@ -18,9 +18,9 @@ use klamm_tests::workload::Writers;
 use klamm_tests::workload::assert_nothing_lost;
 use klamm_types::{BrokerId, TopicPartition};
 
-use crate::admin::verbs::Verbs;
-use crate::planner::why;
-use crate::{SECOND, broker, follower, three};
+use crate::cluster::admin::verbs::Verbs;
+use crate::cluster::planner::why;
+use crate::cluster::{SECOND, broker, follower, three};
 
 const PARTITIONS: i32 = 12;
 

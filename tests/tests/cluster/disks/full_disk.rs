@@ -20,9 +20,9 @@ use klamm_tests::workload::assert_nothing_lost;
 use klamm_tests::{disk, skip};
 use klamm_types::Offset;
 
-use crate::admin::verbs::Verbs;
-use crate::planner::why;
-use crate::{SECOND, broker, create, create_with, follower, three};
+use crate::cluster::admin::verbs::Verbs;
+use crate::cluster::planner::why;
+use crate::cluster::{SECOND, broker, create, create_with, follower, three};
 
 /// How much room records leave on a disk of the harness: a twentieth of a gigabyte.
 const RESERVE: u64 = (1 << 30) / 20;

@@ -18,9 +18,9 @@ use tempfile::TempDir;
 use tokio::time::Instant;
 
 use super::directories::{ends_of, until_written};
-use crate::admin::verbs::Verbs;
-use crate::failover::broker_kill::all_in_sync;
-use crate::{SECOND, broker, create, create_with, follower, three};
+use crate::cluster::admin::verbs::Verbs;
+use crate::cluster::failover::broker_kill::all_in_sync;
+use crate::cluster::{SECOND, broker, create, create_with, follower, three};
 
 /// A hang timeout with a probation of 12 s.
 const SHORT: &str = "600";
@@ -194,7 +194,7 @@ async fn is_reported(cluster: &mut Cluster, disks: &Disks, id: u16, may_be_fence
     });
     reported.await.unwrap();
     if !may_be_fenced {
-        crate::planner::why::expect(&Verbs::at(cluster, id % 3 + 1), "", "disk-demoted").await;
+        crate::cluster::planner::why::expect(&Verbs::at(cluster, id % 3 + 1), "", "disk-demoted").await;
     }
 }
 

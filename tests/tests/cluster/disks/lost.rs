@@ -11,7 +11,7 @@ use klamm_tests::cluster::{Cluster, wait_for};
 use klamm_tests::setup;
 use klamm_types::{Offset, PartitionId, Timestamp, TopicName, TopicPartition};
 
-use crate::{SECOND, broker, three};
+use crate::cluster::{SECOND, broker, three};
 
 async fn write(client: &Client, at: &TopicPartition, count: usize) {
     let producer = Producer::new(client.clone(), ProducerOptions::default());

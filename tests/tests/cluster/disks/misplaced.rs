@@ -18,8 +18,8 @@ use klamm_tests::{ports, replicas};
 use klamm_types::{PartitionId, TopicName, TopicPartition};
 
 use super::directories::until_written;
-use crate::admin::verbs::Verbs;
-use crate::{SECOND, broker, three};
+use crate::cluster::admin::verbs::Verbs;
+use crate::cluster::{SECOND, broker, three};
 
 /// Three nodes, and a topic whose partitions node 1 leads if it can.
 struct Scene {

@@ -13,8 +13,8 @@ use klamm_types::{PartitionId, TopicName, TopicPartition};
 use serde_json::Value;
 
 use super::directories::{ends_of, until_written};
-use crate::admin::verbs::Verbs;
-use crate::{SECOND, broker, three};
+use crate::cluster::admin::verbs::Verbs;
+use crate::cluster::{SECOND, broker, three};
 
 const RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 

@@ -6,8 +6,8 @@ use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
 use klamm_tests::distribution::Distribution;
 use tokio::time::{Instant, sleep};
 
-use crate::views::{View, Viewer, agreed};
-use crate::{SECOND, create, follower, three};
+use crate::cluster::views::{View, Viewer, agreed};
+use crate::cluster::{SECOND, create, follower, three};
 
 /// Controllers fence at most a minority of the brokers per second because of closed connections, which is one here. A
 /// second kill within that time would be detected only by the session timeout.

@@ -6,10 +6,10 @@ use klamm_tests::cluster::Cluster;
 use klamm_tests::distribution::Distribution;
 use tokio::time::Instant;
 
-use crate::changes::{Change, Changes, Outcome};
-use crate::digests::Digests;
-use crate::views::{self, View};
-use crate::{SECOND, create, three};
+use crate::cluster::changes::{Change, Changes, Outcome};
+use crate::cluster::digests::Digests;
+use crate::cluster::views::{self, View};
+use crate::cluster::{SECOND, create, three};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_accepted_change_is_lost_when_active_controllers_are_killed() {

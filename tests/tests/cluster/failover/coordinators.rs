@@ -13,7 +13,7 @@ use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
 use klamm_types::BrokerId;
 use tokio::time::Instant;
 
-use crate::{SECOND, create, three};
+use crate::cluster::{SECOND, create, three};
 
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;

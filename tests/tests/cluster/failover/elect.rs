@@ -7,7 +7,7 @@ use klamm_tests::cluster::Cluster;
 use klamm_tests::workload::assert_nothing_lost;
 use klamm_tests::workload::{Writers, verify};
 
-use crate::{SECOND, create, three, views};
+use crate::cluster::{SECOND, create, three, views};
 
 #[tokio::test]
 async fn three_nodes_elect_serve_and_come_back() {

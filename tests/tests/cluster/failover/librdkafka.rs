@@ -9,7 +9,7 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 use tokio::time::timeout;
 
-use crate::{SECOND, create_with};
+use crate::cluster::{SECOND, create_with};
 
 const PARTITIONS: i32 = 3;
 /// The expected result for a correct log.

@@ -13,8 +13,8 @@ use klamm_tests::cluster::{Cluster, wait_for};
 use klamm_types::Timestamp;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use crate::views::{Viewer, agreed};
-use crate::{SECOND, broker, create, follower, three};
+use crate::cluster::views::{Viewer, agreed};
+use crate::cluster::{SECOND, broker, create, follower, three};
 
 /// Long enough for a session that is refreshed too rarely to end, and shorter than the silence timeout.
 const SHORT: Duration = Duration::from_millis(400);

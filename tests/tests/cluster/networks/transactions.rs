@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use crate::SECOND;
+use crate::cluster::SECOND;
 
 pub(super) struct Transactions {
     client: Client,

@@ -6,8 +6,8 @@ use klamm_tests::steps;
 use serde_json::json;
 
 use super::{column, status, until_readyz, until_status};
-use crate::admin::verbs::Verbs;
-use crate::{SECOND, create, create_with, follower, three};
+use crate::cluster::admin::verbs::Verbs;
+use crate::cluster::{SECOND, create, create_with, follower, three};
 
 async fn assert_refused(verbs: &Verbs, line: &str, reason: &str) {
     let before = status(verbs).await;

@@ -12,8 +12,8 @@ use serde_json::{Value, json};
 use tokio::process::Command;
 
 use super::{column, eager, keeping, status, total, until_status};
-use crate::admin::verbs::Verbs;
-use crate::{SECOND, create, three};
+use crate::cluster::admin::verbs::Verbs;
+use crate::cluster::{SECOND, create, three};
 
 const COPIED: &str = "klamm_broker_move_copied_bytes_total";
 

@@ -8,8 +8,8 @@ use klamm_tests::workload::Writers;
 use klamm_tests::workload::assert_nothing_lost;
 
 use super::{eager, total, until_readyz};
-use crate::admin::verbs::Verbs;
-use crate::{SECOND, create};
+use crate::cluster::admin::verbs::Verbs;
+use crate::cluster::{SECOND, create};
 
 #[tokio::test]
 async fn a_node_is_ready_once_it_is_in_sync_and_the_next_one_waits_for_that() {

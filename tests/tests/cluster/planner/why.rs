@@ -10,8 +10,8 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use super::eager;
-use crate::admin::verbs::Verbs;
-use crate::{SECOND, create};
+use crate::cluster::admin::verbs::Verbs;
+use crate::cluster::{SECOND, create};
 
 /// Waits until the first finding about `subject`, or about the cluster, has `code`. Returns it.
 pub(crate) async fn expect(verbs: &Verbs, subject: &str, code: &str) -> Value {

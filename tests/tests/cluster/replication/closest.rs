@@ -11,7 +11,7 @@ use klamm_types::Timestamp;
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use crate::{SECOND, create, three};
+use crate::cluster::{SECOND, create, three};
 
 const RECORDS: usize = 2000;
 const VALUE_LEN: usize = 1000;

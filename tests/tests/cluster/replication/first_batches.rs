@@ -8,7 +8,7 @@ use klamm_tests::{skip, tools};
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use crate::{SECOND, broker, create, three};
+use crate::cluster::{SECOND, broker, create, three};
 
 /// Starts many producers, each with five batches in flight while their partition has too few replicas in sync, then
 /// lowers the minimum, repeatedly. Prints records that were reported as delivered but are missing, duplicates, and
@@ -68,7 +68,7 @@ async fn librdkafka_loses_no_record_that_it_sends_before_a_partition_takes_any()
     let mut cluster = Cluster::start(&three()).await.unwrap();
     let admin = cluster.admin();
     create(&admin, "orders", 1).await;
-    let gone = crate::follower(&cluster).await;
+    let gone = crate::cluster::follower(&cluster).await;
     cluster.node(gone).kill().unwrap();
     wait_for("the killed node leaves the in-sync set", 30 * SECOND, async || {
         let topic = admin.wait_for_leaders("orders").await.map_err(|error| error.to_string())?;

@@ -8,7 +8,7 @@ use klamm_tests::cluster::{Cluster, wait_for};
 use klamm_tests::requests::admin_page;
 use klamm_types::{Timestamp, TopicPartition};
 
-use crate::{SECOND, create, three};
+use crate::cluster::{SECOND, create, three};
 
 /// The lag window. Longer than what a busy machine does to a sound follower.
 const LAG_TIME_MAX: Duration = Duration::from_secs(5);

@@ -16,8 +16,8 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
-use crate::disks::directories::until_written;
-use crate::{SECOND, broker, three};
+use crate::cluster::disks::directories::until_written;
+use crate::cluster::{SECOND, broker, three};
 
 /// Enough records that they do not fit into the one response that a throttled replica gets.
 const ENOUGH: i64 = 1_000;

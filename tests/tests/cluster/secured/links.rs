@@ -8,8 +8,8 @@ use klamm_tests::workload::{Writers, verify};
 use klamm_types::Timestamp;
 use tempfile::NamedTempFile;
 
-use crate::failover::broker_kill::all_in_sync;
-use crate::{SECOND, create, three};
+use crate::cluster::failover::broker_kill::all_in_sync;
+use crate::cluster::{SECOND, create, three};
 
 fn secret() -> NamedTempFile {
     let file = NamedTempFile::new().unwrap();

@@ -19,7 +19,7 @@ use tempfile::TempDir;
 use tokio::process::Command;
 use tokio::time::Duration;
 
-use crate::create_with;
+use crate::cluster::create_with;
 
 const PATIENCE: Duration = Duration::from_secs(120);
 

@@ -15,7 +15,7 @@ use tokio::io::{
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 
-use crate::HOSTILE;
+use crate::console::HOSTILE;
 
 pub(crate) const PLUGIN: &str = "com.example.FileConnector";
 /// The value of the setting `pin`, which only the plug-in's definition shows to be a secret.

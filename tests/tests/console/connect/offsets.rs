@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::mock::{PIN, PLUGIN, Worker};
 use super::{User, assert_has};
-use crate::forms::{between, unescaped};
+use crate::console::forms::{between, unescaped};
 
 /// The sink `archive` has the offset 1 in a topic with three records.
 pub(super) async fn only_what_is_shown_is_changed(anna: &User<'_>, worker: &Worker) {
@@ -48,7 +48,7 @@ pub(super) async fn only_what_is_shown_is_changed(anna: &User<'_>, worker: &Work
     let replacing = anna.post("/connect/import", &[("json", &document)]).await.body;
     assert_has(&replacing, &["The connector feed exists", "&quot;pin&quot;:null"]);
     worker.state.lock().received.clear();
-    anna.get(&format!("/connect/import?preview&json={}", crate::browser::encoded(&document))).await;
+    anna.get(&format!("/connect/import?preview&json={}", crate::console::browser::encoded(&document))).await;
     assert_eq!(worker.state.lock().received, [""; 0], "a link makes no plug-in run");
     worker.state.lock().connectors.remove("feed");
 }

@@ -17,8 +17,8 @@ use tokio::time::sleep;
 
 use super::mock::PIN;
 use super::{PATIENCE, User, assert_has};
-use crate::browser::{Browser, encoded};
-use crate::forms::Session;
+use crate::console::browser::{Browser, encoded};
+use crate::console::forms::Session;
 
 const SOURCE: &str = "orders: ä & b? #1+2;";
 const NEW_SOURCE: &str = "/new-connector?plugin=org.apache.kafka.connect.file.FileStreamSourceConnector";

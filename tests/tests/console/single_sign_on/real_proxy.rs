@@ -17,8 +17,8 @@ use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use super::{HEADER, with_tokens};
-use crate::browser::Browser;
-use crate::pages;
+use crate::console::browser::Browser;
+use crate::console::pages;
 
 const TEST: &str = "people_sign_on_with_oauth2_proxy_and_keycloak";
 /// How long a token is valid.

@@ -13,7 +13,7 @@ use tokio::process::{Child, Command};
 use tokio::sync::mpsc;
 
 use super::history::{Event, History, What};
-use crate::program::python;
+use crate::groups::program::python;
 
 /// What some clients do not offer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

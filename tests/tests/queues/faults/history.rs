@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use crate::dead_letters::{LIMIT_MESSAGE, Letter, REJECTED_MESSAGE};
-use crate::session::{Place, Verdict};
+use crate::queues::dead_letters::{LIMIT_MESSAGE, Letter, REJECTED_MESSAGE};
+use crate::queues::session::{Place, Verdict};
 
 pub(super) const LOCK_MS: i64 = 1_000;
 pub(super) const DELIVERY_LIMIT: i16 = 4;

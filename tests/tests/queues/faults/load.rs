@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::history::{Acknowledgement, Delivery, History, LOCK_MS, Outcome, Produced, Span, UnseenFetch};
 use super::{GROUP, PARTITIONS, TOPIC};
-use crate::session::{Acquired, Member, Session, Verdict};
+use crate::queues::session::{Acquired, Member, Session, Verdict};
 
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 /// The pause after an error.

@@ -9,7 +9,7 @@ use tokio::time::timeout;
 
 use super::sender::{Record, Sender, batch};
 use super::{DECODING, VALUES, register};
-use crate::harness::{Api, PATIENCE, start};
+use crate::registry::harness::{Api, PATIENCE, start};
 
 /// These requests of 1 MB take more than the memory for decoding requests.
 const REQUESTS: usize = 75;

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::sender::{Record, Sender, code};
 use super::{DECODING, STRATEGIES, VALUE_STRATEGY, VALUES, refusals, strategy_class};
-use crate::harness::Api;
+use crate::registry::harness::Api;
 
 /// A schema, and values for it.
 struct Format {

@@ -13,7 +13,7 @@ use klamm_tests::setup;
 use klamm_tests::workload::read_all;
 use klamm_types::{BrokerId, TopicPartition};
 
-use crate::harness::PATIENCE;
+use crate::registry::harness::PATIENCE;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Record {

@@ -12,8 +12,8 @@ use klamm_tests::{setup, skip};
 use klamm_types::TopicPartition;
 
 use super::{DECODING, KEY_STRATEGY, KEYS, STRATEGIES, VALUE_STRATEGY, strategy_class, three_nodes};
-use crate::harness::PATIENCE;
-use crate::terminal::{Terminal, registry_url};
+use crate::registry::harness::PATIENCE;
+use crate::registry::terminal::{Terminal, registry_url};
 
 const TEST: &str = "producers_are_checked_with_all_formats_strategies_and_codecs";
 const PACKAGES: [&str; 4] = [

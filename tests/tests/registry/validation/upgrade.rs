@@ -9,8 +9,8 @@ use klamm_tests::setup;
 
 use super::sender::{Record, Sender, code};
 use super::{DECODING, KEYS, VALUES, set};
-use crate::harness::PATIENCE;
-use crate::terminal::Terminal;
+use crate::registry::harness::PATIENCE;
+use crate::registry::terminal::Terminal;
 
 const FEATURE: &str = "klamm.validation.version";
 

@@ -5,10 +5,10 @@ use klamm_protocol::messages::ApiVersionsRequest;
 use klamm_tests::cluster::wait_for;
 use klamm_types::BrokerId;
 
-use crate::PATIENCE;
-use crate::node::Node;
-use crate::pki::Pki;
-use crate::socket::Socket;
+use crate::security::PATIENCE;
+use crate::security::node::Node;
+use crate::security::pki::Pki;
+use crate::security::socket::Socket;
 
 const LIMIT: &str = "max.connections.per.ip";
 const OVERRIDES: &str = "max.connections.per.ip.overrides";

@@ -4,9 +4,9 @@ use klamm_client::ClientSecurity;
 use klamm_protocol::messages::{ConsumerGroupHeartbeatRequest, FindCoordinatorRequest};
 use klamm_tests::cluster::wait_for;
 
-use crate::node::Node;
-use crate::pki::Pki;
-use crate::{PATIENCE, counter, create_topic};
+use crate::security::node::Node;
+use crate::security::pki::Pki;
+use crate::security::{PATIENCE, counter, create_topic};
 
 const CATASTROPHIC: &str = "(a+)+(a*)*b";
 const ROUNDS: u32 = 200;

@@ -8,11 +8,11 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::abuse::hostile::FAILED;
-use crate::counter;
-use crate::node::{Node, PASSWORD, login};
-use crate::pki::Pki;
-use crate::socket::Socket;
+use crate::security::abuse::hostile::FAILED;
+use crate::security::counter;
+use crate::security::node::{Node, PASSWORD, login};
+use crate::security::pki::Pki;
+use crate::security::socket::Socket;
 
 const STALLED: usize = 2_000;
 /// A failed login waits 100 ms for its response, so the flood needs many clients at a time.

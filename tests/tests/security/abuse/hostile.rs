@@ -10,11 +10,11 @@ use klamm_protocol::{ApiKey, ErrorCode};
 use klamm_tests::cluster::wait_for;
 use tokio::io::AsyncWriteExt as _;
 
-use crate::abuse::floods;
-use crate::node::{Node, PASSWORD, login};
-use crate::pki::Pki;
-use crate::socket::Socket;
-use crate::{PATIENCE, live_sessions};
+use crate::security::abuse::floods;
+use crate::security::node::{Node, PASSWORD, login};
+use crate::security::pki::Pki;
+use crate::security::socket::Socket;
+use crate::security::{PATIENCE, live_sessions};
 
 pub(crate) const FAILED: i16 = ErrorCode::SaslAuthenticationFailed.code();
 const ILLEGAL_STATE: i16 = ErrorCode::IllegalSaslState.code();

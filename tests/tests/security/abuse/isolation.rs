@@ -22,8 +22,8 @@ use tokio::runtime::Builder;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::socket::{Socket, encoded};
-use crate::{PATIENCE, wait_for_counter};
+use crate::security::socket::{Socket, encoded};
+use crate::security::{PATIENCE, wait_for_counter};
 
 const REQUEST_BYTES: u32 = 1 << 20;
 /// The consumers of a fetch storm that read their responses. As many again never read theirs.

@@ -4,11 +4,11 @@ use klamm_client::ClientSecurity;
 use klamm_protocol::messages::{ApiVersionsRequest, MetadataRequest};
 use klamm_tests::cluster::wait_for;
 
-use crate::abuse::hostile::{FAILED, sasl};
-use crate::node::{Node, PASSWORD, login};
-use crate::pki::Pki;
-use crate::socket::Socket;
-use crate::{PATIENCE, wait_for_counter};
+use crate::security::abuse::hostile::{FAILED, sasl};
+use crate::security::node::{Node, PASSWORD, login};
+use crate::security::pki::Pki;
+use crate::security::socket::Socket;
+use crate::security::{PATIENCE, wait_for_counter};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn logins_are_limited_by_address_and_by_principal() {

@@ -9,7 +9,7 @@ use klamm_tests::cluster::{Cluster, ClusterSpec};
 use klamm_types::{Timestamp, TopicPartition};
 use tokio::time::Instant;
 
-use crate::{create_topic, options};
+use crate::security::{create_topic, options};
 
 /// Writes 30 MB in requests of 100 KB.
 async fn write(cluster: &Cluster, client_id: &str, partition: &TopicPartition) -> Duration {

@@ -10,9 +10,9 @@ use klamm_protocol::messages::{CreateDelegationTokenRequest, MetadataRequest};
 use klamm_types::SplitMix64;
 use tokio::time::Instant;
 
-use crate::abuse::hostile::{FAILED, sasl};
-use crate::node::{Node, PASSWORD};
-use crate::pki::Pki;
+use crate::security::abuse::hostile::{FAILED, sasl};
+use crate::security::node::{Node, PASSWORD};
+use crate::security::pki::Pki;
 
 const SAMPLES: usize = 10_000;
 

@@ -13,7 +13,7 @@ use klamm_tests::skip;
 use klamm_tests::tools::{JavaProgram, workspace};
 use klamm_types::SplitMix64;
 
-use crate::jars;
+use crate::security::jars;
 
 const RESOURCES: [ResourceType; 3] = [ResourceType::Topic, ResourceType::Topic, ResourceType::Group];
 const CLIENTS: [&str; 4] = ["10.0.0.1", "10.0.0.2", "10.0.0.3", "2001:db8::1"];

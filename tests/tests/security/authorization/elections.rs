@@ -7,7 +7,7 @@ use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
 use klamm_types::BrokerId;
 use serde_json::{Value, json};
 
-use crate::PATIENCE;
+use crate::security::PATIENCE;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_unclean_election_by_the_controller_is_audited() {

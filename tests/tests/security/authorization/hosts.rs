@@ -4,7 +4,7 @@ use klamm_tests::cluster::{Cluster, ClusterSpec, wait_for};
 use klamm_tests::node_process::binary;
 use tokio::process::Command;
 
-use crate::{PATIENCE, create_topic};
+use crate::security::{PATIENCE, create_topic};
 
 /// All clients are `User:ANONYMOUS`, and may use what has no ACL.
 fn spec(nodes: u16) -> ClusterSpec {

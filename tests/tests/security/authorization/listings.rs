@@ -11,9 +11,9 @@ use klamm_protocol::messages::{
 };
 use klamm_tests::cluster::wait_for;
 
-use crate::PATIENCE;
-use crate::node::Node;
-use crate::pki::Pki;
+use crate::security::PATIENCE;
+use crate::security::node::Node;
+use crate::security::pki::Pki;
 
 #[tokio::test]
 async fn only_visible_groups_and_transactions_are_listed() {

@@ -14,9 +14,9 @@ use klamm_tests::node_process::binary;
 use klamm_tests::skip;
 use serde_json::{Value, json};
 
-use crate::pki::{Pki, STORE_PASSWORD};
-use crate::tls::links::client_of_stores;
-use crate::{PATIENCE, assert_replicates, options};
+use crate::security::pki::{Pki, STORE_PASSWORD};
+use crate::security::tls::links::client_of_stores;
+use crate::security::{PATIENCE, assert_replicates, options};
 
 /// The directory of each example, and the port of its first broker on this machine. Ports with TLS end with 3.
 const EXAMPLES: [(&str, u16); 7] = [

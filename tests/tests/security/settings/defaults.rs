@@ -14,7 +14,7 @@ use klamm_tests::ports;
 use klamm_tests::process::{Process, server_command};
 use tempfile::TempDir;
 
-use crate::{PATIENCE, assert_replicates, options};
+use crate::security::{PATIENCE, assert_replicates, options};
 
 /// Starts a node as Kafka's example settings do, with listeners on all addresses, and with an umask that hides nothing.
 async fn start(home: &Path) -> (Process, NodeAddress) {

@@ -9,8 +9,8 @@ use klamm_client::ClientSecurity;
 use klamm_protocol::messages::{CreateAclsRequest, InitProducerIdRequest};
 use klamm_tests::node_process::binary;
 
-use crate::node::{Node, PASSWORD, login};
-use crate::pki::{Pki, STORE_PASSWORD};
+use crate::security::node::{Node, PASSWORD, login};
+use crate::security::pki::{Pki, STORE_PASSWORD};
 
 type Variables<'a> = &'a [(&'a str, &'a str)];
 

@@ -5,9 +5,9 @@ use std::fs;
 use klamm_client::{ConfigOperation, ConfigResource};
 use klamm_types::BrokerId;
 
-use crate::create_topic;
-use crate::node::{Node, login};
-use crate::pki::Pki;
+use crate::security::create_topic;
+use crate::security::node::{Node, login};
+use crate::security::pki::Pki;
 
 const PASSWORD: &str = "password-from-a-file";
 const RETENTION: &str = "987654321987";

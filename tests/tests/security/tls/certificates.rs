@@ -12,9 +12,9 @@ use klamm_types::BrokerId;
 use tokio::process::{Child, Command};
 use tokio::task::spawn_blocking;
 
-use crate::node::{Node, login};
-use crate::pki::Pki;
-use crate::{PATIENCE, assert_replicates, jars};
+use crate::security::node::{Node, login};
+use crate::security::pki::Pki;
+use crate::security::{PATIENCE, assert_replicates, jars};
 
 /// Sets `listener.name.ssl.ssl.NAME` on a broker, or deletes it if the value is empty.
 async fn change(admin: &Admin, broker: u16, settings: &[(&str, &str)]) -> Result<(), ClientError> {

@@ -8,7 +8,7 @@ use klamm_security::tls::{Store, subject_of, trusted_certificates};
 use klamm_tests::skip;
 use klamm_tests::tools::{JavaProgram, workspace};
 
-use crate::jars;
+use crate::security::jars;
 
 #[ignore = "takes half a minute to confirm the recorded verdicts of Kafka"]
 #[test]

@@ -3,8 +3,8 @@
 use klamm_client::{ClientSecurity, NodeAddress};
 use klamm_tests::cluster::{Cluster, ClusterSpec};
 
-use crate::pki::{Pki, STORE_PASSWORD};
-use crate::{assert_replicates, options, tls};
+use crate::security::pki::{Pki, STORE_PASSWORD};
+use crate::security::{assert_replicates, options, tls};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_link_by_key_stores_and_by_a_scram_password() {

@@ -12,8 +12,8 @@ use klamm_tests::cluster::wait_for;
 use klamm_tests::transactional::{Generation, TransactionalProducer};
 use klamm_types::{BrokerId, Offset, TopicId, TopicPartition};
 
-use crate::PATIENCE;
-use crate::reads::{create, fetch, produce};
+use crate::tier::PATIENCE;
+use crate::tier::reads::{create, fetch, produce};
 
 const TIERED: [(&str, &str); 2] = [("remote.storage.enable", "true"), ("retention.ms", "-1")];
 const TRIM: (&str, &str) = ("local.retention.ms", "1000");

@@ -15,8 +15,8 @@ use super::site::{
     AHEAD, EXPOSURE, KEEP_ALL, Site, delete, edit_settings, kill_all, klamm, move_disks, must, once,
     remove_broker, restart, take_snapshots, until,
 };
-use crate::copies::{assert_refuses_to_start, copy_disks};
-use crate::restore::{start_all, stated_end, wipe};
+use crate::tier::copies::{assert_refuses_to_start, copy_disks};
+use crate::tier::restore::{start_all, stated_end, wipe};
 
 const RECOVER: &str = "quorum recover --config server.properties --from old.backup";
 const MISTAKES_PER_SEQUENCE: usize = 2;

@@ -11,8 +11,8 @@ use klamm_tests::node_process::{CLUSTER_ID, binary};
 use klamm_tests::setup;
 use klamm_tests::stores::{BUCKET, TestStore};
 
-use crate::restore::wipe;
-use crate::{PATIENCE, nodes};
+use crate::tier::restore::wipe;
+use crate::tier::{PATIENCE, nodes};
 
 /// The default that keeps the old records of the campaign.
 pub(super) const KEEP_ALL: &str = "log.retention.hours=-1\n";

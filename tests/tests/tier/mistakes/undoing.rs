@@ -13,8 +13,8 @@ use tokio::time::sleep;
 use super::applications::{Applications, Clients, values};
 use super::reports::{none, sent_at};
 use super::site::{self, EXPOSURE, Site, delete, edit_settings, klamm, must, once, until};
-use crate::PATIENCE;
-use crate::restore::start_all;
+use crate::tier::PATIENCE;
+use crate::tier::restore::start_all;
 
 /// A retention that outlasts the lag of the consumers and of the uploads.
 const RETENTION_MS: i64 = 20_000;

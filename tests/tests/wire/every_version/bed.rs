@@ -17,7 +17,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::kafka_serializers::{Case, KafkaSerializers};
+use crate::wire::kafka_serializers::{Case, KafkaSerializers};
 
 /// The initial topic with two partitions. Its records never expire.
 pub(crate) const TOPIC: &str = "t";

@@ -7,14 +7,11 @@ use anyhow::ensure;
 use super::Context;
 use crate::{command, foreign_tools};
 
-/// The package whose tests start nodes and others' clients.
-pub(super) const NODE_TESTS: &str = "klamm-tests";
-
-/// Selects the test programs of that package, without the tests of its harness.
-const PROGRAMS: &str = "(package(=klamm-tests) & kind(test))";
+/// Selects the system tests, without the tests of their harness.
+const SYSTEM: &str = "binary_id(=klamm-tests::system)";
 
 /// Selects the tests that only install others' clients.
-const INSTALLERS: &str = "(binary_id(=klamm-tests::tools) & test(/^install::/))";
+const INSTALLERS: &str = "(binary_id(=klamm-tests::system) & test(/^tools::install::/))";
 
 /// The tests with nodes that `check` runs: one or two for each part of the product, with our own client.
 const IN_CHECK: [&str; 20] = [
@@ -43,7 +40,7 @@ const IN_CHECK: [&str; 20] = [
 /// The tests of all crates that `cargo test` leaves out.
 pub(super) fn services(context: &Context<'_>) -> anyhow::Result<()> {
     let tested = context.workspace.default_members().map(|package| format!("package(={})", package.name));
-    run(context, &format!("not {} - {PROGRAMS}", any_of(tested)))
+    run(context, &format!("not {} - {SYSTEM}", any_of(tested)))
 }
 
 pub(super) fn clusters(context: &Context<'_>) -> anyhow::Result<()> {
@@ -55,17 +52,17 @@ pub(super) fn install(context: &Context<'_>) -> anyhow::Result<()> {
     run(context, INSTALLERS)
 }
 
-/// All tests of the chosen programs; without a choice, all that `check` leaves out.
+/// All tests of the chosen areas; without a choice, all that `check` leaves out.
 pub(super) fn nodes(context: &Context<'_>) -> anyhow::Result<()> {
-    let chosen = match context.programs.as_slice() {
-        [] => format!("({PROGRAMS} - {})", in_check()),
-        programs => any_of(programs.iter().map(|name| format!("binary_id(={NODE_TESTS}::{name})"))),
+    let chosen = match context.modules.as_slice() {
+        [] => format!("({SYSTEM} - {})", in_check()),
+        modules => format!("({SYSTEM} & test(/^({})::/))", modules.join("|")),
     };
     run(context, &format!("{chosen} - {INSTALLERS}"))
 }
 
 fn in_check() -> String {
-    format!("({PROGRAMS} & test(/(^|::)({})$/))", IN_CHECK.join("|"))
+    format!("({SYSTEM} & test(/(^|::)({})$/))", IN_CHECK.join("|"))
 }
 
 fn any_of(filters: impl Iterator<Item = String>) -> String {

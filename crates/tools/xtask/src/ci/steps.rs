@@ -35,7 +35,7 @@ pub(super) enum Tier {
 /// If this step fails, the later ones do not run.
 pub(super) const BUILD: &str = "build";
 
-/// The steps that run the test programs of `tests/`.
+/// The steps that run the system tests.
 pub(super) const NODES: [&str; 2] = ["install", "nodes"];
 
 pub(super) const STEPS: [Step; 15] = [

@@ -1,7 +1,7 @@
 //! The table of long campaigns.
 
 /// The last release, from which the rolling upgrade starts.
-pub(super) const RELEASED_COMMIT: &str = "af35dcb";
+pub(super) const RELEASED_COMMIT: &str = "89652d0";
 
 pub(super) struct Campaign {
     /// Its name for `--only`.
@@ -25,6 +25,7 @@ pub(super) enum Work {
 /// Tests that are marked `#[ignore]`.
 pub(super) struct LongTests {
     pub(super) package: &'static str,
+    /// The test binaries; for the system tests, the areas.
     pub(super) programs: &'static [&'static str],
     /// Parts of their names; all of the programs if empty.
     pub(super) names: &'static [&'static str],
@@ -469,13 +470,13 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         name: "values",
         what: "written and damaged values of 2,000 schemas in each format, against the libraries of Java and Python",
         minutes: 5,
-        work: tests("klamm-tests", &["registry"], &["values_of_2_000_schemas"]),
+        work: with_nodes(&["registry"], &["values_of_2_000_schemas"]),
     },
     Campaign {
         name: "avro",
         what: "the verdicts on 10,000 pairs of Avro schemas, against Avro's Java library",
         minutes: 1,
-        work: tests("klamm-tests", &["registry"], &["ten_thousand_pairs"]),
+        work: with_nodes(&["registry"], &["ten_thousand_pairs"]),
     },
     Campaign {
         name: "json-schema",
@@ -493,7 +494,7 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         name: "protoc",
         what: "the verdicts on 5,000 generated Protobuf files, against protoc",
         minutes: 5,
-        work: tests("klamm-tests", &["registry"], &["five_thousand_files"]),
+        work: with_nodes(&["registry"], &["five_thousand_files"]),
     },
     Campaign {
         name: "containers",
