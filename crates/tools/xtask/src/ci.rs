@@ -6,6 +6,7 @@ mod fuzz;
 mod nextest;
 mod skips;
 mod steps;
+mod test_times;
 
 use std::time::{Duration, Instant};
 
@@ -14,6 +15,7 @@ use clap::Args;
 
 use self::skips::Skips;
 use self::steps::{NODES, STEPS, Step, Tier};
+use self::test_times::TestTimes;
 use crate::system_tests;
 use crate::workspace::Workspace;
 
@@ -46,6 +48,7 @@ pub(crate) struct SystemOptions {
 struct Context<'a> {
     workspace: &'a Workspace,
     skips: Skips,
+    test_times: TestTimes,
     fuzz_time: Duration,
     /// The modules of the system tests that the step `nodes` runs; all if empty.
     modules: Vec<&'a str>,
@@ -110,16 +113,23 @@ fn run<'a>(
     modules: Vec<&'a str>,
 ) -> anyhow::Result<()> {
     let skips = Skips::new(workspace, options.no_skips)?;
-    let context = Context { workspace, skips, fuzz_time: Duration::from_secs(options.fuzz_seconds), modules };
+    let test_times = TestTimes::new(workspace)?;
+    let context = Context {
+        workspace,
+        skips,
+        test_times,
+        fuzz_time: Duration::from_secs(options.fuzz_seconds),
+        modules,
+    };
     let mut outcomes = Vec::new();
     let mut goes_on = true;
     for step in steps {
         let outcome = if goes_on { run_step(step, &context) } else { Outcome::NotRun };
-        goes_on &= !(step.name == steps::BUILD && matches!(outcome, Outcome::Failed(..)));
+        goes_on &= !(steps::FAIL_FAST.contains(&step.name) && matches!(outcome, Outcome::Failed(..)));
         outcomes.push((step.name, outcome));
     }
     let skipped = context.skips.read()?;
-    print!("\n{}", summary(&outcomes, &skipped));
+    print!("{}\n{}", context.test_times.finish()?, summary(&outcomes, &skipped));
     let failures = outcomes.into_iter().filter_map(|(name, outcome)| match outcome {
         Outcome::Failed(_, error) => Some(format!("step {name}: {error:#}")),
         Outcome::Passed(_) | Outcome::NotRun => None,
@@ -136,7 +146,10 @@ fn run_step(step: &Step, context: &Context<'_>) -> Outcome {
     let start = Instant::now();
     match (step.run)(context) {
         Ok(()) => Outcome::Passed(start.elapsed()),
-        Err(error) => Outcome::Failed(start.elapsed(), error),
+        Err(error) => {
+            println!("==> {} FAILED: {error:#}", step.name);
+            Outcome::Failed(start.elapsed(), error)
+        }
     }
 }
 

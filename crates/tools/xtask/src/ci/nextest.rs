@@ -79,6 +79,7 @@ fn run(context: &Context<'_>, filter: &str) -> anyhow::Result<()> {
     }
     // A failing property must not leave its counterexample in the sources.
     nextest.env("PROPTEST_DISABLE_FAILURE_PERSISTENCE", "1");
+    context.test_times.pass_to(&mut nextest);
     let status = context.skips.pass_to(&mut nextest).stdin(Stdio::null()).status()?;
     ensure!(status.success(), "cargo-nextest: {status}");
     Ok(())

@@ -32,19 +32,19 @@ pub(super) enum Tier {
     Soak,
 }
 
-/// If this step fails, the later ones do not run.
-pub(super) const BUILD: &str = "build";
+/// If one of these steps fails, the run ends.
+pub(super) const FAIL_FAST: [&str; 5] = ["fmt", "tidy", "deny", "clippy", "build"];
 
 /// The steps that run the system tests.
 pub(super) const NODES: [&str; 2] = ["install", "nodes"];
 
 pub(super) const STEPS: [Step; 15] = [
-    Step { name: "unit", tier: Test, what: "the README's test command", run: unit },
     Step { name: "fmt", tier: Check, what: "sources are formatted", run: fmt },
     Step { name: "tidy", tier: Check, what: "layers, purity, cycles, sizes, names, texts, links", run: tidy },
     Step { name: "deny", tier: Check, what: "licences and sources of dependencies", run: deny },
-    Step { name: BUILD, tier: Check, what: "all programs and tests compile", run: build },
     Step { name: "clippy", tier: Check, what: "no warnings", run: clippy },
+    Step { name: "build", tier: Check, what: "all programs and tests compile", run: build },
+    Step { name: "unit", tier: Test, what: "the README's test command", run: unit },
     Step { name: "doc", tier: Check, what: "the other crates' documentation tests", run: doc },
     Step { name: "services", tier: Check, what: "the other crates' tests", run: nextest::services },
     Step { name: "clusters", tier: Check, what: "some tests with nodes", run: nextest::clusters },
@@ -159,6 +159,11 @@ mod tests {
         let workspace = crate::workspace::Workspace::load().unwrap();
         let has = |name| has_examples(workspace.package(name).unwrap()).unwrap();
         assert!(has("klamm-tests") && !has("klamm-broker"));
+    }
+
+    #[test]
+    fn the_steps_that_end_a_run_come_before_all_tests() {
+        assert!(STEPS.map(|step| step.name).starts_with(&FAIL_FAST));
     }
 
     #[test]
