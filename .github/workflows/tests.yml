@@ -23,7 +23,20 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - uses: ./.github/actions/prepare
+      # An older cache is safe to start from: `.ci/cache` and each tool check their own versions.
+      - uses: actions/cache@v4
+        with:
+          path: ~/.cache/klamm-tests
+          key: >-
+            tests-${{ hashFiles('rust-toolchain.toml', 'Cargo.lock', 'Cargo.toml', 'tests/**/go.sum',
+            'tests/**/package-lock.json', 'tests/**/pom*.xml', 'tests/**/requirements.txt') }}
+          restore-keys: tests-
       - run: .ci/run
+      - if: always()
+        uses: actions/upload-artifact@v4
+        with:
+          name: test-times
+          path: target/xtask/test-times.txt
 
   # The test harness needs Linux. This job runs the calls that differ, and a node.
   macos:

@@ -46,8 +46,8 @@ class Tools:
 
     @staticmethod
     def find() -> "Tools":
-        target = WORKSPACE / os.environ.get("CARGO_TARGET_DIR", "target")
-        tools = Tools(Path(os.environ.get("KLAMM_TOOLS", target / "tools")).resolve())
+        caches = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
+        tools = Tools(Path(os.environ.get("KLAMM_TOOLS", caches / "klamm-tests/tools")).resolve())
         for needed in (tools.conda / "bin/kubelet", tools.debian / "usr/bin/containerd", tools.base_image):
             if not needed.exists():
                 install = "cargo test -p klamm-tests --test system -- --ignored kubernetes_is_installed"

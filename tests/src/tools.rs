@@ -1,7 +1,7 @@
-//! Foreign programs that tests drive: found on `PATH`, or installed once below `target/tools`.
+//! Foreign programs that tests drive: found on `PATH`, or installed once in the [tools cache](directory).
 //!
-//! Nothing is installed outside the target directory. What is installed is pinned by the caller, is shared by
-//! all tests of a machine, and is made by one of them while the others wait.
+//! What is installed is pinned by the caller, is shared by all checkouts of a user, and is made by one test
+//! while the others wait.
 
 mod bookworm;
 mod compiled;
@@ -142,10 +142,17 @@ pub fn workspace() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the tests package lies below the workspace root")
 }
 
-/// The directory for installations: `tools` below the target directory (`CARGO_TARGET_DIR`, or `target`).
+/// The tools cache: `klamm-tests/tools` below `XDG_CACHE_HOME` or `~/.cache`. Tools are used where they were
+/// installed, since Python and conda environments contain absolute paths.
 pub fn directory() -> PathBuf {
-    let target = env::var_os("CARGO_TARGET_DIR").map_or_else(|| PathBuf::from("target"), PathBuf::from);
-    workspace().join(target).join("tools")
+    let named = env::var_os("XDG_CACHE_HOME").map(PathBuf::from).filter(|path| path.is_absolute());
+    let caches = named.or_else(|| Some(env::home_dir()?.join(".cache")));
+    caches.unwrap_or_else(|| workspace().join("target")).join("klamm-tests/tools")
+}
+
+/// Names a runtime in a recipe. Its path without symbolic links, such as that of `python3.11`, changes with its release.
+fn runtime_id(program: &Path) -> String {
+    program.canonicalize().as_deref().unwrap_or(program).display().to_string()
 }
 
 fn too_old(tool: &str, required: &str, found: String) -> ToolError {

@@ -13,7 +13,7 @@ use super::{ToolError, administration, directory};
 const MAKE_TIME_MAX: Duration = Duration::from_secs(900);
 const SUITE: &str = "bookworm";
 
-/// An archive of the least Debian 12 with these packages, made by `debootstrap` below `target/tools/debian/tree-NAME`. It
+/// An archive of the least Debian 12 with these packages, made by `debootstrap` below `tools/debian/tree-NAME`. It
 /// needs root.
 ///
 /// # Errors

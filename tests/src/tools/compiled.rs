@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::installation::Installation;
 use super::process::{RunError, run_to_end};
-use super::{Jars, ToolError, directory, go, on_path};
+use super::{Jars, ToolError, directory, go, on_path, runtime_id};
 
 /// How long a program may take to be fetched and built.
 const BUILD_TIME_MAX: Duration = Duration::from_secs(900);
@@ -22,7 +22,7 @@ pub struct JavaProgram {
 }
 
 impl JavaProgram {
-    /// Compiles `source` into `target/tools/java/CLASS`, where CLASS is the file's name, if its text has changed.
+    /// Compiles `source` into `tools/java/CLASS`, where CLASS is the file's name, if its text or Java has changed.
     ///
     /// # Errors
     /// If there is no Java compiler; if the source cannot be read or compiled.
@@ -30,7 +30,7 @@ impl JavaProgram {
         let main_class = source.file_stem().unwrap_or_default().to_string_lossy().into_owned();
         let classes = directory().join("java").join(&main_class);
         let what = format!("the Java program {main_class}");
-        let recipe = recipe(&what, &[source])?;
+        let recipe = format!("{}\n{}", runtime_id(jars.java()), recipe(&what, &[source])?);
         let installation = Installation { directory: &classes, recipe: &recipe, what: &what };
         installation.ensure(|into| {
             let mut command = Command::new(on_path("javac")?);
@@ -71,7 +71,7 @@ pub struct GoProgram {
 
 impl GoProgram {
     /// Builds the module in `source` (`go.mod`, `go.sum`, and sources without directories) into
-    /// `target/tools/go/NAME`. All programs share their caches, so the standard library is compiled once.
+    /// `tools/go/NAME`. All programs share their caches, so the standard library is compiled once.
     ///
     /// # Errors
     /// Without Go 1.26; if a file cannot be read, a module fetched, or the program built.

@@ -11,12 +11,12 @@ use super::{ToolError, directory, on_path};
 /// How long a package may take to arrive.
 const INSTALL_TIME_MAX: Duration = Duration::from_secs(300);
 
-/// The program of the package with the same name, which `micromamba` installs below `target/tools/conda` if necessary.
+/// The program of the package with the same name, which `micromamba` installs below `tools/conda` if necessary.
 pub fn conda_program(name: &str, version: &str) -> Result<PathBuf, ToolError> {
     Ok(conda_environment(name, &[(name, version)])?.join("bin").join(name))
 }
 
-/// The root of an environment with these packages and their versions, below `target/tools/conda/NAME`.
+/// The root of an environment with these packages and their versions, below `tools/conda/NAME`.
 pub fn conda_environment(name: &str, packages: &[(&str, &str)]) -> Result<PathBuf, ToolError> {
     let micromamba = on_path("micromamba")?;
     let directory = directory().join("conda").join(name);

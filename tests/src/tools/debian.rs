@@ -25,7 +25,7 @@ const KCAT_PACKAGES: [&str; 9] = [
     "zlib1g",
 ];
 
-/// Finds kcat: the machine's own, or Debian's package below `target/tools/debian/kcat`. Neither needs root. The
+/// Finds kcat: the machine's own, or Debian's package below `tools/debian/kcat`. Neither needs root. The
 /// version is that of the machine's Debian.
 ///
 /// # Errors
@@ -40,7 +40,7 @@ pub fn kcat() -> Result<PathBuf, ToolError> {
     })
 }
 
-/// The root of a file tree of `packages`, below `target/tools/debian/NAME`. The versions are those of the machine's
+/// The root of a file tree of `packages`, below `tools/debian/NAME`. The versions are those of the machine's
 /// Debian.
 pub fn debian_files(name: &str, packages: &[&str]) -> Result<PathBuf, ToolError> {
     on_path("apt-get")?;

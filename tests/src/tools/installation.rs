@@ -66,10 +66,11 @@ impl Installation<'_> {
     }
 
     fn empty_directory(&self) -> io::Result<()> {
-        match fs::remove_dir_all(self.directory) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            _ => fs::create_dir_all(self.directory),
-        }
+        fs::create_dir_all(self.directory)?;
+        // An interrupted removal must not leave a valid marker.
+        fs::write(self.directory.join(MARKER), "")?;
+        fs::remove_dir_all(self.directory)?;
+        fs::create_dir(self.directory)
     }
 
     /// The error of an installation that failed for `reason`.

@@ -20,7 +20,7 @@ pub struct Jars {
 }
 
 impl Jars {
-    /// The runtime dependencies of `pom`, direct and transitive, in `target/tools/maven/NAME`; fetches them if
+    /// The runtime dependencies of `pom`, direct and transitive, in `tools/maven/NAME`; fetches them if
     /// this machine has not got them yet, or has them by another text of the pom.
     ///
     /// # Errors

@@ -21,7 +21,7 @@ pub struct NodePackages {
 }
 
 impl NodePackages {
-    /// The packages of `package.json` and `package-lock.json` in `source`, in `target/tools/node/NAME`. Their install
+    /// The packages of `package.json` and `package-lock.json` in `source`, in `tools/node/NAME`. Their install
     /// scripts are not run.
     ///
     /// # Errors

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::installation::Installation;
 use super::process::{RunError, run_to_end};
-use super::{ToolError, directory, python3};
+use super::{ToolError, directory, python3, runtime_id};
 
 /// How long the packages may take to arrive.
 const INSTALL_TIME_MAX: Duration = Duration::from_secs(600);
@@ -21,7 +21,7 @@ pub struct PythonEnvironment {
 }
 
 impl PythonEnvironment {
-    /// The environment `name` (a directory of `target/tools/python`) with `packages`, each pinned as `NAME==VERSION`;
+    /// The environment `name` (a directory of `tools/python`) with `packages`, each pinned as `NAME==VERSION`;
     /// installs it if necessary.
     ///
     /// Each name must have one list of packages, so tests with different lists need different names.
@@ -38,7 +38,7 @@ impl PythonEnvironment {
         let python = python3()?;
         let directory = directory().join("python").join(name);
         let what = format!("the Python packages {}", packages.join(" "));
-        let recipe = format!("{}\n{}\n", python.display(), packages.join("\n"));
+        let recipe = format!("{}\n{}\n", runtime_id(&python), packages.join("\n"));
         let installation = Installation { directory: &directory, recipe: &recipe, what: &what };
         installation.ensure(|into| {
             install(&python, into, packages).map_err(|error| installation.not_installed(&error))

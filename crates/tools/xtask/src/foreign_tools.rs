@@ -1,6 +1,7 @@
-//! Other people's programs, put below `target/tools` without being installed.
+//! Other people's programs, kept in the tools cache, which all checkouts of a user share.
 
-use std::fs;
+use std::env;
+use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -9,8 +10,10 @@ use crate::workspace::Workspace;
 
 /// The `bin` directory of a Python environment with `packages`, each pinned as `NAME==VERSION`.
 pub(crate) fn python(workspace: &Workspace, packages: &[&str]) -> anyhow::Result<PathBuf> {
-    let directory = workspace.target.join("tools").join(packages.join("+").replace("==", "-"));
-    fill_once(&directory, |into| {
+    let names: Vec<_> = packages.iter().filter_map(|package| package.split("==").next()).collect();
+    let directory = cache(workspace).join(names.join("+"));
+    let python = command::stdout_of(Command::new("python3").arg("--version"))?;
+    fill_once(&directory, &format!("{python}{}", packages.join("\n")), |into| {
         command::run(Command::new("python3").args(["-m", "venv"]).arg(into))?;
         command::run(Command::new(into.join("bin/pip")).args(["install", "--quiet"]).args(packages))
     })?;
@@ -20,9 +23,9 @@ pub(crate) fn python(workspace: &Workspace, packages: &[&str]) -> anyhow::Result
 /// The program of a crate. It comes from conda-forge if the machine has `micromamba`; otherwise it is compiled, which
 /// takes minutes.
 pub(crate) fn rust(workspace: &Workspace, name: &str, version: &str) -> anyhow::Result<PathBuf> {
-    let directory = workspace.target.join("tools").join(format!("{name}-{version}"));
+    let directory = cache(workspace).join(name);
     let root = directory.join("root");
-    fill_once(&directory, |_| {
+    fill_once(&directory, version, |_| {
         if let Some(micromamba) = command::on_path("micromamba") {
             let mut create = Command::new(micromamba);
             create.args(["create", "--quiet", "--yes", "--override-channels", "--channel", "conda-forge"]);
@@ -40,8 +43,8 @@ pub(crate) fn nextest(workspace: &Workspace) -> anyhow::Result<PathBuf> {
 
 /// The root of a tree with the files of `packages`, in the versions of this machine's Debian.
 pub(crate) fn debian(workspace: &Workspace, packages: &[&str]) -> anyhow::Result<PathBuf> {
-    let directory = workspace.target.join("tools").join(packages.join("+"));
-    fill_once(&directory, |into| {
+    let directory = cache(workspace).join(packages.join("+"));
+    fill_once(&directory, &fs::read_to_string("/etc/os-release")?, |into| {
         let apt = || {
             let mut command = Command::new("apt-get");
             command.args(["--quiet", "--option", "APT::Sandbox::User="]).current_dir(into);
@@ -64,16 +67,30 @@ pub(crate) fn prometheus(workspace: &Workspace) -> anyhow::Result<PathBuf> {
     Ok(debian(workspace, &["prometheus"])?.join("usr/bin"))
 }
 
-/// Has `fill` fill a directory, unless one that was filled to the end is there.
-fn fill_once(directory: &Path, fill: impl FnOnce(&Path) -> anyhow::Result<()>) -> anyhow::Result<()> {
+/// This program's part of the directory that `klamm_tests::tools::directory` names.
+fn cache(workspace: &Workspace) -> PathBuf {
+    let named = env::var_os("XDG_CACHE_HOME").map(PathBuf::from).filter(|path| path.is_absolute());
+    let caches = named.or_else(|| Some(env::home_dir()?.join(".cache")));
+    caches.unwrap_or_else(|| workspace.target.clone()).join("klamm-tests/tools/xtask")
+}
+
+/// Has `fill` fill an empty directory, unless it was filled to the end with this version. Other processes wait.
+fn fill_once(
+    directory: &Path,
+    version: &str,
+    fill: impl FnOnce(&Path) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    fs::create_dir_all(directory)?;
+    let lock = File::create(directory.with_added_extension("lock"))?;
+    lock.lock()?;
     let marker = directory.join(".complete");
-    if marker.is_file() {
+    if fs::read_to_string(&marker).is_ok_and(|found| found == version) {
         return Ok(());
     }
-    if directory.exists() {
-        fs::remove_dir_all(directory)?;
-    }
+    // An interrupted removal must not leave a valid marker.
+    fs::write(&marker, "")?;
+    fs::remove_dir_all(directory)?;
     fs::create_dir_all(directory)?;
     fill(directory)?;
-    Ok(fs::write(marker, "")?)
+    Ok(fs::write(marker, version)?)
 }
