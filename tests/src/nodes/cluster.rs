@@ -20,6 +20,8 @@ use crate::network::Network;
 use crate::node_process::{NodeProcess, binary};
 use crate::ports;
 
+const SILENCE_TIMEOUT: &str = "klamm.broker.silence.timeout.ms";
+
 /// The parameters of a cluster.
 #[derive(Clone, Debug)]
 pub struct ClusterSpec {
@@ -72,7 +74,14 @@ impl ClusterSpec {
     /// half of what an unoptimised node does while it waits.
     #[must_use]
     pub fn without_pings(self) -> Self {
-        self.with("klamm.broker.silence.timeout.ms", "0")
+        self.with(SILENCE_TIMEOUT, "0")
+    }
+
+    /// Undoes [`without_pings`](Self::without_pings), for a fault test in an area that has them off.
+    #[must_use]
+    pub fn with_pings(mut self) -> Self {
+        self.settings.retain(|(name, _)| name != SILENCE_TIMEOUT);
+        self
     }
 
     /// With a known bug in all nodes.
