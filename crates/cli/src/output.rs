@@ -8,6 +8,11 @@ pub(crate) mod table;
 
 pub(crate) use klamm_cli_records::say;
 
+/// Warns of redundant input. It is never an error, because scripts contain such input.
+pub(crate) fn warn_unused(input: &str, reason: &str) {
+    say(&format!("warning: {input} has no effect, since {reason}"));
+}
+
 /// A form of output.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, clap::ValueEnum)]
 pub(crate) enum Format {

@@ -69,7 +69,7 @@ async fn warn_of_loss(
     resource: &ConfigResource,
     changes: &[Operation],
 ) -> Result<bool, Failure> {
-    check_removals(admin, resource, changes).await?;
+    warn_of_unknown_removals(admin, resource, changes).await;
     let warnings = loss::before_change(admin, resource, changes, now()).await;
     let warnings = warnings.map_err(|error| refused(resource, error))?;
     for warning in &warnings {
@@ -92,12 +92,8 @@ async fn send(
     outcome.map_err(|error| refused(resource, error))
 }
 
-/// Fails if a setting that is to be reset does not exist. Brokers accept that, so a typing error would go unnoticed.
-async fn check_removals(
-    admin: &Admin,
-    resource: &ConfigResource,
-    changes: &[Operation],
-) -> Result<(), Failure> {
+/// Warns if a setting that is to be reset does not exist. Brokers accept that, so a typing error would go unnoticed.
+async fn warn_of_unknown_removals(admin: &Admin, resource: &ConfigResource, changes: &[Operation]) {
     let removals = changes.iter().filter(|(_, operation)| matches!(operation, ConfigOperation::Delete));
     // Brokers may list throttles and the settings of a single listener only while they are set.
     let is_listed =
@@ -109,7 +105,7 @@ async fn check_removals(
         ConfigResource::AllBrokers => {
             listings.extend(admin.cluster().brokers().first().map(|(id, _)| ConfigResource::Broker(*id)));
         }
-        ConfigResource::ClientMetrics(_) => return Ok(()),
+        ConfigResource::ClientMetrics(_) => return,
         _ => {}
     }
     for listing in listings {
@@ -117,12 +113,11 @@ async fn check_removals(
             break;
         }
         // A user may have the right to change settings without the right to see them.
-        let Ok(entries) = admin.describe_configs(&listing).await else { return Ok(()) };
+        let Ok(entries) = admin.describe_configs(&listing).await else { return };
         unknown.retain(|name| entries.iter().all(|entry| entry.name != **name));
     }
-    match unknown.first() {
-        Some(name) => Err(Failure::UnknownSetting { resource: subject(resource), name: (*name).clone() }),
-        None => Ok(()),
+    for name in unknown {
+        say(&format!("warning: {} has no setting {name}", subject(resource)));
     }
 }
 

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::resource::{ResourceArg, shown, source_name};
 use crate::exit::{Exit, Failure};
-use crate::output::rows;
+use crate::output::{rows, warn_unused};
 use crate::session::{ConnectArgs, FormatArgs};
 
 /// The settings to show.
@@ -20,7 +20,7 @@ pub struct GetArgs {
     #[arg(value_name = "NAME")]
     names: Vec<String>,
     /// Show all settings.
-    #[arg(long, conflicts_with = "names")]
+    #[arg(long)]
     all: bool,
     #[command(flatten)]
     connect: ConnectArgs,
@@ -65,6 +65,9 @@ impl SettingRow {
 }
 
 pub(super) async fn run(args: &GetArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
+    if args.all && !args.names.is_empty() {
+        warn_unused("--all", "settings are named");
+    }
     let admin = args.connect.admin().await?;
     let entries = args.resource.describe(&admin).await?;
     if let Some(unknown) = args.names.iter().find(|name| entries.iter().all(|entry| entry.name != **name)) {
