@@ -261,6 +261,46 @@ def check_format_4(cl: Cluster, was: dict) -> list[str]:
     return [*bad, "the topic checked took a record without a schema"]
 
 
+def write_format_5(cl: Cluster) -> None:
+    """A topic that an undelete has renamed, a deleted topic with a group's offset, and an ACL for a network."""
+    for name in ("swapped", "half-read"):
+        cli(cl, "topic", "create", name, "-p", "1", "-c", "retention.ms=-1")
+        cli(cl, "topic", "produce", name, stdin="first\nsecond\nthird\n")
+    cli(cl, "topic", "consume", "half-read", "--group", "interrupted", "--from", "beginning", "--count", "2")
+    cli(cl, "topic", "delete", "swapped", "half-read", "--yes")
+    cli(cl, "topic", "create", "swapped", "-p", "1", "-c", "retention.ms=-1")
+    cli(cl, "topic", "produce", "swapped", stdin="meanwhile\n")
+    cli(cl, "topic", "undelete", "swapped", "--yes")
+    cli(cl, "acl", "allow", "local", "read", "--on", "topic/swapped", "--host", "127.0.0.0/8")
+
+
+def fill_journal(cl: Cluster) -> None:
+    """Writes small batches to many partitions until a node's journal has version 2."""
+    from confluent_kafka import Producer
+    cli(cl, "topic", "create", "wide", "-p", "30", "-c", "retention.ms=-1")
+    p = Producer({"bootstrap.servers": ",".join(cl.boot)})
+    for lap in range(600):
+        for partition in range(30):
+            p.produce("wide", b"%4000d" % lap, partition=partition)
+        p.flush()
+        if has_journal_2(cl):
+            return
+
+
+def has_journal_2(cl: Cluster) -> bool:
+    for i in (1, 2, 3):
+        with Path(cl.root, f"node-{i}", "append-journal").open("rb") as journal:
+            if journal.read(10)[8:] == b"\0\2":
+                return True
+    return False
+
+
+def check_format_5(cl: Cluster) -> list[str]:
+    cli(cl, "topic", "undelete", "half-read")
+    got = cli(cl, "topic", "consume", "half-read", "--group", "interrupted", "--from", "beginning", "--count", "1")
+    return [] if got == "third\n" else [f"the group of the undeleted topic continues with {got!r}"]
+
+
 def check_upgraded_defaults(cl: Cluster) -> list[str]:
     """Raises the features. The files' values become the cluster's, so one broker cannot change them."""
     cli(cl, "cluster", "upgrade", "--yes")
@@ -334,15 +374,19 @@ def make(klamm, archive):
     p.flush(); p.close(); a.close()
     write_format_3(cl)
     trash = write_format_4(cl)
+    write_format_5(cl)
     still_open = write_state(cl)  # noqa: F841 (its transaction must stay open)
     state = read_state(cl)
     time.sleep(20)  # for the first compaction
-    want = {t: digest(cl.boot, t) for t in (*plain, "jobs", "history", "checked") if t != "gone"}
+    want = {t: digest(cl.boot, t) for t in (*plain, "jobs", "history", "checked", "swapped", "swapped-interim") if t != "gone"}
+    fill_journal(cl)
+    want["wide"] = digest(cl.boot, "wide")
     schemas = read_schemas(cl)
     set_ = settings(cl.boot, want)
     cl.stop(signal.SIGKILL)  # recovery is part of what must go on working
+    assert has_journal_2(cl)
     with open(os.path.join(root, "expected.json"), "w") as f:
-        json.dump({"controllers": cl.control, "topics": want, "settings": set_, "state": state, "schemas": schemas, "trash": trash}, f, indent=1, sort_keys=True)
+        json.dump({"controllers": cl.control, "topics": want, "settings": set_, "state": state, "schemas": schemas, "trash": trash, "format": 5}, f, indent=1, sort_keys=True)
     with tarfile.open(archive, "w:gz") as t:
         for name in ("node-1", "node-2", "node-3", "store", "expected.json"):
             t.add(os.path.join(root, name), name)
@@ -381,6 +425,8 @@ def check(klamm, archive):
             bad += check_format_3(cl, want["schemas"])
         if "trash" in want:
             bad += check_format_4(cl, want["trash"])
+        if want.get("format", 0) >= 5:
+            bad += check_format_5(cl)
         p = KafkaProducer(bootstrap_servers=cl.boot, acks="all")
         at = p.send("orders", b"a new record", partition=4).get(20).offset
         if at != want["topics"]["orders"]["4"][1]:
