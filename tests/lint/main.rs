@@ -1,5 +1,5 @@
 //! Linters for the Python, JavaScript, workflows and Helm chart of this repository, and type checkers for what is
-//! not a test.
+//! not a test and for the transcripts' tool.
 
 use std::process::Command;
 
@@ -15,6 +15,8 @@ fn python_passes_ruff_and_mypy() {
     check(python.command().args(ruff), "*.py");
     let mypy = ["-m", "mypy", "--strict", "--ignore-missing-imports", "--cache-dir", "/dev/null"];
     check(python.command().args(mypy), "crates/*.py");
+    // mypy follows their imports into the package `behaviour`.
+    check(python.command().args(mypy), "tests/released/*transcript.py");
 }
 
 #[test]

@@ -1,6 +1,7 @@
-//! Promises to users: this build opens the data of every released build, and offers all of its interface.
+//! Promises to users: this build opens the data of every released build, offers all of its interface, and behaves
+//! as it did.
 //!
-//! Each release leaves an archive of a cluster's data and a list of commands, flags, metrics and routes in
+//! Each release leaves an archive of a cluster's data, a list of commands, flags, metrics and routes, and a transcript in
 //! `tests/released`, beside the scripts that check them. A folder `../shared/released` beside the checkout may have newer
 //! releases.
 
@@ -27,6 +28,38 @@ fn the_interface_of_every_release_is_still_there() {
     check("the_interface_of_every_release_is_still_there", "interface.py", ".json");
 }
 
+#[test]
+fn the_transcript_of_every_release_replays() {
+    let test = "the_transcript_of_every_release_replays";
+    let programs = tools::on_path("unshare").and(tools::on_path("openssl")).and(tools::administration("ip"));
+    let Some(_) = skip::unless(test, programs) else { return };
+    let Some(helm) = skip::unless(test, tools::conda_program("kubernetes-helm", "4.2.0")) else { return };
+    let Some(python) = transcript_python(test) else { return };
+    let transcripts = files_of_releases(".transcript");
+    assert!(transcripts.len() >= 2, "transcripts are missing: {transcripts:?}");
+    for transcript in transcripts {
+        let mut replay = python.command();
+        replay.env("HELM", helm.with_file_name("helm")).args(["tests/released/transcript.py", "replay"]);
+        run(replay.arg(node_process::binary().unwrap()).arg(transcript));
+    }
+}
+
+#[test]
+fn a_replay_detects_differences() {
+    let Some(python) = transcript_python("a_replay_detects_differences") else { return };
+    run(python.command().arg("tests/released/test_transcript.py"));
+}
+
+fn transcript_python(test: &str) -> Option<PythonEnvironment> {
+    skip::unless(test, PythonEnvironment::with("transcripts", &["confluent-kafka==2.16.1", "pyyaml==6.0.3"]))
+}
+
+fn run(command: &mut Command) {
+    let output = command.current_dir(tools::workspace()).output().unwrap();
+    let text = [output.stdout, output.stderr].concat();
+    assert!(output.status.success(), "{command:?}:\n{}", String::from_utf8_lossy(&text));
+}
+
 /// Checks each file with that suffix by the script beside it.
 fn check(test: &str, script: &str, suffix: &str) {
     let packages: Vec<_> = include_str!("../interop/requirements.txt").lines().collect();
@@ -37,14 +70,13 @@ fn check(test: &str, script: &str, suffix: &str) {
     let python = python.command();
     let klamm = node_process::binary().unwrap();
     let files = files_of_releases(suffix);
-    assert!(files.len() >= 4, "releases are missing: {files:?}");
+    assert!(files.len() >= 5, "releases are missing: {files:?}");
     for file in files {
         let mut command = Command::new("unshare");
         command.args(["--net", "--map-root-user", "sh", "-c", IN_NAMESPACE]).arg(&ip);
         command.arg(python.get_program()).arg(file.with_file_name(script));
         command.envs(python.get_envs().filter_map(|(name, value)| Some((name, value?))));
-        let output = command.arg("check").args([&klamm, &file]).output().unwrap();
-        assert!(output.status.success(), "{}: {output:?}", file.display());
+        run(command.arg("check").args([&klamm, &file]));
     }
 }
 

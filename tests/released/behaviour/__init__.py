@@ -1,0 +1,1 @@
+"""The behavioural compatibility test; `transcript.py` is its command line."""
