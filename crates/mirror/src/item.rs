@@ -42,7 +42,7 @@ pub struct Item {
     pub state: ItemState,
     /// What differs, and what to do about that.
     pub reason: Option<String>,
-    /// Whether something that the mirror's file selects would be left behind.
+    /// Whether it makes the commands fail.
     pub is_problem: bool,
     /// Whether the cause is an error that may pass by itself.
     pub(crate) is_temporary: bool,
@@ -50,8 +50,13 @@ pub struct Item {
 
 impl Item {
     pub(crate) fn new(kind: &'static str, name: impl ToString, state: ItemState) -> Self {
-        let is_problem = state == ItemState::Failed;
+        let is_problem = state == ItemState::Failed && is_essential(kind);
         Self { kind, name: name.to_string(), state, reason: None, is_problem, is_temporary: false }
+    }
+
+    /// Whether the mirror's file selects it, and it cannot be read or copied.
+    pub fn is_left_behind(&self) -> bool {
+        self.is_problem || (!is_essential(self.kind) && self.state >= ItemState::Unknown)
     }
 
     pub(crate) fn because(self, reason: impl ToString) -> Self {
@@ -62,8 +67,17 @@ impl Item {
     pub(crate) fn unreadable(kind: &'static str, name: &str, error: &MirrorError, fix: &str) -> Self {
         let is_temporary = is_temporary(error);
         let reason = if is_temporary { error.to_string() } else { with_fix(error, fix) };
-        Self { is_problem: true, is_temporary, ..Self::new(kind, name, ItemState::Unknown).because(reason) }
+        Self {
+            is_problem: is_essential(kind),
+            is_temporary,
+            ..Self::new(kind, name, ItemState::Unknown).because(reason)
+        }
     }
+}
+
+/// Whether records, offsets or access control depend on items of this kind. The others only get warnings.
+fn is_essential(kind: &str) -> bool {
+    !matches!(kind, "group-setting" | "quota")
 }
 
 fn is_temporary(error: &MirrorError) -> bool {
@@ -87,5 +101,26 @@ impl fmt::Display for Item {
         };
         write!(f, "{} {} {state}", self.kind, self.name)?;
         self.reason.as_ref().map_or(Ok(()), |reason| write!(f, ": {reason}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use klamm_client::{ApiError, ClientError};
+    use klamm_protocol::ErrorCode;
+
+    use super::*;
+
+    #[test]
+    fn group_settings_and_quotas_are_only_warnings() {
+        let denied = ApiError { code: ErrorCode::GroupAuthorizationFailed, message: None };
+        let denied = MirrorError::Source(ClientError::Api(denied));
+        for (kind, fails) in
+            [("group-setting", false), ("quota", false), ("group", true), ("setting", true), ("acl", true)]
+        {
+            for item in [Item::new(kind, "a", ItemState::Failed), Item::unreadable(kind, "a", &denied, "")] {
+                assert_eq!((item.is_problem, item.is_left_behind()), (fails, true), "{item}");
+            }
+        }
     }
 }

@@ -22,7 +22,7 @@ async fn each_wave_keeps_its_offsets_and_rights() {
     filled(&sites, "last").await;
     steps!(&sites;
         a_rewind_here_stays_until_the_offsets_are_deleted,
-        a_refused_rule_fails_all_commands_and_holds_back_no_other,
+        a_refused_group_setting_is_a_warning_and_holds_back_no_other,
         a_lock_of_the_source_is_not_copied,
         a_stop_asks_only_for_a_gap_that_a_group_has_not_read,
     );
@@ -99,7 +99,7 @@ async fn a_rewind_here_stays_until_the_offsets_are_deleted(sites: &Sites) {
     assert_eq!(until_item(&sites.mirror, "second", "differs").await, Some(0));
 }
 
-async fn a_refused_rule_fails_all_commands_and_holds_back_no_other(sites: &Sites) {
+async fn a_refused_group_setting_is_a_warning_and_holds_back_no_other(sites: &Sites) {
     const LOCK: &str = "share.record.lock.duration.ms";
     let source = sites.source.admin();
     let queue = ConfigResource::Group("queue".to_owned());
@@ -108,10 +108,13 @@ async fn a_refused_rule_fails_all_commands_and_holds_back_no_other(sites: &Sites
     source.alter_configs(&queue, &settings).await.unwrap();
     let preview = sites.mirror.output(&["run", "--dry-run"]).await;
     let names = ["queue share.record.lock", "it is 60000 here and 120000 at the source"];
-    assert!(preview.code == Some(1) && names.iter().all(|it| preview.stdout.contains(it)), "{preview:?}");
+    assert!(preview.code == Some(0) && names.iter().all(|it| preview.stdout.contains(it)), "{preview:?}");
     let _copier = sites.mirror.run(&[]);
-    assert_eq!(until_item(&sites.mirror, &format!("queue {LOCK}"), "failed").await, Some(1));
-    sites.stop_is_refused("last", LOCK).await;
+    assert_eq!(until_item(&sites.mirror, &format!("queue {LOCK}"), "failed").await, Some(0));
+    for arguments in [&["status"][..], &["stop", "last", "--dry-run", "--quiet-seconds", "0"]] {
+        let printed = sites.mirror.output(arguments).await;
+        assert!(printed.code == Some(0) && printed.stderr.contains(LOCK), "{printed:?}");
+    }
     let here = sites.target.admin().describe_configs(&queue).await.unwrap();
     assert!(here.iter().any(|entry| entry.value.as_deref() == Some("read_committed")), "{here:?}");
     source.alter_configs(&queue, &[(LOCK.to_owned(), ConfigOperation::Delete)]).await.unwrap();

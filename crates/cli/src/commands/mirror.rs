@@ -23,7 +23,7 @@ mod verify;
 pub enum MirrorCommand {
     /// Copy records, topics, settings, ACLs, quotas and groups' offsets into this cluster, until it is ended.
     Run(run::RunArgs),
-    /// Show the lag of each partition, and what is not copied. Exits with 1 if something cannot be copied.
+    /// Show the lag of each partition, and what is not copied. Exits with 1 if a topic, group or ACL cannot be copied.
     Status(status::StatusArgs),
     /// Read the records of both clusters and compare them. Exits with 1 if they differ, or if `status` would.
     Verify(verify::VerifyArgs),

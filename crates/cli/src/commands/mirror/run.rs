@@ -28,8 +28,8 @@ pub struct RunArgs {
     /// The properties of the source: bootstrap.servers, TLS and login, and the patterns of what to copy.
     #[arg(long, value_name = "FILE")]
     mirror_config: PathBuf,
-    /// Only list what would be copied, and what would not carry over. Exits with 1 if something that is
-    /// selected cannot be copied.
+    /// Only list what would be copied, and what would not carry over. Exits with 1 if a selected
+    /// topic, group or ACL cannot be copied.
     #[arg(long)]
     dry_run: bool,
     /// Read at most this many bytes per second from the source; K, M and G are powers of 1024.
@@ -165,6 +165,9 @@ async fn preview(mirror: &Mirror, format: Format, stdout: &mut impl Write) -> Re
         writeln!(stdout, "This needs your attention:\n")?;
     }
     items::print(stdout, format, &found)?;
+    if format == Format::Json {
+        items::explain(found.iter().filter(|row| row.is_left_behind()));
+    }
     let problems = found.iter().filter(|row| row.is_problem).count();
     if problems > 0 {
         say(&format!("{problems} of these must be mended or excluded before the move"));

@@ -114,7 +114,7 @@ pub(super) async fn run(args: &StatusArgs, stdout: &mut impl Write) -> Result<Ex
     if !partitions.iter().all(is_unavailable) {
         items::explain(found.iter().filter(|item| {
             (matches!(item.kind, "gap" | "acl") && item.state == ItemState::Differs)
-                || (item.is_problem && item.kind != "topic")
+                || (item.is_left_behind() && item.kind != "topic")
         }));
     }
     Ok(items::exit(&found))

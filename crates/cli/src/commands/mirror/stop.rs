@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use klamm_mirror::{ForcedStop, Mirror, Obstacle, StopError, StopOptions, Stopped, StoppedPartition};
+use klamm_mirror::{ForcedStop, Item, Mirror, Obstacle, StopError, StopOptions, Stopped, StoppedPartition};
 use klamm_types::TopicName;
 use serde::Serialize;
 
@@ -37,7 +37,7 @@ pub struct StopArgs {
     /// How many seconds the source must have had no new record.
     #[arg(long, value_name = "SECONDS", default_value_t = 3, conflicts_with = "force")]
     quiet_seconds: u16,
-    /// Stop although the mirror's user may not see all groups, ACLs, quotas or settings.
+    /// Stop although the mirror's user may not see all groups, ACLs or topic settings.
     #[arg(long, conflicts_with = "force")]
     allow_unknown: bool,
     /// Only check that the topics could be stopped, or show what --force would lose.
@@ -86,7 +86,7 @@ pub(super) async fn run(args: &StopArgs, stdout: &mut impl Write) -> Result<Exit
     items::explain(found.iter().filter(|item| item.reason.is_some() && (item.kind != "gap" || args.dry_run)));
     items::summarize(&found);
     let may_hide_topics = args.all && found.iter().any(|item| item.kind == "topic" && item.name == "*");
-    let is_whole = gaps.is_empty() && !may_hide_topics && !found.iter().any(|item| item.is_problem);
+    let is_whole = gaps.is_empty() && !may_hide_topics && !found.iter().any(Item::is_left_behind);
     let late = stopped.iter().find_map(|row| Some((&row.partition, row.problem.as_ref()?)));
     match late {
         Some((at, _)) if args.dry_run => say(&Obstacle::Written(at.clone()).to_string()),

@@ -106,7 +106,7 @@ pub(super) async fn run(args: &VerifyArgs, stdout: &mut impl Write) -> Result<Ex
     stdout.flush()?;
     status::explain(&comparison.partitions);
     items::summarize(&comparison.items);
-    items::explain(comparison.items.iter().filter(|item| item.is_problem && item.kind != "topic"));
+    items::explain(comparison.items.iter().filter(|item| item.is_left_behind() && item.kind != "topic"));
     for VerifiedRow { topic, partition, reason, .. } in &found {
         reason.iter().for_each(|reason| say(&printable(&format!("{topic}-{partition}: {reason}"))));
     }

@@ -1,6 +1,7 @@
 //! The topics that mirror another cluster: their state, their lag, and the partitions that have failed.
 
 use askama::Template;
+use axum::extract::Query;
 use axum::response::Response;
 use klamm_client::mirror::MirrorHealth;
 use serde::Deserialize;
@@ -9,7 +10,6 @@ use crate::app::App;
 use crate::failure::Failure;
 use crate::html::page::{self, Frame, Pagination, Section};
 use crate::html::text::{count, span, urlencoded};
-use crate::pages::query::Query;
 use crate::state::cached::DataAge;
 use crate::state::mirrors::Mirror;
 
