@@ -17,6 +17,7 @@ mod reader;
 mod time;
 
 pub(crate) use decoder::AvroDecoder;
+pub use decoder::decimal_warning;
 
 use self::model::{Model, Type};
 use self::parser::Checks;

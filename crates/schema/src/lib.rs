@@ -29,6 +29,7 @@ mod schema;
 mod splitter;
 mod subject;
 
+pub use avro::decimal_warning;
 pub use budget::{Budget, Limit, Supervisor};
 pub use checker::{Checker, LookupError, Purpose, RecordType};
 pub use compatibility::{Incompatibility, Policy};

@@ -12,6 +12,7 @@ use super::reader::{self, Container, Event, Flaw, Input, Scalar};
 use super::time;
 use crate::budget::Budget;
 use crate::error::{DecodeError, Problem, SchemaError};
+use crate::framing::Framed;
 use crate::iso::Dates;
 use crate::references::References;
 
@@ -54,6 +55,22 @@ impl AvroDecoder {
         reader::read(model, data, &mut budget, |event, budget| text.on_event(event, budget))?;
         Ok(text.text)
     }
+}
+
+/// A warning if `json` is a top-level Avro decimal whose bytes could also begin with their length.
+pub fn decimal_warning(framed: &Framed<'_>, json: &str) -> Option<String> {
+    let shown = json.strip_prefix('"')?.strip_suffix('"')?;
+    let data = framed.data.unwrap_or(framed.indexes);
+    let mut input = Input(data);
+    let after_length = input.bytes().ok().filter(|_| input.0.is_empty())?;
+    // An Avro string is its length and its text, and needs no conversion to digits.
+    if after_length == shown.as_bytes() {
+        return None;
+    }
+    let scale = shown.split_once('.').map_or(0, |(_, fraction)| fraction.len()).try_into().ok()?;
+    let read = |bytes| decimal(bytes, scale).map(|decimal| decimal.text());
+    let other = read(after_length).filter(|_| read(data).as_deref() == Some(shown))?;
+    Some(format!("the decimal {shown} is {other} if its writer put a length in front, as Klamm 0.4.0 did"))
 }
 
 /// Writes JSON with the fields in the order of the schema, and whole numbers with all their digits.
@@ -153,7 +170,7 @@ impl JsonText<'_> {
     }
 
     /// Writes the value of a schema that is only `bytes`. Confluent's serializers write no length before it, but other
-    /// writers do. If its logical type allows both readings, both are shown.
+    /// writers do. If its logical type allows both readings, Confluent's wins; see [`decimal_warning`].
     fn bare_bytes(&mut self, data: &[u8]) {
         let of = &self.model.root;
         let logical = Logical::of(self.model, of);
@@ -166,11 +183,8 @@ impl JsonText<'_> {
         let mut input = Input(data);
         let after_length = input.bytes().ok().filter(|_| input.0.is_empty());
         match (read(data), after_length.and_then(read)) {
-            (Some(bare), Some(other)) => {
-                self.string(&format!("{bare} (or {other} if it begins with its length)"));
-            }
             (None, Some(other)) => self.string(&other),
-            (_, None) => self.binary(data, of),
+            _ => self.binary(data, of),
         }
     }
 

@@ -97,9 +97,18 @@ fn errors_name_the_field() {
 }
 
 #[test]
-fn a_decimal_that_may_begin_with_its_length_is_shown_in_each_way_that_fits_its_precision() {
+fn a_decimal_that_may_begin_with_its_length_is_one_number_and_a_warning() {
     assert_eq!(decode(PRICE, &[4, 0x04, 0xd2]).unwrap(), r#""12.34""#);
-    assert_eq!(decode(PRICE, &[2, 5]).unwrap(), r#""5.17 (or 0.05 if it begins with its length)""#);
+    assert_eq!(decode(PRICE, &[2, 5]).unwrap(), r#""5.17""#);
+    let warning = |data: &[u8]| {
+        let bytes = [&[0, 0, 0, 0, 7], data].concat();
+        let framed = crate::Framed::find(crate::RecordPart::Value, &bytes, &[]).unwrap();
+        crate::decimal_warning(&framed, &decode(PRICE, data).unwrap())
+    };
+    assert!(warning(&[2, 5]).unwrap().contains("5.17 is 0.05"));
+    for certain in [&[4, 0x04, 0xd2][..], &[3, 5], &[0]] {
+        assert_eq!(warning(certain), None);
+    }
     assert_eq!(decode(PRICE, &[]).unwrap(), r#""""#);
 }
 
