@@ -57,7 +57,7 @@ function offsetAt(date) {
 }
 
 /**
- * Shows the times of records in the chosen zone. A local time has its offset, so every field takes a copy of it.
+ * Shows times in the chosen zone. A local time has its offset, so every field takes a copy of it.
  * @param {ParentNode} within
  */
 function showTimes(within) {
@@ -66,8 +66,12 @@ function showTimes(within) {
     if (Number.isNaN(date.getTime())) continue;
     const shift = showsUtc() ? 0 : date.getTimezoneOffset() * 60_000;
     const text = new Date(date.getTime() - shift).toISOString().replace("T", " ").replace("Z", "");
-    time.textContent = shift ? text + offsetAt(date) : text;
     time.title = time.dateTime;
+    if (time.dataset.clock !== undefined) {
+      time.textContent = text.slice(11, 11 + (time.textContent ?? "").length);
+      continue;
+    }
+    time.textContent = shift ? text + offsetAt(date) : text;
     time.toggleAttribute("data-local", shift !== 0);
   }
   for (const button of within.querySelectorAll('[data-action="zone"]')) button.textContent = showsUtc() ? "UTC" : "local";
@@ -80,11 +84,11 @@ function switchZone() {
 }
 
 /**
- * Adds a zone to the times in the search that have none, since the server would take them for UTC.
+ * Adds a zone to the times in form fields that have none, since the server would take them for UTC.
  * @param {boolean} isUtc
  */
 function addZones(isUtc) {
-  const fields = '#search [name="at"], .condition:has([value="time"]:checked):has([data-order]:checked) [name="text"]';
+  const fields = 'input[name="at"]:not([type="hidden"]), .condition:has([value="time"]:checked):has([data-order]:checked) [name="text"]';
   for (const field of /** @type {NodeListOf<HTMLInputElement>} */ (document.querySelectorAll(fields))) {
     const [, year, month, day, clock = "00:00"] = field.value.trim().match(/^(\d{4})-(\d\d?)-(\d\d?)(?:[ T]+([\d:.]+))?$/) ?? [];
     if (!year) continue;
@@ -553,10 +557,8 @@ document.addEventListener("DOMContentLoaded", () => {
   addZones(true);
   listed.search = searchQuery();
   listed.next = find('[data-action="live"]')?.dataset.ends;
-  find("#search")?.addEventListener("submit", () => {
-    addZones(showsUtc());
-    showSearch(true);
-  });
+  document.addEventListener("submit", () => addZones(showsUtc()), { capture: true });
+  find("#search")?.addEventListener("submit", () => showSearch(true));
   // The Back button may restore the page as it was left, even though it must not be stored.
   window.addEventListener("pageshow", (event) => {
     if (!event.persisted) return;

@@ -74,16 +74,15 @@ async fn open<C: Change>(
     path: RawPathParams,
     Query(query): Query<Pairs>,
 ) -> Result<Response, Failure> {
-    let fields = Fields::new(&path, query, Vec::new()).unpinned();
+    let mut fields = Fields::new(&path, query, Vec::new()).unpinned();
+    let ignored = fields.drop_unknown_parameters(C::FIELDS);
     let change = C::new(fields.clone());
     // If the state changes between these two reads, the form is void. In the other order it would be outdated.
     let origin = Box::pin(change.origin(&app)).await?;
     let form = Box::pin(change.form(&app)).await?;
-    let outcome = match fields.check(C::FIELDS) {
-        Err(failure) => Outcome::failed(failure),
-        Ok(()) if form.is_complete() || fields.has("preview") => previewed(&change, &app).await,
-        Ok(()) => Outcome::default(),
-    };
+    let has_preview = form.is_complete() || fields.has("preview");
+    let outcome = if has_preview { previewed(&change, &app).await } else { Outcome::default() };
+    let outcome = Outcome { ignored, ..outcome };
     let steps = Steps::new(&app, uri.path(), origin, outcome);
     Ok(form.render(&app, &fields.only(C::FIELDS), steps))
 }

@@ -6,7 +6,6 @@ pub(crate) mod cluster;
 pub(crate) mod connect;
 pub(crate) mod groups;
 mod offset_choice;
-mod query;
 pub(crate) mod search;
 pub(crate) mod setting;
 pub(crate) mod subject_changes;

@@ -8,7 +8,7 @@ use klamm_client::{Cluster, ConsumedRecord};
 use klamm_registry::client::{
     Decoders, DiscoveryError, RegistryAddress, RegistryClient, Undecoded, find_registry,
 };
-use klamm_schema::{Dates, RecordPart, SchemaFormat, SchemaId};
+use klamm_schema::{Dates, Framed, RecordPart, SchemaFormat, SchemaId, decimal_warning};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -27,6 +27,8 @@ pub(crate) struct Decoding {
     pub(crate) format: &'static str,
     /// JSON, or why there is none.
     pub(crate) json: Result<String, String>,
+    /// Another way to read the bytes.
+    pub(crate) warning: Option<String>,
 }
 
 impl Decoding {
@@ -122,7 +124,10 @@ impl Schemas {
         if self.configured.is_none() && decoding.json.as_ref().is_err_and(Undecoded::is_unknown_id) {
             return None;
         }
+        let bytes = if part == RecordPart::Key { &record.key } else { &record.value };
+        let framed = Framed::find(part, bytes.as_ref()?, &record.headers)?;
         Some(Decoding {
+            warning: decoding.json.as_ref().ok().and_then(|json| decimal_warning(&framed, json)),
             schema: decoding.schema,
             format: decoding.format.map_or("schema", SchemaFormat::name),
             json: decoding.json.map_err(|reason| reason.to_string()),

@@ -289,6 +289,11 @@ async function zones(page) {
   await page.locator('[name="at"]').fill("2001-02-03 04:05");
   await navigate(page, "Enter");
   assert.equal(new URL(page.url()).searchParams.get("at"), "2001-02-03 04:05+05:30");
+  await open(page, "/topics/demo_1/empty?to=time&at=2101-02-03+04:05", "Time zone: local");
+  assert.equal(await page.$eval('[name="at"]', (field) => field.value), "2101-02-03 04:05Z");
+  await page.locator('[name="at"]').fill("2101-02-03 06:00");
+  await navigate(page, "Enter");
+  await see(page, "2101-02-03T00:30:00.000Z");
   await page.emulateTimezone();
 }
 
@@ -478,7 +483,7 @@ async function lose(page) {
   await inspect(page, "partitions");
   await open(page, "/cluster", "2 of 3");
   await activate(page, ".samples summary");
-  await see(page, "Time (UTC)");
+  await see(page, "Time zone: local");
   await inspect(page, "chart-table");
   await ask("restart");
   await see(page, "3 of 3");

@@ -353,7 +353,7 @@ async fn brokers_and_partitions_are_listed(browser: &Browser) {
 }
 
 async fn bad_input_is_explained(browser: &Browser) {
-    for query in ["to=latest&at=3d", "to=latest&partition=1", "to=latest&partitions=0+1", "to=earliest"] {
+    for query in ["to=latest&at=3d", "to=latest&partitions=0+1", "to=earliest"] {
         let page = browser.get(&format!("/topics/orders/empty?{query}")).await;
         assert!(page.status == 400 && !page.body.contains("id=\"preview\""), "{query}: {page:?}");
     }
@@ -361,20 +361,23 @@ async fn bad_input_is_explained(browser: &Browser) {
         let page = browser.get(path).await;
         assert!(page.status == status && page.body.contains("<h1 id=\"problem\">"), "{path}: {page:?}");
     }
+    for address in [
+        "/topics?utm_source=chat&internal=true",
+        "/groups?sort=size",
+        "/partitions?state=all",
+        "/cluster?range=7d",
+        "/topics/orders?key=a&at=15m&isolation=other",
+        "/topics/orders/export?orgId=1",
+        "/topics/orders/settings?edit=gone",
+    ] {
+        assert_eq!(browser.get(address).await.status, 200, "{address}");
+    }
+    let linked = browser.get("/topics/orders/empty?to=time&at=2101-02-03+04:05&partition=1").await;
+    for part in ["does not use the parameter partition", "value=\"2101-02-03 04:05Z\""] {
+        assert!(linked.status == 200 && linked.body.contains(part), "{linked:?}");
+    }
     for (address, reason) in [
-        ("/topics?nmae=orders", "does not use the parameter nmae"),
-        ("/topics?internal=off", "internal cannot be off"),
-        ("/groups?sort=size", "sort cannot be size"),
-        ("/partitions?state=down", "state cannot be down"),
-        ("/broker?id=1&range=1h&setting=a", "does not use the parameter setting"),
-        ("/cluster?range=2h", "cannot be 2h"),
-        ("/topics/orders?key=a", "does not use the parameter key"),
-        ("/topics/orders?at=15m", "at has no effect without from"),
-        ("/topics/orders?isolation=committed", "isolation cannot be committed"),
         ("/topics/orders?columns=a..b", "a..b names no field"),
-        ("/topics/orders/export?limt=1", "does not use the parameter limt"),
-        ("/topics/orders/record?p=0&offset=1", "does not use the parameter offset"),
-        ("/topics/orders/download?p=0&o=0&part=header", "part cannot be header"),
         (
             "/access/quota?user=User:alice&quota=producer_byte_rate&value=1&preview",
             "would not mean the user alice",

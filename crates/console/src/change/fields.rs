@@ -17,6 +17,11 @@ pub(crate) struct Fields {
     body: Vec<(String, String)>,
 }
 
+/// Whether `text` is a date, perhaps with a time of day, without `Z` or an offset.
+fn lacks_zone(text: &str) -> bool {
+    text.matches('-').count() == 2 && !text.contains(['Z', '+'])
+}
+
 impl Fields {
     pub(super) fn new(
         path: &RawPathParams,
@@ -25,6 +30,10 @@ impl Fields {
     ) -> Self {
         query.retain(|(name, _)| body.iter().all(|(sent, _)| sent != name));
         let path = path.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+        // A time in a link is in UTC. The form must say so, or the browser would send it back as local time.
+        for (_, time) in query.iter_mut().filter(|(name, value)| name == "at" && lacks_zone(value)) {
+            *time = format!("{}Z", time.trim());
+        }
         Self { path, query, body }
     }
 
@@ -32,6 +41,13 @@ impl Fields {
     pub(super) fn of_form<'a>(values: impl Iterator<Item = (&'a str, &'a str)>) -> Self {
         let body = values.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
         Self { body, ..Self::default() }
+    }
+
+    /// Removes the query parameters that the change does not use, and returns their names. Links collect such
+    /// parameters in chats and dashboards.
+    pub(super) fn drop_unknown_parameters(&mut self, known: &[&str]) -> Vec<String> {
+        let is_known = |name: &str| known.contains(&name) || RESERVED.contains(&name);
+        self.query.extract_if(.., |(name, _)| !is_known(name)).map(|(name, _)| name).collect()
     }
 
     /// Fails if a name is not among those of `Change::FIELDS`.

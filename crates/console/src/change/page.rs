@@ -29,6 +29,8 @@ pub(crate) trait Layout: Send {
 /// What a request has led to.
 #[derive(Default)]
 pub(super) struct Outcome {
+    /// The query parameters that the change does not use.
+    pub(super) ignored: Vec<String>,
     pub(super) preview: Option<Preview>,
     pub(super) failure: Option<Failure>,
     /// Whether the failure came from an attempt to make the change.
@@ -67,6 +69,10 @@ impl Steps {
 
     pub(crate) fn problem(&self) -> Option<String> {
         self.outcome.failure.as_ref().map(ToString::to_string)
+    }
+
+    pub(crate) fn ignored(&self) -> &[String] {
+        &self.outcome.ignored
     }
 
     /// Whether only a new form can be sent.

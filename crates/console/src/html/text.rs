@@ -138,7 +138,7 @@ pub(crate) fn read_span(text: &str) -> Option<i64> {
 
 /// How to write what [`read_time`] reads.
 pub(crate) const TIME_ADVICE: &str =
-    "write a time as 2026-05-01 12:00 (UTC) or 2026-05-01 14:00+02:00, or how long ago, as 15m, 2h or 3d";
+    "write a time as 2026-05-01 12:00 or 2026-05-01 14:00+02:00, or how long ago, as 15m, 2h or 3d";
 
 /// Reads `2026-05-01[ 12:00[:05[.123]][+02:00]]` (by default in UTC), milliseconds since 1970, or a duration
 /// before `now`.

@@ -2,7 +2,6 @@
 
 use chrono::DateTime;
 use klamm_types::{Timestamp, TopicName};
-use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 
 use crate::history::sampler::{History, Trend};
@@ -29,9 +28,7 @@ pub(crate) struct RangeQuery {
 
 fn range_index<'de, D: Deserializer<'de>>(deserializer: D) -> Result<usize, D::Error> {
     let given = String::deserialize(deserializer)?;
-    let names = RANGES.map(|(name, _)| name);
-    let index = names.iter().position(|name| *name == given || given.is_empty());
-    index.ok_or_else(|| D::Error::custom(format!("it cannot be {given}; write {}", names.join(", "))))
+    Ok(RANGES.iter().position(|(name, _)| *name == given).unwrap_or_default())
 }
 
 pub(crate) struct RangeLink {
@@ -43,9 +40,9 @@ pub(crate) struct RangeLink {
 /// What `charts.html` shows.
 pub(crate) struct Charts {
     pub(crate) ranges: Vec<RangeLink>,
-    /// The start of each slot in UTC.
+    /// The start of each slot, as HTML.
     pub(crate) times: Vec<String>,
-    /// The labels of the axis of time.
+    /// The labels of the axis of time, as HTML.
     pub(crate) ticks: Vec<String>,
     pub(crate) all: Vec<Chart>,
     pub(crate) note: &'static str,
@@ -111,7 +108,8 @@ impl Charts {
         };
         let time = |slot: usize, format: &str| {
             let at = end.0.saturating_sub_unsigned((SLOTS - slot) as u64 * query.step());
-            DateTime::from_timestamp_millis(at).unwrap_or_default().format(format).to_string()
+            let at = DateTime::from_timestamp_millis(at).unwrap_or_default();
+            format!("<time datetime=\"{}\" data-clock>{}</time>", at.format("%FT%TZ"), at.format(format))
         };
         Self {
             ranges: RANGES.into_iter().enumerate().map(link).collect(),

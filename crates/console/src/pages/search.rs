@@ -1,13 +1,13 @@
 //! The search field of the menu: topics, groups and subjects by a part of their names.
 
 use askama::Template;
+use axum::extract::Query;
 use axum::response::Response;
 use serde::Deserialize;
 
 use crate::app::App;
 use crate::failure::Failure;
 use crate::html::page::{self, Frame, Section};
-use crate::pages::query::Query;
 use crate::state::cached::DataAge;
 
 /// Names of each kind on the page; a link leads to the rest.

@@ -52,9 +52,6 @@ impl ChangeSetting {
 
     async fn owner(&self, app: &App) -> Result<Owner, Failure> {
         if let Some(name) = self.topic() {
-            if self.0.has("id") || self.0.has("scope") {
-                return Err(Failure::form("Form", "a setting of a topic has no broker and no scope"));
-            }
             return Ok(Owner {
                 resource: ConfigResource::Topic(name.to_owned()),
                 source: ConfigSource::Topic,

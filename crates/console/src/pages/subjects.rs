@@ -1,6 +1,7 @@
 //! The schemas of a registry: its subjects, their versions, and what changed between them.
 
 use askama::Template;
+use axum::extract::Query;
 use axum::response::Response;
 use klamm_registry::client::{RegistryClient, Setting, StoredSchema, Usage};
 use serde::Deserialize;
@@ -9,7 +10,6 @@ use similar::{ChangeTag, TextDiff};
 use crate::app::App;
 use crate::failure::Failure;
 use crate::html::page::{self, Frame, Pagination, Section};
-use crate::pages::query::Query;
 use crate::records::decode::indented;
 use crate::state::topic::Topic;
 

@@ -51,6 +51,8 @@ pub(crate) struct Shown {
     pub(crate) schema: Option<SchemaId>,
     /// Why it could not be decoded by its schema.
     pub(crate) problem: Option<String>,
+    /// Another way to read the bytes.
+    pub(crate) warning: Option<String>,
     /// The text, perhaps cut.
     pub(crate) text: String,
     /// How many bytes there are.
@@ -83,6 +85,7 @@ impl Shown {
             kind: "null",
             schema: None,
             problem: None,
+            warning: decoding.and_then(|decoding| decoding.warning.clone()),
             text: String::new(),
             size: 0,
             is_cut: false,
@@ -421,7 +424,7 @@ mod tests {
 
     #[test]
     fn a_schema_gives_the_text_or_the_reason() {
-        let decoding = |json| Decoding { schema: SchemaId::Number(7), format: "avro", json };
+        let decoding = |json| Decoding { schema: SchemaId::Number(7), format: "avro", json, warning: None };
         let read = decoding(Ok("{\"a\":1}".to_owned()));
         let found = Shown::of(Some(b"\0\0\0\0\x07\x02"), Some(&read), None, SHOWN_BYTES_MAX);
         assert_eq!((found.kind, found.text.as_str()), ("avro", "{\n  \"a\": 1\n}"));

@@ -136,6 +136,9 @@ fn json_line(record: &ConsumedRecord, decodings: &Decodings) -> String {
         if let Some(parsed) = Decoding::text(decoding).and_then(|json| json.parse().ok()) {
             members.push_str(&format!(",\"{name}_checksum\":\"{}\"", checksum_of_json(&parsed)));
         }
+        if let Some(warning) = decoding.and_then(|decoding| decoding.warning.as_deref()) {
+            members.push_str(&format!(",\"{name}_warning\":{}", Value::from(warning)));
+        }
         match decoding.filter(|decoding| decoding.json.is_ok()).map(|decoding| decoding.schema) {
             Some(id @ klamm_schema::SchemaId::Number(_)) => format!("{members},\"{name}_schema_id\":{id}"),
             Some(guid) => format!("{members},\"{name}_schema_id\":\"{guid}\""),

@@ -175,22 +175,15 @@ impl Condition {
             "missing" => ("exists", true),
             how => (how, false),
         };
-        let blank = || Failure::form("Text", "write what to compare with, or remove the condition");
         let mut since = None;
         let mut matcher = match (&field, how) {
             (_, "exists") => Matcher::anything(),
-            (_, "below" | "at-most" | "at-least" | "above") if written.text.trim().is_empty() => {
-                return Err(blank());
-            }
             _ if !written.text.is_empty() => Matcher::read(how, &written.text)?,
-            // A name alone finds the records that have this field or header.
-            (Field::Header(_) | Field::KeyPath(_) | Field::ValuePath(_), "" | "contains") => {
-                Matcher::anything()
-            }
-            (_, "" | "contains") if !is_negated => return Ok(None),
             // Any part but the time can be empty.
             (_, "is") if field != Field::Time => Matcher::read(how, "")?,
-            _ => return Err(blank()),
+            // A name alone finds the records that have this field or header.
+            (Field::Header(_) | Field::KeyPath(_) | Field::ValuePath(_), _) => Matcher::anything(),
+            _ => return Ok(None),
         };
         if field != Field::Time && matcher.is_comparison() && is_misspelt_number(written.text.trim()) {
             return Err(Failure::form(

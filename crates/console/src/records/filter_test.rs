@@ -42,12 +42,12 @@ fn a_condition_that_is_not_understood_is_an_error() {
         "path|items[*].price > 70||",
         "time||above|2026",
         "time||above|1798734927",
-        "path|price|above|",
-        "path|price|above| ",
-        "time||is|",
-        "value||lacks|",
     ] {
         assert!(filter(&[condition], false).is_err(), "{condition}");
+    }
+    for blank in ["path|price|above|", "time||is|", "value||lacks|"] {
+        let priced = record(None, Some(br#"{"price":1}"#), &[]);
+        assert!(filter(&[blank], false).unwrap().takes(&priced, &Decodings::default()), "{blank}");
     }
     let id = filter(&["path|id|is|12345678901234567890123"], false).unwrap();
     let has_id = |value: &[u8]| id.takes(&record(None, Some(value), &[]), &Decodings::default());

@@ -27,5 +27,5 @@ pub(crate) fn record(key: Option<&[u8]>, value: Option<&[u8]>, headers: &[(&str,
 }
 
 pub(crate) fn avro(json: &str) -> Option<Decoding> {
-    Some(Decoding { schema: SchemaId::Number(7), format: "avro", json: Ok(json.to_owned()) })
+    Some(Decoding { schema: SchemaId::Number(7), format: "avro", json: Ok(json.to_owned()), warning: None })
 }

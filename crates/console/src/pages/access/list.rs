@@ -1,6 +1,7 @@
 //! The lists of users, ACLs and quotas.
 
 use askama::Template;
+use axum::extract::Query;
 use axum::response::Response;
 use klamm_client::access::{DEFAULT_ENTITY, Resource, operation_name, permission_name};
 use klamm_client::{AclBinding, ClientError, EntityType, Operation, Permission, QuotaEntity};
@@ -12,7 +13,6 @@ use crate::app::App;
 use crate::failure::{Failure, is_forbidden};
 use crate::html::page::{self, Frame, Pagination, Section};
 use crate::html::text::urlencoded;
-use crate::pages::query::Query;
 use crate::state::cached::{Aged, DataAge, Lookup};
 
 /// Users on the page; the search finds the others.

@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use askama::Template;
+use axum::extract::Query;
 use axum::http::StatusCode;
 use axum::response::Response;
 use klamm_client::access::{Resource, Rights, operation_name, principal};
@@ -15,7 +16,6 @@ use crate::app::App;
 use crate::failure::Failure;
 use crate::html::page::{self, Frame, Pagination, Section};
 use crate::html::text::urlencoded;
-use crate::pages::query::Query;
 use crate::state::cached::DataAge;
 
 #[derive(Clone, Debug, Default, Deserialize)]

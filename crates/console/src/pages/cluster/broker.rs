@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use askama::Template;
+use axum::extract::Query;
 use axum::response::Response;
 use klamm_client::{BrokerDescription, ConfigEntry, ConfigResource, ConfigSource};
 use klamm_types::BrokerId;
@@ -13,7 +14,6 @@ use crate::failure::Failure;
 use crate::html::page::{self, Frame, Pagination, Section};
 use crate::html::text::{bytes, urlencoded};
 use crate::pages::charts::{Charts, RangeQuery};
-use crate::pages::query::Queries;
 use crate::pages::topics::settings::SettingRow;
 use crate::state::cached::DataAge;
 use crate::state::disks::Disk;
@@ -59,7 +59,8 @@ struct BrokerPage {
 /// `GET /broker?id=`
 pub(crate) async fn show(
     app: App,
-    Queries(query, range): Queries<BrokerQuery, RangeQuery>,
+    Query(query): Query<BrokerQuery>,
+    Query(range): Query<RangeQuery>,
 ) -> Result<Response, Failure> {
     let id = BrokerId(query.id);
     let brokers = app.admin().describe_cluster().await?.brokers;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use askama::Template;
+use axum::extract::Query;
 use axum::response::Response;
 use klamm_client::status::{DiskSpace, PartitionState};
 use klamm_client::why::{self, Finding};
@@ -16,9 +17,8 @@ use super::moves::{Moves, Spread};
 use crate::app::App;
 use crate::failure::{Failure, is_forbidden};
 use crate::html::page::{self, Frame, Section};
-use crate::html::text::{bytes, count, time};
+use crate::html::text::{bytes, count, now, span};
 use crate::pages::charts::{Charts, RangeQuery};
-use crate::pages::query::Query;
 use crate::state::cached::DataAge;
 use crate::state::disks::Disk;
 use crate::state::health::{self, StateText as _};
@@ -228,7 +228,9 @@ async fn controller(admin: &Admin) -> Controller {
 }
 
 fn of_finding(finding: &Finding) -> Problem {
-    let since = finding.since.map(|since| format!("since {} UTC", time(since)));
+    let since = finding
+        .since
+        .map(|since| format!("began {} ago", span(now().millis_since(since).max(0).unsigned_abs())));
     Problem {
         severity: if finding.severity == why::Severity::Failing {
             Severity::Failing

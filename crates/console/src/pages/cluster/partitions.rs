@@ -1,6 +1,7 @@
 //! The list of all partitions, with the worst first.
 
 use askama::Template;
+use axum::extract::Query;
 use axum::response::Response;
 use klamm_client::FollowerLags;
 use klamm_client::status::PartitionState;
@@ -11,7 +12,6 @@ use crate::app::App;
 use crate::failure::Failure;
 use crate::html::page::{self, Frame, Pagination, Section};
 use crate::html::text::{count, urlencoded};
-use crate::pages::query::{Query, check_choice};
 use crate::state::cached::DataAge;
 use crate::state::health::{Partition, StateText as _, broker_list, description, partitions};
 
@@ -51,7 +51,6 @@ pub(crate) async fn list(app: App, Query(query): Query<ListQuery>) -> Result<Res
         "" => None,
         id => Some(BrokerId(id.parse().map_err(|_| Failure::form("Broker", "write its id, or nothing"))?)),
     };
-    check_choice("state", &query.state, &PartitionState::ALL.map(|state| state.key()))?;
     let state = PartitionState::ALL.into_iter().find(|state| state.key() == query.state);
     let Some(snapshot) = app.snapshot().topics().await? else {
         return Ok(page::loading(app.frame(Section::Cluster), "Partitions"));

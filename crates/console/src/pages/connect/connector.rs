@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use askama::Template;
+use axum::extract::Query;
 use axum::response::Response;
 use klamm_client::Operation;
 use serde::Deserialize;
@@ -16,7 +17,6 @@ use crate::connect::workers::{ConnectError, Workers};
 use crate::failure::Failure;
 use crate::html::page::{self, Frame, Pagination, Section};
 use crate::html::text::urlencoded;
-use crate::pages::query::Query;
 use crate::state::cached::DataAge;
 use crate::state::lag::LagSums;
 

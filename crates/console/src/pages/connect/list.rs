@@ -1,6 +1,7 @@
 //! The list of connectors, and that of the plug-ins for a new one.
 
 use askama::Template;
+use axum::extract::Query;
 use axum::response::Response;
 use klamm_client::Operation;
 use serde::Deserialize;
@@ -12,7 +13,6 @@ use crate::connect::messages::{CLASS, Info, Plugin, short_name};
 use crate::failure::Failure;
 use crate::html::page::{self, Frame, Pagination, Section};
 use crate::html::text::urlencoded;
-use crate::pages::query::Query;
 use crate::state::cached::DataAge;
 
 #[derive(Clone, Debug, Default, Deserialize)]

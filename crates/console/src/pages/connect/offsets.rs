@@ -7,6 +7,7 @@ pub(super) mod sink;
 pub(super) mod source;
 
 use askama::Template;
+use axum::extract::Query;
 use axum::http::Method;
 use axum::response::Response;
 use klamm_client::Operation;
@@ -23,7 +24,6 @@ use crate::connect::workers::{Call, ConnectError, Workers};
 use crate::failure::Failure;
 use crate::html::page::{self, Frame, Pagination, Section};
 use crate::html::text::{count, urlencoded};
-use crate::pages::query::Query;
 
 /// The characters of a source's partition or offset in a table.
 const CELL_CHARS_MAX: usize = 1_000;

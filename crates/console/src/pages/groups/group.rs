@@ -1,6 +1,7 @@
 //! The page of one group: its members, their assignments, and its lag.
 
 use askama::Template;
+use axum::extract::Query;
 use axum::response::Response;
 use klamm_client::{DeadLetterTopic, GroupMember, Operation, PartitionLag, ShareRecords, StreamsStatus};
 use klamm_types::{Offset, Timestamp, TopicName};
@@ -11,7 +12,6 @@ use crate::failure::Failure;
 use crate::html::page::{self, Frame, Pagination, Section};
 use crate::html::text::{count, now, span};
 use crate::pages::charts::{Charts, RangeQuery};
-use crate::pages::query::Queries;
 use crate::pages::topics::record::offset_link;
 use crate::state::cached::DataAge;
 use crate::state::lag::{LagSum, Queue};
@@ -105,7 +105,8 @@ struct GroupPage<'a> {
 /// `GET /group?id=`
 pub(crate) async fn show(
     app: App,
-    Queries(query, range): Queries<GroupQuery, RangeQuery>,
+    Query(query): Query<GroupQuery>,
+    Query(range): Query<RangeQuery>,
 ) -> Result<Response, Failure> {
     let id = query.id;
     let Some(snapshot) = app.snapshot().group(&id).await? else {

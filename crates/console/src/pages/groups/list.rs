@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 
 use askama::Template;
+use axum::extract::Query;
 use axum::response::Response;
 use klamm_client::GroupSummary;
 use serde::Deserialize;
@@ -10,7 +11,6 @@ use serde::Deserialize;
 use crate::app::App;
 use crate::failure::Failure;
 use crate::html::page::{self, Frame, Pagination, Section};
-use crate::pages::query::{Query, check_choice};
 use crate::state::cached::DataAge;
 use crate::state::lag::LagSum;
 
@@ -44,7 +44,6 @@ struct GroupsPage {
 
 /// `GET /groups`
 pub(crate) async fn show(app: App, Query(query): Query<ListQuery>) -> Result<Response, Failure> {
-    check_choice("sort", &query.sort, &["lag", "name"])?;
     let Some(groups) = app.snapshot().group_list().await? else {
         return Ok(page::loading(app.frame(Section::Groups), "Groups"));
     };

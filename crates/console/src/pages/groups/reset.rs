@@ -90,11 +90,15 @@ impl Change for ResetOffsets {
             ("shift", "so many records on or back"),
         ];
         Ok(ChangeForm::new(Section::Groups, format!("Reset the offsets of {id}"), self.group_address())
-            .field(Field::text("topic", "Topic").options(topics.map(|(topic, _)| (topic.to_string(), ""))).hint("Empty for all that the group reads"))
+            .field(
+                Field::text("topic", "Topic")
+                    .options(topics.map(|(topic, _)| (topic.to_string(), "")))
+                    .hint("Empty for all that the group reads"),
+            )
             .field(partitions_field())
             .field(Field::select("to", "To").options(positions))
             .field(Field::text("at", "Time, offset or number").hint(
-                "A time in UTC as 2026-05-01 12:00, an age as 15m, 2h or 3d, an offset, or a number such as -100",
+                "A time as 2026-05-01 12:00, an age as 15m, 2h or 3d, an offset, or a number such as -100",
             ))
             .complete_if(self.0.has("to")))
     }

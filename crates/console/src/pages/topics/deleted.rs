@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use askama::Template;
+use axum::extract::Query;
 use axum::response::Response;
 use klamm_client::undelete::{DRAIN_SECONDS, Plan};
 use klamm_client::{DeletedTopic, Trash, TrashAdmin, TrashOutlook, UndeleteRequest};
@@ -14,8 +15,7 @@ use crate::app::App;
 use crate::change::{Change, ChangeForm, Command, Field, Fields, Preview};
 use crate::failure::Failure;
 use crate::html::page::{self, Frame, Pagination, Section};
-use crate::html::text::{bytes, span, time, urlencoded};
-use crate::pages::query::Query;
+use crate::html::text::{bytes, span, time_element, urlencoded};
 
 /// Returns the trash, or why the cluster has none.
 async fn load(app: &App) -> Result<Result<Trash, String>, Failure> {
@@ -40,8 +40,8 @@ struct Row {
 impl Row {
     fn new(trash: &Trash, topic: &DeletedTopic) -> Self {
         Self {
-            deleted_at: topic.deleted_at.map(time),
-            expires_at: trash.expiry(topic).map(time),
+            deleted_at: topic.deleted_at.map(time_element),
+            expires_at: trash.expiry(topic).map(time_element),
             remote: (topic.remote_bytes > 0).then(|| bytes(topic.remote_bytes)),
             topic: topic.clone(),
         }

@@ -55,7 +55,6 @@ pub(crate) async fn download(
     Query(form): Query<SearchForm>,
     Query(query): Query<ExportQuery>,
 ) -> Result<Response, Failure> {
-    form.check(&["format", "limit"])?;
     let format = match query.format.as_str() {
         "" | "jsonl" => Format::JsonLines,
         "csv" => Format::Csv,

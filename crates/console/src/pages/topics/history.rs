@@ -1,7 +1,7 @@
 //! The charts of one topic.
 
 use askama::Template;
-use axum::extract::Path;
+use axum::extract::{Path, Query};
 use axum::response::Response;
 
 use super::topic::Head;
@@ -9,7 +9,6 @@ use crate::app::App;
 use crate::failure::Failure;
 use crate::html::page::{self, Frame, Section};
 use crate::pages::charts::{Charts, RangeQuery};
-use crate::pages::query::Query;
 
 #[derive(Template)]
 #[template(path = "topic_history.html")]

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use askama::Template;
+use axum::extract::Query;
 use axum::http::HeaderMap;
 use axum::response::Response;
 use klamm_client::{ConfigEntry, TopicView};
@@ -16,7 +17,6 @@ use crate::html::chart::Sparkline;
 use crate::html::page::{self, Frame, Pagination, Section};
 use crate::html::text::{bytes, count, span};
 use crate::pages::charts::sparkline;
-use crate::pages::query::{Query, check_choice};
 use crate::state::bounds::{Bounds, partitions_of};
 use crate::state::cached::{Aged, DataAge};
 use crate::state::disks::Disks;
@@ -84,9 +84,6 @@ pub(crate) async fn show(
     headers: HeaderMap,
     Query(query): Query<ListQuery>,
 ) -> Result<Response, Failure> {
-    check_choice("internal", &query.internal, &["on"])?;
-    check_choice("starred", &query.starred, &["on"])?;
-    check_choice("sort", &query.sort, &["name", "partitions", "size"])?;
     let Some(snapshot) = app.snapshot().topics().await? else {
         return Ok(page::loading(app.frame(Section::Topics), "Topics"));
     };

@@ -114,7 +114,6 @@ pub(crate) async fn stream(
     headers: HeaderMap,
     Query(mut form): Query<SearchForm>,
 ) -> Result<Response, Failure> {
-    form.check(&[])?;
     // A browser sends this when it connects again by itself.
     if let Some(id) = headers.get("last-event-id").and_then(|id| id.to_str().ok()) {
         id.clone_into(&mut form.next);

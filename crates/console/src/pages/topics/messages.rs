@@ -110,7 +110,6 @@ pub(crate) async fn show(
 }
 
 async fn search(app: &App, topic: &TopicView, form: &SearchForm) -> Result<Found, Failure> {
-    form.check(&[])?;
     let start = form.start()?;
     let filter = form.filter()?;
     let view = form.view(&filter)?;

@@ -66,7 +66,7 @@ impl Produce {
 
     /// The record with which a new form begins.
     async fn original(&self, app: &App) -> Result<Option<ConsumedRecord>, Failure> {
-        if self.0.is_sent() || (!self.0.has("p") && !self.0.has("o")) {
+        if self.0.is_sent() || !self.0.has("p") || !self.0.has("o") {
             return Ok(None);
         }
         let (Ok(partition), Ok(offset)) = (self.0.get("p").parse(), self.0.get("o").parse()) else {

@@ -1,7 +1,7 @@
 //! The page of one record, and the download of its bytes.
 
 use askama::Template;
-use axum::extract::Path;
+use axum::extract::{Path, Query};
 use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
@@ -16,7 +16,6 @@ use crate::app::App;
 use crate::failure::Failure;
 use crate::html::page::{self, Frame, Pagination, Section};
 use crate::html::text::time_element;
-use crate::pages::query::{Query, check_choice};
 use crate::pages::topics::topic::Head;
 use crate::records::decode::{Form, SHOWN_BYTES_MAX, Shown};
 use crate::records::origin::Origin;
@@ -83,11 +82,6 @@ impl RecordPage {
 }
 
 impl RecordQuery {
-    fn check(&self) -> Result<(), Failure> {
-        check_choice("as", &self.r#as, &["json", "text", "hex"])?;
-        check_choice("part", &self.part, &["key", "value"])
-    }
-
     fn form(&self) -> Option<Form> {
         match self.r#as.as_str() {
             "json" => Some(Form::Json),
@@ -208,7 +202,6 @@ pub(crate) async fn show(
     Path(name): Path<String>,
     Query(mut query): Query<RecordQuery>,
 ) -> Result<Response, Failure> {
-    query.check()?;
     let topic = app.topic(&name).await?;
     let record = read_first(&app, &name, query.p, query.o, query.onward).await?;
     let skipped = Some(query.o).filter(|offset| *offset != record.offset.0);
@@ -252,7 +245,6 @@ pub(crate) async fn download(
     Path(name): Path<String>,
     Query(query): Query<RecordQuery>,
 ) -> Result<Response, Failure> {
-    query.check()?;
     let record = read_first(&app, &name, query.p, query.o, query.onward).await?;
     let decodings = if query.decoded { app.schemas().of(&record).await } else { Default::default() };
     let (part, bytes, decoding) = match query.part.as_str() {

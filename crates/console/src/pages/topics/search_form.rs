@@ -9,7 +9,6 @@ use serde::Deserialize;
 
 use crate::failure::Failure;
 use crate::html::text;
-use crate::pages::query::{check_choice, unknown};
 use crate::records::filter::{CONDITIONS_MAX, Filter, WrittenCondition};
 use crate::records::row::View;
 use crate::records::scan::{Direction, PartitionRange};
@@ -17,9 +16,6 @@ use crate::state::bounds::Bounds;
 
 /// How many partitions a page merges. It fetches from each, and the address of "go on" has an offset for each.
 const BLOCK_PARTITIONS: usize = 500;
-/// The parameters of a search, for the error that names them.
-const PARAMETERS: [&str; 10] =
-    ["from", "at", "partition", "isolation", "columns", "match", "field", "path", "how", "text"];
 
 /// The partitions that a page reads of a topic with more than [`BLOCK_PARTITIONS`].
 #[derive(Clone, Copy, Debug)]
@@ -49,8 +45,6 @@ pub(crate) struct SearchForm {
     block: Option<usize>,
     /// How many records the form for producing has just sent.
     pub(crate) sent: Option<usize>,
-    /// The names of the parameters that are no part of a search.
-    others: Vec<String>,
 }
 
 /// Where to begin.
@@ -70,28 +64,15 @@ impl TryFrom<Vec<(String, String)>> for SearchForm {
         let mut form = Self::default();
         let mut rows = vec![BTreeMap::new()];
         let mut adds_row = false;
-        // A form also sends the fields that it hides, but always with the choice that hides them.
-        for (name, choice) in [("at", "from"), ("path", "field")] {
-            let has =
-                |wanted: &str| parameters.iter().any(|(name, value)| name == wanted && !value.is_empty());
-            if has(name) && !has(choice) {
-                return Err(format!("{name} has no effect without {choice}"));
-            }
-        }
         for (name, value) in parameters {
             let number = || value.parse().map(Some).map_err(|_| format!("{name}: write a number"));
-            let choice =
-                |choices: &[&str]| check_choice(&name, &value, choices).map_err(|error| error.to_string());
             match name.as_str() {
                 "from" => form.from = value,
                 "at" => form.at = value,
                 "partition" => form.partition = value,
                 "columns" => form.columns = value,
-                "match" => form.takes_any = choice(&["all", "any"]).map(|()| value == "any")?,
-                "isolation" => {
-                    choice(&["read_committed", "read_uncommitted"])?;
-                    form.is_committed = value == "read_committed";
-                }
+                "match" => form.takes_any = value == "any",
+                "isolation" => form.is_committed = value == "read_committed",
                 "next" => form.next = value,
                 "block" => form.block = number()?,
                 "sent" => form.sent = number()?,
@@ -102,7 +83,7 @@ impl TryFrom<Vec<(String, String)>> for SearchForm {
                         None => rows.push(BTreeMap::from([(name, value)])),
                     }
                 }
-                _ => form.others.push(name),
+                _ => {}
             }
         }
         if adds_row && rows.len() < CONDITIONS_MAX {
@@ -119,14 +100,6 @@ impl TryFrom<Vec<(String, String)>> for SearchForm {
 }
 
 impl SearchForm {
-    /// Fails if the address has a parameter that is neither part of a search nor among the page's `own`.
-    pub(crate) fn check(&self, own: &[&str]) -> Result<(), Failure> {
-        match self.others.iter().find(|name| !own.contains(&name.as_str())) {
-            Some(name) => Err(unknown(name, &[&PARAMETERS[..], own].concat())),
-            None => Ok(()),
-        }
-    }
-
     pub(crate) fn column_names(&self) -> Vec<&str> {
         self.columns.split(',').map(str::trim).filter(|name| !name.is_empty()).collect()
     }

@@ -1,7 +1,7 @@
 //! The settings of a topic, and the rows in which all settings are shown.
 
 use askama::Template;
-use axum::extract::Path;
+use axum::extract::{Path, Query};
 use axum::response::Response;
 use klamm_client::{ConfigEntry, ConfigResource, ConfigSource};
 use serde::Deserialize;
@@ -11,7 +11,6 @@ use crate::failure::Failure;
 use crate::html::page::{self, Frame, Section};
 use crate::html::setting;
 use crate::html::token::Token;
-use crate::pages::query::Query;
 use crate::pages::topics::topic::Head;
 
 pub(crate) struct SettingRow {
@@ -54,9 +53,6 @@ pub(crate) async fn show(
     let mut rows: Vec<_> = entries.into_iter().map(SettingRow::from).collect();
     rows.sort_by_key(|row| !row.is_own);
     let edited = rows.iter().find(|row| row.name == query.edit);
-    if edited.is_none() && !query.edit.is_empty() {
-        return Err(Failure::NotFound { what: format!("setting {}", query.edit) });
-    }
     let edited = edited.map(|row| (row.name.clone(), row.value.clone())).unwrap_or_default();
     Ok(page::show(&SettingsPage {
         frame: app.frame(Section::Topics),

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use askama::Template;
-use axum::extract::Path;
+use axum::extract::{Path, Query};
 use axum::response::Response;
 use klamm_client::status::PartitionState;
 use klamm_client::{Operation, PartitionTiers, TierAdmin};
@@ -18,7 +18,6 @@ use crate::failure::Failure;
 use crate::html::page::{self, Frame, Pagination, Section};
 use crate::html::text::{bytes, count};
 use crate::html::token::Token;
-use crate::pages::query::Query;
 use crate::pages::topics::record::offset_link;
 use crate::state::bounds::Bounds;
 use crate::state::cached::DataAge;

@@ -59,7 +59,7 @@ impl Change for TrimTopic {
             .field(Field::select("to", "Delete").options(positions))
             .field(
                 Field::text("at", "Time or offset")
-                    .hint("A time in UTC as 2026-05-01 12:00, an age as 15m, 2h or 3d, or an offset"),
+                    .hint("A time as 2026-05-01 12:00, an age as 15m, 2h or 3d, or an offset"),
             )
             .field(partitions_field())
             .complete_if(self.0.has("to")))

@@ -69,8 +69,7 @@ impl Change for Move {
             ("offset", "an offset"),
             ("shift", "so many records on or back"),
         ];
-        let hint =
-            "A time in UTC as 2026-05-01 12:00, an age as 15m, 2h or 3d, an offset, or a number such as -100";
+        let hint = "A time as 2026-05-01 12:00, an age as 15m, 2h or 3d, an offset, or a number such as -100";
         Ok(ChangeForm::new(Section::Connect, format!("Change the offsets of {name}"), address(name))
             .field(Field::text("topic", "Topic").hint("Empty for all in which the sink has offsets"))
             .field(partitions_field())
