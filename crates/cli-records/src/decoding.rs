@@ -1,18 +1,18 @@
 //! Decodes the records that `topic consume` prints. What cannot be decoded is printed as it is.
 
-use std::collections::BTreeSet;
-
 use klamm_client::{Cluster, ConsumedRecord};
 use klamm_registry::client::{Decoders, RegistryAddress, RegistryClient, Undecoded, find_registry};
-use klamm_schema::{Dates, RecordPart, SchemaId};
+use klamm_schema::{Dates, Framed, RecordPart, SchemaId, decimal_warning};
 
-use crate::process::say;
+use crate::process::{WarningLimit, say};
 
 /// A key or value as JSON in one line.
 #[derive(Debug)]
 pub(crate) struct Decoded {
     pub(crate) schema: SchemaId,
     pub(crate) json: String,
+    /// Another way to read the bytes.
+    pub(crate) warning: Option<String>,
 }
 
 #[derive(Debug, Default)]
@@ -34,15 +34,14 @@ pub struct RecordDecoder {
     cluster: Cluster,
     registry: Registry,
     decoders: Decoders,
-    /// The warnings that were printed.
-    warnings: BTreeSet<String>,
+    warnings: WarningLimit,
 }
 
 impl RecordDecoder {
     /// Without an address, the registry is that of the cluster.
     pub fn new(cluster: Cluster, address: Option<RegistryAddress>, dates: Dates) -> Self {
         let registry = Registry::NotSearched(address);
-        Self { cluster, registry, decoders: Decoders::new(dates), warnings: BTreeSet::new() }
+        Self { cluster, registry, decoders: Decoders::new(dates), warnings: WarningLimit::default() }
     }
 
     pub(crate) async fn decode(&mut self, record: &ConsumedRecord, part: RecordPart) -> Option<Decoded> {
@@ -54,7 +53,7 @@ impl RecordDecoder {
             // Boxed, so that the future of every record stays small.
             let found = Box::pin(find_registry(&self.cluster, address.clone(), timeout)).await;
             if let Err(error) = &found {
-                self.warn(format!("{error}; --schema-registry names the registry"));
+                self.warn(&format!("{error}; --schema-registry names the registry"));
             }
             self.registry = found.ok().flatten().map_or(Registry::Absent, Registry::Found);
         }
@@ -63,23 +62,35 @@ impl RecordDecoder {
         match decoding.json {
             // JSON has line ends only between its tokens.
             Ok(json) => {
-                return Some(Decoded { schema: decoding.schema, json: json.replace(['\r', '\n'], " ") });
+                let bytes = if part == RecordPart::Key { &record.key } else { &record.value };
+                let warning = decimal_warning(&Framed::find(part, bytes.as_ref()?, &record.headers)?, &json);
+                if let Some(warning) = warning.as_ref().filter(|_| self.warnings.admits("decimal")) {
+                    say(&format!(
+                        "warning: {}:{}: {warning}; --json marks each such record",
+                        record.partition, record.offset
+                    ));
+                }
+                return Some(Decoded {
+                    schema: decoding.schema,
+                    json: json.replace(['\r', '\n'], " "),
+                    warning,
+                });
             }
             Err(reason) if reason.is_unknown_id() && may_be_number(record, part) => {}
             Err(Undecoded::Request(error)) if error.is_not_found() => {
-                self.warn(format!("the registry has no schema {}", decoding.schema));
+                self.warn(&format!("the registry has no schema {}", decoding.schema));
             }
-            Err(Undecoded::Data(_)) => self.warn(format!("their data do not fit schema {}", decoding.schema)),
-            Err(reason) => self.warn(reason.to_string()),
+            Err(Undecoded::Data(_)) => {
+                self.warn(&format!("their data do not fit schema {}", decoding.schema))
+            }
+            Err(reason) => self.warn(&reason.to_string()),
         }
         None
     }
 
-    fn warn(&mut self, reason: String) {
-        const WARNINGS_MAX: usize = 10;
-        if self.warnings.len() < WARNINGS_MAX && !self.warnings.contains(&reason) {
+    fn warn(&mut self, reason: &str) {
+        if self.warnings.admits(reason) {
             say(&format!("some records seem to have a schema, and are not decoded: {reason}"));
-            self.warnings.insert(reason);
         }
     }
 }

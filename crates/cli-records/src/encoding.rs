@@ -67,7 +67,7 @@ impl RecordEncoder {
 }
 
 /// The message indexes after a schema id: twice their number, and then at least a byte for each.
-fn message_indexes(framed: &[u8]) -> Option<&[u8]> {
+pub(crate) fn message_indexes(framed: &[u8]) -> Option<&[u8]> {
     let after_id = framed.get(if framed.first() == Some(&0) { 5 } else { 17 }..)?;
     after_id.get(..=usize::from(after_id.first()? / 2))
 }

@@ -10,7 +10,9 @@
 
 mod decoding;
 pub mod dump;
+mod edit;
 mod encoding;
+mod json_text;
 pub mod kafka;
 mod line;
 mod printer;
@@ -19,6 +21,7 @@ mod record_parser;
 mod record_reader;
 mod sending;
 mod shown;
+mod writer_schemas;
 
 pub use decoding::RecordDecoder;
 pub use encoding::{EncodeError, RecordEncoder};
@@ -28,3 +31,4 @@ pub use process::{now, say};
 pub use record_parser::RecordParser;
 pub use record_reader::{ReadError, RecordReader};
 pub use sending::{Input, LineParser, SendError, SendEvent, SendOptions, Sending};
+pub use writer_schemas::WriterSchemas;

@@ -11,6 +11,7 @@ use klamm_types::Timestamp;
 use serde::Serialize;
 
 use crate::decoding::{Decoded, DecodedRecord};
+use crate::edit::{DecodedField, checksum_of_bytes};
 use crate::shown::{Bytes as Shown, HeaderRow, json_line};
 
 mod loss;
@@ -104,6 +105,9 @@ pub(crate) struct WrittenRecord {
     pub(crate) headers: Vec<(Bytes, Option<Bytes>)>,
     /// The bytes from which the value was decoded, if it is to be encoded again.
     pub(crate) former_value: Option<Bytes>,
+    /// The decoded JSON that the line has beside the bytes of its key and value.
+    pub(crate) decoded: Vec<DecodedField>,
+    pub(crate) warnings: Vec<String>,
 }
 
 /// A record, in JSON.
@@ -121,10 +125,10 @@ struct RecordRow<'a> {
 }
 
 impl LineArgs {
-    /// Makes JSON the default format if `is_json`.
+    /// Switches the format to JSON if `is_json`.
     pub fn or_json(mut self, is_json: bool) -> Self {
         if is_json {
-            self.format.get_or_insert(LineFormat::Json);
+            self.format = Some(LineFormat::Json);
         }
         self
     }
@@ -132,6 +136,11 @@ impl LineArgs {
     /// The text after a record.
     pub fn end(&self) -> &[u8] {
         if self.is_json() { b"\n" } else { &self.record_separator }
+    }
+
+    /// Whether `--format text` was given.
+    pub fn names_text(&self) -> bool {
+        self.format == Some(LineFormat::Text)
     }
 
     pub fn is_json(&self) -> bool {
@@ -220,12 +229,17 @@ fn write_object(out: &mut impl Write, record: &ConsumedRecord, decoded: &Decoded
     // The decoded JSON is appended as text, since parsing it would sort its members and round its numbers.
     let object = serde_json::to_vec(&row(record))?;
     out.write_all(object.strip_suffix(b"}").unwrap_or(&object))?;
-    for (name, part) in [("key", &decoded.key), ("value", &decoded.value)] {
-        let Some(Decoded { schema, json }) = part else { continue };
+    for (name, part, bytes) in [("key", &decoded.key, &record.key), ("value", &decoded.value, &record.value)]
+    {
+        let Some(Decoded { schema, json, warning }) = part else { continue };
         let quote = if matches!(schema, SchemaId::Guid(_)) { "\"" } else { "" };
         write!(out, r#","{name}_schema_id":{quote}{schema}{quote},"{name}_decoded":{json}"#)?;
         if let Ok(parsed) = json.parse() {
             write!(out, r#","{name}_checksum":"{}""#, klamm_registry::client::checksum_of_json(&parsed))?;
+        }
+        write!(out, r#","{name}_bytes_checksum":"{}""#, checksum_of_bytes(bytes.as_deref()))?;
+        if let Some(warning) = warning {
+            write!(out, r#","{name}_warning":{}"#, serde_json::Value::from(warning.as_str()))?;
         }
     }
     out.write_all(b"}\n")

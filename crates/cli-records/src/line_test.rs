@@ -62,7 +62,7 @@ fn all_options() -> Vec<LineArgs> {
             .collect();
     }
     let all = all.iter().map(|options| args(&Vec::from_iter(options.split_whitespace())));
-    all.filter(|args| args.unused(LineUse::Print).is_none()).collect()
+    all.filter(|args| args.unused(LineUse::Print).is_empty()).collect()
 }
 
 #[test]
@@ -102,8 +102,11 @@ fn what_is_printed_is_read_as_the_same_record_or_the_loss_is_named() {
     {
         let decode = |part, bytes: &Option<Bytes>| {
             let is_framed = bytes.as_ref().is_some_and(|bytes| bytes.starts_with(&[0; 4]));
-            (is_framed && args.shows_decoded(part))
-                .then(|| Decoded { schema: SchemaId::Number(7), json: "1".to_owned() })
+            (is_framed && args.shows_decoded(part)).then(|| Decoded {
+                schema: SchemaId::Number(7),
+                json: "1".to_owned(),
+                warning: None,
+            })
         };
         let decoded = DecodedRecord {
             key: decode(RecordPart::Key, &record.key),
@@ -132,46 +135,43 @@ fn what_is_printed_is_read_as_the_same_record_or_the_loss_is_named() {
 }
 
 #[test]
-fn a_download_gives_its_bytes_unless_a_schema_encodes_it_again() {
-    let value = |line: &str, encodes_values| {
-        let args = LineArgs { encodes_values, ..args(&["--format", "json"]) };
-        args.read(line.as_bytes()).map(|read| read.value.unwrap())
-    };
-    let framed = r#"{"value":"a","value_schema_id":7,"value_hex":"00000000070261"}"#;
-    assert_eq!(value(framed, false), Err(LineError::DecodedEdited("value")), "it has no checksum");
-    assert_eq!(value(framed, true), Ok("\"a\"".into()));
-    assert_eq!(value(r#"{"value":{},"value_schema_id":7}"#, false), Err(LineError::OnlyDecoded("value")));
-    let checksum = klamm_registry::client::checksum_of_json(&"a".into());
-    let consumed = r#"{"value":"bytes","value_schema_id":7,"value_decoded":"a"}"#;
-    for line in
-        [framed, consumed].map(|line| line.replace('}', &format!(r#","value_checksum":"{checksum}"}}"#)))
-    {
-        let bytes = if line.contains("value_hex") { "\0\0\0\0\x07\x02a" } else { "bytes" };
-        assert_eq!(value(&line, false), Ok(bytes.into()));
-        let edited = line.replace(r#":"a""#, r#":"b""#);
-        assert_eq!(value(&edited, false), Err(LineError::DecodedEdited("value")));
-        assert_eq!(value(&edited, true), Ok("\"b\"".into()));
-    }
-    let into_5 = |line: &str| {
-        LineArgs { given_partition: Some(5), ..args(&["--format", "json"]) }.read(line.as_bytes())
-    };
-    assert_eq!(into_5(r#"{"partition":0,"offset":0,"value":"a"}"#).err(), Some(LineError::OwnPartition));
-    assert!(into_5(r#"{"partition":0,"value":"a"}"#).is_ok());
-    assert_eq!(value(r#"{"value":[1],"value_hex":"5b0a315d"}"#, false), Ok("[\n1]".into()));
-    assert_eq!(value(r#"{"value":[2],"value_hex":"5b0a315d"}"#, false), Err(LineError::Edited("value")));
-    let long = format!(r#"{{"value":{}2,"value_hex":"{}"}}"#, "1".repeat(24), "31".repeat(25));
-    assert_eq!(value(&long, false), Err(LineError::Edited("value")));
-    assert_eq!(value(r#"{"value":"a","value":"b"}"#, false), Err(LineError::Repeated));
-    assert_eq!(value(r#"{"key_hex":"61","value":"b"}"#, false), Err(LineError::NoKey("key_hex")));
-    assert!(matches!(value(r#"{"incomplete":"cut"}"#, false), Err(LineError::Incomplete(_))));
-    assert!(value(r#"{"value":"a","headers":[{"key":"h","vlaue":"1"}]}"#, false).is_err());
+fn a_download_gives_its_bytes_unless_it_was_edited() {
+    let read = |line: &str| args(&["--format", "json"]).read(line.as_bytes());
+    let value = |line: &str| read(line).map(|read| read.value.unwrap());
+    let framed = read(r#"{"value":"a","value_schema_id":7,"value_hex":"00000000070261"}"#).unwrap();
+    assert_eq!(framed.value.unwrap(), "\0\0\0\0\x07\x02a");
+    assert_eq!(framed.decoded[0].json, "\"a\"");
+    assert_eq!(value(r#"{"value":[1.0],"value_hex":"5b0a315d"}"#), Ok("[\n1]".into()));
+    assert_eq!(value(r#"{"value":[2],"value_hex":"5b0a315d"}"#), Ok("[2]".into()));
+    assert_eq!(read(r#"{"value":null,"value_hex":"5b0a315d"}"#).unwrap().value, None);
+    let long = format!("{}2", "1".repeat(24));
+    assert_eq!(value(&format!(r#"{{"value":{long},"value_hex":"{}"}}"#, "31".repeat(25))), Ok(long.into()));
+    assert_eq!(value(r#"{"key_hex":"61","value":"b"}"#), Err(LineError::NoKey("key_hex")));
+    assert!(matches!(value(r#"{"incomplete":"cut"}"#), Err(LineError::Incomplete(_))));
 }
 
 #[test]
-fn a_whole_record_is_a_value_only_on_request() {
+fn redundant_fields_are_warnings() {
+    let args = LineArgs { given_partition: Some(5), ..args(&["--format", "json"]) };
+    for line in [
+        r#"{"value":[0],"value":[1]}"#,
+        r#"{"value":[1],"value_schema_id":7}"#,
+        r#"{"value":[1],"key_decoded":7}"#,
+        r#"{"value":[1],"partition":0,"offset":0}"#,
+        r#"{"value":[1],"headers":[{"key":"h","note":"1"}]}"#,
+    ] {
+        let read = args.read(line.as_bytes()).unwrap();
+        assert_eq!((read.value, read.warnings.len()), (Some("[1]".into()), 1), "{line}");
+    }
+}
+
+#[test]
+fn a_whole_record_is_a_value_with_a_warning_unless_the_format_is_named() {
     let line = written(&["--format", "json"], &record(None, None));
-    assert_eq!(args(&[]).read_input(1, &line), Err(LineError::WholeRecord));
-    assert_eq!(args(&["--format", "text"]).read_input(1, &line).unwrap().unwrap().value.unwrap(), line);
+    for (options, warnings) in [(&[][..], 1), (&["--format", "text"], 0)] {
+        let read = args(options).read_input(1, &line).unwrap().unwrap();
+        assert_eq!((read.value.as_deref(), read.warnings.len()), (Some(&line[..]), warnings));
+    }
 }
 
 #[test]

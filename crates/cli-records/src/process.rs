@@ -1,5 +1,6 @@
 //! The clock and standard error, for this crate and for the rest of the command line.
 
+use std::collections::BTreeSet;
 use std::io::{self, Write as _};
 
 use klamm_types::Timestamp;
@@ -14,4 +15,16 @@ pub fn now() -> Timestamp {
 /// Prints a line to stderr, and ignores that it may be closed.
 pub fn say(line: &str) {
     let _ = writeln!(io::stderr(), "klamm: {line}");
+}
+
+/// Keeps warnings about single records from flooding standard error.
+#[derive(Debug, Default)]
+pub(crate) struct WarningLimit(BTreeSet<String>);
+
+impl WarningLimit {
+    /// Whether a warning of this kind should be printed, which is true only once.
+    pub(crate) fn admits(&mut self, kind: &str) -> bool {
+        const KINDS_MAX: usize = 20;
+        self.0.len() < KINDS_MAX && self.0.insert(kind.to_owned())
+    }
 }

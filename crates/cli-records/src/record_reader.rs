@@ -7,7 +7,9 @@ use klamm_schema::{RecordPlace, Splitter};
 
 use crate::encoding::EncodeError;
 use crate::line::{LineArgs, LineError, WrittenRecord};
+use crate::process::{WarningLimit, say};
 use crate::record_parser::RecordParser;
+use crate::writer_schemas::WriterSchemas;
 
 /// A record that is ready to be sent.
 #[derive(Debug)]
@@ -33,10 +35,12 @@ pub struct RecordReader {
     splitter: Option<Splitter>,
     /// The other fields of the line in which the current value or array began.
     fields: WrittenRecord,
+    schemas: WriterSchemas,
+    warnings: WarningLimit,
 }
 
 impl RecordReader {
-    pub fn new(mut parser: RecordParser) -> Self {
+    pub fn new(mut parser: RecordParser, schemas: WriterSchemas) -> Self {
         parser.format.encodes_keys = parser.encoder.key.is_some();
         parser.format.encodes_values = parser.encoder.encodes_values();
         parser.format.given_partition = parser.partition;
@@ -44,15 +48,23 @@ impl RecordReader {
         let encoder = &parser.encoder;
         let splitter = (encoder.value.as_ref())
             .map(|schema| Splitter::new(has_objects || !schema.takes_arrays(encoder.message.as_deref())));
-        Self { parser, splitter, fields: WrittenRecord::default() }
+        Self {
+            parser,
+            splitter,
+            fields: WrittenRecord::default(),
+            schemas,
+            warnings: WarningLimit::default(),
+        }
     }
 
     /// Reads line `number`, and returns the first record that ends in it.
-    pub(crate) fn read(&mut self, number: u64, line: Bytes) -> Result<Option<ReadRecord>, ReadError> {
+    pub(crate) async fn read(&mut self, number: u64, line: Bytes) -> Result<Option<ReadRecord>, ReadError> {
         let line_error = |error| ReadError::Line { number, error };
         let Some(splitter) = &mut self.splitter else {
-            let written = self.parser.parse(number, &line).map_err(line_error)?;
-            return written.map(|written| self.complete(RecordPlace::Line(number), written)).transpose();
+            let Some(written) = self.parser.parse(number, &line).map_err(line_error)? else {
+                return Ok(None);
+            };
+            return self.complete(RecordPlace::Line(number), written).await.map(Some);
         };
         let format = self.parser.line_format();
         let text = format.map_or(Ok(&line[..]), |format| format.without_bom(number, &line));
@@ -63,7 +75,7 @@ impl RecordReader {
             };
             // A tombstone has no JSON, and the encoder refuses an empty value.
             let Some(value) = written.value.take_if(|value| !value.trim_ascii().is_empty()) else {
-                return self.complete(RecordPlace::Line(number), written).map(Some);
+                return self.complete(RecordPlace::Line(number), written).await.map(Some);
             };
             self.fields = written;
             json = value;
@@ -73,7 +85,7 @@ impl RecordReader {
             return Err(line_error(LineError::Utf16));
         }
         splitter.push_line(number, json);
-        self.next_record()
+        self.next_record().await
     }
 
     /// Whether [`Self::next_record`] must be called before the next line is read.
@@ -82,7 +94,7 @@ impl RecordReader {
     }
 
     /// Returns the next record that ends in the last line.
-    pub(crate) fn next_record(&mut self) -> Result<Option<ReadRecord>, ReadError> {
+    pub(crate) async fn next_record(&mut self) -> Result<Option<ReadRecord>, ReadError> {
         let Some(splitter) = &mut self.splitter else { return Ok(None) };
         let format = self.parser.line_format();
         let next = splitter.next_value().map_err(|error| ReadError::Encode(error.into()))?;
@@ -98,7 +110,7 @@ impl RecordReader {
             }
             None => WrittenRecord { value: Some(json), ..self.fields.clone() },
         };
-        self.complete(place, written).map(Some)
+        self.complete(place, written).await.map(Some)
     }
 
     /// Fails if the input has ended inside a value or an array.
@@ -107,7 +119,21 @@ impl RecordReader {
         result.map_err(|error| ReadError::Encode(error.into()))
     }
 
-    fn complete(&self, place: RecordPlace, written: WrittenRecord) -> Result<ReadRecord, ReadError> {
+    async fn complete(
+        &mut self,
+        place: RecordPlace,
+        mut written: WrittenRecord,
+    ) -> Result<ReadRecord, ReadError> {
+        let number = place.first_line();
+        if !written.decoded.is_empty() {
+            // Boxed, so that the future of every record stays small.
+            Box::pin(self.schemas.apply_edits(&mut written))
+                .await
+                .map_err(|error| ReadError::Line { number, error })?;
+        }
+        for warning in written.warnings.iter().filter(|warning| self.warnings.admits(warning)) {
+            say(&format!("warning: line {number} {warning} (not repeated for later lines)"));
+        }
         let (record, partition) = self.parser.complete(place, written).map_err(ReadError::Encode)?;
         Ok(ReadRecord { place, record, partition })
     }

@@ -187,7 +187,7 @@ impl Sending {
     /// Sends the next item of an array. Items are sent one by one, so that a long array respects the limit on
     /// records in flight.
     async fn on_rest_of_line(&mut self) -> Option<SendEvent> {
-        let result = match self.parser.next_record() {
+        let result = match self.parser.next_record().await {
             Ok(Some(read)) => self.send(read, 0).await,
             other => other.map(drop),
         };
@@ -203,7 +203,7 @@ impl Sending {
     ) -> Result<Option<SendEvent>, SendError> {
         let line = line.map_err(SendError::Input)?;
         let bytes = line.len();
-        let Some(read) = self.parser.read(number, line)? else { return Ok(None) };
+        let Some(read) = self.parser.read(number, line).await? else { return Ok(None) };
         if bytes > self.options.line_bytes_max {
             return Ok(Some(SendEvent::TooLong { number, bytes }));
         }
@@ -248,9 +248,9 @@ impl Sending {
 
 impl LineParser {
     /// Returns the first record that ends in a line, if there is one.
-    fn read(&mut self, number: u64, line: Vec<u8>) -> Result<Option<ReadRecord>, SendError> {
+    async fn read(&mut self, number: u64, line: Vec<u8>) -> Result<Option<ReadRecord>, SendError> {
         match self {
-            Self::Klamm(reader) => reader.read(number, line.into()).map_err(SendError::Read),
+            Self::Klamm(reader) => reader.read(number, line.into()).await.map_err(SendError::Read),
             Self::Kafka(reader) => {
                 let record = reader.read(&line, number).map_err(SendError::KafkaLine)?;
                 Ok(Some(ReadRecord { place: RecordPlace::Line(number), record, partition: None }))
@@ -262,9 +262,9 @@ impl LineParser {
         matches!(self, Self::Klamm(reader) if reader.has_rest())
     }
 
-    fn next_record(&mut self) -> Result<Option<ReadRecord>, SendError> {
+    async fn next_record(&mut self) -> Result<Option<ReadRecord>, SendError> {
         let Self::Klamm(reader) = self else { return Ok(None) };
-        reader.next_record().map_err(SendError::Read)
+        reader.next_record().await.map_err(SendError::Read)
     }
 
     fn finish(&self) -> Result<(), SendError> {

@@ -202,12 +202,6 @@ impl Failure {
         }
     }
 
-    /// An option that has no effect beside the others.
-    pub(crate) fn unused(option: &str, reason: &str) -> Self {
-        let message = format!("{option} has no effect, since {reason}");
-        Self::Usage { message, hint: "leave it out, or change the other options" }
-    }
-
     /// There is no context of this name.
     pub(crate) fn unknown_context(name: &str) -> Self {
         let message = format!("there is no context {name}");

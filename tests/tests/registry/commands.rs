@@ -281,7 +281,9 @@ async fn an_import_names_broken_subjects_before_it_changes_anything() {
     let new = terminal(&target);
     let import = format!("schema import {}", registry_url(&source, 1));
     new.klamm(&format!("{import} --dry-run")).await.assert(1, &["dangling", "version 1 of gone", "--skip"]);
-    new.klamm(&format!("{import} --skip dangeling")).await.assert(1, &["no subject dangeling"]);
+    new.klamm(&format!("{import} --skip dangeling"))
+        .await
+        .assert(1, &["--skip dangeling has no effect", "version 1 of gone"]);
     new.klamm(&format!("{import} --skip dangling")).await.assert(1, &["junk cannot be copied", "line 1"]);
     assert!(new.klamm("schema list --json").await.rows().is_empty());
     new.klamm(&format!("{import} --skip dangling --skip junk")).await.assert(0, &["1 imported"]);

@@ -28,6 +28,27 @@ pub(crate) async fn assert_records_are_taken_as_written(terminal: &Terminal) {
     an_array_is_one_record_if_the_schema_allows_arrays(terminal).await;
     a_large_schema_file_is_refused_unread(terminal).await;
     an_edited_record_keeps_its_message(terminal).await;
+    an_edit_of_either_field_is_sent(terminal).await;
+}
+
+async fn an_edit_of_either_field_is_sent(terminal: &Terminal) {
+    terminal.klamm("topic create edits --partitions 1").await.text();
+    produce(terminal, "edits", r#"{"who":"a","day":0,"at":9007199254740993}"#).await.text();
+    let row = terminal.klamm("topic consume edits --json").await.rows().remove(0);
+    let visit = |at: u64| json!({"who": "b", "day": 0, "at": at});
+    for (field, edit, options, sent) in [
+        ("value", visit(1), " --schema visits-value", visit(1)),
+        ("value", Value::Null, " --schema visits-value", Value::Null),
+        ("value_decoded", visit(9_007_199_254_740_992), "", visit(9_007_199_254_740_993)),
+    ] {
+        let mut line = row.clone();
+        line[field] = edit;
+        terminal
+            .klamm_with(&format!("topic produce edits --format json{options}"), line.to_string())
+            .await
+            .text();
+        assert_eq!(terminal.klamm("topic consume edits --from -1 --null null").await.rows(), [sent]);
+    }
 }
 
 async fn an_edited_record_keeps_its_message(terminal: &Terminal) {
@@ -132,9 +153,11 @@ async fn an_array_is_one_record_if_the_schema_allows_arrays(terminal: &Terminal)
 async fn a_large_schema_file_is_refused_unread(terminal: &Terminal) {
     // The file is sparse, so it takes no space on the disk.
     File::create(terminal.path().join("huge.avsc")).unwrap().set_len(900 << 20).unwrap();
-    let refusal = ["exceeds the limit of 1048576 bytes"];
+    let refusal = ["exceeds the limit of 33554432 bytes"];
     for verb in ["check", "register", "diff"] {
         terminal.klamm(&format!("schema {verb} lists-value huge.avsc")).await.assert(1, &refusal);
     }
-    terminal.klamm_with("schema register lists-value -", " ".repeat((1 << 20) + 1)).await.assert(1, &refusal);
+    // Other registries take more than Klamm's 1 MiB, so the command leaves that limit to the registry.
+    let large = format!(r#"{{"type":"int","doc":"{}"}}"#, "a".repeat(1 << 20));
+    terminal.klamm_with("schema register large -", large).await.assert(1, &["registry"]);
 }

@@ -1,16 +1,18 @@
 //! Parses the lines that `klamm topic produce` reads.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use klamm_registry::client::checksum_of_json;
+use klamm_schema::RecordPart;
 use klamm_types::Timestamp;
-use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::de::IgnoredAny;
 use serde_json::Value;
 
 use super::{Encoding, Field, LineArgs, WrittenRecord};
+use crate::edit::DecodedField;
+use crate::json_text;
 
 /// The first line of a CSV file that the console has written.
 const CSV_HEADING: &[u8] = b"time,partition,offset,key,value,headers";
@@ -48,36 +50,24 @@ pub enum LineError {
     /// The object describes a key that it does not have.
     #[error("has the field {0:?}, but no field \"key\"")]
     NoKey(&'static str),
-    /// Only the last of the two would be used.
-    #[error("has a field twice")]
-    Repeated,
     /// The input is UTF-16, in which a line end is not one byte.
     #[error("is UTF-16; convert the input with `iconv -f UTF-16 -t UTF-8`")]
     Utf16,
-    /// A download lacks the bytes of a key or value that it has decoded.
-    #[error(
-        "has its {0} only as decoded JSON; download it again, or encode it with --schema or --key-schema"
-    )]
-    OnlyDecoded(&'static str),
-    /// The JSON in a download is not that of the bytes beside it.
-    #[error("has a {0} that differs from {0}_hex; remove {0}_hex to send the changed {0}")]
-    Edited(&'static str),
-    /// Decoded JSON has not the checksum that was written with it.
+    /// The bytes and the decoded JSON were both edited, and disagree.
+    #[error("has conflicting edits of its {0} and its decoded {0}; edit only one of them")]
+    ConflictingEdits(&'static str),
+    /// The registry lacks the schema by which the edit could be encoded.
     #[error("has a decoded {0} that was changed; encode it with --schema or --key-schema")]
     DecodedEdited(&'static str),
-    /// A record that was consumed or downloaded always names its partition.
-    #[error(
-        "has its own partition, so --partition has no effect; remove the field, as `jq -c 'del(.partition)'` does"
-    )]
-    OwnPartition,
+    /// The edited JSON does not fit the schema of its record.
+    #[error("has an edited {0} that does not fit its schema: {1}")]
+    Mismatch(&'static str, String),
+    /// The edited bytes cannot be decoded, so they cannot be encoded again.
+    #[error("has edited {0} bytes that cannot be decoded; edit {0}_decoded instead")]
+    BytesEdited(&'static str),
     /// The last line of a download that lacks records.
     #[error("says that the download is incomplete: {0}")]
     Incomplete(String),
-    /// No format is named, and the input is not made of values.
-    #[error("is a whole record; --format json sends it as that record, and --format text as a value")]
-    WholeRecord,
-    #[error("begins a CSV download, which lacks the bytes of its records; download JSON lines instead")]
-    Csv,
 }
 
 fn field_error(what: &'static str, text: impl AsRef<[u8]>) -> LineError {
@@ -89,11 +79,13 @@ impl LineArgs {
     /// be a record.
     pub(crate) fn read_input(&self, number: u64, line: &[u8]) -> Result<Option<WrittenRecord>, LineError> {
         let line = self.without_bom(number, line)?;
-        if number == 1 && self.format.is_none() && !self.encodes_values {
-            check_is_value(line)?;
-        }
+        let may_be_export = number == 1 && self.format.is_none() && !self.encodes_values;
         match self.read(line) {
             Err(LineError::Json(_) | LineError::Fields { .. }) if line.trim_ascii().is_empty() => Ok(None),
+            Ok(mut record) if may_be_export => {
+                record.warnings.extend(export_warning(line).map(str::to_owned));
+                Ok(Some(record))
+            }
             read => read.map(Some),
         }
     }
@@ -179,19 +171,19 @@ impl Encoding {
     }
 }
 
-/// Fails if the line is the start of a download, or of what `topic consume --format json` prints.
-fn check_is_value(line: &[u8]) -> Result<(), LineError> {
+/// A warning if the line is the start of a download, or of what `topic consume --format json` prints.
+fn export_warning(line: &[u8]) -> Option<&'static str> {
     let is_record = |object: BTreeMap<String, IgnoredAny>| {
         ["topic", "partition", "offset", "timestamp_ms", "key", "value", "headers"]
             .iter()
             .all(|name| object.contains_key(*name))
     };
     if line == CSV_HEADING {
-        Err(LineError::Csv)
+        Some("begins a CSV download, whose rows are sent as values; download JSON lines to copy records")
     } else if serde_json::from_slice(line).is_ok_and(is_record) {
-        Err(LineError::WholeRecord)
+        Some("is a whole record, and is sent as a value; --format json sends it as that record")
     } else {
-        Ok(())
+        None
     }
 }
 
@@ -228,20 +220,24 @@ fn base64(text: &[u8]) -> Result<Bytes, LineError> {
 fn read_object(line: &[u8], args: &LineArgs) -> Result<WrittenRecord, LineError> {
     let object: serde_json::Map<String, Value> =
         serde_json::from_slice(line).map_err(|error| LineError::Json(error.to_string()))?;
-    if members_as_written(line).is_some_and(|members| members.len() > object.len()) {
-        return Err(LineError::Repeated);
-    }
-    if let Some(name) = [KEY.hex, KEY.decoded].into_iter().find(|name| object.contains_key(*name))
-        && !object.contains_key(KEY.content)
-    {
-        return Err(LineError::NoKey(name));
+    if object.contains_key(KEY.hex) && !object.contains_key(KEY.content) {
+        return Err(LineError::NoKey(KEY.hex));
     }
     let mut record = WrittenRecord::default();
+    let members = json_text::members(line).unwrap_or_default();
+    if members.len() > object.len() {
+        record.warnings.push("has a field twice; the last one is used".to_owned());
+    }
+    if object.contains_key(KEY.decoded) && !object.contains_key(KEY.content) {
+        record.warnings.push("has no field \"key\", so key_decoded is ignored".to_owned());
+    }
+    let fields = Object { parsed: &object, written: members.into_iter().collect() };
     for (name, value) in &object {
         match name.as_str() {
             "topic" | "offset" | "key_encoding" | "value_encoding" => {}
             "key_schema_id" | "key_decoded" | "value_schema_id" | "value_decoded" => {}
             "key_hex" | "key_checksum" | "value_hex" | "value_checksum" => {}
+            "key_bytes_checksum" | "key_warning" | "value_bytes_checksum" | "value_warning" => {}
             "incomplete" => return Err(LineError::Incomplete(value.to_string())),
             "partition" => {
                 let partition = value.as_i64().and_then(|number| i32::try_from(number).ok());
@@ -253,127 +249,136 @@ fn read_object(line: &[u8], args: &LineArgs) -> Result<WrittenRecord, LineError>
                 let error = || field_error("timestamp in milliseconds", value.to_string());
                 record.timestamp = Some(Timestamp(value.as_i64().ok_or_else(error)?));
             }
-            "key" => record.key = payload(line, &object, &KEY, args.encodes_keys)?,
-            "value" => record.value = payload(line, &object, &VALUE, args.encodes_values)?,
-            "headers" => record.headers = headers_of(value)?,
+            "key" => record.key = fields.payload(&KEY, args.encodes_keys, &mut record)?,
+            "value" => record.value = fields.payload(&VALUE, args.encodes_values, &mut record)?,
+            "headers" => record.headers = headers_of(value, &mut record.warnings)?,
             other => return Err(LineError::UnknownField(other.to_owned())),
         }
     }
-    if args.encodes_values && object.contains_key(VALUE.schema_id) {
-        record.former_value = match object.get(VALUE.hex).and_then(Value::as_str) {
-            Some(digits) => Some(hex(digits.as_bytes())?),
-            None if object.contains_key(VALUE.decoded) => bytes_of(&object, VALUE.content, VALUE.encoding)?,
-            None => None,
-        };
-    }
     let is_overruled = args.given_partition.zip(record.partition).is_some_and(|(given, own)| given != own);
     if is_overruled && object.contains_key("offset") {
-        return Err(LineError::OwnPartition);
+        let warning =
+            "has its own partition, so --partition has no effect; `jq -c 'del(.partition)'` removes it";
+        record.warnings.push(warning.to_owned());
     }
     if object.contains_key("value") { Ok(record) } else { Err(LineError::NoValue) }
 }
 
 /// The names of the members that describe a key or a value.
 struct Members {
+    part: RecordPart,
     content: &'static str,
     encoding: &'static str,
     schema_id: &'static str,
     decoded: &'static str,
     hex: &'static str,
     checksum: &'static str,
+    bytes_checksum: &'static str,
 }
 
 const KEY: Members = Members {
+    part: RecordPart::Key,
     content: "key",
     encoding: "key_encoding",
     schema_id: "key_schema_id",
     decoded: "key_decoded",
     hex: "key_hex",
     checksum: "key_checksum",
+    bytes_checksum: "key_bytes_checksum",
 };
 const VALUE: Members = Members {
+    part: RecordPart::Value,
     content: "value",
     encoding: "value_encoding",
     schema_id: "value_schema_id",
     decoded: "value_decoded",
     hex: "value_hex",
     checksum: "value_checksum",
+    bytes_checksum: "value_bytes_checksum",
 };
 
-/// The key or the value of an object. One that is no string is taken as its JSON.
-///
-/// A download has the content as the console shows it, and the bytes beside it if they differ. The bytes are
-/// sent, unless the content is to be encoded by a schema.
-fn payload(
-    line: &[u8],
-    object: &serde_json::Map<String, Value>,
-    names: &Members,
-    is_encoded: bool,
-) -> Result<Option<Bytes>, LineError> {
-    let content = object.get(names.content);
-    let is_decoded = object.contains_key(names.schema_id) && !object.contains_key(names.decoded);
-    let as_written = |name| {
-        let mut members = members_as_written(line).into_iter().flatten();
-        let written = members.find_map(|(other, written)| (other == name).then_some(written));
-        Ok(Some(Bytes::copy_from_slice(written.ok_or_else(|| field_error("JSON value", line))?)))
-    };
-    let decoded = object.get(names.decoded);
-    if is_encoded && decoded.is_some() {
-        return as_written(names.decoded);
+/// The members of a line. Their text is kept, since parsing and printing would sort objects and round numbers.
+struct Object<'a> {
+    parsed: &'a serde_json::Map<String, Value>,
+    written: BTreeMap<String, &'a [u8]>,
+}
+
+impl Object<'_> {
+    fn as_written(&self, name: &str) -> Option<Bytes> {
+        self.written.get(name).map(|text| Bytes::copy_from_slice(text))
     }
-    if let Some((json, checksum)) = decoded.or(content).zip(object.get(names.checksum))
-        && !is_encoded
-        && *checksum != checksum_of_json(json)
-    {
-        return Err(LineError::DecodedEdited(names.content));
+
+    fn text(&self, name: &str) -> Option<&str> {
+        self.parsed.get(name)?.as_str()
     }
-    if let Some(digits) = object.get(names.hex).filter(|_| !is_encoded) {
-        let bytes =
-            hex(digits.as_str().ok_or_else(|| field_error("string", digits.to_string()))?.as_bytes())?;
-        if is_decoded {
-            let is_checked = object.contains_key(names.checksum);
-            return if is_checked { Ok(Some(bytes)) } else { Err(LineError::DecodedEdited(names.content)) };
+
+    /// Returns the bytes of the key or the value, and adds the decoded JSON beside them to `record`.
+    ///
+    /// `topic consume` writes these as `value` and `value_decoded`, and the console as `value_hex` and `value`.
+    fn payload(
+        &self,
+        names: &Members,
+        is_encoded: bool,
+        record: &mut WrittenRecord,
+    ) -> Result<Option<Bytes>, LineError> {
+        let has = |name| self.parsed.contains_key(name);
+        let (bytes, json) = match self.parsed.get(names.hex) {
+            Some(Value::String(digits)) => (Some(hex(digits.as_bytes())?), self.as_written(names.content)),
+            Some(other) => return Err(field_error("string", other.to_string())),
+            None => (self.content(names)?, self.as_written(names.decoded)),
+        };
+        let name = names.content;
+        let Some(json) = json else {
+            // Downloads of release 0.4.0 have only the decoded JSON.
+            let is_decoded = has(names.schema_id) && !has(names.encoding) && bytes.is_some();
+            if is_decoded && !is_encoded {
+                record
+                    .warnings
+                    .push(format!("has its {name} only as JSON, which is sent without its schema"));
+            }
+            let is_string = self.text(name).is_some_and(|text| json_text::members(text.as_bytes()).is_none());
+            return Ok(if is_decoded && is_encoded && is_string { self.as_written(name) } else { bytes });
+        };
+        if has(names.hex) && !has(names.schema_id) && !has(names.checksum) {
+            // The bytes are this JSON in its original layout.
+            let original = bytes.unwrap_or_default();
+            let merged = json_text::merge(&json, &original, &mut record.warnings);
+            if merged != original {
+                record
+                    .warnings
+                    .push(format!("has a {name} that differs from {name}_hex; the {name} is sent"));
+            }
+            return if matches!(json.first(), Some(b'"' | b'n')) {
+                self.content(names)
+            } else {
+                Ok(Some(merged.into()))
+            };
         }
-        let is_same = serde_json::from_slice::<Value>(&bytes).ok().as_ref() == content
-            && as_written(names.content)?
-                .is_some_and(|written| long_numbers(&written) == long_numbers(&bytes));
-        return if is_same { Ok(Some(bytes)) } else { Err(LineError::Edited(names.content)) };
+        record.decoded.push(DecodedField {
+            part: names.part,
+            json,
+            checksum: self.text(names.checksum).map(str::to_owned),
+            bytes_checksum: self.text(names.bytes_checksum).map(str::to_owned),
+            is_encoded,
+        });
+        if is_encoded && names.part == RecordPart::Value && has(names.schema_id) {
+            record.former_value.clone_from(&bytes);
+        }
+        Ok(bytes)
     }
-    if is_decoded && !is_encoded {
-        return Err(LineError::OnlyDecoded(names.content));
-    }
-    let is_json = matches!(content, Some(Value::Object(_) | Value::Array(_) | Value::Number(_)));
-    if (is_json || is_decoded) && !object.contains_key(names.encoding) {
-        // Parsing and printing would sort the members of objects, and round numbers.
-        return as_written(names.content);
-    }
-    bytes_of(object, names.content, names.encoding)
-}
 
-/// The runs of digits in JSON that parsing may round.
-fn long_numbers(json: &[u8]) -> BTreeSet<&[u8]> {
-    json.split(|byte| !byte.is_ascii_digit()).filter(|digits| digits.len() > 18).collect()
-}
-
-/// The text of each member's value in a valid JSON object with at least one member.
-fn members_as_written(object: &[u8]) -> Option<Vec<(String, &[u8])>> {
-    /// Skips a delimiter, and returns the value after it, its text, and the rest.
-    fn next<T: DeserializeOwned>(text: &[u8]) -> Option<(T, &[u8], &[u8])> {
-        let text = text.trim_ascii_start().get(1..)?.trim_ascii_start();
-        let mut values = serde_json::Deserializer::from_slice(text).into_iter();
-        let value = values.next()?.ok()?;
-        let (written, rest) = text.split_at_checked(values.byte_offset())?;
-        Some((value, written, rest))
+    /// A key or value that is not a string is taken as its JSON. An edit may have left the old encoding beside it.
+    fn content(&self, names: &Members) -> Result<Option<Bytes>, LineError> {
+        let is_binary = matches!(self.text(names.encoding), Some("base64" | "hex"));
+        let has_encoding = self.parsed.contains_key(names.encoding);
+        match self.parsed.get(names.content) {
+            Some(Value::Object(_) | Value::Array(_)) if is_binary || !has_encoding => {
+                Ok(self.as_written(names.content))
+            }
+            Some(Value::Number(_)) if !has_encoding => Ok(self.as_written(names.content)),
+            _ => bytes_of(self.parsed, names.content, names.encoding),
+        }
     }
-    let mut members = Vec::new();
-    let mut rest = object;
-    while rest.trim_ascii() != b"}" {
-        let (name, _, after_name) = next::<String>(rest)?;
-        let (IgnoredAny, written, after_value) = next(after_name)?;
-        members.push((name, written));
-        rest = after_value;
-    }
-    Some(members)
 }
 
 fn bytes_of(
@@ -396,7 +401,7 @@ fn bytes_of(
 }
 
 /// A list as `topic consume` prints it, or an object with names and texts.
-fn headers_of(value: &Value) -> Result<Vec<(Bytes, Option<Bytes>)>, LineError> {
+fn headers_of(value: &Value, warnings: &mut Vec<String>) -> Result<Vec<(Bytes, Option<Bytes>)>, LineError> {
     let error = || field_error("headers", value.to_string());
     match value {
         Value::Null => Ok(Vec::new()),
@@ -404,9 +409,11 @@ fn headers_of(value: &Value) -> Result<Vec<(Bytes, Option<Bytes>)>, LineError> {
             .iter()
             .map(|item| {
                 let known = [KEY.content, KEY.encoding, VALUE.content, VALUE.encoding];
-                let header =
-                    item.as_object().filter(|header| header.keys().all(|name| known.contains(&&**name)));
-                let header = header.ok_or_else(error)?;
+                let header = item.as_object().ok_or_else(error)?;
+                let unknown = header.keys().filter(|name| !known.contains(&name.as_str()));
+                warnings.extend(
+                    unknown.map(|name| format!("has a header with the field {name:?}, which is ignored")),
+                );
                 let name = bytes_of(header, "key", "key_encoding")?.ok_or_else(error)?;
                 Ok((name, bytes_of(header, "value", "value_encoding")?))
             })

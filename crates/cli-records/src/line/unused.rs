@@ -15,8 +15,8 @@ pub enum LineUse {
 }
 
 impl LineArgs {
-    /// The first option that has no effect, and why.
-    pub fn unused(&self, usage: LineUse) -> Option<(&'static str, &'static str)> {
+    /// The options that have no effect, and why.
+    pub fn unused(&self, usage: LineUse) -> Vec<(&'static str, &'static str)> {
         let (has_key, has_value, has_partition) = match usage {
             LineUse::Print => (false, false, false),
             LineUse::Read { has_key, has_value, has_partition } => (has_key, has_value, has_partition),
@@ -51,7 +51,8 @@ impl LineArgs {
         ];
         rules
             .into_iter()
-            .find(|(_, is_unused, _)| *is_unused)
+            .filter(|(_, is_unused, _)| *is_unused)
             .map(|(option, _, reason)| (option, or_else(reason)))
+            .collect()
     }
 }

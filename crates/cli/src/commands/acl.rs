@@ -11,7 +11,7 @@ use klamm_client::{AclBinding, Admin, Operation, Permission, SecurityAdmin};
 use serde::Serialize;
 
 use crate::exit::{Exit, Failure};
-use crate::output::{Format, rows, say};
+use crate::output::{Format, rows, say, warn_unused};
 use crate::session::{ConnectArgs, FormatArgs, block_on};
 
 /// What can be done with access control lists.
@@ -165,12 +165,18 @@ async fn change(args: &ChangeArgs, permission: Permission, stdout: &mut impl Wri
         *operation == Operation::All
             || args.on.iter().any(|on| operations_of(on.0.resource).contains(operation))
     };
-    if let Some(unused) = args.operations.iter().find(|operation| !is_checked(operation)) {
-        return Err(Failure::unused(&operation_name(*unused), "no resource of --on has this operation"));
+    for unused in args.operations.iter().filter(|operation| !is_checked(operation)) {
+        warn_unused(&operation_name(*unused), "no resource of --on has this operation");
     }
     let principal = with_type(&args.user, args.principal_type.as_deref());
-    let hint = "name each user and each resource by itself";
-    check_meant(&principal, &args.on).map_err(|message| Failure::Usage { message, hint })?;
+    if let Err(message) = check_meant(&principal, &args.on) {
+        let hint = "name each user and each resource by itself";
+        // A DENY ACL that matches nothing leaves open what it was meant to close.
+        if permission == Permission::Deny {
+            return Err(Failure::Usage { message, hint });
+        }
+        say(&format!("warning: {message}; {hint}"));
+    }
     let acls = new_acls(&principal, &args.host, permission, &args.operations, &args.on);
     if !args.dry_run {
         let admin = args.connect.admin().await?;

@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use super::config::resource::rejected;
 use crate::exit::{Exit, Failure};
-use crate::output::{Format, json, rows};
+use crate::output::{Format, json, rows, say};
 use crate::session::{ConnectArgs, FormatArgs, block_on};
 
 /// What can be done with quotas.
@@ -83,11 +83,14 @@ struct EntityArgs {
 }
 
 impl EntityArgs {
-    /// Fails if a quota would not limit the clients that are meant. Such a quota can still be removed.
-    fn check(&self) -> Result<(), Failure> {
+    /// Warns if a quota may not limit the clients that are meant.
+    fn warn_of_names(&self) {
         let hint = "set a quota for each name, without User: in front, or the default with * alone";
-        klamm_client::access::check_quota_names(self.user.as_deref(), self.client.as_deref())
-            .map_err(|message| Failure::Usage { message, hint })
+        if let Err(doubt) =
+            klamm_client::access::check_quota_names(self.user.as_deref(), self.client.as_deref())
+        {
+            say(&format!("warning: {doubt}; {hint}"));
+        }
     }
 
     fn entity(&self) -> Result<QuotaEntity, Failure> {
@@ -130,7 +133,7 @@ impl QuotaCommand {
         match self {
             Self::List(args) => block_on(list(&args, stdout)),
             Self::Set(SetArgs { quotas, change }) => {
-                change.entity.check()?;
+                change.entity.warn_of_names();
                 let quotas: Vec<_> = quotas.into_iter().map(|(key, value)| (key, Some(value))).collect();
                 block_on(alter(&change, &quotas, stdout))
             }

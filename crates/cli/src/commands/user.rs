@@ -11,7 +11,7 @@ use serde::Serialize;
 use super::complain;
 use crate::exit::{Exit, Failure};
 use crate::input::text_file;
-use crate::output::{Format, json, rows};
+use crate::output::{Format, json, rows, say};
 use crate::session::{ConnectArgs, FormatArgs, block_on};
 
 /// What can be done with users.
@@ -140,8 +140,9 @@ async fn exists(admin: SecurityAdmin<'_>, user: &str) -> Result<bool, ClientErro
 }
 
 async fn set(args: &SetArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
-    let hint = "leave out User:, which only ACLs have";
-    klamm_client::access::check_user_name(&args.user).map_err(|message| Failure::Usage { message, hint })?;
+    if let Err(doubt) = klamm_client::access::check_user_name(&args.user) {
+        say(&format!("warning: {doubt}; leave out User:, which only ACLs have"));
+    }
     let password = if args.dry_run { None } else { Some(password(args.password_file.as_ref())?) };
     let admin = args.connect.admin().await?;
     let admin = SecurityAdmin::new(&admin);

@@ -1,13 +1,13 @@
 //! Loads the schemas by which `topic produce` encodes keys and values.
 
-use klamm_cli_records::RecordEncoder;
+use klamm_cli_records::{RecordEncoder, WriterSchemas};
 use klamm_client::Cluster;
 use klamm_registry::client::{Encoder, subject_of};
 use klamm_schema::RecordPart;
 use klamm_types::TopicName;
 
 use crate::exit::Failure;
-use crate::output::say;
+use crate::output::{say, warn_unused};
 use crate::session::registry::RegistryArgs;
 
 /// The schemas of the records.
@@ -35,14 +35,16 @@ impl EncodingArgs {
         self.schema.is_some()
     }
 
-    pub(crate) fn check(&self) -> Result<(), Failure> {
+    pub(crate) fn warn_of_unused_registry(&self) {
         if self.registry.is_named() && self.schema.is_none() && self.key_schema.is_none() {
-            return Err(Failure::unused(
-                "--schema-registry",
-                "only --schema and --key-schema encode records",
-            ));
+            warn_unused("--schema-registry", "only --schema and --key-schema encode records");
         }
-        Ok(())
+    }
+
+    /// Most input needs no registry, so a bad address is only a warning here.
+    pub(crate) fn writer_schemas(&self, cluster: &Cluster, topic: &TopicName) -> WriterSchemas {
+        let address = self.registry.checked_address().inspect_err(|error| say(&format!("warning: {error}")));
+        WriterSchemas::new(cluster.clone(), address.ok().flatten(), topic.clone())
     }
 
     /// Loads the schemas, if any are wanted.

@@ -208,7 +208,9 @@ fn settings_are_set_shown_compared_and_taken_back() {
     cluster.done(&["config", "unset", "topic/orders", "retention.ms", "cleanup.policy"]);
     assert_eq!(own(), before);
     for resource in ["topic/orders", "brokers"] {
-        let misspelt = cluster.rejected(&["config", "unset", resource, "retension.ms"], 2);
+        let misspelt = cluster.with_input(&["config", "unset", resource, "retension.ms"], "");
+        assert!(misspelt.status.success(), "{misspelt:?}");
+        let misspelt = String::from_utf8(misspelt.stderr).unwrap();
         assert!(misspelt.contains("has no setting retension.ms"), "{misspelt}");
     }
     cluster.done(&words("config unset brokers log.retention.ms"));

@@ -107,15 +107,25 @@ fn a_latency_without_acknowledgements_is_refused() {
 }
 
 #[test]
-fn input_without_an_effect_is_refused_before_a_connection() {
+fn a_deny_acl_that_would_match_nothing_is_refused() {
+    for (user, topic, reason) in
+        [("app-*", "topic/orders", "no pattern"), ("alice", "topic/a,b", "fits no topic")]
+    {
+        assert_explained(&klamm(&["acl", "deny", user, "read", "--on", topic, "--dry-run"]), 2, &[reason]);
+    }
+}
+
+#[test]
+fn redundant_input_is_a_warning_and_the_command_goes_on_to_connect() {
     let address = unused_address();
     for (line, reason) in [
         ("quota set producer_byte_rate=1 --user User:alice", "without User:"),
         ("quota set producer_byte_rate=1 --client app-*", "no pattern"),
         ("user set User:alice --dry-run", "leave out User:"),
         ("acl allow alice read write --on group/billing", "write has no effect"),
-        ("acl deny app-* read --on topic/orders", "no pattern"),
-        ("acl deny alice read --on topic/orders,wages", "fits no topic"),
+        ("acl allow app-* read --on topic/orders", "no pattern"),
+        ("acl allow alice read --on topic/orders,wages", "fits no topic"),
+        ("config get topic/orders retention.ms --all", "--all has no effect"),
         ("schema diff orders-value --type avro", "no file is named"),
         ("topic consume orders --json --fields key", "--fields has no effect"),
         ("topic consume orders --json --format text", "--format text has no effect"),
@@ -130,7 +140,10 @@ fn input_without_an_effect_is_refused_before_a_connection() {
         (&format!("topic produce orders --schema-registry http://{address}"), "only --schema"),
     ] {
         let args = Vec::from_iter(line.split(' ').chain(["--bootstrap-server", &address]));
-        assert_explained(&klamm(&args), 2, &[reason]);
+        let output = klamm(&args);
+        let stderr = String::from_utf8(output.stderr).unwrap();
+        assert!(stderr.lines().any(|line| line.contains("warning: ") && line.contains(reason)), "{stderr}");
+        assert_eq!(output.status.code(), Some(3), "{line}: {stderr}");
     }
 }
 

@@ -70,7 +70,9 @@ pub(super) async fn list(args: &DirsArgs, stdout: &mut impl Write) -> Result<Exi
     let broker = BrokerId(args.broker);
     let partitions = named(&args.partitions);
     let found = look(&admin, broker, &partitions).await?;
-    check_found(broker, &partitions, &found)?;
+    if let Err(missing) = check_found(broker, &partitions, &found) {
+        say(&format!("warning: {missing}"));
+    }
     print(stdout, &args.format, found)
 }
 

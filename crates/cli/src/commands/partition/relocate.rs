@@ -11,6 +11,7 @@ use super::say;
 use crate::exit::{Exit, Failure};
 use crate::input::places::{PartitionArg, known_topic};
 use crate::input::text_file;
+use crate::output::warn_unused;
 use crate::reassignment::moves::{Move, MoveRow, run_moves};
 use crate::session::{ConnectArgs, FormatArgs};
 
@@ -59,19 +60,18 @@ struct PlannedPartition {
     partition: i32,
     replicas: Vec<i32>,
     #[serde(default)]
-    log_dirs: Vec<String>,
+    log_dirs: serde_json::Value,
 }
 
 fn read_plan(path: &Path) -> Result<Vec<Assignment>, Failure> {
     let read = || -> io::Result<Vec<Assignment>> {
         let plan: Plan = serde_json::from_str(&text_file::read(path)?)?;
+        if plan.partitions.iter().filter_map(|one| one.log_dirs.as_array()).flatten().any(|dir| dir != "any")
+        {
+            warn_unused("log_dirs", "brokers choose the directory; `klamm partition move-dir` changes it");
+        }
         let planned = plan.partitions.into_iter().map(|one| {
             let topic = TopicName::new(&one.topic).map_err(|error| io::Error::other(error.to_string()))?;
-            if let Some(dir) = one.log_dirs.iter().find(|dir| *dir != "any") {
-                return Err(io::Error::other(format!(
-                    "log_dirs names {dir}; write \"any\", and run `klamm partition move-dir` afterwards"
-                )));
-            }
             let replicas = one.replicas.into_iter().map(BrokerId).collect();
             Ok((TopicPartition::new(topic, PartitionId(one.partition)), replicas))
         });

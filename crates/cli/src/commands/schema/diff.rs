@@ -12,7 +12,7 @@ use super::file::FileArgs;
 use super::get::{readable, reference_text};
 use crate::exit::{Exit, Failure};
 use crate::output::say;
-use crate::output::{Format, json};
+use crate::output::{Format, json, warn_unused};
 
 /// The two schemas to compare. White space does not count.
 #[derive(Debug, clap::Args)]
@@ -68,7 +68,7 @@ impl Side {
 
 pub(super) async fn run(args: &DiffArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
     if args.file.is_none() && args.reading.is_given() {
-        return Err(Failure::unused("--type or --reference", "no file is named"));
+        warn_unused("--type or --reference", "no file is named");
     }
     let subject = &args.subject;
     let file = args.file.as_ref().map(|path| args.reading.read(path)).transpose()?;

@@ -5,12 +5,14 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use klamm_registry::client::{NewSchema, Reference, RegistryClient};
-use klamm_schema::limits::SCHEMA_BYTES_MAX;
 use klamm_schema::{Schema, SchemaFormat};
 use serde_json::Value;
 
 use crate::exit::Failure;
 use crate::input::text_file;
+
+/// Stops a data file from filling the memory. Each registry enforces its own limit on schemas.
+const FILE_BYTES_MAX: usize = 32 << 20;
 
 /// How to understand the file.
 #[derive(Debug, clap::Args)]
@@ -40,16 +42,13 @@ impl FileArgs {
     /// `-` is standard input.
     pub(super) fn read(&self, path: &Path) -> Result<SchemaFile, Failure> {
         let text = if path == Path::new("-") {
-            text_file::read_at_most(io::stdin(), SCHEMA_BYTES_MAX).map_err(Failure::Input)?
+            text_file::read_at_most(io::stdin(), FILE_BYTES_MAX).map_err(Failure::Input)?
         } else {
-            let text = File::open(path).and_then(|file| text_file::read_at_most(file, SCHEMA_BYTES_MAX));
+            let text = File::open(path).and_then(|file| text_file::read_at_most(file, FILE_BYTES_MAX));
             text.map_err(|source| Failure::File { path: path.to_owned(), source })?
         };
         let text = text.ok_or_else(|| Failure::Impossible {
-            message: format!(
-                "the schema in {} exceeds the limit of {SCHEMA_BYTES_MAX} bytes",
-                path.display()
-            ),
+            message: format!("the schema in {} exceeds the limit of {FILE_BYTES_MAX} bytes", path.display()),
             hint: "check that it is a schema and not data, or move parts of it into references",
         })?;
         let format = self.kind.or_else(|| format_of(path, &text)).ok_or_else(|| Failure::Usage {

@@ -3,12 +3,12 @@
 use std::io::Write;
 use std::path::PathBuf;
 
-use klamm_registry::client::{Import, RegistryAddress, RegistryClient};
+use klamm_registry::client::{Import, ImportError, RegistryAddress, RegistryClient};
 use serde::Serialize;
 
 use super::SharedArgs;
 use crate::exit::{Exit, Failure};
-use crate::output::{Format, json};
+use crate::output::{Format, json, warn_unused};
 
 /// The registry to copy.
 #[derive(Debug, clap::Args)]
@@ -50,7 +50,16 @@ pub(super) async fn run(args: &ImportArgs, stdout: &mut impl Write) -> Result<Ex
         })?;
     let source = RegistryClient::new(source, args.shared.connect.timeout());
     let target = args.shared.client().await?;
-    let import = Import::plan(&source, &target, &args.skip).await?;
+    let mut skipped = args.skip.clone();
+    let import = loop {
+        match Import::plan(&source, &target, &skipped).await {
+            Err(ImportError::NotSkipped { subject }) => {
+                warn_unused(&format!("--skip {subject}"), "the source has no such subject");
+                skipped.retain(|other| *other != subject);
+            }
+            planned => break planned?,
+        }
+    };
     if !args.dry_run {
         import.run(&target).await?;
     }

@@ -15,7 +15,7 @@ use super::say;
 use crate::clock::now;
 use crate::exit::{Exit, Failure};
 use crate::input::places::{Place, TopicArg, partitions_of, place, resolve};
-use crate::output::Format;
+use crate::output::{Format, warn_unused};
 use crate::records::new_partitions::NewPartitions;
 use crate::records::stalls::StallWarnings;
 use crate::session::registry::RegistryArgs;
@@ -89,19 +89,19 @@ impl ConsumeArgs {
         self.from.unwrap_or(if self.follow { Place::End } else { Place::Beginning })
     }
 
-    /// The format of the lines, unless an option has no effect on it.
-    fn line(&self) -> Result<LineArgs, Failure> {
-        let wants_json = self.format.format() == Format::Json;
-        let line = self.line.clone().or_json(wants_json);
-        let decodes = line.shows_decoded(RecordPart::Key) || line.shows_decoded(RecordPart::Value);
-        let unused = if wants_json && !line.is_json() {
-            Some(("--format text", "the output is JSON"))
-        } else if self.iso_dates && !decodes {
-            Some(("--iso-dates", "no key and no value is printed as text"))
-        } else {
-            line.unused(LineUse::Print)
-        };
-        unused.map_or(Ok(line), |(option, reason)| Err(Failure::unused(option, reason)))
+    /// The format of the lines. Warns of the options that have no effect on it.
+    fn line(&self) -> LineArgs {
+        let line = self.line.clone().or_json(self.format.format() == Format::Json);
+        if self.line.names_text() && line.is_json() {
+            warn_unused("--format text", "the output is JSON");
+        }
+        if self.iso_dates && !line.shows_decoded(RecordPart::Key) && !line.shows_decoded(RecordPart::Value) {
+            warn_unused("--iso-dates", "no key and no value is printed as text");
+        }
+        for (option, reason) in line.unused(LineUse::Print) {
+            warn_unused(option, reason);
+        }
+        line
     }
 
     fn isolation(&self) -> Isolation {
@@ -140,7 +140,7 @@ impl ConsumeArgs {
 }
 
 pub(super) async fn run(args: &ConsumeArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
-    let line = args.line()?;
+    let line = args.line();
     let registry = args.registry.checked_address()?;
     let cluster = args.connect.cluster(|_| {}).await?;
     let mut partitions = Vec::new();

@@ -12,7 +12,7 @@ use klamm_record::{Codec, CompressionError};
 use super::{complain, say};
 use crate::exit::{Exit, Failure};
 use crate::input::places::{TopicArg, known_topic};
-use crate::output::Format;
+use crate::output::{Format, warn_unused};
 use crate::records::encoding::EncodingArgs;
 use crate::session::{ConnectArgs, FormatArgs};
 
@@ -89,10 +89,12 @@ async fn start(args: &ProduceArgs) -> Result<Sending, Failure> {
         has_value: !args.value.is_empty(),
         has_partition: args.partition.is_some(),
     };
-    if let Some((option, reason)) = args.line.unused(usage) {
-        return Err(Failure::unused(option, reason));
+    for (option, reason) in args.line.unused(usage) {
+        warn_unused(option, reason);
     }
-    args.encoding.check()?;
+    if !args.line.is_json() {
+        args.encoding.warn_of_unused_registry();
+    }
     // No value is sent if one of them is wrong.
     for text in &args.value {
         args.line.decode_value(text.as_bytes()).map_err(|error| undecodable("value", &error))?;
@@ -125,7 +127,8 @@ async fn start(args: &ProduceArgs) -> Result<Sending, Failure> {
         reports_lines: false,
         reports_deliveries: args.format.format() == Format::Json,
     };
-    let parser = LineParser::Klamm(Box::new(RecordReader::new(parser)));
+    let schemas = args.encoding.writer_schemas(&cluster, topic);
+    let parser = LineParser::Klamm(Box::new(RecordReader::new(parser, schemas)));
     Ok(Sending::new(cluster, options, input(args), parser))
 }
 

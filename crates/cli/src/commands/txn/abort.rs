@@ -8,7 +8,6 @@ use serde::Serialize;
 
 use super::{complain, why};
 use crate::exit::{Exit, Failure};
-use crate::input::ask::ConfirmArgs;
 use crate::input::places::partitions_of;
 use crate::output::{Format, json};
 use crate::session::{ConnectArgs, FormatArgs};
@@ -25,8 +24,9 @@ pub struct AbortArgs {
     /// Only show what would be aborted.
     #[arg(long)]
     dry_run: bool,
-    #[command(flatten)]
-    confirm: ConfirmArgs,
+    /// Accepted for compatibility; this command does not ask for confirmation.
+    #[arg(long = "yes", short = 'y')]
+    _yes: bool,
     #[command(flatten)]
     connect: ConnectArgs,
     #[command(flatten)]
@@ -54,11 +54,6 @@ pub(super) async fn run(args: &AbortArgs, stdout: &mut impl Write) -> Result<Exi
     let admin = args.connect.admin().await?;
     if let Some(at) = &args.hanging {
         return abort_hanging(&admin, at, args, stdout).await;
-    }
-    if !args.dry_run {
-        let ids = args.ids.join(", ");
-        let question = format!("discard the uncommitted records of {ids}, and fence the producers?");
-        args.confirm.confirm_on_terminal(&question)?;
     }
     let mut exit = Exit::Done;
     for id in &args.ids {
@@ -98,8 +93,6 @@ async fn abort_hanging(
     let hanging = why::hanging_producer(admin, at).await?;
     let aborted = hanging.as_ref().filter(|_| !args.dry_run);
     if let Some(open) = aborted {
-        let question = format!("discard the uncommitted records of producer {} in {at}?", open.producer.0);
-        args.confirm.confirm_on_terminal(&question)?;
         admin.abort_in_partition(at, open).await?;
     }
     let (producer_id, aborted) = (hanging.as_ref().map(|open| open.producer.0), aborted.is_some());
