@@ -1,5 +1,6 @@
 //! The rule by which the brokers' files change the cluster's [defaults](DeletionDefaults)
 //! (`one-default-holds`): a value is adopted when a broker changes to it, and all registered brokers then have it.
+//! A longer retention is adopted whenever they all have it.
 
 use std::collections::BTreeMap;
 
@@ -64,9 +65,9 @@ fn migrated(image: &MetadataImage, config: &ControlConfig) -> DeletionDefaults {
 
 /// Returns the values to store, and the declined ones.
 ///
-/// Files also agree when a broker is removed, or after a restore. Such a value is declined, and stays so if
-/// one broker leaves it and returns to it. It is adopted once it is set for all brokers, so that an operator
-/// can remove that setting again.
+/// Files also agree when a broker is removed, or after a restore. Unless it extends retention, such a value is
+/// declined, and stays so if one broker leaves it and returns to it. It is adopted once it is set for all brokers,
+/// so that an operator can remove that setting again.
 fn adopt(
     before: &MetadataImage,
     image: &MetadataImage,
@@ -81,6 +82,14 @@ fn adopt(
     let of_no_broker = earlier().fold(stored, DeletionDefaults::without);
     let removed = DeletionDefaults::of_file(|_| None).only_those_of(of_no_broker);
     let new = agreed.without(unchanged).without(declined).without(removed);
-    let stored = new.or(agreed.shared_with(image.cluster_defaults())).or(stored);
+    let longer = agreed.of_retention().at_least(stored).without(left_to_backup(image));
+    let stored = new.or(longer).or(agreed.shared_with(image.cluster_defaults())).or(stored);
     (stored, agreed.or(declined).without(stored))
+}
+
+/// The built-in values of the settings that come from a restored backup. Files that omit such a setting accept the
+/// backup's value.
+fn left_to_backup(image: &MetadataImage) -> DeletionDefaults {
+    let restored = image.reported_defaults().find(|(owner, _)| *owner == DefaultsOwner::Restored);
+    DeletionDefaults::of_file(|_| None).only_those_of(restored.map(|(_, values)| values).unwrap_or_default())
 }

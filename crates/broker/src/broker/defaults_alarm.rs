@@ -34,8 +34,9 @@ pub(super) fn differing_defaults(
         && !not_applied.without(DeletionDefaults::of_file(|_| None)).is_empty();
     let fails_health =
         is_line_ignored || keeps_for_removed_broker(image, applied.only_those_of(not_applied), &of_brokers);
-    // The command of an alarm must delete nothing.
-    let safe = not_applied.shared_with(not_applied.longest(applied)).or(applied.only_those_of(not_applied));
+    // The command of an alarm must delete nothing, and must not override another broker's longer retention.
+    let safe = not_applied.at_least(applied).or(applied);
+    let safe = of_brokers.iter().fold(safe, |safe, values| values.of_retention().at_least(safe).or(safe));
     let dynamic = image.dynamic_defaults(&ConfigResource::Broker(broker));
     let dynamic = differing.without(not_applied).shared_with(dynamic);
     let in_file = differing.without(not_applied).without(dynamic);
@@ -58,7 +59,7 @@ pub(super) fn differing_defaults(
                  broker's, and with --dry-run says what that deletes",
                 set(not_applied)
             ),
-            set(safe),
+            set(safe.only_those_of(not_applied)),
         ),
         alarm(
             AlarmCode::DefaultsDiffer,
@@ -70,7 +71,7 @@ pub(super) fn differing_defaults(
             AlarmCode::DefaultsDiffer,
             in_file,
             "; give all brokers' files the same value, or override the files until an unset",
-            set(applied.only_those_of(in_file)),
+            set(safe.only_those_of(in_file)),
         ),
         of_override(image, file),
         of_controller(image, of_brokers.into_iter().fold(applied, DeletionDefaults::shared_with)),
@@ -99,7 +100,7 @@ fn keeps_for_removed_broker(
 fn of_override(image: &MetadataImage, file: DeletionDefaults) -> Option<Alarm> {
     let of_all = image.dynamic_defaults(&ConfigResource::BrokerDefault);
     let adopted = file.without(DeletionDefaults::of_file(|_| None)).shared_with(image.stored_defaults()?);
-    let longer = adopted.only_those_of(of_all).shared_with(adopted.longest(of_all)).without(of_all);
+    let longer = adopted.only_those_of(of_all).at_least(of_all).without(of_all);
     let message = format!(
         "has {}, but the dynamic setting {} of all brokers overrides that and keeps less; correct the files, or \
          remove that setting",

@@ -153,14 +153,15 @@ fn a_new_cluster_has_at_least_the_minimum_of_its_controller() {
 }
 
 #[test]
-fn brokers_that_come_and_go_change_nothing() {
-    for other in ["5", "-1"] {
+fn replacing_the_brokers_extends_retention_but_never_shortens_it() {
+    for (other, applied) in [("5", "9"), ("-1", "-1"), (BUILT_IN, BUILT_IN)] {
         let mut files = Files::new(2, RETENTION, &["9", "9"]);
         files.start(3, other);
         files.remove(1);
+        assert_eq!(files.applied(), "9");
         files.remove(2);
         files.start(1, other);
-        assert_eq!(files.applied(), "9");
+        assert_eq!(files.applied(), applied);
         assert_eq!(files.cluster.image.reported_defaults_of(b(2)), None);
         files.set(ALL, other);
         files.unset(ALL);
@@ -171,19 +172,53 @@ fn brokers_that_come_and_go_change_nothing() {
 #[test]
 fn a_setting_for_all_brokers_overrides_and_that_of_one_counts_as_its_file() {
     let mut files = Files::new(2, RETENTION, &["9", "9"]);
-    files.set(ConfigResource::Broker(b(1)), "-1");
+    files.set(ConfigResource::Broker(b(1)), "5");
     assert_eq!(files.applied(), "9");
     files.set(ALL, "3");
     assert_eq!(files.applied(), "3");
     files.unset(ALL);
     assert_eq!(files.applied(), "9");
-    files.set(ConfigResource::Broker(b(2)), "-1");
-    assert_eq!(files.applied(), "-1");
+    files.set(ConfigResource::Broker(b(2)), "5");
+    assert_eq!(files.applied(), "5");
+}
+
+#[test]
+fn no_broker_deletes_earlier_than_the_dynamic_setting_of_one() {
+    for level in [1, 2] {
+        let mut files = Files::new(level, RETENTION, &["9", "9"]);
+        files.set(ConfigResource::Broker(b(1)), "30");
+        assert_eq!(files.applied(), "30");
+        files.set(ALL, "3");
+        files.cluster.fence(1);
+        assert_eq!(files.applied(), "30");
+        files.unset(ALL);
+        files.unset(ConfigResource::Broker(b(1)));
+        assert_eq!(files.applied(), "9");
+    }
+}
+
+#[test]
+fn replacing_the_brokers_changes_no_cleanup_policy_and_no_minimum() {
+    for (setting, old, new) in [("log.cleanup.policy", "delete", "compact"), (MIN_INSYNC_REPLICAS, "1", "2")]
+    {
+        let mut files = Files::new(2, setting, &[old, old]);
+        files.start(1, new);
+        files.remove(2);
+        assert_eq!(files.applied(), old);
+    }
+}
+
+#[test]
+fn a_longer_retention_in_all_files_applies_after_a_restore() {
+    let mut files = Files::new(2, RETENTION, &["9", "9"]).restored(2);
+    files.start(1, "30");
+    files.start(2, "30");
+    assert_eq!(files.applied(), "30");
 }
 
 #[test]
 fn a_restore_keeps_the_values_of_the_backup_until_the_files_agree_on_new_ones() {
-    for (level, other) in [(1, "5"), (2, "5"), (2, "-1")] {
+    for (level, other) in [(1, "5"), (2, "5"), (2, BUILT_IN)] {
         let mut files = Files::new(level, RETENTION, &["9", "9"]).restored(level);
         files.start(1, other);
         files.start(2, other);

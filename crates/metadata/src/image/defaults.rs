@@ -1,5 +1,6 @@
 //! The defaults that decide when data is deleted or lost. Each has one value for the whole cluster
-//! (`one-default-holds`), which a dynamic setting for all brokers overrides.
+//! (`one-default-holds`), which a dynamic setting for all brokers overrides. A dynamic setting of one broker can
+//! only extend retention.
 //!
 //! The controller stores these values, and those that each broker reports from its file, under
 //! [keys of the planner](PlannerKey). So backups have them, and nodes that do not know the keys keep them.
@@ -177,6 +178,12 @@ impl DeletionDefaults {
         self.only_those_of(self.longest(other).without(other))
     }
 
+    /// Only the values that keep everything which `other` keeps.
+    #[must_use]
+    pub fn at_least(self, other: Self) -> Self {
+        self.shared_with(self.longest(other))
+    }
+
     /// Only the settings that have a value in `other`.
     #[must_use]
     pub fn only_those_of(self, other: Self) -> Self {
@@ -323,9 +330,18 @@ impl MetadataImage {
         self.with_own_dynamic(owner, self.dynamic_defaults(&ConfigResource::BrokerDefault).or(values))
     }
 
+    /// Extends the retention in `values` to the dynamic settings of each registered broker. That broker displays them,
+    /// and its replicas follow the log start offsets of other leaders, so no broker may delete earlier.
+    fn extended_by_brokers(&self, values: DeletionDefaults) -> DeletionDefaults {
+        let resources = self.cluster.brokers().map(|broker| ConfigResource::Broker(broker.id));
+        let configured = resources.filter(|resource| self.configs.resource(resource).is_some());
+        configured
+            .fold(values, |values, resource| values.longest(self.dynamic_defaults(&resource).of_retention()))
+    }
+
     /// The values that would hold without the dynamic settings for all brokers.
     pub fn static_defaults(&self) -> DeletionDefaults {
-        self.stored_defaults().unwrap_or_else(|| {
+        self.stored_defaults().map(|stored| self.extended_by_brokers(stored)).unwrap_or_else(|| {
             let all = self.reported_defaults().map(|(owner, values)| self.with_own_dynamic(owner, values));
             all.fold(DeletionDefaults::default(), DeletionDefaults::longest)
         })
@@ -336,7 +352,7 @@ impl MetadataImage {
     pub fn cluster_defaults(&self) -> DeletionDefaults {
         let dynamic = self.dynamic_defaults(&ConfigResource::BrokerDefault);
         if let Some(stored) = self.stored_defaults() {
-            return dynamic.or(stored);
+            return self.extended_by_brokers(dynamic.or(stored));
         }
         let all = self.reported_defaults().map(|(owner, values)| self.with_dynamic(owner, values));
         let longest = all.reduce(DeletionDefaults::longest).unwrap_or(dynamic);
