@@ -214,6 +214,11 @@ impl LogManager {
         self.dirs.iter().map(|managed| (&managed.dir, managed.dir.check())).collect()
     }
 
+    /// Calls [`Journal::allow_ring`] for every directory.
+    pub fn allow_journal_rings(&self) {
+        self.dirs.iter().for_each(|managed| managed.journal.allow_ring());
+    }
+
     /// How long the flushes of each directory took.
     pub fn flush_durations(&self) -> impl Iterator<Item = (&Path, DurationCounts)> {
         self.dirs.iter().map(|managed| (managed.dir.path(), managed.flusher.queue().durations()))

@@ -111,6 +111,10 @@ impl ReplicaManager {
     }
 
     fn step(&self, delta: &MetadataDelta, image: &MetadataImage, is_first: bool) {
+        // This level cannot be lowered, so it rules out a downgrade to 0.4.0 (`downgrade-until-finalized`).
+        if image.features.has_undo_level() {
+            self.dirs.manager.allow_journal_rings();
+        }
         let changes = delta.local_changes(self.config.node_id);
         for deleted in &changes.deletes {
             self.delete(deleted, delta, image);

@@ -57,13 +57,13 @@ impl Journal {
         if is_due { self.choose_frames(&mut state) } else { None }
     }
 
-    /// All frames so far. `None` if there are none, or others are being reclaimed.
+    /// All frames so far. `None` if there are none, others are being reclaimed, or the ring is not allowed.
     pub fn old_frames(&self) -> Option<OldFrames> {
         self.choose_frames(&mut self.state.lock())
     }
 
     fn choose_frames(&self, state: &mut State) -> Option<OldFrames> {
-        if state.segments.is_empty() || !state.reclaimed_segments.is_empty() {
+        if !self.is_ring_allowed() || state.segments.is_empty() || !state.reclaimed_segments.is_empty() {
             return None;
         }
         let laps = state.file.as_ref()?.laps;
