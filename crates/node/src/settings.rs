@@ -1,6 +1,7 @@
 //! Reads the settings of a node, checks them, and derives those of its parts.
 
 pub(crate) mod checked;
+mod container_host;
 pub(crate) mod derived;
 pub(crate) mod endpoint;
 pub(crate) mod error;

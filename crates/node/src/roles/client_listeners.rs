@@ -8,7 +8,7 @@ use klamm_broker::supervision::essential;
 use klamm_kafka_api::{
     BoxFuture, Drained, Listener, ListenerSecurity, ProtocolRouter, RunningListener, SocketServer,
 };
-use klamm_rpc::{LinkRouter, Protocol, first_bytes};
+use klamm_rpc::{FirstBytesError, LinkRouter, Protocol, first_bytes};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
@@ -60,7 +60,8 @@ impl<'a> ReservedSockets<'a> {
         let mut listeners = Vec::new();
         for Endpoint { name, host, port } in &config.listeners.clients {
             let at = ListenAt { host, port: *port, name, setting: "listeners" };
-            listeners.push((at, at.reserve().await?));
+            let second = config.listeners.second_port.map(|port| ListenAt { port, ..at });
+            listeners.extend(reserve_either(at, second).await?);
         }
         Ok(Self { listeners, inter_broker: &config.listeners.inter_broker })
     }
@@ -85,6 +86,23 @@ impl<'a> ReservedSockets<'a> {
                 .extend(at.listen(reserved, backlog)?.into_iter().map(|socket| (at.name.to_owned(), socket)));
         }
         Ok(BoundSockets { sockets, inter_broker: self.inter_broker.to_owned(), liveness, links })
+    }
+}
+
+/// Binds the ports of one listener. If it has a second one, either is enough.
+async fn reserve_either<'a>(
+    first: ListenAt<'a>,
+    second: Option<ListenAt<'a>>,
+) -> Result<Vec<(ListenAt<'a>, Vec<TcpSocket>)>, NodeError> {
+    let reserved = first.reserve().await.map(|sockets| (first, sockets));
+    let Some(second) = second else { return Ok(vec![reserved?]) };
+    match (reserved, second.reserve().await.map(|sockets| (second, sockets))) {
+        (Ok(first), Ok(second)) => Ok(vec![first, second]),
+        (Ok(only), Err(error)) | (Err(error), Ok(only)) => {
+            tracing::warn!(%error, port = only.0.port, "listening on one port only; KAFKA_LISTENERS chooses the port");
+            Ok(vec![only])
+        }
+        (Err(error), Err(_)) => Err(error),
     }
 }
 
@@ -187,7 +205,8 @@ impl ProtocolRouter for BrokerSorter {
         let Self { router, links, listener } = self.clone();
         Box::pin(async move {
             match first_bytes(&socket, FIRST_BYTES_TIMEOUT).await {
-                Ok(Protocol::Kafka) => Some(socket),
+                // Nodes speak at once, so a silent connection is a client's.
+                Ok(Protocol::Kafka) | Err(FirstBytesError::Silent { .. }) => Some(socket),
                 Ok(protocol) => {
                     router.route(links.accept(socket, protocol, &listener).await?).await;
                     None

@@ -17,7 +17,10 @@ pub(super) fn log_settings(config: &NodeConfig, loaded: &LoadedSettings, derived
         tracing::warn!(setting = notice.name, %origin, reason = %notice.reason, "setting has no effect");
     }
     if loaded.is_alone {
-        tracing::warn!("process.roles is not set: this node is a cluster of its own, and uses no ZooKeeper");
+        tracing::warn!(
+            "process.roles is not set: this node is a cluster of its own, and uses no ZooKeeper; to form one cluster of \
+             several brokers, give each one node.id, process.roles and controller.quorum.voters"
+        );
     }
     for (origin, notice) in &derived.notices {
         tracing::warn!(

@@ -16,10 +16,11 @@ pub enum ConfigError {
     Passwords { variable: &'static str },
     /// The settings of a container are those of a broker that finds the others through ZooKeeper.
     #[error(
-        "zookeeper.connect: Klamm uses no ZooKeeper, so this broker cannot find others. If it is the only broker, set \
-         KAFKA_BROKER_ID=1. Otherwise give each one node.id, process.roles and controller.quorum.voters"
+        "zookeeper.connect: {setting} shows that this broker expects other brokers, but Klamm cannot find them through \
+         ZooKeeper. If it is the only broker, set KAFKA_BROKER_ID=1. Otherwise give each one node.id, process.roles and \
+         controller.quorum.voters"
     )]
-    ZooKeeper,
+    ZooKeeper { setting: &'static str },
     /// The variable of a setting has a value that is not UTF-8.
     #[error("variable {variable}: its value is not UTF-8 text; set it again")]
     VariableNoText { variable: String },

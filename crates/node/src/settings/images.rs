@@ -9,6 +9,7 @@ use std::path::Path;
 use klamm_log::checkpoint::MetaProperties;
 use klamm_security::Secret;
 
+use crate::settings::container_host::Mounts;
 use crate::settings::endpoint::Endpoint;
 use crate::settings::error::ConfigError;
 
@@ -21,6 +22,16 @@ const CONTROLLER_NAMES: &str = "controller.listener.names";
 /// The controller listener of a single node whose settings have none. It avoids port 9093, which such
 /// settings often use for clients.
 const CONTROLLER_LISTENER: &str = "CONTROLLER://127.0.0.1:9199";
+/// The port of Kafka's default for `listeners`.
+const DEFAULT_PORT: u16 = 9092;
+/// A value above 1 in any of these shows that a broker expects others.
+const REPLICA_COUNTS: [&str; 5] = [
+    "default.replication.factor",
+    "min.insync.replicas",
+    "offsets.topic.replication.factor",
+    "transaction.state.log.min.isr",
+    "transaction.state.log.replication.factor",
+];
 
 /// What other settings and variables imply.
 #[derive(Debug, Default)]
@@ -31,6 +42,11 @@ pub(super) struct Implied {
     pub(super) users: Vec<(String, Secret)>,
     /// Whether the settings named no quorum, so that the node is a cluster of its own.
     pub(super) is_alone: bool,
+    /// Whether other containers with the same settings could form clusters of their own. With the image's default
+    /// cluster id, clients could not tell those apart.
+    pub(super) needs_own_cluster_id: bool,
+    /// Another port for the only client listener.
+    pub(super) second_port: Option<u16>,
 }
 
 /// The settings and variables of a container.
@@ -39,6 +55,10 @@ pub(super) struct Container<'a> {
     pub(super) variables: &'a [(String, String)],
     /// Whether a file with settings is mounted.
     pub(super) has_file: bool,
+    /// Whether `given` has the image's own settings for a single node.
+    pub(super) uses_fallback: bool,
+    /// Whether its ports are the host's, which other brokers may share.
+    pub(super) has_host_network: bool,
 }
 
 /// Whether the container has a variable or a volume that only Bitnami's image knows.
@@ -51,14 +71,40 @@ pub(super) fn is_for_bitnami(variables: &[(String, String)]) -> bool {
 }
 
 /// Whether a node has run in one of these directories, which have commas between them.
-pub(super) fn has_node(dirs: &str) -> bool {
+fn has_node(dirs: &str) -> bool {
     dirs.split(',').any(|dir| Path::new(dir.trim()).join(MetaProperties::FILE).exists())
+}
+
+/// Why records go to the image's `data_dir` instead of `KAFKA_LOG_DIR`, in a container with Bitnami's variables.
+///
+/// That image keeps only Log4j's files in `log_dir`, and the other images keep records there. Compose files mix both
+/// styles, so existing data decides, and then the volumes.
+pub(super) fn reason_to_ignore_log_dir(
+    log_dir: &str,
+    data_dir: &str,
+    mounts: &Mounts,
+) -> Option<&'static str> {
+    if has_node(log_dir) {
+        None
+    } else if has_node(data_dir) {
+        Some(
+            "is ignored, because this node already has data in KLAMM_DATA_DIR; unless that is a named volume, stop \
+             the node and move its files",
+        )
+    } else if data_dir.starts_with("/bitnami/") {
+        Some("is ignored, because records go to the volume in /bitnami; KAFKA_CFG_LOG_DIRS overrides that")
+    } else if mounts.is_on_volume(data_dir) && !log_dir.split(',').any(|dir| mounts.is_on_volume(dir)) {
+        Some("is not on a volume, so records go to KLAMM_DATA_DIR; KAFKA_CFG_LOG_DIRS overrides that")
+    } else {
+        None
+    }
 }
 
 impl Container<'_> {
     pub(super) fn implied(&self) -> Result<Implied, ConfigError> {
         let mut implied = Implied::default();
         let derived = self.derived_listeners();
+        implied.second_port = derived.as_deref().and_then(|listeners| self.second_port(listeners));
         implied.settings.extend(derived.clone().map(|listeners| ("listeners".to_owned(), listeners)));
         let listeners =
             derived.as_deref().or(self.given.get("listeners").copied()).unwrap_or("PLAINTEXT://:9092");
@@ -67,6 +113,10 @@ impl Container<'_> {
             if self.is_alone()? {
                 self.single_node(listeners, &mut implied);
             }
+        }
+        if self.given.contains_key(ZOOKEEPER) {
+            implied.is_alone |= self.uses_fallback;
+            implied.needs_own_cluster_id = self.uses_fallback || (implied.is_alone && self.id().is_none());
         }
         // Bitnami's image writes no login modules into a mounted file.
         if !self.has_file {
@@ -88,6 +138,17 @@ impl Container<'_> {
         (!keeps_default && !listeners.is_empty()).then(|| listeners.join(","))
     }
 
+    /// A published port may lead to the advertised port or to Kafka's default, as in `29092:9092`. A container cannot
+    /// see which, so it listens on both. The host's network has no such mapping.
+    fn second_port(&self, derived_listeners: &str) -> Option<u16> {
+        let port: u16 = derived_listeners.strip_prefix("PLAINTEXT://:")?.parse().ok()?;
+        (port != DEFAULT_PORT && !self.has_host_network).then_some(DEFAULT_PORT)
+    }
+
+    fn id(&self) -> Option<&str> {
+        self.given.get("node.id").or(self.given.get("broker.id")).map(|id| id.trim())
+    }
+
     fn variable(&self, name: &str) -> Option<&str> {
         let found = self.variables.iter().find(|(variable, value)| variable == name && !value.is_empty());
         found.map(|(_, value)| value.as_str())
@@ -100,14 +161,14 @@ impl Container<'_> {
     }
 
     /// Whether a node without roles is a cluster of its own. Several brokers must not fall apart into single nodes, and only
-    /// one of them can have the id 1. ZooKeeper gives ids to any number of brokers, so a broker without an id is refused,
-    /// unless it has run alone before.
+    /// one of them can have the id 1. ZooKeeper gives ids to any number of brokers, so a broker without an id is refused
+    /// if it asks for several replicas, unless it has run alone before.
     fn is_alone(&self) -> Result<bool, ConfigError> {
         let given = |name: &str| self.given.get(name).map(|value| value.trim());
         if given("process.roles").or(given("controller.quorum.bootstrap.servers")).is_some() {
             return Ok(false);
         }
-        let id = given("node.id").or(given("broker.id"));
+        let id = self.id();
         let voters = given("controller.quorum.voters");
         if given(ZOOKEEPER).is_none() {
             return Ok(voters.is_none() && id.is_none_or(|id| id == "1"));
@@ -115,11 +176,14 @@ impl Container<'_> {
         let has_run = || given("log.dirs").or(given("log.dir")).is_some_and(has_node);
         // Testcontainers for .NET names the node as its own voter, with ZooKeeper too.
         let names_others = voters.is_some_and(|voters| !voters.starts_with("1@") || voters.contains(','));
-        if id.map_or_else(has_run, |id| id == "1") && !names_others {
-            Ok(true)
-        } else {
-            Err(ConfigError::ZooKeeper)
-        }
+        let is_above_one =
+            |name: &&str| given(name).is_some_and(|count| count.parse().is_ok_and(|count: u32| count > 1));
+        let evidence = match id {
+            _ if names_others => Some("controller.quorum.voters"),
+            Some(id) => (id != "1").then_some("broker.id"),
+            None => REPLICA_COUNTS.into_iter().find(is_above_one).filter(|_| !has_run()),
+        };
+        evidence.map_or(Ok(true), |setting| Err(ConfigError::ZooKeeper { setting }))
     }
 
     /// Gives the node a controller of its own.
@@ -211,6 +275,7 @@ fn quoted(text: &str) -> String {
 mod tests {
     use klamm_security::sasl::SaslMechanism;
 
+    use super::*;
     use crate::settings::node_config::NodeConfig;
     use crate::settings::sources::Sources;
 
@@ -238,15 +303,37 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_of_a_zookeeper_needs_an_id_unless_it_has_run_alone() {
+    fn a_zookeeper_broker_without_an_id_starts_with_a_cluster_id_of_its_own() {
+        for (more, cluster_id) in [
+            ("", None),
+            ("KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=1", None),
+            ("KAFKA_BROKER_ID=1", Some("shared")),
+        ] {
+            let config =
+                node(&format!("KAFKA_ZOOKEEPER_CONNECT=z KLAMM_DEFAULT_CLUSTER_ID=shared {more}")).unwrap();
+            assert_eq!(
+                (config.quorum.voters.len(), config.default_cluster_id.as_deref()),
+                (1, cluster_id),
+                "{more}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_zookeeper_broker_that_expects_others_is_refused_unless_it_has_run_alone() {
         let dir = tempfile::tempdir().unwrap();
         let variables = format!("KAFKA_CFG_ZOOKEEPER_CONNECT=z:2181 KLAMM_DATA_DIR={}", dir.path().display());
-        assert!(node(&variables).unwrap_err().contains("KAFKA_BROKER_ID=1"));
+        let replicated = "KAFKA_CFG_DEFAULT_REPLICATION_FACTOR=3";
+        let error = node(&format!("{variables} {replicated}")).unwrap_err();
+        assert!(
+            error.contains("default.replication.factor") && error.contains("KAFKA_BROKER_ID=1"),
+            "{error}"
+        );
         let voters =
             |list| node(&format!("{variables} KAFKA_BROKER_ID=1 KAFKA_CONTROLLER_QUORUM_VOTERS={list}"));
         assert!(voters("1@a:1").is_ok() && voters("1@a:1,2@b:1").is_err());
         std::fs::write(dir.path().join("meta.properties"), "").unwrap();
-        for more in ["", "KAFKA_CFG_NUM_PARTITIONS=2"] {
+        for more in ["", replicated] {
             assert_eq!(node(&format!("{variables} {more}")).unwrap().metadata_dir, dir.path());
         }
     }
@@ -265,13 +352,49 @@ mod tests {
     }
 
     #[test]
-    fn bitnamis_log_dir_gets_no_records_unless_it_has_some() {
-        let dir = tempfile::tempdir().unwrap();
-        let variables =
-            format!("KAFKA_CFG_NODE_ID=1 KLAMM_DATA_DIR=/volume KAFKA_LOG_DIR={}", dir.path().display());
-        assert_eq!(node(&variables).unwrap().metadata_dir.to_str(), Some("/volume"));
-        std::fs::write(dir.path().join("meta.properties"), "").unwrap();
-        assert_eq!(node(&variables).unwrap().metadata_dir, dir.path());
+    fn only_a_single_derived_plaintext_listener_also_gets_port_9092() {
+        let second_port = |advertised: &str, given: &[(&str, &str)], has_host_network| {
+            let variables = &[("KAFKA_ADVERTISED_LISTENERS".to_owned(), advertised.to_owned())];
+            let given = given.iter().copied().collect();
+            let container =
+                Container { given, variables, has_file: false, uses_fallback: false, has_host_network };
+            container.implied().unwrap().second_port
+        };
+        assert_eq!(second_port("PLAINTEXT://host:29092", &[], false), Some(9092));
+        assert_eq!(second_port("PLAINTEXT://host:29092", &[], true), None);
+        assert_eq!(second_port("PLAINTEXT://host:29092", &[("listeners", "PLAINTEXT://:1")], false), None);
+        for advertised in ["PLAINTEXT://host:9092", "SSL://host:1", "PLAINTEXT://host:1,SSL://host:2"] {
+            assert_eq!(second_port(advertised, &[], false), None, "{advertised}");
+        }
+    }
+
+    #[test]
+    fn a_new_node_with_bitnamis_variables_keeps_its_records_on_a_volume() {
+        let table =
+            "overlay / overlay rw\nvda /image ext4 rw\nvda /my\\040data ext4 rw\ntmpfs /memory tmpfs rw\n";
+        for (log_dir, data_dir, uses_log_dir) in [
+            ("/my data", "/image", true),
+            ("/my data/kafka", "/image", true),
+            ("/my data", "/bitnami/kafka/data", false),
+            ("/my data-logs", "/image", false),
+            ("/memory", "/image", false),
+            ("/logs", "/no-volume", true),
+        ] {
+            let reason = reason_to_ignore_log_dir(log_dir, data_dir, &Mounts(table.to_owned()));
+            assert_eq!(reason.is_none(), uses_log_dir, "{log_dir} and {data_dir}");
+        }
+    }
+
+    #[test]
+    fn existing_data_is_found_in_either_directory() {
+        let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let [data_dir, log_dir] = dirs.each_ref().map(|dir| dir.path().display());
+        let variables = format!("KAFKA_CFG_NODE_ID=1 KLAMM_DATA_DIR={data_dir} KAFKA_LOG_DIR={log_dir}");
+        assert_eq!(node(&variables).unwrap().metadata_dir, dirs[1].path());
+        for dir in &dirs {
+            std::fs::write(dir.path().join("meta.properties"), "").unwrap();
+            assert_eq!(node(&variables).unwrap().metadata_dir, dir.path());
+        }
     }
 
     #[test]

@@ -9,8 +9,9 @@ use klamm_config::{
 use klamm_security::Secret;
 use klamm_security::settings::{ConfigProviders, ProviderError, Writers, read_property_file, read_text};
 
+use crate::settings::container_host::{Mounts, has_host_network};
 use crate::settings::error::ConfigError;
-use crate::settings::images::{Container, has_node, is_for_bitnami};
+use crate::settings::images::{Container, is_for_bitnami, reason_to_ignore_log_dir};
 use crate::settings::origin::Origin;
 
 /// Variables of the container image, each with the names of one setting. The variable gives the first name a
@@ -59,6 +60,8 @@ pub struct LoadedSettings {
     pub(crate) first_users: Vec<(String, Secret)>,
     /// Whether the node was made a cluster of its own, because its settings name no quorum.
     pub(crate) is_alone: bool,
+    /// Another port for the only client listener.
+    pub(crate) second_port: Option<u16>,
     origins: BTreeMap<String, Origin>,
 }
 
@@ -152,18 +155,24 @@ impl Sources {
         Ok(self)
     }
 
-    /// Bitnami's image always sets `log.dirs`, and its `KAFKA_LOG_DIR` is for the files of Log4j. A node that has its
-    /// records in that directory keeps them there.
+    /// Drops `KAFKA_LOG_DIR` if it is meant for the files of Log4j, as in Bitnami's image.
     fn drop_log_dir_of_bitnami(&self, written: &mut Vec<Written>, loaded: &mut LoadedSettings) {
-        let is_dropped = |one: &mut Written| {
-            one.name == "log.dir" && matches!(one.origin, Origin::Variable(_)) && !has_node(&one.value)
+        let Some((_, data_dir)) = self.variables.iter().find(|(name, _)| name == "KLAMM_DATA_DIR") else {
+            return;
         };
-        if self.fallback.is_some() && is_for_bitnami(&self.variables) {
-            let reason =
-                "does not choose the directory of records in Bitnami's image; KAFKA_CFG_LOG_DIRS does";
-            let dropped = written.extract_if(.., is_dropped);
-            loaded.unknown.extend(dropped.map(|one| (one.origin, Notice::new(&one.name, reason))));
+        if self.fallback.is_none() || !is_for_bitnami(&self.variables) {
+            return;
         }
+        written.retain(|one| {
+            if one.name == "log.dir"
+                && matches!(one.origin, Origin::Variable(_))
+                && let Some(reason) = reason_to_ignore_log_dir(&one.value, data_dir, &Mounts::read())
+            {
+                loaded.unknown.push((one.origin.clone(), Notice::new(&one.name, reason)));
+                return false;
+            }
+            true
+        });
     }
 
     /// Adds what the start scripts of other images would derive.
@@ -179,23 +188,28 @@ impl Sources {
             return Ok(());
         }
         let given = written.iter().map(|one| (one.name.as_str(), one.value.as_str())).collect();
-        let implied =
-            Container { given, variables: &self.variables, has_file: self.file.is_some() }.implied()?;
+        let container = Container {
+            given,
+            variables: &self.variables,
+            has_file: self.file.is_some(),
+            uses_fallback: self.file.is_none() && !self.has_settings_in_variables(),
+            has_host_network: has_host_network(),
+        };
+        let implied = container.implied()?;
         for (name, value) in implied.settings {
             let origin = written.iter().rfind(|one| one.name == name).map(|one| one.origin.clone());
             written.push(Written { origin: origin.unwrap_or(Origin::Default), name, value });
         }
         loaded.first_users = implied.users;
         loaded.is_alone = implied.is_alone;
+        loaded.second_port = implied.second_port;
+        loaded.default_cluster_id.take_if(|_| implied.needs_own_cluster_id);
         Ok(())
     }
 
-    /// Whether variables configure the node. The cluster id alone does not. A ZooKeeper does, so that its brokers are
-    /// refused, unless the node has already run with the fallback.
+    /// Whether variables configure the node. The cluster id alone does not.
     fn has_settings_in_variables(&self) -> bool {
-        let has_run = self.variables.iter().any(|(name, dir)| name == "KLAMM_DATA_DIR" && has_node(dir));
         let gives = |(variable, value): &(String, String)| match read_variable(variable, value) {
-            Variable::Property(name) if name == "zookeeper.connect" => !value.is_empty() && !has_run,
             Variable::Property(name) => name != "klamm.cluster.id" && !value.is_empty() && is_setting(&name),
             Variable::SecretPath(_) | Variable::SecretContent(_) => !value.is_empty(),
             Variable::JaasFile(_) | Variable::Idle(_) | Variable::Foreign => false,
