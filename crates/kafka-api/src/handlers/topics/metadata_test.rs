@@ -193,6 +193,19 @@ fn a_missing_topic_is_created_and_then_returned() {
 }
 
 #[test]
+fn auto_creation_uses_the_brokers_defaults_unless_they_are_the_built_in_ones() {
+    for (partitions, replicas, requested) in [("6", "3", (6, 3)), ("1", "1", (-1, -1))] {
+        let test = test();
+        test.start_with("num.partitions", partitions);
+        test.start_with("default.replication.factor", replicas);
+        test.reply(Err(timed_out()));
+        ask(&test, 9, named(&["fresh"]));
+        let [Change::CreateTopics(change)] = &test.changes()[..] else { panic!("one change") };
+        assert_eq!((change.topics[0].partitions, change.topics[0].replication_factor), requested);
+    }
+}
+
+#[test]
 fn only_a_creation_holds_up_the_next_request_of_its_connection() {
     let handler = MetadataHandler::new(test().cluster());
     let holds_up = |request| handler.handle(context_of::<MetadataRequest>(9), request).waits_for_order();
