@@ -384,8 +384,9 @@ async fn accept_one(
         Some(slot) => Slots::Client((slot, address_slot(server, address)?)),
         None => Slots::Unsorted(server.unsorted.enter()),
     };
-    // This fails only if the socket is already closed, which the first read will report.
+    // These fail only if the socket is already closed, which the first read will report.
     drop(socket.set_nodelay(true));
+    let _ = rustix::net::sockopt::set_socket_keepalive(&socket, true);
     Some(Accepted { socket, address, slots })
 }
 
