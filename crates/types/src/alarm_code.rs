@@ -85,6 +85,14 @@ macro_rules! alarm_codes {
     };
 }
 
+impl AlarmCode {
+    /// Whether this is a warning that 0.4.0 did not have. The health check and the alert rules of that release treat
+    /// every unknown code as a critical fault, so they must not see it.
+    pub fn is_newer_warning(self) -> bool {
+        self.severity() == AlarmSeverity::Warning && self != Self::DefaultsDiffer
+    }
+}
+
 // A row has the name, the severity, the scope, the work that stalls, the metric and the page.
 alarm_codes! {
     /// A listener has never loaded the keys of its OAuth issuer.

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use klamm_broker::Broker;
 use klamm_protocol::alarms::encode_fields;
 use klamm_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
-use klamm_types::{Alarm, AlarmCode, AlarmFilter, AlarmSeverity, Timestamp};
+use klamm_types::{Alarm, AlarmCode, AlarmFilter, Timestamp};
 
 /// How many alarms with one code are listed. One more entry counts the others.
 const LISTED_MAX: usize = 20;
@@ -49,7 +49,7 @@ pub(crate) fn entries(
     let mut by_code: BTreeMap<AlarmCode, Vec<Alarm>> = BTreeMap::new();
     for alarm in alarms.active() {
         let is_wanted = filter.is_none_or(|filter| filter.matches(alarm.code, &alarm.fields));
-        if is_wanted && (with_fields || is_for_older_clients(alarm.code)) {
+        if is_wanted && (with_fields || !alarm.code.is_newer_warning()) {
             by_code.entry(alarm.code).or_default().push(alarm);
         }
     }
@@ -72,16 +72,10 @@ pub(crate) fn entries(
     entries
 }
 
-/// `klamm cluster health` of release 0.4.0 knows only one warning. It would fail on any other, and so block a
-/// rolling restart.
-fn is_for_older_clients(code: AlarmCode) -> bool {
-    code.severity() != AlarmSeverity::Warning || code == AlarmCode::DefaultsDiffer
-}
-
 #[cfg(test)]
 mod tests {
     use klamm_protocol::alarms::{decode_fields, decode_filter, encode_filter};
-    use klamm_types::{Offset, TopicPartition};
+    use klamm_types::{AlarmSeverity, Offset, TopicPartition};
 
     use super::*;
 
