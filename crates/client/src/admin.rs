@@ -35,6 +35,7 @@ mod topics;
 mod transactions;
 mod trash;
 mod trash_outlook;
+mod versions;
 
 pub use alarms::{BrokerAlarm, BrokerAlarms};
 pub use cluster_info::{BrokerDescription, ClusterDescription};
@@ -58,6 +59,7 @@ pub use topics::{CreatedTopic, NewTopic, PartitionDescription, TopicDescription,
 pub use transactions::{PartitionProducer, TransactionDescription, TransactionSummary};
 pub use trash::{DeletedTopic, Trash, TrashAdmin, UndeleteRequest, UndoFacts};
 pub use trash_outlook::TrashOutlook;
+pub use versions::ClusterVersions;
 
 #[derive(Clone, Debug)]
 pub struct Admin {

@@ -58,9 +58,9 @@ pub use admin::{
     UserDescription,
 };
 pub use admin::{ClaimPreview, ClaimedTopic, PartitionTiers, TierAdmin, TierStatus, VerifiedPart};
+pub use admin::{ClusterVersions, FeatureDescription, GoalChange, LifecycleAdmin, PlannerAdmin};
 pub use admin::{DeadLetterProblem, DeadLetterTopic, ShareGroup, ShareRecords, StreamsMember, StreamsStatus};
 pub use admin::{DeletedTopic, Trash, TrashAdmin, UndeleteRequest, UndoFacts};
-pub use admin::{FeatureDescription, GoalChange, LifecycleAdmin, PlannerAdmin};
 pub use admin::{Recovery, RecoveryPlan, RecoveryStep};
 pub use admin::{StrayLog, TrashOutlook};
 pub use cluster::Cluster;

@@ -70,6 +70,11 @@ pub struct FeatureRange {
 }
 
 impl FeatureRange {
+    /// The entry that tells other nodes this binary's [release](klamm_types::Release). It cannot be finalized.
+    pub fn own_release() -> Self {
+        Self { name: klamm_types::Release::own_feature_name(), level_min: 0, level_max: 0 }
+    }
+
     /// Whether a cluster at `level` can use the binary. Level 0, "off", is always supported.
     pub fn supports(&self, level: u16) -> bool {
         level == 0 || (self.level_min..=self.level_max).contains(&level)

@@ -98,6 +98,8 @@ private_resources! {
     Traffic = 121, VisibleKeys, ClusterConfigs;
     /// Pairs for each stray log of the broker whose id is the name. Deleting an entry erases that log.
     StrayLogs = 122, DescribeCluster, AlterCluster;
+    /// An entry for each node of the cluster, with a `NodeVersion` as protobuf in base64. The name is ignored.
+    NodeVersions = 123, DescribeCluster, ClusterConfigs;
     /// Plans the recovery of deleted records of the named topic, or copies the next ones, and returns pairs.
     TierRecovery = 125, CopyTopic, ClusterConfigs;
     /// Pairs for each key, which is a topic, on the broker's room for it in the trash. The name is ignored.

@@ -25,6 +25,7 @@ mod mirror;
 mod mutants;
 mod offset;
 mod random;
+mod release;
 mod response_times;
 mod tier;
 mod time;
@@ -47,6 +48,7 @@ pub use mirror::{
 pub use mutants::is_chosen_mutant;
 pub use offset::Offset;
 pub use random::{SplitMix64, XorShift64};
+pub use release::Release;
 pub use response_times::ResponseTimes;
 pub use tier::{SegmentName, SegmentRef, TierPointer};
 pub use time::Timestamp;

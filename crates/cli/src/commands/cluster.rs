@@ -16,6 +16,7 @@ mod health;
 mod quorum;
 mod unregister;
 mod upgrade;
+mod versions;
 
 /// Inspect and upgrade the cluster, and remove brokers.
 #[derive(Debug, Subcommand)]
@@ -34,7 +35,9 @@ pub enum ClusterCommand {
     Unregister(unregister::UnregisterArgs),
     /// Show the levels of features such as metadata.version, and the levels that all active brokers support.
     Features(features::FeaturesArgs),
-    /// Raise the levels of features after all nodes run a new program. metadata.version cannot be lowered again.
+    /// Show the Klamm version of each broker and controller.
+    Versions(versions::VersionsArgs),
+    /// Finalize a rolling upgrade: raise the feature levels once all nodes run the new version. metadata.version cannot be lowered again.
     Upgrade(upgrade::UpgradeArgs),
 }
 
@@ -48,6 +51,7 @@ impl ClusterCommand {
             Self::Drain(args) => drain::run(&args, stdout),
             Self::Unregister(args) => block_on(unregister::run(&args, stdout)),
             Self::Features(args) => block_on(features::run(&args, stdout)),
+            Self::Versions(args) => block_on(versions::run(&args, stdout)),
             Self::Upgrade(args) => upgrade::run(&args, stdout),
         }
     }

@@ -6,9 +6,10 @@ mod topic;
 
 use std::io::{self, Write};
 use std::sync::Arc;
+use std::time::Duration;
 
 use klamm_client::why::{Facts, Finding, MANUAL_PAGE, Remedy, Severity, Step, SyncBound};
-use klamm_client::{Admin, TopicView};
+use klamm_client::{Admin, ClusterVersions, TopicView};
 use klamm_types::{AlarmCode, BrokerId, TopicName, TopicPartition};
 use serde::Serialize;
 
@@ -18,6 +19,9 @@ use crate::input::places::PartitionArg;
 use crate::output::columns::printable;
 use crate::output::{Format, json, say};
 use crate::session::{ConnectArgs, FormatArgs};
+
+/// The node versions are left out if they take longer than the findings.
+const VERSIONS_TIMEOUT: Duration = Duration::from_millis(1_800);
 
 /// What to explain.
 ///
@@ -109,6 +113,33 @@ enum StepRow<'a> {
 
 pub(super) async fn run(args: &WhyArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
     let admin = args.connect.admin().await?;
+    let (exit, upgrade) = tokio::join!(
+        Box::pin(explain(admin.clone(), args, stdout)),
+        Box::pin(unfinished_upgrade(&admin, args))
+    );
+    let exit = exit?;
+    // Mixed versions are no finding: a script may wait for exit code 0 before it upgrades the next node.
+    match (upgrade, args.format.format()) {
+        (Some(note), Format::Table) => writeln!(stdout, "note: {note}")?,
+        (Some(note), Format::Json) => say(&note),
+        (None, _) => {}
+    }
+    Ok(exit)
+}
+
+async fn unfinished_upgrade(admin: &Admin, args: &WhyArgs) -> Option<String> {
+    if !matches!(args.subject, None | Some(Subject::Node(_))) {
+        return None;
+    }
+    let apart = Admin::new(admin.cluster().apart());
+    tokio::time::timeout(VERSIONS_TIMEOUT, ClusterVersions::describe(&apart))
+        .await
+        .ok()?
+        .ok()?
+        .unfinished_upgrade()
+}
+
+async fn explain(admin: Admin, args: &WhyArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
     let topics: Vec<_> = admin.list_topics().await?.into_iter().map(|topic| Arc::new(topic.view)).collect();
     let find = |name: &TopicName| topics.iter().find(|topic| topic.name == name.as_str());
     // The watch runs beside the search for findings, so that it does not add to the command's time limit.

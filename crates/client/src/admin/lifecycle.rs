@@ -39,16 +39,9 @@ impl LifecycleAdmin {
 
     /// The features by name. Asks every active broker, since their programs differ during a rolling upgrade.
     pub async fn describe_features(&self) -> Result<Vec<FeatureDescription>, ClientError> {
-        let request = ApiVersionsRequest {
-            client_software_name: "klamm".to_owned(),
-            client_software_version: env!("CARGO_PKG_VERSION").to_owned(),
-            ..ApiVersionsRequest::default()
-        };
         let mut responses = Vec::new();
         for broker in self.0.describe_cluster().await?.brokers.iter().filter(|broker| !broker.is_fenced) {
-            let response = self.0.cluster.broker(broker.id).await?.call(&request).await?;
-            ApiError::check(response.error_code, None)?;
-            responses.push(response);
+            responses.push(api_versions(&self.0, broker.id).await?);
         }
         Ok(merge(&responses))
     }
@@ -76,6 +69,20 @@ impl LifecycleAdmin {
         }
         Ok(())
     }
+}
+
+pub(super) async fn api_versions(
+    admin: &Admin,
+    broker: BrokerId,
+) -> Result<ApiVersionsResponse, ClientError> {
+    let request = ApiVersionsRequest {
+        client_software_name: "klamm".to_owned(),
+        client_software_version: env!("CARGO_PKG_VERSION").to_owned(),
+        ..ApiVersionsRequest::default()
+    };
+    let response = admin.cluster.broker(broker).await?.call(&request).await?;
+    ApiError::check(response.error_code, None)?;
+    Ok(response)
 }
 
 /// Takes the finalized levels from the newest response, and the supported levels that all responses have in common.

@@ -361,7 +361,7 @@ pub(crate) async fn remembered_to_pb(
             .into_iter()
             .map(|id| wire::quorum_to_pb(Some(id)))
             .collect(),
-        features: features.iter().map(feature_to_pb).collect(),
+        features: features.iter().chain([&FeatureRange::own_release()]).map(feature_to_pb).collect(),
     })
 }
 

@@ -8,6 +8,7 @@ pub(crate) mod incremental_alter_configs;
 pub(crate) mod list_config_resources;
 pub(crate) mod log_levels;
 pub(crate) mod mirrors;
+pub(crate) mod node_versions;
 pub(crate) mod plan;
 pub(crate) mod registry_facts;
 pub(crate) mod resource;

@@ -10,12 +10,14 @@ use klamm_tests::process::Process;
 use klamm_tests::single_node::{PATIENCE, SingleNode, get, is_ready, poll};
 
 mod dev;
+mod idle_clients;
 mod in_a_pod;
 mod open_files;
 #[cfg(debug_assertions)]
 mod portable;
 mod recovery;
 mod refounded;
+mod versions;
 
 use crate::fixture::{klamm, klamm_after, ports, server, single_node, spawn_node, topic, wait_for};
 
@@ -32,6 +34,9 @@ fn a_node_starts_serves_and_keeps_its_topics_over_a_restart() {
         "{metrics}"
     );
     assert!(metrics.contains("\nklamm_process_threads ") && metrics.ends_with("# EOF\n"), "{metrics}");
+    // The alert rules of 0.4.0 page for every code in this metric except `defaults-differ`.
+    let has_alarm = |code| metrics.contains(&format!("klamm_broker_active_alarms{{code=\"{code}\"}}"));
+    assert!(has_alarm("defaults-differ") && !has_alarm("overloaded"), "{metrics}");
     assert_eq!(std::fs::metadata(&data).unwrap().permissions().mode() & 0o777, 0o700);
     assert!(klamm_tests::single_node::is_ok(node.admin_port, "/livez"));
     assert_eq!(node.stop(), Some(0));

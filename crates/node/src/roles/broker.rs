@@ -115,7 +115,8 @@ impl BrokerRole {
             inter_broker_listener: config.listeners.inter_broker.clone(),
             endpoints: endpoints(config, &reserved),
             rack: config.rack.clone(),
-            features: derived.control.features.clone(),
+            features: [derived.control.features.clone(), vec![klamm_metadata::FeatureRange::own_release()]]
+                .concat(),
             incarnation: IncarnationId(*uuid::Uuid::new_v4().as_bytes()),
             silence_timeout_ms: derived.control.silence_timeout_ms,
             fetchers: derived.fetcher.clone(),

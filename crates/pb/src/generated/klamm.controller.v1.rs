@@ -1136,6 +1136,22 @@ pub struct RestoreResponse {
     #[prost(message, optional, tag = "1")]
     pub refusal: ::core::option::Option<RequestError>,
 }
+/// A registered broker, a controller, or both, as a broker describes it to `klamm cluster versions`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NodeVersion {
+    #[prost(int32, tag = "1")]
+    pub node_id: i32,
+    #[prost(bool, tag = "2")]
+    pub is_broker: bool,
+    #[prost(bool, tag = "3")]
+    pub is_controller: bool,
+    /// False for a fenced broker, and for a controller that does not respond.
+    #[prost(bool, tag = "4")]
+    pub is_active: bool,
+    /// Such as 0.6.0; empty if it is not known.
+    #[prost(string, tag = "5")]
+    pub version: ::prost::alloc::string::String,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReportLoadRequest {
     #[prost(message, optional, tag = "1")]

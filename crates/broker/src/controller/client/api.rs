@@ -8,8 +8,10 @@ use klamm_pb::controller::v1::{
     AddVoterRequest, DescribePlanRequest, DescribeQuorumRequest, DescribeQuorumResponse, Plan,
     QuorumReplica as PbReplica, RemoveVoterRequest, SubmitRequest, submit_request,
 };
-use klamm_rpc::KnownQuorum;
-use klamm_types::{BrokerId, NodeAddress, Offset};
+use klamm_pb::raft::v1::RecallRequest;
+use klamm_rpc::stubs::raft::v1::raft_client::RaftClient;
+use klamm_rpc::{Deadline, KnownQuorum, TrafficClass};
+use klamm_types::{BrokerId, NodeAddress, Offset, Release};
 
 use super::{ControllerClient, ControllerError, Submitted};
 
@@ -52,6 +54,9 @@ pub trait ControllerApi: Send + Sync + 'static {
 
     /// The voters as the controllers themselves report them, for a quorum without a leader.
     fn survey_quorum(&self) -> BoxFuture<'static, QuorumDescription>;
+
+    /// The release of the controller `id` at `address`; `None` if it does not respond.
+    fn release_of(&self, id: BrokerId, address: NodeAddress) -> BoxFuture<'static, Option<Release>>;
 }
 
 impl ControllerClient {
@@ -135,6 +140,17 @@ impl ControllerApi for ControllerClient {
             QuorumDescription::from_own_views(
                 views.into_iter().flatten().map(QuorumDescription::from).collect(),
             )
+        })
+    }
+
+    fn release_of(&self, id: BrokerId, address: NodeAddress) -> BoxFuture<'static, Option<Release>> {
+        let channel = self.channel(&address, TrafficClass::Control);
+        let request = RecallRequest { header: Some(self.identity().raft_header(id.0.unsigned_abs().into())) };
+        let deadline = Deadline::after(self.config.attempt_timeout);
+        Box::pin(async move {
+            let mut client = RaftClient::new(channel.ok()?);
+            let response = deadline.run(client.recall(deadline.request(request))).await.ok()?;
+            Release::from_features(response.features.iter().map(|feature| feature.name.as_str()))
         })
     }
 }

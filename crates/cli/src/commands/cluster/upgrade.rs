@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use klamm_client::{FeatureDescription, LifecycleAdmin};
+use klamm_client::{Admin, ClusterVersions, FeatureDescription, LifecycleAdmin};
 use serde::Serialize;
 
 use super::say;
@@ -44,12 +44,22 @@ fn parse_level(text: &str) -> Result<(String, i16), &'static str> {
 }
 
 pub(super) fn run(args: &UpgradeArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
-    let features = block_on(async {
-        Ok::<_, Failure>(LifecycleAdmin::new(args.connect.admin().await?).describe_features().await?)
+    let (features, obstacles) = block_on(async {
+        let admin = args.connect.admin().await?;
+        let features = LifecycleAdmin::new(admin.clone()).describe_features().await?;
+        Ok::<_, Failure>((features, obstacles(&admin).await))
     })?;
+    for obstacle in &obstacles {
+        say(obstacle);
+    }
     let mut upgrades = plan(&features, &args.levels)?;
     if upgrades.is_empty() {
-        say("there is nothing to upgrade");
+        say(match obstacles.is_empty() {
+            true => "there is nothing to upgrade",
+            false => {
+                "no feature level was changed; run this again when `klamm cluster versions` shows one version"
+            }
+        });
         return Ok(Exit::Done);
     }
     let levels: Vec<_> = upgrades.iter().map(|upgrade| (upgrade.feature.clone(), upgrade.to)).collect();
@@ -73,6 +83,16 @@ pub(super) fn run(args: &UpgradeArgs, stdout: &mut impl Write) -> Result<Exit, F
     };
     rows::print(stdout, args.format.format(), upgrades, (["FEATURE", "FROM", "TO", "STATE"], cells))?;
     Ok(Exit::Done)
+}
+
+/// Names the nodes that are not known to run the newest release. The controller decides which levels they allow.
+async fn obstacles(admin: &Admin) -> Vec<String> {
+    match ClusterVersions::describe(admin).await {
+        Ok(versions) => {
+            versions.unfinished_upgrade().into_iter().chain(versions.unknown_versions()).collect()
+        }
+        Err(error) => vec![format!("could not check the node versions: {error}")],
+    }
 }
 
 /// The features whose level changes. Without `wanted`, all of them go to their highest level.

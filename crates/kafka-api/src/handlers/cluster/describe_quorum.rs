@@ -83,7 +83,7 @@ impl Handler for DescribeQuorumHandler {
 }
 
 /// The voters of a quorum without a leader. If no controller responds, those of `controller.quorum.voters`.
-async fn survey(cluster: &Cluster) -> QuorumDescription {
+pub(crate) async fn survey(cluster: &Cluster) -> QuorumDescription {
     let configured = |item: &String| {
         let (id, address) = item.split_once('@')?;
         let (host, port) = address.rsplit_once(':')?;

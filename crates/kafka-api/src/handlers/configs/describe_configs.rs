@@ -27,6 +27,7 @@ use crate::handlers::configs::alarms;
 use crate::handlers::configs::alarms::Alarms;
 use crate::handlers::configs::log_levels::LogLevels;
 use crate::handlers::configs::mirrors;
+use crate::handlers::configs::node_versions;
 use crate::handlers::configs::plan;
 use crate::handlers::configs::registry_facts;
 use crate::handlers::configs::resource::{ResourceKind, broker_of};
@@ -174,6 +175,13 @@ impl DescribeConfigsHandler {
                 PendingResponse::later(
                     async move { response(vec![plan::describe(&cluster, resource).await]) },
                 )
+            }
+            PrivateResource::NodeVersions => {
+                let cluster = Arc::clone(&self.cluster);
+                let resource = resources.pop()?;
+                PendingResponse::later(async move {
+                    response(vec![node_versions::describe(&cluster, resource).await])
+                })
             }
             PrivateResource::StoreClaim => {
                 let backups = self.backups.clone();
