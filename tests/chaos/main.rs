@@ -14,6 +14,7 @@ mod applications;
 mod campaign;
 mod containers;
 mod dashboard;
+mod downgrade;
 mod final_check;
 mod installed;
 mod kubernetes;

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, ensure};
 use clap::Args;
 
-use self::campaigns::{CAMPAIGNS, Campaign, LongTests, Part, RELEASED_COMMIT, Work};
+use self::campaigns::{CAMPAIGNS, Campaign, LongTests, Part, Work};
 use self::results::{Outcome, Results};
 use crate::command::{self, cargo, stdout_of};
 use crate::system_tests;
@@ -107,7 +107,7 @@ impl Runner<'_> {
         command.env("KLAMM_NO_SKIPS", "1").stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         let status = command.status().context("cargo")?;
         ensure!(status.success(), "{status}; the output is in {}", path.display());
-        if let Work::Tests(tests) | Work::Upgrade(tests) = &campaign.work {
+        if let Work::Tests(tests) | Work::Upgrade(_, tests) = &campaign.work {
             let passed = count_passed(&String::from_utf8_lossy(&fs::read(&path)?));
             ensure!(
                 passed >= tests.names.len().max(1),
@@ -121,7 +121,7 @@ impl Runner<'_> {
     fn command(&self, work: &Work) -> anyhow::Result<Command> {
         let mut command = cargo(&self.workspace.root);
         match work {
-            Work::Tests(tests) | Work::Upgrade(tests) => {
+            Work::Tests(tests) | Work::Upgrade(_, tests) => {
                 command.args(self.cargo_test(tests)).args(["--nocapture", "--test-threads", "1"]);
                 command.args(self.filters(tests)?);
             }
@@ -131,8 +131,8 @@ impl Runner<'_> {
             }
             Work::Xtask(args) => _ = command.arg("xtask").args(*args),
         }
-        if let Work::Upgrade(_) = work {
-            command.env("KLAMM_OLD_BIN", self.released_program()?);
+        if let Work::Upgrade(commit, _) = work {
+            command.env("KLAMM_OLD_BIN", self.released_program(commit)?);
         }
         Ok(command)
     }
@@ -160,14 +160,14 @@ impl Runner<'_> {
         Ok(["--exact"].into_iter().chain(selected).map(str::to_owned).collect())
     }
 
-    /// Builds the last release from the history, once.
-    fn released_program(&self) -> anyhow::Result<PathBuf> {
-        let sources = self.directory.join(RELEASED_COMMIT);
+    /// Builds a release from the history, once.
+    fn released_program(&self, commit: &str) -> anyhow::Result<PathBuf> {
+        let sources = self.directory.join(commit);
         let program = sources.join("target/debug/klamm");
         if !program.is_file() {
             let archive = self.directory.join("released.tar");
             let mut export = Command::new("git");
-            export.current_dir(&self.workspace.root).args(["archive", RELEASED_COMMIT, "--output"]);
+            export.current_dir(&self.workspace.root).args(["archive", commit, "--output"]);
             command::run(export.arg(&archive))?;
             fs::create_dir_all(&sources)?;
             command::run(Command::new("tar").arg("-xf").arg(&archive).arg("-C").arg(&sources))?;

@@ -1,7 +1,9 @@
 //! The table of long campaigns.
 
 /// The last release, from which the rolling upgrade starts.
-pub(super) const RELEASED_COMMIT: &str = "89652d0";
+const RELEASED_COMMIT: &str = "89652d0";
+/// It has the first Helm chart, an older journal format, and no ACLs for networks.
+const RELEASE_0_4_0: &str = "af35dcb";
 
 pub(super) struct Campaign {
     /// Its name for `--only`.
@@ -14,8 +16,8 @@ pub(super) struct Campaign {
 
 pub(super) enum Work {
     Tests(LongTests),
-    /// Tests that get the last release in `KLAMM_OLD_BIN`.
-    Upgrade(LongTests),
+    /// Tests that get the release with this commit in `KLAMM_OLD_BIN`.
+    Upgrade(&'static str, LongTests),
     /// The arguments of `klamm-sim`.
     Simulation(&'static [&'static str]),
     /// The arguments of another command of this program.
@@ -173,13 +175,25 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
     },
     Campaign {
         name: "upgrade",
-        what: "a rolling upgrade from the last release, with faults",
+        what: "a rolling upgrade from the last release, with faults and a downgrade",
         minutes: 3,
-        work: Work::Upgrade(LongTests {
-            package: "klamm-tests",
-            programs: &["chaos", "mirror", "security"],
-            names: &["rolling_upgrade"],
-        }),
+        work: Work::Upgrade(
+            RELEASED_COMMIT,
+            LongTests { package: "klamm-tests", programs: &["chaos"], names: &["rolling_upgrade"] },
+        ),
+    },
+    Campaign {
+        name: "upgrade-0.4",
+        what: "the same from 0.4.0, also with mirrors and ACLs",
+        minutes: 4,
+        work: Work::Upgrade(
+            RELEASE_0_4_0,
+            LongTests {
+                package: "klamm-tests",
+                programs: &["chaos", "mirror", "security"],
+                names: &["rolling_upgrade"],
+            },
+        ),
     },
     Campaign {
         name: "transactions",
@@ -506,11 +520,10 @@ pub(super) const CAMPAIGNS: &[Campaign] = &[
         name: "kubernetes",
         what: "the Helm chart on a real Kubernetes under load: upgrades that work or fail, lost volumes, scaling",
         minutes: 50,
-        work: Work::Upgrade(LongTests {
-            package: "klamm-tests",
-            programs: &["chaos"],
-            names: &["the_chart_loses_no_record"],
-        }),
+        work: Work::Upgrade(
+            RELEASE_0_4_0,
+            LongTests { package: "klamm-tests", programs: &["chaos"], names: &["the_chart_loses_no_record"] },
+        ),
     },
     Campaign {
         name: "platforms",
@@ -586,7 +599,7 @@ mod tests {
         let found = stdout_of(search.args(["grep", "-h", "-A4", "^ *#\\[ignore", "--", "*.rs"])).unwrap();
         let long_tests: Vec<_> = found.lines().filter_map(|line| line.split_once("fn ")).collect();
         for campaign in CAMPAIGNS {
-            let (Work::Tests(tests) | Work::Upgrade(tests)) = &campaign.work else { continue };
+            let (Work::Tests(tests) | Work::Upgrade(_, tests)) = &campaign.work else { continue };
             for name in tests.names {
                 assert!(long_tests.iter().any(|(_, test)| test.contains(name)), "{}: {name}", campaign.name);
             }
