@@ -159,5 +159,8 @@ async fn a_large_schema_file_is_refused_unread(terminal: &Terminal) {
     }
     // Other registries take more than Klamm's 1 MiB, so the command leaves that limit to the registry.
     let large = format!(r#"{{"type":"int","doc":"{}"}}"#, "a".repeat(1 << 20));
-    terminal.klamm_with("schema register large -", large).await.assert(1, &["registry"]);
+    terminal
+        .klamm_with("schema register large -", large)
+        .await
+        .assert(1, &["invalid schema", "the limit is 1048576"]);
 }

@@ -118,7 +118,7 @@ fn a_deny_acl_that_would_match_nothing_is_refused() {
 #[test]
 fn redundant_input_is_a_warning_and_the_command_goes_on_to_connect() {
     let address = unused_address();
-    for (line, reason) in [
+    let cases = [
         ("quota set producer_byte_rate=1 --user User:alice", "without User:"),
         ("quota set producer_byte_rate=1 --client app-*", "no pattern"),
         ("user set User:alice --dry-run", "leave out User:"),
@@ -138,9 +138,15 @@ fn redundant_input_is_a_warning_and_the_command_goes_on_to_connect() {
         ("topic produce orders --fields key,value --key a", "its own key"),
         ("topic produce orders --fields partition,value --partition 1", "its own partition"),
         (&format!("topic produce orders --schema-registry http://{address}"), "only --schema"),
-    ] {
-        let args = Vec::from_iter(line.split(' ').chain(["--bootstrap-server", &address]));
-        let output = klamm(&args);
+    ];
+    // Each waits for its timeout, so all run at once.
+    let commands = cases.map(|(line, reason)| {
+        let mut command = fixture::klamm();
+        command.args(line.split(' ')).args(["--bootstrap-server", &address, "--timeout", "1"]);
+        (line, reason, command.stdin(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap())
+    });
+    for (line, reason, command) in commands {
+        let output = command.wait_with_output().unwrap();
         let stderr = String::from_utf8(output.stderr).unwrap();
         assert!(stderr.lines().any(|line| line.contains("warning: ") && line.contains(reason)), "{stderr}");
         assert_eq!(output.status.code(), Some(3), "{line}: {stderr}");
