@@ -10,7 +10,6 @@
 
 mod decoding;
 pub mod dump;
-mod edit;
 mod encoding;
 mod json_text;
 pub mod kafka;

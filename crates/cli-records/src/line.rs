@@ -11,13 +11,15 @@ use klamm_types::Timestamp;
 use serde::Serialize;
 
 use crate::decoding::{Decoded, DecodedRecord};
-use crate::edit::{DecodedField, checksum_of_bytes};
 use crate::shown::{Bytes as Shown, HeaderRow, json_line};
 
+mod edit;
 mod loss;
 mod parse;
 mod unused;
 
+use edit::checksum_of_bytes;
+pub(crate) use edit::{Choice, DecodedField};
 pub use parse::LineError;
 pub use unused::LineUse;
 

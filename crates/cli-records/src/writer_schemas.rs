@@ -11,9 +11,8 @@ use klamm_schema::{Dates, Framed, RecordPart, SchemaFormat, SchemaId};
 use klamm_types::{LeaderEpoch, Offset, PartitionId, ProducerId, Timestamp, TopicName, TopicPartition};
 use tokio::sync::OnceCell;
 
-use crate::edit::{Choice, DecodedField};
 use crate::encoding::message_indexes;
-use crate::line::{LineError, WrittenRecord};
+use crate::line::{Choice, DecodedField, LineError, WrittenRecord};
 
 /// Loads the schemas that records name, once a line needs them.
 #[derive(Debug)]

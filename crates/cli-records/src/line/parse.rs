@@ -10,8 +10,7 @@ use klamm_types::Timestamp;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 
-use super::{Encoding, Field, LineArgs, WrittenRecord};
-use crate::edit::DecodedField;
+use super::{DecodedField, Encoding, Field, LineArgs, WrittenRecord};
 use crate::json_text;
 
 /// The first line of a CSV file that the console has written.
