@@ -81,7 +81,7 @@ impl RecordDecoder {
                 self.warn(&format!("the registry has no schema {}", decoding.schema));
             }
             Err(Undecoded::Data(_)) => {
-                self.warn(&format!("their data do not fit schema {}", decoding.schema))
+                self.warn(&format!("their data do not fit schema {}", decoding.schema));
             }
             Err(reason) => self.warn(&reason.to_string()),
         }

@@ -53,19 +53,6 @@ fn digits(number: &str) -> String {
     mantissa.replace(['-', '.'], "").trim_matches('0').to_owned()
 }
 
-/// Whether a number is at the limit of a double's precision, so that a tool may have rounded it.
-pub(crate) fn has_long_number(json: &Value) -> bool {
-    match json {
-        Value::Array(items) => items.iter().any(has_long_number),
-        Value::Object(members) => members.values().any(has_long_number),
-        Value::Number(number) => {
-            number.as_f64().is_some_and(|double| double.abs() >= 2_f64.powi(53))
-                || (number.is_f64() && digits(&number.to_string()).len() > 14)
-        }
-        _ => false,
-    }
-}
-
 /// Returns `edited` with the text of `original` wherever a tool such as `jq` has only reformatted or rounded
 /// it. Without a real edit, the result is exactly `original`.
 pub(crate) fn merge(edited: &[u8], original: &[u8], warnings: &mut Vec<String>) -> Vec<u8> {
@@ -90,7 +77,9 @@ fn merge_at(depth: usize, edited: &[u8], original: &[u8], warnings: &mut Vec<Str
         }));
         (are_children_same && new.len() == old.len(), [b"{", &parts.join(&b',')[..], b"}"].concat())
     } else if let Some((new, old)) = items(edited).zip(items(original)) {
-        let parts = Vec::from_iter(new.iter().enumerate().map(|(at, text)| child(text, old.get(at))));
+        // After an insertion or a removal, an index means another item.
+        let old_at = |at| old.get(at).filter(|_| new.len() == old.len());
+        let parts = Vec::from_iter(new.iter().enumerate().map(|(at, text)| child(text, old_at(at))));
         (are_children_same && new.len() == old.len(), [b"[", &parts.join(&b',')[..], b"]"].concat())
     } else {
         (is_same_scalar(edited, original, warnings), edited.to_vec())

@@ -6,6 +6,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use klamm_client::ConsumedRecord;
+use klamm_registry::client::checksum_of_json;
 use klamm_schema::{RecordPart, SchemaId};
 use klamm_types::Timestamp;
 use serde::Serialize;
@@ -18,7 +19,7 @@ mod loss;
 mod parse;
 mod unused;
 
-use edit::checksum_of_bytes;
+use edit::rounded;
 pub(crate) use edit::{Choice, DecodedField};
 pub use parse::LineError;
 pub use unused::LineUse;
@@ -231,15 +232,19 @@ fn write_object(out: &mut impl Write, record: &ConsumedRecord, decoded: &Decoded
     // The decoded JSON is appended as text, since parsing it would sort its members and round its numbers.
     let object = serde_json::to_vec(&row(record))?;
     out.write_all(object.strip_suffix(b"}").unwrap_or(&object))?;
-    for (name, part, bytes) in [("key", &decoded.key, &record.key), ("value", &decoded.value, &record.value)]
-    {
+    for (name, part) in [("key", &decoded.key), ("value", &decoded.value)] {
         let Some(Decoded { schema, json, warning }) = part else { continue };
         let quote = if matches!(schema, SchemaId::Guid(_)) { "\"" } else { "" };
         write!(out, r#","{name}_schema_id":{quote}{schema}{quote},"{name}_decoded":{json}"#)?;
         if let Ok(parsed) = json.parse() {
-            write!(out, r#","{name}_checksum":"{}""#, klamm_registry::client::checksum_of_json(&parsed))?;
+            let checksum = checksum_of_json(&parsed);
+            write!(out, r#","{name}_checksum":"{checksum}""#)?;
+            // Older releases reject a field that they do not know, so only the lines that need this one get it.
+            let if_rounded = checksum_of_json(&rounded(parsed));
+            if if_rounded != checksum {
+                write!(out, r#","{name}_rounded_checksum":"{if_rounded}""#)?;
+            }
         }
-        write!(out, r#","{name}_bytes_checksum":"{}""#, checksum_of_bytes(bytes.as_deref()))?;
         if let Some(warning) = warning {
             write!(out, r#","{name}_warning":{}"#, serde_json::Value::from(warning.as_str()))?;
         }

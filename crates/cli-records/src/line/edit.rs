@@ -1,15 +1,14 @@
 //! Decides what to send for a key or value that a JSON line has twice: as bytes, and decoded by its schema.
 //!
-//! Checksums show which of the two was edited. Lines of release 0.5.0 have one only for the JSON, and older
-//! lines have none. Where they leave a doubt, the bytes are decoded again and compared with the JSON.
+//! A checksum shows whether the JSON was edited; lines of release 0.4.0 have none. Where that leaves a doubt, the
+//! bytes are decoded again and compared with the JSON.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use klamm_registry::client::checksum_of_json;
 use klamm_schema::{Framed, Header, RecordPart};
+use serde_json::Value;
 
-use crate::json_text::{has_long_number, members, merge};
+use crate::json_text::{members, merge};
 use crate::line::LineError;
 
 /// The decoded JSON of a key or value, as a line has it.
@@ -18,7 +17,10 @@ pub(crate) struct DecodedField {
     pub(crate) part: RecordPart,
     pub(crate) json: Bytes,
     pub(crate) checksum: Option<String>,
-    pub(crate) bytes_checksum: Option<String>,
+    /// The checksum after a tool such as `jq` has rounded its long integers.
+    pub(crate) rounded_checksum: Option<String>,
+    /// Whether the line calls it `key` or `value`, as a download does. Only there does null mean a null key or value.
+    pub(crate) is_content: bool,
     /// Whether `--schema` or `--key-schema` will encode this part.
     pub(crate) is_encoded: bool,
 }
@@ -33,8 +35,14 @@ pub(crate) enum Choice {
     Null,
 }
 
-pub(crate) fn checksum_of_bytes(bytes: Option<&[u8]>) -> String {
-    checksum_of_json(&bytes.map(|bytes| STANDARD.encode(bytes)).into())
+/// `json` as a tool writes it that keeps numbers as doubles.
+pub(crate) fn rounded(json: Value) -> Value {
+    match json {
+        Value::Array(items) => items.into_iter().map(rounded).collect(),
+        Value::Object(members) => members.into_iter().map(|(name, member)| (name, rounded(member))).collect(),
+        Value::Number(number) => number.as_f64().into(),
+        other => other,
+    }
 }
 
 fn checksum(json: &[u8]) -> Option<String> {
@@ -50,8 +58,8 @@ impl DecodedField {
         self.checksum.is_some() && self.checksum != checksum(json)
     }
 
-    fn may_be_rounded(&self) -> bool {
-        serde_json::from_slice(&self.json).is_ok_and(|json| has_long_number(&json))
+    fn is_edited(&self) -> bool {
+        self.fails_checksum(&self.json) && self.rounded_checksum != checksum(&self.json)
     }
 
     fn equals(&self, json: &[u8]) -> bool {
@@ -60,7 +68,7 @@ impl DecodedField {
 
     /// Whether [`Self::choose`] needs the bytes decoded. A plain copy of records needs no registry.
     pub(crate) fn needs_readings(&self) -> bool {
-        self.is_encoded || self.checksum != checksum(&self.json) || self.may_be_rounded()
+        self.is_encoded || self.checksum != checksum(&self.json)
     }
 
     /// `readings` has `bytes` decoded in each date format. They may be missing or wrong, since the line may come
@@ -76,45 +84,43 @@ impl DecodedField {
         let is_framed = bytes.is_some_and(|bytes| {
             Framed::find(self.part, bytes, headers).is_some() && members(bytes).is_none()
         });
-        let are_bytes_edited = match &self.bytes_checksum {
-            Some(original) => *original != checksum_of_bytes(bytes),
-            None => !is_framed && (self.checksum.is_none() || bytes.and_then(checksum) != self.checksum),
-        };
-        if !are_bytes_edited {
-            return self.choose_by_json(readings, warnings);
-        }
-        let name = self.name();
-        let do_agree = self.equals(bytes.unwrap_or(b"null")) || readings.iter().any(|json| self.equals(json));
-        if self.fails_checksum(&self.json) && !do_agree {
-            if !self.may_be_rounded() {
-                return Err(LineError::ConflictingEdits(name));
+        // Edited bytes are not framed, or still have JSON after the schema id, as with JSON Schema.
+        let edited = match bytes {
+            Some(bytes) if is_framed => {
+                readings.iter().find(|json| bytes.ends_with(json) && self.fails_checksum(json)).cloned()
             }
-            warnings.push(format!("has an edited {name}, which is sent; its decoded {name} was rounded or edited too, and is ignored"));
+            Some(bytes) if self.checksum.is_some() && !self.fails_checksum(bytes) => None,
+            _ => Some(Bytes::copy_from_slice(bytes.unwrap_or(b"null"))),
+        };
+        match edited {
+            None => self.choose_by_json(readings, warnings),
+            Some(json) if self.is_edited() && !self.equals(&json) => {
+                Err(LineError::ConflictingEdits(self.name()))
+            }
+            Some(json) if is_framed && self.is_encoded => Ok(Choice::Json(json)),
+            Some(_) => Ok(Choice::Bytes),
         }
-        if self.is_encoded && is_framed && bytes.and_then(checksum).is_none() {
-            return readings.first().cloned().map(Choice::Json).ok_or(LineError::BytesEdited(name));
-        }
-        Ok(Choice::Bytes)
     }
 
     /// Chooses for bytes that are not known to be edited.
     fn choose_by_json(&self, readings: &[Bytes], warnings: &mut Vec<String>) -> Result<Choice, LineError> {
         let name = self.name();
-        let originals = readings.iter().filter(|json| !self.fails_checksum(json));
+        let originals = readings.iter().filter(|json| !self.fails_checksum(json) || self.equals(json));
         let original = originals.min_by_key(|json| !self.equals(json));
         let json = original
             .map_or_else(|| self.json.clone(), |original| merge(&self.json, original, warnings).into());
-        let is_edited = original.map_or_else(|| self.fails_checksum(&json), |original| *original != json);
-        if is_edited && json == "null" {
-            warnings.push(format!("has a decoded {name} that was set to null, so a null {name} is sent"));
+        let is_edited = original.map_or_else(|| self.is_edited(), |original| *original != json);
+        if is_edited && self.is_content && json == "null" {
             return Ok(Choice::Null);
         }
         let is_doubtful = match original {
             Some(_) => is_edited && self.checksum.is_none(),
-            None if is_edited && self.may_be_rounded() => true,
+            // Another registry's schema with this id would hardly have the same fields.
+            None if self.is_encoded && readings.iter().any(|reading| has_same_fields(reading, &json)) => {
+                return Err(LineError::BytesEdited(name));
+            }
             None if is_edited && !self.is_encoded => return Err(LineError::DecodedEdited(name)),
-            None if self.is_encoded => self.bytes_checksum.is_none(),
-            None => self.checksum.is_none(),
+            None => self.is_encoded || self.checksum.is_none(),
         };
         let sends_json = self.is_encoded || (is_edited && !is_doubtful);
         if is_doubtful {
@@ -127,6 +133,11 @@ impl DecodedField {
         }
         Ok(if sends_json { Choice::Json(json) } else { Choice::Bytes })
     }
+}
+
+fn has_same_fields(one: &[u8], other: &[u8]) -> bool {
+    let names = |json| members(json).map(|members| Vec::from_iter(members.into_iter().map(|(name, _)| name)));
+    names(one).is_some_and(|one| Some(one) == names(other))
 }
 
 #[cfg(test)]
@@ -143,7 +154,8 @@ mod tests {
             part: RecordPart::Value,
             json: json.into(),
             checksum: checksum(original.as_bytes()).filter(|_| release >= 5),
-            bytes_checksum: (release >= 6).then(|| checksum_of_bytes(Some(BYTES))),
+            rounded_checksum: (release >= 6).then(|| checksum_of_json(&rounded(original.parse().unwrap()))),
+            is_content: false,
             is_encoded,
         })
     }
@@ -167,7 +179,9 @@ mod tests {
                 assert_eq!(chosen(&field, Some(GRAZ.as_bytes()), None), Ok((Choice::Bytes, false)));
             }
             for field in of_releases(ULM, "null", is_encoded) {
-                assert_eq!(chosen(&field, Some(BYTES), Some(ULM)), Ok((Choice::Null, true)));
+                assert_ne!(chosen(&field, Some(BYTES), Some(ULM)).unwrap().0, Choice::Null);
+                let of_download = DecodedField { is_content: true, ..field };
+                assert_eq!(chosen(&of_download, Some(BYTES), Some(ULM)), Ok((Choice::Null, false)));
             }
             for field in &of_releases(ULM, GRAZ, is_encoded)[1..] {
                 assert_eq!(chosen(field, Some(BYTES), Some(ULM)), Ok((Choice::Json(GRAZ.into()), false)));
@@ -176,10 +190,21 @@ mod tests {
             }
         }
         let [.., field] = of_releases(ULM, ULM, true);
+        let of_json_schema = [&BYTES[..5], GRAZ.as_bytes()].concat();
+        assert_eq!(chosen(&field, Some(&of_json_schema), Some(GRAZ)), Ok((Choice::Json(GRAZ.into()), false)));
         assert_eq!(
             chosen(&field, Some(b"\0\0\0\0\x07\x08Graz"), Some(GRAZ)),
-            Ok((Choice::Json(GRAZ.into()), false))
+            Err(LineError::BytesEdited("value"))
         );
+    }
+
+    #[test]
+    fn a_long_number_hides_no_edit() {
+        let original = r#"{"city":"Ulm","id":1234567890123456789}"#;
+        for field in &of_releases(original, r#"{"city":"Graz","id":1234567890123456800}"#, false)[1..] {
+            assert_eq!(chosen(field, Some(BYTES), None), Err(LineError::DecodedEdited("value")));
+            assert_eq!(chosen(field, None, None), Err(LineError::ConflictingEdits("value")));
+        }
     }
 
     #[test]
@@ -199,7 +224,10 @@ mod tests {
         let rewritten = r#"{"a":[1,1e+17,"é"],"id":1234567890123456800}"#;
         for field in of_releases(original, rewritten, false) {
             assert_eq!(chosen(&field, Some(BYTES), Some(original)), Ok((Choice::Bytes, true)));
-            assert_eq!(chosen(&field, Some(BYTES), None), Ok((Choice::Bytes, true)));
+        }
+        let [oldest, _, newest] = of_releases(original, rewritten, false);
+        for field in [oldest, newest] {
+            assert_eq!(chosen(&field, Some(BYTES), None).unwrap().0, Choice::Bytes);
             assert_eq!(chosen(&field, None, None).unwrap().0, Choice::Bytes);
         }
         for (json, sent) in [

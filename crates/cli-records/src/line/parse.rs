@@ -53,7 +53,7 @@ pub enum LineError {
     #[error("is UTF-16; convert the input with `iconv -f UTF-16 -t UTF-8`")]
     Utf16,
     /// The bytes and the decoded JSON were both edited, and disagree.
-    #[error("has conflicting edits of its {0} and its decoded {0}; edit only one of them")]
+    #[error("has conflicting edits of its {0} and its decoded {0}; remove {0}_decoded, or edit only that")]
     ConflictingEdits(&'static str),
     /// The registry lacks the schema by which the edit could be encoded.
     #[error("has a decoded {0} that was changed; encode it with --schema or --key-schema")]
@@ -61,8 +61,10 @@ pub enum LineError {
     /// The edited JSON does not fit the schema of its record.
     #[error("has an edited {0} that does not fit its schema: {1}")]
     Mismatch(&'static str, String),
-    /// The edited bytes cannot be decoded, so they cannot be encoded again.
-    #[error("has edited {0} bytes that cannot be decoded; edit {0}_decoded instead")]
+    /// The bytes were edited, or the registry has a different schema under their id.
+    #[error(
+        "has {0} bytes that differ from its decoded {0}; send the bytes without a schema option, or put the JSON into the field \"{0}\""
+    )]
     BytesEdited(&'static str),
     /// The last line of a download that lacks records.
     #[error("says that the download is incomplete: {0}")]
@@ -236,7 +238,7 @@ fn read_object(line: &[u8], args: &LineArgs) -> Result<WrittenRecord, LineError>
             "topic" | "offset" | "key_encoding" | "value_encoding" => {}
             "key_schema_id" | "key_decoded" | "value_schema_id" | "value_decoded" => {}
             "key_hex" | "key_checksum" | "value_hex" | "value_checksum" => {}
-            "key_bytes_checksum" | "key_warning" | "value_bytes_checksum" | "value_warning" => {}
+            "key_rounded_checksum" | "key_warning" | "value_rounded_checksum" | "value_warning" => {}
             "incomplete" => return Err(LineError::Incomplete(value.to_string())),
             "partition" => {
                 let partition = value.as_i64().and_then(|number| i32::try_from(number).ok());
@@ -272,7 +274,7 @@ struct Members {
     decoded: &'static str,
     hex: &'static str,
     checksum: &'static str,
-    bytes_checksum: &'static str,
+    rounded_checksum: &'static str,
 }
 
 const KEY: Members = Members {
@@ -283,7 +285,7 @@ const KEY: Members = Members {
     decoded: "key_decoded",
     hex: "key_hex",
     checksum: "key_checksum",
-    bytes_checksum: "key_bytes_checksum",
+    rounded_checksum: "key_rounded_checksum",
 };
 const VALUE: Members = Members {
     part: RecordPart::Value,
@@ -293,7 +295,7 @@ const VALUE: Members = Members {
     decoded: "value_decoded",
     hex: "value_hex",
     checksum: "value_checksum",
-    bytes_checksum: "value_bytes_checksum",
+    rounded_checksum: "value_rounded_checksum",
 };
 
 /// The members of a line. Their text is kept, since parsing and printing would sort objects and round numbers.
@@ -329,7 +331,8 @@ impl Object<'_> {
         let name = names.content;
         let Some(json) = json else {
             // Downloads of release 0.4.0 have only the decoded JSON.
-            let is_decoded = has(names.schema_id) && !has(names.encoding) && bytes.is_some();
+            let is_decoded =
+                has(names.schema_id) && !has(names.encoding) && !has(names.checksum) && bytes.is_some();
             if is_decoded && !is_encoded {
                 record
                     .warnings
@@ -357,7 +360,8 @@ impl Object<'_> {
             part: names.part,
             json,
             checksum: self.text(names.checksum).map(str::to_owned),
-            bytes_checksum: self.text(names.bytes_checksum).map(str::to_owned),
+            rounded_checksum: self.text(names.rounded_checksum).map(str::to_owned),
+            is_content: has(names.hex),
             is_encoded,
         });
         if is_encoded && names.part == RecordPart::Value && has(names.schema_id) {
