@@ -19,8 +19,13 @@ pub(super) fn differing_defaults(
         // The cluster may yet adopt the file.
         return Vec::new();
     }
+    let of_all = image.dynamic_defaults(&ConfigResource::BrokerDefault);
     let applied = image.cluster_defaults();
-    let differing = image.with_dynamic(DefaultsOwner::Broker(broker), file).without(applied);
+    // The values that apply only because of one broker's dynamic setting. That broker alone reports them.
+    let extended = applied.without(image.stored_defaults().map_or(applied, |stored| of_all.or(stored)));
+    let applied = applied.without(extended);
+    let differing =
+        image.with_dynamic(DefaultsOwner::Broker(broker), file).only_those_of(applied).without(applied);
     let of_brokers = image.cluster.brokers().filter_map(|known| {
         let file = DeletionDefaults::parse(image.reported_defaults_of(known.id)?);
         Some(image.with_dynamic(DefaultsOwner::Broker(known.id), file))
@@ -28,7 +33,6 @@ pub(super) fn differing_defaults(
     let of_brokers: Vec<_> = of_brokers.collect();
     // During a rolling change some broker still has the cluster's value.
     let of_no_broker = of_brokers.iter().copied().fold(applied, DeletionDefaults::without);
-    let of_all = image.dynamic_defaults(&ConfigResource::BrokerDefault);
     let not_applied = differing.only_those_of(of_no_broker.without(of_all));
     let is_line_ignored = image.features.has_undo_level()
         && !not_applied.without(DeletionDefaults::of_file(|_| None)).is_empty();
@@ -73,7 +77,8 @@ pub(super) fn differing_defaults(
             "; give all brokers' files the same value, or override the files until an unset",
             set(safe.only_those_of(in_file)),
         ),
-        of_override(image, file),
+        of_extension(image, broker, extended),
+        of_override(image, file.only_those_of(applied)),
         of_controller(image, of_brokers.into_iter().fold(applied, DeletionDefaults::shared_with)),
     ];
     alarms.into_iter().flatten().collect()
@@ -94,6 +99,19 @@ fn keeps_for_removed_broker(
     let wanted = of_brokers.iter().copied().chain(restored.map(|(_, values)| values));
     let longest = wanted.fold(DeletionDefaults::default(), DeletionDefaults::longest);
     is_upgraded && !applied.of_retention().beyond(longest).is_empty()
+}
+
+/// An operator may not expect that the setting of one broker has `extended` the retention of the whole cluster.
+fn of_extension(image: &MetadataImage, broker: BrokerId, extended: DeletionDefaults) -> Option<Alarm> {
+    let own = image.dynamic_defaults(&ConfigResource::Broker(broker)).only_those_of(extended);
+    let applied = pairs(extended.only_those_of(own));
+    let message = format!(
+        "has the dynamic setting {}, and all brokers apply the longest retention, {applied}; set that for all \
+         brokers, or unset it on this one",
+        pairs(own)
+    );
+    let command = format!("klamm config set brokers {applied}");
+    (!own.is_empty()).then(|| Alarm::new(AlarmCode::DefaultsDiffer, message).with_command(command))
 }
 
 /// An operator who raises a value in all files may have forgotten the dynamic setting that overrides them.
@@ -160,9 +178,7 @@ mod tests {
         MetadataRecord::ConfigChanged { resource, key: key.to_owned(), value: Some(value.to_owned()) }
     }
 
-    /// Whether health fails for a broker with the line `own`, while the line `applied` of `origin` holds. Also
-    /// checks that the alarm's command ends the alarm.
-    fn fails(level: u16, level_max: u16, own: &str, origin: DefaultsOwner, applied: &str) -> bool {
+    fn cluster(level: u16, level_max: u16, own: &str, origin: DefaultsOwner, applied: &str) -> MetadataDelta {
         let registration = BrokerRegistration {
             id: BROKER,
             epoch: BrokerEpoch(1),
@@ -185,6 +201,13 @@ mod tests {
             let key = PlannerKey::ClusterDefaults.text();
             delta.replay(&setting(ConfigResource::Planner, key, &file(applied).to_string())).unwrap();
         }
+        delta
+    }
+
+    /// Whether health fails for a broker with the line `own`, while the line `applied` of `origin` holds. Also
+    /// checks that the alarm's command ends the alarm.
+    fn fails(level: u16, level_max: u16, own: &str, origin: DefaultsOwner, applied: &str) -> bool {
+        let mut delta = cluster(level, level_max, own, origin, applied);
         let alarm = differing_defaults(delta.image(), BROKER, file(own)).remove(0);
         let command = alarm.fields.command.as_deref().unwrap();
         let (key, value) =
@@ -199,6 +222,22 @@ mod tests {
         for level in [1, 2] {
             assert!(fails(level, 2, "", REMOVED, FOREVER));
             assert!(fails(level, 2, "log.retention.bytes=5", REMOVED, ""));
+        }
+    }
+
+    #[test]
+    fn a_dynamic_setting_that_extends_retention_is_one_warning() {
+        for (key, value) in [("log.retention.ms", "-1"), ("log.cleanup.policy", "compact")] {
+            let mut delta = cluster(2, 2, "", REMOVED, "");
+            delta.replay(&setting(ConfigResource::Broker(BROKER), key, value)).unwrap();
+            let [alarm] = &differing_defaults(delta.image(), BROKER, file(""))[..] else {
+                panic!("one alarm")
+            };
+            assert_eq!(alarm.code, AlarmCode::DefaultsDiffer);
+            assert!(
+                alarm.message.starts_with(&format!("has the dynamic setting {key}={value}")),
+                "{alarm:?}"
+            );
         }
     }
 

@@ -82,15 +82,19 @@ fn follow_files(draft: &mut Draft, image: &MetadataImage, config: &ControlConfig
 /// latter takes such a value over, so that the migration deletes nothing. Elections never followed one broker.
 fn keep_dynamic_values(draft: &mut Draft, image: &MetadataImage) {
     let dynamic = image.dynamic_defaults(&ConfigResource::BrokerDefault);
-    let longer = image.cluster_defaults().only_those_of(dynamic).without(dynamic);
-    for (name, value) in longer.iter().filter(|(name, _)| *name != UNCLEAN_LEADER_ELECTION_ENABLE) {
+    set_for_all_brokers(draft, image.cluster_defaults().only_those_of(dynamic).without(dynamic));
+}
+
+fn set_for_all_brokers(draft: &mut Draft, values: DeletionDefaults) {
+    for (name, value) in values.iter().filter(|(name, _)| *name != UNCLEAN_LEADER_ELECTION_ENABLE) {
         let resource = ConfigResource::BrokerDefault;
         draft.push(MetadataRecord::ConfigChanged { resource, key: name.to_owned(), value: Some(value) });
     }
 }
 
 /// Drops the files of removed brokers, and the values of a restored backup that were replaced. Until the cluster
-/// stores its values, each value stays until the registered brokers keep as much without it.
+/// stores its values, each value stays until the registered brokers keep as much without it. After that, a
+/// removed broker's dynamic setting that extends retention becomes one for all brokers.
 fn forget_removed(draft: &mut Draft) {
     let image = draft.image().clone();
     let is_registered =
@@ -99,6 +103,7 @@ fn forget_removed(draft: &mut Draft) {
         image.reported_defaults().partition(|(owner, _)| is_registered(*owner));
     let present = present.into_iter().map(|(owner, values)| image.with_dynamic(owner, values));
     let kept = present.fold(DeletionDefaults::default(), DeletionDefaults::longest);
+    let mut forgotten = Draft::new(&image);
     for (owner, values) in gone {
         let left = match image.stored_defaults() {
             Some(stored) if owner == DefaultsOwner::Restored => values.of_retention().shared_with(stored),
@@ -106,9 +111,13 @@ fn forget_removed(draft: &mut Draft) {
             None => values.only_those_of(image.with_dynamic(owner, values).beyond(kept)),
         };
         if left != values {
-            draft.push(left.record(owner));
+            forgotten.push(left.record(owner));
         }
     }
+    if image.stored_defaults().is_some() {
+        set_for_all_brokers(draft, image.cluster_defaults().without(forgotten.image().cluster_defaults()));
+    }
+    forgotten.records.into_iter().for_each(|record| draft.push(record));
 }
 
 fn lowest_min_isr(image: &MetadataImage, config: &ControlConfig) -> Option<u16> {

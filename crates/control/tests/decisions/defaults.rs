@@ -63,7 +63,9 @@ impl Files {
         let control =
             ClusterControl::new(&cluster.image, &cluster.config, cluster.next_offset(), cluster.now);
         let removal = control.unregister(&mut cluster.liveness, b(id)).expect("it is registered");
+        let before = cluster.image.cluster_defaults();
         cluster.commit(removal);
+        assert_eq!(cluster.image.cluster_defaults(), before);
         self.reconcile();
     }
 
@@ -195,6 +197,16 @@ fn no_broker_deletes_earlier_than_the_dynamic_setting_of_one() {
         files.unset(ConfigResource::Broker(b(1)));
         assert_eq!(files.applied(), "9");
     }
+}
+
+#[test]
+fn the_longer_dynamic_setting_of_a_removed_broker_holds_until_it_is_unset_for_all() {
+    let mut files = Files::new(2, RETENTION, &["9", "9", "9"]);
+    files.set(ConfigResource::Broker(b(3)), "30");
+    files.remove(3);
+    assert_eq!(files.applied(), "30");
+    files.unset(ALL);
+    assert_eq!(files.applied(), "9");
 }
 
 #[test]

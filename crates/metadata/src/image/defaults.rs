@@ -330,10 +330,15 @@ impl MetadataImage {
         self.with_own_dynamic(owner, self.dynamic_defaults(&ConfigResource::BrokerDefault).or(values))
     }
 
-    /// Extends the retention in `values` to the dynamic settings of each registered broker. That broker displays them,
+    /// Extends the retention in `values` to the dynamic settings of each broker. That broker displays them,
     /// and its replicas follow the log start offsets of other leaders, so no broker may delete earlier.
     fn extended_by_brokers(&self, values: DeletionDefaults) -> DeletionDefaults {
-        let resources = self.cluster.brokers().map(|broker| ConfigResource::Broker(broker.id));
+        // A removed broker counts until the controller has taken over its values and dropped its report.
+        let reports = self.configs.of_planner(PlannerKey::Defaults.text());
+        let resources = reports.filter_map(|(key, _)| match DefaultsOwner::parse(key)? {
+            DefaultsOwner::Broker(id) => Some(ConfigResource::Broker(id)),
+            DefaultsOwner::Restored => None,
+        });
         let configured = resources.filter(|resource| self.configs.resource(resource).is_some());
         configured
             .fold(values, |values, resource| values.longest(self.dynamic_defaults(&resource).of_retention()))

@@ -1,4 +1,4 @@
-use klamm_metadata::ConfigResource;
+use klamm_metadata::{ConfigResource, DefaultsOwner, DeletionDefaults, PlannerKey};
 use klamm_types::BrokerId;
 
 use super::*;
@@ -204,4 +204,20 @@ fn an_answer_is_bounded_and_repeats_nothing() {
     assert!(results.is_sorted_by_key(rejected));
     let weights = results.iter().flat_map(|result| &result.configs).map(weight);
     assert!(weights.sum::<usize>() < ANSWER_BYTES_MAX + (1 << 20));
+}
+
+#[test]
+fn a_broker_shows_the_applied_retention_also_in_the_unit_of_its_file() {
+    for (applied_ms, hours) in [("5400000", "1"), ("-1", "-1")] {
+        let test = test();
+        test.start_with("log.retention.hours", "720");
+        let file = DeletionDefaults::of_file(|name| (name == "log.retention.hours").then_some("720"));
+        let stored = format!("log.retention.ms={applied_ms}");
+        test.learn(&[
+            file.record(DefaultsOwner::Broker(BrokerId(1))),
+            setting(ConfigResource::Planner, PlannerKey::ClusterDefaults.text(), &stored),
+        ]);
+        assert_eq!(only(&test, BROKER, "1", "log.retention.hours").value.as_deref(), Some(hours));
+        assert_eq!(only(&test, BROKER, "1", "log.retention.minutes").value, None);
+    }
 }

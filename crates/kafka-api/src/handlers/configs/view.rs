@@ -87,12 +87,16 @@ impl ConfigView {
     /// tools find the settings that were given to a resource by their source.
     fn with_cluster_default(&self, name: &str, mut resolved: Resolved, kept: Source) -> Resolved {
         let candidates = &mut resolved.candidates;
-        if let Some(value) = self.of_cluster.get(name) {
+        let is_set = self.settings.given_by_name(name).is_some();
+        let get = |values: DeletionDefaults| {
+            values.get(name).or_else(|| retention_in_unit(values, name).filter(|_| is_set))
+        };
+        if let Some(value) = get(self.of_cluster) {
             let source = Source::StaticBroker;
             let index = candidates.partition_point(|candidate| candidate.source < source);
             candidates.insert(index, Candidate { name: CLUSTER_DEFAULT, value: Some(value), source });
         }
-        if let Some(value) = self.applied.get(name).filter(|_| resolved.source != kept) {
+        if let Some(value) = get(self.applied).filter(|_| resolved.source != kept) {
             candidates.retain(|candidate| candidate.source != Source::DynamicBroker);
             resolved.value = Some(value);
             resolved.source = candidates.first().map_or(Source::Default, |candidate| candidate.source);
@@ -250,6 +254,17 @@ impl ConfigView {
             documentation: detail.documentation.then(|| setting.doc.to_owned()),
         }
     }
+}
+
+/// The retention in `values` as `log.retention.hours` or `log.retention.minutes`, rounded down. Unlimited stays -1.
+fn retention_in_unit(values: DeletionDefaults, name: &str) -> Option<String> {
+    let unit_ms = match name {
+        "log.retention.hours" => 3_600_000,
+        "log.retention.minutes" => 60_000,
+        _ => return None,
+    };
+    let millis: i64 = values.get("log.retention.ms")?.parse().ok()?;
+    Some(millis.div_euclid(unit_ms).min(i32::MAX.into()).to_string())
 }
 
 /// A logger's level in the form of a setting.
