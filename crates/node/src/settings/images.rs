@@ -91,8 +91,9 @@ pub(super) fn reason_to_ignore_log_dir(
             "is ignored, because this node already has data in KLAMM_DATA_DIR; unless that is a named volume, stop \
              the node and move its files",
         )
-    } else if data_dir.starts_with("/bitnami/") {
-        Some("is ignored, because records go to the volume in /bitnami; KAFKA_CFG_LOG_DIRS overrides that")
+    } else if data_dir.starts_with("/bitnami/") || data_dir.starts_with("/var/lib/kafka/") {
+        // The entry point chooses these only if a volume is mounted there.
+        Some("is ignored, because records go to the data volume; KAFKA_CFG_LOG_DIRS overrides that")
     } else if mounts.is_on_volume(data_dir) && !log_dir.split(',').any(|dir| mounts.is_on_volume(dir)) {
         Some("is not on a volume, so records go to KLAMM_DATA_DIR; KAFKA_CFG_LOG_DIRS overrides that")
     } else {
@@ -142,11 +143,15 @@ impl Container<'_> {
     /// see which, so it listens on both. The host's network has no such mapping.
     fn second_port(&self, derived_listeners: &str) -> Option<u16> {
         let port: u16 = derived_listeners.strip_prefix("PLAINTEXT://:")?.parse().ok()?;
-        (port != DEFAULT_PORT && !self.has_host_network).then_some(DEFAULT_PORT)
+        let suffix = format!(":{DEFAULT_PORT}");
+        let is_taken =
+            self.given.iter().any(|(name, value)| name.ends_with(".listener") && value.ends_with(&suffix));
+        (port != DEFAULT_PORT && !is_taken && !self.has_host_network).then_some(DEFAULT_PORT)
     }
 
+    /// In Kafka, -1 asks ZooKeeper for an id.
     fn id(&self) -> Option<&str> {
-        self.given.get("node.id").or(self.given.get("broker.id")).map(|id| id.trim())
+        self.given.get("node.id").or(self.given.get("broker.id")).map(|id| id.trim()).filter(|id| *id != "-1")
     }
 
     fn variable(&self, name: &str) -> Option<&str> {
@@ -203,6 +208,9 @@ impl Container<'_> {
         set("listeners", listeners);
         set("process.roles", "broker,controller".to_owned());
         set("node.id", "1".to_owned());
+        if self.id().is_none() && self.given.contains_key("broker.id") {
+            set("broker.id", "1".to_owned());
+        }
         implied.is_alone = true;
     }
 
@@ -306,6 +314,7 @@ mod tests {
     fn a_zookeeper_broker_without_an_id_starts_with_a_cluster_id_of_its_own() {
         for (more, cluster_id) in [
             ("", None),
+            ("KAFKA_BROKER_ID=-1", None),
             ("KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=1", None),
             ("KAFKA_BROKER_ID=1", Some("shared")),
         ] {
@@ -363,6 +372,10 @@ mod tests {
         assert_eq!(second_port("PLAINTEXT://host:29092", &[], false), Some(9092));
         assert_eq!(second_port("PLAINTEXT://host:29092", &[], true), None);
         assert_eq!(second_port("PLAINTEXT://host:29092", &[("listeners", "PLAINTEXT://:1")], false), None);
+        assert_eq!(
+            second_port("PLAINTEXT://host:29092", &[("klamm.registry.listener", ":9092")], false),
+            None
+        );
         for advertised in ["PLAINTEXT://host:9092", "SSL://host:1", "PLAINTEXT://host:1,SSL://host:2"] {
             assert_eq!(second_port(advertised, &[], false), None, "{advertised}");
         }
@@ -376,6 +389,7 @@ mod tests {
             ("/my data", "/image", true),
             ("/my data/kafka", "/image", true),
             ("/my data", "/bitnami/kafka/data", false),
+            ("/my data", "/var/lib/kafka/data", false),
             ("/my data-logs", "/image", false),
             ("/memory", "/image", false),
             ("/logs", "/no-volume", true),
