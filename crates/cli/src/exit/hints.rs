@@ -75,7 +75,6 @@ pub(super) fn for_import(error: &ImportError) -> &'static str {
             "what was copied stays; run the command again once the cause is removed"
         }
         ImportError::Invalid { .. } => "nothing was changed; --skip SUBJECT leaves it out",
-        ImportError::NotSkipped { .. } => "nothing was changed; correct or remove that --skip",
         ImportError::ReadOnly { .. } => {
             "nothing was changed; `klamm schema config` shows and changes the mode"
         }

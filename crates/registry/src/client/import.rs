@@ -33,8 +33,6 @@ pub enum ImportError {
     Version { subject: String, version: u32, error: RequestError },
     #[error("{} cannot be copied: {reason}", subject.escape_debug())]
     Invalid { subject: String, reason: String },
-    #[error("the source has no subject {} that could be left out", subject.escape_debug())]
-    NotSkipped { subject: String },
     #[error("{subject} is read-only here")]
     ReadOnly { subject: String },
     #[error("version {version} of {subject} has the id {id}, which another schema has here")]
@@ -67,11 +65,13 @@ impl Import {
         source: &RegistryClient,
         target: &RegistryClient,
         skipped: &[String],
+        on_unknown_skip: impl Fn(&str),
     ) -> Result<Self, ImportError> {
         let mut subjects = all_subjects(source).await.map_err(ImportError::Source)?;
-        if let Some(subject) = skipped.iter().find(|subject| !subjects.contains(*subject)) {
-            return Err(ImportError::NotSkipped { subject: subject.clone() });
-        }
+        skipped
+            .iter()
+            .filter(|subject| !subjects.contains(*subject))
+            .for_each(|subject| on_unknown_skip(subject));
         subjects.retain(|subject| !skipped.contains(subject));
         let mut import = Self::read(source, subjects).await.map_err(ImportError::Source)?;
         for subject in import.modes.keys().cloned().collect::<Vec<_>>() {

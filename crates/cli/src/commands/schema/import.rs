@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::path::PathBuf;
 
-use klamm_registry::client::{Import, ImportError, RegistryAddress, RegistryClient};
+use klamm_registry::client::{Import, RegistryAddress, RegistryClient};
 use serde::Serialize;
 
 use super::SharedArgs;
@@ -50,16 +50,8 @@ pub(super) async fn run(args: &ImportArgs, stdout: &mut impl Write) -> Result<Ex
         })?;
     let source = RegistryClient::new(source, args.shared.connect.timeout());
     let target = args.shared.client().await?;
-    let mut skipped = args.skip.clone();
-    let import = loop {
-        match Import::plan(&source, &target, &skipped).await {
-            Err(ImportError::NotSkipped { subject }) => {
-                warn_unused(&format!("--skip {subject}"), "the source has no such subject");
-                skipped.retain(|other| *other != subject);
-            }
-            planned => break planned?,
-        }
-    };
+    let warn = |subject: &str| warn_unused(&format!("--skip {subject}"), "the source has no such subject");
+    let import = Import::plan(&source, &target, &args.skip, warn).await?;
     if !args.dry_run {
         import.run(&target).await?;
     }
