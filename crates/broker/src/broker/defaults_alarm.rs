@@ -26,11 +26,7 @@ pub(super) fn differing_defaults(
     let applied = applied.without(extended);
     let differing =
         image.with_dynamic(DefaultsOwner::Broker(broker), file).only_those_of(applied).without(applied);
-    let of_brokers = image.cluster.brokers().filter_map(|known| {
-        let file = DeletionDefaults::parse(image.reported_defaults_of(known.id)?);
-        Some(image.with_dynamic(DefaultsOwner::Broker(known.id), file))
-    });
-    let of_brokers: Vec<_> = of_brokers.collect();
+    let of_brokers = of_registered_brokers(image);
     // During a rolling change some broker still has the cluster's value.
     let of_no_broker = of_brokers.iter().copied().fold(applied, DeletionDefaults::without);
     let not_applied = differing.only_those_of(of_no_broker.without(of_all));
@@ -82,6 +78,15 @@ pub(super) fn differing_defaults(
         of_controller(image, of_brokers.into_iter().fold(applied, DeletionDefaults::shared_with)),
     ];
     alarms.into_iter().flatten().collect()
+}
+
+/// The values that each broker would apply by itself.
+fn of_registered_brokers(image: &MetadataImage) -> Vec<DeletionDefaults> {
+    let of_brokers = image.cluster.brokers().filter_map(|known| {
+        let file = DeletionDefaults::parse(image.reported_defaults_of(known.id)?);
+        Some(image.with_dynamic(DefaultsOwner::Broker(known.id), file))
+    });
+    of_brokers.collect()
 }
 
 /// Whether one of the `applied` values keeps more than all brokers ask for, and is not that of a restored backup.
