@@ -15,6 +15,7 @@ fn python_passes_ruff_and_mypy() {
     check(python.command().args(ruff), "*.py");
     let mypy = ["-m", "mypy", "--strict", "--ignore-missing-imports", "--cache-dir", "/dev/null"];
     check(python.command().args(mypy), "crates/*.py");
+    check(python.command().args(mypy), "docs/*.py");
     // mypy follows their imports into the package `behaviour`.
     check(python.command().args(mypy), "tests/released/*transcript.py");
 }
