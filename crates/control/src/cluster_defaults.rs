@@ -1,6 +1,6 @@
 //! The rule by which the brokers' files change the cluster's [defaults](DeletionDefaults)
 //! (`one-default-holds`): a value is adopted when a broker changes to it, and all registered brokers then have it.
-//! A longer retention is adopted whenever they all have it.
+//! A longer retention is adopted whenever they all keep at least as much.
 
 use std::collections::BTreeMap;
 
@@ -82,7 +82,8 @@ fn adopt(
     let of_no_broker = earlier().fold(stored, DeletionDefaults::without);
     let removed = DeletionDefaults::of_file(|_| None).only_those_of(of_no_broker);
     let new = agreed.without(unchanged).without(declined).without(removed);
-    let longer = agreed.of_retention().at_least(stored).without(left_to_backup(image));
+    let shortest = files.iter().copied().reduce(DeletionDefaults::shortest).unwrap_or_default();
+    let longer = shortest.of_retention().at_least(stored).without(left_to_backup(image));
     let stored = new.or(longer).or(agreed.shared_with(image.cluster_defaults())).or(stored);
     (stored, agreed.or(declined).without(stored))
 }

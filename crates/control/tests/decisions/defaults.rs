@@ -221,6 +221,15 @@ fn replacing_the_brokers_changes_no_cleanup_policy_and_no_minimum() {
 }
 
 #[test]
+fn the_cluster_keeps_at_least_what_every_file_keeps() {
+    let mut files = Files::new(2, RETENTION, &["9", "9"]);
+    for (id, value, applied) in [(1, "-1", "9"), (2, "30", "30"), (2, "20", "30")] {
+        files.start(id, value);
+        assert_eq!(files.applied(), applied);
+    }
+}
+
+#[test]
 fn a_longer_retention_in_all_files_applies_after_a_restore() {
     let mut files = Files::new(2, RETENTION, &["9", "9"]).restored(2);
     files.start(1, "30");

@@ -184,6 +184,12 @@ impl DeletionDefaults {
         self.shared_with(self.longest(other))
     }
 
+    /// For each setting, the value that keeps less; none if each keeps something that the other deletes.
+    #[must_use]
+    pub fn shortest(self, other: Self) -> Self {
+        self.only_those_of(other.at_least(self)).or(other.only_those_of(self.at_least(other)))
+    }
+
     /// Only the settings that have a value in `other`.
     #[must_use]
     pub fn only_those_of(self, other: Self) -> Self {
