@@ -80,6 +80,9 @@ fn merge_at(depth: usize, edited: &[u8], original: &[u8], warnings: &mut Vec<Str
         // After an insertion or a removal, an index means another item.
         let old_at = |at| old.get(at).filter(|_| new.len() == old.len());
         let parts = Vec::from_iter(new.iter().enumerate().map(|(at, text)| child(text, old_at(at))));
+        if new.len() != old.len() && original.split(|byte| !byte.is_ascii_digit()).any(|run| run.len() > 15) {
+            warnings.push("has an edited array with long numbers; they are sent as written, even if jq has rounded them".to_owned());
+        }
         (are_children_same && new.len() == old.len(), [b"[", &parts.join(&b',')[..], b"]"].concat())
     } else {
         (is_same_scalar(edited, original, warnings), edited.to_vec())

@@ -84,11 +84,12 @@ impl DecodedField {
         let is_framed = bytes.is_some_and(|bytes| {
             Framed::find(self.part, bytes, headers).is_some() && members(bytes).is_none()
         });
-        // Edited bytes are not framed, or still have JSON after the schema id, as with JSON Schema.
+        // Edited bytes are not framed, or still have a JSON object after the schema id, as with JSON Schema.
         let edited = match bytes {
-            Some(bytes) if is_framed => {
-                readings.iter().find(|json| bytes.ends_with(json) && self.fails_checksum(json)).cloned()
-            }
+            Some(bytes) if is_framed => readings
+                .iter()
+                .find(|json| json.starts_with(b"{") && bytes.ends_with(json) && self.fails_checksum(json))
+                .cloned(),
             Some(bytes) if self.checksum.is_some() && !self.fails_checksum(bytes) => None,
             _ => Some(Bytes::copy_from_slice(bytes.unwrap_or(b"null"))),
         };
@@ -212,6 +213,13 @@ mod tests {
         let foreign = Some(r#"{"name":"Ulm"}"#);
         for field in of_releases(ULM, ULM, true) {
             assert_eq!(chosen(&field, Some(BYTES), foreign).unwrap().0, Choice::Json(ULM.into()));
+        }
+        // The Avro int 25 is the byte of the JSON text 2.
+        for field in of_releases("25", "25", true) {
+            assert_eq!(
+                chosen(&field, Some(b"\0\0\0\0\x072"), Some("2")).unwrap().0,
+                Choice::Json("25".into())
+            );
         }
         let [oldest, _, newest] = of_releases(ULM, GRAZ, false);
         assert_eq!(chosen(&oldest, Some(BYTES), foreign), Ok((Choice::Bytes, true)));
