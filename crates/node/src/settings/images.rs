@@ -140,13 +140,20 @@ impl Container<'_> {
     }
 
     /// A published port may lead to the advertised port or to Kafka's default, as in `29092:9092`. A container cannot
-    /// see which, so it listens on both. The host's network has no such mapping.
+    /// see which, so it listens on both. In a network that other nodes share, one of them may need that port.
     fn second_port(&self, derived_listeners: &str) -> Option<u16> {
         let port: u16 = derived_listeners.strip_prefix("PLAINTEXT://:")?.parse().ok()?;
         let suffix = format!(":{DEFAULT_PORT}");
         let is_taken =
             self.given.iter().any(|(name, value)| name.ends_with(".listener") && value.ends_with(&suffix));
-        (port != DEFAULT_PORT && !is_taken && !self.has_host_network).then_some(DEFAULT_PORT)
+        (port != DEFAULT_PORT && !is_taken && !self.shares_network()).then_some(DEFAULT_PORT)
+    }
+
+    fn shares_network(&self) -> bool {
+        let mut quorum = self.given.iter().filter(|(name, _)| name.starts_with("controller.quorum."));
+        let has_local_controller =
+            quorum.any(|(_, value)| value.contains("localhost:") || value.contains("127.0.0.1:"));
+        self.has_host_network || (has_local_controller && self.given.get("process.roles") == Some(&"broker"))
     }
 
     /// In Kafka, -1 asks ZooKeeper for an id.
@@ -376,6 +383,10 @@ mod tests {
             second_port("PLAINTEXT://host:29092", &[("klamm.registry.listener", ":9092")], false),
             None
         );
+        for (voters, port) in [("1@localhost:9093", None), ("1@controller:9093", Some(9092))] {
+            let given = [("process.roles", "broker"), ("controller.quorum.voters", voters)];
+            assert_eq!(second_port("PLAINTEXT://host:29092", &given, false), port);
+        }
         for advertised in ["PLAINTEXT://host:9092", "SSL://host:1", "PLAINTEXT://host:1,SSL://host:2"] {
             assert_eq!(second_port(advertised, &[], false), None, "{advertised}");
         }
