@@ -256,7 +256,7 @@ mod tests {
     fn the_private_types_keep_their_released_numbers_and_errors() {
         let all = |is_wanted: fn(i8) -> bool| Vec::from_iter((0..=i8::MAX).filter(|kind| is_wanted(*kind)));
         let private = all(|kind| PrivateResource::from_code(kind).is_some());
-        assert_eq!(private, [107, 108, 109, 110, 111, 112, 115, 117, 118, 119, 120, 121, 122, 125, 126]);
+        assert_eq!(private, [107, 108, 109, 110, 111, 112, 115, 117, 118, 119, 120, 121, 122, 123, 125, 126]);
         assert_eq!(all(|kind| code_of(kind) == TOPIC_DENIED), [TOPIC, 110, 112, 115, 125]);
         assert_eq!(all(|kind| is_topic_list(kind, "")), [112, 115, 118, 119]);
     }

@@ -56,11 +56,12 @@ pub(super) fn run(args: &UpgradeArgs, stdout: &mut impl Write) -> Result<Exit, F
     if upgrades.is_empty() {
         say(match obstacles.is_empty() {
             true => "there is nothing to upgrade",
-            false => {
-                "no feature level was changed; run this again when `klamm cluster versions` shows one version"
-            }
+            false => "no feature level can be raised now; `klamm cluster versions` lists all nodes",
         });
         return Ok(Exit::Done);
+    }
+    if !obstacles.is_empty() {
+        say("only feature levels that all nodes support can be raised");
     }
     let levels: Vec<_> = upgrades.iter().map(|upgrade| (upgrade.feature.clone(), upgrade.to)).collect();
     if !args.dry_run {
