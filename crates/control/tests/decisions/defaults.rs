@@ -176,8 +176,8 @@ fn a_setting_for_all_brokers_overrides_and_that_of_one_counts_as_its_file() {
     let mut files = Files::new(2, RETENTION, &["9", "9"]);
     files.set(ConfigResource::Broker(b(1)), "5");
     assert_eq!(files.applied(), "9");
-    files.set(ALL, "3");
-    assert_eq!(files.applied(), "3");
+    files.set(ALL, "7");
+    assert_eq!(files.applied(), "7");
     files.unset(ALL);
     assert_eq!(files.applied(), "9");
     files.set(ConfigResource::Broker(b(2)), "5");
