@@ -1,5 +1,6 @@
-"""Tests that the replay of a transcript fails when it should. They need no binary."""
+"""Tests that the replay of a transcript fails when it should, and that none was edited. They need no binary."""
 
+import hashlib
 import tempfile
 import unittest
 from pathlib import Path
@@ -7,6 +8,8 @@ from pathlib import Path
 from behaviour import coverage, recorder, replayer
 from behaviour.compare import Result, difference
 from behaviour.steps import Step, parse, render
+
+HERE = Path(__file__).resolve().parent
 
 
 def steps(*lines: str) -> list[Step]:
@@ -107,10 +110,13 @@ class Recording(unittest.TestCase):
             self.assertRaises(ValueError, steps, line)
 
     def test_the_scenario_loads_and_exceptions_name_transcripts(self) -> None:
-        here = Path(__file__).resolve().parent
-        self.assertIn("setup", recorder.load(here / "scenario", "99.0.0", here.parents[1]))
-        for name in parse((here / "exceptions.txt").read_text()):
-            self.assertTrue((here / name).is_file(), name)
+        self.assertIn("setup", recorder.load(HERE / "scenario", "99.0.0", HERE.parents[1]))
+        for name in parse((HERE / "exceptions.txt").read_text()):
+            self.assertTrue((HERE / name).is_file(), name)
+
+    def test_no_transcript_was_edited_or_removed(self) -> None:
+        sums = [f"{hashlib.sha256(file.read_bytes()).hexdigest()}  {file.name}" for file in HERE.glob("*.transcript")]
+        self.assertCountEqual(sums, (HERE / "SHA256SUMS").read_text().splitlines())
 
 
 if __name__ == "__main__":

@@ -75,7 +75,7 @@ def record_steps(steps: list[Step], wait: float) -> tuple[list[Step], list[str]]
 def freeze(step: Step, result: Result) -> list[Any]:
     """A line is an object only if the command asks for JSON: a record that happens to be JSON must stay exact."""
     last_command = step.command.rpartition("&&")[2]
-    is_json = re.search(r"--json|--(output|format) json|--ephemeral", last_command)
+    is_json = re.search(r"--json|--(output|format) json|--ephemeral|format=jsonl", last_command)
     varying = VARYING | set(step.options.get("vary", "").split(","))
     rows = [mask(json.loads(line), varying) if is_json and line.startswith("{") else line for line in result.lines]
     return sorted(rows, key=json.dumps) if "rows" in step.options else rows
