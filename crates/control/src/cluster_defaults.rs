@@ -82,7 +82,14 @@ fn adopt(
     let of_no_broker = earlier().fold(stored, DeletionDefaults::without);
     let removed = DeletionDefaults::of_file(|_| None).only_those_of(of_no_broker);
     let new = agreed.without(unchanged).without(declined).without(removed);
-    let shortest = files.iter().copied().reduce(DeletionDefaults::shortest).unwrap_or_default();
+    // A dynamic setting of one broker must not raise the stored value, which would outlast that setting.
+    let written = image.cluster.brokers().filter_map(|broker| image.reported_defaults_of(broker.id));
+    let shortest = files
+        .iter()
+        .copied()
+        .chain(written.map(DeletionDefaults::parse))
+        .reduce(DeletionDefaults::shortest)
+        .unwrap_or_default();
     let longer = shortest.of_retention().at_least(stored).without(left_to_backup(image));
     let stored = new.or(longer).or(agreed.shared_with(image.cluster_defaults())).or(stored);
     (stored, agreed.or(declined).without(stored))

@@ -20,10 +20,9 @@ pub(super) fn differing_defaults(
         return Vec::new();
     }
     let of_all = image.dynamic_defaults(&ConfigResource::BrokerDefault);
-    let applied = image.cluster_defaults();
-    // The values that apply only because of one broker's dynamic setting. That broker alone reports them.
-    let extended = applied.without(image.stored_defaults().map_or(applied, |stored| of_all.or(stored)));
-    let applied = applied.without(extended);
+    // Only the broker that causes an extension reports it.
+    let extended = image.extended_defaults();
+    let applied = image.cluster_defaults().without(extended);
     let differing =
         image.with_dynamic(DefaultsOwner::Broker(broker), file).only_those_of(applied).without(applied);
     let of_brokers = of_registered_brokers(image);
@@ -34,9 +33,10 @@ pub(super) fn differing_defaults(
         && !not_applied.without(DeletionDefaults::of_file(|_| None)).is_empty();
     let fails_health =
         is_line_ignored || keeps_for_removed_broker(image, applied.only_those_of(not_applied), &of_brokers);
-    // The command of an alarm must delete nothing, and must not override another broker's longer retention.
+    // The command of an alarm must delete nothing, and must not override a longer retention that a broker sets.
     let safe = not_applied.at_least(applied).or(applied);
-    let safe = of_brokers.iter().fold(safe, |safe, values| values.of_retention().at_least(safe).or(safe));
+    let chosen = of_brokers.iter().map(|values| values.without(DeletionDefaults::of_file(|_| None)));
+    let safe = chosen.fold(safe, |safe, values| values.of_retention().at_least(safe).or(safe));
     let dynamic = image.dynamic_defaults(&ConfigResource::Broker(broker));
     let dynamic = differing.without(not_applied).shared_with(dynamic);
     let in_file = differing.without(not_applied).without(dynamic);

@@ -54,14 +54,27 @@ impl<'a> DefaultsControl<'a> {
         ControlResult::stepwise(draft.records, ())
     }
 
-    /// Returns the record that carries the values of this image, a backup, into a restored cluster.
-    pub(crate) fn restored(&self) -> Option<MetadataRecord> {
-        let values = match self.image.stored_defaults() {
-            Some(stored) => stored.of_retention(),
-            None => self.image.reported_defaults().next().map(|_| self.image.cluster_defaults())?,
+    /// Carries the values of this image, a backup, into the `draft` of a restored cluster.
+    pub(crate) fn restore(&self, draft: &mut Draft) {
+        keep_extension(draft, self.image.extended_defaults());
+        let values = match draft.image().stored_defaults() {
+            Some(stored) => Some(stored.of_retention()),
+            None => self.image.reported_defaults().next().map(|_| self.image.cluster_defaults()),
         };
-        Some(values.record(DefaultsOwner::Restored))
+        values.into_iter().for_each(|values| draft.push(values.record(DefaultsOwner::Restored)));
     }
+}
+
+/// Makes the `extended` retention the cluster's own, before the dynamic setting of one broker ceases to count.
+fn keep_extension(draft: &mut Draft, extended: DeletionDefaults) {
+    let Some(stored) = draft.image().stored_defaults().filter(|_| !extended.is_empty()) else { return };
+    let overridden = extended.only_those_of(draft.image().dynamic_defaults(&ConfigResource::BrokerDefault));
+    set_for_all_brokers(draft, overridden);
+    draft.push(MetadataRecord::ConfigChanged {
+        resource: ConfigResource::Planner,
+        key: PlannerKey::ClusterDefaults.text().to_owned(),
+        value: Some(stored.longest(extended).to_string()),
+    });
 }
 
 /// Stores the cluster's values for the files in `image`, and where the controller's `config` differs from them.
@@ -93,8 +106,7 @@ fn set_for_all_brokers(draft: &mut Draft, values: DeletionDefaults) {
 }
 
 /// Drops the files of removed brokers, and the values of a restored backup that were replaced. Until the cluster
-/// stores its values, each value stays until the registered brokers keep as much without it. After that, a
-/// removed broker's dynamic setting that extends retention becomes one for all brokers.
+/// stores its values, each value stays until the registered brokers keep as much without it.
 fn forget_removed(draft: &mut Draft) {
     let image = draft.image().clone();
     let is_registered =
@@ -114,9 +126,7 @@ fn forget_removed(draft: &mut Draft) {
             forgotten.push(left.record(owner));
         }
     }
-    if image.stored_defaults().is_some() {
-        set_for_all_brokers(draft, image.cluster_defaults().without(forgotten.image().cluster_defaults()));
-    }
+    keep_extension(draft, image.extended_defaults().without(forgotten.image().extended_defaults()));
     forgotten.records.into_iter().for_each(|record| draft.push(record));
 }
 

@@ -61,7 +61,7 @@ impl RestoreControl<'_> {
             }
             draft.push(record);
         }
-        DefaultsControl::new(self.image).restored().into_iter().for_each(|record| draft.push(record));
+        DefaultsControl::new(self.image).restore(&mut draft);
         // The other topics in the trash had their records only on the lost disks.
         for id in self.image.trash.topics().map(|trashed| trashed.topic.id) {
             if !crate::trash::has_objects(self.image, id) {

@@ -181,6 +181,7 @@ fn a_setting_for_all_brokers_overrides_and_that_of_one_counts_as_its_file() {
     files.unset(ALL);
     assert_eq!(files.applied(), "9");
     files.set(ConfigResource::Broker(b(2)), "5");
+    files.reconcile();
     assert_eq!(files.applied(), "5");
 }
 
@@ -194,19 +195,29 @@ fn no_broker_deletes_earlier_than_the_dynamic_setting_of_one() {
         files.cluster.fence(1);
         assert_eq!(files.applied(), "30");
         files.unset(ALL);
-        files.unset(ConfigResource::Broker(b(1)));
+        files.set(ConfigResource::Broker(b(2)), "60");
+        files.reconcile();
+        assert!(files.cluster.image.stored_default(RETENTION).is_none_or(|stored| stored == "9"));
+        (1..3).for_each(|id| files.unset(ConfigResource::Broker(b(id))));
         assert_eq!(files.applied(), "9");
     }
 }
 
 #[test]
-fn the_longer_dynamic_setting_of_a_removed_broker_holds_until_it_is_unset_for_all() {
-    let mut files = Files::new(2, RETENTION, &["9", "9", "9"]);
-    files.set(ConfigResource::Broker(b(3)), "30");
-    files.remove(3);
-    assert_eq!(files.applied(), "30");
-    files.unset(ALL);
-    assert_eq!(files.applied(), "9");
+fn the_longer_dynamic_setting_of_one_broker_outlasts_its_removal_and_a_restore() {
+    for (of_all, is_restored) in [(None, false), (None, true), (Some("3"), false), (Some("3"), true)] {
+        let mut files = Files::new(2, RETENTION, &["9", "9", "9"]);
+        of_all.into_iter().for_each(|value| files.set(ALL, value));
+        files.set(ConfigResource::Broker(b(3)), "30");
+        match is_restored {
+            true => files = files.restored(2),
+            false => files.remove(3),
+        }
+        (1..3).for_each(|id| files.start(id, "9"));
+        assert_eq!(files.applied(), "30");
+        (1..3).for_each(|id| files.start(id, "90"));
+        assert_eq!(files.applied(), if of_all.is_some() { "30" } else { "90" });
+    }
 }
 
 #[test]

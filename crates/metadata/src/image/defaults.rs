@@ -372,6 +372,12 @@ impl MetadataImage {
         longest.overridden(|name| (is_denied && name == UNCLEAN_ELECTION).then_some("false"))
     }
 
+    /// The values that hold only because a dynamic setting of one broker extends the stored retention.
+    pub fn extended_defaults(&self) -> DeletionDefaults {
+        let Some(stored) = self.stored_defaults() else { return DeletionDefaults::default() };
+        self.cluster_defaults().without(self.dynamic_defaults(&ConfigResource::BrokerDefault).or(stored))
+    }
+
     /// The values that `broker` applies. If this image lacks its `file`, the cluster may be about to adopt
     /// that. The broker then deletes only what both would delete.
     pub fn defaults_for(&self, broker: BrokerId, file: DeletionDefaults) -> DeletionDefaults {
