@@ -151,6 +151,16 @@ fn a_download_gives_its_bytes_unless_it_was_edited() {
 }
 
 #[test]
+fn a_decoded_string_may_be_copied_into_the_value_as_a_string_or_as_json_text() {
+    let args = LineArgs { encodes_values: true, ..args(&["--format", "json"]) };
+    for value in [r#""a","value_decoded":"a""#, r#""a""#, r#""\"a\"""#] {
+        let line = format!(r#"{{"value_schema_id":7,"value_checksum":"0","value":{value}}}"#);
+        let read = args.read(line.as_bytes()).unwrap();
+        assert_eq!((read.value, read.decoded), (Some("\"a\"".into()), Vec::new()), "{line}");
+    }
+}
+
+#[test]
 fn redundant_fields_are_warnings() {
     let args = LineArgs { given_partition: Some(5), ..args(&["--format", "json"]) };
     for line in [

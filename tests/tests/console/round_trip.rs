@@ -154,6 +154,13 @@ pub(crate) async fn copies_have_the_same_bytes_or_are_refused(browser: &Browser,
     for (source, output, options) in outputs(browser, cluster).await {
         let sent = klamm(cluster, &format!("topic produce copy {options}"), &output).await;
         let message = String::from_utf8_lossy(&sent.stderr);
+        if options.is_empty() {
+            // Without a format, each line is a value, and a warning says how to copy the records.
+            assert!(sent.status.success() && message.contains("warning: line 1 "), "{source}: {message}");
+            let lines = output.split_inclusive(|byte| *byte == b'\n').count();
+            assert!(read(&mut consumer, lines).await.iter().all(|copy| copy.key.is_none()), "{source}");
+            continue;
+        }
         if !sent.status.success() {
             assert!(
                 message.contains(" 0 records") && message.contains("line 1 "),

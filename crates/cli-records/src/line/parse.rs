@@ -323,6 +323,10 @@ impl Object<'_> {
         record: &mut WrittenRecord,
     ) -> Result<Option<Bytes>, LineError> {
         let has = |name| self.parsed.contains_key(name);
+        let content = self.parsed.get(names.content).filter(|content| !content.is_null());
+        if is_encoded && content.is_some() && content == self.parsed.get(names.decoded) {
+            return Ok(self.as_written(names.content));
+        }
         let (bytes, json) = match self.parsed.get(names.hex) {
             Some(Value::String(digits)) => (Some(hex(digits.as_bytes())?), self.as_written(names.content)),
             Some(other) => return Err(field_error("string", other.to_string())),
@@ -331,14 +335,18 @@ impl Object<'_> {
         let name = names.content;
         let Some(json) = json else {
             // Downloads of release 0.4.0 have only the decoded JSON.
-            let is_decoded =
-                has(names.schema_id) && !has(names.encoding) && !has(names.checksum) && bytes.is_some();
+            let is_decoded = has(names.schema_id) && !has(names.encoding) && bytes.is_some();
             if is_decoded && !is_encoded {
                 record
                     .warnings
                     .push(format!("has its {name} only as JSON, which is sent without its schema"));
             }
-            let is_string = self.text(name).is_some_and(|text| json_text::members(text.as_bytes()).is_none());
+            // A script may instead have put JSON text there.
+            let is_json_text = |text: &str| match has(names.checksum) {
+                true => serde_json::from_str::<IgnoredAny>(text).is_ok(),
+                false => json_text::members(text.as_bytes()).is_some(),
+            };
+            let is_string = self.text(name).is_some_and(|text| !is_json_text(text));
             return Ok(if is_decoded && is_encoded && is_string { self.as_written(name) } else { bytes });
         };
         if has(names.hex) && !has(names.schema_id) && !has(names.checksum) {
