@@ -279,7 +279,7 @@ function voidPreview(event) {
   const note = document.createElement("p");
   note.textContent = "You have changed a field. Choose Preview again to see what will change.";
   preview.replaceChildren(...preview.querySelectorAll("h2"), note);
-  find("#values button")?.classList.add("main");
+  find("#values button:not([data-action])")?.classList.add("main");
 }
 
 /**

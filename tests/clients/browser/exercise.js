@@ -319,7 +319,7 @@ async function share(page) {
   assert(await page.evaluate(() => document.activeElement.matches("#group a")), "the focus was lost");
   await follow(page, 'a[href^="/group/reset"]');
   await fill(page, "topic", "demo_1");
-  await follow(page, "#values button");
+  await follow(page, "#values button:not([data-action])");
   await see(page, "read again");
   await inspect(page, "reset");
   await follow(page, "button.danger");

@@ -114,7 +114,7 @@ function fill(selector, samples) {
 
   const hasPreview = !form.matches("#change:not(.change)");
   const isLast = !hasPreview || form.querySelector('[name="step"]') !== null;
-  const button = !hasPreview ? "button.main" : isLast ? '[name="step"]' : "button";
+  const button = !hasPreview ? "button.main" : isLast ? '[name="step"]' : 'button:not([type="button"])';
   const edits = [...form.querySelectorAll("#values > :not(details) :is(input, select, textarea)")].map((field) => {
     if (field.type === "checkbox") return [field.name, field.checked ? "" : field.value];
     return [field.name, field.options ? [...field.options].find((option) => !option.selected).value : `${field.value}1`];
