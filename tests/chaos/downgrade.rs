@@ -30,15 +30,6 @@ impl LoadedCluster {
     async fn crash_into(&mut self, ids: &[u16], program: &Path) {
         ids.iter().for_each(|id| self.rig.server.klamm().node(*id).send_kill().unwrap());
         ids.iter().for_each(|id| self.rig.server.kill(*id));
-        self.start(ids, program).await;
-    }
-
-    async fn roll_to(&mut self, id: u16, program: &Path) {
-        self.rig.server.klamm().node(id).terminate(PATIENCE).await.unwrap();
-        self.start(&[id], program).await;
-    }
-
-    async fn start(&mut self, ids: &[u16], program: &Path) {
         for id in ids {
             self.rig.server.klamm().node(*id).set_program(program.to_owned());
             self.rig.server.restart(*id);
@@ -92,12 +83,12 @@ async fn a_rolling_upgrade_can_be_reversed_after_a_crash() {
     cluster.producers.acknowledge(STEP).await;
 
     for (id, blockers) in [(2, "blocked by nodes 1, 3 on 0."), (1, "blocked by node 3 on 0.")] {
-        cluster.roll_to(id, &new).await;
+        cluster.crash_into(&[id], &new).await;
         for line in ["cluster versions", "cluster upgrade --yes", "why"] {
             cluster.until_prints(line, blockers).await;
         }
     }
-    cluster.roll_to(3, &new).await;
+    cluster.crash_into(&[3], &new).await;
     cluster.until_prints(FILL_JOURNALS, "").await;
     // With all nodes down at once, no replica can make up for a file that the old release cannot read.
     cluster.crash_into(&[1, 2, 3], &old).await;
