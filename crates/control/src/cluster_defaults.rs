@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use klamm_metadata::{ConfigResource, DefaultsOwner, DeletionDefaults, MetadataImage, PlannerKey};
+use klamm_metadata::{ClusterStateKey, ConfigResource, DefaultsOwner, DeletionDefaults, MetadataImage};
 use klamm_types::BrokerId;
 
 use crate::ControlConfig;
@@ -18,7 +18,7 @@ pub(crate) fn after_step(
     config: &ControlConfig,
 ) -> BTreeMap<String, Option<String>> {
     let files: Option<Vec<_>> = image.cluster.brokers().map(|broker| file_of(image, broker.id)).collect();
-    let Some(files) = files.filter(|files| !files.is_empty() && image.features.has_undo_level()) else {
+    let Some(files) = files.filter(|files| !files.is_empty() && image.features.is_finalized_for_0_5()) else {
         return BTreeMap::new();
     };
     let is_provisional = is_provisional(image);
@@ -34,9 +34,9 @@ pub(crate) fn after_step(
         }
     };
     let values = [
-        (PlannerKey::ClusterDefaults, Some(stored.to_string())),
-        (PlannerKey::DeclinedDefaults, (!declined.is_empty()).then(|| declined.to_string())),
-        (PlannerKey::ProvisionalDefaults, is_provisional.then(|| true.to_string())),
+        (ClusterStateKey::ClusterDefaults, Some(stored.to_string())),
+        (ClusterStateKey::DeclinedDefaults, (!declined.is_empty()).then(|| declined.to_string())),
+        (ClusterStateKey::ProvisionalDefaults, is_provisional.then(|| true.to_string())),
     ];
     values.map(|(key, value)| (key.text().to_owned(), value)).into()
 }
@@ -46,7 +46,7 @@ fn file_of(image: &MetadataImage, broker: BrokerId) -> Option<DeletionDefaults> 
     Some(image.with_own_dynamic(DefaultsOwner::Broker(broker), file))
 }
 
-fn entry(image: &MetadataImage, key: PlannerKey) -> Option<&str> {
+fn entry(image: &MetadataImage, key: ClusterStateKey) -> Option<&str> {
     image.configs.value(&ConfigResource::Planner, key.text())
 }
 
@@ -54,7 +54,8 @@ fn entry(image: &MetadataImage, key: PlannerKey) -> Option<&str> {
 /// happens to start first must not decide alone.
 fn is_provisional(image: &MetadataImage) -> bool {
     let is_empty = image.topics.topics().next().is_none() && image.trash.topics().next().is_none();
-    is_empty && (image.stored_defaults().is_none() || entry(image, PlannerKey::ProvisionalDefaults).is_some())
+    is_empty
+        && (image.stored_defaults().is_none() || entry(image, ClusterStateKey::ProvisionalDefaults).is_some())
 }
 
 /// The values that have held in a cluster which stores none yet.
@@ -74,7 +75,8 @@ fn adopt(
     stored: DeletionDefaults,
     files: &[DeletionDefaults],
 ) -> (DeletionDefaults, DeletionDefaults) {
-    let declined = DeletionDefaults::parse(entry(image, PlannerKey::DeclinedDefaults).unwrap_or_default());
+    let declined =
+        DeletionDefaults::parse(entry(image, ClusterStateKey::DeclinedDefaults).unwrap_or_default());
     let agreed = files.iter().copied().reduce(DeletionDefaults::shared_with).unwrap_or_default();
     let earlier = || image.cluster.brokers().filter_map(|broker| file_of(before, broker.id));
     let unchanged = earlier().fold(agreed, DeletionDefaults::shared_with);

@@ -4,8 +4,8 @@ use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
 use klamm_metadata::{
-    ConfigResource, DELETION_VERSION, MetadataImage, MetadataRecord, PartitionChanged, PartitionRegistration,
-    PlannerKey, TopicImage, is_tiered,
+    ClusterStateKey, ConfigResource, DELETION_VERSION, MetadataImage, MetadataRecord, PartitionChanged,
+    PartitionRegistration, TopicImage, is_tiered,
 };
 use klamm_types::{BrokerId, MirrorKey, MirrorState, PartitionId, PartitionRecord};
 
@@ -21,7 +21,7 @@ pub(crate) fn is_change(alter: &AlterResource) -> bool {
 }
 
 fn name_in(key: &str) -> Option<&str> {
-    key.strip_prefix(PlannerKey::Mirror.text())
+    key.strip_prefix(ClusterStateKey::Mirror.text())
 }
 
 /// The records for all of the changes, or the first refusal.
@@ -60,7 +60,7 @@ pub(crate) fn change(
                     return Err(ConfigError::MirrorRecordChanged);
                 }
                 if current != value && sources.contains(source) {
-                    records.push(PlannerKey::Mirror.record(key, value.map(str::to_owned)));
+                    records.push(ClusterStateKey::Mirror.record(key, value.map(str::to_owned)));
                 }
             }
         }
@@ -108,7 +108,7 @@ fn change_partition(
     // From `aborting` on the log has batches of its own, so what a late client has seen of it means nothing.
     if mirror.state < MirrorState::Aborting {
         let key = MirrorKey::Partition(topic.id, number);
-        records.push(PlannerKey::Mirror.record(key, Some(wanted.to_string())));
+        records.push(ClusterStateKey::Mirror.record(key, Some(wanted.to_string())));
     }
     Ok(records)
 }
@@ -137,7 +137,7 @@ fn restart_obstacle(
         Some(
             "it is tiered or holds schemas; delete the topic here, and the copier makes a new one".to_owned(),
         )
-    } else if !image.features.has_undo_level() {
+    } else if !image.features.is_finalized_for_0_5() {
         // A broker of release 0.4.0 would keep its log.
         Some(format!("that needs {DELETION_VERSION} 2; raise it with `klamm cluster upgrade`"))
     } else {
@@ -153,5 +153,5 @@ pub(crate) fn expire(image: &MetadataImage) -> Vec<MetadataRecord> {
         MirrorKey::Partition(id, _) => image.live_or_trashed_topic(id).is_none(),
         MirrorKey::SharedTime { source, .. } | MirrorKey::Fact { source, .. } => !sources.contains(source),
     });
-    unused.map(|key| PlannerKey::Mirror.record(key, None)).collect()
+    unused.map(|key| ClusterStateKey::Mirror.record(key, None)).collect()
 }

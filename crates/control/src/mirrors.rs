@@ -73,7 +73,7 @@ fn check_new_recovery(
         return refuse(settings, RECOVERY_SOURCE, "a mirror cannot recover records");
     }
     // A broker of release 0.4.0 would let producers write to the topic.
-    if !image.features.has_undo_level() {
+    if !image.features.is_finalized_for_0_5() {
         let reason = format!("it needs {DELETION_VERSION} 2; raise it with `klamm cluster upgrade`");
         return refuse(settings, RECOVERY_SOURCE, reason);
     }
@@ -132,7 +132,7 @@ pub(crate) fn check_policy(
     let old = image.configs.value(&ConfigResource::Topic(topic.clone()), POLICY);
     let new = settings.get(POLICY).map(String::as_str);
     let may_compact = new != old && new != Some("delete");
-    if is_live && may_compact && !names_source && image.features.has_undo_level() {
+    if is_live && may_compact && !names_source && image.features.is_finalized_for_0_5() {
         return refuse(
             settings,
             POLICY,

@@ -30,13 +30,13 @@ pub struct Context {
 impl Context {
     /// Whether groups keep their positions in `topic` although it was deleted: it is in the trash, or is back.
     pub(crate) fn keeps_positions(&self, topic: TopicId) -> bool {
-        self.image.features.has_undo_level() && self.image.live_or_trashed_topic(topic).is_some()
+        self.image.features.is_finalized_for_0_5() && self.image.live_or_trashed_topic(topic).is_some()
     }
 
     /// The last topic in the trash that had the name of `topic`, if `topic` is new and has not come back itself.
     pub(crate) fn deleted_namesake(&self, topic: &TopicImage) -> Option<&TopicImage> {
         let trashed = self.image.trash.topics().rfind(|trashed| trashed.topic.name == topic.name)?;
-        let applies = self.image.features.has_undo_level() && self.image.undeletion(topic.id).is_none();
+        let applies = self.image.features.is_finalized_for_0_5() && self.image.undeletion(topic.id).is_none();
         applies.then_some(&*trashed.topic)
     }
 }

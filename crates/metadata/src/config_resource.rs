@@ -24,7 +24,7 @@ pub enum ConfigResource {
     Quota(String),
     /// The delegation token with this id.
     DelegationToken(String),
-    /// The planner's goals and [other state of the cluster](crate::PlannerKey); from `metadata.version` 8 on.
+    /// The planner's goals and [other state of the cluster](crate::ClusterStateKey); from `metadata.version` 8 on.
     Planner,
 }
 

@@ -17,6 +17,7 @@
 //! `valid-replica-sets`.
 
 mod agreed_clock;
+mod cluster_state_key;
 mod config_resource;
 mod convert;
 mod delta;
@@ -24,7 +25,6 @@ mod image;
 mod local_changes;
 mod partition;
 mod persistent_map;
-mod planner_key;
 mod record;
 mod registration;
 mod replay_error;
@@ -36,6 +36,7 @@ mod trashed_logs;
 pub use agreed_clock::{
     AgreedClock, CLOCK_TOLERANCE_MS, ClockFault, ClockVerdict, JUMP_HOLD_MS, clocks_agree,
 };
+pub use cluster_state_key::ClusterStateKey;
 pub use config_resource::ConfigResource;
 pub use convert::history::{position_from_pb, position_to_pb};
 pub use convert::tiers::{pointer_from_pb, pointer_to_pb};
@@ -48,9 +49,9 @@ pub use image::{
     ACL_VERSION, AclIndex, BrokerLoad, ClusterImage, ConfigurationsImage, DEAD_LETTERS_LEVEL,
     DELETION_VERSION, FeaturesImage, GROUP_VERSION, IndexedPattern, METADATA_VERSION,
     METADATA_VERSION_LEVELS, MetadataImage, MetadataProvenance, OFFLINE_REPLICAS_LEVEL, OfflineReplicasImage,
-    ProducerIdsImage, QUORUM_ID_LEVEL, SECURITY_LEVEL, SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION,
-    TopicImage, TopicsImage, UNCLEAN_EPOCH_LEVEL, UNDO_LEVEL, UNVERIFIED_ELR_LEVEL, VALIDATION_VERSION,
-    is_network_acl, supported_features, validation_switch,
+    ProducerIdsImage, QUORUM_ID_LEVEL, RELEASE_0_5_LEVEL, SECURITY_LEVEL, SHARE_VERSION, STREAMS_VERSION,
+    TRANSACTION_VERSION, TopicImage, TopicsImage, UNCLEAN_EPOCH_LEVEL, UNVERIFIED_ELR_LEVEL,
+    VALIDATION_VERSION, is_network_acl, supported_features, validation_switch,
 };
 pub use image::{AclChange, AclDifference, StoredAcl, Undeletion};
 pub use image::{DefaultsOwner, DeletionDefaults, UncleanDefault};
@@ -64,7 +65,6 @@ pub use partition::{
     LeaderRecovery, MoveReason, PartitionChanged, PartitionError, PartitionRegistration, PlannerFlags,
 };
 pub use persistent_map::PersistentMap;
-pub use planner_key::PlannerKey;
 pub use record::{MetadataRecord, ReplicasOffline};
 pub use registration::{
     BrokerChanged, BrokerRegistration, DirectoryId, Endpoint, FeatureRange, IncarnationId, SecurityProtocol,

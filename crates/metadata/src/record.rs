@@ -6,8 +6,9 @@ use klamm_types::{
 };
 
 use crate::{
-    AclChange, BrokerChanged, BrokerRegistration, ConfigResource, DefaultsOwner, DeletionDefaults,
-    MetadataImage, PartitionChanged, PartitionRegistration, PlannerKey, RegistryFact, Timeline, Undeletion,
+    AclChange, BrokerChanged, BrokerRegistration, ClusterStateKey, ConfigResource, DefaultsOwner,
+    DeletionDefaults, MetadataImage, PartitionChanged, PartitionRegistration, RegistryFact, Timeline,
+    Undeletion,
 };
 
 /// A record of the metadata log. An image changes only by replaying records in the order of the log.
@@ -129,7 +130,7 @@ impl MetadataRecord {
     }
 }
 
-impl PlannerKey {
+impl ClusterStateKey {
     /// The record that sets or removes the key with this name after the prefix.
     pub fn record(self, name: impl std::fmt::Display, value: Option<String>) -> MetadataRecord {
         MetadataRecord::ConfigChanged { resource: ConfigResource::Planner, key: self.with(name), value }
@@ -139,19 +140,19 @@ impl PlannerKey {
 impl Undeletion {
     /// The record that stores this for `topic`.
     pub fn record(self, topic: TopicId) -> MetadataRecord {
-        PlannerKey::Undeleted.record(topic, Some(self.value()))
+        ClusterStateKey::Undeleted.record(topic, Some(self.value()))
     }
 }
 
 impl AclChange<'_> {
     /// The record that stores the change.
     pub fn record(self) -> MetadataRecord {
-        PlannerKey::AclChange.record(self.name(), Some(self.value()))
+        ClusterStateKey::AclChange.record(self.name(), Some(self.value()))
     }
 
     /// The record that forgets the change.
     pub fn tombstone(self) -> MetadataRecord {
-        PlannerKey::AclChange.record(self.name(), None)
+        ClusterStateKey::AclChange.record(self.name(), None)
     }
 }
 

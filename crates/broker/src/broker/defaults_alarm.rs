@@ -1,7 +1,7 @@
 //! The alarms of a broker whose own defaults differ from the cluster's.
 
 use klamm_metadata::{
-    ConfigResource, DELETION_VERSION, DefaultsOwner, DeletionDefaults, MetadataImage, UNDO_LEVEL,
+    ConfigResource, DELETION_VERSION, DefaultsOwner, DeletionDefaults, MetadataImage, RELEASE_0_5_LEVEL,
     UncleanDefault,
 };
 use klamm_types::{Alarm, AlarmCode, BrokerId};
@@ -29,7 +29,7 @@ pub(super) fn differing_defaults(
     // During a rolling change some broker still has the cluster's value.
     let of_no_broker = of_brokers.iter().copied().fold(applied, DeletionDefaults::without);
     let not_applied = differing.only_those_of(of_no_broker.without(of_all));
-    let is_line_ignored = image.features.has_undo_level()
+    let is_line_ignored = image.features.is_finalized_for_0_5()
         && !not_applied.without(DeletionDefaults::of_file(|_| None)).is_empty();
     let fails_health =
         is_line_ignored || keeps_for_removed_broker(image, applied.only_those_of(not_applied), &of_brokers);
@@ -97,7 +97,7 @@ fn keeps_for_removed_broker(
     of_brokers: &[DeletionDefaults],
 ) -> bool {
     let is_upgraded = image.cluster.brokers().all(|broker| {
-        broker.feature(DELETION_VERSION).is_some_and(|range| range.supports(UNDO_LEVEL))
+        broker.feature(DELETION_VERSION).is_some_and(|range| range.supports(RELEASE_0_5_LEVEL))
             && image.reported_defaults_of(broker.id).is_some()
     });
     let restored = image.reported_defaults().filter(|(owner, _)| *owner == DefaultsOwner::Restored);
@@ -164,8 +164,8 @@ fn pairs(values: DeletionDefaults) -> String {
 #[cfg(test)]
 mod tests {
     use klamm_metadata::{
-        BrokerRegistration, DirectoryId, FeatureRange, IncarnationId, MetadataDelta, MetadataRecord,
-        PlannerKey,
+        BrokerRegistration, ClusterStateKey, DirectoryId, FeatureRange, IncarnationId, MetadataDelta,
+        MetadataRecord,
     };
     use klamm_types::BrokerEpoch;
 
@@ -202,8 +202,8 @@ mod tests {
         delta.replay(&MetadataRecord::BrokerRegistered(registration)).unwrap();
         delta.replay(&file(own).record(DefaultsOwner::Broker(BROKER))).unwrap();
         delta.replay(&file(applied).record(origin)).unwrap();
-        if level == UNDO_LEVEL {
-            let key = PlannerKey::ClusterDefaults.text();
+        if level == RELEASE_0_5_LEVEL {
+            let key = ClusterStateKey::ClusterDefaults.text();
             delta.replay(&setting(ConfigResource::Planner, key, &file(applied).to_string())).unwrap();
         }
         delta

@@ -2,7 +2,7 @@
 //! what follows from them for the cluster.
 
 use klamm_metadata::{
-    ConfigResource, DefaultsOwner, DeletionDefaults, MetadataImage, MetadataRecord, PlannerKey,
+    ClusterStateKey, ConfigResource, DefaultsOwner, DeletionDefaults, MetadataImage, MetadataRecord,
     UncleanDefault,
 };
 use klamm_types::{BrokerEpoch, BrokerId};
@@ -72,7 +72,7 @@ fn keep_extension(draft: &mut Draft, extended: DeletionDefaults) {
     set_for_all_brokers(draft, overridden);
     draft.push(MetadataRecord::ConfigChanged {
         resource: ConfigResource::Planner,
-        key: PlannerKey::ClusterDefaults.text().to_owned(),
+        key: ClusterStateKey::ClusterDefaults.text().to_owned(),
         value: Some(stored.longest(extended).to_string()),
     });
 }
@@ -84,8 +84,11 @@ fn follow_files(draft: &mut Draft, image: &MetadataImage, config: &ControlConfig
         keep_dynamic_values(draft, image);
     }
     let differences = [
-        (PlannerKey::LowestMinIsr, lowest_min_isr(image, config).map(|lowest| lowest.to_string())),
-        (PlannerKey::UncleanDefault, unclean_default(image, config).map(|unclean| unclean.text().to_owned())),
+        (ClusterStateKey::LowestMinIsr, lowest_min_isr(image, config).map(|lowest| lowest.to_string())),
+        (
+            ClusterStateKey::UncleanDefault,
+            unclean_default(image, config).map(|unclean| unclean.text().to_owned()),
+        ),
     ];
     values.extend(differences.map(|(key, value)| (key.text().to_owned(), value)));
     configuration_control::apply(draft, &ConfigResource::Planner, values, config);

@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 
 use klamm_metadata::{
-    BrokerLoad, ConfigResource, MetadataImage, MetadataRecord, PartitionRegistration, PlannerKey, Timeline,
-    snapshot_records,
+    BrokerLoad, ClusterStateKey, ConfigResource, MetadataImage, MetadataRecord, PartitionRegistration,
+    Timeline, snapshot_records,
 };
 use klamm_types::{BrokerId, QuorumId};
 
@@ -85,7 +85,7 @@ fn outlives_the_disks(record: &MetadataRecord) -> bool {
         // The settings of a single broker name its files and directories.
         R::ConfigChanged { resource: ConfigResource::Broker(_), .. } => false,
         R::ConfigChanged { resource: ConfigResource::Planner, key, .. } => {
-            PlannerKey::parse(key).is_some_and(|(kind, _)| kind.survives_restore())
+            ClusterStateKey::parse(key).is_some_and(|(kind, _)| kind.survives_restore())
         }
         R::ConfigChanged { key, .. } => !STALE_SETTINGS.contains(&key.as_str()),
         _ => true,

@@ -3,7 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use klamm_metadata::{ConfigResource, MetadataImage, MetadataRecord, PlannerKey, TrashedTopic, Undeletion};
+use klamm_metadata::{
+    ClusterStateKey, ConfigResource, MetadataImage, MetadataRecord, TrashedTopic, Undeletion,
+};
 use klamm_types::{Timestamp, TopicId};
 
 use crate::decision::draft::Draft;
@@ -60,7 +62,7 @@ pub(crate) fn release_retention(draft: &mut Draft, before: &MetadataImage) {
 /// The record that pauses the writes to `topic`, or ends that if `pause_ms` is 0.
 pub(super) fn write_pause(topic: TopicId, now: Timestamp, pause_ms: u32) -> MetadataRecord {
     let end = now.plus_millis(i64::from(pause_ms).min(WRITE_PAUSE_MS_MAX));
-    PlannerKey::WritePause.record(topic, (pause_ms > 0).then(|| end.0.to_string()))
+    ClusterStateKey::WritePause.record(topic, (pause_ms > 0).then(|| end.0.to_string()))
 }
 
 /// Ends the pauses that are over, and forgets the undeletes of erased topics. If the time is in
@@ -70,7 +72,7 @@ pub(super) fn expire(image: &MetadataImage, agreed: Option<Timestamp>) -> Vec<Me
     let pauses = image.write_pauses().filter(|(_, end)| !lasts(*end));
     let undeletions = image.undeletions().filter_map(|(id, undeletion)| {
         if image.live_or_trashed_topic(id).is_none() {
-            return Some(PlannerKey::Undeleted.record(id, None));
+            return Some(ClusterStateKey::Undeleted.record(id, None));
         }
         // The grace may have been lowered since.
         let end = undeletion
@@ -80,5 +82,5 @@ pub(super) fn expire(image: &MetadataImage, agreed: Option<Timestamp>) -> Vec<Me
         (retention_pause != undeletion.retention_pause)
             .then(|| Undeletion { retention_pause, ..undeletion }.record(id))
     });
-    pauses.map(|(id, _)| PlannerKey::WritePause.record(id, None)).chain(undeletions).collect()
+    pauses.map(|(id, _)| ClusterStateKey::WritePause.record(id, None)).chain(undeletions).collect()
 }

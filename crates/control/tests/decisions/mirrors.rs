@@ -170,7 +170,7 @@ fn the_record_outlasts_the_trash_and_goes_with_the_last_copy() {
         assert_eq!(write(&mut cluster, key, "version=1"), Err(ErrorCode::InvalidUpdateVersion));
     }
     assert_eq!(write(&mut cluster, fact("not-mirrored"), "moved"), Ok(()));
-    assert!(PlannerKey::Mirror.survives_restore());
+    assert!(ClusterStateKey::Mirror.survives_restore());
     let sequence = cluster.image.trash.next_sequence();
     let trashed = MetadataRecord::TopicTrashed { id, sequence, deleted_at: None };
     for (record, kept) in [(trashed, 2), (MetadataRecord::TopicPurged { id }, 0)] {

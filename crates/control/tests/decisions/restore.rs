@@ -360,8 +360,8 @@ fn of_the_planners_keys_a_restore_keeps_the_schemas_and_merges_the_defaults() {
         "without-store/1",
     ];
     let records = kept.into_iter().chain(dropped).map(|key| {
-        let (kind, _) = PlannerKey::parse(key).expect("release 0.4.0 stores this key");
-        let value = if kind == PlannerKey::Defaults { "log.retention.ms=-1" } else { "7" };
+        let (kind, _) = ClusterStateKey::parse(key).expect("release 0.4.0 stores this key");
+        let value = if kind == ClusterStateKey::Defaults { "log.retention.ms=-1" } else { "7" };
         MetadataRecord::ConfigChanged {
             resource: ConfigResource::Planner,
             key: key.to_owned(),

@@ -108,7 +108,7 @@ impl KnownPositions {
         is_member: bool,
         mut partitions: impl Iterator<Item = NamedPartition<'a>>,
     ) -> bool {
-        if !image.features.has_undo_level() {
+        if !image.features.is_finalized_for_0_5() {
             return false;
         }
         let group = hash(group);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use klamm_types::{Timestamp, TopicName};
 
-use crate::{ConfigResource, MetadataImage, PlannerKey, TrashedTopic};
+use crate::{ClusterStateKey, ConfigResource, MetadataImage, TrashedTopic};
 
 const LITERAL: &str = "TOPIC/LITERAL/";
 const PREFIXED: &str = "TOPIC/PREFIXED/";
@@ -74,7 +74,7 @@ impl<'a> AclChange<'a> {
     fn parse(key: &str, value: &'a str) -> Option<Self> {
         let mut fields = value.splitn(4, ' ');
         Some(Self {
-            number: PlannerKey::AclChange.name_in(key)?.parse().ok()?,
+            number: ClusterStateKey::AclChange.name_in(key)?.parse().ok()?,
             at: fields.next()?.parse().ok().map(Timestamp),
             is_removal: fields.next()? == "removed",
             acl: StoredAcl { pattern: fields.next()?, entry: fields.next()? },
@@ -92,7 +92,7 @@ pub struct AclDifference<'a> {
 impl MetadataImage {
     /// The stored changes, oldest first.
     pub fn acl_changes(&self) -> impl Iterator<Item = AclChange<'_>> {
-        let stored = self.configs.of_planner(PlannerKey::AclChange.text());
+        let stored = self.configs.of_planner(ClusterStateKey::AclChange.text());
         stored.filter_map(|(key, value)| AclChange::parse(key, value))
     }
 

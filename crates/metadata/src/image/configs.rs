@@ -8,7 +8,7 @@ use std::sync::Arc;
 use klamm_types::TopicName;
 
 use super::acl_index::AclIndex;
-use crate::{ConfigResource, PersistentMap, PlannerKey};
+use crate::{ClusterStateKey, ConfigResource, PersistentMap};
 
 /// The settings of topics, brokers, groups and metrics subscriptions. Values are text, as Kafka carries them.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -41,7 +41,7 @@ impl ConfigurationsImage {
     }
 
     /// The names after the prefix in all keys of this kind.
-    pub(super) fn planner_names(&self, kind: PlannerKey) -> impl Iterator<Item = &str> {
+    pub(super) fn state_names(&self, kind: ClusterStateKey) -> impl Iterator<Item = &str> {
         self.of_planner(kind.text()).filter_map(move |(key, _)| kind.name_in(key))
     }
 

@@ -3,7 +3,7 @@
 //! only extend retention.
 //!
 //! The controller stores these values, and those that each broker reports from its file, under
-//! [keys of the planner](PlannerKey). So backups have them, and nodes that do not know the keys keep them.
+//! [cluster state](ClusterStateKey). So backups have them, and nodes that do not know the keys keep them.
 //!
 //! Nodes of 0.4.0 apply the longest of the reported values. All nodes do so until the cluster has values of
 //! its own, which needs level 2 of `klamm.deletion.version`.
@@ -13,7 +13,7 @@ use std::fmt;
 
 use klamm_types::{BrokerId, mutant};
 
-use crate::{ConfigResource, MetadataImage, PlannerKey};
+use crate::{ClusterStateKey, ConfigResource, MetadataImage};
 
 const RESTORED: &str = "restored";
 const DAY_MS: i64 = 86_400_000;
@@ -257,7 +257,7 @@ pub enum DefaultsOwner {
 impl DefaultsOwner {
     /// Returns `None` for the other settings of [`ConfigResource::Planner`].
     pub fn parse(key: &str) -> Option<Self> {
-        match PlannerKey::Defaults.name_in(key)? {
+        match ClusterStateKey::Defaults.name_in(key)? {
             RESTORED => Some(Self::Restored),
             id => id.parse().ok().map(|id| Self::Broker(BrokerId(id))),
         }
@@ -265,8 +265,8 @@ impl DefaultsOwner {
 
     pub(crate) fn key(self) -> String {
         match self {
-            Self::Broker(id) => PlannerKey::Defaults.with(id),
-            Self::Restored => PlannerKey::Defaults.with(RESTORED),
+            Self::Broker(id) => ClusterStateKey::Defaults.with(id),
+            Self::Restored => ClusterStateKey::Defaults.with(RESTORED),
         }
     }
 }
@@ -295,7 +295,7 @@ impl UncleanDefault {
 impl MetadataImage {
     /// The values in the file of each owner.
     pub fn reported_defaults(&self) -> impl Iterator<Item = (DefaultsOwner, DeletionDefaults)> {
-        let own = self.configs.of_planner(PlannerKey::Defaults.text());
+        let own = self.configs.of_planner(ClusterStateKey::Defaults.text());
         own.filter_map(|(key, value)| Some((DefaultsOwner::parse(key)?, DeletionDefaults::parse(value))))
     }
 
@@ -315,7 +315,7 @@ impl MetadataImage {
     }
 
     fn stored_defaults_text(&self) -> Option<&str> {
-        self.configs.value(&ConfigResource::Planner, PlannerKey::ClusterDefaults.text())
+        self.configs.value(&ConfigResource::Planner, ClusterStateKey::ClusterDefaults.text())
     }
 
     /// The values among the dynamic settings of `resource`.
@@ -340,7 +340,7 @@ impl MetadataImage {
     /// and its replicas follow the log start offsets of other leaders, so no broker may delete earlier.
     fn extended_by_brokers(&self, values: DeletionDefaults) -> DeletionDefaults {
         // A removed broker counts until the controller has taken over its values and dropped its report.
-        let reports = self.configs.of_planner(PlannerKey::Defaults.text());
+        let reports = self.configs.of_planner(ClusterStateKey::Defaults.text());
         let resources = reports.filter_map(|(key, _)| match DefaultsOwner::parse(key)? {
             DefaultsOwner::Broker(id) => Some(ConfigResource::Broker(id)),
             DefaultsOwner::Restored => None,
@@ -410,13 +410,13 @@ impl MetadataImage {
     /// The lowest `min.insync.replicas` in a broker's file, if that is below the controller's. A leader of
     /// 0.4.0 applies it, and commits records without replicas that the controller would keep eligible.
     pub fn lowest_min_isr(&self) -> Option<u16> {
-        self.configs.value(&ConfigResource::Planner, PlannerKey::LowestMinIsr.text())?.parse().ok()
+        self.configs.value(&ConfigResource::Planner, ClusterStateKey::LowestMinIsr.text())?.parse().ok()
     }
 
     /// What the nodes' files say about unclean elections; `None` if none allows them. The controller stores
     /// this, so that brokers can show it and an election need not compare all files.
     pub fn unclean_default(&self) -> Option<UncleanDefault> {
-        let stored = self.configs.value(&ConfigResource::Planner, PlannerKey::UncleanDefault.text())?;
+        let stored = self.configs.value(&ConfigResource::Planner, ClusterStateKey::UncleanDefault.text())?;
         let all =
             [UncleanDefault::Allowed, UncleanDefault::DeniedByController, UncleanDefault::DeniedByBrokers];
         all.into_iter().find(|one| one.text() == stored)

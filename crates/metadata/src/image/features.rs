@@ -43,9 +43,9 @@ pub const VALIDATION_VERSION: &str = "klamm.validation.version";
 /// node cannot read them, so it cannot be lowered. Mirrors need it too, since such a node would ignore them.
 pub const DELETION_VERSION: &str = "klamm.deletion.version";
 
-/// The level of [`DELETION_VERSION`] from which a deletion suspends the whole topic, and the cluster stores
-/// one value of each default that deletes.
-pub const UNDO_LEVEL: u16 = 2;
+/// The level of [`DELETION_VERSION`] that enables everything that release 0.5.0 added to the stored data: the
+/// offsets and ACLs of deleted topics, the cluster-wide retention defaults, and the record of mirrors.
+pub const RELEASE_0_5_LEVEL: u16 = 2;
 
 /// The feature whose level 1 allows ACLs whose host is a network. An older broker would match no client with
 /// them, and so ignore a denial.
@@ -87,7 +87,7 @@ pub fn supported_features() -> Vec<FeatureRange> {
     vec![
         range(GROUP_VERSION, (0, 1)),
         range(ACL_VERSION, (0, 1)),
-        range(DELETION_VERSION, (0, UNDO_LEVEL)),
+        range(DELETION_VERSION, (0, RELEASE_0_5_LEVEL)),
         range(VALIDATION_VERSION, (0, 1)),
         range(METADATA_VERSION, METADATA_VERSION_LEVELS),
         range(SHARE_VERSION, (0, DEAD_LETTERS_LEVEL)),
@@ -120,9 +120,9 @@ impl FeaturesImage {
         self.levels.get(feature).copied().unwrap_or(0)
     }
 
-    /// Whether [`DELETION_VERSION`] is at least 2, which nodes of 0.4.0 do not support.
-    pub fn has_undo_level(&self) -> bool {
-        self.level(DELETION_VERSION) >= UNDO_LEVEL
+    /// Whether the upgrade to 0.5.0 or later is finalized, so that no node of 0.4.0 can join.
+    pub fn is_finalized_for_0_5(&self) -> bool {
+        self.level(DELETION_VERSION) >= RELEASE_0_5_LEVEL
     }
 
     /// All features that are on, ordered by name.

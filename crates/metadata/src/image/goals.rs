@@ -13,7 +13,7 @@ use std::fmt;
 
 use klamm_types::{BrokerId, TopicId};
 
-use crate::{ConfigResource, MetadataImage, PlannerKey};
+use crate::{ClusterStateKey, ConfigResource, MetadataImage};
 
 /// An operator's goal for one node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -45,8 +45,8 @@ impl Goal {
     /// accepted.
     pub fn parse(key: &str, value: &str) -> Option<Self> {
         let broker = |text: &str| text.parse().ok().filter(|id| *id >= 0).map(BrokerId);
-        let goal = match PlannerKey::parse(key)? {
-            (PlannerKey::NodeGoal, id) => {
+        let goal = match ClusterStateKey::parse(key)? {
+            (ClusterStateKey::NodeGoal, id) => {
                 let id = broker(id)?;
                 let goal = match value.split_once(':') {
                     Some((_, other)) => NodeGoal::Replace(broker(other).filter(|other| *other != id)?),
@@ -55,11 +55,11 @@ impl Goal {
                 };
                 Self::Node(id, goal)
             }
-            (PlannerKey::ReplicasGoal, id) => {
+            (ClusterStateKey::ReplicasGoal, id) => {
                 Self::Replicas(id.parse().ok()?, value.parse().ok().filter(|count| *count > 0)?)
             }
-            (PlannerKey::BalanceGoal, _) => Self::Balance { unpins: value == "all" },
-            (PlannerKey::Automatic, _) => Self::AutomaticByDefault,
+            (ClusterStateKey::BalanceGoal, _) => Self::Balance { unpins: value == "all" },
+            (ClusterStateKey::Automatic, _) => Self::AutomaticByDefault,
             _ => return None,
         };
         (goal.key() == key && goal.value() == value).then_some(goal)
@@ -67,10 +67,10 @@ impl Goal {
 
     pub fn key(self) -> String {
         match self {
-            Self::Node(id, _) => PlannerKey::NodeGoal.with(id),
-            Self::Balance { .. } => PlannerKey::BalanceGoal.text().to_owned(),
-            Self::Replicas(topic, _) => PlannerKey::ReplicasGoal.with(topic),
-            Self::AutomaticByDefault => PlannerKey::Automatic.text().to_owned(),
+            Self::Node(id, _) => ClusterStateKey::NodeGoal.with(id),
+            Self::Balance { .. } => ClusterStateKey::BalanceGoal.text().to_owned(),
+            Self::Replicas(topic, _) => ClusterStateKey::ReplicasGoal.with(topic),
+            Self::AutomaticByDefault => ClusterStateKey::Automatic.text().to_owned(),
         }
     }
 

@@ -9,7 +9,7 @@ use klamm_types::{
 };
 
 use super::MetadataImage;
-use crate::{ConfigResource, PlannerKey};
+use crate::{ClusterStateKey, ConfigResource};
 
 /// The settings of a topic that is or was a mirror.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -40,12 +40,12 @@ impl MetadataImage {
 
     /// The entries of the mirrors' record whose keys begin with `prefix`.
     pub fn mirror_entries(&self, prefix: &str) -> impl Iterator<Item = (&str, &str)> + use<'_> {
-        let stored = self.configs.of_planner(PlannerKey::Mirror.with(prefix));
-        stored.filter_map(|(key, value)| Some((PlannerKey::Mirror.name_in(key)?, value)))
+        let stored = self.configs.of_planner(ClusterStateKey::Mirror.with(prefix));
+        stored.filter_map(|(key, value)| Some((ClusterStateKey::Mirror.name_in(key)?, value)))
     }
 
     pub fn mirror_entry(&self, key: MirrorKey<'_>) -> Option<&str> {
-        self.configs.value(&ConfigResource::Planner, &PlannerKey::Mirror.with(key))
+        self.configs.value(&ConfigResource::Planner, &ClusterStateKey::Mirror.with(key))
     }
 
     pub fn mirrored_partition(&self, topic: TopicId, partition: PartitionId) -> Option<PartitionRecord> {

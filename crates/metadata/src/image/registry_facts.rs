@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use klamm_types::{TopicId, TopicName};
 
-use crate::{ConfigResource, MetadataImage, PlannerKey, TopicImage};
+use crate::{ClusterStateKey, ConfigResource, MetadataImage, TopicImage};
 
 /// The topic that registries use by default. It counts without a fact, since other registries set none.
 const DEFAULT_TOPIC: &str = "_schemas";
@@ -33,24 +33,24 @@ pub enum RegistryFact<'a> {
 impl<'a> RegistryFact<'a> {
     /// Parses a stored fact. Returns `None` for the other settings of the resource.
     pub fn parse(key: &'a str, value: &str) -> Option<Self> {
-        match PlannerKey::parse(key)? {
-            (PlannerKey::SchemaTopic, name) => Some(Self::Topic { name, id: value.parse().ok()? }),
-            (PlannerKey::SchemaId, place) => {
+        match ClusterStateKey::parse(key)? {
+            (ClusterStateKey::SchemaTopic, name) => Some(Self::Topic { name, id: value.parse().ok()? }),
+            (ClusterStateKey::SchemaId, place) => {
                 let (topic, context) = place.split_once('/')?;
                 Some(Self::HighestId { topic, context, id: value.parse().ok()? })
             }
-            (PlannerKey::SchemaFloor, _) => value.parse().ok().map(Self::Floor),
+            (ClusterStateKey::SchemaFloor, _) => value.parse().ok().map(Self::Floor),
             _ => None,
         }
     }
 
     pub fn key(self) -> String {
         match self {
-            Self::Topic { name, .. } => PlannerKey::SchemaTopic.with(name),
+            Self::Topic { name, .. } => ClusterStateKey::SchemaTopic.with(name),
             Self::HighestId { topic, context, .. } => {
-                PlannerKey::SchemaId.with(format_args!("{topic}/{context}"))
+                ClusterStateKey::SchemaId.with(format_args!("{topic}/{context}"))
             }
-            Self::Floor(_) => PlannerKey::SchemaFloor.text().to_owned(),
+            Self::Floor(_) => ClusterStateKey::SchemaFloor.text().to_owned(),
         }
     }
 
@@ -64,13 +64,13 @@ impl<'a> RegistryFact<'a> {
 
 impl MetadataImage {
     pub fn registry_facts(&self) -> impl Iterator<Item = RegistryFact<'_>> {
-        let kinds = [PlannerKey::SchemaFloor, PlannerKey::SchemaId, PlannerKey::SchemaTopic];
+        let kinds = [ClusterStateKey::SchemaFloor, ClusterStateKey::SchemaId, ClusterStateKey::SchemaTopic];
         kinds.into_iter().flat_map(|kind| self.registry_facts_below(kind.text().to_owned()))
     }
 
     /// The contexts of the registry in `topic` that have a fact, with their highest ids.
     pub fn highest_schema_ids(&self, topic: &str) -> impl Iterator<Item = (&str, u32)> + use<'_> {
-        let prefix = PlannerKey::SchemaId.with(format_args!("{topic}/"));
+        let prefix = ClusterStateKey::SchemaId.with(format_args!("{topic}/"));
         self.registry_facts_below(prefix).filter_map(|fact| match fact {
             RegistryFact::HighestId { context, id, .. } => Some((context, id)),
             _ => None,
@@ -79,13 +79,13 @@ impl MetadataImage {
 
     /// The id above which all new schema ids lie; 0 unless the cluster was restored.
     pub fn schema_id_floor(&self) -> u32 {
-        let stored = self.configs.value(&ConfigResource::Planner, PlannerKey::SchemaFloor.text());
+        let stored = self.configs.value(&ConfigResource::Planner, ClusterStateKey::SchemaFloor.text());
         stored.and_then(|value| value.parse().ok()).unwrap_or(0)
     }
 
     /// The existing topics that hold schemas.
     pub fn schema_topics(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
-        let prefix = PlannerKey::SchemaTopic.text().to_owned();
+        let prefix = ClusterStateKey::SchemaTopic.text().to_owned();
         let marked = self.registry_facts_below(prefix).filter_map(|fact| match fact {
             RegistryFact::Topic { name, id } if name != DEFAULT_TOPIC => self.topics.topic(id),
             _ => None,

@@ -6,23 +6,23 @@
 
 use klamm_types::BrokerId;
 
-use crate::{ConfigResource, MetadataImage, PlannerKey};
+use crate::{ClusterStateKey, ConfigResource, MetadataImage};
 
 const USED: &str = "used";
 
 /// The key of the entry of `broker`. Its value does not matter.
 pub fn unreadable_store_key(broker: BrokerId) -> String {
-    PlannerKey::WithoutStore.with(broker)
+    ClusterStateKey::WithoutStore.with(broker)
 }
 
 /// The key and the value of the entry of the store at `location`.
 pub fn used_store_entry(location: &str) -> (String, &'static str) {
-    (PlannerKey::UsedStore.with(location), USED)
+    (ClusterStateKey::UsedStore.with(location), USED)
 }
 
 /// Whether this setting is one that [`used_store_entry`] returns.
 pub fn is_used_store_entry(key: &str, value: &str) -> bool {
-    PlannerKey::UsedStore.name_in(key).is_some() && value == USED
+    ClusterStateKey::UsedStore.name_in(key).is_some() && value == USED
 }
 
 impl MetadataImage {
@@ -34,7 +34,7 @@ impl MetadataImage {
     /// The brokers whose last report was that they cannot read the store.
     pub fn brokers_without_store(&self) -> impl Iterator<Item = BrokerId> {
         self.configs
-            .planner_names(PlannerKey::WithoutStore)
+            .state_names(ClusterStateKey::WithoutStore)
             .filter_map(|name| name.parse().ok().map(BrokerId))
     }
 }

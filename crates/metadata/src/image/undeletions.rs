@@ -3,7 +3,7 @@
 
 use klamm_types::{LeaderEpoch, Timestamp, TopicId};
 
-use crate::{ConfigResource, MetadataImage, PlannerKey};
+use crate::{ClusterStateKey, ConfigResource, MetadataImage};
 
 /// The last return of a topic from the trash. A topic that is put aside passes through the trash too.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -38,12 +38,14 @@ impl Undeletion {
 impl MetadataImage {
     pub fn undeletion(&self, topic: TopicId) -> Option<Undeletion> {
         // Most clusters have no such topic, and then no key is built.
-        self.configs.planner_names(PlannerKey::Undeleted).next()?;
-        Undeletion::parse(self.configs.value(&ConfigResource::Planner, &PlannerKey::Undeleted.with(topic))?)
+        self.configs.state_names(ClusterStateKey::Undeleted).next()?;
+        Undeletion::parse(
+            self.configs.value(&ConfigResource::Planner, &ClusterStateKey::Undeleted.with(topic))?,
+        )
     }
 
     pub fn undeletions(&self) -> impl Iterator<Item = (TopicId, Undeletion)> {
-        let values = self.planner_values_by_topic(PlannerKey::Undeleted);
+        let values = self.state_by_topic(ClusterStateKey::Undeleted);
         values.filter_map(|(topic, value)| Some((topic, Undeletion::parse(value)?)))
     }
 
@@ -54,7 +56,7 @@ impl MetadataImage {
 
     /// The topics whose writes are paused, each with the time at which the controller ends that.
     pub fn write_pauses(&self) -> impl Iterator<Item = (TopicId, Timestamp)> {
-        let values = self.planner_values_by_topic(PlannerKey::WritePause);
+        let values = self.state_by_topic(ClusterStateKey::WritePause);
         values.filter_map(|(topic, end)| Some((topic, Timestamp(end.parse().ok()?))))
     }
 
@@ -63,7 +65,7 @@ impl MetadataImage {
         self.write_pauses().any(|(paused, _)| paused == topic)
     }
 
-    fn planner_values_by_topic(&self, kind: PlannerKey) -> impl Iterator<Item = (TopicId, &str)> {
+    fn state_by_topic(&self, kind: ClusterStateKey) -> impl Iterator<Item = (TopicId, &str)> {
         let stored = self.configs.of_planner(kind.text());
         stored.filter_map(move |(key, value)| Some((kind.name_in(key)?.parse().ok()?, value)))
     }

@@ -144,7 +144,7 @@ fn check_expirations(
         keys::TRANSACTIONAL_ID_EXPIRATION_MS.name(),
     ];
     match names.into_iter().find_map(|name| settings.get_key_value(name)) {
-        Some((key, value)) if !image.features.has_undo_level() => Err(ConfigValueError::BadValue {
+        Some((key, value)) if !image.features.is_finalized_for_0_5() => Err(ConfigValueError::BadValue {
             key: key.clone(),
             value: value.clone(),
             allowed: format!("it needs level 2 of {DELETION_VERSION}; raise it with `klamm cluster upgrade`"),

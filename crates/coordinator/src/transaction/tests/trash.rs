@@ -116,7 +116,7 @@ fn a_deletion_after_the_decision_postpones_the_marker_until_the_topic_is_erased(
 #[test]
 fn a_pause_of_writes_holds_back_only_the_next_transaction() {
     let pause =
-        |end: Option<&str>| klamm_metadata::PlannerKey::WritePause.record(OLD, end.map(str::to_owned));
+        |end: Option<&str>| klamm_metadata::ClusterStateKey::WritePause.record(OLD, end.map(str::to_owned));
     let (mut bed, producer) = Bed::writing();
     bed.change(&[pause(Some("1"))]);
     assert_eq!(bed.add(producer, false), ErrorCode::None);

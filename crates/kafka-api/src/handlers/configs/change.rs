@@ -11,7 +11,7 @@ use klamm_broker::backup::Backups;
 use klamm_broker::storage::cordon;
 use klamm_broker_coordinators::DeadLetterConfig;
 use klamm_config::{dead_letters, keys};
-use klamm_metadata::PlannerKey;
+use klamm_metadata::ClusterStateKey;
 use klamm_pb::controller::v1::config_operation::Kind;
 use klamm_pb::controller::v1::submit_request::Change;
 use klamm_pb::controller::v1::submit_response::Outcome;
@@ -324,7 +324,7 @@ fn check_keys(operations: &[Operation]) -> Result<(), ApiError> {
 fn planner_prefix(kind: i8) -> Option<&'static str> {
     match PrivateResource::from_code(kind)? {
         PrivateResource::Plan => Some(""),
-        PrivateResource::MirrorRecord => Some(PlannerKey::Mirror.text()),
+        PrivateResource::MirrorRecord => Some(ClusterStateKey::Mirror.text()),
         _ => None,
     }
 }

@@ -1,4 +1,4 @@
-use klamm_metadata::{ConfigResource, DefaultsOwner, DeletionDefaults, PlannerKey};
+use klamm_metadata::{ClusterStateKey, ConfigResource, DefaultsOwner, DeletionDefaults};
 use klamm_types::BrokerId;
 
 use super::*;
@@ -215,7 +215,7 @@ fn a_broker_shows_the_applied_retention_also_in_the_unit_of_its_file() {
         let stored = format!("log.retention.ms={applied_ms}");
         test.learn(&[
             file.record(DefaultsOwner::Broker(BrokerId(1))),
-            setting(ConfigResource::Planner, PlannerKey::ClusterDefaults.text(), &stored),
+            setting(ConfigResource::Planner, ClusterStateKey::ClusterDefaults.text(), &stored),
         ]);
         assert_eq!(only(&test, BROKER, "1", "log.retention.hours").value.as_deref(), Some(hours));
         assert_eq!(only(&test, BROKER, "1", "log.retention.minutes").value, None);

@@ -83,7 +83,7 @@ async fn run(
 }
 
 fn check(image: &MetadataImage, topic: &TopicImage, target: Option<&TopicImage>) -> Result<(), ApiError> {
-    if !image.features.has_undo_level() {
+    if !image.features.is_finalized_for_0_5() {
         let reason = format!("a recovery needs {DELETION_VERSION} 2; raise it with `klamm cluster upgrade`");
         return Err(ApiError::new(ErrorCode::UnsupportedVersion, reason));
     }

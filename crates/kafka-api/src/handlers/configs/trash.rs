@@ -50,7 +50,7 @@ pub(crate) fn entries(image: &MetadataImage) -> Result<Vec<Entry>, ApiError> {
 
 /// What an undelete needs to know about the topic `NAME/ID`, which exists or is deleted.
 pub(crate) fn entries_of_topic(image: &MetadataImage, resource: &str) -> Result<Vec<Entry>, ApiError> {
-    if !image.features.has_undo_level() {
+    if !image.features.is_finalized_for_0_5() {
         return Err(ApiError::new(ErrorCode::UnsupportedVersion, format!("this needs {DELETION_VERSION} 2")));
     }
     let topic = resource.split_once('/').and_then(|(name, id)| {

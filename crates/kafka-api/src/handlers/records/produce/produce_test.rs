@@ -1,5 +1,5 @@
 use klamm_log::LogSlice;
-use klamm_metadata::{MetadataRecord, PartitionChanged, PartitionRegistration, PlannerKey, Undeletion};
+use klamm_metadata::{ClusterStateKey, MetadataRecord, PartitionChanged, PartitionRegistration, Undeletion};
 use klamm_protocol::messages::produce_response::{LeaderIdAndEpoch, PartitionProduceResponse};
 use klamm_record::{BatchBuilder, Batches, Compression, EndTxnMarker, TimestampType, TransactionResult};
 use klamm_types::{
@@ -377,9 +377,9 @@ async fn after_an_undelete_a_producer_skips_sequences_once_and_stays_in_order() 
     assert_eq!(send(0).await, Ok(0));
     undelete(&test).await;
     assert_eq!(send(0).await, Ok(0), "a retry from before the deletion");
-    test.learn(&[PlannerKey::WritePause.record(topic_id(1), Some("1".to_owned()))]).await;
+    test.learn(&[ClusterStateKey::WritePause.record(topic_id(1), Some("1".to_owned()))]).await;
     assert_eq!(send(50).await, Err(ErrorCode::NotEnoughReplicas));
-    test.learn(&[PlannerKey::WritePause.record(topic_id(1), None)]).await;
+    test.learn(&[ClusterStateKey::WritePause.record(topic_id(1), None)]).await;
     assert!(send(52).await.unwrap_err().is_retriable(), "the refused batch comes first");
     assert_eq!([send(50).await, send(52).await, send(50).await], [Ok(2), Ok(4), Ok(2)]);
     assert!(send(20).await.is_err(), "a skipped batch is not in this log");

@@ -3,18 +3,19 @@
 //!
 //! That resource holds all small state that has no record of its own, because Kafka's tools neither list nor
 //! replace it, and nodes keep the keys that they do not know. A restore drops a key that is not listed here.
+//! New state gets a protobuf record instead of a key.
 
 use std::fmt::Display;
 
-macro_rules! planner_keys {
+macro_rules! cluster_state_keys {
     ($($(#[$doc:meta])+ $kind:ident = $text:literal,)+) => {
-        /// A kind of key in the planner's resource.
+        /// A kind of cluster state that is stored as a key and a string.
         #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-        pub enum PlannerKey {
+        pub enum ClusterStateKey {
             $($(#[$doc])+ $kind,)+
         }
 
-        impl PlannerKey {
+        impl ClusterStateKey {
             const ALL: &[Self] = &[$(Self::$kind),+];
 
             /// The stored key, or the prefix of the stored keys if it ends with a slash.
@@ -25,7 +26,7 @@ macro_rules! planner_keys {
     };
 }
 
-planner_keys! {
+cluster_state_keys! {
     /// The goal to drain, remove or replace a node.
     NodeGoal = "node/",
     /// The goal to balance the cluster once.
@@ -68,7 +69,7 @@ planner_keys! {
     Mirror = "mirror/",
 }
 
-impl PlannerKey {
+impl ClusterStateKey {
     /// Splits a stored key into its kind and the name after the prefix.
     pub fn parse(key: &str) -> Option<(Self, &str)> {
         Self::ALL.iter().find_map(|kind| Some((*kind, kind.name_in(key)?)))
@@ -117,11 +118,11 @@ mod tests {
 
     #[test]
     fn no_key_is_of_two_kinds() {
-        for kind in PlannerKey::ALL {
-            let kinds = PlannerKey::ALL.iter().filter(|other| other.name_in(kind.text()).is_some());
+        for kind in ClusterStateKey::ALL {
+            let kinds = ClusterStateKey::ALL.iter().filter(|other| other.name_in(kind.text()).is_some());
             assert_eq!(Vec::from_iter(kinds), [kind]);
         }
-        assert_eq!(PlannerKey::parse("store/s3://a/b"), Some((PlannerKey::UsedStore, "s3://a/b")));
-        assert_eq!(PlannerKey::parse("balanced"), None);
+        assert_eq!(ClusterStateKey::parse("store/s3://a/b"), Some((ClusterStateKey::UsedStore, "s3://a/b")));
+        assert_eq!(ClusterStateKey::parse("balanced"), None);
     }
 }
