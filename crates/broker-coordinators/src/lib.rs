@@ -19,7 +19,6 @@ mod forwarding;
 mod groups;
 mod internal_topic;
 mod metrics;
-mod partitioning;
 mod runtime;
 mod share;
 mod tasks;
@@ -33,7 +32,6 @@ pub use groups::{
 };
 pub use internal_topic::InternalTopicConfig;
 pub use metrics::{CoordinatorCounts, CoordinatorMetrics};
-pub use partitioning::partition_for_key;
 pub use runtime::{CoordinatorConfig, CoordinatorRuntime, PendingReply, RequestGuard, TransactionEnd};
 pub use share::leader::{
     FetchLimits, FetchedBatches, FetchedPartition, FetchedRecords, PendingAcknowledgement, ShareError,

@@ -34,7 +34,7 @@ use klamm_broker::partition::{PartitionHandle, PartitionWakeUp};
 use klamm_broker::replica_manager::ReplicaManager;
 use klamm_coordinator::{Context, Shard, TopicChanges};
 use klamm_metadata::{MetadataDelta, MetadataImage, TopicImage};
-use klamm_types::{BrokerId, LeaderEpoch, Offset, PartitionId};
+use klamm_types::{BrokerId, LeaderEpoch, Offset, PartitionId, partition_for_key};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore, mpsc, oneshot};
@@ -45,7 +45,6 @@ use self::host::{RandomNumbers, ShardEvent, ShardHost};
 use self::shard_task::ShardTask;
 use crate::error::CoordinatorError;
 use crate::metrics::CoordinatorMetrics;
-use crate::partitioning::partition_for_key;
 use crate::tasks::spawn;
 
 pub use host::{CoordinatorConfig, RequestGuard, TransactionEnd};

@@ -24,6 +24,7 @@ mod leader_epochs;
 mod mirror;
 mod mutants;
 mod offset;
+mod partitioning;
 mod random;
 mod release;
 mod response_times;
@@ -47,6 +48,7 @@ pub use mirror::{
 };
 pub use mutants::is_chosen_mutant;
 pub use offset::Offset;
+pub use partitioning::partition_for_key;
 pub use random::{SplitMix64, XorShift64};
 pub use release::Release;
 pub use response_times::ResponseTimes;

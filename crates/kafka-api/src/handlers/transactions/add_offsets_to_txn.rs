@@ -4,11 +4,10 @@
 use std::collections::BTreeSet;
 
 use klamm_broker::Deadline;
-use klamm_broker_coordinators::partition_for_key;
 use klamm_coordinator::transaction::{TransactionRequest, TransactionResponse};
 use klamm_protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use klamm_protocol::{ErrorCode, VersionRange};
-use klamm_types::{TopicName, TopicPartition};
+use klamm_types::{TopicName, TopicPartition, partition_for_key};
 
 use crate::dispatch::context::RequestContext;
 use crate::dispatch::table::{Handler, PendingResponse, Response};

@@ -1,6 +1,6 @@
 //! Maps a key to a partition of a coordinator's topic.
 
-use klamm_types::PartitionId;
+use crate::PartitionId;
 
 /// The partition of `key` in a topic with `partitions` partitions, as Kafka's brokers and clients compute it.
 /// `None` if there are no partitions.
