@@ -20,9 +20,7 @@ impl ResourceLimits {
     }
 
     fn below(root: &Path) -> Self {
-        let files = ["memory.max", "memory.high", "memory.limit_in_bytes"];
-        let of_groups =
-            groups(root, "memory").into_iter().flat_map(|dir| files.map(|file| number(&dir.join(file), 0)));
+        let of_groups = groups(root, "memory").into_iter().map(|dir| memory_bytes(&dir));
         // The first line is `MemTotal:`, in KiB.
         let of_machine =
             number(&root.join("proc/meminfo"), 1).map(|kibibytes| kibibytes.saturating_mul(1 << 10));
@@ -31,6 +29,15 @@ impl ResourceLimits {
             cores: groups(root, "cpu").iter().filter_map(|dir| cores(dir)).min_by(f64::total_cmp),
         }
     }
+}
+
+fn memory_bytes(dir: &Path) -> Option<u64> {
+    let own = ["memory.max", "memory.high", "memory.limit_in_bytes"].map(|file| number(&dir.join(file), 0));
+    // A container cannot see the groups above its own. Only version 1 reports their limit.
+    let statistics = read_to_string(dir.join("memory.stat")).unwrap_or_default();
+    let inherited =
+        statistics.lines().find_map(|line| line.strip_prefix("hierarchical_memory_limit ")?.parse().ok());
+    own.into_iter().chain([inherited]).flatten().min()
 }
 
 fn cores(dir: &Path) -> Option<f64> {
@@ -100,6 +107,18 @@ mod tests {
             ("sys/fs/cgroup/pod/node/cpu.max", "20000 100000\n"),
         ]);
         assert_eq!(found, (Some(256), Some(0.2)));
+    }
+
+    #[test]
+    fn the_limit_of_a_hidden_parent_counts_in_version_1() {
+        let found = limits(&[
+            MACHINE,
+            ("proc/self/cgroup", "4:memory:/task/a\n"),
+            ("proc/self/mountinfo", "1 0 0:1 /task/a /sys/fs/cgroup/memory ro - cgroup cgroup rw,memory\n"),
+            ("sys/fs/cgroup/memory/memory.limit_in_bytes", "9223372036854771712\n"),
+            ("sys/fs/cgroup/memory/memory.stat", "rss 4096\nhierarchical_memory_limit 268435456\n"),
+        ]);
+        assert_eq!(found, (Some(256), None));
     }
 
     #[test]

@@ -197,7 +197,7 @@ fn recompress_from_lz4(bencher: Bencher<'_, '_>, codec: Codec) {
     let batch = RecordBatch::parse(&bytes).expect("a batch");
     bencher
         .counter(BytesCount::new(decompressed(Codec::Lz4).len()))
-        .bench(|| recompress(black_box(&batch), codec.into(), u64::MAX).expect("a batch"));
+        .bench(|| recompress(black_box(&batch), codec.into(), u64::MAX, usize::MAX).expect("a batch"));
 }
 
 /// Offsets, epoch and append time, with the CRC adjusted. The cost hardly depends on the batch's size.

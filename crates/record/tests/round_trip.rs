@@ -119,7 +119,7 @@ proptest! {
         let builder = BatchBuilder::new(from.into()).producer(ProducerId(5), ProducerEpoch(0), 12);
         let bytes = build(builder, 40, &records);
         let source = RecordBatch::parse(&bytes).unwrap();
-        let recompressed = recompress(&source, to.into(), NO_LIMIT).unwrap();
+        let recompressed = recompress(&source, to.into(), NO_LIMIT, usize::MAX).unwrap();
         let batch = RecordBatch::parse(&recompressed).unwrap();
         prop_assert_eq!(batch.verify_crc(), Ok(()));
         prop_assert_eq!(batch.attributes().compression(), Ok(to));

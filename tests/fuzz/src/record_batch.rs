@@ -111,9 +111,8 @@ fn check(bytes: &[u8]) {
 /// A valid batch with the corrections that a log makes to its offset deltas and attributes.
 fn as_stored(validated: &Validated<'_>) -> Vec<u8> {
     let bytes = match validated.is_misnumbered {
-        true => {
-            renumber(&validated.batch, Compression::NONE, DECOMPRESSED_MAX as u64).expect("a valid batch")
-        }
+        true => renumber(&validated.batch, Compression::NONE, DECOMPRESSED_MAX as u64, usize::MAX)
+            .expect("a valid batch"),
         false => validated.batch.bytes().to_vec(),
     };
     let batch = RecordBatch::parse(&bytes).expect("a batch");
@@ -133,7 +132,7 @@ fn convert(batch: &RecordBatch<'_>, max_timestamp: Timestamp) {
     let rebuilt = RecordBatch::parse(&rebuilt).expect("a batch");
     assert_eq!(rebuilt.max_timestamp(), max_timestamp);
     let codec = [Codec::Lz4, Codec::Snappy, Codec::Gzip, Codec::Zstd, Codec::None][batch.crc() as usize % 5];
-    let other = recompress(batch, codec.into(), DECOMPRESSED_MAX as u64).expect("a valid batch");
+    let other = recompress(batch, codec.into(), DECOMPRESSED_MAX as u64, usize::MAX).expect("a valid batch");
     let other = RecordBatch::parse(&other).expect("a batch");
     other.verify_crc().expect("a crc");
     let (mut left, mut right) =

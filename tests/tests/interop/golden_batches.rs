@@ -76,7 +76,7 @@ fn validates(batch: &RecordBatch<'_>, written: &[RecordFacts], place: &str) {
 /// With any other codec the batch must have the same records and attributes.
 fn recompresses(batch: &RecordBatch<'_>, place: &str) {
     for codec in Codec::ALL {
-        let bytes = recompress(batch, Compression::from(codec), DECOMPRESSED_BYTES_MAX)
+        let bytes = recompress(batch, Compression::from(codec), DECOMPRESSED_BYTES_MAX, usize::MAX)
             .unwrap_or_else(|error| panic!("{place}: to {codec}: {error}"));
         let again = batches_of(&bytes, place);
         let [again] = again.as_slice() else { panic!("{place}: {} batches in {codec}", again.len()) };

@@ -7,20 +7,17 @@ use std::cell::RefCell;
 use std::io;
 use std::ops::Range;
 
-use klamm_record::{BatchError, BatchHeader, HEADER_LEN, RecordBatch};
+use klamm_record::{BatchError, BatchHeader, HEADER_LEN};
 use klamm_types::{LeaderEpochCache, Offset};
 
 use crate::disk::fs::{LogFile, read_up_to_at};
 use crate::error::{Describe as _, ReadError};
 use crate::read::offsets::DamagedRange;
 use crate::read::reader::LogReader;
-use crate::segment::scan::Scanned;
+use crate::segment::scan::{CRC_START, Scanned};
 use crate::segment::{Segment, is_out_of_reach};
 
-/// A thread keeps no larger buffer between reads.
-const BUFFER_BYTES_MAX: usize = 2 << 20;
-/// Bytes that are read at once, unless a batch is larger. They are still in the processor's cache for the
-/// checksum.
+/// Bytes that are read at once. They are still in the processor's cache for the checksum.
 const WINDOW_BYTES: usize = 128 << 10;
 
 thread_local! {
@@ -59,9 +56,7 @@ impl LogReader {
         let sound_end = damage_starts.filter(|start| *start > offsets.start).min().unwrap_or(bound);
         let result = check(&mut window, len, offsets, sound_end, &self.leader_epochs());
         let (checked, invalid) = result.describe_with("read", || segment.log().path())?;
-        if buffer.len() <= BUFFER_BYTES_MAX {
-            BUFFER.set(buffer);
-        }
+        BUFFER.set(buffer);
         let Some(reason) = invalid else { return Ok(checked) };
         segment.condition.suspect();
         match checked.len {
@@ -129,6 +124,22 @@ impl Window<'_> {
         }
         Ok(&self.buffer[self.at_hand.clone()])
     }
+
+    /// Moves past the next `len` bytes, and passes them to `visit` in pieces. Returns how many there were.
+    fn advance(&mut self, len: usize, mut visit: impl FnMut(&[u8])) -> io::Result<usize> {
+        let mut passed = 0;
+        while passed < len {
+            let bytes = self.fill(1)?;
+            let count = bytes.len().min(len - passed);
+            if count == 0 {
+                break;
+            }
+            visit(&bytes[..count]);
+            self.at_hand.start += count;
+            passed += count;
+        }
+        Ok(passed)
+    }
 }
 
 /// Checks the batches in the first `len` bytes of `window`. Stops at the known damage from `sound_end` on,
@@ -143,11 +154,9 @@ fn check(
     let mut checked = Checked { len: 0, end: offsets.start, is_transactional: false };
     while checked.len < len {
         let room = len - checked.len;
-        let size = BatchHeader::parse(window.fill(HEADER_LEN)?).map_or(0, |header| header.size());
-        match check_batch(window.fill(size.min(room) + HEADER_LEN)?, room, checked.end..offsets.end, epochs) {
+        match check_batch(window, room, checked.end..offsets.end, epochs)? {
             Ok(Some(header)) if header.base_offset() >= sound_end => break,
             Ok(Some(header)) => {
-                window.at_hand.start += header.size();
                 checked.len += header.size();
                 checked.end = header.next_offset();
                 checked.is_transactional |= header.attributes().is_transactional();
@@ -160,32 +169,42 @@ fn check(
     Ok((checked, None))
 }
 
-/// Checks the first batch of `bytes`; `None` if it has more than `room` bytes.
+/// Checks the next batch of `window`, and moves past it; `None` if it has more than `room` bytes.
 fn check_batch(
-    bytes: &[u8],
+    window: &mut Window<'_>,
     room: usize,
     offsets: Range<Offset>,
     epochs: &LeaderEpochCache,
-) -> Result<Option<BatchHeader>, BatchError> {
-    let header = BatchHeader::parse(bytes)?;
-    if header.size() > room && bytes.len() >= room {
-        return Ok(None);
+) -> io::Result<Result<Option<BatchHeader>, BatchError>> {
+    let header = match BatchHeader::parse(window.fill(HEADER_LEN)?) {
+        Ok(header) => header,
+        Err(reason) => return Ok(Err(reason)),
+    };
+    let need = header.size();
+    if need > room {
+        let have = window.advance(room, |_| {})?;
+        return Ok(if have < room { Err(BatchError::Truncated { have, need }) } else { Ok(None) });
     }
-    RecordBatch::parse(bytes)?.verify_crc()?;
+    let mut computed = 0;
+    let have = window.advance(CRC_START, |_| {})?
+        + window.advance(need - CRC_START, |piece| computed = crc32c::crc32c_append(computed, piece))?;
+    if have < need {
+        return Ok(Err(BatchError::Truncated { have, need }));
+    }
+    if computed != header.crc() {
+        return Ok(Err(BatchError::Crc { stored: header.crc(), computed }));
+    }
     // The checksum covers neither the base offset nor the leader epoch.
     let base_offset = header.base_offset();
-    let overlaps_next = || {
-        BatchHeader::parse(&bytes[header.size()..])
-            .is_ok_and(|next| next.base_offset() < header.next_offset())
-    };
+    let overlaps = |next: BatchHeader| next.base_offset() < header.next_offset();
     let is_misplaced = base_offset < offsets.start
         || header.next_offset() > offsets.end
-        || base_offset > offsets.start && overlaps_next()
+        || base_offset > offsets.start && BatchHeader::parse(window.fill(HEADER_LEN)?).is_ok_and(overlaps)
         || !has_epoch_of(&header, epochs);
-    match is_misplaced {
+    Ok(match is_misplaced {
         true => Err(BatchError::OffsetRange { base_offset, last_offset_delta: header.last_offset_delta() }),
         false => Ok(Some(header)),
-    }
+    })
 }
 
 /// Whether a batch has the leader epoch that `epochs` have for its offsets, if they have one.

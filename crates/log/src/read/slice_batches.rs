@@ -12,13 +12,18 @@ use crate::segment::scan::{BatchScanner, ScanError};
 const HEADERS_BUFFER: usize = 4 << 10;
 
 impl LogSlice {
+    /// The header of the slice's batch, if the slice is known to be exactly one. This does not read the disk.
+    pub fn only_batch(&self) -> Option<BatchHeader> {
+        self.first.filter(|first| first.size() == self.len)
+    }
+
     /// The headers of the complete batches, in order. The batches follow one another without a gap from the
     /// first byte of the slice on.
     ///
     /// # Errors
     /// [`ReadError::Corrupt`] if the first batch is invalid; errors of the disk.
     pub fn batch_headers(&self) -> Result<Vec<BatchHeader>, ReadError> {
-        if let Some(only) = self.first.filter(|first| first.size() == self.len) {
+        if let Some(only) = self.only_batch() {
             return Ok(vec![only]);
         }
         let end = self.position + self.len as u64;
@@ -42,7 +47,8 @@ impl LogSlice {
         }
     }
 
-    /// The `bytes` of this slice, which must begin with a batch. Bytes past its end are left out.
+    /// The `bytes` of this slice. Bytes past its end are left out. [`Self::batch_headers`] works only on a part
+    /// that begins with a batch.
     #[must_use]
     pub fn part(&self, bytes: Range<usize>) -> Self {
         let end = bytes.end.min(self.len);

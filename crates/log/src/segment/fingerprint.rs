@@ -9,11 +9,11 @@
 
 use std::io;
 
-use klamm_record::{BatchError, BatchHeader, HEADER_LEN, RecordBatch};
+use klamm_record::{BatchError, BatchHeader, HEADER_LEN};
 use klamm_types::Offset;
 
 use super::Segment;
-use super::scan::{BatchScanner, ScanError, read_batch};
+use super::scan::{BatchScanner, ScanError};
 use crate::disk::fs::LogFile;
 use crate::error::{Describe as _, ReadError, StorageError};
 
@@ -35,7 +35,8 @@ impl Fingerprint {
     /// Reads the fingerprint from the first `size` bytes of `file`, if they begin with a sound batch. Of a
     /// batch that matches `known`, only the header is read.
     pub(crate) fn read(file: &dyn LogFile, size: u64, known: Option<Self>) -> io::Result<Option<Self>> {
-        let batch = match BatchScanner::new(file, 0, size, HEADER_LEN).next() {
+        let mut scanner = BatchScanner::new(file, 0, size, HEADER_LEN);
+        let batch = match scanner.next() {
             Ok(Some(batch)) => batch,
             Ok(None) | Err(ScanError::Damaged { .. }) => return Ok(None),
             Err(ScanError::Io(error)) => return none_if_unreadable(error),
@@ -44,11 +45,11 @@ impl Fingerprint {
         if found.is_none() || found == known {
             return Ok(found);
         }
-        let bytes = match read_batch(file, &batch) {
-            Ok(bytes) => bytes,
-            Err(error) => return none_if_unreadable(error),
-        };
-        Ok(found.filter(|_| RecordBatch::parse(&bytes).is_ok_and(|batch| batch.verify_crc().is_ok())))
+        match scanner.verify_crc(&batch) {
+            Ok(()) => Ok(found),
+            Err(ScanError::Damaged { .. }) => Ok(None),
+            Err(ScanError::Io(error)) => none_if_unreadable(error),
+        }
     }
 
     /// Whether this is another batch in the place of `known`, or before it. A later one may be what

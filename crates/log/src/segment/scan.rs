@@ -14,7 +14,7 @@ pub(crate) use fit::{Fit, Promise};
 pub(crate) use sound::{Sound, SoundScanner};
 
 /// The start of the bytes that the CRC covers: the attributes.
-const CRC_START: usize = 21;
+pub(crate) const CRC_START: usize = 21;
 
 /// A batch found by a [`BatchScanner`].
 #[derive(Clone, Copy, Debug)]

@@ -1,12 +1,13 @@
 //! Appending: what a leader accepts from clients, and what a follower copies from its leader.
 
-use std::cell::RefCell;
 use std::io::IoSlice;
 
 use klamm_record::{
-    BatchHeader, Batches, CodecMemory, EndTxnMarker, Origin, RecordBatch, TimestampType, ValidationOptions,
+    BatchHeader, Batches, BuildError, Codec, CodecMemory, EndTxnMarker, Origin, RecompressError, RecordBatch,
+    TimestampType, Validated, ValidationError, ValidationOptions,
 };
 use klamm_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp, mutant};
+use parking_lot::Mutex;
 
 use crate::config::LogConfig;
 use crate::disk::room::can_spare;
@@ -25,10 +26,9 @@ use crate::write::writer::LogWriter;
 /// The most bytes that a client's compressed batch may become.
 pub const APPEND_DECOMPRESSED_BYTES_MAX: u64 = 1 << 30;
 
-thread_local! {
-    /// Buffers that a thread reuses for its next decompression: at most about 20 MiB.
-    static CODEC_MEMORY: RefCell<CodecMemory> = RefCell::default();
-}
+/// Buffers for the next decompressions, of up to about 20 MiB each. Few decompressions run at a time, but on any of
+/// many threads, so thread-local buffers would take far more memory.
+static CODEC_MEMORY: Mutex<Vec<CodecMemory>> = Mutex::new(Vec::new());
 
 /// The sender of records that a leader appends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -368,6 +368,7 @@ fn check_records(
 ) -> Result<Checked, AppendError> {
     let options = validation_options(config, origin, now);
     let (mut converted, mut max_timestamps) = (None::<Vec<u8>>, Vec::with_capacity(1));
+    let max = config.max_message_bytes as usize;
     let mut position = 0;
     while position < records.len() {
         let rest = &records[position..];
@@ -376,16 +377,26 @@ fn check_records(
             AppendOrigin::Client | AppendOrigin::Transaction(_) => rest,
             AppendOrigin::Internal | AppendOrigin::EndOfTransaction => RecordBatch::parse(rest)?.bytes(),
         };
-        let valid = CODEC_MEMORY
-            .with_borrow_mut(|memory| klamm_record::validate_with(candidate, &options, memory))?;
+        let valid = validate(candidate, &options)?;
         max_timestamps.push(valid.max_timestamp);
         let codec = valid.batch.attributes().compression()?;
         let target = config.compression().unwrap_or_else(|| codec.into());
         if valid.is_misnumbered || target.codec() != codec {
             let rewrite =
                 if valid.is_misnumbered { klamm_record::renumber } else { klamm_record::recompress };
-            let batch = rewrite(&valid.batch, target, options.decompressed_bytes_max)?;
-            converted.get_or_insert_with(|| records[..position].to_vec()).extend_from_slice(&batch);
+            let batch =
+                rewrite(&valid.batch, target, options.decompressed_bytes_max, max).map_err(|error| {
+                    match error {
+                        RecompressError::Write(BuildError::Size { size }) => {
+                            AppendError::TooLarge { size: size as usize, max }
+                        }
+                        error => error.into(),
+                    }
+                })?;
+            match position {
+                0 => converted = Some(batch),
+                _ => converted.get_or_insert_with(|| records[..position].to_vec()).extend_from_slice(&batch),
+            }
         } else if let Some(converted) = &mut converted {
             converted.extend_from_slice(valid.batch.bytes());
         }
@@ -396,12 +407,21 @@ fn check_records(
     }
     for batch in Batches::new(converted.as_deref().unwrap_or(records)) {
         let size = batch?.size();
-        let max = config.max_message_bytes as usize;
         if size > max {
             return Err(AppendError::TooLarge { size, max });
         }
     }
     Ok(Checked { converted, max_timestamps })
+}
+
+fn validate<'a>(batch: &'a [u8], options: &ValidationOptions) -> Result<Validated<'a>, ValidationError> {
+    if BatchHeader::parse(batch).is_ok_and(|header| header.attributes().compression() == Ok(Codec::None)) {
+        return klamm_record::validate(batch, options);
+    }
+    let mut memory = CODEC_MEMORY.lock().pop().unwrap_or_default();
+    let validated = klamm_record::validate_with(batch, options, &mut memory);
+    CODEC_MEMORY.lock().push(memory);
+    validated
 }
 
 fn validation_options(config: &LogConfig, origin: AppendOrigin, now: Timestamp) -> ValidationOptions {

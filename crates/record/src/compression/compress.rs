@@ -89,6 +89,17 @@ impl Compressor {
         }
     }
 
+    /// The output so far.
+    pub(super) fn output(&mut self) -> &mut Vec<u8> {
+        match &mut self.engine {
+            Engine::Plain(output) => output,
+            Engine::Gzip(encoder) => encoder.get_mut(),
+            Engine::Snappy(encoder) => &mut encoder.output,
+            Engine::Lz4(encoder) => encoder.get_mut(),
+            Engine::Zstd(encoder) => encoder.get_mut(),
+        }
+    }
+
     /// Ends the stream and returns the output.
     pub fn finish(self) -> Result<Vec<u8>, CompressError> {
         let codec = self.codec;

@@ -10,6 +10,9 @@ use crate::header::{ATTRIBUTES_AT, HEADER_LEN};
 use crate::scan::{self, Limited, Stream};
 use crate::varint::{put_varlong, varlong_len};
 
+/// The size of a new batch is checked after this much input.
+const STEP_LEN: usize = 1 << 20;
+
 /// Why a batch cannot be given another codec.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecompressError {
@@ -41,18 +44,20 @@ impl From<CompressError> for RecompressError {
 ///
 /// # Errors
 /// [`RecompressError::Read`] if the payload is malformed or larger than `decompressed_bytes_max` bytes when
-/// decompressed; [`RecompressError::Write`] if the new batch would be too large.
+/// decompressed; [`RecompressError::Write`] as soon as the new batch is found to exceed `size_max`. Its last
+/// block is not checked.
 pub fn recompress(
     batch: &RecordBatch<'_>,
     compression: Compression,
     decompressed_bytes_max: u64,
+    size_max: usize,
 ) -> Result<Vec<u8>, RecompressError> {
     let codec = batch.attributes().compression()?;
     let mut decompressor = Decompressor::new(codec, batch.payload(), decompressed_bytes_max)?;
     let header = batch.bytes().get(..HEADER_LEN).unwrap_or_default().to_vec();
     let mut compressor = Compressor::new(compression, header)?;
     while decompressor.advance()? {
-        compressor.write(decompressor.chunk())?;
+        write(&mut compressor, decompressor.chunk(), size_max)?;
     }
     finish(batch, compression, compressor)
 }
@@ -65,6 +70,7 @@ pub fn renumber(
     batch: &RecordBatch<'_>,
     compression: Compression,
     decompressed_bytes_max: u64,
+    size_max: usize,
 ) -> Result<Vec<u8>, RecompressError> {
     let codec = batch.attributes().compression()?;
     let mut records = Stream::new(Decompressor::new(codec, batch.payload(), decompressed_bytes_max)?);
@@ -82,14 +88,29 @@ pub fn renumber(
         head.push(0);
         put_varlong(&mut head, timestamp_delta);
         put_varlong(&mut head, index.into());
-        let mut written = compressor.write(&head);
+        let mut written = write(&mut compressor, &head, size_max);
         scan::take_pieces(&mut record, rest, |piece, _| {
-            written = written.and_then(|()| compressor.write(piece));
+            written = written.and_then(|()| write(&mut compressor, piece, size_max));
         })
         .map_err(at)?;
         written?;
     }
     finish(batch, compression, compressor)
+}
+
+fn write(compressor: &mut Compressor, bytes: &[u8], size_max: usize) -> Result<(), RecompressError> {
+    for step in bytes.chunks(STEP_LEN) {
+        compressor.write(step)?;
+        let output = compressor.output();
+        let room =
+            size_max.checked_sub(output.len()).ok_or(BuildError::Size { size: output.len() as u64 })?;
+        if output.len() > 2 * STEP_LEN {
+            // Pages that are never written take no memory, but growing by doubling would take up to three times the
+            // batch size. That remains the fallback if the system refuses.
+            let _ = output.try_reserve_exact(room.saturating_add(2 * STEP_LEN));
+        }
+    }
+    Ok(())
 }
 
 /// Completes the new form of `batch`, whose header and records have been written to `compressor`.

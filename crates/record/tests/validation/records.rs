@@ -109,10 +109,10 @@ fn offset_deltas_out_of_order_are_renumbered() {
         let valid = validate(&bytes, &options()).unwrap();
         assert!(valid.is_misnumbered, "{deltas:?}");
         assert!(
-            renumber(&valid.batch, Codec::None.into(), u64::MAX).unwrap() == right,
+            renumber(&valid.batch, Codec::None.into(), u64::MAX, usize::MAX).unwrap() == right,
             "{deltas:?}, {codec}"
         );
-        let compressed = renumber(&valid.batch, (*codec).into(), u64::MAX).unwrap();
+        let compressed = renumber(&valid.batch, (*codec).into(), u64::MAX, usize::MAX).unwrap();
         assert!(!validate(&compressed, &options()).unwrap().is_misnumbered);
     }
 }
