@@ -175,6 +175,12 @@ class Platforms(unittest.TestCase):
             self.assertIn(selector["app.kubernetes.io/name"], ["klamm", "klamm-check", "klamm-guard"])
             self.assertEqual(selector["app.kubernetes.io/instance"], "kafka")
 
+    def test_the_guards_permissions_go_with_it(self) -> None:
+        guard = {name: found for name, found in parse(everything()).items() if name.endswith("/klamm-guard")}
+        self.assertIn("Role/klamm-guard", guard)
+        self.assertNotIn("helm.sh/resource-policy", json.dumps(guard))
+        self.assertFalse(guard.keys() & parse(template({"guard": {"enabled": False}})).keys())
+
     def test_each_object_has_the_common_labels_and_annotations(self) -> None:
         for name, found in parse(everything()).items():
             self.assertEqual(found["metadata"]["annotations"]["owner"], "a: $(b)", name)

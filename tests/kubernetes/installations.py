@@ -51,6 +51,8 @@ def released(cluster: Cluster) -> Release:
         release.upgrade()
     release.upgrade_in_vain(f"image.tag={FIRST_TAG},antiAffinity=required")
     release.lose_beside_stuck_pod(1)
+    # The old chart has no guard, so the hold must end first, as the manual says.
+    release.kubectl("delete", "deployment", "kafka-guard", "--cascade=foreground")
     release.helm("rollback", "kafka", "1", TIMEOUT)
     release.wait_until_healthy(3)
     release.upgrade(f"image.tag={FIRST_TAG}")

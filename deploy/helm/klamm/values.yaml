@@ -155,6 +155,7 @@ rbac:
   create: true
 
 # A small pod that holds a rollout while its newest node cannot start. It has the resources of the jobs.
+# Its Role may update the StatefulSet and the Services.
 guard:
   enabled: true
 

@@ -1,17 +1,15 @@
 {{- /* Limits the harm of a revision that no check has refused. If its own new pod cannot start, the old one stays. */}}
 {{- if and (include "klamm.hasRoles" .) (dig "enabled" true (.Values.guard | default dict)) }}
-{{- $name := include "klamm.name" . }}
-{{- /* When a revision removes the guard, it still needs its rights to release the rollout. */}}
-{{- $kept := dict "annotations" (dict "helm.sh/resource-policy" "keep") -}}
+{{- $name := include "klamm.name" . -}}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
-  {{- include "klamm.metadata" (list . "guard" $kept) | nindent 2 }}
+  {{- include "klamm.metadata" (list . "guard") | nindent 2 }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
-  {{- include "klamm.metadata" (list . "guard" $kept) | nindent 2 }}
+  {{- include "klamm.metadata" (list . "guard") | nindent 2 }}
 rules:
   # `kubectl scale` may add pods, so their names are not known.
   - {apiGroups: [""], resources: [pods], verbs: [get]}
@@ -25,7 +23,7 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
-  {{- include "klamm.metadata" (list . "guard" $kept) | nindent 2 }}
+  {{- include "klamm.metadata" (list . "guard") | nindent 2 }}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}-guard}
 subjects:
   - {kind: ServiceAccount, name: {{ $name }}-guard}

@@ -17,10 +17,8 @@ use crate::output::say;
 use crate::records::signals::StopSignals;
 
 const TICK: Duration = Duration::from_secs(2);
-/// A pod that only restarts does not run for a moment either, so a rollout is held only after this many ticks.
+/// A pod may be unschedulable for a moment while its predecessor goes, so a failure must last this many ticks.
 const STUCK_TICKS_MIN: u32 = 4;
-/// A node that runs and is not ready may be catching up, and gets longer.
-const UNREADY_TICKS_MIN: u32 = 60;
 
 /// The release to guard.
 #[derive(Debug, clap::Args)]
@@ -78,13 +76,11 @@ impl Guard<'_> {
         let count = set["spec"]["replicas"].as_u64().filter(|_| decision::is_rolling(set)).unwrap_or(0);
         let pods = (0..count).map(|id| api.object("Pod", &format!("{name}-{id}")));
         let stuck = decision::stuck_pod(set, &pods.collect::<Result<Vec<_>, _>>()?);
-        let id = stuck.map(|pod| pod.id);
-        self.stuck_ticks = if id == self.stuck_id { self.stuck_ticks.saturating_add(1) } else { 1 };
-        self.stuck_id = id;
+        self.stuck_ticks = if stuck == self.stuck_id { self.stuck_ticks.saturating_add(1) } else { 1 };
+        self.stuck_id = stuck;
         if stuck.is_some() && self.stuck_ticks < STUCK_TICKS_MIN {
             return Ok(());
         }
-        let stuck = stuck.filter(|pod| !pod.runs || self.stuck_ticks >= UNREADY_TICKS_MIN).map(|pod| pod.id);
         let Some(changed) = decision::held_at(set, stuck) else { return Ok(()) };
         put(api, "StatefulSet", name, &changed)?;
         match stuck {

@@ -9,6 +9,17 @@ use crate::commands::kubernetes::pods::is_ready;
 
 /// This annotation tells the guard's `partition` from one that an operator has set.
 const HELD: &str = "klamm/held";
+/// The reasons of a waiting container that mean a failed pull or a failed start.
+const FAILURES: [&str; 8] = [
+    "ErrImagePull",
+    "ImagePullBackOff",
+    "ErrImageNeverPull",
+    "InvalidImageName",
+    "CreateContainerConfigError",
+    "CreateContainerError",
+    "RunContainerError",
+    "CrashLoopBackOff",
+];
 
 pub(super) fn is_rolling(set: &Value) -> bool {
     set["status"]["updateRevision"] != set["status"]["currentRevision"]
@@ -18,15 +29,20 @@ fn is_held(set: &Value) -> bool {
     set["metadata"]["annotations"][HELD].is_string()
 }
 
-/// The pod of the new revision for which a rollout waits.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct StuckPod {
-    pub(super) id: usize,
-    /// Its node runs, and has not crashed.
-    pub(super) runs: bool,
+/// A pod that is merely slow must not count: `kubectl rollout status` takes a held rollout for complete as soon as that
+/// pod is ready.
+fn has_failed(pod: &Value) -> bool {
+    let list = |name: &str| pod["status"][name].as_array().into_iter().flatten();
+    let unfinished = list("initContainerStatuses").filter(|one| one["state"]["terminated"]["exitCode"] != 0);
+    list("conditions").any(|one| one["type"] == "PodScheduled" && one["reason"] == "Unschedulable")
+        || unfinished.chain(list("containerStatuses")).any(|one| {
+            one["restartCount"].as_u64() > Some(0)
+                || FAILURES.iter().any(|reason| one["state"]["waiting"]["reason"] == *reason)
+        })
 }
 
-pub(super) fn stuck_pod(set: &Value, pods: &[Option<Value>]) -> Option<StuckPod> {
+/// The number of the new revision's pod for which the rollout waits, if that pod has failed.
+pub(super) fn stuck_pod(set: &Value, pods: &[Option<Value>]) -> Option<usize> {
     let is_of = |pod: &Value, revision: &str| {
         pod["metadata"]["labels"]["controller-revision-hash"] == set["status"][revision]
     };
@@ -34,13 +50,10 @@ pub(super) fn stuck_pod(set: &Value, pods: &[Option<Value>]) -> Option<StuckPod>
         pod.as_ref().is_some_and(|pod| is_of(pod, revision) && is_ready(pod))
     };
     let id = pods.iter().rposition(|pod| !serves(pod, "updateRevision"))?;
-    // A pod is absent if a quota or a policy refuses it.
-    let is_new = pods[id].as_ref().is_none_or(|pod| is_of(pod, "updateRevision"));
-    let container = pods[id].as_ref().map(|pod| &pod["status"]["containerStatuses"][0]);
-    let runs = container.is_some_and(|one| one["state"]["running"].is_object() && one["restartCount"] == 0);
+    let new_one_fails = pods[id].as_ref().is_some_and(|pod| is_of(pod, "updateRevision") && has_failed(pod));
     // If no old pod serves, the new revision may be the repair.
     let old_one_works = is_held(set) || pods[..id].iter().any(|pod| serves(pod, "currentRevision"));
-    (is_new && old_one_works).then_some(StuckPod { id, runs })
+    (new_one_fails && old_one_works).then_some(id)
 }
 
 /// The `StatefulSet` with its rollout held at this pod, or released. It is `None` if nothing is to change.
@@ -84,33 +97,41 @@ mod tests {
         })
     }
 
-    /// Each letter is a pod: ready, starting, crashing, pending or absent. A capital has the new revision.
-    fn stuck(set: &Value, pods: &str) -> Option<StuckPod> {
+    /// Each letter is a pod: ready, starting, downloading its image, failing to, crashing, crashing in its init
+    /// container, unschedulable or absent. A capital has the new revision.
+    fn stuck(set: &Value, pods: &str) -> Option<usize> {
+        let waiting = |reason: &str| json!([{"state": {"waiting": {"reason": reason}}, "restartCount": 0}]);
+        let running = |restarts: u8| json!([{"state": {"running": {}}, "restartCount": restarts}]);
+        let retried = json!([{"state": {"terminated": {"exitCode": 0}}, "restartCount": 1}]);
         let pod = |letter: char| {
             let revision = if letter.is_uppercase() { "new" } else { "old" };
-            let state = letter.to_ascii_lowercase();
-            let container = json!({"state": {"running": {}}, "restartCount": u8::from(state == 'c')});
-            let pod = json!({
-                "metadata": {"labels": {"controller-revision-hash": revision}},
-                "status": {
-                    "conditions": [{"type": "Ready", "status": if state == 'r' { "True" } else { "False" }}],
-                    "containerStatuses": (state != 'p').then_some([container]),
-                },
-            });
-            (state != 'a').then_some(pod)
+            let status = match letter.to_ascii_lowercase() {
+                'r' => json!({"conditions": [{"type": "Ready", "status": "True"}]}),
+                's' => json!({"initContainerStatuses": retried, "containerStatuses": running(0)}),
+                'd' => json!({"containerStatuses": waiting("ContainerCreating")}),
+                'f' => json!({"containerStatuses": waiting("ImagePullBackOff")}),
+                'c' => json!({"containerStatuses": running(1)}),
+                'i' => json!({"initContainerStatuses": waiting("CrashLoopBackOff")}),
+                'u' => json!({"conditions": [{"type": "PodScheduled", "reason": "Unschedulable"}]}),
+                _ => return None,
+            };
+            Some(json!({"metadata": {"labels": {"controller-revision-hash": revision}}, "status": status}))
         };
         stuck_pod(set, &pods.chars().map(pod).collect::<Vec<_>>())
     }
 
     #[test]
     fn a_rollout_is_held_only_while_a_new_pod_fails_beside_an_old_one_that_works() {
-        for (pods, id) in [("rrP", 2), ("rrC", 2), ("rra", 2), ("raP", 2), ("rPR", 1), ("rrrPP", 4)] {
-            assert_eq!(stuck(&set(0), pods), Some(StuckPod { id, runs: false }), "{pods}");
+        for (pods, id) in
+            [("rrU", 2), ("rrC", 2), ("rrF", 2), ("rrI", 2), ("raU", 2), ("rUR", 1), ("rrrUU", 4)]
+        {
+            assert_eq!(stuck(&set(0), pods), Some(id), "{pods}");
         }
-        for pods in ["", "rrr", "rrp", "rrR", "RRR", "ccP", "P"] {
+        for pods in ["", "rrr", "rru", "rra", "rrD", "rrS", "rrR", "RRR", "ccU", "U"] {
             assert_eq!(stuck(&set(0), pods), None, "{pods}");
         }
-        assert_eq!(stuck(&held_at(&set(0), Some(2)).unwrap(), "aaS"), Some(StuckPod { id: 2, runs: true }));
+        let held = held_at(&set(0), Some(2)).unwrap();
+        assert_eq!(["aaC", "rrD", "rrS"].map(|pods| stuck(&held, pods)), [Some(2), None, None]);
     }
 
     #[test]
