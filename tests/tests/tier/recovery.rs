@@ -14,13 +14,41 @@ use crate::tier::topic::{Topic, until};
 
 const TIERED: [(&str, &str); 1] = [("remote.storage.enable", "true")];
 
-/// Runs a command that must end with `code` and print `wanted`.
-fn expect(cluster: &Cluster, line: &str, code: i32, wanted: &str) {
+/// Runs a command that must end with `code` and print `wanted`. Returns all that it has printed.
+fn expect(cluster: &Cluster, line: &str, code: i32, wanted: &str) -> String {
     let mut command = Command::new(binary().unwrap());
     command.env_clear().args(line.split(' ')).arg("--bootstrap-server").arg(cluster.endpoint(1).to_string());
     let output = command.output().unwrap();
     let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
     assert!(output.status.code() == Some(code) && text.contains(wanted), "{line}: {text}");
+    text
+}
+
+async fn commit(cluster: &Cluster, group: &str, topic: &Topic, offset: i64) {
+    let offsets = [(topic.at().clone(), Offset(offset))].into();
+    cluster.admin().alter_committed_offsets(group, &offsets).await.unwrap().remove(0).1.unwrap();
+}
+
+/// The log starts at 25. One group has not run since the deletion, and one has reset its offset to the log end.
+async fn follow_the_advice_for_groups(cluster: &Cluster, topic: &Topic) {
+    commit(cluster, "stopped", topic, 3).await;
+    commit(cluster, "reset", topic, 22).await;
+    commit(cluster, "reset", topic, 30).await;
+    expect(
+        cluster,
+        "tier recover t --dry-run",
+        0,
+        "reset may have skipped records: t-0 went from offset 22 to 30",
+    );
+    let advice = expect(cluster, "tier recover t --deleted-at 1h", 0, "topic pattern matches t-recovered");
+    for command in advice.lines().filter_map(|line| line.strip_prefix("    klamm ")) {
+        expect(cluster, command, 0, "");
+    }
+    for (group, offset) in [("stopped", 25), ("stopped-recovered", 3), ("reset", 25), ("reset-recovered", 22)]
+    {
+        let committed = cluster.admin().committed_offsets(group).await.unwrap();
+        assert_eq!(Vec::from_iter(committed.values().map(|it| it.offset.0)), [offset], "{group}: {advice}");
+    }
 }
 
 async fn read(cluster: &Cluster, name: &str) -> Vec<(i64, String)> {
@@ -60,6 +88,7 @@ async fn all_uploaded_records_come_back_although_no_pointer_has_named_them_toget
     expect(&cluster, "tier recover t", 0, "10-19");
     assert_eq!(read(&cluster, "t-recovered").await, [numbered(0..10), numbered(20..25)].concat());
     expect(&cluster, "topic produce t-recovered --value x", 1, "read-only");
+    follow_the_advice_for_groups(&cluster, &topic).await;
 
     // A later run continues, also after a crash and inside a batch.
     cluster.node(1).kill().unwrap();

@@ -8,15 +8,20 @@ use std::ops::Range;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use klamm_client::{Admin, ClientError, Isolation, NewTopic, OffsetSpec, Recovery, RecoveryPlan, TopicView};
 use klamm_protocol::ErrorCode;
-use klamm_types::{Offset, TopicName, TopicPartition};
+use klamm_types::{Offset, Timestamp, TopicName, TopicPartition};
 use serde::Serialize;
 
 use super::offsets;
+use crate::clock::time;
 use crate::exit::{Exit, Failure};
 use crate::output::columns::{printable, size};
 use crate::output::progress::Progress;
 use crate::output::{rows, say};
 use crate::session::{ConnectArgs, FormatArgs};
+
+mod commits;
+mod groups;
+mod skips;
 
 const PARTITIONS_AT_ONCE: usize = 4;
 
@@ -32,6 +37,10 @@ pub struct RecoverArgs {
     /// The number of replicas of the new topic. Default: as many as TOPIC has.
     #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
+    /// When the deletion began, such as 2026-01-31T12:00:00Z or 2h (ago). Finds the groups that have
+    /// skipped records since.
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    deleted_at: Option<Timestamp>,
     /// Only show which offsets would come back.
     #[arg(long)]
     dry_run: bool,
@@ -84,6 +93,14 @@ pub(super) async fn run(args: &RecoverArgs, stdout: &mut impl Write) -> Result<E
     let recoveries = deleted_offsets(&admin, topic, &source, &target).await?;
     let plans = plan(&admin, &recoveries).await?;
     show(args, &plans, stdout)?;
+    say(&format!(
+        "warning: consumers and sink connectors whose topic pattern matches {target} read its records too, as \
+         duplicates; use --as with a name that no pattern matches"
+    ));
+    let advice = Box::pin(groups::advice(&admin, &source, &recoveries, args.deleted_at)).await;
+    let advice = advice.unwrap_or_else(|error| {
+        vec![printable(&format!("cannot check which groups have skipped records: {error}"))]
+    });
     let mut new_topic = NewTopic::recovering(&source, &name);
     new_topic.replication_factor = args.replication_factor.or(new_topic.replication_factor);
     let is_new = create(&admin, new_topic, args.dry_run).await?;
@@ -94,6 +111,7 @@ pub(super) async fn run(args: &RecoverArgs, stdout: &mut impl Write) -> Result<E
         ));
     }
     if args.dry_run {
+        advice.iter().for_each(|text| say(text));
         say(&format!(
             "nothing was changed; without --dry-run these records are copied into the topic {target}"
         ));
@@ -110,10 +128,7 @@ pub(super) async fn run(args: &RecoverArgs, stdout: &mut impl Write) -> Result<E
         copied.inspect_err(|_| say(&format!("{target} is incomplete; the same command continues it")))?;
     let which = if is_new { "the records" } else { "the remaining records" };
     say(&format!("{which} are in {target}, at their old offsets; it keeps them until you delete it"));
-    say(&format!(
-        "a group gets those that it missed by reading {target}; set its start with `klamm group reset-offsets GROUP \
-         --topic {target} --to-earliest --execute`, or with --to-datetime"
-    ));
+    advice.iter().for_each(|text| say(text));
     if deleted_offsets(&admin, topic, &source, &target).await.is_ok_and(|now| now != recoveries) {
         say(&format!(
             "{topic} has deleted more meanwhile; correct its retention, and run this command again"
