@@ -29,7 +29,7 @@ pub(crate) fn change(
     image: &MetadataImage,
     alter: &AlterResource,
 ) -> Result<Vec<MetadataRecord>, ConfigError> {
-    let sources = LazyCell::new(|| image.mirrored_clusters());
+    let sources = LazyCell::new(|| known_sources(image));
     let mut named = BTreeSet::new();
     let mut records = Vec::new();
     for (stored_key, operation) in &alter.operations {
@@ -49,7 +49,7 @@ pub(crate) fn change(
                 let wanted = value.and_then(PartitionRecord::parse);
                 let wanted = wanted.ok_or_else(|| refusal(format!("the value of {key} is malformed")))?;
                 // A topic that was deleted meanwhile must not fail the changes of the others.
-                if let Some(topic) = image.topics.topic(id) {
+                if let Some(topic) = image.topic_by_public_id(id) {
                     records.extend(change_partition(image, topic, number, wanted)?);
                 }
             }
@@ -66,6 +66,17 @@ pub(crate) fn change(
         }
     }
     Ok(records)
+}
+
+/// The clusters of which this one has a copy, or from which a topic has cut over.
+fn known_sources(image: &MetadataImage) -> BTreeSet<&str> {
+    let mut sources = image.mirrored_clusters();
+    let facts = image.mirror_entries("").filter(|(key, _)| !key.starts_with(MirrorKey::OF_LOGS));
+    sources.extend(facts.filter_map(|(key, _)| match MirrorKey::parse(key)? {
+        MirrorKey::Fact { source, name } if name.starts_with(MirrorKey::CUTOVER_FACTS) => Some(source),
+        _ => None,
+    }));
+    sources
 }
 
 /// A fact that two writers must not both change begins with a version, as a partition's entry does.
@@ -145,9 +156,9 @@ fn restart_obstacle(
     }
 }
 
-/// Removes the entries whose topics are neither in use nor in the trash.
+/// Removes the entries of erased topics, and those of sources that are no longer [known](known_sources).
 pub(crate) fn expire(image: &MetadataImage) -> Vec<MetadataRecord> {
-    let sources = LazyCell::new(|| image.mirrored_clusters());
+    let sources = LazyCell::new(|| known_sources(image));
     let keys = image.mirror_entries("").filter_map(|(name, _)| MirrorKey::parse(name));
     let unused = keys.filter(|key| match *key {
         MirrorKey::Partition(id, _) => image.live_or_trashed_topic(id).is_none(),

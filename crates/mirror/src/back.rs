@@ -32,10 +32,11 @@ impl Mirror {
     pub fn plan_back<'a>(
         &'a self,
         names: &'a [TopicName],
+        warn: &'a dyn Fn(&str),
     ) -> LocalBoxFuture<'a, Result<Vec<BackPartition>, BackError>> {
         Box::pin(async move {
             let found = plan::partitions(self, names).await?;
-            Box::pin(rights::check(self, &found)).await?;
+            Box::pin(rights::check(self, &found, warn)).await?;
             let judged = stream::iter(found).map(|partition| Box::pin(partition.with_offsets_judged(self)));
             judged.buffered(PARTITIONS_AT_ONCE).try_collect().await
         })

@@ -11,8 +11,9 @@ use klamm_client::mirror::{
 };
 use klamm_client::{ConfigEntry, TopicView};
 use klamm_protocol::Uuid;
-use klamm_types::{PartitionId, Timestamp, TopicName, TopicPartition};
+use klamm_types::{MirrorKey, PartitionId, Timestamp, TopicName, TopicPartition};
 
+use crate::item::{Item, ItemState};
 use crate::mirror::{Mirror, MirrorError};
 use crate::problem::Problem;
 
@@ -26,8 +27,10 @@ pub(crate) struct SourceTopic {
     pub(crate) partition_count: usize,
     pub(crate) replica_count: usize,
     pub(crate) is_compacted: bool,
-    /// The id of the cluster from which the source in turn mirrors this topic, unless that mirror is stopped.
+    /// The id of the cluster from which the source in turn has mirrored this topic.
     pub(crate) mirrored_cluster: Option<String>,
+    /// Whether that mirror is stopped.
+    pub(crate) is_stopped: bool,
 }
 
 /// A topic that one of the clusters has, or both.
@@ -48,6 +51,17 @@ pub(crate) struct Catalog {
     pub(crate) source_cluster: String,
     /// The pairs by ascending name.
     pub(crate) pairs: Vec<Arc<Pair>>,
+    pub(crate) retired: BTreeMap<TopicName, Retired>,
+    /// The topics whose recorded cutover is obsolete, because the source has since mirrored them from this cluster.
+    pub(crate) reversed: Vec<TopicName>,
+}
+
+/// A topic whose copy was deleted after its cutover. It has no pair, so nothing of it is copied or compared.
+#[derive(Clone, Debug)]
+pub(crate) struct Retired {
+    pub(crate) source_partitions: Vec<TopicPartition>,
+    /// Whether another topic has its name now.
+    pub(crate) exists_here: bool,
 }
 
 /// A partition of a pair.
@@ -86,8 +100,7 @@ impl Pair {
         source: Option<SourceTopic>,
         here: Here,
     ) -> Option<Self> {
-        let is_circular =
-            source.as_ref().is_some_and(|it| it.mirrored_cluster.as_deref() == Some(target_cluster));
+        let is_circular = source.as_ref().is_some_and(|it| it.is_copy_from(target_cluster) && !it.is_stopped);
         let problem = match here {
             Here::Mirror(copy) if Origin::parse(&copy.source).cluster == source_cluster => {
                 return Some(Self::with_copy(source, copy));
@@ -195,20 +208,68 @@ impl Catalog {
         let mut copies: BTreeMap<_, _> = copies.map(|copy| (copy.name.clone(), copy)).collect();
         let records =
             Arc::new(mirror.copies().record().await.map_err(MirrorError::Target)?.unwrap_or_default());
+        // A cutover precedes the deletion of its topic, so it is read after the topics.
+        let cutovers = mirror.copies().facts_under(&source_cluster, MirrorKey::CUTOVER_FACTS).await;
+        let cutovers = cutovers.map_err(MirrorError::Target)?.unwrap_or_default();
+        let cut_over = cutovers.keys().filter(|name| mirror.selection.has_topic(name));
+        let mut names: BTreeSet<_> = cut_over.filter_map(|name| TopicName::new(name).ok()).collect();
         let mut sources = source_topics(mirror).await?;
-        let names: BTreeSet<TopicName> = sources.keys().chain(copies.keys()).cloned().collect();
-        let pairs = names.into_iter().filter_map(|name| {
+        names.extend(sources.keys().chain(copies.keys()).cloned());
+        let mut catalog = Self { source_cluster, ..Self::default() };
+        for name in names {
             let here = match copies.remove(&name) {
                 Some(copy) => Here::Mirror(copy),
                 None if all.contains(name.as_str()) => Here::Plain,
                 None => Here::Nothing,
             };
             let source = sources.remove(&name);
-            let pair = Pair::new((&source_cluster, &target_cluster), name, source, here)?;
-            Some(Arc::new(Pair { records: Arc::clone(&records), ..pair }))
+            if let Some(id) = cutovers.get(name.as_str()) {
+                catalog.add_cutover(&target_cluster, (&name, id), source.as_ref(), &here);
+            }
+            if !catalog.retired.contains_key(&name) {
+                let pair = Pair::new((&catalog.source_cluster, &target_cluster), name, source, here);
+                catalog
+                    .pairs
+                    .extend(pair.map(|pair| Arc::new(Pair { records: Arc::clone(&records), ..pair })));
+            }
+        }
+        Ok(catalog)
+    }
+
+    /// `source_id` is the id that the source's topic had at the cutover.
+    fn add_cutover(
+        &mut self,
+        target_cluster: &str,
+        (name, source_id): (&TopicName, &str),
+        source: Option<&SourceTopic>,
+        here: &Here,
+    ) {
+        let has_copy =
+            matches!(here, Here::Mirror(copy) if Origin::parse(&copy.source).cluster == self.source_cluster);
+        if source.is_some_and(|it| it.is_copy_from(target_cluster) && it.id.to_string() != source_id) {
+            self.reversed.push(name.clone());
+        } else if !has_copy {
+            let numbers = (0..).take(source.map_or(0, |it| it.partition_count));
+            let source_partitions =
+                numbers.map(|it| TopicPartition::new(name.clone(), PartitionId(it))).collect();
+            let exists_here = !matches!(here, Here::Nothing);
+            self.retired.insert(name.clone(), Retired { source_partitions, exists_here });
+        }
+    }
+
+    /// An item for each retired topic that the source still has, among `names` unless that is empty.
+    pub(crate) fn retired_items(&self, names: &[TopicName]) -> Vec<Item> {
+        let reason = "it was deleted here after its cutover, so the source's topic is neither copied nor checked; \
+                      `klamm mirror restart` requests a new copy";
+        let wanted = self.retired.iter().filter(|(name, it)| {
+            !it.source_partitions.is_empty() && (names.is_empty() || names.contains(name))
         });
-        let pairs = pairs.collect();
-        Ok(Self { source_cluster, pairs })
+        wanted.map(|(name, _)| Item::new("topic", name, ItemState::Moved).because(reason)).collect()
+    }
+
+    /// Whether a selected topic has a copy, or had one until after its cutover.
+    pub(crate) fn has_begun(&self) -> bool {
+        !self.retired.is_empty() || self.pairs.iter().any(|pair| pair.copy.is_some())
     }
 
     pub(crate) fn find(&self, name: &TopicName) -> Option<&Arc<Pair>> {
@@ -217,7 +278,7 @@ impl Catalog {
 
     /// Whether all copies have been stopped, so that the source has ceased to be the cluster to follow.
     pub(crate) fn has_ended(&self) -> bool {
-        self.pairs.iter().any(|pair| pair.copy.is_some()) && !self.pairs.iter().any(|pair| pair.is_live())
+        self.has_begun() && !self.pairs.iter().any(|pair| pair.is_live())
     }
 
     /// Whether the source has none of the topics that were copied, as after the loss of its disks.
@@ -251,8 +312,6 @@ impl SourceTopic {
     fn new(view: &TopicView, settings: &[ConfigEntry]) -> Self {
         let value = |name: &str| settings.iter().find(|entry| entry.name == name)?.value.as_deref();
         let is_compacted = value("cleanup.policy").is_some_and(|policy| policy.contains("compact"));
-        let is_mirror = value(MIRROR_STATE).is_some_and(|state| state != MirrorState::Stopped.as_str());
-        let origin = value(MIRROR_SOURCE).filter(|_| is_mirror);
         Self {
             id: view.topic_id,
             partition_count: view.partitions.len(),
@@ -263,8 +322,13 @@ impl SourceTopic {
                 .min()
                 .unwrap_or(1),
             is_compacted,
-            mirrored_cluster: origin.map(|text| Origin::parse(text).cluster.to_owned()),
+            mirrored_cluster: value(MIRROR_SOURCE).map(|text| Origin::parse(text).cluster.to_owned()),
+            is_stopped: value(MIRROR_STATE) == Some(MirrorState::Stopped.as_str()),
         }
+    }
+
+    fn is_copy_from(&self, cluster: &str) -> bool {
+        self.mirrored_cluster.as_deref() == Some(cluster)
     }
 }
 
@@ -282,6 +346,32 @@ pub(crate) mod tests {
             source,
             state,
             partition_count: 1,
+        }
+    }
+
+    #[test]
+    fn a_cutover_outlasts_both_topics_unless_the_source_has_mirrored_ours_since() {
+        let source = |id, origin: Option<&str>| {
+            Some(SourceTopic { id, mirrored_cluster: origin.map(str::to_owned), ..SourceTopic::default() })
+        };
+        let other_id = Uuid([9; 16]);
+        // The expectation is the number of retired topics, and of reversed ones.
+        let cases = [
+            (source(SOURCE_ID, None), Here::Mirror(copy("a", SOURCE_ID, MirrorState::Stopped)), (0, 0)),
+            (source(SOURCE_ID, None), Here::Nothing, (1, 0)),
+            (source(SOURCE_ID, None), Here::Plain, (1, 0)),
+            (source(other_id, None), Here::Nothing, (1, 0)),
+            (None, Here::Nothing, (1, 0)),
+            (source(SOURCE_ID, Some("b")), Here::Nothing, (1, 0)),
+            (source(other_id, Some("c")), Here::Nothing, (1, 0)),
+            (source(other_id, Some("b")), Here::Nothing, (0, 1)),
+        ];
+        let name = TopicName::new("orders").unwrap();
+        for (index, (source, here, expected)) in cases.into_iter().enumerate() {
+            let mut catalog = Catalog { source_cluster: "a".to_owned(), ..Catalog::default() };
+            catalog.add_cutover("b", (&name, &SOURCE_ID.to_string()), source.as_ref(), &here);
+            assert_eq!((catalog.retired.len(), catalog.reversed.len()), expected, "case {index}");
+            assert_eq!(catalog.has_ended(), expected.0 == 1, "case {index}");
         }
     }
 

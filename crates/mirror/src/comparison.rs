@@ -65,6 +65,10 @@ impl Mirror {
         let catalog = Catalog::read(self).await?;
         let mut pairs = catalog.pairs.clone();
         pairs.retain(|pair| names.is_empty() || names.contains(&pair.name));
+        for retired in catalog.retired_items(names) {
+            comparison.items.retain(|item| item.name != retired.name);
+            comparison.items.push(retired);
+        }
         let is_preview = matches!(mode, Mode::Preview);
         if is_preview {
             Box::pin(records::try_new_copies(self, &catalog, &mut comparison.items)).await?;

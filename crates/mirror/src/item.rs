@@ -59,6 +59,11 @@ impl Item {
         self.is_problem || (!is_essential(self.kind) && self.state >= ItemState::Unknown)
     }
 
+    /// Whether it is a topic that has cut over, with a remark on that.
+    pub fn is_cutover_notice(&self) -> bool {
+        self.kind == "topic" && self.state == ItemState::Moved && self.reason.is_some()
+    }
+
     pub(crate) fn because(self, reason: impl ToString) -> Self {
         Self { reason: Some(reason.to_string()), ..self }
     }

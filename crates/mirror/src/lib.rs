@@ -13,6 +13,7 @@
 //! | module | job |
 //! | --- | --- |
 //! | `catalog` | pairs the source's topics with their copies |
+//! | `cutover` | records the topics that must not be copied again |
 //! | `survey` | compares the logs of a pair |
 //! | `copier` | the state machine that decides what to fetch and append; `run` carries that out |
 //! | `keys` | finds the tombstones that a compacted copy has missed |
@@ -27,6 +28,7 @@ mod catalog;
 mod clients;
 mod comparison;
 mod copier;
+mod cutover;
 mod item;
 mod keys;
 mod mirror;
@@ -50,6 +52,7 @@ mod verify;
 pub use back::{BackError, BackPartition};
 pub use clients::GroupOffset;
 pub use comparison::Comparison;
+pub use cutover::NewCopy;
 pub use item::{Item, ItemState};
 pub use mirror::{Mirror, MirrorError};
 pub use monitor::{Monitor, Pace, Totals};

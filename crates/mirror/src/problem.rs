@@ -13,6 +13,7 @@ use crate::mirror::MirrorError;
 /// that has them.
 pub(crate) const REPLACE: &str =
     "save the records that only this cluster has, and then delete the topic here";
+pub(crate) const AFTER_CUTOVER: &str = "after a planned cutover, also run `klamm mirror restart`";
 const KEEP: &str = "keep the copy with `klamm mirror stop --force`";
 const RESTART: &str = "copy the partition again with `klamm mirror restart`";
 const EXCLUDE: &str = "add it to topics.exclude";
@@ -171,7 +172,7 @@ impl Problem {
                 "send the source's records from the offset that `klamm mirror stop` has printed again, and \
                  if there are none, {EXCLUDE}"
             ),
-            Self::OtherTopic => format!("{EXCLUDE}, or {REPLACE}"),
+            Self::OtherTopic => format!("{EXCLUDE}, or {REPLACE}; {AFTER_CUTOVER}"),
             Self::SentBack => {
                 "lock the producers out here, repeat `klamm mirror back`, and then delete the topic here"
                     .to_owned()

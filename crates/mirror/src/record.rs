@@ -41,8 +41,12 @@ pub(crate) async fn note_stops(target: &Admin, topics: &[MirrorTopic]) -> Result
             *known = known.filter(|known| known.end > stop.end).or(Some(stop));
         }
     });
-    match written.await {
-        // Nodes of release 0.4.0 keep no record, which must not prevent a failover during an upgrade.
+    unless_unsupported(written.await)
+}
+
+/// Nodes of release 0.4.0 keep no record, which must not prevent a stop during an upgrade.
+pub(crate) fn unless_unsupported<T>(written: Result<T, ClientError>) -> Result<(), ClientError> {
+    match written {
         Ok(_)
         | Err(ClientError::Api(ApiError {
             code: ErrorCode::InvalidConfig | ErrorCode::InvalidRequest,

@@ -42,6 +42,8 @@ pub enum RepairError {
     Mirror(#[from] MirrorError),
     #[error("{0} is not being copied from this source")]
     NotCopied(String),
+    #[error("the mirror of topic {0} is stopped, and the topic belongs to this cluster")]
+    Stopped(TopicName),
     #[error("topic {0}: {1}")]
     OfTopic(TopicName, Problem),
     #[error("the offset for {at} must be from {first} to {last}, the source's end")]

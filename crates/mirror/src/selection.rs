@@ -86,6 +86,15 @@ impl Selection {
         !name.starts_with("klamm.mirror.") && !self.excluded_settings.matches(&[name])
     }
 
+    /// The advice for topic configs that cannot be copied. A line in the file replaces the default, so the suggested
+    /// one repeats the current exclusions.
+    pub(crate) fn setting_fix<'a>(&'a self, names: impl IntoIterator<Item = &'a str>) -> String {
+        let patterns: Vec<_> =
+            self.excluded_settings.0.iter().map(|(text, _)| text.as_str()).chain(names).collect();
+        let value = patterns.join(",").replace('\\', r"\\");
+        format!("correct that, or skip it with the line topic.properties.exclude={value}")
+    }
+
     pub(crate) fn has_group_setting(&self, name: &str) -> bool {
         self.group_settings.passes(&[name])
     }
@@ -192,6 +201,19 @@ pub(crate) mod tests {
         assert!(some.has_setting("min.insync.replicas") && !some.has_setting("klamm.mirror.state"));
         let error = selection(&[("groups.exclude", "a,(")]).unwrap_err().to_string();
         assert!(error.starts_with("groups.exclude has the invalid pattern (: "), "{error}");
+    }
+
+    #[test]
+    fn the_suggested_exclusion_keeps_the_current_ones() {
+        const KEY: &str = "topic.properties.exclude";
+        let fix = selection(&[]).unwrap().setting_fix(["a.b", "c"]);
+        let followed = selection(&[(KEY, fix.split_once('=').unwrap().1)]).unwrap();
+        let skipped = ["a.b", "c", "min.insync.replicas", "unclean.leader.election.enable"];
+        assert!(
+            followed.has_setting("retention.ms") && skipped.iter().all(|name| !followed.has_setting(name))
+        );
+        let own = selection(&[(KEY, r"x\..*")]).unwrap().setting_fix(["c"]);
+        assert!(own.ends_with(r"exclude=x\\..*,c"), "{own}");
     }
 
     #[test]

@@ -9,6 +9,8 @@ use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
 
 use crate::selection::Selection;
 
+mod redpanda;
+
 /// These decide which records a topic keeps and accepts. They are copied also if they come from the source's
 /// brokers, or the defaults of this cluster would delete records that the source keeps.
 const INHERITED: [&str; 9] = [
@@ -50,6 +52,7 @@ pub(crate) async fn read(admin: &Admin, topics: &[&str]) -> Result<BTreeMap<Stri
         DescribeConfigsRequest { resources: topics.iter().map(resource).collect(), ..Default::default() };
     let response = admin.cluster().ask_any(&request, admin.cluster().options().request_timeout).await?;
     let topics = response.results.into_iter().filter(|topic| topic.error_code == 0).map(|topic| {
+        let is_redpanda = topic.configs.iter().any(|entry| entry.name.starts_with(redpanda::PREFIX));
         let settings = topic.configs.into_iter().filter_map(|entry| {
             let set_by = match entry.config_source {
                 SET_FOR_TOPIC => SetBy::Topic,
@@ -57,7 +60,8 @@ pub(crate) async fn read(admin: &Admin, topics: &[&str]) -> Result<BTreeMap<Stri
                 BUILT_IN => SetBy::Default,
                 _ => SetBy::Broker,
             };
-            Some((entry.name, (entry.value?, set_by)))
+            let (name, value) = redpanda::translate(&entry.name, &entry.value?, is_redpanda)?;
+            Some((name, (value, set_by)))
         });
         (topic.resource_name, Settings(settings.collect()))
     });
@@ -83,7 +87,17 @@ impl Settings {
         let reason = |(name, value, _): (&str, &str, _)| {
             Some((name.to_owned(), check_topic(name, value).err()?.to_string()))
         };
-        self.selected(selection).filter_map(reason).collect()
+        self.selected(selection).filter(|(name, ..)| !redpanda::is_own(name)).filter_map(reason).collect()
+    }
+
+    /// The names and values of the settings that are skipped without an exclusion.
+    pub(crate) fn redpanda_only<'a>(
+        &'a self,
+        selection: &'a Selection,
+    ) -> impl Iterator<Item = (&'a str, &'a str)> {
+        self.selected(selection)
+            .filter(|(name, ..)| redpanda::is_own(name))
+            .map(|(name, value, _)| (name, value))
     }
 
     /// The settings of a new copy. With `is_minimal` it gets only those that every cluster accepts.

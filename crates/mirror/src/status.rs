@@ -64,6 +64,10 @@ impl Mirror {
                         catalog.pairs.into_iter().filter(|pair| is_wanted(&pair.name)).collect();
                     let mut rows = compare(self, &pairs).await;
                     name_sent_back(&mut rows, &pairs, &sent_topics(self, &catalog.source_cluster).await?);
+                    let retired = catalog.retired.values().flat_map(|it| &it.source_partitions);
+                    for at in retired.filter(|at| is_wanted(&at.topic)) {
+                        rows.insert(at.clone(), PartitionStatus::new(at, Some(MirrorState::Stopped), None));
+                    }
                     rows
                 }
                 Err(error @ MirrorError::Source(_)) if !views.is_empty() => {

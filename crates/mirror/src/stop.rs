@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep};
 use crate::catalog::{Catalog, Pair, Subject};
 use crate::clients::{Clients, Mode};
 use crate::comparison::{configuration, refresh_schemas};
+use crate::cutover;
 use crate::mirror::{Mirror, MirrorError};
 use crate::notes::Notes;
 use crate::record::note_stops;
@@ -50,9 +51,11 @@ impl Mirror {
         Box::pin(async move {
             let catalog = Catalog::read(self).await?;
             let pairs = chosen(&catalog, names)?;
+            let retired = catalog.retired_items(names);
             let names: Vec<TopicName> = pairs.iter().map(|pair| pair.name.clone()).collect();
             if names.is_empty() {
-                return Err(StopError::Nothing);
+                let stopped = Stopped { partitions: Vec::new(), gaps: Vec::new(), items: retired };
+                return if catalog.retired.is_empty() { Err(StopError::Nothing) } else { Ok(stopped) };
             }
             let mut stopped = pairs.iter().filter(|pair| pair.state() == Some(MirrorState::Stopped));
             if let Some(((at, _), problem)) =
@@ -88,7 +91,7 @@ impl Mirror {
                         .items
                 }
             };
-            items.extend(configured);
+            items.extend(configured.into_iter().chain(retired));
             Box::pin(refresh_schemas(self, &catalog, &mut items)).await.map_err(StopError::Unchecked)?;
             let mut gaps = Vec::new();
             for (at, pair) in pairs.iter().flat_map(|pair| pair.subjects(pair.copied_count())) {
@@ -107,10 +110,14 @@ impl Mirror {
     ) -> Result<Vec<Arc<Pair>>, StopError> {
         let deadline = Instant::now() + options.limit;
         loop {
-            let pairs = chosen(&Catalog::read(self).await?, names)?;
+            let catalog = Catalog::read(self).await?;
+            let pairs = chosen(&catalog, names)?;
             let open: Vec<_> =
                 pairs.iter().filter(|it| it.state() != Some(MirrorState::Stopped)).cloned().collect();
             if open.is_empty() {
+                if !options.is_dry_run {
+                    cutover::record(self, &catalog.source_cluster, &pairs).await?;
+                }
                 self.copies()
                     .confirm(&copies(&pairs), MirrorState::Stopped)
                     .await
@@ -202,7 +209,11 @@ fn chosen(catalog: &Catalog, names: &[TopicName]) -> Result<Vec<Arc<Pair>>, Stop
     let mut pairs = if names.is_empty() {
         catalog.pairs.clone()
     } else {
-        names.iter().map(find).collect::<Result<_, _>>()?
+        names
+            .iter()
+            .filter(|name| !catalog.retired.contains_key(*name))
+            .map(find)
+            .collect::<Result<_, _>>()?
     };
     pairs.sort_by(|one, other| one.name.cmp(&other.name));
     pairs.dedup_by(|one, other| one.name == other.name);

@@ -183,9 +183,8 @@ impl LastRound {
         notes: &Notes<'_>,
     ) -> Result<(), ClientError> {
         let skip = |name: &str, reason: &str| {
-            let text =
-                format!("topic {topic}: {name} is not copied: {reason}; add it to topic.properties.exclude");
-            notes.say_as(name, &text);
+            let fix = mirror.selection.setting_fix([name]);
+            notes.say_as(name, &format!("topic {topic}: {name} is not copied: {reason}; {fix}"));
         };
         source.invalid(&mirror.selection).iter().for_each(|(name, reason)| skip(name, reason));
         let changes = source.changes(copy, &self.names, &mirror.selection);

@@ -5,6 +5,7 @@ mod faults;
 mod kafka;
 mod lived_in;
 mod mistakes;
+mod redpanda;
 mod sites;
 mod switch;
 mod upgrade;

@@ -24,6 +24,7 @@ async fn each_wave_keeps_its_offsets_and_rights() {
         a_rewind_here_stays_until_the_offsets_are_deleted,
         a_refused_group_setting_is_a_warning_and_holds_back_no_other,
         a_lock_of_the_source_is_not_copied,
+        a_topic_that_has_cut_over_is_copied_again_only_on_request,
         a_stop_asks_only_for_a_gap_that_a_group_has_not_read,
     );
 }
@@ -157,6 +158,29 @@ async fn a_lock_of_the_source_is_not_copied(sites: &Sites) {
     security.create_acls(&grant).await.unwrap();
     sites.stop_is_refused("last", "repeat the change here").await;
     SecurityAdmin::new(&sites.target.admin()).create_acls(&grant).await.unwrap();
+}
+
+async fn a_topic_that_has_cut_over_is_copied_again_only_on_request(sites: &Sites) {
+    let delete =
+        async || sites.target.admin().delete_topics(&["reset".to_owned()]).await.unwrap().remove(0).1;
+    let restart = async || sites.mirror.output(&["restart", "reset", "--yes"]).await.code;
+    filled(sites, "reset").await;
+    let _copier = sites.mirror.run(&[]);
+    sites.until_copied("reset").await;
+    sites.stop("reset").await;
+    delete().await.unwrap();
+    filled(sites, "witness").await;
+    sites.until_copied("witness").await;
+    let at = create(&sites.target, "reset", 1, &[]).await.remove(0);
+    write(&sites.target, &at, 0..1).await.unwrap();
+    assert_eq!(until_item(&sites.mirror, "reset", "moved").await, Some(0));
+    sites.stop("reset").await;
+    let verified = sites.mirror.output(&["verify"]).await;
+    assert_eq!(verified.code, Some(0), "{verified:?}");
+    assert_eq!(restart().await, Some(1));
+    delete().await.unwrap();
+    assert_eq!(restart().await, Some(0));
+    sites.until_copied("reset").await;
 }
 
 async fn a_stop_asks_only_for_a_gap_that_a_group_has_not_read(sites: &Sites) {

@@ -27,7 +27,7 @@ pub enum MirrorCommand {
     Status(status::StatusArgs),
     /// Read the records of both clusters and compare them. Exits with 1 if they differ, or if `status` would.
     Verify(verify::VerifyArgs),
-    /// Delete the copy of a partition, and copy it again: all of it, or from a time or an offset.
+    /// Delete the copy of a partition, and copy it again: all of it, or from a time or an offset. Also mirrors a topic again that was deleted after its cutover.
     Restart(repair::RestartArgs),
     /// Go on after a batch that is damaged at the source.
     Skip(repair::SkipArgs),

@@ -118,7 +118,16 @@ impl MirrorAdmin {
 
     /// The facts of a source by name. Returns `None` like [`record`](Self::record).
     pub async fn facts(&self, source_cluster: &str) -> Result<Option<BTreeMap<String, String>>, ClientError> {
-        let prefix = MirrorKey::Fact { source: source_cluster, name: "" }.to_string();
+        self.facts_under(source_cluster, "").await
+    }
+
+    /// The facts whose names begin with `prefix`, by the rest of their names.
+    pub async fn facts_under(
+        &self,
+        source_cluster: &str,
+        prefix: &str,
+    ) -> Result<Option<BTreeMap<String, String>>, ClientError> {
+        let prefix = MirrorKey::Fact { source: source_cluster, name: prefix }.to_string();
         let entries = self.record_entries(&prefix).await?;
         let named = |(key, value): (String, String)| Some((key.strip_prefix(&prefix)?.to_owned(), value));
         Ok(entries.map(|entries| entries.into_iter().filter_map(named).collect()))

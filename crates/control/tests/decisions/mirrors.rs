@@ -182,6 +182,28 @@ fn the_record_outlasts_the_trash_and_goes_with_the_last_copy() {
 }
 
 #[test]
+fn a_cutover_keeps_the_facts_of_its_source_until_it_is_removed() {
+    let (mut cluster, id) = mirror_at_level(2);
+    let fact = |name| MirrorKey::Fact { source: "cluster", name };
+    for name in ["cutover/t", "principal/User:app"] {
+        assert_eq!(write(&mut cluster, fact(name), "t"), Ok(()));
+    }
+    let kept = |cluster: &mut Cluster| {
+        let expired = ReplicationControl::new(&cluster.image, &cluster.config).expire_trash(None);
+        cluster.commit(expired);
+        cluster.image.mirror_entries("").count()
+    };
+    let sequence = cluster.image.trash.next_sequence();
+    let trashed = MetadataRecord::TopicTrashed { id, sequence, deleted_at: None };
+    cluster.commit(ControlResult::atomic(vec![trashed, MetadataRecord::TopicPurged { id }], ()));
+    assert_eq!(kept(&mut cluster), 2);
+    let operations = vec![(ClusterStateKey::Mirror.with(fact("cutover/t")), ConfigOperation::Delete)];
+    let removal = AlterResource { resource: ConfigResource::Planner, operations, replace_all: false };
+    assert_eq!(cluster.alter_config(removal), Ok(()));
+    assert_eq!(kept(&mut cluster), 0);
+}
+
+#[test]
 fn only_a_copier_turns_on_the_compaction_of_a_live_copy() {
     let (mut cluster, _) = mirror_at_level(2);
     assert!(cluster.set_config(topic(), "cleanup.policy", "compact").is_err());

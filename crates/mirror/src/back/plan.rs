@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_client::mirror::MirrorState;
-use klamm_client::{ClientError, Cluster, Isolation, NewTopic, OffsetSpec, TopicView};
+use klamm_client::{ApiError, ClientError, Cluster, Isolation, NewTopic, OffsetSpec, TopicView};
 use klamm_protocol::ErrorCode;
 use klamm_types::{Offset, PartitionId, PartitionRecord, TopicName, TopicPartition};
 use tokio::time::{Instant, sleep};
@@ -25,6 +25,8 @@ const MIN_IN_SYNC: &str = "min.insync.replicas";
 /// The settings that decide which of the sent records a topic accepts and keeps.
 const LIMITS: [&str; 5] =
     [POLICY, "retention.ms", "retention.bytes", "max.message.bytes", "message.timestamp.before.max.ms"];
+/// A new topic at the source always gets these, or its defaults could delete or refuse what this cluster keeps.
+const REQUIRED: [&str; 4] = [POLICY, "retention.ms", "retention.bytes", "max.message.bytes"];
 /// Settings that Apache Kafka lacks, or that need its own object store.
 const LOCAL_SETTINGS: [&str; 5] = ["klamm.", "confluent.", "write.caching", "remote.", "local."];
 
@@ -203,8 +205,7 @@ pub(super) async fn partitions(
     let catalog = Catalog::read(mirror).await?;
     let copies = mirror.copies().topics().await.map_err(MirrorError::Target)?;
     let facts = mirror.copies().facts(&catalog.source_cluster).await.map_err(MirrorError::Target)?;
-    let has_copy = catalog.pairs.iter().any(|pair| pair.copy.is_some());
-    let facts = facts.filter(|_| has_copy).ok_or(BackError::NoRecord)?;
+    let facts = facts.filter(|_| catalog.has_begun()).ok_or(BackError::NoRecord)?;
     let mirrored: BTreeSet<_> =
         copies.iter().filter(|it| it.state != MirrorState::Stopped).map(|it| &it.name).collect();
     let there = mirror.source.list_topics().await.map_err(MirrorError::Source)?;
@@ -335,20 +336,20 @@ pub(super) async fn prepare_source(
     }
 }
 
-/// `validate_only` applies to a new topic, not to new partitions.
+/// `validate_only` applies to a new topic, not to new partitions. Returns a warning for each config that is left
+/// out because the source rejects it, as an older Kafka does with a name that it lacks.
 pub(super) async fn create(
     mirror: &Mirror,
     topic: &BackTopic,
     validate_only: bool,
-) -> Result<(), ClientError> {
+) -> Result<Vec<String>, ClientError> {
     let name = topic.view.name.as_str();
     let count = i32::try_from(topic.view.partitions.len()).unwrap_or(i32::MAX);
     if topic.source_partitions > 0 {
-        return mirror.source.create_partitions(name, count, &[]).await;
+        return mirror.source.create_partitions(name, count, &[]).await.map(|()| Vec::new());
     }
     let mut configs = topic.settings.for_creation(&mirror.selection, false);
-    // The source's defaults must not delete or refuse what this cluster keeps.
-    for setting in ["retention.ms", "retention.bytes", "max.message.bytes"] {
+    for setting in REQUIRED {
         configs.retain(|(name, _)| name != setting);
         configs.extend(topic.settings.value(setting).map(|value| (setting.to_owned(), value.to_owned())));
     }
@@ -359,9 +360,30 @@ pub(super) async fn create(
     configs.retain(|(name, _)| name != MIN_IN_SYNC);
     configs
         .extend(min_in_sync.min(replication_factor).map(|count| (MIN_IN_SYNC.to_owned(), count.to_string())));
-    let new = NewTopic { partitions: Some(count), replication_factor, configs, ..NewTopic::named(name) };
-    match mirror.source.create_topics(&[new], validate_only).await?.pop() {
-        Some((_, Err(error))) if error.code != ErrorCode::TopicAlreadyExists => Err(error.into()),
-        _ => Ok(()),
+    let request = async |configs, validate_only| {
+        let new = NewTopic { partitions: Some(count), replication_factor, configs, ..NewTopic::named(name) };
+        match mirror.source.create_topics(&[new], validate_only).await?.pop() {
+            Some((_, Err(error))) if error.code != ErrorCode::TopicAlreadyExists => Err(error.into()),
+            _ => Ok(()),
+        }
+    };
+    match request(configs.clone(), validate_only).await {
+        Err(ClientError::Api(ApiError { code: ErrorCode::InvalidConfig, .. })) => {}
+        result => return result.map(|()| Vec::new()),
     }
+    let (mut accepted, optional): (Vec<_>, Vec<_>) =
+        configs.into_iter().partition(|(key, _)| REQUIRED.contains(&key.as_str()));
+    let mut warnings = Vec::new();
+    for (key, value) in optional {
+        match request(vec![(key.clone(), value.clone())], true).await {
+            Ok(()) => accepted.push((key, value)),
+            Err(ClientError::Api(error)) if error.code == ErrorCode::InvalidConfig => {
+                let cause = error.text();
+                warnings
+                    .push(format!("topic {name} is created at the source without {key}={value}: {cause}"));
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    request(accepted, validate_only).await.map(|()| warnings)
 }

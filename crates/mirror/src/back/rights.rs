@@ -10,7 +10,11 @@ use super::plan::{self, BackError, BackPartition};
 use crate::mirror::{Mirror, MirrorError};
 
 /// The rights on a topic that the source lacks cannot be seen, apart from the one to create it.
-pub(super) async fn check(mirror: &Mirror, planned: &[BackPartition]) -> Result<(), BackError> {
+pub(super) async fn check(
+    mirror: &Mirror,
+    planned: &[BackPartition],
+    warn: &dyn Fn(&str),
+) -> Result<(), BackError> {
     let source = mirror.source.cluster();
     let allowed = topic_operations(source).await.map_err(MirrorError::Source)?;
     let own = planned.iter().filter(|it| !it.topic.is_mirrored);
@@ -22,9 +26,10 @@ pub(super) async fn check(mirror: &Mirror, planned: &[BackPartition]) -> Result<
             allowed.get(name).is_some_and(|bits| *bits >= 0 && *bits & (1 << operation.code()) == 0)
         };
         if topic.source_partitions == 0 {
-            plan::create(mirror, topic, true)
+            let warnings = plan::create(mirror, topic, true)
                 .await
                 .map_err(|error| BackError::Refused(format!("topic {name}"), error))?;
+            warnings.iter().for_each(|text| warn(text));
         } else if lacks(Operation::Write) || lacks(Operation::Read) || lacks(Operation::DescribeConfigs) {
             return Err(BackError::Denied(format!("Read, Write and DescribeConfigs on topic {name}")));
         } else if topic.source_partitions < topic.view.partitions.len() && lacks(Operation::Alter) {

@@ -140,7 +140,7 @@ async fn list(
     items: &mut Vec<Item>,
 ) -> Result<(Vec<GroupSummary>, Vec<GroupSummary>), MirrorError> {
     // Without this right a broker leaves out the groups that the user may not describe, and reports no error.
-    if !SecurityAdmin::new(&mirror.source).may(Operation::Describe).await.map_err(MirrorError::Source)? {
+    if !may_describe_source(mirror).await.map_err(MirrorError::Source)? {
         let reason = "the source may hide groups, which would skip or repeat records here; allow the mirror's \
                       user Describe on the cluster there";
         items.push(Item { is_problem: true, ..Item::new(KIND, ALL, ItemState::Unknown).because(reason) });
@@ -148,6 +148,19 @@ async fn list(
     let source = mirror.source.list_groups().await.map_err(MirrorError::Source)?;
     let here = mirror.target.list_groups().await.map_err(MirrorError::Target)?;
     Ok((source, here))
+}
+
+/// A source without DescribeCluster is asked for its ACLs, which need the same permission.
+async fn may_describe_source(mirror: &Mirror) -> Result<bool, ClientError> {
+    let source = SecurityAdmin::new(&mirror.source);
+    match source.may(Operation::Describe).await {
+        Err(ClientError::Unsupported { .. }) => match source.list_acls().await {
+            Ok(_) | Err(ClientError::Api(ApiError { code: ErrorCode::SecurityDisabled, .. })) => Ok(true),
+            Err(error) if error.is_denied() => Ok(false),
+            Err(error) => Err(error),
+        },
+        result => result,
+    }
 }
 
 /// Forgets the groups that the source has deleted, unless they have moved.

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_client::{AclBinding, EVERYONE, EntityType, Operation, Permission, ResourcePattern, ResourceType};
+use klamm_types::MirrorKey;
 
 use super::history::{History, short};
 use super::position::Known;
@@ -35,6 +36,8 @@ impl Moved {
             names.insert(copy.name.to_string());
             by_id.insert(copy.id.to_string(), copy);
         }
+        let cut_over = history.under(MirrorKey::CUTOVER_FACTS).into_iter().map(|(topic, _)| topic);
+        moved.topics.extend(cut_over.filter(|topic| !live.contains(topic)));
         for (key, value) in history.under("offsets/") {
             let (id, group) = key.split_once('/').unwrap_or_default();
             let Some(copy) = by_id.get(id) else { continue };
@@ -208,6 +211,8 @@ mod tests {
         assert_eq!(protected(orders(1, MirrorState::Mirroring)), [false, true, false, false]);
         assert_eq!(protected(orders(1, MirrorState::Stopped)), [true, true, false, true]);
         assert_eq!(protected(Copies::new()), [true, true, false, false]);
+        history.set("cutover/orders".to_owned(), Some(String::new()));
+        assert_eq!(protected(Copies::new()), [true, true, false, true]);
         assert_eq!(protected(orders(2, MirrorState::Mirroring)), [false; 4]);
         assert!(history.under("principal/").is_empty());
     }

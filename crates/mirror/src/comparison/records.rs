@@ -13,7 +13,7 @@ use klamm_types::{Offset, TopicName};
 use crate::catalog::{Catalog, Pair};
 use crate::item::{ALL, Item, ItemState, with_fix};
 use crate::mirror::{Mirror, MirrorError, now};
-use crate::problem::{Problem, REPLACE};
+use crate::problem::{AFTER_CUTOVER, Problem, REPLACE};
 use crate::status::PartitionStatus;
 use crate::survey::peek::{self, Found};
 use crate::survey::{Bounds, bounds};
@@ -32,9 +32,8 @@ pub(super) fn of_partitions(partitions: &[PartitionStatus], is_preview: bool) ->
                 Item { is_problem: true, ..item(ItemState::Unknown).because(error) }
             }
             Some(problem) => item(ItemState::Failed).because(problem),
-            None if is_stopped && is_preview => {
-                item(ItemState::Moved).because(format!("its mirror is stopped; to copy it again, {REPLACE}"))
-            }
+            None if is_stopped && is_preview => item(ItemState::Moved)
+                .because(format!("its mirror is stopped; to copy it again, {REPLACE}; {AFTER_CUTOVER}")),
             None if is_stopped => item(ItemState::Moved),
             None => item(if row.lag == Some(0) { ItemState::Copied } else { ItemState::Pending }),
         }
@@ -74,7 +73,7 @@ pub(super) async fn try_new_copies(
     for creation in topics::create(mirror, catalog, true).await? {
         let name = creation.name;
         if let Some(error) = creation.refused_settings {
-            let reason = with_fix(error.text(), "correct that, or add it to topic.properties.exclude");
+            let reason = with_fix(error.text(), &mirror.selection.setting_fix(["NAME"]));
             items.push(Item::new("setting", format!("{name} {ALL}"), ItemState::Failed).because(reason));
         }
         if let Err(error) = creation.result {

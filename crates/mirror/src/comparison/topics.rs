@@ -40,6 +40,10 @@ pub(super) async fn settings(
             items.extend(
                 source.invalid(&mirror.selection).iter().map(|(name, cause)| failed(topic, name, cause)),
             );
+            items.extend(source.redpanda_only(&mirror.selection).map(|(name, value)| {
+                let reason = format!("it is {value} at the source, and only Redpanda has this config");
+                Item::new(KIND, format!("{topic} {name}"), ItemState::Differs).because(reason)
+            }));
             if let Some(copy) = copy {
                 let changes = source.changes(copy, &BTreeSet::new(), &mirror.selection);
                 items.extend(pending(mirror, topic, &changes).await);
@@ -53,12 +57,22 @@ pub(super) async fn settings(
             }
         }
     }
+    add_fix(mirror, &mut items);
     Ok((items, limits))
 }
 
 fn failed(topic: &str, name: &str, cause: &str) -> Item {
-    let reason = with_fix(cause, "correct that, or add it to topic.properties.exclude");
-    Item::new(KIND, format!("{topic} {name}"), ItemState::Failed).because(reason)
+    Item::new(KIND, format!("{topic} {name}"), ItemState::Failed).because(cause)
+}
+
+/// All failed items suggest the same line, so one edit of the file covers them all.
+fn add_fix(mirror: &Mirror, items: &mut [Item]) {
+    let failed: Vec<_> = items.iter_mut().filter(|item| item.state == ItemState::Failed).collect();
+    let names: BTreeSet<_> = failed.iter().filter_map(|item| Some(item.name.split_once(' ')?.1)).collect();
+    let fix = mirror.selection.setting_fix(names);
+    for item in failed {
+        item.reason = item.reason.take().map(|cause| with_fix(cause, &fix));
+    }
 }
 
 /// The default exclusion of this setting changes what an acknowledgement means, so it is named.

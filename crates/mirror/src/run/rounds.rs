@@ -9,12 +9,13 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use klamm_client::mirror::MirrorState;
-use klamm_types::{Offset, Timestamp, TopicPartition};
+use klamm_types::{Offset, Timestamp, TopicName, TopicPartition};
 use tokio::time::sleep;
 
 use crate::catalog::{Catalog, Pair, Subject};
 use crate::clients::{Clients, Mode};
 use crate::copier::Copier;
+use crate::cutover;
 use crate::mirror::{Mirror, MirrorError};
 use crate::monitor::Monitor;
 use crate::notes::Notes;
@@ -83,7 +84,9 @@ impl Rounds<'_> {
                     self.notes.say(&format!("topic {} is not copied: {problem}", pair.name));
                 }
             }
-            let names = catalog.pairs.iter().map(|pair| pair.name.as_str());
+            catalog.retired_items(&[]).iter().for_each(|item| self.notes.say(&item.to_string()));
+            let names = catalog.pairs.iter().map(|pair| &pair.name).chain(catalog.retired.keys());
+            let names = names.map(TopicName::as_str);
             self.mirror.selection.warnings(names).iter().for_each(|text| self.notes.say(text));
             self.notes.forget_old();
             sleep(self.options.refresh_interval).await;
@@ -92,6 +95,7 @@ impl Rounds<'_> {
 
     async fn copy_topics(&self) -> Result<(), MirrorError> {
         let catalog = self.read_catalog().await?;
+        cutover::forget(self.mirror, &catalog.source_cluster, &catalog.reversed).await?;
         if topics::extend(self.mirror, &catalog, &self.notes).await? {
             self.read_catalog().await?;
         }

@@ -24,6 +24,8 @@ pub enum MirrorKey<'a> {
 impl<'a> MirrorKey<'a> {
     /// The prefix of all keys but those of facts.
     pub const OF_LOGS: &'static str = "log/";
+    /// The prefix of the facts that name a topic which has cut over. They outlast all copies of their source.
+    pub const CUTOVER_FACTS: &'static str = "cutover/";
 
     pub fn parse(text: &'a str) -> Option<Self> {
         let parts = |prefix: &str| text.strip_prefix(prefix)?.split_once('/');

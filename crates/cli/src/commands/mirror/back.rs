@@ -59,7 +59,7 @@ struct BackRow<'a> {
 
 pub(super) async fn run(args: &BackArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
     let mirror = MirrorFile::read(&args.mirror_config, &args.connect)?.mirror(&args.connect).await?;
-    let planned = mirror.plan_back(&args.topics).await?;
+    let planned = mirror.plan_back(&args.topics, &|text| say(&printable(text))).await?;
     print(stdout, args.format.format(), &planned)?;
     if planned.iter().any(|it| it.shift.is_some()) {
         say(

@@ -1,9 +1,9 @@
 //! `klamm mirror restart` and `klamm mirror skip`.
 
-use std::io::Write;
+use std::io::{self, Write};
 use std::path::PathBuf;
 
-use klamm_mirror::{Beginning, Mirror, Repair, RepairError};
+use klamm_mirror::{Beginning, Mirror, NewCopy, Repair, RepairError};
 use klamm_types::{Offset, PartitionId, Timestamp, TopicName, TopicPartition};
 use serde::Serialize;
 
@@ -77,6 +77,9 @@ struct RepairRow<'a> {
 
 pub(super) async fn restart(args: &RestartArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
     let mirror = args.repair.mirror().await?;
+    if let Some(plan) = mirror.plan_new_copy(&args.repair.topic).await? {
+        return new_copy(args, &mirror, &plan, stdout).await;
+    }
     let numbers: Vec<_> = args.partition.iter().copied().map(PartitionId).collect();
     let beginning =
         args.from_time.map(Beginning::Time).or(args.from_offset.map(Offset).map(Beginning::Offset));
@@ -93,6 +96,40 @@ pub(super) async fn restart(args: &RestartArgs, stdout: &mut impl Write) -> Resu
     say("consumers of these copies must pause until the copier has caught up, or they lose their positions");
     let question = "Delete these copies, also any records that the source lacks? This cannot be undone.";
     args.repair.carry_out(&mirror, &plans, question, stdout).await
+}
+
+async fn new_copy(
+    args: &RestartArgs,
+    mirror: &Mirror,
+    plan: &NewCopy,
+    stdout: &mut impl Write,
+) -> Result<Exit, Failure> {
+    let topic = args.repair.topic.as_str();
+    if !args.partition.is_empty() || args.from_time.is_some() || args.from_offset.is_some() {
+        return Err(Failure::Impossible {
+            message: format!("topic {topic} was deleted after its cutover, so it needs a whole new copy"),
+            hint: "leave out --partition, --from-time and --from-offset; they work once the copy exists",
+        });
+    }
+    let found = plan.starts.iter().map(|(at, start)| RepairRow {
+        topic,
+        partition: at.partition.0,
+        deleted: 0,
+        left_out: 0,
+        next_offset: start.0,
+    });
+    args.repair.print(found, stdout)?;
+    say(
+        "the new copy is read-only, and has the source's old records; stop its consumers here until it has caught up",
+    );
+    if !args.repair.dry_run {
+        args.repair
+            .confirm
+            .confirm(&format!("Undo the cutover of {topic}, and mirror it again?"), "confirm with --yes")?;
+        mirror.request_new_copy(plan).await?;
+        say("done; `klamm mirror run` creates the copy within seconds");
+    }
+    Ok(Exit::Done)
 }
 
 pub(super) async fn skip(args: &SkipArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
@@ -113,6 +150,25 @@ impl RepairArgs {
         MirrorFile::read(&self.mirror_config, &self.connect)?.mirror(&self.connect).await
     }
 
+    fn print<'a>(
+        &self,
+        found: impl Iterator<Item = RepairRow<'a>>,
+        stdout: &mut impl Write,
+    ) -> io::Result<()> {
+        let cells = |row: &RepairRow<'_>| {
+            [
+                row.topic.to_owned(),
+                row.partition.to_string(),
+                row.deleted.to_string(),
+                row.left_out.to_string(),
+                row.next_offset.to_string(),
+            ]
+        };
+        let head = ["TOPIC", "PARTITION", "TO DELETE HERE", "TO LEAVE OUT", "NEXT OFFSET"];
+        rows::print(stdout, self.format.format(), found, (head, cells))?;
+        stdout.flush()
+    }
+
     async fn carry_out(
         &self,
         mirror: &Mirror,
@@ -127,18 +183,7 @@ impl RepairArgs {
             left_out: plan.gap.start.distance_to(plan.gap.end),
             next_offset: plan.gap.end.0,
         });
-        let cells = |row: &RepairRow<'_>| {
-            [
-                row.topic.to_owned(),
-                row.partition.to_string(),
-                row.deleted.to_string(),
-                row.left_out.to_string(),
-                row.next_offset.to_string(),
-            ]
-        };
-        let head = ["TOPIC", "PARTITION", "TO DELETE HERE", "TO LEAVE OUT", "NEXT OFFSET"];
-        rows::print(stdout, self.format.format(), found, (head, cells))?;
-        stdout.flush()?;
+        self.print(found, stdout)?;
         if !self.dry_run {
             self.confirm.confirm(question, "this cannot be undone; confirm with --yes")?;
             mirror.repair(plans).await?;
@@ -152,6 +197,9 @@ impl From<RepairError> for Failure {
     fn from(error: RepairError) -> Self {
         let hint = match &error {
             RepairError::Mirror(error) => return error.clone().into(),
+            RepairError::Stopped(_) => {
+                "for a new copy, save its records, delete it here, and run this command again"
+            }
             RepairError::UnknownEnd(..) => "name the offset of the next sound batch with --to-offset",
             RepairError::OpenTransaction(_) => {
                 "let the copy begin after them, with `klamm mirror restart --from-offset`"

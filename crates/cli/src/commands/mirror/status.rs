@@ -115,6 +115,7 @@ pub(super) async fn run(args: &StatusArgs, stdout: &mut impl Write) -> Result<Ex
         items::explain(found.iter().filter(|item| {
             (matches!(item.kind, "gap" | "acl") && item.state == ItemState::Differs)
                 || (item.is_left_behind() && item.kind != "topic")
+                || item.is_cutover_notice()
         }));
     }
     Ok(items::exit(&found))

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use klamm_mirror::{ForcedStop, Item, Mirror, Obstacle, StopError, StopOptions, Stopped, StoppedPartition};
+use klamm_mirror::{ForcedStop, Mirror, Obstacle, StopError, StopOptions, Stopped, StoppedPartition};
 use klamm_types::TopicName;
 use serde::Serialize;
 
@@ -80,13 +80,16 @@ pub(super) async fn run(args: &StopArgs, stdout: &mut impl Write) -> Result<Exit
     let Stopped { partitions: stopped, gaps, items: found } = result?;
     print(stdout, args.format.format(), &stopped)?;
     if args.all {
-        warn_of_patterns(&mirror, stopped.iter().map(|row| row.partition.topic.as_str()));
+        let deleted = found.iter().filter(|item| item.is_cutover_notice()).map(|item| item.name.as_str());
+        warn_of_patterns(&mirror, stopped.iter().map(|row| row.partition.topic.as_str()).chain(deleted));
     }
     gaps.iter().for_each(|(at, gap)| say(&format!("{at}: the copy lacks {gap}")));
     items::explain(found.iter().filter(|item| item.reason.is_some() && (item.kind != "gap" || args.dry_run)));
     items::summarize(&found);
     let may_hide_topics = args.all && found.iter().any(|item| item.kind == "topic" && item.name == "*");
-    let is_whole = gaps.is_empty() && !may_hide_topics && !found.iter().any(Item::is_left_behind);
+    let is_whole = gaps.is_empty()
+        && !may_hide_topics
+        && !found.iter().any(|item| item.is_left_behind() || item.is_cutover_notice());
     let late = stopped.iter().find_map(|row| Some((&row.partition, row.problem.as_ref()?)));
     match late {
         Some((at, _)) if args.dry_run => say(&Obstacle::Written(at.clone()).to_string()),

@@ -81,8 +81,16 @@ impl<'a> VerifiedRow<'a> {
 
 pub(super) async fn run(args: &VerifyArgs, stdout: &mut impl Write) -> Result<Exit, Failure> {
     let mirror = MirrorFile::read(&args.mirror_config, &args.connect)?.mirror(&args.connect).await?;
-    let comparison = mirror.compare(&args.topics).await?;
+    let mut comparison = mirror.compare(&args.topics).await?;
     status::check_selection(&mirror, &args.topics, &comparison.partitions)?;
+    let deleted: Vec<_> = comparison.items.iter().filter(|item| item.is_cutover_notice()).collect();
+    items::explain(deleted.iter().copied());
+    // They must not fail the verification of later waves.
+    if args.topics.is_empty() {
+        comparison
+            .partitions
+            .retain(|row| deleted.iter().all(|item| item.name != row.partition.topic.as_str()));
+    }
     let progress = VerifyProgress::default();
     let results = tokio::select! {
         results = mirror.verify(&comparison.partitions, &progress) => BTreeMap::from_iter(results?),
