@@ -197,7 +197,8 @@ fn a_cutover_keeps_the_facts_of_its_source_until_it_is_removed() {
     let trashed = MetadataRecord::TopicTrashed { id, sequence, deleted_at: None };
     cluster.commit(ControlResult::atomic(vec![trashed, MetadataRecord::TopicPurged { id }], ()));
     assert_eq!(kept(&mut cluster), 2);
-    let operations = vec![(ClusterStateKey::Mirror.with(fact("cutover/t")), ConfigOperation::Delete)];
+    let key = format!("{}{}", ClusterStateKey::Mirror.text(), fact("cutover/t"));
+    let operations = vec![(key, ConfigOperation::Delete)];
     let removal = AlterResource { resource: ConfigResource::Planner, operations, replace_all: false };
     assert_eq!(cluster.alter_config(removal), Ok(()));
     assert_eq!(kept(&mut cluster), 0);
